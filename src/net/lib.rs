@@ -10,6 +10,7 @@
 //! | [`io`], [`tcp`] | single calls on descriptors; the kernel's side of a TCP connection |
 //! | [`driver`] | tells a state machine what happens to its sockets, by io_uring or epoll |
 //! | [`metrics`] | counters that any file can declare |
+//! | [`known_names`] | the DNS names behind ids |
 //! | [`acceptor`] | how many connections there may be |
 //! | `stream` | one connection of a driver |
 //! | `tls`, `tls_failure` | what TLS makes of bytes, and the words for its failures |
@@ -28,6 +29,7 @@ pub mod descriptors;
 pub mod driver;
 pub mod io;
 pub mod key_exchange;
+pub mod known_names;
 pub mod mailbox;
 pub mod metrics;
 mod odd_keys;

@@ -12,6 +12,7 @@ use std::str::FromStr;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 
+use crate::dns_name::{DnsName, is_id_of_name};
 use crate::ip_text::{AddressShaped, ip_order};
 
 /// The identity of a director, which also gives its place in the ring. Two directors may differ only in the port.
@@ -25,6 +26,16 @@ impl MemberId {
     /// The director that the settings and the ring's lines call by this address and port.
     pub const fn new(ip: IpAddr, port: u16) -> MemberId {
         MemberId { ip, port }
+    }
+
+    /// The director that is known by its DNS name. Its default locator leads nowhere.
+    pub fn of_name(name: &DnsName, port: u16) -> MemberId {
+        MemberId::new(name.id(), port)
+    }
+
+    /// Whether the id comes from [`MemberId::of_name`].
+    pub fn is_named(self) -> bool {
+        is_id_of_name(self.ip)
     }
 
     /// The id as lines, stored data and the log show it. The director need not listen there.
@@ -61,6 +72,16 @@ impl BackendId {
     /// The backend that the settings, commands and the ring's lines call by this address.
     pub const fn new(ip: IpAddr) -> BackendId {
         BackendId(ip)
+    }
+
+    /// The backend that is known by its DNS name. Its default locator leads nowhere.
+    pub fn of_name(name: &DnsName) -> BackendId {
+        BackendId(name.id())
+    }
+
+    /// Whether the id comes from [`BackendId::of_name`].
+    pub fn is_named(self) -> bool {
+        is_id_of_name(self.0)
     }
 
     /// The id as lines, stored data and the log show it. The backend need not be there.

@@ -13,7 +13,7 @@
 //! | [`log`], [`escape`] | lines of the log; control characters as visible text |
 //! | [`takeover`], [`carry_over`] | an old process and the one that takes its place; bans, keys and the like between them |
 //! | [`mod@line`], [`words`] | lines of escaped fields; numbers and times in sentences |
-//! | [`identity`] | who a director or a backend is, apart from where it is |
+//! | [`identity`], [`dns_name`] | who a director or a backend is, apart from where it is |
 //! | [`ip_text`] | addresses as text |
 //! | [`home`] | why a user does not reach its home |
 //! | [`time`], [`tls`] | values that the pure crates share with those that have clocks and sockets |
@@ -28,6 +28,7 @@ pub mod admin;
 pub mod anvil;
 pub mod auth;
 pub mod carry_over;
+pub mod dns_name;
 pub mod dovecot_service;
 pub mod escape;
 pub mod health;

@@ -11,6 +11,7 @@
 //! | [`authority`] | a certificate authority |
 //! | [`tls_client`] | TLS as a client, with and without verification |
 //! | [`nonce_ledger`] | finds a TLS nonce that has sealed twice |
+//! | [`name_server`] | a real DNS server |
 //! | [`networks`] | loopback addresses that no other test has |
 //! | [`clock`], [`heartbeat`] | bounded waits, and whether the machine stood still |
 //! | [`child`] | a test that runs itself again, as a child process |
@@ -34,6 +35,7 @@ pub mod heartbeat;
 pub mod http_client;
 pub mod imap_backend;
 pub mod manual;
+pub mod name_server;
 pub mod networks;
 pub mod nonce_ledger;
 pub mod released;
