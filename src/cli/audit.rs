@@ -9,6 +9,7 @@ use ipnet::IpNet;
 
 use homing_daemon::start::faults::{programs, unprivileged_user};
 use homing_net::chain::CertificateFacts;
+use homing_net::container;
 use homing_proxy::certificate_files::{self, Content};
 use homing_settings::mail::{asks_dovecot, serves_mail, serves_only_mail};
 use homing_settings::mail_auth::{AuthServerAddress, MailAuth};
@@ -73,6 +74,10 @@ fn is_loopback(network: &IpNet) -> bool {
 }
 
 fn of_user(config: &Config, findings: &mut Findings) {
+    // The container decides who runs, and that is not root.
+    if config.user.is_none() && container::has_no_root() {
+        return;
+    }
     let has_default = serves_only_mail(config) && !asks_dovecot(config);
     let default = unprivileged_user().filter(|_| has_default);
     let fix = match has_default {
@@ -419,6 +424,7 @@ fn open_directories(file: &Path) -> Vec<PathBuf> {
     let ways = [std::path::absolute(file), fs::canonicalize(file)];
     let above = ways.iter().flatten().flat_map(|it| it.ancestors().skip(1));
     let open = above.filter(|dir| is_open_to_others(dir, 0o002) && !is_sticky(dir));
+    let open = open.filter(|dir| !container::is_private_volume(dir));
     open.flat_map(fs::canonicalize).collect()
 }
 
@@ -428,7 +434,7 @@ fn of_files(config: &Config, file: &Path, pairs: &[Content], findings: &mut Find
     trusted.insert(file.to_owned());
     for secret in &secrets {
         findings.add(
-            is_open_to_others(secret, 0o006),
+            is_open_to_others(secret, 0o006) && !container::is_mounted_secret(secret),
             format!(
                 "{} holds a secret, and is open to every local user",
                 secret.display()
@@ -441,6 +447,8 @@ fn of_files(config: &Config, file: &Path, pairs: &[Content], findings: &mut Find
     let directories = named.flat_map(|it| open_directories(it));
     let files = trusted.difference(&secrets).cloned();
     let files = files.filter(|it| is_open_to_others(it, 0o002));
+    // `ssl_client_ca_dir` is among them.
+    let files = files.filter(|path| !(path.is_dir() && container::is_private_volume(path)));
     for path in BTreeSet::from_iter(files.chain(directories)) {
         findings.add(
             true,

@@ -7,7 +7,7 @@ use clap::Command;
 use clap::error::{Error, ErrorKind};
 
 /// The options that every admin command takes, and whether a value follows.
-const COMMON: [(&str, bool); 8] = [
+const COMMON: [(&str, bool); 9] = [
     ("-a", true),
     ("--socket-path", true),
     ("-c", true),
@@ -16,6 +16,7 @@ const COMMON: [(&str, bool); 8] = [
     ("--verbose", false),
     ("--json", false),
     ("--wide", false),
+    ("--expand-env", false),
 ];
 
 /// Puts these options behind the last word of the command. A word that is no command comes before them, so that it is

@@ -48,6 +48,10 @@ use homing_settings::{self as settings, ListenAddress};
 struct Cli {
     #[command(subcommand)]
     command: Command,
+    /// Replace ${NAME} in the values of the configuration file by that environment variable. HOMING_EXPAND_ENV=1 does
+    /// the same.
+    #[arg(long, global = true, display_order = 900)]
+    expand_env: bool,
 }
 
 #[derive(Subcommand)]
@@ -130,6 +134,9 @@ pub fn main() -> ExitCode {
             return ExitCode::from(if error.use_stderr() { USAGE } else { 0 });
         }
     };
+    if cli.expand_env || is_switched_on("HOMING_EXPAND_ENV") {
+        settings::expand_variables();
+    }
     match cli.command {
         Command::Run(args) => run::run(&args.into()),
         Command::DovecotService(args) => run::dovecot_service(&args.into()),
@@ -149,6 +156,11 @@ pub fn main() -> ExitCode {
         Command::Keeper => homing_daemon::keeper::run(),
         Command::KeepSockets => keep_sockets(),
     }
+}
+
+fn is_switched_on(variable: &str) -> bool {
+    let value = std::env::var(variable).unwrap_or_default();
+    matches!(value.to_ascii_lowercase().as_str(), "1" | "yes" | "true")
 }
 
 fn keep_sockets() -> ExitCode {

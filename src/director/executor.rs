@@ -64,8 +64,12 @@ pub fn make(cpu: usize) -> Option<LocalExecutor> {
     // glommio starts a thread for blocking work, which inherits the name that this one has at that moment.
     let name = prctl::get_name().ok()?;
     let _ = prctl::set_name(c"blocking");
+    let placement = match threads::are_pinned() {
+        true => Placement::Fixed(cpu),
+        false => Placement::Unbound,
+    };
     // No registered buffers: they are for files, and are charged to the locked memory.
-    let made = LocalExecutorBuilder::new(Placement::Fixed(cpu))
+    let made = LocalExecutorBuilder::new(placement)
         .io_memory(0)
         .ring_depth(RING_DEPTH)
         .preempt_timer(PREEMPTION)

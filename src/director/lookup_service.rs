@@ -50,7 +50,7 @@ pub struct LookupService {
 }
 
 impl LookupService {
-    /// Starts one thread for each CPU, or `settings.cores` of them; none unless `has_listeners` for Dovecot's processes.
+    /// Starts one thread for each usable CPU, or `settings.cores` of them; none unless `has_listeners` for Dovecot's processes.
     /// Nothing is listened on yet. `seed` should be random.
     pub fn start(
         config: &SharedConfig,
@@ -62,7 +62,7 @@ impl LookupService {
         check_auth_paths(&settings)?;
         let user_table = UserTable::new(snapshot, config.clone(), seed as u32)?;
         let user_table = Arc::new(user_table);
-        let count = settings.cores.unwrap_or(threads::allowed().len());
+        let count = settings.cores.unwrap_or_else(threads::usable);
         let cores = Cores::new(count.max(1), settings.client_limit as usize)?;
         let (count, cores) = match has_listeners {
             true => (cores.count(), cores),

@@ -6,6 +6,7 @@
 //! | [`process_channel`], [`descriptors`] | frames and descriptors between processes |
 //! | [`threads`], [`spread`] | starts threads on their CPUs; spreads connections over them |
 //! | [`sandbox`] | confines threads |
+//! | [`container`] | the mounts of a container |
 //! | [`random`], [`wiping_allocator`], `say` | single calls of the system, and the log |
 //! | [`io`], [`tcp`] | single calls on descriptors; the kernel's side of a TCP connection |
 //! | [`driver`] | tells a state machine what happens to its sockets, by io_uring or epoll |
@@ -25,6 +26,7 @@ pub mod chain;
 pub mod client_chain;
 mod client_identity;
 pub mod clock;
+pub mod container;
 pub mod descriptors;
 pub mod driver;
 pub mod io;

@@ -12,10 +12,16 @@ use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 /// The CPUs of the process. Read before the first thread is pinned.
 static ALLOWED: LazyLock<Vec<usize>> = LazyLock::new(current);
 
+/// How many of them a CPU quota of the control group keeps busy: rounded down, and at least 1.
+static USABLE: LazyLock<usize> = LazyLock::new(|| {
+    let by_quota = std::thread::available_parallelism().map_or(usize::MAX, usize::from);
+    by_quota.min(ALLOWED.len())
+});
+
 /// Where a thread runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cpus {
-    /// Pinned to this CPU.
+    /// Pinned to this CPU, if [`are_pinned`].
     One(usize),
     /// On any CPU of [`allowed`].
     All,
@@ -24,6 +30,17 @@ pub enum Cpus {
 /// The CPUs that the process was started with (taskset, cpuset, `AllowedCPUs=`), in order. Never empty.
 pub fn allowed() -> &'static [usize] {
     &ALLOWED
+}
+
+/// How many CPUs the process can keep busy: those of [`allowed`], or fewer under a CPU quota.
+pub fn usable() -> usize {
+    *USABLE
+}
+
+/// Whether threads stay on one CPU. Under a quota they do not: the CPUs are shared then, and all containers of a machine
+/// would choose the same ones.
+pub fn are_pinned() -> bool {
+    usable() == allowed().len()
 }
 
 /// The CPU of a serving core. More cores than CPUs share them in turn.
@@ -47,9 +64,9 @@ pub fn current() -> Vec<usize> {
 /// Has the calling thread run on these CPUs.
 pub fn run_on(cpus: Cpus) {
     let mut set = CpuSet::new();
-    match (cpus, allowed()) {
-        (Cpus::One(cpu), _) => set.set(cpu),
-        (Cpus::All, all) => all.iter().for_each(|&cpu| set.set(cpu)),
+    match cpus {
+        Cpus::One(cpu) if are_pinned() => set.set(cpu),
+        Cpus::One(_) | Cpus::All => allowed().iter().for_each(|&cpu| set.set(cpu)),
     }
     // Where that is not allowed the kernel chooses, which is slower and as right.
     let _ = sched_setaffinity(None, &set);
@@ -65,6 +82,7 @@ pub fn spawn<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<JoinHandle<T>> {
     LazyLock::force(&ALLOWED);
+    LazyLock::force(&USABLE);
     Builder::new().name(name.to_owned()).spawn(move || {
         run_on(cpus);
         work()
@@ -78,8 +96,9 @@ fn a_thread_does_not_inherit_the_cpu_of_its_parent() {
         (current(), child.join().unwrap())
     };
     let pinned = spawn("parent", Cpus::One(cpu_of_ring()), parent).unwrap();
-    assert_eq!(
-        pinned.join().unwrap(),
-        (vec![cpu_of_ring()], allowed().to_vec())
-    );
+    let of_parent = match are_pinned() {
+        true => vec![cpu_of_ring()],
+        false => allowed().to_vec(),
+    };
+    assert_eq!(pinned.join().unwrap(), (of_parent, allowed().to_vec()));
 }

@@ -420,7 +420,7 @@ declare_settings! {
     /// Unix group to become when started as root. Empty: the user's.
     group: Option<String> = "", Restart;
 
-    /// Cores that serve logins. 0: every CPU that the process may use.
+    /// Cores that serve logins. 0: every CPU that the process may use, but no more than its CPU quota.
     cores: Option<usize> = "0", Restart, range(0, 1024);
 
     /// Maximum number of connections from Dovecot's processes, over all their listeners. Each needs two file

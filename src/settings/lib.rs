@@ -10,6 +10,7 @@
 //! | `listening` | the `[[listener]]` tables, and the kinds of listeners |
 //! | `tier` | directors, backends and tags: [`health`], [`network`], [`user_map`] |
 //! | `proxy` | what only the mail proxy needs: [`mail`], [`mail_auth`], the policy for TLS |
+//! | `files` | the secrets that only a reload reads again |
 //! | `shared` | the configuration in force, which all threads read |
 //! | [`mod@diff`] | what a reload would change, and whether it can |
 //! | [`import`] | a Dovecot 2.3 configuration to a configuration file |
@@ -19,6 +20,7 @@
 
 mod config;
 pub mod diff;
+mod files;
 mod grammar;
 pub mod import;
 mod listening;
@@ -44,6 +46,7 @@ pub use listening::own_backends::OwnBackend;
 pub use loading::load::{Loaded, certificates, listeners, load, load_with, parse, read};
 pub use loading::problem::{Problem, describe_problems};
 pub use loading::resolve::Sockets;
+pub use loading::variables::{expand_variables, expands_variables};
 pub use proxy::tls_policy::{CertificateDemand, MinProtocol, SslOptions, TlsList, UsernameField};
 pub use shared::{ConfigCache, SharedConfig};
 pub use table::reference;

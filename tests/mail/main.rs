@@ -17,6 +17,7 @@ mod certificates;
 mod client;
 mod client_certificates;
 mod client_chains;
+mod container;
 mod crowd;
 mod crowded;
 mod default_admin;

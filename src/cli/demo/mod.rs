@@ -446,7 +446,8 @@ fn serve(
         reload: Reload {
             read: Arc::new(move || Ok(loaded.clone())),
             // There is no file that could have changed.
-            apply: Box::new(|_, _| None),
+            apply: std::rc::Rc::new(|_, _| None),
+            secrets: control::SecretTargets::default(),
         },
     };
     control::run(control).map_err(environment("the demo cannot go on"))?;

@@ -13,6 +13,7 @@
 //! | `default_admin` | the admin socket of a proxy without an admin listener |
 //! | `elsewhere` | work that blocks, on a thread of its own |
 //! | `reload` | the configuration is read again |
+//! | `renewals` | secrets are read again when their links have been switched |
 //! | `periodic` | expiry, the state for Dovecot's master, the watchdog |
 //! | `predecessor` | logins wait for a process that is still stopping |
 //! | `mail_clients` | mail clients are let go at an orderly end |
@@ -34,6 +35,7 @@ mod periodic;
 mod predecessor;
 mod ready;
 mod reload;
+mod renewals;
 mod shared_handles;
 mod state_lines;
 mod upgrade;
@@ -98,6 +100,7 @@ use upgrade::Successor;
 
 pub use listening::Handed;
 pub use reload::Reloaded;
+pub use renewals::SecretTargets;
 pub use upgrade::Succession;
 
 /// How often Dovecot's master is told about the number of connections, at most.
@@ -174,7 +177,7 @@ pub type Read = Result<Loaded, Vec<Problem>>;
 pub type ReadAgain = Arc<dyn Fn() -> Read + Send + Sync>;
 
 /// See [`Reload::apply`].
-pub type Apply = Box<dyn FnMut(Read, &Config) -> Option<Reloaded>>;
+pub type Apply = Rc<dyn Fn(Read, &Config) -> Option<Reloaded>>;
 
 /// How the configuration is read again.
 pub struct Reload {
@@ -183,6 +186,8 @@ pub struct Reload {
     pub read: ReadAgain,
     /// Compares it with the configuration in force, and reads the files that it names. `None`: the reload is refused.
     pub apply: Apply,
+    /// Where the secrets lay before the start read them.
+    pub secrets: SecretTargets,
 }
 
 struct Shared {
@@ -443,6 +448,9 @@ async fn look_after(
     let keeper = Rc::clone(&shared);
     begin(async move { keeper.watch_keeper().await });
     begin(Rc::clone(&shared).watch_certificates());
+    let secrets = std::mem::take(&mut inputs.reload.secrets);
+    let apply = Rc::clone(&inputs.reload.apply);
+    begin(renewals::watch(Rc::clone(&shared), secrets, apply));
     if let Some(master) = master {
         begin(report_status(master, Rc::clone(&shared)));
     }

@@ -93,7 +93,7 @@ impl Shared {
 
     /// Puts a configuration in force. Threads read it when they need it. Only those are told that have a timer to plan
     /// or that keep something made from it.
-    fn publish(&self, reloaded: Reloaded, map: Option<PreparedMap>) {
+    pub(super) fn publish(&self, reloaded: Reloaded, map: Option<PreparedMap>) {
         let Reloaded {
             config,
             certificates,

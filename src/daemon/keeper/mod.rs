@@ -152,11 +152,16 @@ impl Keeper {
             let files = messages::encode_readable(readable)?;
             messages::send(ours.as_fd(), files.as_bytes(), &[]).map_err(fail)?;
         }
+        let mut command = Command::new(program);
+        command.arg("keeper");
+        // It reads the configuration file at an upgrade, and needs its variables then.
+        match homing_settings::expands_variables() {
+            true => command.arg("--expand-env"),
+            false => command.env_clear(),
+        };
         // Its standard input is the socket: the one descriptor that a child can be given without
         // code between fork and exec.
-        let child = Command::new(program)
-            .arg("keeper")
-            .env_clear()
+        let child = command
             .envs(systemd::STORE.map(|name| (name, std::env::var_os(name).unwrap_or_default())))
             .current_dir("/")
             .stdin(Stdio::from(theirs))

@@ -1,6 +1,7 @@
 //! From settings to a running director, however its process was started; and what a reload changes.
 
 use std::os::fd::OwnedFd;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
@@ -9,7 +10,7 @@ use super::faults::{self, Subject};
 use super::log::Level;
 use super::state::SavedState;
 use super::{RunOptions, http, ring};
-use crate::control::{self, Control, Origin, Read, ReadAgain, Reload, Reloaded};
+use crate::control::{self, Control, Origin, Read, ReadAgain, Reload, Reloaded, SecretTargets};
 use crate::preflight::{self, Refused};
 use crate::signals::{self, ControlSource};
 use homing_director::director_tls::Certificates;
@@ -84,6 +85,7 @@ pub(super) fn direct(
         let failed = |error| Refused::environment(format!("the sandbox has no thread: {error}"));
         sandbox::enable().map_err(failed)?;
     }
+    let secrets = SecretTargets::of(&settings);
     let shared = SharedConfig::new(settings);
     let settings = shared.current();
     let own = Arc::new(Registry::new(shared.clone()));
@@ -139,7 +141,8 @@ pub(super) fn direct(
         names: ring::names(&settings),
         reload: Reload {
             read,
-            apply: Box::new(apply(level, http, adjust)),
+            apply: Rc::new(apply(level, http, adjust)),
+            secrets,
         },
     };
     control::run(control).map_err(Refused::environment)
@@ -215,7 +218,7 @@ fn apply(
     level: Level,
     http: Arc<ArcSwap<http_io::HttpCredentials>>,
     adjust: impl Fn(&mut Config),
-) -> impl FnMut(Read, &Config) -> Option<Reloaded> {
+) -> impl Fn(Read, &Config) -> Option<Reloaded> {
     move |read, current| {
         let mut new = match read {
             Ok(loaded) => {

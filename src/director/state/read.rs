@@ -106,7 +106,12 @@ fn ours(file: &File) -> Result<(), Unread> {
     if owner != 0 && owner != geteuid().as_raw() {
         return Err(Unread::Foreign(owner));
     }
-    if meta.mode() & 0o022 != 0 {
+    // Kubernetes gives the pod's `fsGroup` the right to write to each file of a volume, at every start.
+    let forbidden = match homing_net::container::has_no_root() {
+        true => 0o002,
+        false => 0o022,
+    };
+    if meta.mode() & forbidden != 0 {
         return Err(Unread::Open(meta.mode() & 0o7777));
     }
     Ok(())

@@ -11,6 +11,7 @@ use rustls::version::TLS13;
 use homing_api::http::tokens::Tokens;
 use homing_director::director_tls::Unusable;
 use homing_director::director_tls::certificates::{certified_key, read};
+use homing_net::container::is_mounted_secret;
 use homing_net::key_exchange::ServerConfigs;
 use homing_settings::{Certificate, Config};
 
@@ -48,7 +49,7 @@ fn tokens_of(file: &Path) -> Result<Tokens, Unusable> {
     let name = file.display();
     let bytes = read(TOKENS, file)?;
     let mode = std::fs::metadata(file).map_or(0, |it| it.mode());
-    if mode & 0o007 != 0 {
+    if mode & 0o007 != 0 && !is_mounted_secret(file) {
         let what = format!("{name}: all local users can access it: chmod o-rwx {name}");
         return Err(unusable(TOKENS, what));
     }

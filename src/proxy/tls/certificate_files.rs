@@ -171,7 +171,8 @@ fn expand(pair: &Certificate) -> Vec<Certificate> {
     let pair_of = |cert: PathBuf| {
         let name = cert.to_str()?.strip_prefix(before)?.strip_suffix(behind)?;
         let key = PathBuf::from(format!("{}{name}{}", key.0, key.1));
-        Some(Certificate { cert, key })
+        // A volume of Kubernetes has all its files again below `..data` and the like.
+        (!name.starts_with("..")).then_some(Certificate { cert, key })
     };
     paths
         .flatten()

@@ -10,6 +10,7 @@ use toml::de::{DeTable, DeValue};
 use super::brackets;
 use super::problem::Problems;
 use super::unknown::nearest;
+use super::variables;
 use crate::Config;
 use crate::grammar::items;
 use crate::grammar::kinds::Kind;
@@ -35,10 +36,11 @@ pub(crate) struct Document {
     pub(crate) tags: Vec<WrittenTag>,
 }
 
-/// Reads a text. An invalid value leaves its default in the configuration. `None` when it is not TOML.
+/// Reads a text. An invalid value leaves its default in the configuration. `None` when it is not TOML, or when a
+/// variable cannot be expanded.
 pub(crate) fn read(text: &str, problems: &mut Problems<'_>) -> Option<(Document, Config)> {
-    let (root, faults) = DeTable::parse_recoverable(text);
-    if !faults.is_empty() {
+    let (mut root, faults) = DeTable::parse_recoverable(text);
+    if !faults.is_empty() || !variables::expand(root.get_mut(), problems) {
         return None;
     }
     let (mut document, mut config) = (Document::default(), Config::unresolved());

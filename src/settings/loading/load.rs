@@ -5,7 +5,7 @@ use std::path::Path;
 use super::problem::{Problem, Problems};
 use super::resolve::{self, Sockets};
 use super::text_file::{self, TextFault};
-use super::{document, syntax};
+use super::{document, syntax, variables};
 use crate::listening::own_address;
 use crate::proxy::mail;
 use crate::schema::table;
@@ -93,6 +93,7 @@ pub fn parse(
     if settings.is_none() {
         syntax::tell(text, &wrong_value, &mut problems);
     }
+    variables::suggest_flag(&mut problems);
     problems.sort();
     match settings {
         Some(settings) if problems.errors.is_empty() => Ok(Loaded {

@@ -5,6 +5,7 @@
 //! | `load` | the entry points |
 //! | `text_file` | text files of users, read whole |
 //! | `document` | the first step: TOML to single values |
+//! | `variables` | `--expand-env`: variables of the environment in these values |
 //! | `resolve` | the second step: these values to a `Config` |
 //! | `problem` | what is wrong with a file, and where |
 //! | `syntax` | what makes a text no TOML |
@@ -19,3 +20,4 @@ pub(crate) mod resolve;
 pub(crate) mod syntax;
 pub mod text_file;
 pub(crate) mod unknown;
+pub(crate) mod variables;

@@ -1,6 +1,8 @@
 //! Commands that send one typed request: their arguments, and what they print.
 
 use std::num::NonZeroU32;
+use std::thread;
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
@@ -13,7 +15,13 @@ use crate::operator::{Done, connect};
 use homing_api::requests::{
     AddBan, ApiError, EndBan, Failback, Join, Leave, ListBans, TypedRequest,
 };
-use homing_wire::admin::Network;
+use homing_net::clock;
+use homing_wire::admin::{Command, MailSessionRow, Network};
+
+/// How often `leave --wait` lists the sessions.
+const LOOK_PAUSE: Duration = Duration::from_secs(1);
+/// How long after their time the last sessions may take to end. A backend gets 5 s to close.
+const CLOSING_TIME: Duration = Duration::from_secs(10);
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum RequestCommand {
@@ -54,6 +62,9 @@ pub(crate) struct LeaveArgs {
     /// Graceful: also end each session when it is idle, and the rest after this time, such as "10 min" or 600.
     #[arg(long, value_name = "TIME", value_parser = values::seconds)]
     gentle: Option<NonZeroU32>,
+    /// Return only when all sessions have ended, as a container's preStop hook must.
+    #[arg(long, requires = "gentle")]
+    wait: bool,
 }
 
 #[derive(Args, Debug)]
@@ -68,10 +79,7 @@ pub(crate) fn run(command: &RequestCommand) -> Done {
     match command {
         RequestCommand::Ban(args) => ban(args),
         RequestCommand::Failback(args) => failback(args),
-        RequestCommand::Leave(args) => {
-            let gentle = args.gentle.map(u32::from);
-            change_listeners(&args.common, Leave { gentle })
-        }
+        RequestCommand::Leave(args) => leave(args),
         RequestCommand::Join(common) => change_listeners(common, Join {}),
     }?;
     Ok(Outcome::default())
@@ -95,6 +103,39 @@ fn connect_to_proxy(common: &AdminOptions, does: &str) -> Result<Client, Failure
             "{}: only a Homing of this version or later {does}",
             client.place()
         ))),
+    }
+}
+
+fn leave(args: &LeaveArgs) -> Result<(), Failure> {
+    let gentle = args.gentle.map(u32::from);
+    change_listeners(&args.common, Leave { gentle })?;
+    match gentle.filter(|_| args.wait) {
+        Some(seconds) => await_last_session(&args.common, Duration::from_secs(seconds.into())),
+        None => Ok(()),
+    }
+}
+
+/// `gentle`: the time after which the proxy ends all sessions.
+fn await_last_session(common: &AdminOptions, gentle: Duration) -> Result<(), Failure> {
+    let mut client = connect(common)?;
+    let end = clock::mono().after(clock::nanos(gentle + CLOSING_TIME));
+    let all = Command::MailSessions {
+        user: None,
+        host: None,
+    };
+    loop {
+        // First, so that logins in progress become sessions.
+        thread::sleep(LOOK_PAUSE);
+        let left = client.rows::<MailSessionRow>(&all)?.len();
+        if left == 0 {
+            return Ok(());
+        }
+        if clock::mono() >= end {
+            return Err(Failure::temporary(format!(
+                "{}: the time is over, and sessions are left: {left}. `homing sessions` lists them",
+                client.place()
+            )));
+        }
     }
 }
 
