@@ -254,6 +254,7 @@ fn through_a_session() {
         login_timeout: limit,
         backend_timeout: limit,
         reconnects: 0,
+        backend_wait: Duration::ZERO,
         closes_on_failure: false,
         skips_smtp_auth: false,
     };

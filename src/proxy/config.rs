@@ -163,6 +163,12 @@ impl Service {
         self.haproxy != Haproxy::No && is_in(&self.config.haproxy_trusted_networks, ip)
     }
 
+    /// Whether the listener has several backends of its own, which stand in for each other.
+    pub fn has_spare_backends(&self) -> bool {
+        let pool = self.pool.as_ref();
+        pool.is_some_and(|pool| pool.addresses().count() > 1)
+    }
+
     /// Which auth service makes the timestamps of greetings. `None`: clients cannot use APOP.
     pub fn apop(&self) -> Option<&UnixAddress> {
         let is_offered = self.policy.protocol == Protocol::Pop3
@@ -499,6 +505,7 @@ impl ServiceBuilder {
                 login_timeout: LOGIN_TIMEOUT,
                 backend_timeout: BACKEND_TIMEOUT,
                 reconnects: RECONNECTS,
+                backend_wait: self.config.mail_backend_wait,
                 closes_on_failure: self.config.mail_close_on_failure,
                 skips_smtp_auth: protocol == Protocol::Submission
                     && self.link.any(|it| !it.mail_backend_smtp_auth),

@@ -305,6 +305,10 @@ declare_settings! {
     /// turn, for 30 s at most. 0: no limit.
     mail_backend_max_logins: usize = "500", Live, range(0, 1_000_000);
 
+    /// How long a login waits for a backend that refuses, resets or ignores connections, as during its restart. It
+    /// follows a failover or a move meanwhile. 0: it gets three more tries, a second apart.
+    mail_backend_wait: Duration = "30 s", Live, range(0, 120);
+
     /// Whether the connection of a mail client is closed without an answer if no backend can log it in now. For clients
     /// that ask for a new password after any answer.
     mail_close_on_failure: bool = "no", Live;

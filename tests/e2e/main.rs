@@ -11,6 +11,7 @@ mod cases;
 mod after_login;
 mod backend_haproxy;
 mod backend_kicks;
+mod backend_restart;
 mod backend_tls;
 mod behind_dovecot;
 mod brute_force;

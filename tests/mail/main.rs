@@ -8,6 +8,7 @@ mod auth;
 mod auth_server;
 mod authorities;
 mod backend_queue;
+mod backend_wait;
 mod balancers;
 mod bans;
 mod brute_force;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use super::{CanLogIn, Objection, RING};
+use super::{CanLogIn, HEALTH, Objection, RING};
 use crate::DelayReason;
-use crate::failures::{Reason, Recent};
+use crate::failures::{Reason, Recent, Trouble};
 use crate::words::counted;
 
 /// A login or a move that waits longer is stalled. An ordinary move takes a second or two.
@@ -31,6 +31,9 @@ impl WaitingLogins {
             Reason::TimedOut(DelayReason::Home) => ("the user's home is not confirmed", FAILURES),
             Reason::TimedOut(DelayReason::NotSynced | DelayReason::NotHandshaked) => {
                 ("the ring is not synced", RING)
+            }
+            Reason::Backend(Trouble::Connection) => {
+                ("the user's backend accepts no connections", HEALTH)
             }
             _ => ("the user's backend is not decided", RING),
         };

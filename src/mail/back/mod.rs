@@ -9,7 +9,7 @@ use super::backend_dialogue::{
 use super::dialogue::backend::{BackendQuirks, LoginContext, LoginDialogue, Outcome, StartTls};
 use super::origin::Origin;
 use super::sasl::{Credentials, encode};
-use super::text::shown;
+use super::text::{shown, strip_prefix_ignore_case};
 use super::{Protocol, Refusal, Secret};
 
 /// The dialogue with one backend.
@@ -20,6 +20,21 @@ pub struct BackendLogin {
     /// SCRAM: the client has answered no challenge yet.
     owes_proof: bool,
     is_over: bool,
+    is_turned_away: bool,
+}
+
+/// Whether this is how a server of some protocol greets while it shuts down or is full.
+fn turns_clients_away(error: &DialogueError) -> bool {
+    let DialogueError::Response {
+        awaited: Awaited::Greeting,
+        line,
+        ..
+    } = error
+    else {
+        return false;
+    };
+    let begins = |word: &str| strip_prefix_ignore_case(line, word.as_bytes()).is_some();
+    ["* BYE", "BYE", "-ERR", "421"].into_iter().any(begins)
 }
 
 impl BackendLogin {
@@ -48,6 +63,7 @@ impl BackendLogin {
             },
             dialogue: (protocol.descriptor().login)(),
             is_over: false,
+            is_turned_away: false,
         }
     }
 
@@ -60,6 +76,16 @@ impl BackendLogin {
     /// For what only the session knows.
     pub(crate) fn context(&mut self) -> &mut LoginContext {
         &mut self.login
+    }
+
+    /// Whether the backend still owes its greeting.
+    pub(crate) fn awaits_greeting(&self) -> bool {
+        self.login.backend.awaits_greeting()
+    }
+
+    /// Whether the backend's greeting has said that it takes no clients for now.
+    pub(crate) fn is_turned_away(&self) -> bool {
+        self.is_turned_away
     }
 
     /// Takes what the backend has sent.
@@ -95,7 +121,10 @@ impl BackendLogin {
                     }
                     outcome => outcome.map(|outcome| self.redact(outcome, &line)),
                 },
-                Err(error) => Some(self.failure(&error)),
+                Err(error) => {
+                    self.is_turned_away = turns_clients_away(&error);
+                    Some(self.failure(&error))
+                }
             };
             let Some(mut outcome) = outcome else {
                 continue;

@@ -335,6 +335,11 @@ impl BackendDialogue {
         self.awaited() == Some(Awaited::Capabilities) && !self.lacks_tls()
     }
 
+    /// Whether the backend still owes its greeting.
+    pub(crate) fn awaits_greeting(&self) -> bool {
+        self.awaited() == Some(Awaited::Greeting)
+    }
+
     /// Never sends STARTTLS: the connection has TLS from the first byte, or is to have none.
     pub fn forgo_starttls(&mut self) {
         self.starttls = StartTls::Never;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Event, Session, Stage};
+use super::{Event, Login, Session, Stage};
 use crate::log::Ended;
 
 /// A reader that goes sooner has changed its mind. One that goes later was not served.
@@ -15,7 +15,8 @@ impl Session {
         if std::mem::replace(&mut self.is_half_closed, true) {
             return;
         }
-        let waited = self.asked().and_then(|since| now.checked_sub(since));
+        let since = self.login.as_ref().map(Login::waits_since);
+        let waited = since.and_then(|since| now.checked_sub(since));
         let is_held = matches!(self.stage, Stage::Held(true));
         match waited.is_some_and(|waited| waited < LONG_WAIT) && !is_held {
             true => self.read(now),
@@ -39,7 +40,11 @@ impl Session {
                 | Stage::Judging(_)
                 | Stage::Refusing(..)
         );
-        let since = self.login.as_ref().filter(|_| waits).map(|it| it.since);
+        let since = self
+            .login
+            .as_ref()
+            .filter(|_| waits)
+            .map(Login::waits_since);
         let after = since.map_or(Duration::ZERO, |since| now.saturating_sub(since));
         if after >= LONG_WAIT {
             self.events.push(Event::GivenUp {

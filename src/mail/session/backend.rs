@@ -23,6 +23,11 @@ impl Session {
         self.manner = manner;
     }
 
+    /// Whether the last backend that was connected has got a PROXY header with the client's address.
+    pub fn speaks_as_client(&self) -> bool {
+        self.manner.speaks_as_client
+    }
+
     /// The connection to the backend is there, with TLS if it begins with the first byte.
     pub fn connected(&mut self) {
         let (Stage::Connecting, Some(login)) = (&self.stage, &self.login) else {
@@ -102,7 +107,13 @@ impl Session {
         let Some(outcome) = outcome else {
             return;
         };
+        let is_turned_away = back.is_turned_away();
         match outcome {
+            Outcome::Failed { trouble, why, .. } if is_turned_away => {
+                self.hang_up();
+                self.is_turned_away = true;
+                self.wait_for_backend(why, trouble, now);
+            }
             Outcome::StartTls => self.actions.push_back(Action::BackendTls),
             Outcome::Challenge(text) => self.ask_reader(&text, now),
             Outcome::Accepted(welcome, rest) => self.claim(welcome, rest, now),

@@ -141,6 +141,7 @@ impl Session {
             place: None,
             since: now,
             reconnects: 0,
+            wait: None,
             detours: 0,
             challenges: 0,
             alerts: Vec::new(),

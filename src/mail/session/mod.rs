@@ -42,6 +42,7 @@ mod home;
 mod penalties;
 mod provokable;
 mod proxied;
+mod waiting;
 
 /// What all sessions of a listener have in common.
 #[derive(Clone, Debug)]
@@ -60,6 +61,8 @@ pub struct Policy {
     pub backend_timeout: Duration,
     /// How many more tries there are.
     pub reconnects: u8,
+    /// How long a login waits for a backend that is absent. Zero: it gets the usual tries.
+    pub backend_wait: Duration,
     /// A reader that no backend can log in reads nothing: its connection is closed.
     pub closes_on_failure: bool,
     /// A submission backend gets the name of a checked user by XCLIENT, and no password. [`BackendManner`] may exempt it.
@@ -168,6 +171,8 @@ struct Login {
     place: Option<Destination>,
     since: Duration,
     reconnects: u8,
+    /// `None`: no backend was absent.
+    wait: Option<Box<waiting::Wait>>,
     detours: u8,
     /// How often a backend has asked the reader something. No other one can use the answers.
     challenges: u8,
@@ -194,6 +199,8 @@ pub struct Session {
     is_abandoned: bool,
     /// The reader sends nothing more, and may still read.
     is_half_closed: bool,
+    /// See [`Session::take_turned_away`].
+    is_turned_away: bool,
     manner: BackendManner,
     /// What the backend has sent behind its OK. The client gets it with the answer.
     behind_welcome: Secret,
@@ -223,6 +230,7 @@ impl Session {
             is_last: false,
             is_abandoned: false,
             is_half_closed: false,
+            is_turned_away: false,
             manner: BackendManner::default(),
             behind_welcome: Secret::default(),
             actions: VecDeque::new(),
@@ -305,7 +313,7 @@ impl Session {
                     self.events.push(Event::Started {
                         backend: login.place.map(|place| place.address),
                         after: now.saturating_sub(login.since),
-                        reconnects: login.reconnects,
+                        reconnects: login.failed_tries(),
                     });
                 }
                 self.back = None;
@@ -347,6 +355,10 @@ impl Session {
         if self.deadline().is_none_or(|deadline| now < deadline) {
             return;
         }
+        if self.is_parked() {
+            self.hang_up();
+            return self.end_wait(Connection, now);
+        }
         match std::mem::replace(&mut self.stage, Stage::Over) {
             Stage::Over => {}
             Stage::Pausing(until) if now >= until => self.check_or_place(now),
@@ -379,6 +391,7 @@ impl Session {
             | Stage::Answering(_)
             | Stage::Held(_) => None,
             Stage::Pausing(until) | Stage::Refusing(until, _) => Some(*until),
+            Stage::Connecting if self.is_parked() => self.parked_until(),
             _ => self
                 .login
                 .as_ref()
@@ -471,6 +484,7 @@ impl Session {
     fn dial(&mut self, place: Destination) {
         if let Some(login) = &mut self.login {
             login.place = Some(place);
+            login.unpark();
             self.stage = Stage::Connecting;
             self.actions.push_back(Action::Dial(place));
         }
@@ -518,7 +532,7 @@ impl Session {
             backend: login.place.map(|place| place.address),
             trouble: kind,
             why,
-            attempt: login.reconnects,
+            attempt: login.failed_tries(),
         });
         self.stage = Stage::Pausing(now + RETRY_AFTER);
     }

@@ -57,6 +57,7 @@ fn session_with(protocol: Protocol, mechanisms: Vec<Mechanism>, is_trusted: bool
         login_timeout: at(180),
         backend_timeout: at(30),
         reconnects: 3,
+        backend_wait: Duration::ZERO,
         closes_on_failure: false,
         skips_smtp_auth: false,
     };

@@ -1,4 +1,5 @@
-//! Backends that this proxy cannot connect to. Logins there fail at once, so that their clients try another proxy.
+//! Backends that this proxy cannot connect to. After `mail_backend_wait` logins there fail at once, so that their
+//! clients try another proxy.
 //!
 //! A timeout of one connection only raises a suspicion. The probe thread decides by a connection of its own, and tries
 //! until the backend answers again. A backend that is slow still completes the TCP handshake.
@@ -32,6 +33,8 @@ pub struct Unreachable {
     /// Each with the last time that a login or a session has needed it.
     suspects: Mutex<BTreeMap<BackendService, Mono>>,
     confirmed: ArcSwap<BTreeSet<BackendService>>,
+    /// When each of them was confirmed.
+    confirmed_at: Mutex<BTreeMap<BackendService, Mono>>,
 }
 
 /// Whether this error of a connection says that packets get no answer.
@@ -116,6 +119,14 @@ impl Unreachable {
         is_confirmed
     }
 
+    /// Since when [`Unreachable::contains`] has held for this backend.
+    pub(crate) fn since(&self, backend: BackendService) -> Option<Mono> {
+        if !self.contains(backend) {
+            return None;
+        }
+        self.confirmed_at.lock().get(&backend).copied()
+    }
+
     /// Packets to this backend got no answer.
     pub(crate) fn suspect(&self, backend: BackendService) {
         let mut suspects = self.suspects.lock();
@@ -136,9 +147,20 @@ impl Unreachable {
         let silent: BTreeSet<BackendService> = failures.keys().copied().collect();
         let is_cleared = |it: &BackendService| suspects.contains(it) && !silent.contains(it);
         self.suspects.lock().retain(|it, _| !is_cleared(it));
+        {
+            let mut times = self.confirmed_at.lock();
+            times.retain(|backend, _| silent.contains(backend));
+            for backend in &silent {
+                times.entry(*backend).or_insert(now);
+            }
+        }
+        let grace = match link.config().mail_backend_wait.as_secs() {
+            0 => String::new(),
+            seconds => format!(". For the first {seconds} s they wait (mail_backend_wait)"),
+        };
         let before = self.confirmed.swap(silent.clone().into());
         for backend in silent.difference(&before) {
-            tracing::error!("{}", failure_message(*backend, failures[backend]));
+            tracing::error!("{}{grace}", failure_message(*backend, failures[backend]));
         }
         for backend in before
             .difference(&silent)

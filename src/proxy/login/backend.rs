@@ -18,6 +18,7 @@ use super::state::{Login, LoginEnd};
 use crate::backend::link::Caller;
 use crate::backend::unreachable::is_silence;
 use crate::connection::buffers::{Side, Width};
+use crate::limits::backend_turns::Contact;
 use crate::worker::context::SessionContext;
 use crate::worker::token::Token;
 
@@ -39,7 +40,7 @@ impl Login {
 
     /// Connects to a place that is confirmed, or waits in that backend's queue.
     pub(super) fn connect(&mut self, place: Destination, context: &mut SessionContext<'_>) {
-        if context.link.registry.unreachable.contains(place.address) {
+        if self.is_given_up(place, context) {
             let why = "connection failed: this proxy cannot reach the backend";
             // A listener's own backends stand in for each other.
             return match self.client.service.pool {
@@ -51,7 +52,15 @@ impl Login {
                     .fail(why, BackendFailureKind::Connection, context.time()),
             };
         }
-        match self.queue.ask(place, self.client.token(), context) {
+        let admission = self.queue.ask(place, self.client.token(), context);
+        if admission != BackendAdmission::Parked {
+            self.session.unpark(context.time());
+        }
+        match admission {
+            BackendAdmission::Parked => {
+                self.session.park();
+                self.password.step_aside();
+            }
             BackendAdmission::AtOnce => self.dial(place, context),
             BackendAdmission::AfterWait => {
                 self.session.leave_queue(context.time());
@@ -64,6 +73,17 @@ impl Login {
             // It keeps the turn at the password check now, or it would lose each turn while it waits for the other.
             BackendAdmission::Waits { is_first: false } => {}
         }
+    }
+
+    /// Whether this proxy has not reached the backend for longer than a restart may take. Another proxy may reach it.
+    fn is_given_up(&self, place: Destination, context: &SessionContext<'_>) -> bool {
+        let service = &self.client.service;
+        let patience = match service.has_spare_backends() {
+            true => 0,
+            false => nanos(service.policy.backend_wait),
+        };
+        let since = context.link.registry.unreachable.since(place.address);
+        since.is_some_and(|since| context.now.since(since) >= patience)
     }
 
     fn dial(&mut self, place: Destination, context: &mut SessionContext<'_>) {
@@ -98,7 +118,11 @@ impl Login {
             }
             Err(DialError::Io(error)) => {
                 let why = format!("connection failed: {error}");
-                self.backend_lost(why, BackendFailureKind::Connection, context);
+                match is_silence(&error) || error.kind() == io::ErrorKind::ConnectionRefused {
+                    true => self.backend_absent(why, context),
+                    // This proxy lacks descriptors or its source address.
+                    false => self.backend_lost(why, BackendFailureKind::Connection, context),
+                }
             }
         }
     }
@@ -141,7 +165,14 @@ impl Login {
         }
         match input.plain {
             Ok(plain) if plain.is_empty() => {}
-            Ok(plain) => self.session.from_backend(&plain, context.time()),
+            Ok(plain) => {
+                self.session.from_backend(&plain, context.time());
+                if self.session.take_turned_away() {
+                    self.note_absence(context);
+                } else if !self.session.awaits_greeting() {
+                    self.queue.note(Contact::Greeted);
+                }
+            }
             Err(fault) if fault.kind() == TlsErrorKind::UntrustedPeer => {
                 *handshake = None;
                 self.session
@@ -172,7 +203,29 @@ impl Login {
             Some(error) => format!("connection failed: {error}"),
             None => "connection closed by the backend".to_owned(),
         };
-        self.backend_lost(why, BackendFailureKind::Connection, context);
+        match self.session.awaits_greeting() {
+            true => self.backend_absent(why, context),
+            false => self.backend_lost(why, BackendFailureKind::Connection, context),
+        }
+    }
+
+    /// Leaves a backend that has not greeted. The dialogue waits for it, as `mail_backend_wait` says.
+    fn backend_absent(&mut self, why: String, context: &mut SessionContext<'_>) {
+        self.note_absence(context);
+        self.hang_up(context.io);
+        self.session.backend_absent(why, context.time());
+    }
+
+    /// Lets the other logins of the backend wait too. Not where they have another backend to try, or where the backend
+    /// has had a PROXY header: it may reject only this client's address.
+    fn note_absence(&mut self, context: &SessionContext<'_>) {
+        let service = &self.client.service;
+        let may_concern_client = !self.session.is_connecting() && self.session.speaks_as_client();
+        let waits = !service.policy.backend_wait.is_zero() && !service.has_spare_backends();
+        if waits && !may_concern_client {
+            self.queue.note(Contact::Absent(context.now));
+        }
+        self.password.step_aside();
     }
 
     /// Leaves the backend. The dialogue tries again after a pause, or gives up.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use homing_mail::session::{Destination, Session};
 
-use crate::limits::backend_turns::BackendTurn;
+use crate::limits::backend_turns::{BackendTurn, Contact, TurnState};
 use crate::worker::context::SessionContext;
 use crate::worker::link::ThreadCommand;
 use crate::worker::token::Token;
@@ -18,6 +18,8 @@ pub(super) enum BackendAdmission {
     AfterWait,
     /// It waits. `is_first`: no wait of this login has ended with its turn before.
     Waits { is_first: bool },
+    /// It waits, since the backend is absent.
+    Parked,
 }
 
 /// Where a login stands with `mail_backend_max_logins`.
@@ -40,18 +42,21 @@ impl BackendQueue {
         client: Token,
         context: &SessionContext<'_>,
     ) -> BackendAdmission {
-        if self.turn.is_none() {
+        let turn = self.turn.get_or_insert_with(|| {
             let turns = &context.link.registry.backend_turns;
             let first_asked = *self.since.get_or_insert(context.now.0);
-            self.turn = BackendTurn::take(turns, place.address, first_asked, || {
+            BackendTurn::take(turns, place.address, first_asked, context.now, || {
                 let mailbox = Arc::clone(&context.link.commands);
                 Box::new(move || mailbox.send(ThreadCommand::Wake(client)))
-            });
-        }
-        if self.turn.as_mut().is_some_and(BackendTurn::is_waiting) {
+            })
+        });
+        let state = turn.poll(context.now);
+        if state != TurnState::Running {
             self.waits_for = Some(place);
-            return BackendAdmission::Waits {
-                is_first: !self.has_had_turn,
+            let is_first = !self.has_had_turn;
+            return match state {
+                TurnState::Parked => BackendAdmission::Parked,
+                _ => BackendAdmission::Waits { is_first },
             };
         }
         if self.waits_for.take().is_none() {
@@ -64,6 +69,13 @@ impl BackendQueue {
     /// The backend for whose turn `session` waits.
     pub fn waits_for(&self, session: &Session) -> Option<Destination> {
         self.waits_for.filter(|_| session.is_connecting())
+    }
+
+    /// Tells the other logins of the backend what this one has met there.
+    pub fn note(&mut self, contact: Contact) {
+        if let Some(turn) = &mut self.turn {
+            turn.note(contact);
+        }
     }
 
     /// The login has left its backend, or that backend's queue.

@@ -85,12 +85,16 @@ impl Login {
 
     /// Its timer has expired. The waits that the dialogue does not know of end first, so that the log names the cause.
     pub fn tick(&mut self, context: &mut SessionContext<'_>) -> ControlFlow<LoginEnd> {
+        // A failover sends no kick for a user who is not in the table yet.
+        if self.session.is_parked() && context.knows_homes && self.is_misplaced(context) {
+            return self.follow_user(context);
+        }
         let now = context.time();
         let is_overdue = self
             .session
             .deadline()
             .is_some_and(|deadline| now >= deadline);
-        if is_overdue && self.is_in_backend_queue() {
+        if is_overdue && self.is_in_backend_queue() && !self.session.is_parked() {
             let limit = context.link.registry.backend_turns.limit();
             let why = format!(
                 "timed out in the queue for this backend: it is too slow for mail_backend_max_logins = {limit}"

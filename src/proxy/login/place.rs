@@ -39,6 +39,7 @@ impl Login {
             self.session.claimed(Claim::Moving, context.time());
             return self.drive(context);
         }
+        self.session.unpark(context.time());
         let old_backend = self.session.backend();
         if context.knows_homes
             && let UserBackend::At(home) = route::place(

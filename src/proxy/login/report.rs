@@ -46,16 +46,19 @@ impl Login {
         }
     }
 
-    /// Counts the login for the status while it has waited for its user's place for more than [`LONG_WAIT`]. A wait
-    /// for the backend's answer is not counted: a wrong password causes that too.
+    /// Counts the login for the status while it has waited for its user's place, or for an absent backend, for more
+    /// than [`LONG_WAIT`]. A wait for the backend's answer is not counted: a wrong password causes that too.
     pub(super) fn report_wait(&mut self, context: &mut SessionContext<'_>) {
         let is_long = |asked| context.time().saturating_sub(asked) > LONG_WAIT;
-        if self.undecided.is_none() || !self.session.asked().is_some_and(is_long) {
+        let reason = if self.session.absence_since().is_some_and(is_long) {
+            Reason::Backend(Trouble::Connection)
+        } else if self.undecided.is_some() && self.session.asked().is_some_and(is_long) {
+            let obstacle = self.obstacle(&self.client.service, context.placement);
+            obstacle.unwrap_or(Reason::Backend(Trouble::Placement))
+        } else {
             self.stalled = None;
             return;
-        }
-        let obstacle = self.obstacle(&self.client.service, context.placement);
-        let reason = obstacle.unwrap_or(Reason::Backend(Trouble::Placement));
+        };
         if self.stalled.as_ref().map(|guard| guard.reason()) != Some(reason) {
             let counts = &context.link.registry.waiting_logins;
             self.stalled = reason.is_ours().then(|| counts.enter(reason));

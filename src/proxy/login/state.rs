@@ -35,6 +35,9 @@ use crate::worker::token::Token;
 /// While this many bytes wait for the client, nothing more is read from it. Answers before the login are short.
 const MAX_WAITING: usize = 4 * 1024;
 
+/// How often a login that waits for an absent backend looks whether a probe is due, or its user has another backend.
+const PARKED_INTERVAL: u64 = Mono::SECOND / 2;
+
 /// How a login ends.
 pub(crate) enum LoginEnd {
     /// The backend has accepted the user, whose place is claimed: the relay begins.
@@ -161,6 +164,11 @@ impl Login {
         self.queue.waits_for(&self.session).is_some()
     }
 
+    /// Whether it leaves its slot to others, since its backend is busy or absent.
+    pub fn is_set_aside(&self) -> bool {
+        self.is_in_backend_queue() || self.session.absence_since().is_some()
+    }
+
     /// What it waits for, which decides how soon it must make room.
     pub fn waits_for(&self) -> WaitsFor {
         if self.is_queued(Side::Client) || self.is_queued(Side::Backend) {
@@ -178,7 +186,10 @@ impl Login {
         if self.undecided.is_some() || self.password.waits_for_turn() {
             return soon;
         }
-        let latest = now.after(nanos(BUSY_CHECK_INTERVAL));
+        let latest = match self.session.is_parked() {
+            true => now.after(PARKED_INTERVAL),
+            false => now.after(nanos(BUSY_CHECK_INTERVAL)),
+        };
         let deadline = self.session.deadline();
         deadline.map_or(latest, |deadline| Mono(nanos(deadline)).clamp(soon, latest))
     }

@@ -296,8 +296,7 @@ impl Registry {
         write_reset_metrics(out);
         let known = self.counts.trust().into_keys().map(|ip| (ip, 0));
         let waiting: BTreeMap<_, _> = known.chain(self.backend_turns.waiting()).collect();
-        let help =
-            "Logins that wait for their turn at the backend, because of mail_backend_max_logins.";
+        let help = "Logins that wait for their turn at the backend, because of mail_backend_max_logins or mail_backend_wait.";
         out.family("homing_mail_backend_logins_waiting", Kind::Gauge, help);
         let waiting = waiting.into_iter().take(BACKENDS_MAX);
         out.samples("backend", waiting.map(|(ip, count)| (ip_text(ip), count)));

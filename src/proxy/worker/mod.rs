@@ -491,7 +491,7 @@ impl Worker {
         conn.account(&**io, budget);
         if let Some(waits_for) = waits_for {
             self.login_slots
-                .set_aside(key, conn.as_login().is_some_and(Login::is_in_backend_queue));
+                .set_aside(key, conn.as_login().is_some_and(Login::is_set_aside));
             let is_heavy = conn
                 .client_mut()
                 .is_some_and(|client| client.buffers.is_heavy_login());

@@ -102,6 +102,7 @@ impl Scene {
             login_timeout: LOGIN_TIMEOUT,
             backend_timeout: Duration::from_secs(30),
             reconnects: 3,
+            backend_wait: Duration::ZERO,
             closes_on_failure: has(4),
             skips_smtp_auth: false,
         };

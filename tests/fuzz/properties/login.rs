@@ -236,6 +236,7 @@ fn policy(protocol: Protocol, is_checked: bool) -> Policy {
         login_timeout: Duration::from_secs(180),
         backend_timeout: Duration::from_secs(30),
         reconnects: 0,
+        backend_wait: Duration::ZERO,
         closes_on_failure: false,
         skips_smtp_auth: false,
     }

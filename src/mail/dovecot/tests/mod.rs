@@ -61,6 +61,7 @@ impl Scene {
             login_timeout: Duration::from_secs(180),
             backend_timeout: Duration::from_secs(30),
             reconnects: 3,
+            backend_wait: Duration::ZERO,
             closes_on_failure: false,
             skips_smtp_auth: false,
         };
