@@ -151,6 +151,12 @@ fn describe_backends(settings: &Config, file: &Path, starts: bool) {
             .iter()
             .for_each(|it| note(&format!(" of the tag {it}"))),
     }
+    for listener in &settings.listeners {
+        if listener.mail_backend_haproxy == Some(true) && !settings.mail_backend_haproxy {
+            let place = settings::place_text(&listener.place);
+            note(&format!(" of the listener at {place}"));
+        }
+    }
     if serves_mail(settings) && !starts {
         trust_remarks(settings, file)
             .iter()

@@ -153,6 +153,10 @@ pub(super) struct Service {
     /// The system's, read at the start: a mail thread reads no file.
     pub time_zone: TimeZone,
     pub haproxy: Haproxy,
+    /// Whether its logins begin with a PROXY header; `None`: as the backend's link says.
+    pub backend_haproxy: Option<bool>,
+    /// All extra headers for an auth server.
+    pub auth_headers: Secret,
     pub client_certificate: CertificateDemand,
     pub faulty_balancers: Arc<FaultyBalancers>,
 }
@@ -478,7 +482,9 @@ impl ServiceBuilder {
                 // Auth may not have been asked yet.
                 (passed, !own.is_empty() || self.passed.is_empty())
             }
-            // It can be told passwords alone.
+            PasswordCheck::Server(_) if self.config.mail_auth_oauth2 => {
+                (vec![Mechanism::XOauth2, Mechanism::OauthBearer], true)
+            }
             PasswordCheck::Server(_) => (Vec::new(), true),
         };
         let unlisted = match &self.password_check {
@@ -518,6 +524,8 @@ impl ServiceBuilder {
             config: Arc::clone(&self.config),
             time_zone: self.time_zone.clone(),
             haproxy: spec.haproxy,
+            backend_haproxy: spec.backend_haproxy,
+            auth_headers: self.password_check.headers_with(&spec.auth_headers),
             client_certificate: spec.client_certificate,
             faulty_balancers: Arc::clone(&self.faulty_balancers),
             password_check: self.password_check.clone(),

@@ -215,6 +215,13 @@ declare_settings! {
     /// proxy. It is read again at every reload.
     mail_auth_header_file: Option<PathBuf> = "", Live;
 
+    /// Whether Auth-Server and Auth-Port in the auth server's answers are ignored, so that Homing places every user.
+    mail_auth_ignore_server: bool = "no", Live;
+
+    /// Whether clients are offered XOAUTH2 and OAUTHBEARER with an auth server. It gets the token in Auth-Pass, as from
+    /// freenginx.
+    mail_auth_oauth2: bool = "no", Live;
+
     /// An auth server on another machine must be https://. no: passwords may cross the network in clear text, and
     /// anyone who reads them there can use them.
     mail_auth_tls_required: bool = "yes", Live;
@@ -274,7 +281,7 @@ declare_settings! {
 
     /// Connections of the proxy to backends begin with a PROXY header of version 2, which names the client:
     /// for backends that learn it in no other way, as Stalwart's. Every backend must expect it (Dovecot: haproxy =
-    /// yes).
+    /// yes). A listener can have its own value.
     mail_backend_haproxy: bool = "no", Live, per_tag();
 
     /// Source addresses for connections to backends, used round robin. Each allows some 28,000 connections to one

@@ -251,6 +251,10 @@ pub struct Listener {
     pub ssl_options: Option<SslOptions>,
     /// Backends of this listener alone; empty: those of the director.
     pub backends: Vec<OwnBackend>,
+    /// Its own `mail_backend_haproxy`; `None`: that of the backend's tag, or the global one.
+    pub mail_backend_haproxy: Option<bool>,
+    /// Further headers for the auth server, each as `NAME: VALUE`.
+    pub mail_auth_headers: Vec<String>,
 }
 
 impl Listener {
@@ -268,6 +272,8 @@ impl Listener {
             client_certificate: CertificateDemand::No,
             ssl_options: None,
             backends: Vec::new(),
+            mail_backend_haproxy: None,
+            mail_auth_headers: Vec::new(),
         }
     }
 }

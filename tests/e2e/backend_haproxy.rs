@@ -7,21 +7,31 @@ use crate::rig::{
 };
 
 /// Without a header a backend would see the proxy's own address.
-const NAMED: &str = "mail_backend_haproxy = true\nlogin_source_ips = \"@ADDRESS@\"\n";
+const SOURCE: &str = "login_source_ips = \"@ADDRESS@\"\n";
 
 #[test]
 fn backends_learn_the_clients_address_by_a_header_23() {
-    is_named(ALL_23, BY_EPOLL);
+    is_named(ALL_23, &format!("mail_backend_haproxy = true\n{BY_EPOLL}"));
 }
 
 #[test]
 fn backends_learn_the_clients_address_by_a_header_24() {
-    is_named(ALL_24, BY_DEFAULT);
+    is_named(
+        ALL_24,
+        &format!("mail_backend_haproxy = true\n{BY_DEFAULT}"),
+    );
+}
+
+#[test]
+fn each_listener_can_ask_for_the_header() {
+    let table = "[[listener]]\n";
+    let with_key = format!("{table}mail_backend_haproxy = true\n");
+    is_named(ALL_24, &BY_DEFAULT.replace(table, &with_key));
 }
 
 fn is_named(case: Case, settings: &str) {
     let spec = TierSpec {
-        director_settings: format!("{NAMED}{settings}").leak(),
+        director_settings: format!("{SOURCE}{settings}").leak(),
         backend_haproxy: true,
         ..TierSpec::new(
             case.homing(DirectorPlacement::SystemdLike),

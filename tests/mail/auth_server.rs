@@ -20,6 +20,9 @@ use crate::stage::{Ground, Stage, lone, open_to_all, order};
 /// Longer than it takes Homing to look after all sessions.
 const ROUND: Duration = Duration::from_secs(2);
 
+/// `{"status":"invalid_token"}`
+pub const SASL_ERROR: &str = "eyJzdGF0dXMiOiJpbnZhbGlkX3Rva2VuIn0=";
+
 /// The server. Its threads end with their connections, and with the test program.
 #[derive(Clone, Default)]
 pub struct Server {
@@ -63,6 +66,13 @@ impl Server {
                 let (ip, port) = (place.ip(), place.port());
                 format!("Auth-Status: OK\r\nAuth-Server: {ip}\r\nAuth-Port: {port}\r\n")
             }
+            (Some(user), _) if user.starts_with("mailu") => {
+                "Auth-Status: OK\r\nAuth-Server: 127.0.0.1\r\nAuth-Port: 1\r\n".to_owned()
+            }
+            (_, Some("valid")) => "Auth-Status: OK\r\nAuth-Pass: secret\r\n".to_owned(),
+            (_, Some("expired")) => format!(
+                "Auth-Status: Invalid token\r\nAuth-Wait: 1\r\nAuth-Error-SASL: {SASL_ERROR}\r\n"
+            ),
             (_, Some("secret")) => "Auth-Status: OK\r\n".to_owned(),
             _ => "Auth-Status: Invalid login or password\r\nAuth-Wait: 1\r\n".to_owned(),
         };
@@ -84,7 +94,7 @@ impl Server {
     }
 
     /// Its port on loopback.
-    fn on_tcp(&self, tls: Option<Arc<ServerConfig>>) -> u16 {
+    pub fn on_tcp(&self, tls: Option<Arc<ServerConfig>>) -> u16 {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
         let server = self.clone();

@@ -43,6 +43,7 @@ mod mechanisms;
 mod memory;
 mod migration;
 mod names;
+mod nginx_stacks;
 mod noon;
 mod orderly_close;
 mod parser_volume;

@@ -13,7 +13,7 @@ use super::dialogue::backend::BackendQuirks;
 use super::log::unproven;
 use super::origin::{ClientCertificate, Suite};
 use super::outbound::{LineEnd, UnsafeLine, write_line};
-use super::sasl::{Credentials, Mechanism, Proof};
+use super::sasl::{Credentials, Mechanism, Proof, decode, encode};
 use super::text::clean;
 use super::{Protocol, Refusal, Secret, denial};
 
@@ -52,6 +52,26 @@ pub fn headers(text: &str) -> Result<Secret, String> {
     Ok(all)
 }
 
+/// The `common` headers from [`headers`], and the `own` ones of a listener, which replace those of the same name. An
+/// invalid one is left out.
+pub fn merge_headers(common: &[u8], own: &[String]) -> Secret {
+    let is_replaced = |line: &[u8]| {
+        let name = line.split(|&byte| byte == b':').next().unwrap_or_default();
+        let mut own_names = own.iter().filter_map(|header| header.split(':').next());
+        own_names.any(|own_name| own_name.as_bytes().eq_ignore_ascii_case(name))
+    };
+    let mut all = Secret::default();
+    for line in common.split_inclusive(|&byte| byte == b'\n') {
+        if !is_replaced(line) {
+            append(&mut all, line);
+        }
+    }
+    for line in own.iter().flat_map(|header| headers(header)) {
+        append(&mut all, &line);
+    }
+    all
+}
+
 /// An auth server.
 #[derive(Clone, Copy, Debug)]
 pub struct Server<'s> {
@@ -66,8 +86,8 @@ pub struct Server<'s> {
 /// Why an auth server is not asked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RequestError {
-    /// The protocol has no header for a token or a proof.
-    #[error("it supports only password logins")]
+    /// The protocol has no header for a proof.
+    #[error("it supports only logins by password or token")]
     NoPassword,
     /// A header would have started another one.
     #[error(transparent)]
@@ -84,9 +104,8 @@ pub fn request(
     credentials: &Credentials,
     attempt: u32,
 ) -> Result<Secret, RequestError> {
-    let Proof::Password(password) = &credentials.proof else {
-        return Err(RequestError::NoPassword);
-    };
+    let password = secret_of(credentials).ok_or(RequestError::NoPassword)?;
+    let method = credentials.backend_mechanism().name().to_ascii_lowercase();
     let origin = &about.origin;
     let mut request = Secret::default();
     let first = [b"GET ", server.path.as_bytes(), b" HTTP/1.0"];
@@ -99,7 +118,7 @@ pub fn request(
         )
     };
     header("Host", server.host.as_bytes())?;
-    header("Auth-Method", b"plain")?;
+    header("Auth-Method", method.as_bytes())?;
     header("Auth-User", &escaped(&credentials.user))?;
     header("Auth-Pass", &escaped(password))?;
     let protocol = match about.protocol {
@@ -145,6 +164,14 @@ pub fn request(
     Ok(request)
 }
 
+/// What `Auth-Pass` carries: a password, or a bearer token.
+fn secret_of(credentials: &Credentials) -> Option<&[u8]> {
+    match &credentials.proof {
+        Proof::Password(password) => Some(password),
+        _ => credentials.token(),
+    }
+}
+
 /// As nginx writes names and passwords: a percent sign and two digits for blanks, percent signs and control characters.
 fn escaped(text: &[u8]) -> Secret {
     const DIGITS: &[u8; 16] = b"0123456789ABCDEF";
@@ -171,10 +198,30 @@ struct Said<'h> {
     port: Option<&'h [u8]>,
     user: Option<&'h [u8]>,
     pass: Option<&'h [u8]>,
+    /// For a token alone: the error of RFC 7628, in base64.
+    sasl_error: Option<&'h [u8]>,
 }
 
 /// Reads an answer to a login with these credentials. `None`: its head is not whole.
 pub fn read(answer: &[u8], asked: &Credentials, protocol: Protocol) -> Option<Verdict> {
+    read_ignoring(&[], answer, asked, protocol)
+}
+
+/// As [`read`], but the answer cannot name the user's backend or its port.
+pub fn read_without_server(
+    answer: &[u8],
+    asked: &Credentials,
+    protocol: Protocol,
+) -> Option<Verdict> {
+    read_ignoring(&["auth-server", "auth-port"], answer, asked, protocol)
+}
+
+fn read_ignoring(
+    ignored: &[&str],
+    answer: &[u8],
+    asked: &Credentials,
+    protocol: Protocol,
+) -> Option<Verdict> {
     let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
     let mut response = httparse::Response::new(&mut headers);
     let failed = |why: String| Verdict::Failed(format!("the auth server's answer {why}"));
@@ -188,6 +235,7 @@ pub fn read(answer: &[u8], asked: &Credentials, protocol: Protocol) -> Option<Ve
     for header in response.headers.iter() {
         let value = header.value.trim_ascii();
         match header.name.to_ascii_lowercase().as_str() {
+            name if ignored.contains(&name) => {}
             "auth-status" => said.status = Some(value),
             "auth-wait" => said.wait = seconds(value),
             "auth-error-code" => said.code = Some(value),
@@ -195,6 +243,7 @@ pub fn read(answer: &[u8], asked: &Credentials, protocol: Protocol) -> Option<Ve
             "auth-port" => said.port = Some(value),
             "auth-user" => said.user = Some(value),
             "auth-pass" => said.pass = Some(value),
+            "auth-error-sasl" if asked.token().is_some() => said.sasl_error = Some(value),
             _ => {}
         }
     }
@@ -237,11 +286,8 @@ impl Said<'_> {
             .user
             .filter(|user| !user.is_empty())
             .unwrap_or(&asked.user);
-        let pass = match (self.pass, &asked.proof) {
-            (Some(pass), _) if !pass.is_empty() => pass,
-            (_, Proof::Password(password)) => password,
-            _ => b"",
-        };
+        let pass = self.pass.filter(|pass| !pass.is_empty());
+        let pass = pass.or(secret_of(asked)).unwrap_or_default();
         // nginx ignores a name that PLAIN has in front of the user's, so the server has not been asked about it.
         let credentials = Credentials::of_password(Mechanism::Plain, b"", user, pass)
             .filter(|it| !it.lacks_password())
@@ -270,6 +316,11 @@ impl Said<'_> {
     fn denial(&self, text: &[u8], protocol: Protocol) -> Denial {
         let text = clean(text);
         let words = String::from_utf8_lossy(&text).into_owned();
+        // Encoded again, so that nothing but base64 reaches the client's line.
+        let error = self.sasl_error.and_then(decode);
+        let last = error
+            .filter(|error| !error.is_empty())
+            .map(|error| encode(&error).to_vec());
         if let Some(code) = self.code.filter(|code| code.starts_with(b"4")) {
             let refusal = match protocol {
                 _ if text.is_empty() => Refusal::Temporary(None),
@@ -282,7 +333,7 @@ impl Said<'_> {
                 refusal,
                 // A final refusal would count as a guess.
                 manner: RefusalPolicy::After(self.wait.unwrap_or_default()),
-                last: None,
+                last,
             };
         }
         Denial {
@@ -302,7 +353,7 @@ impl Said<'_> {
                 Some(wait) if !wait.is_zero() => RefusalPolicy::After(wait),
                 _ => RefusalPolicy::Final,
             },
-            last: None,
+            last,
         }
     }
 }

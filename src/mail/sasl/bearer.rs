@@ -13,6 +13,17 @@ impl Credentials {
         let field = Secret::new([b"auth=Bearer ", token].concat());
         compose(mechanism, without_blanks(user), [&field[..]].into_iter()).filter(|_| is_carried)
     }
+
+    /// The token of XOAUTH2 or OAUTHBEARER. `None`: the proof is of another kind.
+    pub(crate) fn token(&self) -> Option<&[u8]> {
+        let Proof::Token(_, message) = &self.proof else {
+            return None;
+        };
+        let fields = message.split(|&byte| byte == SEPARATOR);
+        let mut tokens =
+            fields.filter_map(|field| strip_prefix_ignore_case(field, b"auth=Bearer "));
+        tokens.find(|token| !token.is_empty())
+    }
 }
 
 /// Reads a client's message. `None`: it has no token, or does not name exactly one user.

@@ -33,7 +33,7 @@ pub enum PasswordCheck {
 pub struct Server {
     pub(crate) address: AuthServer,
     /// Further headers for it.
-    pub(crate) headers: Secret,
+    headers: Secret,
     /// For TLS by the system's authorities. `None`: there is no TLS, or the configuration names authorities.
     client: Option<Arc<ClientConfig>>,
 }
@@ -61,6 +61,14 @@ impl PasswordCheck {
                 }))
             }
         })
+    }
+
+    /// The extra headers for an auth server at a listener that has `own` ones.
+    pub(crate) fn headers_with(&self, own: &[String]) -> Secret {
+        match self {
+            PasswordCheck::Server(server) => nginx::merge_headers(&server.headers, own),
+            _ => Secret::default(),
+        }
     }
 
     /// Whether somebody else than the backend is asked first.

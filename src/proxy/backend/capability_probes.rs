@@ -300,9 +300,10 @@ impl Worker {
         let locators = self.snapshot.load().locators.clone();
         let probe = |&(protocol, address): &Target| {
             let own = self.link_to(address);
-            let plan = own.plan(address, Caller::Homing, || {
+            let mut plan = own.plan(address, Caller::Homing, || {
                 self.host_name(&own, address.id())
             });
+            plan.header = Caller::Homing.header(expects_haproxy(&own, protocol, address));
             (CapabilityProbe::new(protocol), plan)
         };
         inquire_all(
@@ -324,7 +325,7 @@ impl Worker {
             let Some(offered) = self.offered(to) else {
                 continue;
             };
-            if link.config().mail_backend_haproxy {
+            if expects_haproxy(&link, protocol, to) {
                 // Each login says who comes, before the backend decides whom it trusts.
                 offered.trust = Trust::Yes;
             } else if protocol == Protocol::Imap
@@ -489,4 +490,15 @@ impl Worker {
             }
         }
     }
+}
+
+/// Whether logins begin with a PROXY header at this service, which `link` reaches.
+fn expects_haproxy(link: &BackendLink, protocol: Protocol, address: BackendService) -> bool {
+    let config = link.config();
+    let mut own = config
+        .listeners
+        .iter()
+        .flat_map(|listener| &listener.backends);
+    let own = own.find(|backend| backend.address == address);
+    config.probes_with_haproxy(protocol, own.map(|backend| backend.address))
 }

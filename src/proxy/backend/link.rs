@@ -53,6 +53,17 @@ pub(crate) enum Caller<'a> {
     Homing,
 }
 
+impl Caller<'_> {
+    /// What a connection for it begins with. `has_header`: the backend expects a PROXY header.
+    pub(crate) fn header(self, has_header: bool) -> ProxyHeader {
+        match self {
+            _ if !has_header => ProxyHeader::None,
+            Caller::Client(origin, _) => ProxyHeader::Client(origin.client, origin.local),
+            Caller::Homing => ProxyHeader::Local,
+        }
+    }
+}
+
 /// How backends are reached: ports, source addresses, the PROXY header and authorities.
 ///
 /// A tag with settings of its own has a link of its own, which [`BackendLink::to`] finds.
@@ -227,11 +238,7 @@ impl BackendLink {
             Caller::Client(_, route) => route,
             Caller::Homing => None,
         };
-        let header = match caller {
-            _ if !self.config.mail_backend_haproxy => ProxyHeader::None,
-            Caller::Client(origin, _) => ProxyHeader::Client(origin.client, origin.local),
-            Caller::Homing => ProxyHeader::Local,
-        };
+        let header = caller.header(self.config.mail_backend_haproxy);
         let verification = || {
             let given_name = route.and_then(|route| route.name.as_deref());
             UpstreamTls {

@@ -39,6 +39,10 @@ pub(crate) struct ListenerSpec {
     pub client_certificate: homing_settings::CertificateDemand,
     /// Its own `ssl_options`; `None`: the global ones.
     pub ssl_options: Option<homing_settings::SslOptions>,
+    /// Its own `mail_backend_haproxy`.
+    pub backend_haproxy: Option<bool>,
+    /// Its `mail_auth_headers`.
+    pub auth_headers: Vec<String>,
 }
 
 /// Backends that must offer the same: a protocol's, and which ones if they are not the director's.

@@ -108,6 +108,7 @@ impl Listeners {
     pub fn add(&self, number: usize, fd: OwnedFd, protocol: Protocol) -> io::Result<()> {
         let address = SockRef::from(&fd).local_addr()?.as_socket();
         let mut state = self.state.lock();
+        let configured = address.and_then(|address| state.services.listener(address));
         let spec = ListenerSpec {
             protocol,
             local: address.filter(|it| !it.ip().is_unspecified()),
@@ -116,6 +117,10 @@ impl Listeners {
             haproxy: state.services.haproxy(address),
             client_certificate: state.services.client_certificate(address),
             ssl_options: state.services.ssl_options(address),
+            backend_haproxy: configured.and_then(|listener| listener.mail_backend_haproxy),
+            auth_headers: configured
+                .map(|listener| listener.mail_auth_headers.clone())
+                .unwrap_or_default(),
         };
         self.insert(&mut state, number, fd, Spec::Login(spec))
     }
@@ -322,6 +327,8 @@ impl Listeners {
             haproxy: homing_settings::Haproxy::No,
             client_certificate: homing_settings::CertificateDemand::No,
             ssl_options: None,
+            backend_haproxy: None,
+            auth_headers: Vec::new(),
         }))
     }
 

@@ -92,13 +92,16 @@ impl Login {
         let link = route::own_link(&self.session, service, context.placement, backend)
             .unwrap_or(&service.link);
         let caller = Caller::Client(self.session.origin(), self.session.route());
-        let plan = link.plan(place.address, caller, || {
+        let mut plan = link.plan(place.address, caller, || {
             let pooled = service
                 .pool
                 .as_ref()
                 .and_then(|pool| pool.host_name(backend));
             pooled.or_else(|| link.name(context.placement.host_name(backend)))
         });
+        if let Some(has_header) = service.backend_haproxy {
+            plan.header = caller.header(has_header);
+        }
         self.session.set_manner(BackendManner {
             speaks_as_client: plan.header != ProxyHeader::None,
             needs_smtp_auth: link.config().mail_backend_smtp_auth,

@@ -9,6 +9,7 @@ use ipnet::IpNet;
 use toml::de::{DeTable, DeValue};
 
 use super::own_backends::{self, Written};
+use super::own_logins;
 use crate::grammar::address::split_host_port;
 use crate::grammar::written::place_text;
 use crate::grammar::{address, kinds, ranges};
@@ -69,6 +70,8 @@ struct Table {
     client_certificate: CertificateDemand,
     ssl_options: Option<SslOptions>,
     backends: Vec<Written>,
+    mail_backend_haproxy: Option<bool>,
+    mail_auth_headers: Vec<String>,
     /// The byte offset of each value.
     places: BTreeMap<&'static str, usize>,
 }
@@ -101,6 +104,10 @@ fn read_table(written: &DeTable<'_>, start: usize, problems: &mut Problems<'_>) 
     if table.kind.is_some_and(|it| it.mail().is_none()) {
         let what = "Only clients that log in can be asked for a certificate";
         table.refuse("client_certificate", what, ONLY_FOR_MAIL, problems);
+        for key in ["mail_backend_haproxy", "mail_auth_headers"] {
+            let what = "Only a listener whose clients log in can have its own";
+            table.refuse(key, what, ONLY_FOR_MAIL, problems);
+        }
     }
     let mut listeners = Vec::new();
     let at = table
@@ -184,6 +191,8 @@ impl Table {
             "ssl_options" => self.ssl_options = Some(choice(SslOptions::ALL, string(value)?)?),
             "allow" => self.allow = keys::list(value, network)?,
             "backends" => self.backends = own_backends::read(value)?,
+            "mail_backend_haproxy" => self.mail_backend_haproxy = Some(yes_or_no(value)?),
+            "mail_auth_headers" => self.mail_auth_headers = own_logins::read_headers(value)?,
             _ => unreachable!("every key of the table is read"),
         }
         self.places.insert(name, at);
@@ -272,6 +281,8 @@ impl Table {
             ssl: self.ssl,
             client_certificate: self.client_certificate,
             ssl_options: self.ssl_options,
+            mail_backend_haproxy: self.mail_backend_haproxy,
+            mail_auth_headers: self.mail_auth_headers.clone(),
             ..Listener::new(kind, ListenAddress::Tcp(address), 0)
         }
     }

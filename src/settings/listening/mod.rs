@@ -6,8 +6,10 @@
 //! | `listener_kind` | all that is known of each kind of listener |
 //! | `own_address` | ring and health listeners without an address |
 //! | `own_backends` | backends of one listener alone |
+//! | `own_logins` | a listener's own PROXY header and headers for the auth server |
 
 pub(crate) mod listener;
 pub(crate) mod listener_kind;
 pub(crate) mod own_address;
 pub(crate) mod own_backends;
+pub(crate) mod own_logins;

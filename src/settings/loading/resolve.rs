@@ -13,6 +13,7 @@ use crate::listening::listener;
 use crate::listening::listener::Listed;
 use crate::listening::own_address;
 use crate::listening::own_backends;
+use crate::listening::own_logins;
 use crate::proxy::mail;
 use crate::proxy::mail_auth::MailAuth;
 use crate::schema::table::Spec;
@@ -101,6 +102,7 @@ pub(crate) fn resolve(
     (s.director_servers, s.director_self) = servers::directors(directors, &ring, network, problems);
     s.director_mail_servers = servers::mail_servers(backends, at, network, problems);
     s.mail_auth = MailAuth::of(document, &s, network, problems);
+    own_logins::check(document, &s, problems);
     s.user_map = UserMapSource::of(document, network, problems);
     s.login_source_ips = mail::sources(document, network, problems);
     tags::check(&document.tags, &s, problems);

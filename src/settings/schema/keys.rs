@@ -127,6 +127,18 @@ pub static LISTENER_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
             "Only for submission: where its logins go instead of director_mail_servers, such as relays without mailboxes. \
          They are used round robin, and such logins do not enter the user table.",
         ),
+        key(
+            "mail_backend_haproxy",
+            "true or false",
+            "For imap, pop3, managesieve and submission: its logins begin with a PROXY header at the backend. Default: the \
+         setting of the backend's tag, or the global one.",
+        ),
+        key(
+            "mail_auth_headers",
+            "an array of headers, e.g. [\"Auth-Port: 143\"]",
+            "For imap, pop3, managesieve and submission: extra headers for the auth server. Each replaces one of the same \
+         name in mail_auth_header_file.",
+        ),
     ]
 });
 

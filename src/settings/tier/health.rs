@@ -180,11 +180,12 @@ pub(crate) fn served(config: &Config) -> impl Iterator<Item = MailProtocol> {
 
 /// A port at which logins or deliveries begin with a PROXY header expects the same of checks.
 fn follow_logins(checks: &mut [HealthCheck], s: &Config) {
-    let ports = served(s).map(|it| s.backend_port(it));
-    let ports: Vec<u16> = ports.chain(lmtp_port(s)).collect();
+    let logins = served(s).filter(|protocol| s.probes_with_haproxy(*protocol, None));
+    let logins = logins.map(|protocol| s.backend_port(protocol));
+    let deliveries = lmtp_port(s).filter(|_| s.mail_backend_haproxy);
+    let ports: Vec<u16> = logins.chain(deliveries).collect();
     for check in checks {
-        let is_login = s.mail_backend_haproxy && ports.contains(&check.port);
-        check.haproxy.get_or_insert(is_login);
+        check.haproxy.get_or_insert(ports.contains(&check.port));
     }
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use homing_mail::Secret;
-use homing_mail::check::{About, Verdict};
+use homing_mail::check::{About, RefusalPolicy, Verdict};
 use homing_mail::nginx;
 use homing_mail::sasl::Credentials;
 
@@ -14,6 +14,7 @@ use crate::config::Service;
 use homing_core::Mono;
 use homing_net::Stream;
 use homing_net::TlsPeer;
+use homing_net::clock::nanos;
 use homing_net::driver::{Driver, Event};
 use homing_net::io::UnixAddress;
 use homing_settings::mail_auth::AuthServerAddress;
@@ -40,6 +41,8 @@ pub(super) struct Call {
     until: Option<Mono>,
     answer: Secret,
     verdict: Option<Verdict>,
+    /// The verdict is kept back until then.
+    delayed_until: Option<Mono>,
     is_over: bool,
 }
 
@@ -65,6 +68,7 @@ impl Call {
             until: None,
             answer: Secret::default(),
             verdict: None,
+            delayed_until: None,
             is_over: false,
         }
     }
@@ -103,7 +107,7 @@ impl Call {
     pub fn happened(&mut self, event: Event, io: &mut dyn Driver, now: Mono) {
         match event {
             Event::Connected(_) => self.connected(io),
-            Event::Received(_) => self.received(io),
+            Event::Received(_) => self.received(io, now),
             Event::WriteClosed(_) | Event::Ended(..) if self.verdict.is_none() => {
                 let has_more = match &self.server.address.place {
                     AuthServerAddress::Tcp { addresses, .. } => self.address < addresses.len(),
@@ -122,6 +126,7 @@ impl Call {
     }
 
     pub fn tick(&mut self, io: &mut dyn Driver, now: Mono) {
+        self.delayed_until.take_if(|until| now >= *until);
         if self.verdict.is_none() && self.until.is_some_and(|until| now >= until) {
             self.fail("it does not answer", io);
         }
@@ -129,7 +134,7 @@ impl Call {
 
     /// The answer, once it is there.
     pub fn take(&mut self) -> Option<(Ticket, Verdict)> {
-        let verdict = self.verdict.take()?;
+        let verdict = self.verdict.take_if(|_| self.delayed_until.is_none())?;
         self.is_over = true;
         Some((self.ticket, verdict))
     }
@@ -177,7 +182,7 @@ impl Call {
         let to = nginx::Server {
             host: &self.server.address.host,
             path: &self.server.address.path,
-            headers: &self.server.headers,
+            headers: &self.service.auth_headers,
         };
         self.is_asked = true;
         match nginx::request(to, &self.about, &self.credentials, self.attempt) {
@@ -186,7 +191,7 @@ impl Call {
         }
     }
 
-    fn received(&mut self, io: &mut dyn Driver) {
+    fn received(&mut self, io: &mut dyn Driver, now: Mono) {
         let Some(end) = &mut self.end else {
             return;
         };
@@ -198,11 +203,28 @@ impl Call {
         self.ask(io);
         let protocol = self.about.protocol;
         // The question itself may have failed.
-        let answer = || nginx::read(&self.answer, &self.credentials, protocol);
+        let answer = || match self.service.config.mail_auth_ignore_server {
+            true => nginx::read_without_server(&self.answer, &self.credentials, protocol),
+            false => nginx::read(&self.answer, &self.credentials, protocol),
+        };
         self.verdict = self.verdict.take().or_else(answer);
         let fault = self.end.as_ref().and_then(Stream::fault);
         if let Some(fault) = fault.filter(|_| self.verdict.is_none()) {
             self.fail(&fault.explain(TlsPeer::AuthServer), io);
+        }
+        self.delay_sasl_error(io, now);
+    }
+
+    /// The error of a token tells the client that it is refused, so `Auth-Wait` comes before it.
+    fn delay_sasl_error(&mut self, io: &mut dyn Driver, now: Mono) {
+        if let Some(Verdict::Refused(denial)) = &mut self.verdict
+            && denial.last.is_some()
+            && let RefusalPolicy::After(wait) = &mut denial.manner
+            && !wait.is_zero()
+        {
+            let wait = nanos(std::mem::take(wait));
+            self.delayed_until = Some(now.after(wait.min(LIMIT)));
+            self.hang_up(io);
         }
     }
 
