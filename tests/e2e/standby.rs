@@ -40,6 +40,7 @@ fn start_proxy(site: &Site, host: u8) -> Homing {
         .set("director_mail_servers", &servers)
         .set("state_path", &format!("{state:?}"))
         .set("user_map", &format!("{map:?}"))
+        .set("mail_backend_wait", "0")
         .set("imap_backend_port", "10143")
         .set("lmtp_backend_port", "10024")
         .set("health_slow_start", "0")

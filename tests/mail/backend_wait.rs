@@ -106,7 +106,7 @@ fn few_logins_probe_a_backend_that_restarts_and_all_get_in_gradually() {
         status.contains("the user's backend accepts no connections")
     });
     drop(impatient);
-    stage.homing.wait_said("Client disconnected after");
+    stage.homing.wait_said("proxy(impatient,");
     let probes = old.connections() - before;
     // Health checks and capability probes connect too.
     let allowed = 5 * (start.elapsed().as_secs() + 3);

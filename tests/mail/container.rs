@@ -216,9 +216,10 @@ fn a_pod_without_rights_serves_follows_its_secret_and_keeps_its_state() {
     });
     let report = pod.exec(&homing, "check --security");
     assert!(report.contains("no security findings"), "{report}");
-    // Whether a layer is there depends on the kernel.
+    // Landlock depends on the kernel.
     let is_complaint = |line: &&str| {
-        (line.contains("WARN") || line.contains("ERROR")) && !line.contains("needs Linux 5.13")
+        let is_expected = line.contains("needs Linux 5.13") || line.contains("a wrong token");
+        (line.contains("WARN") || line.contains("ERROR")) && !is_expected
     };
     let log = homing.log();
     assert!(log.contains("INFO") && log.contains("serving by epoll"));

@@ -47,7 +47,7 @@ fn a_user_has_a_limit_of_sessions_from_each_address() {
 fn logins_that_have_failed_keep_nobody_waiting() {
     let network = Network::claim();
     let site = lone_site(&network).set("imap_backend_port", "10143");
-    let proxy = site.start();
+    let proxy = site.set("mail_backend_wait", "0").start();
     let imap = (network.address(1), 1143).into();
     let log_in = |_| {
         let (mut reader, _) = Client::connect(imap);

@@ -36,6 +36,8 @@ fn a_proxy_that_has_lost_a_backend_ends_its_sessions_and_refuses_logins_until_th
         "a short black hole must end no session"
     );
     let log_in = |proxy| Client::connect(imap(proxy)).unwrap().log_in(&login.user);
+    // It takes what is left of `mail_backend_wait`.
+    log_in(2).unwrap_err();
     let refusal = rig.within("a refusal", Duration::from_secs(3), || {
         log_in(2).unwrap_err()
     });

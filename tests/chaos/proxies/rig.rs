@@ -50,6 +50,8 @@ pub struct Spec {
     pub health: Health,
     /// For the control of the judge: the proxies do not end the sessions of moved users.
     pub lacks_guard: bool,
+    /// `mail_backend_wait` has its default, and is not 0.
+    pub lets_logins_wait: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -67,6 +69,7 @@ impl Spec {
         has_witness: false,
         health: Health::On,
         lacks_guard: false,
+        lets_logins_wait: true,
     };
     pub const FENCED: Spec = Spec {
         is_fenced: true,
@@ -206,6 +209,9 @@ impl Rig {
         }
         if spec.is_fenced {
             keys += "director_fencing = true\n";
+        }
+        if !spec.lets_logins_wait {
+            keys += "mail_backend_wait = 0\n";
         }
         match spec.health {
             Health::Off => keys += "health_act = false\n",

@@ -12,6 +12,7 @@ use crate::network::address;
 fn warns(health: Health, warning: &str) {
     let rig = Rig::start(Spec {
         health,
+        lets_logins_wait: false,
         ..Spec::RING
     });
     let (_, login) = rig.log_in_at(0, BACKENDS[0], "user");

@@ -209,7 +209,8 @@ fn users_fail_temporarily_and_do_not_expire_until_an_operator_overrules() {
     let site = Site::new();
     let commands = Commands::install(&site);
     commands.answer("echo the controller does not answer\nexit 3\n");
-    let settings = format!("director_user_expire = \"{} s\"\n", EXPIRE.as_secs());
+    let expire = EXPIRE.as_secs();
+    let settings = format!("director_user_expire = \"{expire} s\"\nmail_backend_wait = 0\n");
     let mut tier = Tier::start(site, Version::V23, Version::V24, &settings);
     let victim = tier.site.address(VICTIM);
     let Resident { name, session } = tier.resident();
