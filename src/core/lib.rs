@@ -23,7 +23,7 @@
 //! | [`lookup`] | what an auth reply asks for, and how the answer is written |
 //! | [`parking`] | lookups that must wait |
 //! | [`ring`] | the machine of the director ring |
-//! | [`records`] | suspensions, failovers and bans, which all directors keep |
+//! | [`records`] | suspensions, failovers, bans and locators, which all directors keep |
 //! | [`bans`] | which networks are banned |
 //! | [`suspension`] | the reason of a suspension, and who has given it |
 //! | [`homes`] | what the ring knows of the user maps of its directors |

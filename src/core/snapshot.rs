@@ -21,12 +21,12 @@ use homing_wire::ring::{Drain, MINOR};
 pub struct BackendView {
     /// Its identity.
     pub ip: BackendId,
-    /// Where it is now.
-    pub locator: IpAddr,
+    /// Where it is now. `None`: it is a named backend without an address.
+    pub locator: Option<IpAddr>,
     /// Host name it was configured by.
     pub name: Option<Box<str>>,
     /// `\tproxy_refresh=<n>\thost=<locator>`, or with host name and `hostip`: what a reply gets
-    /// appended (docs/protocol/login.md, the appended fields).
+    /// appended (docs/protocol/login.md, the appended fields). Empty without a locator.
     pub suffix: Box<[u8]>,
     /// What an operator sees of it.
     pub shown: BackendState,
@@ -49,7 +49,7 @@ pub struct BackendState {
     pub emptied: Wall,
     /// `None`: its tag has no standby.
     pub role: Option<PairRole>,
-    /// Its tag changes between primaries and standby: all logins wait.
+    /// Its tag changes between primaries and standby, or its locator is not confirmed: all logins wait.
     pub is_switching: bool,
 }
 

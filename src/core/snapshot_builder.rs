@@ -63,6 +63,7 @@ pub struct SnapshotBuilder {
     pairs: Pairs,
     /// Tags whose logins wait.
     switching: BTreeSet<Box<[u8]>>,
+    locators: Locators,
     /// What snapshots show of `backends`; `None`: they have changed since.
     shown: Option<Shown>,
     /// The hash rings that were made last, and what of.
@@ -74,7 +75,6 @@ pub struct SnapshotBuilder {
 #[derive(Clone, Debug)]
 struct Shown {
     backends: Arc<[Option<BackendView>]>,
-    locators: Locators,
     rings: Arc<[HashRing]>,
     tags: Arc<TagIds>,
     gone: Arc<[(BackendId, Wall)]>,
@@ -110,6 +110,7 @@ impl SnapshotBuilder {
             standbys: Standbys::new(),
             pairs: Pairs::new(),
             switching: BTreeSet::new(),
+            locators: Locators::default(),
             shown: None,
             rings: Arc::default(),
             usable: Vec::new(),
@@ -218,6 +219,16 @@ impl SnapshotBuilder {
         self.shown = None;
     }
 
+    /// Returns whether they are other ones than before.
+    pub(super) fn set_locators(&mut self, locators: Locators) -> bool {
+        let is_new = self.locators != locators;
+        if is_new {
+            self.locators = locators;
+            self.shown = None;
+        }
+        is_new
+    }
+
     /// `None`: its tag has no standby.
     pub(super) fn role(&self, backend: &Backend) -> Option<PairRole> {
         let pair = self.pairs.get(self.backends.tag_name(backend.tag))?;
@@ -282,7 +293,7 @@ impl SnapshotBuilder {
             username_hash: Arc::clone(&self.config.username_hash),
             master_user_separator: self.config.master_user_separator,
             backends: shown.backends,
-            locators: shown.locators,
+            locators: self.locators.clone(),
             rings: shown.rings,
             tags: shown.tags,
             gone: shown.gone,
@@ -326,11 +337,17 @@ impl SnapshotBuilder {
             .max();
         let mut views = vec![None; slots.unwrap_or(0)];
         for backend in self.backends.iter() {
-            let text = ip_text(backend.locator);
-            let suffix = suffix(&text, backend.name.as_deref(), self.expiry().seconds());
+            let locator = self.locators.of(backend.ip);
+            let suffix = locator.map_or_else(Box::default, |locator| {
+                suffix(
+                    &ip_text(locator),
+                    backend.name.as_deref(),
+                    self.expiry().seconds(),
+                )
+            });
             views[usize::from(backend.slot.0)] = Some(BackendView {
                 ip: backend.ip,
-                locator: backend.locator,
+                locator,
                 name: backend.name.as_deref().map(Box::from),
                 suffix,
                 shown: BackendState {
@@ -341,7 +358,8 @@ impl SnapshotBuilder {
                     ordered: backend.ordered,
                     emptied: backend.emptied,
                     role: self.role(backend),
-                    is_switching: self.switching.contains(self.backends.tag_name(backend.tag)),
+                    is_switching: self.switching.contains(self.backends.tag_name(backend.tag))
+                        || self.locators.is_unconfirmed(backend.ip),
                 },
             });
         }
@@ -350,11 +368,6 @@ impl SnapshotBuilder {
         let tags = tag_ids(names, self.config.hasher.clone());
         Shown {
             backends: views.into(),
-            locators: self
-                .backends
-                .iter()
-                .map(|backend| (backend.ip, backend.locator))
-                .collect(),
             rings,
             tags: Arc::new(tags),
             gone: self.backends.gone().collect(),

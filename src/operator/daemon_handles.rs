@@ -79,6 +79,7 @@ impl DaemonHandles {
             serves_lookups: self.cores.connections() > 0,
             map_refusal: self.user_map.status().refusal,
             standbys: homing_core::availability::of_standbys(&snapshot, view.as_ref()),
+            locators: homing_core::availability::of_locators(&snapshot),
             fence_command: FenceCommandFacts::of(&checks, without_fence_command),
             no_quorum: self.health.no_quorum(),
             unreachable: timed_out.into_iter().map(unreachable).collect(),

@@ -319,6 +319,15 @@ impl Context {
                 Some(login) => {
                     self.stats.created += u64::from(login.created);
                     return match login.decision {
+                        // The next snapshot may have an address for it.
+                        Decision::Go(slot)
+                            if self
+                                .snapshot
+                                .backend(slot)
+                                .is_some_and(|backend| backend.locator.is_none()) =>
+                        {
+                            Outcome::Wait(DelayReason::NoBackend)
+                        }
                         Decision::Go(slot) => Outcome::Backend(slot),
                         Decision::Wait(DelayReason::NoBackend) => self.without_backend(question),
                         Decision::Wait(reason) => Outcome::Wait(reason),

@@ -75,6 +75,9 @@ pub trait LocalProxy: SessionKicks {
     /// whether any did.
     fn end_sessions_at(&self, backend: BackendId, spares_tasks: bool) -> bool;
 
+    /// A backend's locator has changed. Ends the sessions, logins and other connections there.
+    fn leave_address(&self, backend: BackendId);
+
     /// Counts the sessions of exactly this mailbox, but for those under `keep_tag`. `ends`: they end gracefully.
     fn sessions_of(&self, mailbox: &[u8], keep_tag: Option<&[u8]>, ends: bool) -> usize;
 

@@ -71,6 +71,7 @@ macro_rules! names {
 
 names! {
     Vec<StoredBan>: "bans",
+    Vec<StoredLocator>: "locators",
     PenaltyShard<'_>: "penalties",
     PenaltyShardWithPasswords<'_>: "penalties",
     Vec<Attack>: "attacks",
@@ -99,6 +100,34 @@ pub struct StoredBan {
     pub why: String,
     /// The operator.
     pub by: String,
+}
+
+/// The address of a named backend: its record, and how far the old process has followed that.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredLocator {
+    /// The backend.
+    pub backend: BackendId,
+    /// The stamp of its record.
+    pub stamp: u64,
+    /// When the backend last got an address, in seconds since 1970.
+    pub since: u64,
+    /// `None`: it has lost its address.
+    pub address: Option<IpAddr>,
+    /// The addresses that it had before, the latest first.
+    pub former: Vec<IpAddr>,
+    /// Whether logins go there.
+    pub state: StoredLocatorState,
+}
+
+/// How far a process has followed a [`StoredLocator`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StoredLocatorState {
+    /// Logins go there.
+    Confirmed,
+    /// Neither DNS nor the ring has said yet that the address still holds.
+    Unchecked,
+    /// Sessions at the former address are being ended.
+    Changing,
 }
 
 /// The wrong passwords and the known users of a part of all addresses. Each shard is a section.
@@ -543,6 +572,23 @@ mod tests {
             }),
         };
         assert_in_frame(GOLDEN_LATE, &operator);
+    }
+
+    #[test]
+    fn the_form_of_locators_stays() {
+        let golden = include_bytes!("../../tests/golden/takeover/locators.section");
+        let locators = vec![StoredLocator {
+            backend: BackendId::of_name(&"imap-0.example.org".parse().unwrap()),
+            stamp: 7,
+            since: 1_798_000_000,
+            address: Some([10, 1, 0, 7].into()),
+            former: vec![[10, 1, 0, 3].into()],
+            state: StoredLocatorState::Changing,
+        }];
+        let mut written = Secret::default();
+        write(&locators, &mut written);
+        assert_eq!(**written, *golden);
+        assert_eq!(sections(golden).next().unwrap().read(), Some(locators));
     }
 
     #[test]

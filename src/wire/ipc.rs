@@ -32,6 +32,8 @@ pub enum Command<'a> {
         /// Its value.
         value: &'a [u8],
     },
+    /// End sessions whose reply had this text as `host`.
+    KickHost(&'a [u8]),
     /// Tell of all sessions.
     List,
 }
@@ -58,6 +60,10 @@ impl Command<'_> {
                 escape_into(field, out);
                 out.push(b'\t');
                 escape_into(value, out);
+            }
+            Command::KickHost(host) => {
+                out.extend_from_slice(b"KICK-HOST\t");
+                escape_into(host, out);
             }
             Command::List => out.extend_from_slice(b"LIST-FULL"),
         }

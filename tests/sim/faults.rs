@@ -27,7 +27,7 @@ pub enum Cure {
 
 impl World {
     pub fn fault(&mut self) {
-        if self.is_healing() {
+        if self.is_healing() || self.options.faults.is_empty() {
             return;
         }
         let fault = self.rng.pick(&self.options.faults.clone());

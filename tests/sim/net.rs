@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 
 use homing_core::ring::{ConnId, Input};
-use homing_wire::ring::MemberId;
+use homing_wire::ring::{HOMING_NAMES, HOMING_REMARKS, MemberId};
 
 use crate::bugs::Bug;
 use crate::options::{MS, SECOND, Split};
@@ -177,6 +177,7 @@ impl World {
             None => bytes,
         };
         let bytes = self.age(id, bytes);
+        let bytes = self.hide_level_of_names(bytes);
         self.count_lines(id, side, &bytes);
         let Some(link) = self.links.get_mut(&id) else {
             return;
@@ -185,6 +186,25 @@ impl World {
         self.pump(id, side);
         let moment = self.moment();
         self.after(moment, Event::Written(id, side));
+    }
+
+    /// Whether a director or a backend is known by its name.
+    fn has_names(&self) -> bool {
+        self.options.has_pods
+    }
+
+    /// A ring of addresses uses nothing of [`HOMING_NAMES`]. Its directors announce the level before, so the recorded
+    /// digests show that nothing else differs.
+    fn hide_level_of_names(&self, mut bytes: Vec<u8>) -> Vec<u8> {
+        let level = |level: u32| format!("\thoming={level}").into_bytes();
+        if !self.has_names() && bytes.contains(&b'=') {
+            let announced = level(HOMING_NAMES);
+            let mut windows = bytes.windows(announced.len());
+            if let Some(at) = windows.position(|window| window == announced) {
+                bytes[at..at + announced.len()].copy_from_slice(&level(HOMING_REMARKS));
+            }
+        }
+        bytes
     }
 
     fn spoil(&mut self, bug: Bug, id: LinkId, side: usize, bytes: Vec<u8>) -> Vec<u8> {
@@ -364,6 +384,7 @@ impl World {
     }
 
     fn shut(&mut self, id: LinkId, side: usize, rest: Vec<u8>) {
+        let rest = self.hide_level_of_names(rest);
         if let Some(link) = self.links.get_mut(&id) {
             link.pipes[side].queue.extend(rest);
             self.pump(id, side);

@@ -231,6 +231,10 @@ impl Table for SimTable {
         false
     }
 
+    fn leave_address(&mut self, backend: BackendId) {
+        self.end_sessions_at(backend, false);
+    }
+
     fn serves_tasks(&self) -> bool {
         self.deliveries.is_some()
     }
@@ -324,6 +328,9 @@ fn director(options: &Options) -> SnapshotBuilder {
         master_user_separator: None,
         hasher: ahash::RandomState::with_seeds(1, 2, 3, 4),
     };
+    if options.has_pods {
+        return crate::pods::director(config, options.backends);
+    }
     let seeds = (0..options.backends).flat_map(|number| {
         (0..options.tags).map(move |tag| Seed {
             ip: backend_ip(number + 100 * tag),

@@ -127,6 +127,8 @@ pub struct Options {
     pub late_kicks: u64,
     /// The second tag has a standby.
     pub has_standby: bool,
+    /// The backends are pods, which are known by their names.
+    pub has_pods: bool,
 }
 
 impl Options {
@@ -191,6 +193,7 @@ impl Options {
             rolled_back: None,
             late_kicks: 0,
             has_standby: false,
+            has_pods: false,
         }
     }
 

@@ -91,7 +91,7 @@ impl World {
     }
 
     pub fn open_session(&mut self, n: usize, user: usize, backend: BackendId) {
-        if self.is_suspended(n, user) {
+        if self.is_suspended(n, user) || !self.reaches_pod(n, user, backend) {
             return;
         }
         self.check_promise(user, backend);
@@ -247,7 +247,7 @@ impl World {
                 Kick::Moved(key) => key.hash.0 == hash,
                 Kick::Hash(of, except) => of.0 == hash && session.backend != *except,
                 Kick::User(name) => *name == format!("user{hash}").into_bytes(),
-                Kick::Alt(..) | Kick::AtDovecot(_) => false,
+                Kick::Alt(..) | Kick::AtDovecot(_) | Kick::AtAddress { .. } => false,
             }
     }
 

@@ -23,6 +23,8 @@ mod node;
 mod options;
 mod orders;
 mod past;
+mod pod_scenarios;
+mod pods;
 mod regressions;
 mod report;
 mod rng;

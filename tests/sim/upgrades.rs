@@ -5,7 +5,9 @@ use std::num::NonZeroU32;
 use std::sync::Arc;
 
 use homing_core::UserHash;
-use homing_core::ring::{Answer, Gently, Input, Order, Permission, Request, Ticket};
+use homing_core::ring::{
+    Answer, Gently, Input, Order, Permission, Request, Ticket, stored_locators,
+};
 use homing_core::users::{Home, shard_of};
 use homing_wire::identity::BackendId;
 
@@ -30,7 +32,7 @@ const STEP: u64 = 50 * MS;
 
 /// What the old process tells the new one of the other directors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Inheritance {
+pub enum Inheritance {
     Whole,
     /// As an older release does it.
     Nothing,
@@ -55,7 +57,7 @@ impl World {
     }
 
     /// Upgrades a director as control does. False: the upgrade was given up, or the director has failed meanwhile.
-    fn upgrade(&mut self, n: usize, inheritance: Inheritance) -> bool {
+    pub fn upgrade(&mut self, n: usize, inheritance: Inheritance) -> bool {
         let old = self.nodes[n].at(n);
         let is_there = |world: &World| {
             let node = &world.nodes[n];
@@ -92,6 +94,7 @@ impl World {
         let old = self.nodes[n].process.as_mut().expect("it runs");
         let commands = old.ring.waiting_commands().to_vec();
         let drains = Arc::clone(&old.ring.snapshot().drains);
+        let locators = stored_locators(old.ring.snapshot());
         let permission = old.ring.permission();
         let lease_end = old.lease_end;
         let deliveries = old.table.deliveries.take();
@@ -105,6 +108,7 @@ impl World {
         self.boot_with(n, |new| {
             new.table.deliveries = deliveries;
             new.ring.recall_drains(&drains);
+            new.ring.inherit_locators(&locators, &mut new.table);
             new.ring.inherit_commands(commands, false);
             if let Permission::Leased(until) = permission {
                 new.ring.inherit_lease(until.unwrap_or_default());

@@ -209,6 +209,7 @@ pub struct World {
     /// Furthest that a wall clock ever was off, if it was too much.
     pub skewed: u64,
     pub pair: crate::standby::PairHistory,
+    pub pods: crate::pods::Pods,
     pub phase: Phase,
     pub trace: Trace,
     pub violation: Option<Violation>,
@@ -282,6 +283,7 @@ impl World {
                 0
             },
             pair: Default::default(),
+            pods: Default::default(),
             phase: Phase::Run,
             trace: Trace::new(print),
             violation: None,

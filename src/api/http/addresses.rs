@@ -46,7 +46,7 @@ mod tests {
     fn a_backend_is_found_by_its_name_if_it_is_one() {
         let backend = |last: u8, name: &str| BackendView {
             ip: [10, 0, 0, last].into(),
-            locator: [10, 0, 0, last].into(),
+            locator: Some([10, 0, 0, last].into()),
             name: Some(name.into()),
             suffix: Box::default(),
             shown: BackendState::default(),

@@ -4,6 +4,7 @@ mod certificate;
 mod facts;
 mod fence_command;
 mod homes;
+mod locators;
 mod logins;
 mod pairs;
 mod state_file;
@@ -20,6 +21,7 @@ use crate::failures::Recent;
 pub use certificate::{CertificateDefect, CertificateWarning};
 pub use fence_command::FenceCommandFacts;
 pub use homes::HomesFacts;
+pub use locators::{is_about_locators, of_locators};
 pub use logins::{LONG_WAIT, WaitingLogins};
 pub use pairs::{is_about_standby, of_standbys};
 pub use state_file::StateFault;
@@ -117,6 +119,8 @@ pub struct Facts {
     pub serves_lookups: bool,
     /// From [`of_standbys`].
     pub standbys: Vec<Objection>,
+    /// From [`of_locators`].
+    pub locators: Vec<Objection>,
     /// Backends that are not fenced yet.
     pub fence_command: FenceCommandFacts,
     /// Failed backends cannot be taken down.
@@ -182,6 +186,7 @@ pub fn judge(facts: &Facts) -> Availability {
         .chain(facts.fence_command.objections())
         .chain(facts.ring.fencing.as_ref().and_then(unfenced::objection))
         .chain(unreachable.map(|it| it.objection(facts.ring.directors)))
+        .chain(facts.locators.iter().cloned())
         .chain(of_tags(&facts.tags))
         .chain(facts.standbys.iter().cloned())
         .chain(certificate::objections(&facts.certificates))

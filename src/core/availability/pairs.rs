@@ -5,7 +5,7 @@ use crate::TagId;
 use crate::pairs::PairRole;
 use crate::records::RecordKind;
 use crate::ring::RingView;
-use crate::snapshot::Snapshot;
+use crate::snapshot::{BackendView, Snapshot};
 use crate::words::Utc;
 
 /// What begins each text of this module.
@@ -45,7 +45,12 @@ fn of_tag(name: &[u8], id: TagId, snapshot: &Snapshot) -> Option<Objection> {
     let tag = String::from_utf8_lossy(name);
     let all = snapshot.backends.iter().flatten().map(|it| it.shown);
     let backends = all.filter(|it| it.tag == id);
-    if backends.clone().any(|it| it.is_switching) && snapshot.handshaked {
+    let is_switching = |backend: &BackendView| {
+        backend.shown.tag == id
+            && backend.shown.is_switching
+            && !snapshot.locators.is_unconfirmed(backend.ip)
+    };
+    if snapshot.backends.iter().flatten().any(is_switching) && snapshot.handshaked {
         let awaited = match snapshot.records.is_saved(RecordKind::Failover, name) {
             true => "all directors have ended its old sessions",
             false => "the change is saved beside state_path",

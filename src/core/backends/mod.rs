@@ -79,8 +79,6 @@ pub enum BackendError {
 pub struct Backend {
     /// Its identity.
     pub ip: BackendId,
-    /// Where it is now.
-    pub locator: IpAddr,
     /// Host name it was configured by; never changes.
     pub name: Option<String>,
     /// Tag whose users it serves.
@@ -185,7 +183,6 @@ impl Backends {
         let gone = self.gone.take(new.ip).unwrap_or_default();
         let backend = Backend {
             ip: new.ip,
-            locator: new.ip.default_locator(),
             name: new.name.map(str::to_owned),
             tag,
             vhosts: new.vhosts,
@@ -247,16 +244,6 @@ impl Backends {
         let old = std::mem::replace(&mut self.list[index].tag, tag);
         self.check_invariants();
         Ok(old != tag)
-    }
-
-    /// Gives the backend another locator. Its slot stays, and so do its users and its points on the hash ring.
-    ///
-    /// # Errors
-    /// `Unknown`.
-    pub fn relocate(&mut self, ip: BackendId, locator: IpAddr) -> Result<(), BackendError> {
-        let index = self.known(ip)?;
-        self.list[index].locator = locator;
-        Ok(())
     }
 
     /// Takes the backend off the list. Its slot is retired: no new backend gets it before

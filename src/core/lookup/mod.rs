@@ -228,10 +228,13 @@ pub enum Answer {
 
 /// Decides between [`Answer`]s.
 pub fn answer(question: &Question, backend: &BackendView) -> Answer {
+    if backend.locator.is_none() {
+        return Answer::Misconfigured("no address is known for the user's backend");
+    }
     let Some(maybe) = &question.maybe else {
         return Answer::Proxy;
     };
-    let is_here = maybe.local.ip == Some(backend.locator)
+    let is_here = maybe.local.ip == backend.locator
         && !matches!((maybe.port, maybe.local.port), (Some(port), Some(lport)) if port != lport);
     match (is_here, maybe.proxy) {
         // The reference sends `proxy` without `host` here, which kills the login process.
@@ -280,9 +283,12 @@ pub fn write_answer(
             }
             out.extend_from_slice(&backend.suffix);
             // A login process connects to the last `hostip=`, whatever `host=` says.
-            if HOSTIP.find(line).is_some() && HOSTIP.find(&backend.suffix).is_none() {
+            if HOSTIP.find(line).is_some()
+                && HOSTIP.find(&backend.suffix).is_none()
+                && let Some(locator) = backend.locator
+            {
                 out.extend_from_slice(b"\thostip=");
-                out.extend_from_slice(ip_text(backend.locator).as_bytes());
+                out.extend_from_slice(ip_text(locator).as_bytes());
             }
             if let Some(hash) = director_hash {
                 out.extend_from_slice(b"\tuser_director_hash=");

@@ -20,7 +20,7 @@ fn lab() -> Snapshot {
     let view = |ip, name| {
         Some(BackendView {
             ip,
-            locator: ip.default_locator(),
+            locator: Some(ip.default_locator()),
             name: None,
             suffix: suffix(&ip.to_string(), name, 30),
             shown: Default::default(),

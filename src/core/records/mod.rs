@@ -1,5 +1,5 @@
 //! Decisions that every director keeps until they are lifted, also on disk: suspended users, tags that have failed over,
-//! and bans (docs/protocol/ring.md, records).
+//! bans, and the addresses of named backends (docs/protocol/ring.md, records).
 //!
 //! Each key has one state, and the later stamp wins. So directors agree in whatever order the changes arrive.
 //!
@@ -36,14 +36,17 @@ pub enum RecordKind {
     Failover = 1,
     /// A network is banned, or was. See [`crate::bans`].
     Ban = 2,
+    /// A named backend is at an address. The key is its id.
+    Locator = 3,
 }
 
 impl RecordKind {
     /// All of them, by their numbers.
-    pub const ALL: [RecordKind; 3] = [
+    pub const ALL: [RecordKind; 4] = [
         RecordKind::Suspension,
         RecordKind::Failover,
         RecordKind::Ban,
+        RecordKind::Locator,
     ];
 
     /// `None`: a later release has added it.
@@ -118,6 +121,12 @@ impl Records {
     /// The record of a key, if it is in force.
     pub fn get(&self, kind: RecordKind, key: &[u8]) -> Option<&Record> {
         self.kinds[kind as usize].keys.get(key)?.record.as_ref()
+    }
+
+    /// The stamp of a key's last change, also if that has lifted it. 0: none is known.
+    pub fn stamp(&self, kind: RecordKind, key: &[u8]) -> u64 {
+        let state = self.kinds[kind as usize].keys.get(key);
+        state.map_or(0, |state| state.stamp)
     }
 
     /// Those of a kind that are in force, in the order of their keys.

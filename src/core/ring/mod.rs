@@ -18,6 +18,7 @@
 //! | `users` | lines about users |
 //! | `moves` | users who change their backend |
 //! | `records`, `standbys` | suspensions, bans and user maps; failovers of whole tags |
+//! | `locators` | the addresses of named backends |
 //! | `commands`, `drains` | operators' commands that wait; backends that are emptied gradually |
 //! | `queries` | operators' questions to all directors |
 //! | `dispatch` | which part handles what, and in which order |
@@ -25,11 +26,11 @@
 //! | `upgrade` | what the next process inherits |
 //! | `report` | what operators are told |
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::backends::{BackendError, Backends};
+use super::backends::Backends;
 use super::members::{Members, TooManyMembers};
 use super::pairs::Standbys;
 pub use super::snapshot::RingState;
@@ -47,6 +48,7 @@ mod dispatch;
 mod drains;
 mod driver;
 mod leases;
+mod locators;
 mod mesh;
 mod moves;
 mod queries;
@@ -67,10 +69,12 @@ pub use commands::{GracePeriod, MAX_REQUESTS};
 pub use drains::{DrainState, Draining, MAX_DRAINS, MAX_RATE};
 pub use driver::{
     Answer, Asker, Change, ConnId, Event, FailbackError, Flush, FlushResult, Gently, HomesEvent,
-    Input, Kick, Level, Limits, LocalTask, Notice, Now, Order, OrderError, Output, Permission,
-    QueryEvent, QueryInput, Request, RequestError, Setting, Staying, Table, TagEvent, Ticket, Tls,
+    Input, Kick, Level, Limits, LocalTask, LocatorEvent, Notice, Now, Order, OrderError, Output,
+    Permission, QueryEvent, QueryInput, Request, RequestError, Resolved, Setting, Staying, Table,
+    TagEvent, Ticket, Tls,
 };
 pub use leases::{FencingStatus, RETRANSMIT};
+pub use locators::stored_locators;
 pub use views::{Report, RingView, Whereabouts};
 
 use backends::BackendLines;
@@ -79,6 +83,7 @@ use commands::{
     audit,
 };
 use leases::{Receipts, RollCalls};
+use locators::LocatorKeeper;
 use mesh::Mesh;
 use moves::UserMoves;
 use queries::Queries;
@@ -100,6 +105,7 @@ pub struct Ring {
     records: RecordKeeper,
     homes: HomeRounds,
     failovers: Failovers,
+    locators: LocatorKeeper,
     login_news: LoginNewsRelay,
     queries: Queries,
     queue: CommandQueue,
@@ -145,6 +151,7 @@ impl Ring {
             records: RecordKeeper::default(),
             homes: HomeRounds::default(),
             failovers: Failovers::default(),
+            locators: LocatorKeeper::new(first_number, now.mono),
             login_news: LoginNewsRelay::default(),
             queries: Queries::default(),
             queue: CommandQueue::default(),
@@ -201,23 +208,6 @@ impl Ring {
     /// The driver reads this director's own locator once, before [`Input::Start`].
     pub fn relocate_member(&mut self, member: MemberId, locator: SocketAddr) -> bool {
         self.tier.mesh.relocate(member, locator)
-    }
-
-    /// A backend is at `locator` now, and the snapshot that this call publishes says so. No user is moved or forgotten,
-    /// sessions at the old address go on, and no other director is told.
-    ///
-    /// # Errors
-    /// The backend is not in the list.
-    pub fn relocate_backend<T: Table>(
-        &mut self,
-        backend: BackendId,
-        locator: IpAddr,
-        now: Now,
-        table: &mut T,
-    ) -> Result<(), BackendError> {
-        self.tier.relocate(backend, locator)?;
-        self.handle(Input::Tick, now, table);
-        Ok(())
     }
 
     /// A number for a connection that was accepted.

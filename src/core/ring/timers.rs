@@ -37,6 +37,8 @@ pub(crate) enum Timer {
     SuspendedSessions,
     /// Forget expired bans.
     Bans,
+    /// Check whether the change of a locator is over.
+    Locators,
     /// Check whether the switch of a tag is over. It stays the last one: the table's size follows from it.
     Switches,
 }

@@ -14,7 +14,9 @@ use super::driver::{Order, Request, RequestError, Table};
 use super::tier::questions::SingleMove;
 use crate::records::Records;
 use crate::{Mono, UserHash, bans};
-use homing_wire::carry_over::{GracefulAction, RingKnowledge, StoredBan, WaitingCommand};
+use homing_wire::carry_over::{
+    GracefulAction, RingKnowledge, StoredBan, StoredLocator, WaitingCommand,
+};
 use homing_wire::ring::MemberId;
 
 /// A resumed move may wait at least this long, so that a lost question can be repeated.
@@ -70,6 +72,12 @@ impl Ring {
             self.records.take(&line, None, &mut self.tier);
         }
         self.tier.builder.records()
+    }
+
+    /// Takes [`super::stored_locators`] of the process before, and publishes them. Before any input.
+    pub fn inherit_locators<T: Table>(&mut self, stored: &[StoredLocator], table: &mut T) {
+        self.locators
+            .inherit(stored, &mut self.records, &mut self.tier, table);
     }
 
     /// The commands that are set aside for the next process.

@@ -61,7 +61,7 @@ pub(super) struct Anvil {
     requests: Vec<(RequestId, KickId)>,
 }
 
-/// Nothing for a kick that spares a backend.
+/// Nothing for a kick that spares a backend, or means one.
 fn write(kick: &Kick, out: &mut Vec<u8>) {
     let mut digits = Vec::new();
     let command = match kick {
@@ -74,7 +74,7 @@ fn write(kick: &Kick, out: &mut Vec<u8>) {
                 value: &digits,
             }
         }
-        Kick::Hash(..) => return,
+        Kick::Hash(..) | Kick::AtAddress { .. } => return,
     };
     command.write(out);
 }
@@ -88,8 +88,10 @@ fn is_meant(kick: &Kick, dump: &Dump, session: &Session<'_>, locators: &Locators
     match kick {
         Kick::Moved(key) => has_hash(key.hash.0),
         Kick::Hash(hash, except) => {
-            session.backend != Some(locators.of(*except)) && has_hash(hash.0)
+            let spared = locators.of(*except);
+            (spared.is_none() || session.backend != spared) && has_hash(hash.0)
         }
+        Kick::AtAddress { address, .. } => session.backend == Some(*address),
         Kick::User(name) | Kick::AtDovecot(name) => *session.user == **name,
         Kick::Alt(field, value) => *dump.field(session, field) == **value,
     }
@@ -244,7 +246,9 @@ impl Anvil {
         check.left -= 1;
         match (result, &check.sent.kick) {
             // Anvil has not counted them before.
-            (Ok(count), Kick::Hash(..)) => common.counts.ended += u64::from(count),
+            (Ok(count), Kick::Hash(..) | Kick::AtAddress { .. }) => {
+                common.counts.ended += u64::from(count)
+            }
             (Ok(_), _) => {}
             (Err(why), kick) => {
                 common.counts.failed += 1;

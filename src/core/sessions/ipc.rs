@@ -38,10 +38,11 @@ fn command<'k>(kick: &'k Kick, locators: &Locators) -> Command<'k> {
         },
         Kick::Hash(hash, except) => Command::KickHash {
             hash: hash.0,
-            except: Some(locators.of(*except)),
+            except: locators.of(*except),
         },
         Kick::User(name) | Kick::AtDovecot(name) => Command::KickUser(name),
         Kick::Alt(field, value) => Command::KickAlt { field, value },
+        Kick::AtAddress { name, .. } => Command::KickHost(name.as_bytes()),
     }
 }
 
@@ -84,7 +85,7 @@ impl Ipc {
         while self.asked.len() < PIPELINE {
             if let Some(More { id, hash, except }) = self.more.pop_front() {
                 let hash = hash.0;
-                let except = except.map(|backend| common.locators.of(backend));
+                let except = except.and_then(|backend| common.locators.of(backend));
                 Command::KickHash { hash, except }.write(&mut bytes);
                 self.asked.push_back(IpcRequest::More(id, until));
             } else if let Some((id, kick)) = common.waiting.pop_front() {
@@ -177,8 +178,9 @@ fn finish(sent: Sent, error: Option<String>, common: &mut SharedKickState) {
 
 #[test]
 fn a_kick_names_the_spared_backend_by_its_locator() {
-    let spared = homing_wire::identity::BackendId::from([10, 0, 0, 1]);
-    let locators = Locators::from_iter([(spared, [192, 0, 2, 7].into())]);
+    let spared = homing_wire::identity::BackendId::of_name(&"imap-0".parse().unwrap());
+    let state = crate::locators::LocatorState::Confirmed([192, 0, 2, 7].into());
+    let locators = Locators::from_iter([(spared, state)]);
     let mut line = Vec::new();
     command(&Kick::Hash(crate::UserHash(5), spared), &locators).write(&mut line);
     assert!(

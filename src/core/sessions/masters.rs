@@ -73,7 +73,7 @@ fn meant(kick: &Kick) -> Option<(UserHash, Option<BackendId>)> {
     match kick {
         Kick::Moved(key) => Some((key.hash, None)),
         Kick::Hash(hash, except) => Some((*hash, Some(*except))),
-        Kick::User(_) | Kick::AtDovecot(_) | Kick::Alt(..) => None,
+        Kick::User(_) | Kick::AtDovecot(_) | Kick::Alt(..) | Kick::AtAddress { .. } => None,
     }
 }
 
@@ -136,7 +136,7 @@ impl Masters {
         for check in self.checks.iter_mut().filter(|it| it.is_listed) {
             if let Some((hash, except)) = meant(&check.sent.kick)
                 && hash == user
-                && except.map(|backend| locators.of(backend)) != Some(session.backend)
+                && except.and_then(|backend| locators.of(backend)) != Some(session.backend)
             {
                 check.found.insert(whole);
             }

@@ -266,7 +266,11 @@ impl Sessions {
         match &kick {
             Kick::Moved(key) => self.common.late.begin(key.hash, now),
             Kick::Hash(hash, _) if id.0 < OWN => self.common.late.begin(*hash, now),
-            Kick::Hash(..) | Kick::User(_) | Kick::AtDovecot(_) | Kick::Alt(..) => {}
+            Kick::Hash(..)
+            | Kick::User(_)
+            | Kick::AtDovecot(_)
+            | Kick::Alt(..)
+            | Kick::AtAddress { .. } => {}
         }
         if self.retry.is_some_and(|retry| now < retry) {
             // Why was said a moment ago.
@@ -475,5 +479,8 @@ fn whose(kick: &Kick) -> String {
         ),
         Kick::User(name) | Kick::AtDovecot(name) => format!("user {}", text(name)),
         Kick::Alt(field, value) => format!("users with {}={}", text(field), text(value)),
+        Kick::AtAddress { name, address } => {
+            format!("users of {} at {address}", text(name.as_bytes()))
+        }
     }
 }

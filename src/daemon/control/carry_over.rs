@@ -5,12 +5,12 @@ use std::mem::take;
 use super::{Control, Shared};
 use crate::takeover::give::{HandoverError, NewProcess};
 use homing_core::bans;
-use homing_core::ring::Input;
+use homing_core::ring::{Input, stored_locators};
 use homing_mail::Secret;
 use homing_net::clock;
 use homing_wire::carry_over::{GracefulCommand, WaitingCommand, write};
 
-/// The new process, before its threads start: gives the lease, the bans and the waiting commands to the ring.
+/// The new process, before its threads start: gives the lease, the bans, the locators and the waiting commands to the ring.
 pub(super) fn inherit(control: &mut Control) {
     let Some(before) = &mut control.origin.before else {
         return;
@@ -18,6 +18,9 @@ pub(super) fn inherit(control: &mut Control) {
     control.driver.inherit_lease(before.lease());
     let carried = &mut before.carried;
     control.driver.inherit_bans(&take(&mut carried.proxy.bans));
+    control
+        .driver
+        .inherit_locators(&take(&mut carried.locators));
     let has_left = carried.proxy.leave.is_some() && control.mail.is_some();
     let commands = take(&mut carried.commands);
     control.driver.inherit_commands(commands, has_left);
@@ -60,6 +63,11 @@ impl Shared {
             &Vec::from_iter(bans.into_iter().map(|it| it.1)),
             &mut payload,
         );
+        let locators = stored_locators(&self.lookups.user_table().snapshot());
+        // An older program would log the section that it skips.
+        if !locators.is_empty() {
+            write(&locators, &mut payload);
+        }
         payload
     }
 }

@@ -6,7 +6,9 @@ use std::time::Duration;
 use homing_net::process_channel::Frame;
 use homing_operator::admin_io::handover::HandedOperator;
 use homing_proxy::carry_over::InheritedProxy;
-use homing_wire::carry_over::{GracefulCommand, RingKnowledge, WaitingCommand, sections};
+use homing_wire::carry_over::{
+    GracefulCommand, RingKnowledge, StoredLocator, WaitingCommand, sections,
+};
 
 /// Commands of an older process have no tickets. Theirs are above those of operators, and below those of host names.
 const FIRST_UNATTENDED_TICKET: u64 = 1 << 62;
@@ -18,6 +20,8 @@ pub struct CarriedOver {
     pub proxy: InheritedProxy,
     /// Moves, kicks and flushes that are not done.
     pub commands: Vec<WaitingCommand>,
+    /// The addresses of named backends.
+    pub locators: Vec<StoredLocator>,
     /// The last section that was skipped. Penalties come in many sections of one name.
     skipped: String,
 }
@@ -49,6 +53,8 @@ impl CarriedOver {
                 self.commands = std::iter::zip(tickets, commands)
                     .map(|(ticket, command)| unattended(ticket, command))
                     .collect();
+            } else if let Some(locators) = section.read() {
+                self.locators = locators;
             } else if !self.proxy.read(section) && self.skipped != section.name {
                 section.name.clone_into(&mut self.skipped);
                 log_skipped(section.name);

@@ -20,7 +20,7 @@ use homing_net::random;
 use homing_settings::{Clients, Config, Listener, TagSettings};
 use homing_shared::local_proxy::LocalProxy;
 use homing_user_table::UserTable;
-use homing_wire::carry_over::{RingKnowledge, StoredBan, WaitingCommand};
+use homing_wire::carry_over::{RingKnowledge, StoredBan, StoredLocator, WaitingCommand};
 use homing_wire::identity::BackendId;
 use homing_wire::ring::{HomeQuestion, LoginNews, MemberId, QuietTest};
 use homing_wire::words::counted;
@@ -251,6 +251,10 @@ impl Table for SharedTable {
         self.mail.end_sessions_at(backend, spares_tasks)
     }
 
+    fn leave_address(&mut self, backend: BackendId) {
+        self.mail.leave_address(backend);
+    }
+
     fn room(&self) -> Result<(), Refusal> {
         self.user_table.room()
     }
@@ -312,6 +316,11 @@ impl Driver {
     /// See [`Ring::inherit_bans`]. They are in force before the first client is accepted.
     pub fn inherit_bans(&mut self, stored: &[StoredBan]) {
         self.table.mail.follow_bans(self.ring.inherit_bans(stored));
+    }
+
+    /// See [`Ring::inherit_locators`]. They are in use before the first client is accepted.
+    pub fn inherit_locators(&mut self, stored: &[StoredLocator]) {
+        self.ring.inherit_locators(stored, &mut self.table);
     }
 
     /// This process takes over from one whose lease ends at this moment of the boot clock.

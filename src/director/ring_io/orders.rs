@@ -95,8 +95,10 @@ impl Orders {
 fn over(kick: &Kick) -> Option<Input<'static>> {
     match kick {
         Kick::Moved(key) => Some(Input::Kicked(*key)),
-        Kick::Hash(..) | Kick::User(_) | Kick::AtDovecot(_) | Kick::Alt(..) => {
-            Some(Input::KickOver)
-        }
+        Kick::Hash(..)
+        | Kick::User(_)
+        | Kick::AtDovecot(_)
+        | Kick::Alt(..)
+        | Kick::AtAddress { .. } => Some(Input::KickOver),
     }
 }

@@ -135,6 +135,17 @@ impl Unreachable {
         }
     }
 
+    /// The backend has another address, of which nothing is known.
+    pub(crate) fn forget(&self, backend: BackendId) {
+        let mut suspects = self.suspects.lock();
+        suspects.retain(|suspect, _| suspect.id() != backend);
+        let mut confirmed = BTreeSet::clone(&self.confirmed.load());
+        confirmed.retain(|service| service.id() != backend);
+        self.confirmed.store(confirmed.into());
+        let mut times = self.confirmed_at.lock();
+        times.retain(|service, _| service.id() != backend);
+    }
+
     /// Connects to each suspect, and waits for that.
     pub(crate) fn probe(&self, link: &BackendLink, locators: &Locators) {
         let now = clock::mono();
@@ -144,9 +155,14 @@ impl Unreachable {
             suspects.keys().copied().collect()
         };
         let failures = silent_backends(&suspects, link, locators);
-        let silent: BTreeSet<BackendService> = failures.keys().copied().collect();
+        // Held until the result is stored: a backend that was forgotten meanwhile has failed at its former address.
+        let mut remaining = self.suspects.lock();
+        let failed = failures.keys().copied();
+        let silent: BTreeSet<BackendService> = failed
+            .filter(|failed| remaining.contains_key(failed))
+            .collect();
         let is_cleared = |it: &BackendService| suspects.contains(it) && !silent.contains(it);
-        self.suspects.lock().retain(|it, _| !is_cleared(it));
+        remaining.retain(|it, _| !is_cleared(it));
         {
             let mut times = self.confirmed_at.lock();
             times.retain(|backend, _| silent.contains(backend));
@@ -159,6 +175,7 @@ impl Unreachable {
             seconds => format!(". For the first {seconds} s they wait (mail_backend_wait)"),
         };
         let before = self.confirmed.swap(silent.clone().into());
+        drop(remaining);
         for backend in silent.difference(&before) {
             tracing::error!("{}{grace}", failure_message(*backend, failures[backend]));
         }

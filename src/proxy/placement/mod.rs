@@ -218,6 +218,9 @@ impl Placement {
             return Some(KickCause::named(cause));
         }
         let (session, snapshot) = (&live.about, self.snapshot.load());
+        if snapshot.locators.is_changing(session.backend) {
+            return Some(KickCause::named("the backend's address has changed"));
+        }
         let known = key.and_then(|key| self.user_table.peek(key, clock::wall(), snapshot));
         let home = known.and_then(|entry| snapshot.backend(entry.backend()));
         let kicked = KickedSession {

@@ -114,6 +114,10 @@ impl LocalProxy for Registry {
         self.end_at_backend(backend, spares_tasks)
     }
 
+    fn leave_address(&self, backend: BackendId) {
+        self.end_at_former_address(backend);
+    }
+
     fn sessions_of(&self, mailbox: &[u8], keep_tag: Option<&[u8]>, ends: bool) -> usize {
         self.end_named(mailbox, keep_tag, ends)
     }

@@ -9,11 +9,13 @@ mod logins;
 mod named;
 mod owner;
 mod quiet;
+mod relocated;
 mod session;
 mod tasks;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -103,6 +105,8 @@ pub struct Registry {
     ending: Mutex<Vec<Weak<LiveSession>>>,
     /// Sessions that a new map has displaced. They end in portions.
     rehomed: Mutex<Vec<Weak<LiveSession>>>,
+    /// Backends whose locator has changed in this process.
+    relocated: Mutex<BTreeSet<BackendId>>,
     /// What operators have asked for, for the log of the sessions that end.
     pub(crate) commands: Mutex<RecentCommands>,
     /// A process before this one still has sessions, of users that are not known here.
@@ -222,7 +226,7 @@ impl Registry {
                 all
             }
             // No passdb has told anything of them.
-            Kick::Alt(..) | Kick::AtDovecot(_) => Vec::new(),
+            Kick::Alt(..) | Kick::AtDovecot(_) | Kick::AtAddress { .. } => Vec::new(),
         };
         let (graceful, others): (Vec<_>, Vec<_>) = meant.into_iter().partition(|live| {
             !live.about.protocol.is_task() && self.is_marked_quiet(live.about.hash)
@@ -237,7 +241,9 @@ impl Registry {
             Kick::Moved(UserKey { hash, .. }) | Kick::Hash(hash, _) => {
                 self.kick_misplaced_logins(Some(*hash))
             }
-            Kick::User(_) | Kick::Alt(..) | Kick::AtDovecot(_) => Vec::new(),
+            Kick::User(_) | Kick::Alt(..) | Kick::AtDovecot(_) | Kick::AtAddress { .. } => {
+                Vec::new()
+            }
         };
         let kicked = graceful.iter().chain(&others).chain(&logins);
         kicked.map(Arc::downgrade).collect()

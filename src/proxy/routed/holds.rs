@@ -38,6 +38,7 @@ const KEEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a hold waits for its user's home at least. A quota check has no patience of its own, and 10 s in all.
 const HOME_TIMEOUT: Duration = Duration::from_secs(8);
 const MOVED: &str = "the user was moved to another backend";
+const RELOCATED: &str = "the backend's address has changed";
 
 impl Client {
     pub fn hold(&mut self, id: HoldId, wanted: Wanted, env: &mut RoutedContext<'_>) {
@@ -402,8 +403,16 @@ impl Client {
     pub fn kick(&mut self, number: u64, env: &mut RoutedContext<'_>) {
         let mut all = self.holds.values().filter_map(Hold::held);
         if let Some(held) = all.find(|held| held.session.number() == number) {
-            self.revoke(held.session.backend(), MOVED, env);
+            let backend = held.session.backend();
+            match env.placement.snapshot().locators.is_changing(backend) {
+                true => self.leave_address(backend, env),
+                false => self.revoke(backend, MOVED, env),
+            }
         }
+    }
+
+    pub fn leave_address(&mut self, backend: BackendId, env: &mut RoutedContext<'_>) {
+        self.revoke(backend, RELOCATED, env);
     }
 
     pub fn fence(&mut self, env: &mut RoutedContext<'_>) {

@@ -41,6 +41,7 @@ use std::sync::Arc;
 use homing_core::Mono;
 use homing_mail::routed::{Event, RoutedProtocol};
 use homing_net::driver;
+use homing_wire::identity::BackendId;
 use slab::Slab;
 
 use crate::listen::origin::Peer;
@@ -206,6 +207,13 @@ impl RoutedClients {
             Some(key) => self.with_client(key, thread, now, Client::check_places),
             None => self.with_each(thread, now, Client::check_places),
         }
+    }
+
+    /// A backend's address has changed: nothing more may reach the former one.
+    pub fn leave_address(&mut self, backend: BackendId, thread: &mut ThreadResources, now: Mono) {
+        self.with_each(thread, now, |client, env| {
+            client.leave_address(backend, env)
+        });
     }
 
     /// The lease has lapsed: nothing more may reach a backend.

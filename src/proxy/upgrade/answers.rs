@@ -86,6 +86,14 @@ impl OpenQuestion {
                 SecondLook { entered, access }.confirm_under(tag, placement, now)
             }
         };
-        Some(Ok((tag.to_vec(), answer)))
+        let backend = match answer {
+            PlaceAnswer::At(backend) => Some(backend),
+            _ => live.map(|live| live.about.backend),
+        };
+        // The old process has left the ring, so it knows only the former address.
+        match backend.is_some_and(|backend| link.registry.is_relocated(backend)) {
+            true => Some(Ok((tag.to_vec(), PlaceAnswer::Refused))),
+            false => Some(Ok((tag.to_vec(), answer))),
+        }
     }
 }

@@ -17,6 +17,7 @@ use crossbeam::channel::Sender;
 use homing_core::Mono;
 use homing_net::mailbox::Mailbox;
 use homing_user_table::homes::Wake;
+use homing_wire::identity::BackendId;
 use homing_wire::takeover::MailboxAnswer;
 
 use crate::auth::penalties::SharedPenalties;
@@ -60,6 +61,8 @@ pub(crate) enum ThreadCommand {
     Kick(KickCommand),
     /// Check whether this client's sessions are where their users live. `None`: all sessions.
     CheckPlace(Option<Token>),
+    /// Close the connections of routed clients to this backend, whose address has changed.
+    LeaveAddress(BackendId),
     /// End a connection before its login: another thread needs room for a client that has arrived at this time.
     MakeRoom(Mono),
     /// This connection's turn at the password check, or at its backend, may have come. Or its user's home is known.

@@ -554,6 +554,10 @@ impl Worker {
                         .check_places(None, &mut self.thread, clock::mono());
                     self.plan_check(None);
                 }
+                ThreadCommand::LeaveAddress(backend) => {
+                    self.routed
+                        .leave_address(backend, &mut self.thread, clock::mono());
+                }
                 ThreadCommand::Spooled(result) => self.routed.spooled(result),
                 ThreadCommand::MakeRoom(arrived) => self.newcomers.owe(arrived),
                 ThreadCommand::Wake(client) => self.woken.push(client),

@@ -1,15 +1,15 @@
 //! Mail threads with real sockets and no ring, so that a test decides which events they get.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use homing_core::ring::{Input, Kick, Limits, Now, Output, Ring, Table, Tls};
-use homing_core::snapshot::{RingState, Snapshot};
+use homing_core::ring::Kick;
+use homing_core::snapshot::RingState;
 use homing_core::snapshot_builder::SnapshotBuilder;
-use homing_core::users::{Shard, shard_of};
-use homing_core::{Refusal, TagId, UserHash, UserKey};
+use homing_core::users::shard_of;
+use homing_core::{TagId, UserHash, UserKey};
 use homing_mail::Protocol;
 use homing_net::clock;
 use homing_net::threads::{self, Cpus};
@@ -17,7 +17,6 @@ use homing_settings::{Config, ListenAddress, Listener, ListenerKind, SharedConfi
 use homing_shared::local_proxy::LocalProxy as _;
 use homing_user_table::UserTable;
 use homing_wire::identity::BackendId;
-use homing_wire::ring::MemberId;
 use nix::poll::PollFlags;
 
 use crate::config::ServiceBuilder;
@@ -180,98 +179,21 @@ fn the_sessions_of_displaced_users_end_without_the_sweep() {
     }
 }
 
-/// The mail threads' user table, as a ring sees it.
-struct RingTable(Arc<UserTable>);
-
-impl Table for RingTable {
-    fn publish(&mut self, snapshot: &Arc<Snapshot>) {
-        self.0.publish(Arc::clone(snapshot));
-    }
-
-    fn with<R>(&mut self, shard: usize, action: impl FnOnce(&mut Shard) -> R) -> R {
-        self.0.with_shard(shard, action)
-    }
-
-    fn room(&self) -> Result<(), Refusal> {
-        self.0.room()
-    }
-}
-
-fn now() -> Now {
-    Now {
-        mono: clock::mono(),
-        wall: clock::wall(),
-    }
-}
-
-/// A ring of one director that takes over the rig's backends, and publishes to its user table.
-fn start_ring(rig: &mut Rig) -> (Ring, RingTable) {
-    let limit = Duration::from_secs(60);
-    let limits = Limits {
-        ping_idle: limit,
-        ping_max: limit,
-        kick_delay: limit,
-        move_limit: limit,
-        max_parallel_moves: 1,
-        max_parallel_kicks: 1,
-        output_buffer: 1 << 20,
-        flush_script: false,
-        tls: Tls::Off,
-        jitter: 0,
-    };
-    let backends = std::mem::replace(&mut rig.director, homing_kit::user_table::director(&[]));
-    let me = MemberId::new([127, 0, 0, 1].into(), 0);
-    let mut ring = Ring::new(backends, me, [], limits, now()).unwrap();
-    let mut table = RingTable(Arc::clone(&rig.user_table));
-    ring.handle(Input::Start, now(), &mut table);
-    (ring, table)
-}
-
-fn assert_served_at(mut client: &TcpStream, address: IpAddr) {
-    client.write_all(b"b NOOP\r\n").unwrap();
-    let mut reply = String::new();
-    BufReader::new(client).read_line(&mut reply).unwrap();
-    assert!(reply.ends_with(&format!(" at {address}\r\n")), "{reply}");
-}
-
 #[test]
-fn logins_follow_a_backends_locator_and_no_user_moves() {
-    let mut rig = Rig::start();
-    let (mut ring, mut table) = start_ring(&mut rig);
-    let backend = BackendId::from(BACKENDS[0]);
-    let port = rig.user_table.config().current().backend_port[0];
-    let [first, second] = [3, 4].map(|last| IpAddr::from([127, 0, 0, last]));
-    for address in [first, second] {
-        serve(TcpListener::bind((address, port)).unwrap());
-    }
-    let home = |key: UserKey| rig.user_table.home_of(key.hash, clock::wall());
+fn a_new_locator_ends_the_sessions_and_logins_at_its_backend_and_moves_no_user() {
+    let rig = Rig::start();
+    let (client, key) = rig.log_in();
+    let login = pending_login(&rig, key.hash);
+    let [backend, other] = BACKENDS.map(BackendId::from);
+    rig.registry.leave_address(other);
+    assert_eq!(rig.registry.ending_users(), []);
 
-    ring.relocate_backend(backend, first, now(), &mut table)
-        .unwrap();
-    let (earlier, key) = rig.log_in();
-    assert_served_at(&earlier, first);
-    assert_eq!(home(key), Some(backend));
-
-    let before = rig.user_table.snapshot();
-    ring.relocate_backend(backend, second, now(), &mut table)
-        .unwrap();
-    let after = rig.user_table.snapshot();
-    assert_eq!(home(key), Some(backend), "the user is not forgotten");
-    assert!(
-        Arc::ptr_eq(&before.rings, &after.rings),
-        "no user is hashed elsewhere"
-    );
-    let is_kick = |output: &Output| matches!(output, Output::Kick(_));
-    assert!(!ring.take_outputs().iter().any(is_kick));
-
-    let (later, _) = rig.log_in();
-    assert_served_at(&later, second);
-    assert_served_at(&earlier, first);
-    assert_eq!(home(key), Some(backend));
-    // Dovecot's login processes are sent there too.
-    let mut views = after.backends.iter().flatten();
-    let view = views.find(|view| view.ip == backend).unwrap();
-    assert!(view.suffix.ends_with(b"\thost=127.0.0.4"));
+    rig.registry.leave_address(backend);
+    assert!(login.live().is_kicked());
+    assert_closed(client);
+    assert!(rig.registry.ending_users().contains(&key.hash));
+    let home = rig.user_table.home_of(key.hash, clock::wall());
+    assert_eq!(home, Some(backend));
 }
 
 /// A login of `user` at the first backend that no thread serves, so that only the test ends it.

@@ -21,13 +21,19 @@ pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Why a proxy with `director_fencing` serves nobody.
 pub const FENCED: &str = "this proxy is fenced: no majority of the directors grants its lease";
 
+/// Why a named backend is not dialled. Its kind is that of a backend that is starting, so callers try again soon.
+fn not_located(why: &'static str) -> io::Error {
+    io::Error::new(io::ErrorKind::ConnectionRefused, why)
+}
+
 /// Why no connection was begun.
 #[derive(Debug, thiserror::Error)]
 pub enum DialError {
     /// The lease has lapsed.
     #[error("{FENCED}")]
     Fenced,
-    /// The kernel refuses to try: it lacks descriptors or a route, or the source address is not this host's.
+    /// The backend has no locator, or the kernel refuses to try: it lacks descriptors or a route, or the source address
+    /// is not this host's.
     #[error(transparent)]
     Io(#[from] io::Error),
 }
@@ -93,7 +99,7 @@ impl<'a> Dialer<'a> {
     /// Begins a connection. When the driver reports it, the owner calls [`Upstream::connected`].
     ///
     /// # Errors
-    /// The proxy is fenced, or the kernel refuses to try. Nothing has reached the backend.
+    /// The proxy is fenced, the backend has no locator, or the kernel refuses to try. Nothing has reached the backend.
     pub fn dial(
         &self,
         plan: DialPlan,
@@ -103,7 +109,7 @@ impl<'a> Dialer<'a> {
         if self.is_fenced() {
             return Err(DialError::Fenced);
         }
-        let address = SocketAddr::new(self.locate(plan.backend), plan.port);
+        let address = SocketAddr::new(self.locate(plan.backend)?, plan.port);
         let source = plan.source.or_else(|| self.sources.next_for(address.ip()));
         let socket = homing_net::socket(source, address)?;
         if let Some(prepare) = options.prepare {
@@ -123,7 +129,12 @@ impl<'a> Dialer<'a> {
     }
 
     /// The address at which a backend is dialled. No other code may take a backend for an address.
-    fn locate(&self, backend: BackendId) -> IpAddr {
-        self.locators.of(backend)
+    fn locate(&self, backend: BackendId) -> io::Result<IpAddr> {
+        // Inquiries open no user's mailbox, so they need not wait until the sessions at the former address have ended.
+        if self.permit.is_some() && self.locators.is_unconfirmed(backend) {
+            return Err(not_located("the backend's address is not confirmed yet"));
+        }
+        let locator = self.locators.of(backend);
+        locator.ok_or_else(|| not_located("no address is known for the backend"))
     }
 }

@@ -16,6 +16,7 @@ mod dense;
 mod error;
 mod fields;
 mod homes;
+mod locate;
 mod login_news;
 mod may_move;
 mod parse;
@@ -32,6 +33,7 @@ pub use error::{RingError, Verdict};
 pub use homes::{
     HomeQuestion, HomesRound, MAX_RECORD_KEY, Objection, ROOM_FOR_QUESTIONS, RecordLine,
 };
+pub use locate::{LocatePoll, LocateVotes};
 pub use login_news::{LoginLine, LoginNews, MAX_ACCOUNT, NewsKind, WrongPassword};
 pub use may_move::{MAX_MAY_MOVE, MayMove, Task};
 pub use parse::{Line, Received, parse};
@@ -57,7 +59,7 @@ pub const MAX_LINE: usize = 1023;
 /// its hash ring at once; its administrators can set 1000.
 pub const MAX_VHOSTS: u32 = 1_000_000;
 /// Extensions of Homing that this codec knows.
-pub const HOMING: u32 = 10;
+pub const HOMING: u32 = 11;
 /// Level from which on [`Command::Users`] is understood.
 pub const HOMING_USERS: u32 = 2;
 /// Level from which on HOST lines have [`Stamps`], and [`Command::HostGone`], [`Command::Settings`],
@@ -80,6 +82,8 @@ pub const HOMING_LOGINS: u32 = 8;
 pub const HOMING_QUIET_IF: u32 = 9;
 /// Level from which on a [`RollCall`] may have remarks, older directors and a detour.
 pub const HOMING_REMARKS: u32 = 10;
+/// Level from which on directors and backends may be known by their names.
+pub const HOMING_NAMES: u32 = 11;
 /// Most users of a [`Command::Quiet`]: with the longest address and hashes the line still fits.
 pub const MAX_QUIET: usize = 80;
 /// What a dialler writes in place of VERSION when the other side has offered TLS. It is answered with
@@ -240,6 +244,8 @@ pub enum Command<'a> {
     Homes(HomesRound),
     /// `LOGIN`: a password was wrong, or an account has logged in from an address.
     Login(LoginLine),
+    /// `LOCATE`: which address does DNS give a named backend at each director?
+    Locate(LocatePoll),
     /// This director must be forgotten.
     DirectorRemove(MemberId),
     /// A round of synchronisation.

@@ -299,6 +299,7 @@ fn between_homing<'a>(word: &[u8], rest: Option<&'a [u8]>) -> Result<Command<'a>
         b"RECORD" => Command::Record(RecordLine::read(Fields::new("RECORD", rest))?),
         b"HOMES" => Command::Homes(HomesRound::read(Fields::new("HOMES", rest))?),
         b"LOGIN" => Command::Login(super::LoginLine::read(Fields::new("LOGIN", rest))?),
+        b"LOCATE" => Command::Locate(super::LocatePoll::read(Fields::new("LOCATE", rest))?),
         b"NOT-ASKED" => {
             let mut fields = Fields::new("NOT-ASKED", rest).at_least(5)?;
             Command::NotAsked {

@@ -63,6 +63,7 @@ impl Command<'_> {
             Command::AskFirst | Command::MayMove(_) => HOMING_TASKS,
             Command::Record(_) | Command::Homes(_) => super::HOMING_HOMES,
             Command::Login(_) => super::HOMING_LOGINS,
+            Command::Locate(_) => super::HOMING_NAMES,
             _ => 0,
         }
     }
@@ -141,6 +142,7 @@ impl Command<'_> {
             Command::Record(line) => line.push(out),
             Command::Homes(round) => round.push(out),
             Command::Login(line) => line.push(out),
+            Command::Locate(poll) => poll.push(out),
             Command::DirectorRemove(id) => named(b"DIRECTOR-REMOVE", *id, out),
             Command::Sync(sync) => push_sync(sync, versions.peer, out),
             Command::User { hash, host, time } => push_user(*hash, *host, *time, versions, out),

@@ -59,6 +59,8 @@ impl Ring {
     /// A roll call of ours has passed all directors that it could reach. The lease comes first: the others go by it.
     pub(super) fn roll_call_is_home<T: Table>(&mut self, call: RollCall, table: &mut T) {
         let tier = &mut self.tier;
+        // A lease must not prolong sessions that a record of the same read has outdated.
+        tier.follow_locator_records();
         let ending = self.moves.ending_sessions(tier, table);
         let Some(outcome) = self.roll_calls.close(call, &ending, tier) else {
             return;
@@ -78,5 +80,12 @@ impl Ring {
         self.receipts.roll_call_is_home(&outcome, &tier.mesh);
         tier.switches
             .roll_call_is_home(&outcome, renewal, tier.leases.is_enabled(), &tier.mesh);
+        tier.locators.roll_call_is_home(
+            &outcome,
+            renewal,
+            tier.leases.is_enabled(),
+            !ending.is_empty(),
+            &tier.mesh,
+        );
     }
 }

@@ -67,6 +67,10 @@ impl Ring {
                 let result = self.records.change(change, &mut self.tier);
                 return self.answer(ticket, result.map_err(RequestError::Record));
             }
+            Request::Resolved(resolved) => {
+                self.locators.resolved(resolved, self.tier.now().mono);
+                return self.answer(ticket, Ok(()));
+            }
             Request::ResetUsers { host, max } => self.begin_flush(ticket, *host, *max, None),
             Request::Gently(command) => self.begin_graceful(ticket, command, table),
             Request::Failback(tag) => {

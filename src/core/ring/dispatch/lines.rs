@@ -190,6 +190,7 @@ impl Ring {
             Command::Answer(part) => self.queries.answer_received(id, &part, &mut tier.mesh),
             Command::Record(line) => self.records.take(&line, tier.mesh.member_at(id), tier),
             Command::Homes(round) => self.homes.received(&round, tier, table),
+            Command::Locate(poll) => self.locators.poll_received(poll, tier),
             Command::Login(line) => self.login_news.received(id, &line, &mut tier.mesh, table),
 
             Command::User { .. } | Command::Users(_) | Command::HandUsers(_) => {

@@ -5,6 +5,7 @@ use crate::ring::Ring;
 use crate::ring::commands::Mover;
 use crate::ring::drains;
 use crate::ring::driver::{RequestError, Table};
+use crate::ring::locators::Circumstances;
 use crate::ring::standbys::switching;
 use homing_wire::ring::MAX_LINE;
 
@@ -91,7 +92,7 @@ impl Ring {
         self.moves.hold_at_gap(&mut self.tier, table);
     }
 
-    /// Ends the sessions that user maps, suspensions and failovers forbid. A roll call must come behind that.
+    /// Ends the sessions that user maps, suspensions, failovers and new locators forbid. A roll call must come behind that.
     fn enforce_records<T: Table>(&mut self, table: &mut T) {
         self.homes.advance(&mut self.tier, table);
         self.records.end_suspended_sessions(&mut self.tier, table);
@@ -102,6 +103,17 @@ impl Ring {
         }
         switching::advance(&mut self.moves, &mut self.tier, table);
         self.failovers.answer(&mut self.tier);
+        let circumstances = Circumstances {
+            recall: self.backend_lines.recall(),
+            may_decide: !self.backend_lines.has_saved() && !self.carried.is_upgrading(),
+        };
+        self.locators.advance(
+            circumstances,
+            &mut self.records,
+            &self.moves,
+            &mut self.tier,
+            table,
+        );
     }
 
     /// Behind all other lines of the ring, since a roll call confirms what was sent before it.
@@ -160,6 +172,7 @@ impl Ring {
             graceful,
             task_waits,
             backend_lines: _,
+            locators: _,
             feed: _,
             queries: _,
             login_news: _,
@@ -202,6 +215,7 @@ impl Ring {
             || is_moving
             || asks_for_homes
             || tier.switches.awaits_roll_call()
+            || tier.locators.awaits_roll_call()
     }
 
     /// Panics where the machine contradicts itself. Debug builds only.

@@ -21,6 +21,13 @@ pub enum Kick {
     AtDovecot(Vec<u8>),
     /// Those whose passdb field has a value.
     Alt(Vec<u8>, Vec<u8>),
+    /// Those that Dovecot's login processes relay to the former address of a named backend.
+    AtAddress {
+        /// The backend's name, by which Dovecot 2.3 finds them.
+        name: String,
+        /// The address, by which Dovecot 2.4 does.
+        address: IpAddr,
+    },
 }
 
 /// What a flush script is told.

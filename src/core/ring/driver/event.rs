@@ -4,6 +4,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::num::NonZeroU32;
 
+use super::locator_events::LocatorEvent;
 use super::notice::Notice;
 use super::order::Staying;
 use super::record_events::{HomesEvent, TagEvent};
@@ -149,6 +150,8 @@ pub enum Event {
     Homes(HomesEvent),
     /// About the tag with this name, which has a standby.
     Tag(String, TagEvent),
+    /// The address of a named backend.
+    Locator(LocatorEvent),
 }
 
 /// The source of an order.
@@ -315,6 +318,7 @@ impl Event {
                 Level::Warning
             }
             Event::Tag(_, event) => event.level(),
+            Event::Locator(event) => event.level(),
             Event::Closed { level, .. } => *level,
             Event::Lost { neighbour, .. } => {
                 if *neighbour {
@@ -371,6 +375,7 @@ impl Event {
             Event::OtherSetting(_, Setting::UserExpire(..)) => "user expire",
             Event::OtherSetting(_, Setting::MasterUserSeparator) => "separator",
             Event::OtherSetting(_, Setting::Standby) | Event::Tag(..) => "standby",
+            Event::Locator(_) => "locator",
         }
     }
 }
@@ -521,6 +526,7 @@ impl fmt::Display for Event {
             Event::Notice(notice) => notice.fmt(f),
             Event::Homes(event) => event.fmt(f),
             Event::Tag(tag, event) => write!(f, "tag {tag}: {event}"),
+            Event::Locator(event) => event.fmt(f),
             Event::OrderedAt(id, text) => {
                 write!(f, "at director {}: admin client {text}", name(*id))
             }

@@ -9,13 +9,14 @@
 //! | `request`, `order` | operators' commands, and their results |
 //! | `query` | operators' questions to all directors |
 //! | `ending` | kicks and flush scripts |
-//! | `event`, `notice`, `record_events` | what happened, for the log |
+//! | `event`, `notice`, `record_events`, `locator_events` | what happened, for the log |
 
 mod basics;
 mod ending;
 mod event;
 mod input;
 mod limits;
+mod locator_events;
 mod notice;
 mod order;
 mod output;
@@ -30,11 +31,12 @@ pub use ending::{Flush, FlushResult, Kick};
 pub use event::{Asker, Change, Event, Level, Setting};
 pub use input::Input;
 pub use limits::{Limits, Tls};
+pub use locator_events::LocatorEvent;
 pub use notice::Notice;
 pub use order::{Order, OrderError, Staying};
 pub use output::Output;
 pub use query::{QueryEvent, QueryInput};
 pub use record_events::{HomesEvent, TagEvent};
 pub(crate) use request::SYNC_LIMIT;
-pub use request::{Answer, FailbackError, Gently, Request, RequestError, Ticket};
+pub use request::{Answer, FailbackError, Gently, Request, RequestError, Resolved, Ticket};
 pub use table::{LocalTask, Table};

@@ -1,5 +1,6 @@
 //! What operators ask for, and the answers (docs/protocol/admin.md, waiting).
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use thiserror::Error;
@@ -62,6 +63,17 @@ pub enum Request {
     Record(RecordChange),
     /// Gives a tag that has failed over back to its primaries. It is answered when they serve.
     Failback(Vec<u8>),
+    /// DNS has answered at this director. It is answered at once, whether or not the locator changes.
+    Resolved(Resolved),
+}
+
+/// What DNS says of a named backend. Each answer is reported, also an unchanged one: it is this director's vote.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Resolved {
+    /// The backend. It need not be in the list yet.
+    pub backend: BackendId,
+    /// All addresses of its name, the preferred one first. Empty: the name has none.
+    pub addresses: Vec<IpAddr>,
 }
 
 /// An order that waits for quiet sessions.
@@ -151,7 +163,10 @@ impl Request {
                 !order.is_kick() && !order.removes_director() && !matches!(order, Order::Move(..))
             }
             Request::ForgetAll | Request::Failback(_) => true,
-            Request::ResetUsers { .. } | Request::Confirmations | Request::Record(_) => false,
+            Request::ResetUsers { .. }
+            | Request::Confirmations
+            | Request::Record(_)
+            | Request::Resolved(_) => false,
             Request::Gently(order) => order.request.needs_sync(),
         }
     }
@@ -164,6 +179,7 @@ impl Request {
             | Request::Gently(_)
             | Request::Confirmations
             | Request::Failback(_)
+            | Request::Resolved(_)
             | Request::Record(_) => None,
         }
     }
@@ -182,6 +198,7 @@ impl Request {
             | Request::Gently(_)
             | Request::Confirmations
             | Request::Failback(_)
+            | Request::Resolved(_)
             | Request::Record(_) => false,
         }
     }

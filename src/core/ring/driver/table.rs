@@ -84,6 +84,9 @@ pub trait Table {
         false
     }
 
+    /// A backend's locator has changed. Ends this process's sessions, logins and other connections there.
+    fn leave_address(&mut self, _backend: BackendId) {}
+
     /// The table has forgotten or relocated a user, and no kick follows. `None`: any number of users. Sessions that this
     /// process relays may be at another backend than their users now.
     fn displaced(&mut self, _user: Option<UserHash>) {}

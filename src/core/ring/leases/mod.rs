@@ -8,8 +8,10 @@
 //! | `roll_calls`, `detour` | sending, signing and passing on a roll call; the way round an older director |
 //! | `outcome` | what a roll call says when it is home |
 //! | `old_writers` | how long a change waits for the leases of others |
+//! | `confirmation` | how long a change of many users waits for the other directors |
 //! | `receipts` | operators who wait for a roll call |
 
+mod confirmation;
 mod detour;
 mod grants;
 mod lease;
@@ -19,6 +21,7 @@ mod receipts;
 mod roll_calls;
 mod terms;
 
+pub(crate) use confirmation::{Confirmation, LOOK};
 pub use lease::FencingStatus;
 pub(crate) use lease::{Leases, Renewal};
 pub(crate) use old_writers::Countdown;

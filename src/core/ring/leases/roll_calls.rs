@@ -86,7 +86,8 @@ impl RollCalls {
 
     /// When our next roll call is due. `None`: nobody needs one, or there is no way.
     fn next_call(&self, has_receipts: bool, moves: &UserMoves, tier: &TierState) -> Option<Mono> {
-        let is_awaited = has_receipts || tier.switches.awaits_roll_call();
+        let is_awaited =
+            has_receipts || tier.switches.awaits_roll_call() || tier.locators.awaits_roll_call();
         let is_needed = is_awaited || moves.held() > 0 || tier.has_fencing() || self.has_left;
         let has_way =
             || can_call_roll(&tier.mesh) || tier.has_fencing() && tier.mesh.right().is_some();
@@ -254,7 +255,7 @@ impl RollCalls {
         call.flags.has_lasting_sessions |= has_unlisted;
         call.ending.truncate(MAX_ROLL_USERS);
         call.flags.backends_differ |= call.hosts_hash != tier.backends().hosts_hash();
-        call.flags.switching |= tier.switches.is_under_way();
+        call.flags.switching |= tier.switches.is_under_way() || tier.locators.is_under_way();
         tier.leases.sign(&mut call.flags, &tier.mesh);
         call.directors.len() <= MAX_ROLL_DIRECTORS
     }

@@ -78,6 +78,7 @@ pub(super) fn price_of_line(command: &Command<'_>) -> u64 {
         | Command::MayMove(_)
         | Command::Record(_)
         | Command::Homes(_)
+        | Command::Locate(_)
         | Command::Roll(_) => USER_ORDER,
         _ => IDLE_LINE,
     }

@@ -74,7 +74,9 @@ impl UserMoves {
         let users = kicked.map(|moving| moving.key.hash).chain(table.ending());
         EndingSessions {
             users: users.filter_map(|hash| Hash::new(hash.0)).collect(),
-            has_others: tier.kicks.under_way() > 0 || tier.switches.has_sessions(),
+            has_others: tier.kicks.under_way() > 0
+                || tier.switches.has_sessions()
+                || tier.locators.has_sessions(),
         }
     }
 

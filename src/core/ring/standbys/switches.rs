@@ -10,44 +10,27 @@ use std::sync::Arc;
 use crate::backends::{Backend, Backends};
 use crate::records::RecordKind;
 use crate::ring::driver::{Event, Table, TagEvent};
-use crate::ring::leases::{Countdown, Renewal, RollOutcome};
+use crate::ring::leases::{Confirmation, Renewal, RollOutcome};
 use crate::ring::mesh::Mesh;
 use crate::ring::timers::Timer;
 use crate::snapshot::Snapshot;
 use crate::snapshot_builder::SnapshotBuilder;
 use crate::users::SHARDS;
 use crate::{Mono, UserKey};
-use homing_wire::ring::{Attendance, Fingerprint};
 
 /// A tag that is closed at this director.
 #[derive(Debug)]
 pub(super) struct Switch {
-    /// False: this director has only joined the ring, and asks whether the others are in a switch.
-    pub is_known: bool,
-    pub begun: Mono,
-    /// A roll call was asked for since the ring is synced.
-    pub is_called: bool,
+    pub confirmation: Confirmation,
     /// Sessions at the other side must still be ended, from this time on.
     pub end_sessions: Option<Mono>,
-    /// No director is waited for any more.
-    pub is_clear: bool,
-    /// Serial of the first roll call that was sent behind the record.
-    since: u64,
-    confirmed: BTreeSet<Fingerprint>,
-    countdown: Countdown,
 }
 
 impl Switch {
     fn new(is_known: bool, first_roll_call: u64, now: Mono) -> Switch {
         Switch {
-            is_known,
-            begun: now,
-            is_called: false,
+            confirmation: Confirmation::new(is_known, first_roll_call, now),
             end_sessions: is_known.then_some(now),
-            is_clear: false,
-            since: first_roll_call,
-            confirmed: BTreeSet::new(),
-            countdown: Countdown::default(),
         }
     }
 }
@@ -68,14 +51,16 @@ impl Switches {
     }
 
     pub fn awaits_roll_call(&self) -> bool {
-        self.by_tag.values().any(|switch| !switch.is_clear)
+        self.by_tag
+            .values()
+            .any(|switch| !switch.confirmation.is_clear)
     }
 
     /// Whether directors that join must keep their tags closed.
     pub fn is_under_way(&self) -> bool {
         self.by_tag
             .values()
-            .any(|switch| switch.is_known && !switch.is_clear)
+            .any(|switch| switch.confirmation.is_under_way())
     }
 
     /// Whether sessions are left that were not told to end yet.
@@ -113,7 +98,10 @@ impl Switches {
             return false;
         }
         for tag in builder.pairs().keys() {
-            let is_known = self.by_tag.get(tag).is_some_and(|switch| switch.is_known);
+            let is_known = self
+                .by_tag
+                .get(tag)
+                .is_some_and(|switch| switch.confirmation.is_known);
             self.by_tag
                 .insert(tag.clone(), Switch::new(is_known, first_roll_call, now));
         }
@@ -175,28 +163,10 @@ impl Switches {
         has_fencing: bool,
         mesh: &Mesh,
     ) {
-        let flags = outcome.call.flags;
-        let names_nobody = outcome.call.ending.is_empty();
-        let is_safe =
-            !has_fencing || renewal.is_majority && outcome.is_complete() && !flags.ending_others;
-        let writers = renewal.writers.filter(|_| names_nobody);
-        for switch in self
-            .by_tag
-            .values_mut()
-            .filter(|switch| switch.since <= outcome.serial)
-        {
-            switch.confirmed.extend(outcome.listed(Attendance::Present));
-            // A director that cannot write its disk never confirms. Any later majority has one that has.
-            let is_late = outcome.home.duration_since(switch.begun) >= mesh.limits().move_limit;
-            let is_most = 2 * switch.confirmed.len() > mesh.listed().count() && names_nobody;
-            let is_confirmed = outcome.present().is_subset(&switch.confirmed) || is_late && is_most;
-            let is_silent =
-                is_confirmed && writers.is_some_and(|writers| switch.countdown.is_over(writers));
-            switch.is_clear |= match switch.is_known {
-                _ if flags.cut_short => !has_fencing,
-                true => is_safe && is_confirmed || is_silent,
-                false => renewal.is_majority && !flags.switching,
-            };
+        for switch in self.by_tag.values_mut() {
+            switch
+                .confirmation
+                .roll_call_is_home(outcome, renewal, has_fencing, mesh);
         }
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::switches::{backends_of, log_tag};
 use crate::ring::driver::{Kick, NOWHERE, Table, TagEvent};
-use crate::ring::leases::can_call_roll;
+use crate::ring::leases::{LOOK, can_call_roll};
 use crate::ring::moves::UserMoves;
 use crate::ring::moves::leaving::hashed_backend;
 use crate::ring::tier::TierState;
@@ -12,8 +12,6 @@ use crate::ring::timers::Timer;
 
 /// Deliveries and commands at a backend that is up may finish for this long. All logins of the tag wait meanwhile.
 const TASK_LIMIT: Duration = Duration::from_secs(5);
-/// How often a director looks whether its own sessions have ended.
-const LOOK: Duration = Duration::from_millis(50);
 
 /// Takes the steps that are due in all switches.
 pub(crate) fn advance<T: Table>(moves: &mut UserMoves, tier: &mut TierState, table: &mut T) {
@@ -41,7 +39,8 @@ fn end_idle_sessions<T: Table>(tag: &[u8], tier: &mut TierState, table: &mut T) 
     else {
         return;
     };
-    let is_early = now.duration_since(switch.begun) < TASK_LIMIT.min(tier.limits().move_limit / 2);
+    let is_early = now.duration_since(switch.confirmation.begun)
+        < TASK_LIMIT.min(tier.limits().move_limit / 2);
     let mut has_tasks = false;
     for backend in backends_of(tag, tier.backends()) {
         if !tier.snapshot().serves(backend.slot) {
@@ -65,21 +64,23 @@ fn open_tag<T: Table>(tag: &[u8], moves: &UserMoves, tier: &mut TierState, table
         return;
     };
     // Without fencing `move_timeout` ends the wait, as it ends a move.
-    let until = is_unfenced.then(|| switch.begun + tier.mesh.limits().move_limit);
-    switch.is_clear |= is_done_alone || until.is_some_and(|until| until <= now);
-    if is_synced && !switch.is_called {
-        switch.is_called = true;
+    let until = is_unfenced.then(|| switch.confirmation.begun + tier.mesh.limits().move_limit);
+    switch.confirmation.is_clear |= is_done_alone || until.is_some_and(|until| until <= now);
+    if is_synced && !switch.confirmation.is_called {
+        switch.confirmation.is_called = true;
         tier.questions.urge_roll_call();
     }
-    if !switch.is_clear || is_unsaved || switch.end_sessions.is_some() {
+    if !switch.confirmation.is_clear || is_unsaved || switch.end_sessions.is_some() {
         let alone = has_nobody_to_ask.then(|| now + LOOK);
-        let waits = [alone, until].into_iter().filter(|_| !switch.is_clear);
+        let waits = [alone, until]
+            .into_iter()
+            .filter(|_| !switch.confirmation.is_clear);
         for look in waits.chain([switch.end_sessions]).flatten() {
             tier.mesh.timers_mut().advance(Timer::Switches, look);
         }
         return;
     }
-    if switch.is_known {
+    if switch.confirmation.is_known {
         log_tag(tag, TagEvent::Switched, &mut tier.mesh);
         // Sessions that an upgrade has handed over meanwhile.
         table.displaced(None);

@@ -434,10 +434,10 @@ impl World {
             };
             let mut text = String::from_utf8(bytes).unwrap();
             if self.plain {
-                text = text.replace("\thoming=10", "");
+                text = text.replace("\thoming=11", "");
             }
             if self.older == Some(node) || self.older == Some(other) {
-                text = text.replace("\thoming=10", "\thoming=3");
+                text = text.replace("\thoming=11", "\thoming=3");
             }
             if let Some((held, words)) = self.held_back
                 && (held == other || held == node)

@@ -12,16 +12,15 @@
 //! | `recent_lines` | lines about users that came a moment ago |
 //! | `settings` | settings that must be the same everywhere |
 
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::drains::Drains;
 use super::driver::{Event, Kick, Limits, Now, OrderError, Table};
 use super::leases::Leases;
+use super::locators::LocatorChanges;
 use super::mesh::{Mesh, News};
 use super::standbys::Switches;
-use crate::backends::BackendError;
 use crate::backends::{Backend, Backends};
 use crate::pairs::PairRole;
 use crate::snapshot::{RingState, Snapshot};
@@ -55,6 +54,7 @@ pub(crate) struct TierState {
     pub leases: Leases,
     pub drains: Drains,
     pub switches: Switches,
+    pub locators: LocatorChanges,
     pub kicks: Kicks,
     pub deciders: Deciders,
     /// Whatever changes users by other means than a line must make it forget.
@@ -73,6 +73,7 @@ impl TierState {
     pub fn new(mesh: Mesh, mut builder: SnapshotBuilder, first_number: u32) -> TierState {
         let now = mesh.now();
         let has_others = mesh.members().iter().len() > 1;
+        let locators = LocatorChanges::new(first_number.into(), now.mono, &mut builder);
         TierState {
             snapshot: Arc::new(builder.snapshot(RingState::at_start(has_others, now.wall))),
             mesh,
@@ -82,6 +83,7 @@ impl TierState {
             leases: Leases::default(),
             drains: Drains::default(),
             switches: Switches::default(),
+            locators,
             kicks: Kicks::default(),
             deciders: Deciders::default(),
             recent_lines: RecentLines::default(),
@@ -243,11 +245,18 @@ impl TierState {
         std::mem::take(&mut self.has_lost_users)
     }
 
-    /// Gives a backend another locator, which the next snapshot shows.
-    pub fn relocate(&mut self, backend: BackendId, locator: IpAddr) -> Result<(), BackendError> {
-        self.builder.change_backends().relocate(backend, locator)?;
-        self.is_stale = true;
-        Ok(())
+    /// Closes the named backends to which the records and the list give another address by now.
+    pub fn follow_locators(&mut self) {
+        let first_roll_call = self.questions.roll_calls.next_serial();
+        self.locators
+            .begin(first_roll_call, &self.builder, &mut self.mesh);
+    }
+
+    /// As [`TierState::follow_locators`], if the records of locators have changed.
+    pub fn follow_locator_records(&mut self) {
+        if self.locators.is_outdated(&self.builder) {
+            self.follow_locators();
+        }
     }
 
     /// The address of the backend that the snapshot has in a slot.

@@ -46,7 +46,7 @@ fn ring() -> Snapshot {
     let view = |ip| {
         Some(BackendView {
             ip,
-            locator: ip.default_locator(),
+            locator: Some(ip.default_locator()),
             name: None,
             suffix: Box::default(),
             shown: Default::default(),

@@ -296,7 +296,7 @@ fn addresses_are_compared_as_bytes() {
     let view = |ip| {
         Some(BackendView {
             ip,
-            locator: ip.default_locator(),
+            locator: Some(ip.default_locator()),
             name: None,
             suffix: Box::default(),
             shown: Default::default(),

@@ -201,7 +201,12 @@ impl ClosingConnection {
     /// Resets the connection. The backend's process may survive that, so a user who leaves is kicked there.
     pub fn reset(self, reason: ResetReason, context: &mut ClosingContext<'_>) {
         let socket = context.io.fd(self.stream.sock);
-        if reason == ResetReason::Timeout && tcp::delivery(socket).is_unanswered {
+        let locators = &context.placement.snapshot().locators;
+        let is_at_former_address = locators.is_changing(self.backend.id());
+        if reason == ResetReason::Timeout
+            && tcp::delivery(socket).is_unanswered
+            && !is_at_former_address
+        {
             context.registry.unreachable.suspect(self.backend);
         }
         reset(socket, reason);

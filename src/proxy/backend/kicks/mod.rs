@@ -66,6 +66,11 @@ impl Registry {
     /// A move is confirmed when its sessions are dropped. So `session` is kept until the user's processes are gone, for
     /// some seconds at most. It is dropped at once without a doveadm port, and if the ring has not placed the user.
     pub fn kick_at_backend(&self, session: Arc<LiveSession>) {
+        // The processes are at the backend's former address, which may be another server's by now.
+        let snapshot = self.user_table.get().map(|table| table.snapshot());
+        if snapshot.is_some_and(|snapshot| snapshot.locators.is_changing(session.about.backend)) {
+            return;
+        }
         let tag = session.about.tag.as_deref();
         if let Some(requests) = tag.and_then(|tag| self.backend_kicks.requests_for(tag)) {
             requests.send(KickRequest::Leaving(session));

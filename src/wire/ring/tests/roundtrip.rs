@@ -393,6 +393,32 @@ fn a_login_line() -> BoxedStrategy<Command<'static>> {
     line.boxed()
 }
 
+fn a_locate_line() -> BoxedStrategy<Command<'static>> {
+    let fields = (
+        an_id(),
+        any::<[u32; 7]>(),
+        any::<BackendId>(),
+        any::<Option<BackendId>>(),
+    );
+    let line = fields.prop_map(|(asker, numbers, backend, proposed)| {
+        Command::Locate(crate::ring::LocatePoll {
+            asker,
+            number: numbers[0],
+            turns: numbers[1],
+            hops: numbers[2],
+            backend,
+            votes: crate::ring::LocateVotes {
+                voters: numbers[3],
+                for_present: numbers[4],
+                for_proposed: numbers[5],
+                for_owner: numbers[6],
+            },
+            proposed: proposed.map(BackendId::released_form),
+        })
+    });
+    line.boxed()
+}
+
 fn an_ordinary_line() -> BoxedStrategy<Command<'static>> {
     let time = prop::option::of(0..=u64::from(u32::MAX));
     let user = (any::<Hash>(), any::<BackendId>(), time);
@@ -410,6 +436,7 @@ fn an_ordinary_line() -> BoxedStrategy<Command<'static>> {
             })
         }),
         a_line_of_level_5(),
+        a_locate_line(),
         prop_oneof![a_query_line(), a_line_about_tasks(), a_line_about_homes()],
         an_id().prop_map(Command::Connect),
         text.prop_map(Command::Quit),

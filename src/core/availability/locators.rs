@@ -1,0 +1,56 @@
+//! Named backends that have no address or change it, and directors that cannot dial them.
+
+use super::{BACKENDS, CanLogIn, NAMED, Objection, RING};
+use crate::ring::LocatorEvent;
+use crate::snapshot::{BackendView, Snapshot};
+
+/// What begins each text of this module.
+const SUBJECT: &str = "named backends: ";
+
+/// Whether an objection is about the addresses of named backends.
+pub fn is_about_locators(text: &str) -> bool {
+    text.starts_with(SUBJECT)
+}
+
+/// What an operator must know about the addresses of named backends.
+pub fn of_locators(snapshot: &Snapshot) -> Vec<Objection> {
+    let locators = &snapshot.locators;
+    let objection = |text: String, look| Objection {
+        everybody: CanLogIn::Partly,
+        text: format!("{SUBJECT}{text}"),
+        look,
+    };
+    let older = locators.older_director().map(LocatorEvent::OlderDirector);
+    let older = older.map(|event| objection(event.to_string(), RING));
+    let is_lost = |backend: &BackendView| backend.locator.is_none() && !backend.shown.down;
+    let lost = names(snapshot, is_lost).map(|names| {
+        let text = format!("no address is known for {names}: logins there fail. Check DNS");
+        objection(text, BACKENDS)
+    });
+    let is_changing =
+        |backend: &BackendView| backend.locator.is_some() && locators.is_changing(backend.ip);
+    let changing = names(snapshot, is_changing).map(|names| {
+        let text =
+            format!("logins at {names} wait until all directors have confirmed the new address");
+        objection(text, RING)
+    });
+    [older, lost, changing].into_iter().flatten().collect()
+}
+
+/// The first backends that are meant, and the number of the others. `None`: none is, or this director is still joining.
+fn names(snapshot: &Snapshot, is_meant: impl Fn(&BackendView) -> bool) -> Option<String> {
+    let all = snapshot.backends.iter().flatten();
+    let mut meant = all.filter(|backend| snapshot.handshaked && is_meant(backend));
+    let name = |backend: &BackendView| {
+        backend
+            .name
+            .as_deref()
+            .map_or_else(|| backend.ip.to_string(), str::to_owned)
+    };
+    let names: Vec<String> = meant.by_ref().take(NAMED).map(name).collect();
+    match meant.count() {
+        _ if names.is_empty() => None,
+        0 => Some(names.join(", ")),
+        more => Some(format!("{} and {more} more", names.join(", "))),
+    }
+}

@@ -1,0 +1,79 @@
+//! The wait until all directors have ended the sessions that a change of many users has outdated.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::lease::Renewal;
+use super::old_writers::Countdown;
+use super::outcome::RollOutcome;
+use crate::Mono;
+use crate::ring::mesh::Mesh;
+use homing_wire::ring::{Attendance, Fingerprint};
+
+/// How often a director looks whether its own sessions have ended.
+pub(crate) const LOOK: Duration = Duration::from_millis(50);
+
+/// One such wait: for a tag that changes sides, or for a backend that changes its address.
+#[derive(Debug)]
+pub(crate) struct Confirmation {
+    /// False: this director has only joined the ring, and asks whether the others are waiting.
+    pub is_known: bool,
+    pub begun: Mono,
+    /// A roll call was asked for since the ring is synced.
+    pub is_called: bool,
+    /// No director is waited for any more.
+    pub is_clear: bool,
+    /// Serial of the first roll call that was sent behind the change.
+    since: u64,
+    confirmed: BTreeSet<Fingerprint>,
+    countdown: Countdown,
+}
+
+impl Confirmation {
+    pub fn new(is_known: bool, first_roll_call: u64, now: Mono) -> Confirmation {
+        Confirmation {
+            is_known,
+            begun: now,
+            is_called: false,
+            is_clear: false,
+            since: first_roll_call,
+            confirmed: BTreeSet::new(),
+            countdown: Countdown::default(),
+        }
+    }
+
+    /// Whether directors that join must wait too.
+    pub fn is_under_way(&self) -> bool {
+        self.is_known && !self.is_clear
+    }
+
+    /// Notes which directors have confirmed the change, and whether any is still waited for.
+    pub fn roll_call_is_home(
+        &mut self,
+        outcome: &RollOutcome,
+        renewal: Renewal,
+        has_fencing: bool,
+        mesh: &Mesh,
+    ) {
+        if outcome.serial < self.since {
+            return;
+        }
+        let flags = outcome.call.flags;
+        let names_nobody = outcome.call.ending.is_empty();
+        let is_safe =
+            !has_fencing || renewal.is_majority && outcome.is_complete() && !flags.ending_others;
+        let writers = renewal.writers.filter(|_| names_nobody);
+        self.confirmed.extend(outcome.listed(Attendance::Present));
+        // A director that cannot write its disk never confirms. Any later majority has one that has.
+        let is_late = outcome.home.duration_since(self.begun) >= mesh.limits().move_limit;
+        let is_most = 2 * self.confirmed.len() > mesh.listed().count() && names_nobody;
+        let is_confirmed = outcome.present().is_subset(&self.confirmed) || is_late && is_most;
+        let is_silent =
+            is_confirmed && writers.is_some_and(|writers| self.countdown.is_over(writers));
+        self.is_clear |= match self.is_known {
+            _ if flags.cut_short => !has_fencing,
+            true => is_safe && is_confirmed || is_silent,
+            false => renewal.is_majority && !flags.switching,
+        };
+    }
+}

@@ -1,0 +1,72 @@
+//! The steps of a locator's change at this director: its sessions at the backend end, and the backend opens again.
+
+use crate::ring::driver::{Event, Kick, LocatorEvent, Table};
+use crate::ring::leases::{LOOK, can_call_roll};
+use crate::ring::moves::UserMoves;
+use crate::ring::tier::TierState;
+use crate::ring::timers::Timer;
+use homing_wire::identity::BackendId;
+
+/// Ends the sessions at backends whose address has changed. The snapshot that closes them must be published: either a
+/// login sees that, or this sees the login.
+pub(super) fn end_sessions<T: Table>(tier: &mut TierState, table: &mut T) {
+    let mut kicks = Vec::new();
+    for (&backend, closure) in &mut tier.locators.closed {
+        if !closure.has_sessions {
+            continue;
+        }
+        // The process before an upgrade may list more sessions. So this is read first.
+        closure.has_sessions = !table.knows_all_tasks();
+        table.leave_address(backend);
+        let listed = tier.builder.backends().find(backend);
+        let name = listed.and_then(|listed| listed.name.clone());
+        let former = closure.former.take().zip(name);
+        kicks.extend(former.map(|(address, name)| Kick::AtAddress { name, address }));
+    }
+    for kick in kicks {
+        tier.begin_kick(kick);
+    }
+}
+
+/// Opens the backends whose change is over, and plans the next look at the others. Returns whether any was opened.
+pub(super) fn open_backends<T: Table>(
+    moves: &UserMoves,
+    tier: &mut TierState,
+    table: &mut T,
+) -> bool {
+    if tier.locators.closed.is_empty() {
+        return false;
+    }
+    let now = tier.now().mono;
+    let is_synced = tier.is_synced();
+    let is_unfenced = !tier.has_fencing() && tier.is_handshaked();
+    let has_nobody_to_ask = is_unfenced && is_synced && !can_call_roll(&tier.mesh);
+    let is_done_alone = has_nobody_to_ask && moves.ending_sessions(tier, table).is_empty();
+    let move_limit = tier.limits().move_limit;
+    let mut opened: Vec<BackendId> = Vec::new();
+    for (&backend, closure) in &mut tier.locators.closed {
+        let confirmation = &mut closure.confirmation;
+        // Without fencing `move_timeout` ends the wait, as it ends a move.
+        let until = is_unfenced.then(|| confirmation.begun + move_limit);
+        confirmation.is_clear |= is_done_alone || until.is_some_and(|until| until <= now);
+        if is_synced && !std::mem::replace(&mut confirmation.is_called, true) {
+            tier.questions.urge_roll_call();
+        }
+        if confirmation.is_clear && !closure.has_sessions {
+            opened.push(backend);
+        } else if has_nobody_to_ask || closure.has_sessions {
+            tier.mesh.timers_mut().advance(Timer::Locators, now + LOOK);
+        } else if let Some(until) = until {
+            tier.mesh.timers_mut().advance(Timer::Locators, until);
+        }
+    }
+    for &backend in &opened {
+        let closure = tier.locators.closed.remove(&backend);
+        let is_news = closure.is_some_and(|closure| closure.has_changed);
+        if let Some(&address) = tier.locators.addresses.get(&backend).filter(|_| is_news) {
+            let event = LocatorEvent::Confirmed { backend, address };
+            tier.mesh.log(Event::Locator(event));
+        }
+    }
+    !opened.is_empty()
+}

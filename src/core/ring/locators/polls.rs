@@ -1,0 +1,216 @@
+//! LOCATE: a director whose DNS disagrees with a locator asks what DNS says at the others, and may then change it.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use super::answers::DnsAnswers;
+use super::record::LocatorRecord;
+use super::verdict::Proposal;
+use crate::Mono;
+use crate::records::{MAX_RECORDS, RecordKind};
+use crate::ring::driver::{Event, LocatorEvent};
+use crate::ring::records::RecordKeeper;
+use crate::ring::tier::TierState;
+use homing_wire::identity::BackendId;
+use homing_wire::ring::{Command, HOMING_NAMES, LocatePoll, LocateVotes};
+
+/// A poll that is not home by then was lost with a connection. The next DNS answer begins another.
+const LOST_AFTER: Duration = Duration::from_secs(4);
+/// An address that is rejected for so long is logged. Caches explain a shorter disagreement.
+const LOG_AFTER: Duration = Duration::from_secs(40);
+
+/// A poll of ours that is not home.
+#[derive(Debug)]
+struct OpenPoll {
+    number: u32,
+    sent: Mono,
+    /// The stamp of the backend's record. The votes say nothing of a later one.
+    stamp: u64,
+}
+
+/// This director's polls, and its part in those of the others.
+#[derive(Debug, Default)]
+pub(super) struct Polls {
+    last_number: u32,
+    open: BTreeMap<BackendId, OpenPoll>,
+    /// Those that are home, and not judged yet.
+    returned: Vec<LocatePoll>,
+    /// The rejected address of each backend that the log has.
+    logged: BTreeMap<BackendId, IpAddr>,
+}
+
+/// The other backend that has this address.
+fn owner(address: Option<IpAddr>, backend: BackendId, tier: &TierState) -> Option<BackendId> {
+    let mut all = tier.locators.addresses.iter();
+    let found = all.find(|(other, at)| **other != backend && Some(**at) == address);
+    found.map(|(owner, _)| *owner)
+}
+
+/// Adds what DNS says at this director.
+fn vote(poll: &mut LocatePoll, answers: &DnsAnswers, tier: &TierState) {
+    let says = |backend: BackendId, address: Option<IpAddr>| {
+        let answer = answers.of(backend, tier.now().mono);
+        answer.is_some_and(|answer| answer.has(address))
+    };
+    let present = tier.locators.addresses.get(&poll.backend).copied();
+    let is_for_present = says(poll.backend, present);
+    let is_for_proposed = !is_for_present && says(poll.backend, poll.proposed);
+    let owner = owner(poll.proposed, poll.backend, tier);
+    let is_for_owner = owner.is_some_and(|owner| says(owner, poll.proposed));
+    let before = poll.votes;
+    poll.votes = LocateVotes {
+        voters: before.voters.saturating_add(1),
+        for_present: before.for_present.saturating_add(is_for_present.into()),
+        for_proposed: before.for_proposed.saturating_add(is_for_proposed.into()),
+        for_owner: before.for_owner.saturating_add(is_for_owner.into()),
+    };
+}
+
+impl Polls {
+    /// `first_number` should be random: polls of the process before may still be under way.
+    pub fn new(first_number: u32) -> Polls {
+        Polls {
+            last_number: first_number,
+            ..Polls::default()
+        }
+    }
+
+    /// Asks all directors, unless a poll about this backend is under way.
+    pub fn begin(&mut self, backend: BackendId, proposed: Option<IpAddr>, tier: &mut TierState) {
+        let now = tier.now().mono;
+        self.open
+            .retain(|_, poll| now.duration_since(poll.sent) < LOST_AFTER);
+        if self.open.contains_key(&backend) {
+            return;
+        }
+        self.last_number = self.last_number.wrapping_add(1);
+        let open = OpenPoll {
+            number: self.last_number,
+            sent: now,
+            stamp: LocatorRecord::of(backend, tier.builder.records()).stamp,
+        };
+        self.open.insert(backend, open);
+        let mut poll = LocatePoll {
+            asker: tier.mesh.me(),
+            number: self.last_number,
+            turns: 0,
+            hops: 1,
+            backend,
+            votes: LocateVotes::default(),
+            proposed,
+        };
+        let mesh = &mut tier.mesh;
+        match mesh.next_in_round(poll.asker, &mut poll.turns, HOMING_NAMES) {
+            Some(next) => mesh.send(next, &Command::Locate(poll)),
+            None => self.returned.push(poll),
+        }
+    }
+
+    /// LOCATE.
+    pub fn received(&mut self, mut poll: LocatePoll, answers: &DnsAnswers, tier: &mut TierState) {
+        let is_ours = poll.asker == tier.mesh.me();
+        if !tier.mesh.may_go_on(poll.hops, poll.turns) {
+            return;
+        }
+        let is_on_its_way_out = poll.turns == 0;
+        let next = match tier.mesh.is_home(poll.asker, poll.turns) {
+            true => None,
+            false => tier
+                .mesh
+                .next_in_round(poll.asker, &mut poll.turns, HOMING_NAMES),
+        };
+        // A line that turns round at a gap passes directors twice. They vote when it goes to the right.
+        if !is_ours && (is_on_its_way_out || poll.turns == 2) {
+            vote(&mut poll, answers, tier);
+        }
+        poll.hops += 1;
+        let is_awaited = |open: &OpenPoll| is_ours && open.number == poll.number;
+        if let Some(next) = next {
+            tier.mesh.send(next, &Command::Locate(poll));
+        } else if self.open.get(&poll.backend).is_some_and(is_awaited) {
+            self.returned.push(poll);
+        }
+    }
+
+    /// Takes a poll that is home, with this director's vote. It skips those whose record has changed meanwhile.
+    pub fn take_returned(&mut self, answers: &DnsAnswers, tier: &TierState) -> Option<LocatePoll> {
+        while let Some(mut poll) = self.returned.pop() {
+            let stamp = LocatorRecord::of(poll.backend, tier.builder.records()).stamp;
+            let open = self.open.remove(&poll.backend);
+            if open.is_some_and(|open| open.stamp == stamp) {
+                vote(&mut poll, answers, tier);
+                return Some(poll);
+            }
+        }
+        None
+    }
+
+    /// Gives the backend the proposed address if the votes allow that. Its former owner loses it first.
+    pub fn judge(
+        &mut self,
+        poll: &LocatePoll,
+        answers: &DnsAnswers,
+        records: &mut RecordKeeper,
+        tier: &mut TierState,
+    ) {
+        let now = tier.now();
+        let backend = poll.backend;
+        let answer = answers.of(backend, now.mono);
+        let answer = answer.filter(|answer| answer.has(poll.proposed));
+        let Some((address, answer)) = poll.proposed.zip(answer) else {
+            return;
+        };
+        let record = LocatorRecord::of(backend, tier.builder.records());
+        let owner = owner(poll.proposed, backend, tier);
+        let has_let_go = |owner: BackendId| {
+            let answer = answers.of(owner, now.mono);
+            answer
+                .is_some_and(|answer| answer.agreed == poll.proposed && !answer.has(poll.proposed))
+        };
+        let last = record.address.or(record.former.first().copied());
+        let steady_for = now.mono.duration_since(answer.since);
+        // A change before this process has only the time of another clock, which may be ahead.
+        let by_record = Duration::from_secs(now.wall.0.saturating_sub(record.since.0));
+        let changed = tier.locators.changed.get(&backend);
+        let proposal = Proposal {
+            votes: poll.votes,
+            directors: tier.mesh.listed().count(),
+            is_witnessed: last.is_some() && answer.agreed == last && owner.is_none_or(has_let_go),
+            is_former: record.former.contains(&address),
+            steady_for,
+            changed_ago: changed
+                .map_or(by_record.max(steady_for), |at| now.mono.duration_since(*at)),
+        };
+        let is_listed = tier.backends().find(BackendId::new(address)).is_some();
+        let is_full =
+            record.stamp == 0 && tier.builder.records().count(RecordKind::Locator) >= MAX_RECORDS;
+        if is_listed || is_full || !proposal.is_accepted() {
+            let rival = is_listed.then(|| BackendId::new(address)).or(owner);
+            if proposal.disputed_for() >= LOG_AFTER
+                && self.logged.insert(backend, address) != Some(address)
+            {
+                let event = LocatorEvent::Rejected {
+                    backend,
+                    address,
+                    owner: rival,
+                };
+                tier.mesh.log(Event::Locator(event));
+            }
+            return;
+        }
+        self.logged.remove(&backend);
+        let mut next = record.followed_by(Some(address));
+        next.since = now.wall;
+        if let Some(owner) = owner {
+            let lost = LocatorRecord::of(owner, tier.builder.records()).followed_by(None);
+            next.stamp = next.stamp.max(lost.stamp);
+            records.take(&lost.line(owner), None, tier);
+        }
+        // What a minority decides must lose against what the majority decides meanwhile.
+        if proposal.has_majority() {
+            next.stamp = next.stamp.max(now.wall.stamp_after(record.stamp));
+        }
+        records.take(&next.line(backend), None, tier);
+    }
+}
