@@ -5,7 +5,6 @@ use crate::ring::Ring;
 use crate::ring::commands::Mover;
 use crate::ring::drains;
 use crate::ring::driver::{RequestError, Table};
-use crate::ring::locators::Circumstances;
 use crate::ring::standbys::switching;
 use homing_wire::ring::MAX_LINE;
 
@@ -103,12 +102,9 @@ impl Ring {
         }
         switching::advance(&mut self.moves, &mut self.tier, table);
         self.failovers.answer(&mut self.tier);
-        let circumstances = Circumstances {
-            recall: self.backend_lines.recall(),
-            may_decide: !self.backend_lines.has_saved() && !self.carried.is_upgrading(),
-        };
+        let is_list_current = !self.backend_lines.has_saved() && !self.carried.is_upgrading();
         self.locators.advance(
-            circumstances,
+            is_list_current,
             &mut self.records,
             &self.moves,
             &mut self.tier,

@@ -14,7 +14,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
-use super::backends::Recall;
 use super::driver::{Event, LocatorEvent, Resolved, Table};
 use super::moves::UserMoves;
 use super::records::RecordKeeper;
@@ -42,14 +41,6 @@ use record::LocatorRecord;
 
 /// How long a start waits for DNS before it uses the stored addresses: two tries of the resolver.
 const DNS_WAIT: Duration = Duration::from_secs(10);
-
-/// What the other parts of the ring know that matters here.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Circumstances {
-    pub recall: Recall,
-    /// The list of backends is not that of an outdated state file, and no upgrade is under way.
-    pub may_decide: bool,
-}
 
 /// Keeps the locators of named backends in step with DNS.
 #[derive(Debug)]
@@ -94,10 +85,11 @@ impl LocatorKeeper {
         self.polls.received(poll, &self.answers, tier);
     }
 
-    /// Takes the steps that are due. The snapshot must be fresh.
+    /// Takes the steps that are due. The snapshot must be fresh. `is_list_current`: the backends are not those of an
+    /// outdated state file, and no upgrade is under way.
     pub fn advance<T: Table>(
         &mut self,
-        circumstances: Circumstances,
+        is_list_current: bool,
         records: &mut RecordKeeper,
         moves: &UserMoves,
         tier: &mut TierState,
@@ -113,7 +105,7 @@ impl LocatorKeeper {
             return;
         }
         tier.mesh.timers_mut().stop(Timer::Locators);
-        let may_decide = circumstances.may_decide
+        let may_decide = is_list_current
             && tier.is_handshaked()
             && tier.is_synced()
             && tier.require_majority().is_ok();
@@ -127,6 +119,7 @@ impl LocatorKeeper {
             }
             // A backend may be new in the list, or have a new locator.
             self.unread.extend(self.answers.backends());
+            self.unread.extend(tier.locators.unverified.keys());
         }
         self.read_answers(may_decide, tier);
         while let Some(poll) = self.polls.take_returned(&self.answers, tier) {
@@ -139,7 +132,7 @@ impl LocatorKeeper {
                 tier.follow_locator_records();
             }
         }
-        has_changed |= self.trust_stored(circumstances.recall, tier);
+        has_changed |= self.trust_stored(tier);
         has_changed |= self.find_older_director(tier);
         if has_changed || !tier.locators.closed.is_empty() {
             self.publish(tier, table);
@@ -162,7 +155,11 @@ impl LocatorKeeper {
     fn read_answers(&mut self, may_decide: bool, tier: &mut TierState) {
         let now = tier.now().mono;
         for backend in std::mem::take(&mut self.unread) {
+            let is_unverified = tier.locators.unverified.contains_key(&backend);
             let Some(answer) = self.answers.of(backend, now) else {
+                if may_decide && is_unverified {
+                    self.polls.begin(backend, None, tier);
+                }
                 continue;
             };
             let locator = tier.locators.addresses.get(&backend).copied();
@@ -171,7 +168,6 @@ impl LocatorKeeper {
                 tier.locators.unverified.remove(&backend);
                 continue;
             }
-            let is_unverified = tier.locators.unverified.contains_key(&backend);
             if let Some(address) = locator.filter(|_| is_unverified)
                 && tier.locators.unverified.insert(backend, true) == Some(false)
             {
@@ -197,15 +193,13 @@ impl LocatorKeeper {
         }
     }
 
-    /// Uses the stored addresses of which DNS says nothing, if a complete ring uses them, or DNS seems to be down.
-    /// Returns whether there are any.
-    fn trust_stored(&self, recall: Recall, tier: &mut TierState) -> bool {
+    /// Uses the stored addresses of which DNS says nothing, once it seems to be down. Returns whether there are any.
+    fn trust_stored(&self, tier: &mut TierState) -> bool {
         let unverified = &mut tier.locators.unverified;
         if unverified.values().all(|is_contradicted| *is_contradicted) {
             return false;
         }
-        let has_joined = recall == Recall::Never && tier.mesh.standing().is_handshaked();
-        let is_over = has_joined || self.dns_wait_ends <= tier.mesh.now().mono;
+        let is_over = self.dns_wait_ends <= tier.mesh.now().mono;
         match is_over {
             true => unverified.retain(|_, is_contradicted| *is_contradicted),
             false => tier

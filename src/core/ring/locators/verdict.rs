@@ -49,7 +49,9 @@ impl Proposal {
         let against = votes.for_present.max(votes.for_owner);
         let have_caches_expired = self.changed_ago >= CACHE_TIME;
         let outvotes = self.is_most(votes.for_proposed) && votes.for_proposed > against;
-        if self.disputed_for() >= SETTLED && votes.for_proposed > against {
+        // A resolver that is stuck gives an answer from before the change.
+        let has_settled = (SETTLED..=self.changed_ago).contains(&self.steady_for);
+        if has_settled && votes.for_proposed > against {
             true
         } else if self.is_former {
             against == 0 && outvotes && have_caches_expired
@@ -105,6 +107,7 @@ mod tests {
             is_former: true,
             is_witnessed: true,
             changed_ago,
+            steady_for: changed_ago,
             ..proposal(votes)
         };
         assert!(former([0, 2, 0], CACHE_TIME).is_accepted());
@@ -113,5 +116,10 @@ mod tests {
         assert!(!former([0, 1, 0], CACHE_TIME).is_accepted());
         assert!(former([1, 2, 0], SETTLED).is_accepted());
         assert!(!former([1, 1, 0], SETTLED).is_accepted());
+        let stuck = Proposal {
+            steady_for: 2 * SETTLED,
+            ..former([1, 2, 0], SETTLED)
+        };
+        assert!(!stuck.is_accepted());
     }
 }
