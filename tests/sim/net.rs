@@ -196,13 +196,18 @@ impl World {
     /// A ring of addresses uses nothing of [`HOMING_NAMES`]. Its directors announce the level before, so the recorded
     /// digests show that nothing else differs.
     fn hide_level_of_names(&self, mut bytes: Vec<u8>) -> Vec<u8> {
-        let level = |level: u32| format!("\thoming={level}").into_bytes();
-        if !self.has_names() && bytes.contains(&b'=') {
-            let announced = level(HOMING_NAMES);
+        if self.has_names() || !bytes.contains(&b'=') {
+            return bytes;
+        }
+        // Without its TAB, which a tunnel escapes.
+        let level = |level: u32| format!("homing={level}").into_bytes();
+        let announced = level(HOMING_NAMES);
+        let find = |bytes: &[u8]| {
             let mut windows = bytes.windows(announced.len());
-            if let Some(at) = windows.position(|window| window == announced) {
-                bytes[at..at + announced.len()].copy_from_slice(&level(HOMING_REMARKS));
-            }
+            windows.position(|window| window == announced)
+        };
+        while let Some(at) = find(&bytes) {
+            bytes[at..at + announced.len()].copy_from_slice(&level(HOMING_REMARKS));
         }
         bytes
     }
