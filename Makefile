@@ -11,7 +11,7 @@ export HOMING_ADMIN_SOCKET :=
 # Which tests, by .config/nextest.toml: default, or all.
 TESTS ?= default
 # Suites that run whole processes of Homing.
-PROCESSES = abuse admin chaos cli dovecot_service e2e health http keeper mail native released ring ring_io takeover
+PROCESSES = abuse admin chaos cli dovecot_service e2e health http keeper mail names native released ring ring_io takeover
 # Those of the mail proxy run a second time, by epoll. The proxy's tests with real Dovecots name both drivers themselves.
 PROXY_SUITES = binary(mail) | test(proxies::moves::) | test(proxies::dead_connections::)
 # Seconds for each fuzz target.

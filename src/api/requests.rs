@@ -118,6 +118,8 @@ requests! {
         "Suspends or resumes a user, if the present reason is the expected one. Waits for no confirmation.";
     RingHomes -> HomesReport: Post "/api/v1/ring/homes",
         "The tag, backend, suspension and sessions of some users, as each director of the ring sees them.";
+    NameDirector -> Completed: Post "/api/v1/ring/names",
+        "Tells the ring the DNS name behind a director's id, for DIRECTOR-ADD. Adding name:HOST does that by itself.";
 }
 
 const USER: (&str, &str) = (
@@ -270,6 +272,14 @@ pub struct Failback {
 pub struct OverruleFence {
     /// The backend that waits for `health_fence_command`.
     pub address: BackendId,
+}
+
+/// Makes the name of a director known. It adds no director.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NameDirector {
+    /// Its DNS name, without `name:` and port.
+    pub name: String,
 }
 
 /// The reply to a change that has nothing more to report.

@@ -104,17 +104,14 @@ fn of_user(config: &Config, findings: &mut Findings) {
 }
 
 fn of_ring(config: &Config, findings: &mut Findings) {
-    let (is_ring, has_tls) = (
-        !config.director_servers.is_empty(),
-        config.ring_tls().is_some(),
-    );
+    let (is_ring, has_tls) = (!config.director_servers.is_empty(), config.has_ring_tls());
     findings.add(
         is_ring && !has_tls,
         "the ring has no TLS: anyone who can forge a director's address can add a backend and collect passwords",
         "director_ring_tls_ca = \"/etc/homing/ring/ca.pem\", with _cert and _key  (`homing ring certificates` makes them)",
     );
     findings.add(
-        is_ring && has_tls && !config.director_ring_tls_required,
+        is_ring && has_tls && !config.requires_ring_tls(),
         "the ring accepts directors without TLS: a man in the middle can prevent TLS",
         "director_ring_tls_required = true",
     );
@@ -327,6 +324,7 @@ fn secret_files(config: &Config, pairs: &[Content]) -> BTreeSet<PathBuf> {
         .map(|it| it.password_file.clone());
     let single = [
         config.ring_tls().map(|it| it.key),
+        config.director_ring_secret_file.clone(),
         config.http_tls().map(|it| it.key),
         config.http_tokens.clone(),
         config.ssl_ticket_secret_file.clone(),

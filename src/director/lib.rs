@@ -5,6 +5,7 @@
 //! | [`lookup_service`], `serving_core`, [`cores`] | serving cores: logins of Dovecot's processes |
 //! | [`ring_io`], [`director_tls`], [`ring_history`] | the ring thread, and what it did |
 //! | [`health`], [`host_names`], [`messages`] | backends are checked, and their names looked up |
+//! | [`member_names`] | the addresses of named directors |
 //! | [`sessions`], [`privileges`] | sessions at Dovecot's login processes; the user that ends them |
 //! | `program` | runs an operator's program: a flush script, or the fence command |
 //! | [`user_map`] | the homes of users, from a file or a socketmap |
@@ -17,6 +18,7 @@ pub mod executor;
 pub mod health;
 pub mod host_names;
 pub mod lookup_service;
+pub mod member_names;
 pub mod messages;
 pub mod pause;
 pub mod privileges;

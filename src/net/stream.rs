@@ -121,6 +121,11 @@ impl Stream {
         self.tls.as_ref()?.library()?.server_name()
     }
 
+    /// The other side's certificate, in DER, once the handshake is done. The record layer does not keep it.
+    pub fn peer_certificate(&self) -> Option<&[u8]> {
+        self.tls.as_ref()?.library()?.peer_certificate()
+    }
+
     /// What both sides of TLS have agreed on. The record layer does not keep it.
     pub fn suite(&self) -> Option<Suite> {
         self.tls.as_ref()?.library()?.suite()

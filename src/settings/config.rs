@@ -22,6 +22,7 @@ use super::grammar::kinds::Kind;
 use super::proxy::mail_auth::MailAuth;
 use super::schema::table::{Reload, Spec, declare_settings};
 use super::schema::value::{ProtocolPorts, SettingType};
+use super::tier::named_directors;
 use super::tier::user_map::{self, UserMapSource};
 use super::{
     BackendTls, BruteForce, MinProtocol, SslOptions, TagSettings, TlsList, TlsRecords,
@@ -35,15 +36,23 @@ const PEM_FILES: &str = "absolute paths, each optionally with one * wildcard";
 
 declare_settings! {
     /// All directors of the ring, this one included. Empty: alone. Without a port an item has the port of the ring
-    /// listener. Names are looked up once.
-    director_servers: Vec<SocketAddr> = "" by resolve, Restart, accepting("host, host:port, IPv6 or [IPv6]:port");
+    /// listener. Host names are looked up once. With name: in front of all items, directors are known by name and may
+    /// change their addresses: see docs/ring.md.
+    director_servers: Vec<SocketAddr> = "" by resolve, Restart,
+        accepting("host, host:port, IPv6 or [IPv6]:port; or name:host, name:host:port"),
+        shown_by(|config, _| named_directors::show(config));
+
+    /// Which name: item of director_servers this director is: HOST or HOST:PORT. The domain may be left out. Empty: the
+    /// machine's host name.
+    director_name: Option<String> = "", Restart;
 
     /// Backends at start; must not be empty. A running ring's own list wins. Host names are looked up again, see
     /// resolve_interval.
     director_mail_servers: Vec<MailServer> = "" by resolve, RingDecides,
         accepting("address, first-last or host name, each optionally with @tag");
 
-    /// How often host names of director_mail_servers are looked up again; 0: never.
+    /// How often host names of director_mail_servers, and named directors, are looked up again; 0: never. A named
+    /// director is also looked up when a connection to it fails.
     resolve_interval: Duration = "60 s", Live, range(0, 86_400);
 
     /// How long a user stays on its backend after its last activity. Must be the same on all directors.
@@ -103,7 +112,7 @@ declare_settings! {
     director_output_buffer_size: u64 = "10 M", Live, kind(Kind::Size), range(64 << 10, 16 << 30);
 
     /// File with our certificate and its chain, for TLS between Homing directors. Its subjectAltName must have this
-    /// director's address. It needs director_ring_tls_ca. The files are read again at every reload.
+    /// director's address, or its name if it is named. It needs director_ring_tls_ca. The files are read again at every reload.
     director_ring_tls_cert: Option<PathBuf> = "", Live;
 
     /// File with the private key of director_ring_tls_cert, without passphrase. None: that file holds it. The user of
@@ -113,7 +122,12 @@ declare_settings! {
     /// PEM file with the CAs that must have signed the other directors' certificates.
     director_ring_tls_ca: Option<PathBuf> = "", Live;
 
-    /// With certificates: directors without TLS are refused. no: TLS where the other side offers it, e.g. while Dovecot
+    /// File with a secret that all directors share, in place of certificates: it authenticates them and encrypts the
+    /// ring. A secret is a line of at least 32 random characters. Further lines are accepted from others, for a rotation.
+    /// The file is read again at every reload.
+    director_ring_secret_file: Option<PathBuf> = "", Live;
+
+    /// With certificates or a secret: directors without TLS are refused. no: TLS where the other side offers it, e.g. while Dovecot
     /// directors are in the ring, or certificates are being rolled out; a man in the middle can then prevent
     /// TLS.
     director_ring_tls_required: bool = "yes", Live;

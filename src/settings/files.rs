@@ -12,6 +12,7 @@ impl Config {
             &self.director_ring_tls_cert,
             &self.director_ring_tls_key,
             &self.director_ring_tls_ca,
+            &self.director_ring_secret_file,
             &self.http_tokens,
             &self.http_tls_cert,
             &self.http_tls_key,

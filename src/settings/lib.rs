@@ -397,7 +397,22 @@ impl Config {
         Template::parse(&self.director_username_hash, &environment)
     }
 
-    /// The files for TLS between directors; `None`: ring connections are plain.
+    /// Whether the directors are known by name.
+    pub fn has_named_directors(&self) -> bool {
+        !self.director_names.is_empty()
+    }
+
+    /// Whether there are certificates or a secret for TLS between directors.
+    pub fn has_ring_tls(&self) -> bool {
+        self.ring_tls().is_some() || self.director_ring_secret_file.is_some()
+    }
+
+    /// Whether directors without TLS are refused, where this one has TLS.
+    pub fn requires_ring_tls(&self) -> bool {
+        self.director_ring_tls_required || self.has_named_directors()
+    }
+
+    /// The certificate files for TLS between directors, if there are any.
     pub fn ring_tls(&self) -> Option<RingTls> {
         Some(RingTls {
             cert: self.director_ring_tls_cert.clone()?,

@@ -83,6 +83,7 @@ names! {
     Vec<TicketSecret<'_>>: "ticket secrets",
     OwnCertificate<'_>: "self-signed certificate",
     Capabilities: "capabilities",
+    NamedMembers<'_>: "named members",
 }
 
 /// A ban. Its times are seconds since 1970, so it is also valid after a reboot and on another machine.
@@ -365,6 +366,10 @@ pub struct TicketSecret<'a> {
 /// The self-signed certificate and its key, in PEM.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OwnCertificate<'a>(pub &'a str);
+
+/// The named directors of the ring, in the stored form of [`crate::named_member::SavedMember`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NamedMembers<'a>(pub &'a str);
 
 /// What clients are offered before their login.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

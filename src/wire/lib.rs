@@ -14,6 +14,7 @@
 //! | [`takeover`], [`carry_over`] | an old process and the one that takes its place; bans, keys and the like between them |
 //! | [`mod@line`], [`words`] | lines of escaped fields; numbers and times in sentences |
 //! | [`identity`], [`dns_name`] | who a director or a backend is, apart from where it is |
+//! | [`named_member`] | a director that is known by its DNS name, as it is written and stored |
 //! | [`ip_text`] | addresses as text |
 //! | [`home`] | why a user does not reach its home |
 //! | [`time`], [`tls`] | values that the pure crates share with those that have clocks and sockets |
@@ -40,6 +41,7 @@ pub mod ipc;
 pub mod line;
 pub mod log;
 pub mod metrics;
+pub mod named_member;
 pub mod ranks;
 pub mod ring;
 pub mod script;

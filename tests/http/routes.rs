@@ -162,6 +162,7 @@ fn every_answer_is_as_it_is_described() {
             (_, "/api/v1/bans/{network}") => r#"{"seconds": 600}"#,
             (_, "/api/v1/suspensions/{user}") => r#"{"why": "repair"}"#,
             (_, "/api/v1/ring/homes") => r#"{"users": ["user1"], "tag": "t1"}"#,
+            (_, "/api/v1/ring/names") => r#"{"name": "proxy-4.example.org"}"#,
             (_, "/api/v1/restore") => r#"{"format": 1, "backends": []}"#,
             _ => "",
         };

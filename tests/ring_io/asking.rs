@@ -104,7 +104,7 @@ fn a_joining_director_asks_inside_tls_for_thousands_of_users() {
     let dir = tempfile::tempdir().unwrap();
     let [cert, key, ca] = write(dir.path(), &authority.give(ring.other), &authority.pem());
     let files = RingTls { cert, key, ca };
-    let loaded = Certificates::load(&files, Some(ring.other), Wall(seconds())).unwrap();
+    let loaded = Certificates::load(&files, Some(&ring.other.into()), Wall(seconds())).unwrap();
 
     // Whom it dials is there, or it would serve alone after 20 s. No director has both: this one has no TLS.
     let right = ring.dialled();

@@ -7,13 +7,15 @@ use serde::Serialize;
 
 use super::conversation::Conversation;
 use super::sessions::Ended;
+use crate::requests::NameDirector;
 use homing_core::ip_text::ip_text;
 use homing_wire::admin::Command;
+use homing_wire::named_member::NamedMember;
 
 /// What came of a command about a director of the ring.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct ChangedDirector {
-    /// Its address.
+    /// Its address, or its name.
     pub address: String,
     /// Its port, if the command named one.
     pub port: Option<u16>,
@@ -41,5 +43,24 @@ pub async fn change<C: Conversation>(
         port,
         ended: Ended::of(director.long_command(command, None).await?),
         tags_without_backend: Vec::new(),
+    })
+}
+
+/// As [`change`], for a director that is known by name. The released commands have only its id, so the ring is told the
+/// name first. A director that knows no names fails at that step.
+pub async fn change_named<C: Conversation>(
+    director: &mut C,
+    member: &NamedMember,
+    is_new: bool,
+) -> Result<ChangedDirector, C::Fault> {
+    let name = member.name.to_string();
+    if is_new && let Err(error) = director.typed(NameDirector { name: name.clone() }).await? {
+        let what = format!("it knows no named directors, so upgrade it first: {error}");
+        return Err(director.unexpected(&what));
+    }
+    let id = member.id(0).released_form().ip();
+    Ok(ChangedDirector {
+        address: name,
+        ..change(director, id, member.port, is_new).await?
     })
 }

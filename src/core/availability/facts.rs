@@ -179,6 +179,7 @@ mod tests {
             me: id(1),
             directors: (1..=5).map(id).collect(),
             locators: (1..=5).map(|n| (id(n), id(n).default_locator())).collect(),
+            member_names: Default::default(),
             neighbours: Vec::new(),
             heard: vec![(id(2), NOW.mono), (id(3), Mono(NOW.mono.0 - SILENT))],
             skipped: [id(4)].into(),

@@ -47,7 +47,7 @@ const NAMED_PERIOD: u64 = 10 * SECOND;
 pub struct Member {
     /// Who it is.
     pub id: MemberId,
-    /// Where its ring listener is now. Its own connections come from the same host.
+    /// Where its ring listener is now. Unless it is named, its own connections come from the same host.
     pub(super) locator: SocketAddr,
     /// Highest sequence number taken from it; of this director, the last one given out.
     pub last_seq: u32,
@@ -96,6 +96,16 @@ pub struct Member {
     ordered: u32,
     /// Since when DIRECTOR lines that name it are counted, and how many were passed on.
     named: Option<(Mono, u8)>,
+    rejection: Option<(Rejection, Mono)>,
+}
+
+/// Why a director that answers our dial does not become a neighbour.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Rejection {
+    /// It has proved who it is, and does not list us or rejects our certificate.
+    RefusesUs,
+    /// It has not proved who it is: its secret is another one, its certificate is invalid, or it knows no names.
+    Unauthenticated,
 }
 
 /// A SYNC that waits for a right.
@@ -140,7 +150,18 @@ impl Member {
             asked: VecDeque::new(),
             ordered: 0,
             named: None,
+            rejection: None,
         }
+    }
+
+    /// How our last dial of it was rejected, and when. `None`: a handshake has succeeded since, or it was not there.
+    pub fn rejection(&self) -> Option<(Rejection, Mono)> {
+        self.rejection
+    }
+
+    /// Sets or clears [`Member::rejection`].
+    pub fn set_rejection(&mut self, rejection: Option<(Rejection, Mono)>) {
+        self.rejection = rejection;
     }
 
     /// Its next command has come, with this number.

@@ -3,18 +3,21 @@
 //!
 //! Values and decisions only; connections and timers are those of [`super::ring`].
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 use thiserror::Error;
 
 use super::Mono;
+use homing_wire::dns_name::DnsName;
 use homing_wire::ring::MemberId;
 
 mod member;
+mod names;
 mod order;
 mod sync;
 
-pub use member::{Member, Parked};
+pub use member::{Member, Parked, Rejection};
 pub use order::Walk;
 pub use sync::{OwnRound, OwnSync, SyncVerdict};
 
@@ -40,6 +43,8 @@ pub struct Members {
     first_alone: Option<Mono>,
     /// For the jitter of new members.
     seed: u64,
+    /// By the address-shaped part of the ids.
+    names: BTreeMap<IpAddr, DnsName>,
 }
 
 /// [`MAX_MEMBERS`].
@@ -73,6 +78,26 @@ pub enum MeRefused {
     /// It sent garbage less than a minute ago.
     #[error("it sent garbage less than a minute ago")]
     BackOff,
+    /// It has the secret or a certificate of the CA, but for no name of the list.
+    #[error(
+        "the name that it proves is not in the list of directors: `homing ring add name:HOST` adds one"
+    )]
+    UnlistedName,
+    /// Its certificate is that of another director.
+    #[error("it announces another name than it proves")]
+    OtherName,
+}
+
+impl MeRefused {
+    /// Whether the text of a QUIT says that the sender does not count us as a member.
+    pub fn is_exclusion(text: &str) -> bool {
+        let lasting = [
+            MeRefused::Unlisted,
+            MeRefused::UnlistedName,
+            MeRefused::OtherName,
+        ];
+        lasting.iter().any(|refusal| refusal.to_string() == text)
+    }
 }
 
 /// What to do when no director could be dialled.
@@ -98,6 +123,7 @@ impl Members {
             me,
             first_alone: None,
             seed: 0,
+            names: BTreeMap::new(),
         };
         for id in others {
             members.add(id)?;
@@ -190,11 +216,10 @@ impl Members {
     }
 
     /// Whether a connection from this address may come in: a director of the list is there.
-    /// One of several at an address may be removed.
+    /// One of several at an address may be removed. A named director may come from anywhere.
     pub fn admits(&self, ip: IpAddr) -> bool {
-        self.list
-            .iter()
-            .any(|member| member.locator.ip() == ip && !member.removed)
+        let is_there = |member: &Member| member.locator.ip() == ip && !member.removed;
+        self.are_named() || self.list.iter().any(is_there)
     }
 
     /// Whether the director that says ME on a connection from `source` may stay.
@@ -205,10 +230,14 @@ impl Members {
         if id == self.me {
             return Err(MeRefused::Ourselves);
         }
-        if self.locator(id).ip() != source {
+        if !self.are_named() && self.locator(id).ip() != source {
             return Err(MeRefused::WrongSource);
         }
         let member = self.get(id).ok_or(MeRefused::Unlisted)?;
+        // In a ring of addresses a removed director is not let in by its address.
+        if self.are_named() && member.removed {
+            return Err(MeRefused::Unlisted);
+        }
         if member.sent_garbage_lately(now) {
             return Err(MeRefused::BackOff);
         }

@@ -26,6 +26,7 @@
 //! | `upgrade` | what the next process inherits |
 //! | `report` | what operators are told |
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,6 +40,7 @@ use super::snapshot_builder::SnapshotBuilder;
 use super::state::SavedBackend;
 use super::{UserKey, Wall};
 use homing_wire::carry_over::RingKnowledge;
+use homing_wire::dns_name::DnsName;
 use homing_wire::identity::BackendId;
 use homing_wire::ring::{Drain as DrainLine, MemberId};
 
@@ -202,12 +204,22 @@ impl Ring {
         self.tier.switches.add_stray(key, &mut self.tier.mesh);
     }
 
-    /// A director is at `locator` now: it is dialled there, and admitted only from that host. Its id, its place in the
-    /// ring and its open connections stay, and no other director is told. Returns whether it is in the list.
+    /// A director is at `locator` now: it is dialled there and, unless it is named, admitted only from that host. Its id,
+    /// its place in the ring and its open connections stay, and no other director is told. Returns whether it is listed.
     ///
     /// The driver reads this director's own locator once, before [`Input::Start`].
     pub fn relocate_member(&mut self, member: MemberId, locator: SocketAddr) -> bool {
         self.tier.mesh.relocate(member, locator)
+    }
+
+    /// Takes the name of a director of the settings, or one that was saved. Before [`Input::Start`].
+    pub fn learn_member_name(&mut self, name: &DnsName) {
+        self.tier.mesh.learn_name(name);
+    }
+
+    /// The names of the directors that are not removed. Empty in a ring of addresses.
+    pub fn member_names(&self) -> BTreeMap<MemberId, DnsName> {
+        self.tier.mesh.names()
     }
 
     /// A number for a connection that was accepted.
@@ -244,6 +256,11 @@ impl Ring {
             Input::Connected(id) => tier.mesh.connected(id),
             Input::DialFailed(id) => tier.mesh.dial_failed(id),
             Input::Secured(id) => tier.mesh.secured(id),
+            Input::Proven(id, members) => tier.mesh.proven(id, members),
+            Input::TlsFailed { conn, refuses_us } => tier.mesh.tls_failed(conn, refuses_us),
+            Input::Located(member, locator) => tier.mesh.located(member, locator),
+            Input::NamesIncomplete => tier.mesh.prolong_grace(),
+            Input::MemberName(name) => tier.mesh.learn_name(name),
             Input::Ended(id) => tier.mesh.ended(id),
             Input::Written(id, unsent) => tier.mesh.written(id, unsent),
             Input::Received(id, bytes) => self.received(id, bytes, table),

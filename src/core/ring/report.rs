@@ -50,6 +50,7 @@ impl Ring {
             joined: directors.len() == 1 || mesh.has_both_neighbours(),
             directors,
             locators: mesh.locators(),
+            member_names: mesh.names(),
             neighbours: mesh
                 .neighbours()
                 .filter_map(|peer| Some((peer.member?, peer.is_homing())))

@@ -9,6 +9,7 @@ use crate::moves::Moving;
 use crate::users::Entry;
 use crate::{Mono, Wall};
 use homing_wire::admin::DirectorRow;
+use homing_wire::dns_name::DnsName;
 use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
 
@@ -34,6 +35,8 @@ pub struct RingView {
     pub directors: BTreeSet<MemberId>,
     /// Where each of `directors` is now.
     pub locators: BTreeMap<MemberId, SocketAddr>,
+    /// The DNS names of `directors`. Empty in a ring of addresses.
+    pub member_names: BTreeMap<MemberId, DnsName>,
     /// Our neighbours, and whether they have said that they are Homing.
     pub neighbours: Vec<(MemberId, bool)>,
     /// When each neighbour has said something last.
@@ -61,9 +64,10 @@ pub struct RingView {
 }
 
 impl RingView {
-    /// The host on which a director is now. `None`: it is not in the list.
+    /// The host on which a director is now. `None`: it is not in the list, or DNS has given no address yet.
     pub fn host_of(&self, director: MemberId) -> Option<IpAddr> {
-        self.locators.get(&director).map(SocketAddr::ip)
+        let locator = self.locators.get(&director)?;
+        (!director.is_named() || *locator != director.default_locator()).then(|| locator.ip())
     }
 }
 

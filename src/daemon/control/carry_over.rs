@@ -8,7 +8,7 @@ use homing_core::bans;
 use homing_core::ring::{Input, stored_locators};
 use homing_mail::Secret;
 use homing_net::clock;
-use homing_wire::carry_over::{GracefulCommand, WaitingCommand, write};
+use homing_wire::carry_over::{GracefulCommand, NamedMembers, WaitingCommand, write};
 
 /// The new process, before its threads start: gives the lease, the bans, the locators and the waiting commands to the ring.
 pub(super) fn inherit(control: &mut Control) {
@@ -58,6 +58,9 @@ impl Shared {
             false => write(&Vec::from_iter(commands.iter().map(graceful)), &mut payload),
         }
         self.mail.write_carry_over(&mut payload);
+        if let Some(members) = self.member_names.saved() {
+            write(&NamedMembers(&members), &mut payload);
+        }
         let bans = bans::list(&self.lookups.user_table().snapshot().records, clock::wall());
         write(
             &Vec::from_iter(bans.into_iter().map(|it| it.1)),

@@ -70,6 +70,7 @@ use homing_director::executor;
 use homing_director::health::{self, HealthThread};
 use homing_director::host_names::{self, HostNamesThread};
 use homing_director::lookup_service::{LookupService, StartError};
+use homing_director::member_names::{self, MemberNames};
 use homing_director::messages::health::HealthHandle;
 use homing_director::ring_io::ring_thread::RingThread;
 use homing_director::ring_io::{self, Driver};
@@ -196,6 +197,7 @@ struct Shared {
     admin: AdminThread,
     http: HttpThread,
     names: HostNamesThread,
+    member_names: Arc<MemberNames>,
     keep: Option<StateThread>,
     health: HealthThread,
     mail: MailThreads,
@@ -256,6 +258,7 @@ pub fn run(mut control: Control) -> Result<(), StartError> {
     let health = HealthThread::start(health::Setup {
         port: control.health_port,
         certificates: control.certificates,
+        member_names: Arc::clone(&handles.member_names),
         marks: control.marks,
         registry: handles.own.clone(),
         user_table: Arc::clone(lookups.user_table()),
@@ -278,6 +281,7 @@ pub fn run(mut control: Control) -> Result<(), StartError> {
         admin,
         http,
         names,
+        member_names: handles.member_names,
         keep,
         health,
         handle: handles.health,
@@ -376,6 +380,7 @@ fn start_ring(
         replies: Arc::clone(&handles.replies),
         ring_history: Arc::clone(&handles.ring_history),
         health: Arc::clone(&handles.health),
+        member_names: Arc::clone(&handles.member_names),
     };
     RingThread::start(setup)
 }
@@ -441,6 +446,9 @@ async fn look_after(
     }
     shared.ring.feed(Input::Start);
     shared.ring.feed(Input::Upgrading(false));
+    // Not earlier: its news would make the ring dial while the process before is still in it.
+    let config = shared.lookups.user_table().config();
+    member_names::start(&shared.member_names, config, shared.ring.mailbox());
     begin(predecessor::admit_logins(Rc::clone(&shared)));
     begin(default_admin::make_later(Rc::clone(&shared), takes_over));
     begin(ready::end_start(Rc::clone(&shared)));

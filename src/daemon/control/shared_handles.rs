@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use homing_director::member_names::MemberNames;
 use homing_director::messages::health::HealthHandle;
 use homing_director::messages::ring::Replies;
 use homing_director::ring_history::RingHistory;
@@ -13,6 +14,7 @@ pub(super) struct SharedHandles {
     pub(super) replies: Arc<Replies>,
     pub(super) ring_history: Arc<RingHistory>,
     pub(super) health: Arc<HealthHandle>,
+    pub(super) member_names: Arc<MemberNames>,
     pub(super) own: Arc<Registry>,
     pub(super) user_map: Arc<UserMapLoader>,
     pub(super) state_disk: Arc<StateDisk>,
@@ -27,6 +29,7 @@ impl SharedHandles {
             replies: Arc::new(Replies::new()?),
             ring_history: Arc::new(RingHistory::default()),
             health: Arc::new(HealthHandle::new()?),
+            member_names: Arc::default(),
             own: Arc::clone(own),
             user_map,
             state_disk: Arc::default(),

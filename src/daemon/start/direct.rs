@@ -75,7 +75,7 @@ pub(super) fn prepare_process(
 pub(super) fn direct(
     settings: Config,
     mut origin: Origin,
-    kept: SavedState,
+    mut kept: SavedState,
     (read, level): (ReadAgain, Level),
     adjust: impl Fn(&mut Config) + 'static,
 ) -> Result<(), Refused> {
@@ -104,6 +104,11 @@ pub(super) fn direct(
     // Connections outlive a listener that an upgrade removes.
     let has_relays = origin.before.iter().any(|it| !it.relays.is_empty());
     let serves_dovecot = has_relays || all.any(|(kind, _)| kind.clients() == Clients::Dovecot);
+    let carried = origin
+        .before
+        .as_ref()
+        .and_then(|before| before.carried.members.as_deref());
+    kept.ring.members = ring::saved_members(&settings, carried);
     let (lookups, driver, certificates) = start_tier(&shared, serves_dovecot, kept.ring, &own)?;
     let user_map = UserMapLoader::new(Arc::clone(lookups.user_table()), own.clone());
     user_map

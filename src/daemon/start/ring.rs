@@ -10,11 +10,13 @@ use homing_core::ring::{Now, Ring};
 use homing_core::snapshot_builder::{Config, Seed, SnapshotBuilder};
 use homing_core::state::SavedBackend;
 use homing_core::{Mono, Wall};
-use homing_director::director_tls::Certificates;
+use homing_director::director_tls::{Certificates, Subject};
+use homing_director::member_names::read_saved;
 use homing_director::ring_io::{limits, standbys};
 use homing_net::clock;
-use homing_net::random;
+use homing_net::{known_names, random};
 use homing_wire::identity::BackendId;
+use homing_wire::named_member::SavedMember;
 use homing_wire::ring::{Drain, MemberId};
 
 /// Whom a director without others takes itself for; nobody can connect to port 0.
@@ -31,6 +33,8 @@ pub struct SavedRing {
     pub drains: Vec<Drain>,
     /// Suspended users, and tags that had failed over.
     pub records: Records,
+    /// The named directors, with their last addresses.
+    pub members: Vec<SavedMember>,
 }
 
 /// The director of these settings, with its place among the others or alone.
@@ -38,6 +42,11 @@ pub fn build(settings: &homing_settings::Config, before: SavedRing) -> Result<Ri
     let (saved, removed) = (&before.backends, &before.gone);
     let me = settings.director_self.unwrap_or(NOBODY);
     let others = settings.director_servers.iter().filter(|&&it| it != me);
+    // With fencing only a majority changes the list.
+    let added = before
+        .members
+        .iter()
+        .filter(|member| member.is_added && !settings.director_fencing);
     let now = Now {
         mono: clock::mono(),
         wall: clock::wall(),
@@ -55,11 +64,18 @@ pub fn build(settings: &homing_settings::Config, before: SavedRing) -> Result<Ri
     let mut ring = Ring::new(
         director,
         id(me),
-        others.map(|&address| id(address)),
+        others
+            .map(|&address| id(address))
+            .chain(added.map(SavedMember::id)),
         limits(settings),
         now,
     )
     .map_err(|error| Refused::config(format!("director_servers: {error}")))?;
+    let saved_names = before.members.iter().map(|member| &member.name);
+    for name in settings.director_names.values().chain(saved_names) {
+        known_names::learn(name);
+        ring.learn_member_name(name);
+    }
     if settings.director_fencing {
         ring.enable_fencing();
     }
@@ -67,7 +83,34 @@ pub fn build(settings: &homing_settings::Config, before: SavedRing) -> Result<Ri
         ring.recall_backends(before.backends, gone);
         ring.recall_drains(&before.drains);
     }
+    for member in &before.members {
+        if let Some(address) = member.address {
+            ring.relocate_member(member.id(), SocketAddr::new(address, member.port));
+        }
+    }
     Ok(ring)
+}
+
+/// The named directors that the process before knew. `carried`: what it has said in an upgrade.
+pub(super) fn saved_members(
+    settings: &homing_settings::Config,
+    carried: Option<&str>,
+) -> Vec<SavedMember> {
+    let Some(me) = settings.director_self.map(id).filter(|me| me.is_named()) else {
+        return Vec::new();
+    };
+    let mut members = match (carried, &settings.state_path) {
+        (Some(text), _) => SavedMember::read_all(text).unwrap_or_default(),
+        (None, Some(path)) => read_saved(path),
+        (None, None) => Vec::new(),
+    };
+    match members.iter_mut().find(|member| member.id() == me) {
+        // After a restart this director may be elsewhere, and waits for its name.
+        Some(own) => own.address = own.address.filter(|_| carried.is_some()),
+        // They are those of another ring.
+        None => members.clear(),
+    }
+    members
 }
 
 fn id(address: SocketAddr) -> MemberId {
@@ -108,10 +151,22 @@ pub fn names(settings: &homing_settings::Config) -> HostNames {
 pub fn certificates(
     settings: &homing_settings::Config,
 ) -> Result<(Option<Arc<Certificates>>, Vec<String>), Refused> {
+    let own = settings.director_self.map(|me| {
+        let name = settings.director_names.get(&id(me)).cloned();
+        name.map_or(Subject::Address(me.ip()), Subject::Name)
+    });
+    if let Some(file) = &settings.director_ring_secret_file {
+        let own = own.unwrap_or(Subject::Address(NOBODY.ip()));
+        let certificates = Certificates::of_secret(file, &own).map_err(Refused::config)?;
+        return Ok((Some(Arc::new(certificates)), Vec::new()));
+    }
     let Some(files) = &settings.ring_tls() else {
+        if settings.has_named_directors() {
+            let what = "director_servers: the named directors stay until a restart, and need a secret or certificates";
+            return Err(Refused::config(what));
+        }
         return Ok((None, Vec::new()));
     };
-    let own = settings.director_self.map(|me| me.ip());
-    let loaded = Certificates::load(files, own, clock::real()).map_err(Refused::config)?;
+    let loaded = Certificates::load(files, own.as_ref(), clock::real()).map_err(Refused::config)?;
     Ok((Some(loaded.certificates), loaded.warnings))
 }

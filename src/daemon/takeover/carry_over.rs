@@ -7,7 +7,7 @@ use homing_net::process_channel::Frame;
 use homing_operator::admin_io::handover::HandedOperator;
 use homing_proxy::carry_over::InheritedProxy;
 use homing_wire::carry_over::{
-    GracefulCommand, RingKnowledge, StoredLocator, WaitingCommand, sections,
+    GracefulCommand, NamedMembers, RingKnowledge, StoredLocator, WaitingCommand, sections,
 };
 
 /// Commands of an older process have no tickets. Theirs are above those of operators, and below those of host names.
@@ -22,6 +22,8 @@ pub struct CarriedOver {
     pub commands: Vec<WaitingCommand>,
     /// The addresses of named backends.
     pub locators: Vec<StoredLocator>,
+    /// The named directors, in their stored form. `None` in a ring of addresses.
+    pub members: Option<String>,
     /// The last section that was skipped. Penalties come in many sections of one name.
     skipped: String,
 }
@@ -55,6 +57,8 @@ impl CarriedOver {
                     .collect();
             } else if let Some(locators) = section.read() {
                 self.locators = locators;
+            } else if let Some(NamedMembers(text)) = section.read() {
+                self.members = Some(text.to_owned());
             } else if !self.proxy.read(section) && self.skipped != section.name {
                 section.name.clone_into(&mut self.skipped);
                 log_skipped(section.name);

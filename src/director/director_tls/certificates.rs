@@ -22,7 +22,9 @@ use rustls::{
     ServerConfig, SignatureScheme, version,
 };
 
-use super::fault::certificate_fault;
+use super::fault::{certificate_fault, name_fault, secret_fault};
+use super::secret;
+use super::subject::Subject;
 use homing_core::Wall;
 use homing_net::chain::{Chain, ChainError};
 use homing_net::key_exchange::all_groups;
@@ -32,6 +34,7 @@ use homing_settings::RingTls;
 const CERT: &str = "director_ring_tls_cert";
 const KEY: &str = "director_ring_tls_key";
 const CA: &str = "director_ring_tls_ca";
+const SECRET: &str = "director_ring_secret_file";
 
 /// An operator is warned so long before the others refuse our certificate, seconds: time to find who can make another.
 const SOON: u64 = 21 * DAY;
@@ -68,6 +71,9 @@ pub struct Certificates {
     /// Its file, and when the other directors will refuse it; `None`: never.
     file: PathBuf,
     ends: Option<Wall>,
+    /// The ring's directors are known by name, so the address of a dialler says nothing.
+    is_named: bool,
+    is_of_secret: bool,
 }
 
 /// Nothing of the key.
@@ -87,14 +93,14 @@ pub struct Loaded {
 }
 
 impl Certificates {
-    /// Reads the files. `own`: our address in the ring, which the certificate must name.
+    /// Reads the files. `own`: our address or name in the ring, which the certificate must name.
     ///
     /// A certificate out of its time is only a warning: time passes in a running director as well,
     /// and logins should not stop for it. The other directors will refuse it.
     ///
     /// # Errors
     /// A file cannot be read or is no PEM, or they do not belong together.
-    pub fn load(files: &RingTls, own: Option<IpAddr>, now: Wall) -> Result<Loaded, Unusable> {
+    pub fn load(files: &RingTls, own: Option<&Subject>, now: Wall) -> Result<Loaded, Unusable> {
         let provider = all_groups();
         let key = certified_key((CERT, &files.cert), (KEY, &files.key))?;
         let chain = key.cert.clone();
@@ -124,26 +130,9 @@ impl Certificates {
             }
         }
         let ends = end_of(|time| check_own(&chain, &roots, &*diallers, &provider, own, time));
-        let own = Arc::new(SingleCertAndKey::from(key));
-        let acceptors = WebPkiServerVerifier::builder_with_provider(roots, provider.clone())
-            .build()
-            .map_err(|error| fault(&error))?;
-        let mut client = ClientConfig::builder_with_provider(provider.clone())
-            .with_protocol_versions(&[&version::TLS13])
-            .map_err(|error| fault(&error))?
-            .with_webpki_verifier(acceptors)
-            .with_client_cert_resolver(own.clone());
-        // A resumed session is not checked again; the certificates may be others by then.
-        client.resumption = Resumption::disabled();
-        // Only names can be told this way, and we dial addresses.
-        client.enable_sni = false;
         let certificates = Certificates {
-            own,
-            client: Arc::new(client),
-            diallers,
-            provider,
-            file: files.cert.clone(),
             ends,
+            ..Certificates::new(key, roots, &files.cert, own).map_err(|error| fault(&error))?
         };
         if warnings.is_empty() {
             warnings.extend(certificates.ends_soon(now));
@@ -152,6 +141,59 @@ impl Certificates {
             certificates: Arc::new(certificates),
             warnings,
         })
+    }
+
+    /// Derives them from the secrets of a file. They never expire.
+    ///
+    /// # Errors
+    /// The file cannot be read, or has a secret that could be guessed.
+    pub fn of_secret(file: &Path, own: &Subject) -> Result<Certificates, Unusable> {
+        let fault = |error: &dyn fmt::Display| unusable(SECRET, file, error);
+        own.server_name().map_err(|error| fault(&error))?;
+        let (key, roots) = secret::derive(file, own).map_err(|error| fault(&error))?;
+        let certificates = Certificates::new(key, Arc::new(roots), file, Some(own));
+        Ok(Certificates {
+            is_of_secret: true,
+            ..certificates.map_err(|error| fault(&error))?
+        })
+    }
+
+    fn new(
+        key: CertifiedKey,
+        roots: Arc<RootCertStore>,
+        file: &Path,
+        subject: Option<&Subject>,
+    ) -> Result<Certificates, Box<dyn std::error::Error>> {
+        let provider = all_groups();
+        let own = Arc::new(SingleCertAndKey::from(key));
+        let diallers =
+            WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).build()?;
+        let acceptors =
+            WebPkiServerVerifier::builder_with_provider(roots, provider.clone()).build()?;
+        let mut client = ClientConfig::builder_with_provider(provider.clone())
+            .with_protocol_versions(&[&version::TLS13])?
+            .with_webpki_verifier(acceptors)
+            .with_client_cert_resolver(own.clone());
+        // A resumed session is not checked again; the certificates may be others by then.
+        client.resumption = Resumption::disabled();
+        // A director has one certificate, and the name would go in clear text.
+        client.enable_sni = false;
+        Ok(Certificates {
+            own,
+            client: Arc::new(client),
+            diallers,
+            provider,
+            file: file.to_owned(),
+            ends: None,
+            is_named: matches!(subject, Some(Subject::Name(_))),
+            is_of_secret: false,
+        })
+    }
+
+    /// Why TLS with another director has failed, where a secret or names change the usual cause and remedy.
+    pub fn special_cause(&self, error: &Error) -> Option<&'static str> {
+        let of_secret = secret_fault(error).filter(|_| self.is_of_secret);
+        of_secret.or(name_fault(error).filter(|_| self.is_named))
     }
 
     /// When the other directors will refuse ours; `None`: never.
@@ -178,13 +220,14 @@ impl Certificates {
 
     /// For a connection that comes from this address.
     pub(super) fn server(&self, peer: IpAddr) -> Result<Arc<ServerConfig>, Error> {
-        let named = Named {
-            authorities: Arc::clone(&self.diallers),
-            peer,
+        let authorities = Arc::clone(&self.diallers);
+        let verifier = match self.is_named {
+            true => authorities,
+            false => Arc::new(Named { authorities, peer }),
         };
         let mut config = ServerConfig::builder_with_provider(self.provider.clone())
             .with_protocol_versions(&[&version::TLS13])?
-            .with_client_cert_verifier(Arc::new(named))
+            .with_client_cert_verifier(verifier)
             .with_cert_resolver(self.own.clone());
         // As for the client.
         config.session_storage = Arc::new(NoServerSessionStorage {});
@@ -219,7 +262,7 @@ fn check_own(
     roots: &RootCertStore,
     diallers: &dyn ClientCertVerifier,
     provider: &CryptoProvider,
-    own: Option<IpAddr>,
+    own: Option<&Subject>,
     now: UnixTime,
 ) -> Result<(), Error> {
     let Some((first, others)) = chain.split_first() else {
@@ -227,7 +270,7 @@ fn check_own(
     };
     let parsed = ParsedCertificate::try_from(first)?;
     if let Some(own) = own {
-        verify_server_name(&parsed, &ServerName::IpAddress(own.into()))?;
+        own.verify(&parsed)?;
     }
     let algorithms = provider.signature_verification_algorithms.all;
     verify_server_cert_signed_by_trust_anchor(&parsed, roots, others, now, algorithms)?;

@@ -1,7 +1,59 @@
 //! What went wrong with TLS, for an operator: who is at fault, and what to mend.
 
 use homing_net::{TlsPeer, presented_names};
+use rustls::pki_types::ServerName;
 use rustls::{AlertDescription, CertificateError, Error};
+
+/// Why a connection to another director must be closed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{text}")]
+pub struct LinkFault {
+    /// Who is at fault and why, as the end of a sentence about the other director.
+    pub text: String,
+    /// The other director has rejected our certificate.
+    pub refuses_us: bool,
+}
+
+impl LinkFault {
+    /// `special_cause` replaces the usual words for the error.
+    pub(super) fn of(error: &Error, special_cause: Option<&str>) -> LinkFault {
+        LinkFault {
+            text: special_cause.map_or_else(|| fault(error), str::to_owned),
+            refuses_us: matches!(error, Error::AlertReceived(alert) if refusal(*alert).is_some()),
+        }
+    }
+}
+
+impl From<String> for LinkFault {
+    fn from(text: String) -> LinkFault {
+        LinkFault {
+            text,
+            refuses_us: false,
+        }
+    }
+}
+
+/// What an unknown CA means where the CAs are derived from secrets.
+pub(super) fn secret_fault(error: &Error) -> Option<&'static str> {
+    match error {
+        Error::InvalidCertificate(
+            CertificateError::UnknownIssuer
+            | CertificateError::BadSignature
+            | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. },
+        ) => Some("its secret is not in our director_ring_secret_file"),
+        Error::AlertReceived(AlertDescription::UnknownCA | AlertDescription::DecryptError) => {
+            Some("our secret is not in its director_ring_secret_file")
+        }
+        _ => None,
+    }
+}
+
+/// What it means that a dialler misses its subject in the certificate of a named director.
+pub(super) fn name_fault(error: &Error) -> Option<&'static str> {
+    let cause = "it expects another director here: its DNS answer is stale, or it lists addresses. An older Homing \
+                 does, and cannot be in a ring of named directors";
+    (*error == Error::AlertReceived(AlertDescription::BadCertificate)).then_some(cause)
+}
 
 /// A certificate that cannot be used, as the end of "its certificate: ...".
 pub(super) fn certificate_fault(error: &Error) -> String {
@@ -25,7 +77,12 @@ pub(super) fn certificate_fault(error: &Error) -> String {
             expected,
             presented,
         } => format!(
-            "its subjectAltName lacks the director's address {}, only [{}]",
+            "its subjectAltName lacks the director's {} {}, only [{}]",
+            if matches!(expected, ServerName::DnsName(_)) {
+                "name"
+            } else {
+                "address"
+            },
             expected.to_str(),
             presented_names(presented)
         ),

@@ -6,8 +6,8 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use super::fault::fault;
-use super::{Certificates, Opened, client, server};
+use super::fault::LinkFault;
+use super::{Certificates, Opened, Subject, client, server};
 use homing_net::Tls;
 use homing_wire::ring::START_TLS;
 
@@ -34,14 +34,14 @@ pub enum RingTransport {
         /// In force when it was wanted.
         certificates: Arc<Certificates>,
         /// Whom we dialled.
-        peer: IpAddr,
+        peer: Subject,
         /// This many bytes of the line that is being read are those of the answer.
         matching: Option<usize>,
         /// Bytes read.
         read: usize,
     },
     /// By TLS; nothing is plain any more.
-    Tls(Tls),
+    Tls(Tls, Arc<Certificates>),
 }
 
 impl RingTransport {
@@ -58,11 +58,15 @@ impl RingTransport {
     }
 
     /// A connection that we made goes over to TLS. `out` must be written.
-    pub fn ask(certificates: Arc<Certificates>, peer: IpAddr, out: &mut Vec<u8>) -> RingTransport {
+    pub fn ask(
+        certificates: Arc<Certificates>,
+        peer: impl Into<Subject>,
+        out: &mut Vec<u8>,
+    ) -> RingTransport {
         out.extend_from_slice(START_TLS);
         RingTransport::Asked {
             certificates,
-            peer,
+            peer: peer.into(),
             matching: Some(0),
             read: 0,
         }
@@ -78,22 +82,30 @@ impl RingTransport {
         matches!(self, RingTransport::Offered { .. })
     }
 
-    /// The other side has shown a certificate of a director at its address. A client knows so before
+    /// The other side has shown a valid certificate. A client knows so before
     /// the server has seen its own.
     pub fn is_secure(&self) -> bool {
-        matches!(self, RingTransport::Tls(tls) if tls.is_ready())
+        matches!(self, RingTransport::Tls(tls, _) if tls.is_ready())
+    }
+
+    /// Whether the other side has proved this address or name.
+    pub fn proves(&self, subject: &Subject) -> bool {
+        let RingTransport::Tls(tls, _) = self else {
+            return false;
+        };
+        tls.peer_certificate()
+            .is_some_and(|certificate| subject.is_named_by(certificate))
     }
 
     /// Takes what was read. After an error there is still something to write: what the other side
     /// should know of it.
     ///
     /// # Errors
-    /// Who is at fault and why, as the end of a sentence about the other director. The connection
-    /// must be closed.
-    pub fn received(&mut self, bytes: &[u8], opened: &mut Opened) -> Result<(), String> {
+    /// The connection must be closed.
+    pub fn received(&mut self, bytes: &[u8], opened: &mut Opened) -> Result<(), LinkFault> {
         match self {
             RingTransport::Plain => opened.plain.extend_from_slice(bytes),
-            RingTransport::Tls(tls) => return open(tls, bytes, opened),
+            RingTransport::Tls(tls, certificates) => return open(tls, certificates, bytes, opened),
             RingTransport::Offered {
                 certificates,
                 peer,
@@ -103,8 +115,8 @@ impl RingTransport {
                 if let Some(rest) = held.strip_prefix(START_TLS) {
                     opened.out.extend_from_slice(START_TLS);
                     let mut tls = server(certificates, *peer)?;
-                    let received = open(&mut tls, rest, opened);
-                    *self = RingTransport::Tls(tls);
+                    let received = open(&mut tls, certificates, rest, opened);
+                    *self = RingTransport::Tls(tls, Arc::clone(certificates));
                     return received;
                 }
                 if !START_TLS.starts_with(held) {
@@ -121,13 +133,15 @@ impl RingTransport {
                 let Some(end) = answer_end(bytes, matching) else {
                     *read += bytes.len();
                     if *read > ANSWER_WITHIN {
-                        return Err("it offered TLS but did not start the handshake".to_owned());
+                        return Err("it offered TLS but did not start the handshake"
+                            .to_owned()
+                            .into());
                     }
                     return Ok(());
                 };
-                let mut tls = client(certificates, *peer)?;
-                let received = open(&mut tls, &bytes[end..], opened);
-                *self = RingTransport::Tls(tls);
+                let mut tls = client(certificates, peer)?;
+                let received = open(&mut tls, certificates, &bytes[end..], opened);
+                *self = RingTransport::Tls(tls, Arc::clone(certificates));
                 return received;
             }
         }
@@ -138,30 +152,35 @@ impl RingTransport {
     pub fn seal(&mut self, bytes: &mut Vec<u8>) {
         match self {
             RingTransport::Plain | RingTransport::Offered { .. } => {}
-            RingTransport::Tls(tls) if tls.is_ready() => {
+            RingTransport::Tls(tls, _) if tls.is_ready() => {
                 tls.seal(&std::mem::take(bytes));
                 tls.take(bytes);
             }
             // The machine says nothing while it waits for TLS, but that it closes; and that may
             // neither be plain nor be inside yet.
-            RingTransport::Asked { .. } | RingTransport::Tls(_) => bytes.clear(),
+            RingTransport::Asked { .. } | RingTransport::Tls(..) => bytes.clear(),
         }
     }
 
     /// As [`RingTransport::seal`], for the last bytes.
     pub fn seal_last(&mut self, bytes: &mut Vec<u8>) {
         self.seal(bytes);
-        if let RingTransport::Tls(tls) = self {
+        if let RingTransport::Tls(tls, _) = self {
             tls.close();
             tls.take(bytes);
         }
     }
 }
 
-fn open(tls: &mut Tls, bytes: &[u8], opened: &mut Opened) -> Result<(), String> {
+fn open(
+    tls: &mut Tls,
+    certificates: &Certificates,
+    bytes: &[u8],
+    opened: &mut Opened,
+) -> Result<(), LinkFault> {
     let read = tls.read(bytes, &mut opened.plain);
     tls.take(&mut opened.out);
-    read.map_err(|error| fault(&error))
+    read.map_err(|error| LinkFault::of(&error, certificates.special_cause(&error)))
 }
 
 /// Where the answer ends, if it is in `bytes`. `matching` goes from one read to the next.

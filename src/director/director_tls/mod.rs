@@ -5,6 +5,9 @@
 //! | [`certificates`] | the files of `director_ring_tls_*` |
 //! | `fault` | what went wrong, in words |
 //! | [`link`] | from the first plain line of a connection to TLS |
+//! | `secret` | certificates that are derived from `director_ring_secret_file` |
+//! | `subject` | whom a certificate must name |
+//! | `unproven` | a limit on connections that have not proved a name yet |
 //!
 //! Nothing is kept here that grows: what comes in is given on at once, up to one record; what goes
 //! out is the caller's.
@@ -12,14 +15,18 @@
 pub mod certificates;
 mod fault;
 pub mod link;
+mod secret;
+mod subject;
+pub(crate) mod unproven;
 
 use std::net::IpAddr;
 
-use rustls::pki_types::ServerName;
 use rustls::{ClientConnection, ServerConnection};
 
 pub use certificates::{Certificates, Loaded, Unusable};
+pub use fault::LinkFault;
 pub use link::RingTransport;
+pub use subject::{InvalidSubject, Subject};
 
 use fault::fault;
 use homing_net::Tls;
@@ -33,17 +40,18 @@ pub struct Opened {
     pub out: Vec<u8>,
 }
 
-/// TLS of a connection that we made to this address.
+/// TLS of a connection that we made to this director.
 ///
 /// # Errors
 /// Out of random numbers.
-pub fn client(certificates: &Certificates, peer: IpAddr) -> Result<Tls, String> {
-    let name = ServerName::IpAddress(peer.into());
-    let connection = ClientConnection::new(certificates.client(), name);
+pub fn client(certificates: &Certificates, peer: &Subject) -> Result<Tls, String> {
+    let name = peer.server_name();
+    let connection = name.and_then(|name| ClientConnection::new(certificates.client(), name));
     connection.map(Tls::new).map_err(|error| fault(&error))
 }
 
-/// TLS of a connection that came from this address.
+/// TLS of a connection that came from this address. A named director accepts any name of its CA here: the caller must
+/// check the name, by [`Subject::is_named_by`].
 ///
 /// # Errors
 /// Out of random numbers.

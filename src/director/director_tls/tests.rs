@@ -25,7 +25,8 @@ fn files(dir: &std::path::Path, given: &(String, String), ca: &str) -> RingTls {
 fn load(given: &(String, String), ca: &str, own: Option<IpAddr>) -> Result<Loaded, String> {
     let dir = tempfile::tempdir().unwrap();
     let files = files(dir.path(), given, ca);
-    Certificates::load(&files, own, NOW).map_err(|error| error.to_string())
+    Certificates::load(&files, own.map(Subject::from).as_ref(), NOW)
+        .map_err(|error| error.to_string())
 }
 
 fn certificates(given: &(String, String), ca: &str) -> Arc<Certificates> {
@@ -84,7 +85,7 @@ impl Pair {
                 let received = self.ends[end].received(&bytes, &mut opened);
                 self.got[end].append(&mut opened.plain);
                 self.wire[1 - end].append(&mut opened.out);
-                self.faults[end] = received.err();
+                self.faults[end] = received.err().map(|fault| fault.text);
             }
         }
     }
@@ -166,7 +167,7 @@ fn an_answer_that_does_not_come_is_not_waited_for() {
     let line = [&b"xSTARTTLS\n"[..], &[b'x'; 8000]].concat();
     let faults = (0..20).filter_map(|_| link.received(&line, &mut opened).err());
     let first = faults.into_iter().next().unwrap();
-    assert_eq!(first, "it offered TLS but did not start the handshake");
+    assert_eq!(first.text, "it offered TLS but did not start the handshake");
     assert!(opened.plain.is_empty() && opened.out.is_empty());
 }
 
@@ -176,7 +177,7 @@ fn garbage_instead_of_tls_is_an_error() {
     let mut link = RingTransport::accepted(Some(&acceptor), ip("10.0.0.1"));
     let mut opened = Opened::default();
     let fault = link.received(b"STARTTLS\nVERSION\tdirector\t1\t9\n", &mut opened);
-    assert!(fault.unwrap_err().starts_with("TLS has failed: "));
+    assert!(fault.unwrap_err().text.starts_with("TLS has failed: "));
     assert!(opened.plain.is_empty());
 }
 

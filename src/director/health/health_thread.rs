@@ -18,6 +18,7 @@ use super::target::Target;
 use super::unfenced_users::UnfencedUsers;
 use crate::director_tls::Certificates;
 use crate::listener::{BoundListener, Service};
+use crate::member_names::MemberNames;
 use crate::messages::health::{FIRST_TICKET, HealthHandle, Message};
 use crate::messages::ring;
 use crate::ring_history::RingHistory;
@@ -57,6 +58,8 @@ pub struct Setup {
     pub port: Option<u16>,
     /// For connections between directors; `None`: they are plain.
     pub certificates: Option<Arc<Certificates>>,
+    /// Looks up the names of directors.
+    pub member_names: Arc<MemberNames>,
     /// What the state on disk says of who has set which backend's state.
     pub marks: Vec<MarkLine>,
     /// The snapshot and the user table.

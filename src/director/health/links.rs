@@ -14,14 +14,13 @@ use socket2::SockRef;
 
 use super::Worker;
 use super::probe::without_errno;
-use crate::director_tls;
+use crate::director_tls::{self, Certificates, Subject, unproven};
 use homing_core::Mono;
 use homing_core::health::already_sent::AlreadySent;
 use homing_core::ring::RingView;
-use homing_net::TlsPeer;
 use homing_net::acceptor::Limits;
 use homing_net::driver::Event;
-use homing_net::{Stream, peer, socket};
+use homing_net::{Stream, TlsError, TlsPeer, peer, socket};
 use homing_wire::health::{HealthError, Line, MAX_LINE, MINOR};
 use homing_wire::line::Splitter;
 use homing_wire::ring::MemberId;
@@ -44,6 +43,8 @@ const LIMITS: Limits = Limits {
 pub(super) struct Outgoing {
     /// `None`: not now.
     conn: Option<(u32, Stream)>,
+    /// The host that was dialled last.
+    host: Option<IpAddr>,
     lines: Splitter,
     /// `None`: it has not greeted.
     already_sent: Option<AlreadySent>,
@@ -85,17 +86,15 @@ impl Worker {
         let Some(ring_view) = &self.ring_view else {
             return;
         };
-        if !ring_view
-            .locators
-            .values()
-            .any(|locator| locator.ip() == peer)
-        {
+        let open = self.links.incoming.values().map(|conn| conn.peer);
+        let mut locators = ring_view.locators.values();
+        if ring_view.me.is_named() {
+            self.evict_unproven();
+        } else if !locators.any(|locator| locator.ip() == peer) {
             let text =
                 || format!("health: connection from {peer} refused: it is not in director_servers");
             return self.warn(text);
-        }
-        let open = self.links.incoming.values().map(|conn| conn.peer);
-        if let Err(why) = LIMITS.admit(peer, open) {
+        } else if let Err(why) = LIMITS.admit(peer, open) {
             return self.warn(|| format!("health: connection from {peer} refused: {why}"));
         }
         let secured = self.setup.certificates.as_ref();
@@ -125,6 +124,18 @@ impl Worker {
         self.greet(&mut incoming);
         self.io.read(sock);
         self.links.incoming.insert(owner, incoming);
+    }
+
+    /// Makes room for a new connection to a named director. Each member has only one that has proved its name.
+    fn evict_unproven(&mut self) {
+        let conns = self.links.incoming.iter();
+        let open =
+            conns.filter_map(|(owner, conn)| conn.from.is_none().then_some((*owner, conn.peer)));
+        if let Some(conn) =
+            unproven::to_evict(open).and_then(|owner| self.links.incoming.remove(&owner))
+        {
+            self.end_incoming(&conn, "");
+        }
     }
 
     fn greet(&mut self, conn: &mut Incoming) {
@@ -180,7 +191,7 @@ impl Worker {
 
     fn serve_incoming(&mut self, conn: &mut Incoming) -> Result<(), String> {
         let opened = conn.end.open(&mut *self.io);
-        let plain = opened.map_err(|error| error.explain(TlsPeer::Director))?;
+        let plain = opened.map_err(|error| explain(&error, self.setup.certificates.as_deref()))?;
         self.greet(conn);
         if !plain.is_empty() {
             conn.heard = self.now;
@@ -194,14 +205,16 @@ impl Worker {
         }
         cut.map_err(|error| error.to_string())?;
         let fault = conn.end.fault();
-        fault.map_or(Ok(()), |fault| Err(fault.explain(TlsPeer::Director)))
+        fault.map_or(Ok(()), |fault| {
+            Err(explain(&fault, self.setup.certificates.as_deref()))
+        })
     }
 
     fn incoming_line(&mut self, conn: &mut Incoming, line: &[u8]) -> Result<(), String> {
         let wrong = |error: HealthError| error.to_string();
         let Some(from) = conn.from else {
             let (minor, me) = Line::parse_hello(line).map_err(wrong)?;
-            self.check_identity(me, conn.peer)?;
+            self.check_identity(me, conn)?;
             conn.from = Some(me);
             let hello = Line::Hello { minor, me };
             self.health.heard(me, &hello, self.now);
@@ -222,7 +235,7 @@ impl Worker {
         }
     }
 
-    fn check_identity(&self, id: MemberId, peer: IpAddr) -> Result<(), String> {
+    fn check_identity(&self, id: MemberId, conn: &Incoming) -> Result<(), String> {
         let Some(ring_view) = &self.ring_view else {
             return Err(String::new());
         };
@@ -230,7 +243,16 @@ impl Worker {
         if id == ring_view.me {
             return Err(format!("it says that it is {name}, which is this director"));
         }
-        if ring_view.host_of(id) != Some(peer) {
+        if let Some(listed) = ring_view.member_names.get(&id) {
+            let subject = Subject::Name(listed.clone());
+            return match conn.end.peer_certificate() {
+                Some(certificate) if subject.is_named_by(certificate) => Ok(()),
+                _ => Err(format!(
+                    "it says that it is {name}, and proves another name"
+                )),
+            };
+        }
+        if id.is_named() || ring_view.host_of(id) != Some(conn.peer) {
             return Err(format!(
                 "it says that it is {name}, which is not in director_servers"
             ));
@@ -272,6 +294,7 @@ impl Worker {
         for id in wanted {
             let out = self.links.out.entry(id).or_insert_with(|| Outgoing {
                 conn: None,
+                host: None,
                 lines: Splitter::default(),
                 already_sent: None,
                 heard: now,
@@ -285,6 +308,8 @@ impl Worker {
             };
             if out.conn.is_some() && now.since(out.heard) >= limit {
                 self.give_up(id, "it does not answer");
+            } else if out.conn.is_some() && out.host != ring_view.host_of(id) {
+                self.give_up(id, "its address has changed");
             } else if out.conn.is_none() && out.next <= now {
                 self.dial(id, &ring_view);
             }
@@ -298,7 +323,12 @@ impl Worker {
         let to = SocketAddr::new(host, self.setup.port.unwrap_or(0));
         let owner = self.next_token();
         let until = self.now.after(GREETING);
-        let dialled = socket(ring_view.host_of(ring_view.me), to).and_then(|fd| {
+        if let Some(out) = self.links.out.get_mut(&id) {
+            out.host = Some(host);
+        }
+        // A named director may not have the address that the others dial.
+        let source = ring_view.host_of(ring_view.me).filter(|_| !id.is_named());
+        let dialled = socket(source, to).and_then(|fd| {
             SockRef::from(&fd).set_tcp_user_timeout(Some(UNHEARD))?;
             self.io.dial(fd, to, until, owner)
         });
@@ -324,6 +354,9 @@ impl Worker {
         }
         out.already_sent = None;
         out.next = self.now.after(pause);
+        if let Some(host) = out.host {
+            self.setup.member_names.connection_failed(id, host);
+        }
         if !std::mem::replace(&mut out.complained, true) {
             let name = SocketAddr::new(id.released_form().ip(), self.setup.port.unwrap_or(0));
             self.warn(|| format!("health: director {name} does not get our votes: {why}"));
@@ -356,11 +389,15 @@ impl Worker {
 
     /// TLS begins with the first byte, if there is any.
     fn secure(&mut self, id: MemberId) -> Result<(), String> {
-        let host = self.ring_view.as_ref().and_then(|view| view.host_of(id));
-        let host = host.ok_or("it is not in director_servers")?;
+        let subject = self.ring_view.as_ref().and_then(|view| {
+            let name = view.member_names.get(&id).cloned();
+            name.map(Subject::Name)
+                .or(view.host_of(id).map(Subject::Address))
+        });
+        let subject = subject.ok_or("it is not in director_servers")?;
         let conn = self.links.out.get_mut(&id).and_then(|it| it.conn.as_mut());
         if let (Some(certificates), Some((_, end))) = (&self.setup.certificates, conn) {
-            end.begin_tls(director_tls::client(certificates, host)?, &mut *self.io);
+            end.begin_tls(director_tls::client(certificates, &subject)?, &mut *self.io);
         }
         Ok(())
     }
@@ -373,7 +410,7 @@ impl Worker {
             return Ok(());
         };
         let opened = end.open(&mut *self.io);
-        let plain = opened.map_err(|error| error.explain(TlsPeer::Director))?;
+        let plain = opened.map_err(|error| explain(&error, self.setup.certificates.as_deref()))?;
         let fault = end.fault();
         if !plain.is_empty() {
             out.heard = self.now;
@@ -385,7 +422,9 @@ impl Worker {
             }
             self.tell(id);
         }
-        fault.map_or(Ok(()), |fault| Err(fault.explain(TlsPeer::Director)))
+        fault.map_or(Ok(()), |fault| {
+            Err(explain(&fault, self.setup.certificates.as_deref()))
+        })
     }
 
     /// Says to a director what is new.
@@ -411,6 +450,15 @@ impl Worker {
         let connected: Vec<MemberId> = connected.map(|(id, _)| *id).collect();
         connected.into_iter().for_each(|id| self.tell(id));
     }
+}
+
+/// Why TLS with a director has failed, with the remedy.
+fn explain(error: &TlsError, certificates: Option<&Certificates>) -> String {
+    let special = match error {
+        TlsError::Protocol(error) => certificates.and_then(|own| own.special_cause(error)),
+        _ => None,
+    };
+    special.map_or_else(|| error.explain(TlsPeer::Director), str::to_owned)
 }
 
 impl Outgoing {

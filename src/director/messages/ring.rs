@@ -14,6 +14,7 @@ use homing_core::ring::{
 use homing_net::mailbox::Mailbox;
 use homing_settings::Config;
 use homing_wire::carry_over::{RingKnowledge, WaitingCommand};
+use homing_wire::dns_name::DnsName;
 use homing_wire::ring::QueryId;
 
 /// What the ring tells those who asked, by their tickets.
@@ -46,6 +47,8 @@ pub enum Message {
     StopListening,
     /// Tell the machine.
     Input(Input<'static>),
+    /// An operator is about to add the director of this name.
+    MemberName(DnsName),
     /// An operator asks for something.
     Request(Ticket, Request),
     /// An operator has given an order: who and what.

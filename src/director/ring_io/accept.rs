@@ -7,7 +7,7 @@ use socket2::SockRef;
 
 use super::tcp::RingSocket;
 use super::{Machine, RingIo, owner};
-use crate::director_tls::RingTransport;
+use crate::director_tls::{RingTransport, unproven};
 use homing_core::ring::{Input, Level};
 use homing_net::acceptor::{Limits, is_shut};
 use homing_net::{peer, refusal};
@@ -45,6 +45,17 @@ impl<M: Machine> RingIo<M> {
             .line(Level::Error, "not accepted", self.now.mono, text);
     }
 
+    /// Makes room for a new connection to a named director. The machine limits those that have proved a name.
+    fn evict_unproven(&mut self) {
+        let is_unproven = |conn: &RingSocket| conn.dialled.is_none() && !conn.link.is_secure();
+        let conns = self.conns.iter();
+        let open = conns.filter_map(|(id, conn)| is_unproven(conn).then_some((*id, conn.peer)));
+        if let Some(id) = unproven::to_evict(open) {
+            self.close(id);
+            self.handle(Input::Ended(id));
+        }
+    }
+
     /// Another director has connected.
     pub(super) fn take(&mut self, fd: OwnedFd) {
         // It may have gone already, or be no TCP socket: then nobody can say who it is.
@@ -52,7 +63,9 @@ impl<M: Machine> RingIo<M> {
             return;
         };
         let accepted = self.conns.values().filter(|conn| conn.dialled.is_none());
-        if let Err(why) = LIMITS.admit(source, accepted.map(|conn| conn.peer)) {
+        if self.own.is_none() {
+            self.evict_unproven();
+        } else if let Err(why) = LIMITS.admit(source, accepted.map(|conn| conn.peer)) {
             let text = || format!("connection from {source} refused: {why}");
             return self.log.line(Level::Warning, "flood", self.now.mono, text);
         }

@@ -1,5 +1,6 @@
 //! The machine of the ring together with what it works on: the table that serving cores share.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -16,11 +17,12 @@ use homing_core::snapshot::Snapshot;
 use homing_core::user_hash::cut_master_user;
 use homing_core::users::Shard;
 use homing_core::{Mono, Refusal, UserHash, UserKey};
-use homing_net::random;
+use homing_net::{known_names, random};
 use homing_settings::{Clients, Config, Listener, TagSettings};
 use homing_shared::local_proxy::LocalProxy;
 use homing_user_table::UserTable;
 use homing_wire::carry_over::{RingKnowledge, StoredBan, StoredLocator, WaitingCommand};
+use homing_wire::dns_name::DnsName;
 use homing_wire::identity::BackendId;
 use homing_wire::ring::{HomeQuestion, LoginNews, MemberId, QuietTest};
 use homing_wire::words::counted;
@@ -50,10 +52,12 @@ pub fn standbys(config: &Config) -> Standbys {
 }
 
 fn tls(config: &Config) -> Tls {
-    match (config.ring_tls(), config.director_ring_tls_required) {
-        (None, _) => Tls::Off,
-        (Some(_), false) => Tls::Offered,
-        (Some(_), true) => Tls::Required,
+    // No configuration may let named directors in without proof.
+    let has_tls = config.has_ring_tls() || config.has_named_directors();
+    match (has_tls, config.requires_ring_tls()) {
+        (false, _) => Tls::Off,
+        (true, false) => Tls::Offered,
+        (true, true) => Tls::Required,
     }
 }
 
@@ -84,6 +88,11 @@ pub trait Machine {
 
     /// For new connections; `None`: they are plain.
     fn certificates(&self) -> Option<Arc<Certificates>>;
+
+    /// The names of the directors. Empty in a ring of addresses.
+    fn member_names(&self) -> BTreeMap<MemberId, DnsName> {
+        BTreeMap::new()
+    }
 
     /// Sessions that were there at the start; false: it is too early to place their users.
     fn learn(&mut self, learnt: &[DovecotSession], now: Now) -> bool;
@@ -372,6 +381,12 @@ impl Machine for Driver {
             if let Output::Event(Event::OrderedAt(director, text)) = output {
                 self.note_command(text, Some(*director));
             }
+            // Before the event is logged.
+            if let Output::Event(Event::Member(director, true)) = output
+                && let Some(name) = self.ring.members().name(*director)
+            {
+                known_names::learn(name);
+            }
         }
         outputs
     }
@@ -400,6 +415,10 @@ impl Machine for Driver {
 
     fn certificates(&self) -> Option<Arc<Certificates>> {
         self.certificates.clone()
+    }
+
+    fn member_names(&self) -> BTreeMap<MemberId, DnsName> {
+        self.ring.member_names()
     }
 
     fn take_published(&mut self) -> bool {

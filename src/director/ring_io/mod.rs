@@ -46,12 +46,13 @@ use permit::PermitKeeper;
 use tcp::RingSocket;
 
 use super::cores::Cores;
+use super::member_names::MemberNames;
 use super::messages::health::{self, HealthHandle};
 use super::messages::ring::{Message, Replies, Reply};
 use super::ring_history::RingHistory;
 use super::sessions::DovecotSession;
 use super::state::SavedUsers;
-use homing_core::ring::{ConnId, Input, Now, Output, Ticket};
+use homing_core::ring::{Change, ConnId, Event as RingEvent, Input, Now, Output, Ticket};
 use homing_core::{Mono, UserKey};
 use homing_net::clock;
 use homing_net::driver::{self as sockets, Event, Sock};
@@ -100,8 +101,10 @@ const NOTES: u32 = 0;
 /// The ring's machine with its sockets. For one thread.
 pub struct RingIo<M> {
     machine: M,
-    /// Our address in the ring: others know us by where our connections come from.
-    own: IpAddr,
+    /// Our address in the ring: others know us by where our connections come from. `None`: they know us by name.
+    own: Option<IpAddr>,
+    /// Looks up the names of directors.
+    member_names: Arc<MemberNames>,
     notes: Arc<Notes>,
     cores: Arc<Cores>,
     mailbox: Arc<Mailbox<Message>>,
@@ -161,7 +164,7 @@ impl<M: Machine> RingIo<M> {
     /// Out of descriptors.
     pub fn new(
         machine: M,
-        own: IpAddr,
+        own: Option<IpAddr>,
         notes: Arc<Notes>,
         cores: Arc<Cores>,
         mailbox: Arc<Mailbox<Message>>,
@@ -177,6 +180,7 @@ impl<M: Machine> RingIo<M> {
             next_look: now.mono.after(secure::LOOK_EVERY),
             machine,
             own,
+            member_names: Arc::default(),
             notes,
             cores,
             mailbox,
@@ -324,12 +328,20 @@ impl<M: Machine> RingIo<M> {
         let Some(conn) = self.close(id) else {
             return;
         };
+        self.look_up_again(&conn);
         let Some(to) = conn.dialled.filter(|_| conn.dialling) else {
             return self.handle(Input::Ended(id));
         };
         let error = error.unwrap_or_else(|| io::ErrorKind::ConnectionAborted.into());
         self.log.not_reached(to, &error);
         self.handle(Input::DialFailed(id));
+    }
+
+    /// A connection has failed. If we have dialled a named director, that may be elsewhere now.
+    fn look_up_again(&self, conn: &RingSocket) {
+        if let Some(director) = conn.dialled {
+            self.member_names.connection_failed(director, conn.peer);
+        }
     }
 
     /// Nothing more is heard about a connection.
@@ -483,6 +495,9 @@ impl<M: Machine> RingIo<M> {
             Output::Dial(id, director, locator) => self.dial(id, director, locator),
             Output::Close(id, rest) => {
                 if let Some(conn) = self.conns.remove(&id) {
+                    if !conn.link.is_secure() {
+                        self.look_up_again(&conn);
+                    }
                     conn.close(rest, &mut *self.io);
                 }
             }
@@ -509,6 +524,11 @@ impl<M: Machine> RingIo<M> {
             }
             Output::Query(event) => self.replies.send((Ticket(0), Reply::Query(event))),
             Output::Event(event) => {
+                if let RingEvent::Member(..)
+                | RingEvent::Ordered(Change::Added(_) | Change::Removed(_)) = event
+                {
+                    self.member_names.list_changed();
+                }
                 self.ring_history
                     .lock()
                     .happened(&event, self.now.wall, self.now.mono);
@@ -519,9 +539,10 @@ impl<M: Machine> RingIo<M> {
 
     fn dial(&mut self, id: ConnId, director: MemberId, to: SocketAddr) {
         let until = clock::mono().after(DIAL_LIMIT);
-        // From our own address, by which the other director knows us.
-        let dialled =
-            socket(Some(self.own), to).and_then(|fd| self.io.dial(fd, to, until, owner(id)));
+        let dialled = match director.is_named() && to == director.default_locator() {
+            true => Err(io::Error::other("its name has no address yet")),
+            false => socket(self.own, to).and_then(|fd| self.io.dial(fd, to, until, owner(id))),
+        };
         match dialled {
             Ok(sock) => {
                 self.conns
@@ -529,6 +550,7 @@ impl<M: Machine> RingIo<M> {
             }
             Err(error) => {
                 self.log.not_reached(director, &error);
+                self.member_names.connection_failed(director, to.ip());
                 self.answers.push_back(Input::DialFailed(id));
             }
         }

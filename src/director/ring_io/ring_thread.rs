@@ -5,7 +5,6 @@
 
 use std::cell::RefCell;
 use std::io;
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -20,6 +19,7 @@ use crate::cores::Cores;
 use crate::executor;
 use crate::listener::{BoundListener, Service};
 use crate::lookup_service::StartError;
+use crate::member_names::MemberNames;
 use crate::messages::health::{self, HealthHandle};
 use crate::messages::ring::{Message, Replies, Reply};
 use crate::ring_history::RingHistory;
@@ -65,6 +65,8 @@ pub struct Setup {
     pub ring_history: Arc<RingHistory>,
     /// Learns of states that operators set.
     pub health: Arc<HealthHandle>,
+    /// Looks up the names of directors.
+    pub member_names: Arc<MemberNames>,
 }
 
 /// The thread, as seen by control. It ends when it is told to.
@@ -81,7 +83,7 @@ impl RingThread {
     /// Out of descriptors or threads.
     pub fn start(setup: Setup) -> Result<RingThread, StartError> {
         let members = setup.driver.ring().members();
-        let own: IpAddr = members.locator(members.me()).ip();
+        let own = (!members.are_named()).then(|| members.locator(members.me()).ip());
         let mailbox = Arc::new(Mailbox::new()?);
         let user_table = Arc::clone(setup.driver.user_table());
         let mut ring = RingIo::new(
@@ -112,6 +114,7 @@ impl RingThread {
         let permission = ring.machine.permission();
         ring.permit = Some(PermitKeeper::new(Arc::clone(&user_table), permission));
         ring.health = Some(setup.health);
+        ring.member_names = setup.member_names;
         ring.learnt = setup.learnt;
         let homes = {
             let user_table = Arc::clone(&user_table);
@@ -232,6 +235,7 @@ impl<M: Machine> RingIo<M> {
                 Message::Unlisten(number) => self.io.unlisten(number),
                 Message::StopListening => self.stop_listening(),
                 Message::Input(input) => self.handle(input),
+                Message::MemberName(name) => self.handle(Input::MemberName(&name)),
                 Message::Request(ticket, request) => {
                     self.note_hand(ticket, &request);
                     requests.push((ticket, request));

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use super::{Machine, READ_SIZE, RingIo};
-use crate::director_tls::{Opened, RingTransport};
+use crate::director_tls::{LinkFault, Opened, RingTransport, Subject};
 use homing_core::Mono;
 use homing_core::ring::{ConnId, Input, Level};
 
@@ -17,9 +17,11 @@ impl<M: Machine> RingIo<M> {
             return;
         };
         match (self.machine.certificates(), conn.dialled) {
-            (Some(certificates), Some(_)) => {
+            (Some(certificates), Some(director)) => {
+                let name = self.machine.member_names().remove(&director);
+                let subject = name.map_or(Subject::Address(conn.peer), Subject::Name);
                 let mut ask = Vec::new();
-                conn.link = RingTransport::ask(certificates, conn.peer, &mut ask);
+                conn.link = RingTransport::ask(certificates, subject, &mut ask);
                 conn.send_as_it_is(&mut ask, &mut *self.io);
             }
             // A reload has taken them away.
@@ -54,6 +56,11 @@ impl<M: Machine> RingIo<M> {
         let unsent = conn.unsent;
         let (is_secure, peer) = (conn.link.is_secure(), conn.peer);
         if is_secure && !was_secure {
+            let mut proven = self.machine.member_names();
+            proven.retain(|_, name| conn.link.proves(&Subject::Name(name.clone())));
+            if !proven.is_empty() {
+                self.handle(Input::Proven(id, &Vec::from_iter(proven.into_keys())));
+            }
             let text = || format!("director {peer}: its certificate is valid, TLS 1.3 begins");
             self.log.line(Level::Info, "tls", self.now.mono, text);
             self.handle(Input::Secured(id));
@@ -84,12 +91,21 @@ impl<M: Machine> RingIo<M> {
         }
     }
 
-    fn end_of_tls(&mut self, id: ConnId, peer: IpAddr, fault: &str) {
-        let text = || format!("director {peer}: {fault}");
+    fn end_of_tls(&mut self, id: ConnId, peer: IpAddr, fault: &LinkFault) {
+        let dialled = self.conns.get(&id).and_then(|conn| conn.dialled);
+        let text = || match dialled.filter(|director| director.is_named()) {
+            Some(director) => format!("director {} at {peer}: {fault}", director.released_form()),
+            None => format!("director {peer}: {fault}"),
+        };
         self.log.line(Level::Error, "no tls", self.now.mono, text);
         // The machine may have closed it in the meantime.
         if let Some(conn) = self.conns.remove(&id) {
+            self.look_up_again(&conn);
             conn.close(Vec::new(), &mut *self.io);
+            self.handle(Input::TlsFailed {
+                conn: id,
+                refuses_us: fault.refuses_us,
+            });
             self.handle(Input::Ended(id));
         }
     }

@@ -166,10 +166,10 @@ endpoints! {
         "The directors of the ring.",
         .query(&[LIMIT, CURSOR]);
     RingAdd: Put "/api/v1/ring/{address}" -> Json(schema::<ChangedDirector>), |call| ring::change(call, true),
-        "Adds a director to the ring.",
+        "Adds a director to the ring, by its address or as name:HOST.",
         .query(&[("port", "Its port; without: the same as ours.")]);
     RingRemove: Delete "/api/v1/ring/{address}" -> Json(schema::<ChangedDirector>), |call| ring::change(call, false),
-        "Removes a director from the ring.",
+        "Removes a director from the ring, by its address or as name:HOST.",
         .query(&[("port", "Its port; without: the first with that address.")]);
     Suspend: Put "/api/v1/suspensions/{user}" -> Json(schema::<SuspensionChanged>), users::suspend,
         "Suspends a user. 200: all directors have it on disk, and no session is left. 202: some have not confirmed.",

@@ -6,6 +6,7 @@ use homing_api::http::documents::Directors;
 use homing_api::http::problem::Problem;
 use homing_api::operator::{Conversation, ring};
 use homing_wire::admin::{Command, Peer};
+use homing_wire::named_member::NamedMember;
 
 pub(super) async fn list(call: Call) -> Answer {
     let wanted = call.wanted()?;
@@ -19,12 +20,20 @@ pub(super) async fn list(call: Call) -> Answer {
 
 /// Adds a director, or removes it.
 pub(super) async fn change(call: Call, is_new: bool) -> Answer {
-    let ip = call.address()?;
     let port = call.number("port")?;
     if port == Some(0) {
         return Err(Problem::bad("port: 1 to 65535 is needed"));
     }
-    let changed = ring::change(&mut call.director().await?, ip, port, is_new).await?;
+    let text = call.part("address");
+    let changed = if NamedMember::is_meant_by(text) {
+        let member = text.parse::<NamedMember>();
+        let mut member = member.map_err(|cause| Problem::bad(format!("address: {cause}")))?;
+        member.port = port.or(member.port);
+        ring::change_named(&mut call.director().await?, &member, is_new).await?
+    } else {
+        let ip = call.address()?;
+        ring::change(&mut call.director().await?, ip, port, is_new).await?
+    };
     judge(
         &changed.ended.reply,
         &format!("director {}", changed.address),

@@ -46,6 +46,17 @@ impl Listed {
         self.listener.kind.clients() == Clients::Directors && self.table.address.is_none()
     }
 
+    /// The same listener at another address.
+    pub(crate) fn bound_to(&self, address: SocketAddr) -> Listed {
+        let mut listener = self.listener.clone();
+        listener.place = ListenAddress::Tcp(address);
+        Listed {
+            listener,
+            at: self.at,
+            table: self.table.clone(),
+        }
+    }
+
     /// Its own backends as they were written, and where.
     pub(crate) fn own_backends(&self) -> Option<(&Listener, &[Written], usize)> {
         let at = self.table.place("backends")?;

@@ -20,6 +20,7 @@ use crate::schema::table::Spec;
 use crate::tier::fencing;
 use crate::tier::health;
 use crate::tier::lookups::CachedNetwork;
+use crate::tier::named_directors;
 use crate::tier::network::Network;
 use crate::tier::servers;
 use crate::tier::tags;
@@ -54,7 +55,17 @@ pub(crate) fn resolve(
 ) -> Config {
     let lists = [key::director_servers, key::director_mail_servers].map(|key| document.list(key));
     let network = &CachedNetwork::new(network, servers::host_names(lists[0], lists[1]));
-    own_address::fill(&mut document, network, problems);
+    let are_named = named_directors::are_named(lists[0]);
+    if are_named {
+        let handed = match sockets {
+            Sockets::FromSettings => Some(&[][..]),
+            Sockets::HandedOver(ring) => Some(&ring[..]),
+            Sockets::Unseen => None,
+        };
+        named_directors::resolve(&mut document, &mut s, handed, network, problems);
+    } else {
+        own_address::fill(&mut document, network, problems);
+    }
     let document = &document;
     s.anchor_auth_paths();
     Check { document, problems }.all(&mut s);
@@ -99,7 +110,10 @@ pub(crate) fn resolve(
         Sockets::Unseen => vec![servers::likely_listener(directors)],
     };
     let ring = servers::ring_listeners(&handed, &s.listeners);
-    (s.director_servers, s.director_self) = servers::directors(directors, &ring, network, problems);
+    if !are_named {
+        (s.director_servers, s.director_self) =
+            servers::directors(directors, &ring, network, problems);
+    }
     s.director_mail_servers = servers::mail_servers(backends, at, network, problems);
     s.mail_auth = MailAuth::of(document, &s, network, problems);
     own_logins::check(document, &s, problems);
@@ -283,9 +297,27 @@ impl Check<'_, '_> {
             needed,
             "director_ring_tls_cert and director_ring_tls_ca together",
         );
+        let secret = key::director_ring_secret_file;
+        if self.is_set(secret) && self.is_set(keys[0]) {
+            self.error(
+                secret,
+                format!("{} is set too", keys[0].name),
+                "one of them",
+            );
+        }
+        let directors = self.document.list(key::director_servers);
+        if self.is_set(key::director_name)
+            && !directors.is_empty()
+            && !named_directors::are_named(directors)
+        {
+            self.warning(
+                key::director_name,
+                "It has no effect: director_servers has no name: entries",
+            );
+        }
         let required = key::director_ring_tls_required;
         let is_asked_for = s.director_ring_tls_required && self.document.place(required).is_some();
-        if is_asked_for && !keys.iter().any(|key| self.is_set(key)) {
+        if is_asked_for && !self.is_set(secret) && !keys.iter().any(|key| self.is_set(key)) {
             let what = "There are no certificates: ring connections are not encrypted";
             self.warning(required, what);
         }

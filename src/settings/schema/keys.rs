@@ -44,7 +44,8 @@ fn about_address() -> &'static str {
     format!(
         "TCP. For mail clients without it: the protocol's usual ports, on IPv4 and IPv6. TLS begins with the first byte \
          on ports {ports}, and by STARTTLS on others; ssl changes that. For ring and health without it: this machine's \
-         entry in director_servers. The ring has that entry's port or {RING_PORT}, and health has {HEALTH_PORT}."
+         entry in director_servers. The ring has that entry's port or {RING_PORT}, and health has {HEALTH_PORT}. With \
+         name: entries they listen on all addresses."
     )
     .leak()
 }

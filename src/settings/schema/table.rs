@@ -27,6 +27,8 @@ macro_rules! declare_settings {
             $($(#[doc = $text])+ pub $name: $type,)*
             /// The entry of `director_servers` that is this process; `None` without a ring.
             pub director_self: Option<SocketAddr>,
+            /// The names of `director_servers`, which then has their ids. Empty in a ring of addresses.
+            pub director_names: std::collections::BTreeMap<homing_wire::identity::MemberId, homing_wire::dns_name::DnsName>,
             /// The `[[listener]]` tables. Empty when Dovecot's master hands the sockets over.
             pub listeners: Vec<Listener>,
             /// How backends are checked; empty: they are not.
@@ -67,6 +69,7 @@ macro_rules! declare_settings {
                 let mut config = Config {
                     $($name: Default::default(),)*
                     director_self: None,
+                    director_names: Default::default(),
                     listeners: Vec::new(),
                     health_checks: Vec::new(),
                     has_usual_checks: false,
@@ -85,6 +88,7 @@ macro_rules! declare_settings {
                     self.$name.clone_from(&running.$name);
                 })*
                 self.director_self = running.director_self;
+                self.director_names.clone_from(&running.director_names);
                 self.listeners.clone_from(&running.listeners);
             }
         }
@@ -201,6 +205,11 @@ impl Spec {
     pub(crate) const fn accepting(mut self, accepted: &'static str) -> Spec {
         self.accepted = Some(accepted);
         self
+    }
+
+    /// For a setting whose field alone does not say how it is written.
+    pub(crate) const fn shown_by(self, show: fn(&Config, &Spec) -> String) -> Spec {
+        Spec { show, ..self }
     }
 
     /// Declares one setting for each mail protocol, such as `imap_NAME`. Its default is the protocol's usual port.

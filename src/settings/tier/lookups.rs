@@ -96,6 +96,10 @@ impl Network for CachedNetwork<'_> {
         self.network.is_local(ip)
     }
 
+    fn host_name(&self) -> Option<String> {
+        self.network.host_name()
+    }
+
     fn real_path(&self, path: &Path) -> PathBuf {
         self.network.real_path(path)
     }

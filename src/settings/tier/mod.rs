@@ -3,6 +3,7 @@
 //! | module | what |
 //! |---|---|
 //! | `servers` | the two server lists |
+//! | `named_directors` | a list of directors that are known by name |
 //! | `lookups` | their host names, looked up side by side |
 //! | `network` | what settings need to know of this machine and its network |
 //! | `fencing` | what `director_fencing` needs of the other settings |
@@ -13,6 +14,7 @@
 pub(crate) mod fencing;
 pub mod health;
 pub(crate) mod lookups;
+pub(crate) mod named_directors;
 pub mod network;
 pub(crate) mod servers;
 pub(crate) mod tags;

@@ -18,6 +18,11 @@ pub trait Network: Sync {
     /// True when packets to the address end on this machine.
     fn is_local(&self, ip: IpAddr) -> bool;
 
+    /// The name that this machine has for itself, without asking DNS.
+    fn host_name(&self) -> Option<String> {
+        None
+    }
+
     /// Whether a connection to `to` comes to a listener of this machine at `listener`.
     fn reaches(&self, to: SocketAddr, listener: SocketAddr) -> bool {
         let is_everywhere = listener.ip().is_unspecified() && listener.is_ipv4() == to.is_ipv4();
@@ -88,6 +93,10 @@ impl Network for SystemNetwork {
         };
         let real = parent.canonicalize();
         real.unwrap_or_else(|_| self.real_path(parent)).join(name)
+    }
+
+    fn host_name(&self) -> Option<String> {
+        nix::unistd::gethostname().ok()?.into_string().ok()
     }
 
     fn has_user(&self, name: &str) -> bool {

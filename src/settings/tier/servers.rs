@@ -13,7 +13,8 @@ use crate::key;
 use crate::loading::document::Item;
 use crate::loading::problem::{Problem, Problems};
 use crate::{Listener, ListenerKind, MailServer};
-use homing_wire::identity::BackendId;
+use homing_wire::identity::{BackendId, MemberId};
+use homing_wire::named_member::NamedMember;
 
 /// Most backends: they are numbered with 16 bits, and slots of removed ones are kept for a while.
 pub const MAX_BACKENDS: usize = 16_384;
@@ -54,13 +55,7 @@ pub(crate) fn directors(
         return (Vec::new(), None);
     };
     let Some(&own) = ring.first() else {
-        let what = "No inet_listeners defined for director service (for standalone keep director_servers empty)";
-        problems.error(
-            Some(first.at),
-            DIRECTORS,
-            what,
-            "a [[listener]] of type \"ring\"",
-        );
+        lacks_ring_listener(Some(first.at), problems);
         return (Vec::new(), None);
     };
     let before = problems.errors.len();
@@ -73,6 +68,12 @@ pub(crate) fn directors(
         refuse_second_selves(&entries, me, ring, network, problems);
     }
     (entries.iter().map(|e| e.address).collect(), me)
+}
+
+/// Reports a list of directors without a ring listener.
+pub(crate) fn lacks_ring_listener(at: Option<usize>, problems: &mut Problems<'_>) {
+    let what = "No inet_listeners defined for director service (for standalone keep director_servers empty)";
+    problems.error(at, DIRECTORS, what, "a [[listener]] of type \"ring\"");
 }
 
 /// Where a ring listener probably is that nobody has seen yet: everywhere, on the port of the list.
@@ -144,6 +145,10 @@ fn director_item(item: &str, network: &dyn Network) -> Result<(Vec<IpAddr>, Opti
     let port = port.map(kinds::port).transpose().map_err(|_| invalid())?;
     let ips = addresses_of(host, network)
         .map_err(|why| (format!("Unknown director host: {item}{why}"), accepts()))?;
+    if let Some(ip) = ips.iter().find(|ip| MemberId::new(**ip, 0).is_named()) {
+        let what = format!("{ip} is in 100::/64, which is reserved for the ids of named directors");
+        return Err((what, accepts()));
+    }
     Ok((ips, port))
 }
 
@@ -182,7 +187,10 @@ pub(crate) fn host_names<'i>(directors: &'i [Item], backends: &'i [Item]) -> BTr
         text.split_once('@').map_or(text, |(place, _)| place)
     });
     let backends = backends.filter(|place| ends_of_range(place).is_none());
-    let hosts = directors.iter().map(|item| host_part(&item.text));
+    let directors = directors
+        .iter()
+        .filter(|item| !NamedMember::is_meant_by(&item.text));
+    let hosts = directors.map(|item| host_part(&item.text));
     let hosts = hosts.chain(backends);
     hosts
         .filter(|host| parse_address(host).is_none() && is_name(host) && !ranges::is_part(host))

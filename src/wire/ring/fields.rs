@@ -8,6 +8,7 @@ use memchr::{memchr, memchr_iter};
 use super::error::shown;
 use super::usual::ipv4;
 use super::{Hash, MemberId, Origin, RingError};
+use crate::dns_name::DnsName;
 use crate::identity::BackendId;
 use crate::ip_text::parse_lenient;
 use crate::line::unescape;
@@ -132,6 +133,10 @@ impl<'a> Fields<'a> {
             self.ip("director's address")?,
             self.typed("director's port", port_of)?,
         ))
+    }
+
+    pub(super) fn dns_name(&mut self) -> Result<DnsName, RingError> {
+        self.typed("name", |text| str::from_utf8(text).ok()?.parse().ok())
     }
 
     pub(super) fn origin(&mut self) -> Result<Origin, RingError> {

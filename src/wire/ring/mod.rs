@@ -8,6 +8,7 @@
 use std::borrow::Cow;
 use std::num::NonZeroU32;
 
+use crate::dns_name::DnsName;
 use crate::identity::BackendId;
 
 pub use crate::identity::MemberId;
@@ -181,10 +182,13 @@ pub enum Command<'a> {
     },
     /// Go and connect to this director.
     Connect(MemberId),
-    /// The sender closes, and why. Never parsed, only logged.
+    /// The sender closes, and why. It is logged; of a refusal the text is also recognised.
     Quit(Cow<'a, [u8]>),
     /// There is such a director.
     Director(MemberId),
+    /// `NAME`: the DNS name behind a director's id. It has no lowest level: only named directors send it, to each other,
+    /// and a dialler does so before it has read the other side's level.
+    Name(DnsName),
     /// `JOINED`: a director has joined the one that it dialled. The number is its own, another one each time.
     Joined {
         /// Who has.

@@ -294,6 +294,7 @@ fn between_homing<'a>(word: &[u8], rest: Option<&'a [u8]>) -> Result<Command<'a>
         b"VIA" => Command::Via(Segment::read(Fields::new("VIA", rest))?),
         b"QUERY" => Command::Query(Query::read(Fields::new("QUERY", rest))?),
         b"ANSWER" => Command::Answer(AnswerPart::read(Fields::new("ANSWER", rest))?),
+        b"NAME" => Command::Name(Fields::new("NAME", rest).at_least(1)?.dns_name()?),
         b"ASK-FIRST" => Command::AskFirst,
         b"MAY-MOVE" => Command::MayMove(MayMove::read(Fields::new("MAY-MOVE", rest))?),
         b"RECORD" => Command::Record(RecordLine::read(Fields::new("RECORD", rest))?),

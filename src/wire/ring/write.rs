@@ -114,6 +114,10 @@ impl Command<'_> {
             Command::Connect(id) => named(b"CONNECT", *id, out),
             Command::Quit(text) => push_quit(text, out),
             Command::Director(id) => named(b"DIRECTOR", *id, out),
+            Command::Name(name) => {
+                word(b"NAME", out);
+                raw(name.as_str().as_bytes(), out);
+            }
             Command::Joined { director, number } => push_joined(*director, *number, out),
             Command::Ordered {
                 director,

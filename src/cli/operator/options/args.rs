@@ -352,15 +352,15 @@ pub(crate) struct CertificatesArgs {
     pub(crate) days: u32,
     /// Directory of the CA and all certificates; created if missing. Keep it: renewals need it.
     pub(crate) dir: PathBuf,
-    /// Directors that get a new certificate [default: those of DIR whose certificates end within 30 days].
-    pub(crate) addresses: Vec<std::net::IpAddr>,
+    /// Directors that get a new certificate, by address or as name:HOST [default: those of DIR whose certificates end within 30 days].
+    pub(crate) addresses: Vec<homing_director::director_tls::Subject>,
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct DirectorArgs {
     #[command(flatten)]
     pub(crate) common: AdminOptions,
-    /// Its address; no name.
+    /// Its address, or name:HOST[:PORT] in a ring of named directors.
     pub(crate) ip: String,
     /// Its ring port [default: to add, the same as that of the director that is asked; to remove, the
     /// first that there is].

@@ -2,14 +2,13 @@
 
 use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::{self, Write};
-use std::net::IpAddr;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, SanType, date_time_ymd,
+    KeyUsagePurpose, date_time_ymd,
 };
 use zeroize::Zeroizing;
 
@@ -18,13 +17,14 @@ use crate::operator::display::output::{self, Table, time};
 use crate::operator::failure::{Failure, Outcome};
 use crate::operator::options::args::CertificatesArgs;
 use homing_core::Wall;
-use homing_core::ip_text::ip_text;
-use homing_director::director_tls::Certificates;
+use homing_director::director_tls::{Certificates, Subject};
 use homing_net::{clock, pem};
 use homing_settings::RingTls;
 
 /// The authority's name. It signs by its key; the name is only for people who look into a certificate.
 const NAME: &str = "Homing ring";
+/// The files of a named director begin with this, so that a host "ca" does not replace the CA.
+const NAMED: &str = "name-";
 const DAY: u64 = 86_400;
 /// The authority lasts longer than anything that it signs.
 const AUTHORITY_DAYS: u64 = 20 * 365;
@@ -40,7 +40,7 @@ pub(crate) fn run(args: &CertificatesArgs) -> Done {
     };
     let authority = Authority::open(&args.dir, now)?;
     let mut table = Table::new(&["director", "certificate@", "key@", "until@", "new"]);
-    for director in directors {
+    for director in &directors {
         let files = authority.files(director);
         let ends = authority.end(&files, director, now);
         let lasts = ends.is_some_and(|ends| ends.0 > now.0 + RENEWED);
@@ -57,7 +57,7 @@ pub(crate) fn run(args: &CertificatesArgs) -> Done {
         })?;
         let name = |path: &Path| path.file_name().unwrap_or_default().display().to_string();
         table.row([
-            ip_text(director),
+            director.to_string(),
             name(&files.cert),
             name(&files.key),
             time(ends.0),
@@ -73,11 +73,15 @@ pub(crate) fn run(args: &CertificatesArgs) -> Done {
 }
 
 /// The directors that have a certificate there.
-fn known(dir: &Path) -> Result<Vec<IpAddr>, Failure> {
+fn known(dir: &Path) -> Result<Vec<Subject>, Failure> {
     let files = fs::read_dir(dir).map_err(|error| failed(dir, &error))?;
     let director = |file: fs::DirEntry| {
         let name = file.file_name();
-        name.to_str()?.strip_suffix(".pem")?.parse().ok()
+        let stem = name.to_str()?.strip_suffix(".pem")?;
+        match stem.strip_prefix(NAMED) {
+            Some(name) => name.parse().ok().map(Subject::Name),
+            None => stem.parse().ok().map(Subject::Address),
+        }
     };
     let mut all: Vec<_> = files.flatten().filter_map(director).collect();
     all.sort_unstable();
@@ -121,8 +125,12 @@ impl Authority {
         Ok(Authority { dir, key_file, key })
     }
 
-    fn files(&self, director: IpAddr) -> RingTls {
-        let file = |ending: &str| self.dir.join(format!("{}.{ending}", ip_text(director)));
+    fn files(&self, director: &Subject) -> RingTls {
+        let prefix = match director {
+            Subject::Address(_) => "",
+            Subject::Name(_) => NAMED,
+        };
+        let file = |ending: &str| self.dir.join(format!("{prefix}{director}.{ending}"));
         RingTls {
             cert: file("pem"),
             key: file("key"),
@@ -131,17 +139,23 @@ impl Authority {
     }
 
     /// When a director's certificate ends; `None`: it has none that others would take.
-    fn end(&self, files: &RingTls, director: IpAddr, now: Wall) -> Option<Wall> {
+    fn end(&self, files: &RingTls, director: &Subject, now: Wall) -> Option<Wall> {
         let loaded = Certificates::load(files, Some(director), now);
         loaded.ok()?.certificates.ends()
     }
 
-    fn give(&self, files: &RingTls, director: IpAddr, days: u64, now: Wall) -> Result<(), Failure> {
-        let mut params = CertificateParams::default();
-        params.subject_alt_names = vec![SanType::IpAddress(director)];
+    fn give(
+        &self,
+        files: &RingTls,
+        director: &Subject,
+        days: u64,
+        now: Wall,
+    ) -> Result<(), Failure> {
+        let params = CertificateParams::new([director.to_string()]);
+        let mut params = params.map_err(|error| unsigned(&error))?;
         params
             .distinguished_name
-            .push(DnType::CommonName, ip_text(director));
+            .push(DnType::CommonName, director.to_string());
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         // Each director dials, and is dialled.
         params.extended_key_usages = vec![

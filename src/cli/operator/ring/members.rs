@@ -1,5 +1,7 @@
 //! The directors of the ring.
 
+use std::fmt::Display;
+
 use crate::operator::backends::hosts::UNSYNCED;
 use crate::operator::connection::client::now;
 use crate::operator::connection::source::AdminOptions;
@@ -11,6 +13,7 @@ use homing_api::Response;
 use homing_api::operator::ring;
 use homing_core::ip_text::{ip_text, parse_lenient};
 use homing_wire::admin::{Peer, Reply};
+use homing_wire::named_member::NamedMember;
 
 /// Behind the status of a director after `homing leave`. "left" alone is the type of a neighbour.
 const HAS_LEFT: &str = "has left the tier";
@@ -92,21 +95,37 @@ fn table(peers: &[Peer]) -> Table {
 
 /// Adds a director, or removes it.
 fn change(args: &DirectorArgs, add: bool) -> Done {
-    let ip = parse_lenient(&args.ip)
-        .filter(|_| !args.ip.bytes().all(|byte| byte.is_ascii_digit()))
-        .ok_or_else(|| {
-            let what = "the address of a director is needed, not a name";
-            Failure::usage(format!("'{}': {what}", args.ip))
-        })?;
-    let port = args.port;
-    let mut client = connect(&args.common)?;
-    let changed = now(ring::change(&mut client, ip, port, add))?;
+    let wrong = |what: &dyn Display| Failure::usage(format!("'{}': {what}", args.ip));
+    let changed = if NamedMember::is_meant_by(&args.ip) {
+        let mut member: NamedMember = args.ip.parse().map_err(|cause| wrong(&cause))?;
+        if member.port.is_some() && args.port.is_some() {
+            return Err(wrong(&"the port is given twice"));
+        }
+        member.port = member.port.or(args.port);
+        now(ring::change_named(
+            &mut connect(&args.common)?,
+            &member,
+            add,
+        ))?
+    } else {
+        let ip = parse_lenient(&args.ip)
+            .filter(|_| !args.ip.bytes().all(|byte| byte.is_ascii_digit()))
+            .ok_or_else(|| {
+                wrong(&"the address of a director is needed, not a name, or else name:HOST")
+            })?;
+        now(ring::change(
+            &mut connect(&args.common)?,
+            ip,
+            args.port,
+            add,
+        ))?
+    };
     if args.common.json {
         output::json(&changed)?;
     }
-    let name = match port {
-        Some(port) => format!("{}, port {port}", ip_text(ip)),
-        None => ip_text(ip),
+    let name = match changed.port {
+        Some(port) => format!("{}, port {port}", changed.address),
+        None => changed.address,
     };
     match changed.ended.reply {
         Response::OK => {

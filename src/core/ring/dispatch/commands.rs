@@ -225,6 +225,7 @@ impl Ring {
 
     fn add_director<T: Table>(&mut self, member: MemberId, table: &T) -> Result<(), OrderError> {
         let tier = &mut self.tier;
+        tier.mesh.check_new_member(member)?;
         if !tier.mesh.is_listed(member) {
             tier.leases.require_majority(1, None, &tier.mesh)?;
             tier.mesh

@@ -133,6 +133,7 @@ impl Ring {
             Command::Quit(text) => tier.mesh.quit_received(id, &text),
             Command::Via(segment) => tier.mesh.segment_received(id, &segment),
             Command::Director(named) => tier.mesh.director_received(id, named),
+            Command::Name(name) => tier.mesh.learn_name(&name),
             Command::Joined { director, number } => tier.mesh.joined_received(id, director, number),
             Command::DirectorRemove(named) => {
                 _ = self.remove_member(named, self.tier.mesh.member_at(id), table)

@@ -1,12 +1,14 @@
 //! What the driver tells the machine.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use super::basics::ConnId;
 use super::ending::FlushResult;
 use super::query::QueryInput;
 use super::request::{Request, Ticket};
 use crate::UserKey;
+use homing_wire::dns_name::DnsName;
+use homing_wire::ring::MemberId;
 
 /// What can happen to the machine.
 #[derive(Clone, Copy, Debug)]
@@ -27,8 +29,23 @@ pub enum Input<'a> {
     /// Bytes from the other end: what one read gave, of any length.
     Received(ConnId, &'a [u8]),
     /// TLS has begun, for [`crate::ring::Output::Secure`] or because the dialler at the other end wanted it, and the
-    /// other side's certificate is that of a director at its address.
+    /// other side's certificate is that of a director at its address, or has a name.
     Secured(ConnId),
+    /// Before [`Input::Secured`] in a ring of named directors: the other side's certificate has these members' names.
+    Proven(ConnId, &'a [MemberId]),
+    /// TLS has failed. [`Input::Ended`] follows.
+    TlsFailed {
+        /// The connection.
+        conn: ConnId,
+        /// The other side has rejected our certificate.
+        refuses_us: bool,
+    },
+    /// DNS has this address for a named director, which may be this one.
+    Located(MemberId, SocketAddr),
+    /// DNS seems to be behind, so a start goes on looking for the others before it serves alone.
+    NamesIncomplete,
+    /// An operator is about to add the director of this name.
+    MemberName(&'a DnsName),
     /// The other end closed, or reading or writing failed. Not told for what [`crate::ring::Output::Close`] ended.
     Ended(ConnId),
     /// Bytes were written; this many that were taken from [`crate::ring::Ring::unwritten`] still wait.

@@ -124,6 +124,14 @@ pub enum OrderError {
     /// [`crate::members::MAX_MEMBERS`].
     #[error("no room for another director")]
     TooManyDirectors,
+    /// An address cannot join a ring of named directors.
+    #[error("the directors of this ring are known by name: give name:HOST[:PORT]")]
+    NeedsName,
+    /// A named director cannot join a ring of addresses.
+    #[error(
+        "the directors of this ring are known by address, and a ring cannot mix both kinds: give an address"
+    )]
+    NeedsAddress,
     /// A backend cannot be drained.
     #[error("no other backend of its tag can take the users of backend {}", ip_text(*.0))]
     NobodyElse(BackendId),

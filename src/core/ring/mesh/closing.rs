@@ -1,7 +1,9 @@
 //! The end of a connection, and what it says of its member.
 
 use super::connection::PeerConnection;
+use super::names::SILENT;
 use super::{Mesh, MeshEvent};
+use crate::members::{MeRefused, Rejection};
 use crate::ring::driver::{ConnId, Event, Level, Output};
 use homing_wire::ring::{Command, MemberId, RingError, Stage, Verdict};
 
@@ -66,6 +68,10 @@ impl Mesh {
     /// QUIT.
     pub fn quit_received(&mut self, id: ConnId, text: &[u8]) {
         let text = String::from_utf8_lossy(text).replace(char::is_control, "");
+        if MeRefused::is_exclusion(&text) && self.connection(id).is_some_and(|peer| peer.is_secure)
+        {
+            self.note_rejection(id, Some(Rejection::RefusesUs));
+        }
         self.log(Event::Quit(self.member_at(id), text));
         self.note_turned_away(id);
         self.close(id, "it has quit", Level::Debug);
@@ -77,8 +83,17 @@ impl Mesh {
         let Some(peer) = self.connections.remove(id) else {
             return;
         };
-        if peer.is_dialler() && peer.is_connected && peer.stage == Stage::Version {
+        let is_turned_away = peer.is_dialler() && peer.is_connected && peer.stage == Stage::Version;
+        if is_turned_away && !self.members.are_named() {
             self.turned_away = peer.member;
+        } else if is_turned_away && !peer.is_secure {
+            self.log(Event::Closed {
+                director: peer.member,
+                address: peer.address,
+                why: SILENT.to_owned(),
+                level: Level::Warning,
+            });
+            return self.gone(id);
         }
         self.log(Event::Lost {
             director: peer.member,
@@ -90,6 +105,9 @@ impl Mesh {
 
     /// A connection ends by itself or by a timeout, which counts against its member.
     pub(super) fn note_lost(&mut self, id: ConnId) {
+        if self.connection(id).is_some_and(|peer| !peer.is_connected) {
+            self.note_rejection(id, None);
+        }
         if let Some(peer) = self.connections.get(id)
             && let Some(member) = peer.member.and_then(|who| self.members.get_mut(who))
         {

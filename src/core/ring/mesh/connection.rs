@@ -105,6 +105,8 @@ pub(crate) struct PeerConnection {
     pub is_synced: bool,
     /// `None`: it has a socket.
     pub(super) tunnel: Option<Tunnel>,
+    /// The named members that the peer may claim to be.
+    pub(super) proven: Vec<MemberId>,
     /// TCP took so long that a tunnel was tried.
     pub(super) has_tried_tunnel: bool,
     pub(super) stage: Stage,
@@ -165,6 +167,7 @@ impl PeerConnection {
             is_secure: false,
             is_synced: false,
             tunnel: None,
+            proven: Vec::new(),
             has_tried_tunnel: false,
             stage: Stage::Version,
             is_securing: false,

@@ -5,13 +5,15 @@ use std::net::IpAddr;
 use super::Mesh;
 use super::clocks::{CLOCK_DIFFERENCE, Correction};
 use super::connection::{PeerConnection, PeerVersion};
+use super::names::MIXED;
 use crate::Mono;
+use crate::members::MeRefused;
 use crate::ring::driver::{ConnId, Event, Level, Output, Tls};
 use homing_wire::line::Splitter;
 use homing_wire::ring::{Command, HOMING, MINOR, MINOR_OPTIONS, MemberId, Role, Stage};
 
-/// Most connections whose peer has not said who it is. Only listed addresses get so far. A director needs one, and a few
-/// more after it has lost some without our knowing.
+/// Most connections whose peer has not said who it is. In a ring of addresses only listed ones get so far. A director
+/// needs one, and a few more after it has lost some without our knowing.
 const MAX_STRANGERS: usize = 64;
 
 impl Mesh {
@@ -83,6 +85,12 @@ impl Mesh {
         peer.last_input = self.now.mono;
         peer.progress = self.now.mono;
         self.introduce(id);
+        if self.proves_no_member(id)
+            && let Some(peer) = self.connections.get_mut(id)
+        {
+            // It gets no broadcasts. It is told why at its VERSION, which says whether it can read a QUIT.
+            peer.is_greeted = false;
+        }
     }
 
     /// Sends VERSION and ME. A dialler adds all directors that it knows.
@@ -108,6 +116,7 @@ impl Mesh {
         self.send(id, &me);
         self.standing.mark_changed();
         if is_dialler {
+            self.send_names(id);
             for member in self.listed().collect::<Vec<_>>() {
                 self.send(id, &Command::Director(member));
             }
@@ -119,6 +128,10 @@ impl Mesh {
 
     /// VERSION. Returns whether the handshake goes on now: TLS may begin first, or the peer is rejected.
     pub fn version_received(&mut self, id: ConnId, version: PeerVersion, offers_tls: bool) -> bool {
+        if self.is_before_proof(id) {
+            self.version_before_proof(id, version.homing);
+            return false;
+        }
         if !self.settle_tls(id, offers_tls) {
             return false;
         }
@@ -126,8 +139,17 @@ impl Mesh {
             return false;
         };
         peer.version = version;
+        peer.is_greeted = true;
+        let is_dialler = peer.is_dialler();
         if let Some(member) = peer.member {
             self.members.note_program(member, version.homing > 0);
+        }
+        if self.proves_no_member(id) {
+            self.close(id, &MeRefused::UnlistedName.to_string(), Level::Warning);
+            return false;
+        }
+        if !is_dialler {
+            self.send_names(id);
         }
         true
     }
@@ -165,6 +187,9 @@ impl Mesh {
 
     /// ME.
     pub fn me_received(&mut self, id: ConnId, who: MemberId, time: Option<u64>) {
+        if self.is_before_proof(id) {
+            return self.me_before_proof(id, who);
+        }
         let Some(peer) = self.connection(id) else {
             return;
         };
@@ -186,11 +211,11 @@ impl Mesh {
                 if let Some(dialled) = dialled {
                     self.note_unreached(dialled);
                 }
-                self.close(
-                    id,
-                    "Remote director says that it is another one",
-                    Level::Error,
-                );
+                let why = match who.is_named() == self.members.are_named() {
+                    true => "Remote director says that it is another one",
+                    false => MIXED,
+                };
+                self.close(id, why, Level::Error);
             }
         }
     }
@@ -232,6 +257,7 @@ impl Mesh {
         peer.exchange.ignores_backends = false;
         if let Some(member) = peer.member.and_then(|who| self.members.get_mut(who)) {
             member.reached();
+            member.set_rejection(None);
         }
         Some(peer.role)
     }

@@ -39,6 +39,7 @@ impl Mesh {
             Ok(true) => {
                 self.events.push_back(MeshEvent::MembersChanged);
                 self.log(Event::Member(who, true));
+                self.repeat_name(who);
                 self.look_for_new_member();
                 true
             }
@@ -66,6 +67,7 @@ impl Mesh {
         self.events.push_back(MeshEvent::MembersChanged);
         self.log(Event::Ordered(Change::Added(who)));
         self.look_for_new_member();
+        self.repeat_name(who);
         self.broadcast(&Command::Director(who), None);
         Ok(())
     }

@@ -16,6 +16,7 @@
 //! | `probing` | PING, and neighbours that are silent |
 //! | `tunnel` | a right that is reached through other directors |
 //! | `membership` | directors that join, restart or are removed |
+//! | `names` | directors that are known by name: where they are, and who is admitted |
 //! | `standing` | whether this director is in a complete ring |
 //! | `clocks` | peers whose clocks differ |
 //! | `flood` | how much a peer may say |
@@ -36,6 +37,7 @@ mod connections;
 pub(crate) mod flood;
 mod greeting;
 mod membership;
+mod names;
 mod neighbours;
 mod probing;
 mod search;

@@ -158,10 +158,12 @@ impl Mesh {
 
     /// ME on a connection that was accepted.
     pub(super) fn met(&mut self, id: ConnId, who: MemberId) {
+        let proof = self.check_proof(id, who);
         let Some(peer) = self.connections.get_mut(id) else {
             return;
         };
-        if let Err(error) = self.members.check_me(who, peer.address, self.now.mono) {
+        let listed = self.members.check_me(who, peer.address, self.now.mono);
+        if let Err(error) = listed.and(proof) {
             return self.close(id, &error.to_string(), Level::Warning);
         }
         peer.member = Some(who);

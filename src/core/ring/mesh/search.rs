@@ -43,6 +43,9 @@ impl Mesh {
     pub(super) fn connect(&mut self) {
         let now = self.now.mono;
         self.timers.stop(Timer::Reconnect);
+        if self.awaits_own_name() {
+            return;
+        }
         let next = self
             .members
             .candidates(now)
@@ -133,6 +136,7 @@ impl Mesh {
 
     /// A dial has failed.
     pub fn dial_failed(&mut self, id: ConnId) {
+        self.note_rejection(id, None);
         let Some(peer) = self.connections.remove(id) else {
             return;
         };

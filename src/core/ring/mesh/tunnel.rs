@@ -204,7 +204,9 @@ impl Mesh {
             return None;
         }
         let id = self.connections.next_id();
-        let peer = PeerConnection::new(Role::Acceptor, source, None, self.now.mono);
+        let mut peer = PeerConnection::new(Role::Acceptor, source, None, self.now.mono);
+        // The members in between vouch for the sender.
+        peer.proven = vec![sender];
         self.add_tunnel(id, peer, Tunnel::new(carrier, sender, segment.number));
         Some(id)
     }

@@ -213,7 +213,7 @@ impl Rig {
         let own = OWN.parse().unwrap();
         let io = RingIo::new(
             Script::default(),
-            own,
+            Some(own),
             Arc::clone(&notes),
             Arc::clone(&cores),
             Arc::clone(&mailbox),

@@ -3,6 +3,7 @@
 //! | module | requests |
 //! |---|---|
 //! | `brute_force` | accounts under attack, and bans |
+//! | `directors` | the name of a director that is added |
 //! | `failback` | a tag returns to its primaries |
 //! | `fence_command` | an operator overrules the fence command |
 //! | `process` | this process leaves or joins its tier; its sandbox |
@@ -11,6 +12,7 @@
 //! | `user_map` | the user map in force, and a user's tag |
 
 mod brute_force;
+mod directors;
 mod failback;
 mod fence_command;
 mod process;

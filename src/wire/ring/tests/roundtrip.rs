@@ -286,7 +286,9 @@ fn a_line_about_tasks() -> BoxedStrategy<Command<'static>> {
             task,
         })
     });
-    prop_oneof![Just(Command::AskFirst), question].boxed()
+    let name =
+        "[a-z]{1,9}(\\.[a-z]{1,9}){0,3}".prop_map(|name| Command::Name(name.parse().unwrap()));
+    prop_oneof![Just(Command::AskFirst), question, name].boxed()
 }
 
 fn a_line_about_homes() -> BoxedStrategy<Command<'static>> {

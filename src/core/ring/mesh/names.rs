@@ -1,0 +1,195 @@
+//! Directors that are known by name: where they are, and who is admitted (docs/protocol/ring.md, named members).
+//!
+//! An address proves nothing here, and may lead to anybody. So a dialler says nothing until the other side has named
+//! itself, and an acceptor says nothing but its greeting until TLS has proved a listed name.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use super::Mesh;
+use super::connection::PeerConnection;
+use crate::members::{MeRefused, Rejection};
+use crate::ring::driver::{ConnId, Level, OrderError, Output, Tls};
+use homing_wire::dns_name::DnsName;
+use homing_wire::ring::{Command, HOMING_NAMES, MemberId, Stage};
+
+const DOVECOT: &str = "it is Dovecot's director, which cannot be in a ring of named directors: replace it by Homing, or \
+                       list addresses in director_servers";
+const OLDER: &str = "it is an older Homing, which cannot be in a ring of named directors: upgrade it, or list addresses \
+                     in director_servers";
+/// For a peer of this version whose ring is of the other kind.
+pub(super) const MIXED: &str = "one director_servers has name: entries, and the other one has addresses: all directors \
+                                need the same list";
+/// For a connection that was closed before its first line.
+pub(super) const SILENT: &str = "it has closed the connection without a greeting. It is stopping, or it is Dovecot's \
+                                 director or a Homing that lists addresses, which cannot be in a ring of named directors";
+
+impl Mesh {
+    /// The names of the members that are not removed, this one included.
+    pub fn names(&self) -> BTreeMap<MemberId, DnsName> {
+        let named = |who| Some((who, self.members.name(who)?.clone()));
+        self.listed().filter_map(named).collect()
+    }
+
+    /// Remembers a name, and tells the others if it is new.
+    pub fn learn_name(&mut self, name: &DnsName) {
+        if self.members.learn_name(name) {
+            self.broadcast(&Command::Name(name.clone()), None);
+        }
+    }
+
+    /// Whether an operator may add this director: it must be of the ring's kind.
+    pub fn check_new_member(&self, who: MemberId) -> Result<(), OrderError> {
+        match self.members.are_named() {
+            true if self.members.name(who).is_none() => Err(OrderError::NeedsName),
+            false if who.is_named() => Err(OrderError::NeedsAddress),
+            _ => Ok(()),
+        }
+    }
+
+    /// Tells the others the name of a director that has been added. One of them may have restarted since it was new.
+    pub(super) fn repeat_name(&mut self, who: MemberId) {
+        if let Some(name) = self.members.name(who).cloned() {
+            self.broadcast(&Command::Name(name), None);
+        }
+    }
+
+    /// Tells a peer all names, before any line that has their ids.
+    pub(super) fn send_names(&mut self, id: ConnId) {
+        for name in self.names().into_values() {
+            self.send(id, &Command::Name(name));
+        }
+    }
+
+    /// DNS has given an address for a member. Connections to the old one stay until they fail.
+    pub fn located(&mut self, who: MemberId, locator: SocketAddr) {
+        let has_waited = self.awaits_own_name();
+        if self.members.locator(who) == locator || !self.members.relocate(who, locator) {
+            return;
+        }
+        if who == self.me() {
+            if has_waited {
+                self.prolong_grace();
+            }
+            return;
+        }
+        let is_outdated = |peer: &PeerConnection| !peer.is_connected && peer.member == Some(who);
+        self.close_where(is_outdated, "Its address has changed", Level::Debug);
+        if let Some(member) = self.members.get_mut(who) {
+            member.reached();
+        }
+    }
+
+    /// The time for which a start looks for the others begins anew.
+    pub fn prolong_grace(&mut self) {
+        if !self.standing.is_handshaked() {
+            self.members.begin_grace(self.now.mono);
+        }
+    }
+
+    /// Whether the start waits because the others cannot find this director yet. It would serve alone otherwise. The
+    /// wait also ends when one of them has connected: the ring would be open behind that one.
+    pub fn awaits_own_name(&self) -> bool {
+        !self.members.is_located(self.me())
+            && !self.standing.is_handshaked()
+            && !self.connections.any(|peer| peer.member.is_some())
+    }
+
+    /// Whether peers must prove their names. The settings allow no ring of names without TLS; a simulator has none.
+    fn demands_proof(&self) -> bool {
+        self.members.are_named() && self.limits.tls != Tls::Off
+    }
+
+    /// Whether a connection is still before the TLS that named directors must have.
+    pub(super) fn is_before_proof(&self, id: ConnId) -> bool {
+        self.demands_proof() && self.connection(id).is_some_and(|peer| !peer.is_secure)
+    }
+
+    /// VERSION outside of TLS. A dialler waits for ME; a named director would have sent an acceptor STARTTLS instead.
+    pub(super) fn version_before_proof(&mut self, id: ConnId, homing: u32) {
+        let is_dialler = self.connection(id).is_some_and(PeerConnection::is_dialler);
+        match homing {
+            0 => self.reject_program(id, DOVECOT),
+            1..HOMING_NAMES => self.reject_program(id, OLDER),
+            _ if is_dialler => {}
+            _ => self.reject_program(id, MIXED),
+        }
+    }
+
+    /// ME outside of TLS. It proves nothing, but shows a stale address before the other side has heard of us.
+    pub(super) fn me_before_proof(&mut self, id: ConnId, who: MemberId) {
+        let me = self.me();
+        let Some(peer) = self.connections.get_mut(id) else {
+            return;
+        };
+        if peer.member == Some(who) {
+            peer.is_securing = true;
+            // The time limit for a greeting still applies.
+            peer.stage = Stage::Me;
+            return self.emit(Output::Secure(id));
+        }
+        if !who.is_named() {
+            return self.reject_program(id, MIXED);
+        }
+        let found = match who == me {
+            true => "this director itself".to_owned(),
+            false => format!("director {}", who.released_form()),
+        };
+        let address = peer.address;
+        let why = format!(
+            "its address {address} leads to {found}: the DNS answer is stale, or the lists have different ports"
+        );
+        self.note_rejection(id, None);
+        self.note_turned_away(id);
+        self.close(id, &why, Level::Warning);
+    }
+
+    fn reject_program(&mut self, id: ConnId, why: &str) {
+        self.note_rejection(id, Some(Rejection::Unauthenticated));
+        self.note_turned_away(id);
+        self.close(id, why, Level::Error);
+    }
+
+    /// The certificate of a connection is valid for the names of these members.
+    pub fn proven(&mut self, id: ConnId, members: &[MemberId]) {
+        if let Some(peer) = self.connections.get_mut(id) {
+            peer.proven = members.to_vec();
+        }
+    }
+
+    /// Whether an accepted peer has a valid certificate, but for no name of the list.
+    pub(super) fn proves_no_member(&self, id: ConnId) -> bool {
+        let is_foreign = |peer: &PeerConnection| !peer.is_dialler() && peer.proven.is_empty();
+        self.demands_proof() && self.connection(id).is_some_and(is_foreign)
+    }
+
+    /// Whether an accepted peer may call itself `who`.
+    pub(super) fn check_proof(&self, id: ConnId, who: MemberId) -> Result<(), MeRefused> {
+        let is_proven = |peer: &PeerConnection| peer.proven.contains(&who);
+        match !self.demands_proof() || self.connection(id).is_some_and(is_proven) {
+            true => Ok(()),
+            false => Err(MeRefused::OtherName),
+        }
+    }
+
+    /// TLS has failed. `refuses_us`: the peer has rejected our certificate.
+    pub fn tls_failed(&mut self, id: ConnId, refuses_us: bool) {
+        let is_authenticated = self.connection(id).is_some_and(|peer| peer.is_secure);
+        match (is_authenticated, refuses_us) {
+            (true, true) => self.note_rejection(id, Some(Rejection::RefusesUs)),
+            (true, false) => {}
+            (false, _) => self.note_rejection(id, Some(Rejection::Unauthenticated)),
+        }
+    }
+
+    /// Notes how a member has answered our dial. Other connections say nothing about that.
+    pub(super) fn note_rejection(&mut self, id: ConnId, rejection: Option<Rejection>) {
+        let dialled = self
+            .connection(id)
+            .filter(|peer| peer.is_dialler() && !peer.is_established());
+        let who = dialled.and_then(|peer| peer.member);
+        if let Some(member) = who.and_then(|who| self.members.get_mut(who)) {
+            member.set_rejection(rejection.map(|rejection| (rejection, self.now.mono)));
+        }
+    }
+}

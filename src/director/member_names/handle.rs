@@ -1,0 +1,66 @@
+//! What other threads ask of the thread `members`. None of it waits.
+
+use std::net::IpAddr;
+
+use crossbeam::channel::{Receiver, Sender, bounded};
+use parking_lot::Mutex;
+
+use homing_wire::ring::MemberId;
+
+/// Further requests are dropped. Their causes repeat themselves.
+const MAX_REQUESTS: usize = 256;
+
+/// One request.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Request {
+    /// A connection to a member at this address has failed or ended.
+    Failed(MemberId, IpAddr),
+    /// The ring's list is another one.
+    ListChanged,
+}
+
+/// The thread's mailbox, and what it has for the next process. In a ring of addresses nobody reads it.
+#[derive(Debug)]
+pub struct MemberNames {
+    sender: Sender<Request>,
+    receiver: Receiver<Request>,
+    saved: Mutex<Option<String>>,
+}
+
+impl Default for MemberNames {
+    fn default() -> MemberNames {
+        let (sender, receiver) = bounded(MAX_REQUESTS);
+        MemberNames {
+            sender,
+            receiver,
+            saved: Mutex::default(),
+        }
+    }
+}
+
+impl MemberNames {
+    /// A connection to this address has failed or ended. The member's name is looked up again, if it has one.
+    pub fn connection_failed(&self, member: MemberId, address: IpAddr) {
+        if member.is_named() {
+            let _ = self.sender.try_send(Request::Failed(member, address));
+        }
+    }
+
+    /// A member was added or removed.
+    pub fn list_changed(&self) {
+        let _ = self.sender.try_send(Request::ListChanged);
+    }
+
+    /// The members in their stored form. `None` in a ring of addresses.
+    pub fn saved(&self) -> Option<String> {
+        self.saved.lock().clone()
+    }
+
+    pub(super) fn set_saved(&self, text: String) {
+        *self.saved.lock() = Some(text);
+    }
+
+    pub(super) fn requests(&self) -> Receiver<Request> {
+        self.receiver.clone()
+    }
+}
