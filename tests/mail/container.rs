@@ -26,13 +26,15 @@ use crate::rig::{Homing, Site, wait_until};
 use crate::stage::{Ground, lone_site};
 
 /// What the kubelet and the runtime do before they start a process in a pod. `$0` is the test's directory, `$1` the
-/// program. The last lines leave nothing writable but the volumes.
+/// program. `/run/password` is mounted as by `subPath`. The last lines leave nothing writable but the volumes.
 const MOUNTS: &str = r#"set -e
 mount --make-rprivate /
 mount -t proc proc /proc
 mount -t tmpfs -o mode=755 root /run
 mkdir -p /run/secrets/homing /run/homing /run/state /run/config
-touch /run/program
+touch /run/program /run/password
+printf secret > /run/source
+mount --bind -o ro /run/source /run/password
 mount --bind -o ro "$1" /run/program
 mount --bind -o ro "$0/secret" /run/secrets/homing
 mount --bind -o ro "$0/config" /run/config
@@ -112,6 +114,7 @@ impl Pod {
         let text = format!(
             "imap_backend_port = 10143\nmail_backends_without_tls = \"${{BACKENDS}}\"\n\
              http_tokens = \"/run/secrets/homing/tokens\"\n\
+             doveadm_password_file = \"/run/password\"\n\
              ssl_ticket_secret_file = \"/run/secrets/homing/tickets\"\n{recipe}\
              [[listener]]\ntype = \"http\"\naddress = \"${{POD_IP}}:8080\"\nallow = \"127.0.0.0/8\"\n"
         );
@@ -209,7 +212,8 @@ fn a_pod_without_rights_serves_follows_its_secret_and_keeps_its_state() {
 
     let certificate = pod.certificate();
     pod.renew_secret(&homing.site, 2, &second, 0o644);
-    wait_until("the new token counts", || pod.status_with(&second) == 200);
+    homing.wait_log("reload: done");
+    assert_eq!(pod.status_with(&second), 200);
     assert_eq!(pod.status_with(&first), 401);
     wait_until("clients get the new certificate", || {
         pod.certificate() != certificate
@@ -264,6 +268,26 @@ fn a_host_whose_files_only_look_like_a_volume_is_audited_as_ever() {
     let said = check(&site, &["--security"], &[]).1;
     assert!(said.contains("tickets holds a secret"), "{said}");
     assert!(said.contains("every local user can change"), "{said}");
+}
+
+#[test]
+fn a_pattern_finds_each_certificate_of_a_volume_once() {
+    let network = Network::claim();
+    let site = lone_site(&network);
+    let (certificate, key) = Authority::new().give(network.address(1).into());
+    let files = [("tls.pem", &*(certificate + &key))];
+    project(&site.path("secret"), 1, &files, 0o644);
+    fs::create_dir(site.path("secret/..data/a")).unwrap();
+    fs::copy(
+        site.path("secret/tls.pem"),
+        site.path("secret/..data/a/tls.pem"),
+    )
+    .unwrap();
+    symlink("..data/a", site.path("secret/a")).unwrap();
+    let pattern = format!("{:?}", site.path("secret/*/tls.pem"));
+    let mut proxy = site.set("ssl_server_cert_file", &pattern).start();
+    let line = proxy.wait_log("certificates for mail clients: ");
+    assert!(line.ends_with(": 1"), "{line}");
 }
 
 /// The exit status of `homing check`, and what it says.

@@ -33,7 +33,7 @@ impl Login {
         self.reconnects.saturating_add(waited)
     }
 
-    /// When the client began to wait for its answer. `since` begins anew with each try of a wait.
+    /// When the client began to wait for its answer. `since` restarts with each try of a wait.
     pub(super) fn waits_since(&self) -> Duration {
         self.wait.as_ref().map_or(self.since, |wait| wait.since)
     }
