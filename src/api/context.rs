@@ -55,7 +55,10 @@ impl Context {
             Command::DirectorRemove { ip, port } => Order::RemoveDirector(director(ip, port)),
             Command::HostSet(ref weight) => {
                 let (ip, tag, vhosts) = parts(weight);
-                Order::SetBackend { ip, tag, vhosts }
+                match weight.name.clone() {
+                    Some(name) => Order::SetNamed { name, tag, vhosts },
+                    None => Order::SetBackend { ip, tag, vhosts },
+                }
             }
             Command::HostUpdate(ref weight) => {
                 let (ip, tag, vhosts) = parts(weight);

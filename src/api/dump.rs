@@ -7,6 +7,7 @@
 //! backends = [
 //!   { address = "10.0.0.1", vhosts = 100, state = "up" },
 //!   { address = "10.0.0.2", vhosts = 50, state = "down", tag = "a" },
+//!   { address = "name:imap-0.example.org", vhosts = 100, state = "up" },
 //! ]
 //! removed = ["10.0.0.3"]
 //! ```
@@ -21,8 +22,10 @@ use super::documents::state;
 use super::operator::backends::{NewBackend, NewWeight};
 use homing_core::health::weights::is_step;
 use homing_core::ip_text::{ip_text, parse_lenient};
-use homing_wire::admin::{Command, HealthRow, Host};
+use homing_wire::admin::{Command, HealthRow, Host, RemovedHost};
+use homing_wire::dns_name::DnsName;
 use homing_wire::identity::BackendId;
+use homing_wire::name_text::{prefixed_name, with_prefix};
 
 /// The only format so far.
 const FORMAT: u32 = 1;
@@ -43,7 +46,7 @@ pub enum DumpError {
     #[error("format {0} is not known, only {FORMAT}")]
     UnknownFormat(u32),
     /// A backend has this text for its address.
-    #[error("'{0}' is not an IP address")]
+    #[error("'{0}' is not an IP address, nor name:HOST")]
     BadAddress(String),
     /// A backend is listed twice.
     #[error("{0} is listed twice")]
@@ -99,12 +102,12 @@ impl Dump {
     ///
     /// # Errors
     /// A tag that is no text: TOML cannot hold it.
-    pub fn of(hosts: &[Host], removed: &[BackendId]) -> Result<Dump, DumpError> {
+    pub fn of(hosts: &[Host], removed: &[RemovedHost]) -> Result<Dump, DumpError> {
         let backend = |host: &Host| {
             let tag =
                 String::from_utf8(host.tag.clone()).map_err(|_| DumpError::BinaryTag(host.ip))?;
             Ok(Backend {
-                address: ip_text(host.ip),
+                address: written(host.ip, host.name.as_ref()),
                 vhosts: host.vhosts,
                 state: if host.down { State::Down } else { State::Up },
                 tag,
@@ -116,7 +119,10 @@ impl Dump {
                 .iter()
                 .map(backend)
                 .collect::<Result<_, DumpError>>()?,
-            removed: removed.iter().copied().map(ip_text).collect(),
+            removed: removed
+                .iter()
+                .map(|host| written(host.ip, host.name.as_ref()))
+                .collect(),
         })
     }
 
@@ -167,12 +173,17 @@ impl Dump {
         }
         let mut seen = BTreeSet::new();
         for (text, _) in dump.entries() {
-            let ip = parse_lenient(text).ok_or_else(|| DumpError::BadAddress(text.clone()))?;
+            let ip = backend_of(text).ok_or_else(|| DumpError::BadAddress(text.clone()))?;
             if !seen.insert(ip) {
                 return Err(DumpError::Duplicate(text.clone()));
             }
         }
         Ok(dump)
+    }
+
+    /// The names of its named backends, also of the removed ones.
+    pub fn names(&self) -> impl Iterator<Item = DnsName> {
+        self.entries().filter_map(|(text, _)| name_in(text))
     }
 
     /// Each address, with its backend unless that is removed.
@@ -182,8 +193,7 @@ impl Dump {
     }
 
     fn wanted(&self) -> BTreeMap<BackendId, Option<&Backend>> {
-        let parsed =
-            |(text, backend): (&String, _)| Some((BackendId::new(parse_lenient(text)?), backend));
+        let parsed = |(text, backend): (&String, _)| Some((backend_of(text)?, backend));
         self.entries().filter_map(parsed).collect()
     }
 
@@ -219,17 +229,38 @@ impl Dump {
     }
 }
 
+/// A backend as the file has it: its address, or `name:HOST`.
+fn written(ip: BackendId, name: Option<&DnsName>) -> String {
+    name.map_or_else(|| ip_text(ip), with_prefix)
+}
+
+fn name_in(text: &str) -> Option<DnsName> {
+    prefixed_name(text)?.ok()
+}
+
+fn backend_of(text: &str) -> Option<BackendId> {
+    let named = name_in(text).map(|name| BackendId::of_name(&name));
+    named.or_else(|| parse_lenient(text).map(BackendId::new))
+}
+
 fn add(ip: BackendId, wanted: &Backend, steps: &mut Vec<Step>) {
+    let name = name_in(&wanted.address);
     let tag = wanted.tag.clone();
     let vhosts = wanted.vhosts;
     if wanted.state == State::Up {
-        steps.push(Step::Add { ip, tag, vhosts });
+        steps.push(Step::Add {
+            ip,
+            name,
+            tag,
+            vhosts,
+        });
         return;
     }
     // A new backend is up: without vhosts it gets nobody until it is down.
     let none = 0;
     steps.push(Step::Add {
         ip,
+        name,
         tag,
         vhosts: none,
     });
@@ -280,6 +311,8 @@ pub enum Step {
     Add {
         /// Which.
         ip: BackendId,
+        /// The name of a named backend.
+        name: Option<DnsName>,
         /// Its tag, empty for none.
         tag: String,
         /// Its weight.
@@ -323,9 +356,14 @@ impl Step {
     /// What to say to the director; `None`: there is nothing that would help.
     pub fn command(&self) -> Option<Command> {
         Some(match self {
-            Step::Add { ip, tag, vhosts } => {
+            Step::Add {
+                ip,
+                name,
+                tag,
+                vhosts,
+            } => {
                 let (tag, vhosts) = (Some(tag.clone()), Some(*vhosts));
-                NewBackend { vhosts, tag }.command(*ip)
+                NewBackend { vhosts, tag }.command(*ip, name.clone())
             }
             Step::Vhosts { ip, to, .. } => NewWeight { vhosts: *to }.command(*ip),
             Step::Up(ip) => Command::HostUp(*ip),
@@ -383,6 +421,8 @@ mod tests {
             down,
             last_updown_change: 5,
             role: None,
+            name: None,
+            locator: None,
         }
     }
 
@@ -407,7 +447,8 @@ mod tests {
 
     #[test]
     fn the_text_is_stable_and_read_back() {
-        let removed = ["10.0.0.9".parse().expect("an address")];
+        let ip = "10.0.0.9".parse().expect("an address");
+        let removed = [RemovedHost { ip, name: None }];
         let dump = Dump::of(&hosts(), &removed).expect("text");
         assert_eq!(dump.text(), TEXT);
         assert_eq!(Dump::parse(TEXT).ok(), Some(dump));

@@ -14,6 +14,7 @@
 //! | [`response`] | what a director answers, as a value and as lines |
 //! | [`ring_report`] | what all directors say to one question |
 //! | [`homes`] | suspensions, and what all directors say about the homes of users |
+//! | [`names`] | the names of named backends and proxies |
 //! | [`sandbox`] | which layers of the sandbox are in force |
 //! | [`attacks`] | accounts under a brute force attack |
 //! | [`rows`] | the rows of lists |
@@ -41,6 +42,7 @@ pub mod http;
 pub mod in_service;
 pub mod json_command;
 pub mod last_order;
+pub mod names;
 pub mod operator;
 pub mod outcome;
 pub mod plan;

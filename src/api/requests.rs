@@ -11,6 +11,7 @@ use serde_json::Value;
 use crate::attacks::{Attacks, ListAttacks};
 use crate::homes::{ChangeSuspension, HomesReport, ListSuspensions, RingHomes, Suspensions};
 use crate::http::routes::{CURSOR, LIMIT, Method, Route};
+use crate::names::{ListNames, Names};
 use crate::outcome::Outcome;
 use crate::ring_report::RingReport;
 use crate::sandbox::{Sandbox, ShowSandbox};
@@ -98,6 +99,8 @@ requests! {
         "Opens the mail listeners of this proxy again.";
     ShowSandbox -> Sandbox: Get "/api/v1/sandbox",
         "The layers of the sandbox that are in force in this process, and why the others are not.";
+    ListNames -> Names: Get "/api/v1/names",
+        "The DNS names of the named backends and proxies that this director has seen.";
     ShowUserMap -> UserMapStatus: Get "/api/v1/user-map",
         "The user map that is in force at this director, and why a newer one was refused.";
     ReloadUserMap -> UserMapStatus: Post "/api/v1/user-map/reload",

@@ -55,6 +55,8 @@ mod tests {
             down,
             last_updown_change: 0,
             role: None,
+            name: None,
+            locator: None,
         }
     }
 

@@ -216,10 +216,7 @@ fn of_clients(config: &Config, findings: &mut Findings) {
 fn of_backends(config: &Config, findings: &mut Findings) {
     let tags = Vec::from_iter(config.own_tags());
     let is_general = |tag: &str| tags.iter().all(|it| it.0.name != tag);
-    let has_general = config
-        .director_mail_servers
-        .iter()
-        .any(|it| is_general(&it.tag))
+    let has_general = config.backend_tags().any(is_general)
         || config.listeners.iter().any(|it| !it.backends.is_empty());
     let general = has_general.then_some((String::new(), String::new(), config));
     let tagged = tags.iter().map(|(tag, own)| {

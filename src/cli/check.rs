@@ -107,7 +107,13 @@ pub(super) fn check(args: &CheckArgs) -> ExitCode {
 
 /// The last lines for a valid configuration.
 fn conclude(settings: &Config, file: &Path, audits: bool) -> ExitCode {
-    let backends = counted(settings.director_mail_servers.len(), "backend");
+    let mut backends = counted(settings.director_mail_servers.len(), "backend");
+    if let sets @ 1.. = settings.director_mail_services.len() {
+        backends = format!(
+            "{backends}, {}",
+            homing_core::words::counted(sets, "SRV set")
+        );
+    }
     let listeners = counted(settings.listeners.len(), "listener");
     println!("{}: valid, {backends}, {listeners}", file.display());
     if !audits {

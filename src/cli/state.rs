@@ -7,7 +7,7 @@ use homing_core::ip_text::ip_text;
 use homing_core::state::{Saved, SavedBackend};
 use homing_daemon::preflight::Exit;
 use homing_director::state;
-use homing_net::clock;
+use homing_net::{clock, known_names};
 use homing_settings as settings;
 use serde_json::json;
 
@@ -64,6 +64,10 @@ fn find(args: &StateArgs) -> Result<PathBuf, ShowStateError> {
 }
 
 fn print(saved: &Saved, json: bool) {
+    let named = |backend: &SavedBackend| backend.ip.dns_name(backend.name.as_deref());
+    for name in saved.backends.iter().filter_map(named) {
+        known_names::learn(&name);
+    }
     let rows = saved.backends.iter().zip(&saved.users);
     if json {
         let backend = |(it, users): (&SavedBackend, &Vec<_>)| {

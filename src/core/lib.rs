@@ -33,6 +33,7 @@
 //! | [`availability`] | whether everybody can log in |
 //! | [`stats`] | what serving cores count |
 //! | [`kick_cause`] | why the ring ends a session |
+//! | [`backend_lookups`] | when named backends and SRV sets are looked up |
 //! | [`locators`] | where backends are now |
 //! | [`log_limit`] | how many lines of one cause the log gets |
 //! | [`state`] | backends and users in bytes, for a start after a power cut |
@@ -43,6 +44,7 @@ use std::fmt;
 
 pub mod admission;
 pub mod availability;
+pub mod backend_lookups;
 pub mod backends;
 pub mod bans;
 pub mod expiry;

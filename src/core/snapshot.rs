@@ -13,6 +13,7 @@ use crate::homes::HomesState;
 use crate::locators::Locators;
 use crate::records::Records;
 use crate::user_hash::Template;
+use homing_wire::dns_name::DnsName;
 use homing_wire::identity::BackendId;
 use homing_wire::ring::{Drain, MINOR};
 
@@ -30,6 +31,13 @@ pub struct BackendView {
     pub suffix: Box<[u8]>,
     /// What an operator sees of it.
     pub shown: BackendState,
+}
+
+impl BackendView {
+    /// The name that is its identity; `None`: an address is.
+    pub fn dns_name(&self) -> Option<DnsName> {
+        self.ip.dns_name(self.name.as_deref())
+    }
 }
 
 /// The state of a backend. Lookups need only its role, and whether its tag is switching.

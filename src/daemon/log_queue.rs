@@ -14,6 +14,7 @@ use nix::sys::signal::{SigSet, SigmaskHow};
 use tracing_subscriber::fmt::MakeWriter;
 
 use homing_net::io::wait;
+use homing_net::known_names::bytes_with_names;
 use homing_net::threads::{self, Cpus};
 use homing_wire::log::harmless;
 use homing_wire::words::counted;
@@ -173,7 +174,7 @@ pub struct Entry<'a>(&'a LogQueue);
 impl io::Write for Entry<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         // The subscriber formats into a buffer of its own and hands over whole events.
-        self.0.put(harmless(bytes));
+        self.0.put(harmless(&bytes_with_names(bytes)));
         Ok(bytes.len())
     }
 

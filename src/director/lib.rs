@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`lookup_service`], `serving_core`, [`cores`] | serving cores: logins of Dovecot's processes |
 //! | [`ring_io`], [`director_tls`], [`ring_history`] | the ring thread, and what it did |
-//! | [`health`], [`host_names`], [`messages`] | backends are checked, and their names looked up |
+//! | [`health`], [`host_names`], [`named_backends`], [`messages`] | backends are checked, and their names looked up |
 //! | [`member_names`] | the addresses of named directors |
 //! | [`sessions`], [`privileges`] | sessions at Dovecot's login processes; the user that ends them |
 //! | `program` | runs an operator's program: a flush script, or the fence command |
@@ -20,6 +20,7 @@ pub mod host_names;
 pub mod lookup_service;
 pub mod member_names;
 pub mod messages;
+pub mod named_backends;
 pub mod pause;
 pub mod privileges;
 mod program;

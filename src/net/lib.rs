@@ -12,6 +12,7 @@
 //! | [`driver`] | tells a state machine what happens to its sockets, by io_uring or epoll |
 //! | [`metrics`] | counters that any file can declare |
 //! | [`known_names`] | the DNS names behind ids |
+//! | [`resolver`] | addresses and SRV records from DNS |
 //! | [`acceptor`] | how many connections there may be |
 //! | `stream` | one connection of a driver |
 //! | `tls`, `tls_failure` | what TLS makes of bytes, and the words for its failures |
@@ -40,6 +41,7 @@ pub mod pem;
 pub mod process_channel;
 pub mod random;
 mod records;
+pub mod resolver;
 pub mod sandbox;
 pub mod spread;
 mod stream;

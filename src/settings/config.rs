@@ -22,8 +22,8 @@ use super::grammar::kinds::Kind;
 use super::proxy::mail_auth::MailAuth;
 use super::schema::table::{Reload, Spec, declare_settings};
 use super::schema::value::{ProtocolPorts, SettingType};
-use super::tier::named_directors;
 use super::tier::user_map::{self, UserMapSource};
+use super::tier::{named_backends, named_directors};
 use super::{
     BackendTls, BruteForce, MinProtocol, SslOptions, TagSettings, TlsList, TlsRecords,
     UsernameField,
@@ -47,12 +47,14 @@ declare_settings! {
     director_name: Option<String> = "", Restart;
 
     /// Backends at start; must not be empty. A running ring's own list wins. Host names are looked up again, see
-    /// resolve_interval.
+    /// resolve_interval. With name:HOST the name is the backend's identity, and its address may change. srv:NAME adds
+    /// each target of these SRV records in that way. See docs/named-backends.md.
     director_mail_servers: Vec<MailServer> = "" by resolve, RingDecides,
-        accepting("address, first-last or host name, each optionally with @tag");
+        accepting("address, first-last, host name, name:HOST or srv:NAME, each optionally with @tag"),
+        shown_by(|config, _| named_backends::show(config));
 
     /// How often host names of director_mail_servers, and named directors, are looked up again; 0: never. A named
-    /// director is also looked up when a connection to it fails.
+    /// director is also looked up when a connection to it fails. It does not apply to named backends.
     resolve_interval: Duration = "60 s", Live, range(0, 86_400);
 
     /// How long a user stays on its backend after its last activity. Must be the same on all directors.
@@ -307,7 +309,7 @@ declare_settings! {
     /// Addresses of backends that may be used without TLS. Any other backend that has once offered TLS gets no password
     /// without it, also after a restart if there is a state_path or a STATE_DIRECTORY, which the packages set; with
     /// ssl_client_ca_file all others need TLS.
-    mail_backends_without_tls: Vec<BackendId> = "", Live, accepting("addresses"), per_tag();
+    mail_backends_without_tls: Vec<BackendId> = "", Live, accepting("addresses or name:HOST"), per_tag();
 
     /// Networks in which many people share an address: webmail, a campus, a carrier. They are exempt from bans,
     /// from limits per address, and from the growing delay against brute force.

@@ -72,6 +72,11 @@ pub fn diff(old: &Config, new: &Config) -> Vec<Change> {
         };
         add(spec.name, spec.reload(), lines);
     }
+    add(
+        crate::key::director_mail_servers.name,
+        Reload::Restart,
+        mail_services(old, new),
+    );
     let tags = old.tags.iter().chain(&new.tags);
     for tag in BTreeSet::from_iter(tags.map(|it| it.name.as_str())) {
         add("tag", Reload::Live, of_tag(tag, old, &live));
@@ -122,9 +127,19 @@ fn quoted(text: &str) -> &str {
 
 fn named(server: &MailServer) -> String {
     match &server.name {
-        Some(name) => format!("{} ({name})", mail_server(server)),
-        None => mail_server(server),
+        Some(name) if !server.ip.is_named() => format!("{} ({name})", mail_server(server)),
+        _ => mail_server(server),
     }
+}
+
+/// One line for each `srv:` item that is new, is gone, or has another tag.
+fn mail_services(old: &Config, new: &Config) -> Vec<String> {
+    tables(
+        (&old.director_mail_services, &new.director_mail_services),
+        |service| service.name.clone(),
+        ToString::to_string,
+        "other tag:",
+    )
 }
 
 /// Backends are told apart by address and tag; a change of the tag alone is shown as such.

@@ -50,6 +50,7 @@ pub use loading::variables::{expand_variables, expands_variables};
 pub use proxy::tls_policy::{CertificateDemand, MinProtocol, SslOptions, TlsList, UsernameField};
 pub use shared::{ConfigCache, SharedConfig};
 pub use table::reference;
+pub use tier::named_backends::MailService;
 pub use tier::tags::TagSettings;
 
 use std::collections::BTreeSet;
@@ -457,7 +458,8 @@ impl Config {
         self.keep_fixed(old);
         // Logins go on to the ports that they have.
         if self.has_usual_checks {
-            health::add_usual(&mut self);
+            let has_names = self.has_named_backends();
+            health::add_usual(&mut self, has_names);
         }
         self
     }

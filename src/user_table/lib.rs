@@ -3,6 +3,7 @@
 //! A lookup of a known user takes one shard lock and touches no other core. Many more shards than
 //! cores make it rare that two want the same one; none is held across a system call.
 
+pub mod backend_dns;
 pub mod homes;
 pub mod notes;
 pub mod permit;
@@ -16,15 +17,17 @@ use arc_swap::ArcSwap;
 use crossbeam::utils::CachePadded;
 use parking_lot::Mutex;
 
+use backend_dns::BackendDns;
 use homes::Homes;
 use homing_core::admission::{Rate, has_room};
 use homing_core::failures::Failures;
-use homing_core::snapshot::Snapshot;
+use homing_core::snapshot::{BackendView, Snapshot};
 use homing_core::state::SavedUser;
 use homing_core::users::{
     Entry, Login, Note, Outcome, Refreshed, RemoteUpdate, SHARDS, Shard, StaleSide, shard_of,
 };
 use homing_core::{BackendSlot, Mono, Refusal, TagId, UserHash, UserKey, Via, Wall};
+use homing_net::known_names;
 use homing_settings::SharedConfig;
 use homing_wire::identity::BackendId;
 use notes::Notes;
@@ -50,6 +53,16 @@ pub struct UserTable {
     pub permit: CachePadded<Permit>,
     /// The user map, and the gate that a user passes before a backend is chosen.
     pub homes: CachePadded<Homes>,
+    /// Which named backends must be looked up soon, and which are missing from DNS.
+    pub backend_dns: BackendDns,
+}
+
+/// Lets the log show the named backends of a snapshot by their names, before any thread can use them.
+fn learn_names(snapshot: &Snapshot) {
+    let backends = snapshot.backends.iter().flatten();
+    for name in backends.filter_map(BackendView::dns_name) {
+        known_names::learn(&name);
+    }
 }
 
 /// A core's own view of the snapshot; a load costs about a nanosecond while nothing has changed.
@@ -61,6 +74,7 @@ impl UserTable {
     /// # Errors
     /// Out of descriptors.
     pub fn new(snapshot: Arc<Snapshot>, config: SharedConfig, seed: u32) -> io::Result<UserTable> {
+        learn_names(&snapshot);
         let shard = || CachePadded::new(Mutex::new(Shard::new(seed)));
         Ok(UserTable {
             shards: (0..SHARDS).map(|_| shard()).collect(),
@@ -74,6 +88,7 @@ impl UserTable {
             failures: Mutex::default(),
             permit: CachePadded::default(),
             homes: CachePadded::default(),
+            backend_dns: BackendDns::default(),
         })
     }
 
@@ -96,6 +111,9 @@ impl UserTable {
             generation > self.generation.load(Ordering::Relaxed),
             "S6: generations go up"
         );
+        if !Arc::ptr_eq(&self.snapshot.load().backends, &snapshot.backends) {
+            learn_names(&snapshot);
+        }
         self.snapshot.store(Arc::clone(&snapshot));
         self.homes.published(&snapshot);
         self.generation.store(generation, Ordering::Release);

@@ -84,6 +84,12 @@ impl BackendId {
         is_id_of_name(self.0)
     }
 
+    /// The name that this id stands for, if `host_name` is that name. `None`: the backend is known by its address.
+    pub fn dns_name(self, host_name: Option<&str>) -> Option<DnsName> {
+        let name = host_name.filter(|_| self.is_named())?.parse().ok()?;
+        (BackendId::of_name(&name) == self).then_some(name)
+    }
+
     /// The id as lines, stored data and the log show it. The backend need not be there.
     pub const fn released_form(self) -> IpAddr {
         self.0

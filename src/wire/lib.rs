@@ -15,7 +15,8 @@
 //! | [`mod@line`], [`words`] | lines of escaped fields; numbers and times in sentences |
 //! | [`identity`], [`dns_name`] | who a director or a backend is, apart from where it is |
 //! | [`named_member`] | a director that is known by its DNS name, as it is written and stored |
-//! | [`ip_text`] | addresses as text |
+//! | [`ip_text`], [`name_text`] | addresses and names as text |
+//! | [`srv`] | a name server's answer to an SRV query |
 //! | [`home`] | why a user does not reach its home |
 //! | [`time`], [`tls`] | values that the pure crates share with those that have clocks and sockets |
 //! | [`text`] | text files as editors save them |
@@ -41,10 +42,12 @@ pub mod ipc;
 pub mod line;
 pub mod log;
 pub mod metrics;
+pub mod name_text;
 pub mod named_member;
 pub mod ranks;
 pub mod ring;
 pub mod script;
+pub mod srv;
 pub mod takeover;
 pub mod text;
 pub mod time;

@@ -1,26 +1,49 @@
 //! What is said to a flush script, and what it answers (docs/protocol/kicks.md, flush scripts).
 
-use super::ip_text::ip_text;
-use crate::identity::BackendId;
+use crate::dns_name::DnsName;
 
 /// Bytes of a script's output that are kept, to be logged if it fails.
 pub const KEPT: usize = 4096;
 /// Bytes at the end of an answer by which it is judged: a line with a dot, and the result.
 const END: usize = 6;
 
-/// The six arguments.
-pub type Arguments = [String; 6];
+/// Six arguments, and two more if a backend of the move is a named one.
+pub type Arguments = Vec<String>;
+
+/// What a script is told about a backend.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ScriptBackend {
+    /// Its present address, or its name if it has none.
+    pub address: String,
+    /// `None`: it is known by its address.
+    pub name: Option<DnsName>,
+}
 
 /// The arguments of one move. `down` and `vhosts` are those of `old` when the move began.
-pub fn arguments(hash: u32, old: BackendId, new: BackendId, down: bool, vhosts: u32) -> Arguments {
-    [
+pub fn arguments(
+    hash: u32,
+    old: &ScriptBackend,
+    new: &ScriptBackend,
+    down: bool,
+    vhosts: u32,
+) -> Arguments {
+    let mut arguments = vec![
         "FLUSH".to_owned(),
         hash.to_string(),
-        ip_text(old),
-        ip_text(new),
+        old.address.clone(),
+        new.address.clone(),
         if down { "down" } else { "up" }.to_owned(),
         vhosts.to_string(),
-    ]
+    ];
+    if old.name.is_some() || new.name.is_some() {
+        // An empty argument would end the request to a socket.
+        let name = |backend: &ScriptBackend| match &backend.name {
+            Some(name) => name.to_string(),
+            None => backend.address.clone(),
+        };
+        arguments.extend([old, new].map(name));
+    }
+    arguments
 }
 
 /// The request to a socket. `dots`: over TCP, where the end of the (empty) payload is marked.
@@ -129,8 +152,11 @@ mod tests {
 
     #[test]
     fn requests_as_recorded() {
-        let (old, new) = ("10.0.0.1".parse().unwrap(), "10.0.0.2".parse().unwrap());
-        let arguments = arguments(800, old, new, false, 100);
+        let [old, new] = ["10.0.0.1", "10.0.0.2"].map(|address| ScriptBackend {
+            address: address.to_owned(),
+            name: None,
+        });
+        let arguments = arguments(800, &old, &new, false, 100);
         let text = "VERSION\tscript\t4\t0\n-\nFLUSH\n800\n10.0.0.1\n10.0.0.2\nup\n100\n\n";
         assert_eq!(request(&arguments, false), text.as_bytes());
         assert_eq!(

@@ -1,4 +1,6 @@
 //! Proxies and backends that are known by their DNS names, with a real name server.
 
+mod backend_rig;
+mod backends;
 mod members;
 mod tier;

@@ -49,8 +49,11 @@ pub fn tags(hosts: &[Host]) -> Vec<Vec<u8>> {
 /// A backend.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct Backend {
-    /// Its address.
+    /// Its address, or the name of a named backend.
     pub address: String,
+    /// The present IP address of a named backend; missing for other backends, and while it has none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub locator: Option<String>,
     /// Its tag, empty for none.
     pub tag: String,
     /// Its weight.
@@ -66,7 +69,8 @@ pub struct Backend {
     /// What it is in a tag with a standby; missing in other tags.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub role: Option<PairRole>,
-    /// The host name that it was configured by; missing where there is none, and over the admin protocol.
+    /// The host name that it was configured by; missing where there is none. The admin protocol has it only for a named
+    /// backend.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
     /// What checks say of it; missing where none concerns it, and over the admin protocol.
@@ -82,11 +86,12 @@ pub struct Backend {
 }
 
 impl Backend {
-    /// From a row of HOST-LIST, which tells neither name nor health, and those of all backends.
+    /// From a row of HOST-LIST, which does not tell its health, and those of all backends.
     pub fn of(host: &Host, shares: &Shares<'_>) -> Backend {
         let tenth = |users: f64| (users * 10.0).round() / 10.0;
         Backend {
             address: ip_text(host.ip),
+            locator: host.locator.map(ip_text),
             tag: lossy(&host.tag),
             vhosts: host.vhosts,
             state: state(host.down),
@@ -94,7 +99,7 @@ impl Backend {
             users: host.users,
             users_by_weight: shares.users(host).map(tenth),
             role: host.role,
-            name: None,
+            name: host.name.clone().map(String::from),
             health: None,
             login_us: None,
             login_p99_us: None,
@@ -423,6 +428,8 @@ mod tests {
             down,
             last_updown_change: 0,
             role: None,
+            name: None,
+            locator: None,
         }
     }
 

@@ -5,7 +5,9 @@ use std::net::IpAddr;
 use super::problem::Problem;
 use homing_core::ip_text::parse_lenient;
 use homing_core::snapshot::BackendView;
+use homing_wire::dns_name::DnsName;
 use homing_wire::identity::BackendId;
+use homing_wire::name_text::prefixed_name;
 
 /// An address of a backend or director.
 ///
@@ -21,8 +23,37 @@ pub fn address(text: &str) -> Result<IpAddr, Problem> {
     })
 }
 
+/// The address in a cursor. Answers have a name there in the place of its id.
+///
+/// # Errors
+/// It is neither.
+pub fn cursor_address(text: &str) -> Result<IpAddr, Problem> {
+    let id = |name: DnsName| BackendId::of_name(&name).released_form();
+    address(text).or_else(|problem| text.parse().map(id).map_err(|_| problem))
+}
+
+/// The name in `name:HOST`. `None`: the text lacks the prefix.
+///
+/// # Errors
+/// The name is invalid.
+pub fn explicit_name(text: &str) -> Result<Option<DnsName>, Problem> {
+    let name = prefixed_name(text).transpose();
+    name.map_err(|error| Problem::bad(format!("'{text}': {error}")))
+}
+
+/// The named backend that a text means, with or without `name:`. `None`: there is none in the list.
+pub fn listed_name(backends: &[Option<BackendView>], text: &str) -> Option<DnsName> {
+    let name = prefixed_name(text).unwrap_or_else(|| text.parse()).ok()?;
+    let id = BackendId::of_name(&name);
+    let mut listed = backends.iter().flatten();
+    listed.any(|backend| backend.ip == id).then_some(name)
+}
+
 /// The backend with a host name, or that there are several. `None`: there is none.
 pub fn named(backends: &[Option<BackendView>], name: &str) -> Option<Result<BackendId, Problem>> {
+    if let Some(name) = listed_name(backends, name) {
+        return Some(Ok(BackendId::of_name(&name)));
+    }
     let is_named = |it: &&BackendView| {
         let own = it.name.as_deref();
         own.is_some_and(|own| own.eq_ignore_ascii_case(name))

@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use super::addresses::address;
+use super::addresses::cursor_address;
 use super::problem::Problem;
 use homing_core::ip_text::{ip_order, ip_text};
 
@@ -16,7 +16,7 @@ pub type Cursor = (IpAddr, usize);
 pub fn cursor(text: &str) -> Result<Cursor, Problem> {
     let read = || {
         let (ip, number) = text.rsplit_once('-')?;
-        Some((address(ip).ok()?, number.parse().ok()?))
+        Some((cursor_address(ip).ok()?, number.parse().ok()?))
     };
     read().ok_or_else(|| Problem::bad("invalid cursor"))
 }

@@ -10,6 +10,7 @@ use crate::documents::lossy;
 use crate::in_service::{left_without, tags_in_service};
 use homing_core::ip_text::ip_text;
 use homing_wire::admin::{Command, DrainRow, Reply, Weight};
+use homing_wire::dns_name::DnsName;
 use homing_wire::identity::BackendId;
 
 /// A backend's weight and tag.
@@ -31,11 +32,16 @@ pub struct NewWeight {
 }
 
 impl NewBackend {
-    /// Its command for one backend. An empty tag is none.
-    pub fn command(&self, ip: BackendId) -> Command {
+    /// Its command for one backend. An empty tag is none. `name`: that of a named backend.
+    pub fn command(&self, ip: BackendId, name: Option<DnsName>) -> Command {
         let tag = self.tag.as_ref().filter(|tag| !tag.is_empty());
         let (tag, vhosts) = (tag.map(Into::into), self.vhosts);
-        Command::HostSet(Weight { ip, tag, vhosts })
+        Command::HostSet(Weight {
+            ip,
+            name,
+            tag,
+            vhosts,
+        })
     }
 }
 
@@ -43,7 +49,12 @@ impl NewWeight {
     /// Its command for one backend.
     pub fn command(&self, ip: BackendId) -> Command {
         let (tag, vhosts) = (None, Some(self.vhosts));
-        Command::HostUpdate(Weight { ip, tag, vhosts })
+        Command::HostUpdate(Weight {
+            ip,
+            name: None,
+            tag,
+            vhosts,
+        })
     }
 }
 

@@ -46,7 +46,6 @@ pub async fn dump<C: Conversation>(director: &mut C) -> Result<Result<Dump, Dump
     let removed = director
         .rows::<RemovedHost>(&Command::HostListRemoved)
         .await?;
-    let removed: Vec<_> = removed.iter().map(|it| it.ip).collect();
     Ok(Dump::of(&hosts, &removed))
 }
 

@@ -101,6 +101,8 @@ pub fn changed(now: &[Host], ip: BackendId, change: &Change) -> Result<Vec<Host>
             tag: tag.clone().unwrap_or_default(),
             down: false,
             last_updown_change: 0,
+            name: None,
+            locator: None,
             role: (now.iter().find(|it| Some(&it.tag) == tag.as_ref()))
                 .and_then(|it| Some(PairRole::of(false, it.role?.has_failed_over()))),
         }),

@@ -17,6 +17,8 @@ fn host(last: u8, vhosts: u32, tag: &str, down: bool) -> Host {
         down,
         last_updown_change: 0,
         role: None,
+        name: None,
+        locator: None,
     }
 }
 

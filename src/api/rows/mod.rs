@@ -22,6 +22,7 @@ use homing_wire::admin::{
     CONFIRMS, DirectorRow, DrainRow, FAILED, Fact, FailureRow, HealthRow, Host, LoginsRow,
     LookupRow, Peer, REQUESTS, RemovedHost, UserRow,
 };
+use homing_wire::dns_name::DnsName;
 use homing_wire::identity::BackendId;
 
 /// HOST-LIST. `users`: how many are on each slot.
@@ -51,16 +52,29 @@ pub fn hosts(snapshot: &Snapshot, users: &[u64]) -> Vec<Host> {
             down: shown.down,
             last_updown_change: shown.last_updown_change.0,
             role: shown.role,
+            name: backend.dns_name(),
+            locator: backend.locator.filter(|_| backend.ip.is_named()),
         }
     };
     backends.into_iter().map(row).collect()
 }
 
-/// HOST-LIST-REMOVED: those of the settings, in their order, that are no backends now.
-pub fn removed_hosts(configured: &[BackendId], snapshot: &Snapshot) -> Vec<RemovedHost> {
+/// HOST-LIST-REMOVED: those of the settings, in their order, that are no backends now. Then the other named
+/// backends that were removed, as far as `name_of` knows them.
+pub fn removed_hosts(
+    configured: &[BackendId],
+    snapshot: &Snapshot,
+    name_of: impl Fn(BackendId) -> Option<DnsName>,
+) -> Vec<RemovedHost> {
     let known = |ip: &BackendId| snapshot.backends.iter().flatten().any(|it| it.ip == *ip);
     let removed = configured.iter().filter(|ip| !known(ip));
-    removed.map(|&ip| RemovedHost { ip }).collect()
+    let gone = snapshot.gone.iter().map(|(ip, _)| ip);
+    let others = gone.filter(|ip| name_of(**ip).is_some() && !configured.contains(ip));
+    let row = |&ip| RemovedHost {
+        ip,
+        name: name_of(ip),
+    };
+    removed.chain(others).map(row).collect()
 }
 
 /// HOMING-LOGINS.

@@ -70,8 +70,14 @@ fn only_what_is_gone_is_listed_as_removed() {
     let mut director = director(["", "", ""]);
     director.change_backends().remove(ip(1)).unwrap();
     let snapshot = snapshot(&mut director);
-    let list = removed_hosts(&[ip(3), ip(9), ip(1), ip(2)], &snapshot);
-    assert_eq!(list, [9, 1].map(|n| RemovedHost { ip: ip(n) }));
+    let list = removed_hosts(&[ip(3), ip(9), ip(1), ip(2)], &snapshot, |_| None);
+    assert_eq!(
+        list,
+        [9, 1].map(|n| RemovedHost {
+            ip: ip(n),
+            name: None
+        })
+    );
 }
 
 #[test]

@@ -11,10 +11,10 @@ use homing_wire::identity::BackendId;
 use homing_wire::ring::Stamps;
 
 /// How long a removed backend is remembered, in seconds: 90 days. A director that was off for longer may
-/// bring it back.
+/// bring it back. The removal of a named backend does not expire, since an SRV set may list it for ever.
 pub const GONE_SECS: u64 = 90 * 24 * 3600;
 
-/// Most removed backends that are remembered; the oldest are forgotten first.
+/// Most removed backends that are remembered; the oldest are forgotten first, and named ones last.
 pub const MAX_GONE: usize = 4096;
 
 /// Whose state of a backend counts.
@@ -36,9 +36,13 @@ impl Gone {
     fn note_removal(&mut self, ip: BackendId, when: Wall, now: Wall) {
         let known = self.0.entry(ip).or_insert(when);
         *known = when.max(*known);
-        self.0.retain(|_, when| when.0 + GONE_SECS > now.0);
+        self.0
+            .retain(|ip, when| ip.is_named() || when.0 + GONE_SECS > now.0);
         while self.0.len() > MAX_GONE
-            && let Some(oldest) = self.0.iter().min_by_key(|(_, when)| **when)
+            && let Some(oldest) = self
+                .0
+                .iter()
+                .min_by_key(|(ip, when)| (ip.is_named(), **when))
         {
             let oldest = *oldest.0;
             self.0.remove(&oldest);
@@ -113,6 +117,13 @@ impl Backends {
     /// Removed backends, and when that was ordered.
     pub fn gone(&self) -> impl Iterator<Item = (BackendId, Wall)> {
         self.gone.0.iter().map(|(ip, when)| (*ip, *when))
+    }
+
+    /// Whether a line brings back a named backend that was removed, although no command has added it. Its director has
+    /// missed the removal, and has found the backend in DNS.
+    pub fn is_rediscovered(&self, line: &HostLine<'_>) -> bool {
+        let is_unordered = line.stamps.is_some_and(|stamps| stamps.ordered == 0);
+        line.ip.is_named() && is_unordered && self.gone_since(line.ip).is_some()
     }
 
     /// Whether a line about a backend is older than what is known here.

@@ -144,10 +144,19 @@ impl Health {
         self.common_failures.left_alone = alone;
     }
 
+    /// Whether a backend is missing from DNS and fails a check here. That is no fault which it shares with others.
+    pub(super) fn has_vanished(&self, ip: BackendId, backend: &Backend) -> bool {
+        let fails = |(_, watch): (&Probe, &Watch)| watch.in_trouble().is_some();
+        backend.is_missing_from_dns && self.watches_of(ip).any(fails)
+    }
+
     fn capacities<'v>(&self, view: &'v View) -> Capacities<'v> {
         let mut capacities = Capacities::new();
         let serving = view.backends.iter();
         for (&ip, backend) in serving.filter(|(_, it)| PairRole::serves(it.role)) {
+            if self.has_vanished(ip, backend) {
+                continue;
+            }
             let capacity = capacities.entry(&backend.tag).or_default();
             if takes_users(backend) && self.is_being_fenced(ip) {
                 capacity.by_health += 1;
@@ -173,6 +182,9 @@ impl Health {
             let Some(backend) = view.backends.get(&probe.ip) else {
                 continue;
             };
+            if self.has_vanished(probe.ip, backend) {
+                continue;
+            }
             let is_held = self.marks.get(probe.ip).kind == Kind::Held;
             let is_in_service = takes_users(backend) && !self.is_being_fenced(probe.ip);
             if !is_in_service || is_held || !self.policy.checks[probe.check].failover {
@@ -253,6 +265,9 @@ impl Health {
         let excuse = |(&probe, watch): (&Probe, &Watch)| {
             let backend = view.backends.get(&probe.ip);
             let backend = backend.filter(|it| PairRole::serves(it.role))?;
+            if self.has_vanished(probe.ip, backend) {
+                return None;
+            }
             let group = (probe.check, backend.tag.clone());
             let common = self.common_failures.common.get(&group);
             if common.is_some_and(|common| common.is_now) {

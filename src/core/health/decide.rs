@@ -454,7 +454,7 @@ impl Health {
     }
 
     /// Why a backend must stay in service, if it must: too few of its tag would be left. Counted are those
-    /// that no operator has taken out.
+    /// that no operator has taken out, and that have not vanished. One that has vanished stays only as the last.
     fn floor(&self, ip: BackendId, view: &View, now: Mono) -> Option<Decision> {
         let backend = view.backends.get(&ip)?;
         if !PairRole::serves(backend.role) || self.agrees_on_failover(&backend.tag, view, now) {
@@ -463,6 +463,10 @@ impl Health {
         let is_beside = |it: &Backend| it.tag == backend.tag && PairRole::serves(it.role);
         let (mut serving, mut by_health) = (0u32, 0u32);
         for (&other, it) in view.backends.iter().filter(|(_, it)| is_beside(it)) {
+            let is_failed = || self.consensus(other, view, now) == Verdict::Failed;
+            if self.has_vanished(other, it) || it.is_missing_from_dns && is_failed() {
+                continue;
+            }
             let mark = self.marks.get(other);
             let is_falling = mark.kind == Kind::Falling;
             if !it.down && it.vhosts > 0 && !is_falling {
@@ -470,6 +474,12 @@ impl Health {
             } else if is_falling || it.down && mark.is_down_by_health() {
                 by_health += 1;
             }
+        }
+        if backend.is_missing_from_dns {
+            return (serving == 0).then_some(Decision::Floor {
+                serving: 1,
+                needed: 1,
+            });
         }
         let needed = needed(serving + by_health, self.policy.floor);
         let left = serving - u32::from(!backend.down && backend.vhosts > 0);

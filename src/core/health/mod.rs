@@ -107,6 +107,8 @@ pub struct Backend {
     pub users: u64,
     /// `None`: its tag has no standby.
     pub role: Option<PairRole>,
+    /// It is a named backend that has left DNS. While it also fails a check it does not count for the floor.
+    pub is_missing_from_dns: bool,
 }
 
 /// How things are.

@@ -72,6 +72,7 @@ use homing_director::host_names::{self, HostNamesThread};
 use homing_director::lookup_service::{LookupService, StartError};
 use homing_director::member_names::{self, MemberNames};
 use homing_director::messages::health::HealthHandle;
+use homing_director::named_backends::NamedBackendsThread;
 use homing_director::ring_io::ring_thread::RingThread;
 use homing_director::ring_io::{self, Driver};
 use homing_director::sessions;
@@ -89,6 +90,7 @@ use homing_proxy::MailThreads;
 use homing_proxy::config::ServiceBuilder;
 use homing_proxy::registry::Registry;
 use homing_relay::takeover::Carried;
+use homing_settings::MailServer;
 use homing_settings::network::SystemNetwork;
 use homing_settings::{Config, Listener, Loaded, Problem};
 use homing_wire::carry_over::WaitingCommand;
@@ -198,6 +200,7 @@ struct Shared {
     http: HttpThread,
     names: HostNamesThread,
     member_names: Arc<MemberNames>,
+    named_backends: NamedBackendsThread,
     keep: Option<StateThread>,
     health: HealthThread,
     mail: MailThreads,
@@ -255,6 +258,7 @@ pub fn run(mut control: Control) -> Result<(), StartError> {
         user_table: Arc::clone(lookups.user_table()),
         ring: ring.mailbox(),
     });
+    let named_backends = NamedBackendsThread::new(Arc::clone(lookups.user_table()), ring.mailbox());
     let health = HealthThread::start(health::Setup {
         port: control.health_port,
         certificates: control.certificates,
@@ -282,6 +286,7 @@ pub fn run(mut control: Control) -> Result<(), StartError> {
         http,
         names,
         member_names: handles.member_names,
+        named_backends,
         keep,
         health,
         handle: handles.health,
@@ -421,6 +426,9 @@ fn configured(reload: &Reload) -> Configured {
     Arc::new(move || match read() {
         Ok(loaded) => {
             let servers = &loaded.settings.director_mail_servers;
+            for name in servers.iter().filter_map(MailServer::dns_name) {
+                homing_net::known_names::learn(&name);
+            }
             Some(servers.iter().map(|server| server.ip).collect())
         }
         Err(problems) => {

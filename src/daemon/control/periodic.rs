@@ -16,11 +16,12 @@ use homing_net::clock;
 const SWEEP_ROUNDS: usize = 40;
 const SWEEP_PAUSE: Duration = Duration::from_millis(250);
 
-/// Forgets users whose time is over, a few shards at a time.
+/// Forgets users whose time is over, a few shards at a time. It also notices the first named backend.
 pub(super) async fn sweep(shared: Rc<Shared>) {
     let mut swept = 0;
     while !shared.stop.get() {
         sleep(SWEEP_PAUSE).await;
+        shared.named_backends.start_if_needed();
         let user_table = shared.lookups.user_table();
         let shards = SHARDS.div_ceil(SWEEP_ROUNDS);
         user_table.sweep(shards, clock::wall());

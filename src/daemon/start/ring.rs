@@ -55,7 +55,8 @@ pub fn build(settings: &homing_settings::Config, before: SavedRing) -> Result<Ri
     *director.change_records() = before.records;
     let mut director = director.with_standbys(standbys(settings));
     let mut gone = None;
-    if !saved.is_empty() {
+    // The removal of an SRV target lasts, also that of the last backend.
+    if !saved.is_empty() || removed.iter().any(|(backend, _)| backend.is_named()) {
         match director.recall(saved, removed, now.wall) {
             Ok(()) => gone = Some(super::state::differences(settings, saved, removed)),
             Err(error) => tracing::error!("state: its backends are not used: {error}"),
@@ -137,11 +138,11 @@ fn director(settings: &homing_settings::Config) -> Result<SnapshotBuilder, Refus
         .map_err(|error| Refused::config(format!("director_mail_servers: {error}")))
 }
 
-/// The host names among the backends.
+/// The host names without a prefix among the backends.
 pub fn names(settings: &homing_settings::Config) -> HostNames {
     let servers = settings.director_mail_servers.iter();
     let names = HostNames::new(servers.filter_map(|server| {
-        let name = server.name.as_deref()?;
+        let name = server.name.as_deref().filter(|_| !server.ip.is_named())?;
         Some((name, server.tag.as_str(), server.ip))
     }));
     names.expire_after(u64::from(settings.director_user_expire) * Mono::SECOND)

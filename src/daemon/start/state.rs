@@ -12,7 +12,7 @@ use homing_core::state::{Head, Listed, Saved, SavedBackend, SavedUser, follow};
 use homing_core::words::counted;
 use homing_director::privileges;
 use homing_director::state::{self, SavedUsers, Setup, Unread};
-use homing_net::clock;
+use homing_net::{clock, known_names};
 use homing_proxy::config::{own_certificate_file, tls_list};
 use homing_settings::Config;
 use homing_wire::health::MarkLine;
@@ -82,6 +82,18 @@ pub(super) fn head(settings: &Config) -> Head {
     }
 }
 
+/// Lets the log show the named backends of the file and of the settings by their names.
+fn learn_names(settings: &Config, saved: &Saved) {
+    let listed = listed(settings);
+    let listed = listed.iter().chain(saved.head.listed.iter().flatten());
+    let listed = listed.map(|backend| backend.ip.dns_name(backend.name.as_deref()));
+    let saved = saved.backends.iter();
+    let saved = saved.map(|backend| backend.ip.dns_name(backend.name.as_deref()));
+    for name in listed.chain(saved).flatten() {
+        known_names::learn(&name);
+    }
+}
+
 /// Flushes that ended with the process before.
 fn tell_flushes(saved: &Saved) {
     for ip in &saved.flushing {
@@ -99,6 +111,7 @@ fn tell_flushes(saved: &Saved) {
 }
 
 fn take(settings: &Config, mut saved: Saved, settled: Arc<AtomicBool>) -> SavedState {
+    learn_names(settings, &saved);
     tell_flushes(&saved);
     let marks = saved.backends.iter().filter_map(|it| it.mark).collect();
     let hash = &settings.director_username_hash;
@@ -221,8 +234,10 @@ pub(super) fn differences(
             Some(_) => {}
         }
     }
+    let has_services = !settings.director_mail_services.is_empty();
     let added = saved
         .iter()
+        .filter(|backend| !(has_services && backend.ip.is_named()))
         .filter(|it| servers.iter().all(|server| server.ip != it.ip));
     lines.extend(added.map(|it| format!("{} had been added", ip_text(it.ip))));
     for line in lines.iter().take(DIFFERENCES) {

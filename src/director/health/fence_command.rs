@@ -9,8 +9,7 @@ use crate::messages::health::Message;
 use crate::program::running::{Handle, Running};
 use crate::program::{Invocation, SEARCH_PATH};
 use homing_core::Mono;
-use homing_core::ip_text::ip_text;
-use homing_net::sandbox;
+use homing_net::{known_names, sandbox};
 use homing_wire::identity::BackendId;
 
 impl Worker {
@@ -46,12 +45,14 @@ impl Worker {
     }
 
     fn fence_invocation(&self, backend: BackendId, until: Mono) -> Option<Invocation> {
-        let name = self.setup.user_table.snapshot().host_name(backend);
+        let snapshot = self.setup.user_table.snapshot();
+        let name = snapshot.host_name(backend);
+        let told = known_names::for_script(backend, snapshot.locators.of(backend));
         let listed = self.health.view()?.backends.get(&backend);
         let tag = listed.map(|listed| String::from_utf8_lossy(&listed.tag));
         Some(Invocation {
             path: self.config.health_fence_command.clone()?,
-            arguments: vec![ip_text(backend)],
+            arguments: vec![told.address],
             environment: vec![
                 ("PATH", SEARCH_PATH.to_owned()),
                 ("HOMING_BACKEND_NAME", name.unwrap_or_default().into()),

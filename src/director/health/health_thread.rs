@@ -402,6 +402,7 @@ impl Worker {
                 down: shown.down,
                 changed: shown.last_updown_change,
                 role: shown.role,
+                is_missing_from_dns: self.setup.user_table.backend_dns.is_missing(backend.ip),
                 users: users.get(slot).copied().unwrap_or(0),
             };
             Some((backend.ip, it))
@@ -509,6 +510,10 @@ impl Worker {
 
     /// `why` is the reason that `homing health` shows.
     fn failed(&mut self, probe: Probe, why: String) {
+        self.setup
+            .user_table
+            .backend_dns
+            .connection_failed(probe.ip);
         self.health.probed(probe, Err(why), self.now, clock::wall());
     }
 

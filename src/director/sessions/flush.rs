@@ -14,11 +14,11 @@ use super::{Answer, Answers, Ticket};
 use crate::program::running::{Handle, Running, register};
 use crate::program::{Invocation, ProgramError};
 use homing_core::Mono;
-use homing_core::ip_text::ip_text;
+use homing_core::locators::Locators;
 use homing_core::ring::{Flush, FlushResult};
 use homing_net::clock;
 use homing_net::io::read_until;
-use homing_net::sandbox;
+use homing_net::{known_names, sandbox};
 use homing_settings::FlushUri;
 use homing_wire::script::{Arguments, UnsafeBackendName, arguments, expand, request};
 
@@ -51,6 +51,8 @@ pub(super) enum FlushError {
 struct Job {
     ticket: Ticket,
     flush: Flush,
+    /// With the addresses that the backends had when the script was asked for.
+    arguments: Arguments,
     /// With the variables replaced.
     place: Result<FlushUri, FlushError>,
     /// How long it may run if nobody aborts it, since its user was forgotten: as long as a move, nanoseconds.
@@ -78,14 +80,26 @@ impl Flushes {
     }
 
     /// Runs a script, now or when others have ended.
-    pub fn begin(&self, ticket: Ticket, flush: Flush, script: Option<&FlushUri>, limit: u64) {
+    pub fn begin(
+        &self,
+        ticket: Ticket,
+        flush: Flush,
+        locators: &Locators,
+        script: Option<&FlushUri>,
+        limit: u64,
+    ) {
+        let told = |backend| known_names::for_script(backend, locators.of(backend));
+        let [old, new] = [flush.old, flush.new].map(told);
+        let hash = flush.key.hash.0;
+        let arguments = arguments(hash, &old, &new, flush.old_down, flush.old_vhosts);
         let place = match script {
-            Some(script) => place(script, &flush),
+            Some(script) => place(script, &new.address, flush.new_name.as_deref()),
             None => Err(FlushError::Unconfigured),
         };
         let job = Job {
             ticket,
             flush,
+            arguments,
             place,
             limit,
         };
@@ -134,12 +148,10 @@ fn start(queue: &Arc<Mutex<FlushQueue>>, answers: &Answers) {
 
 /// Runs it and says in the log why it failed.
 fn run(job: Job, handle: &Handle) -> FlushResult {
-    let flush = &job.flush;
-    let hash = flush.key.hash.0;
+    let hash = job.flush.key.hash.0;
     let done = job.place.and_then(|place| {
-        let arguments = arguments(hash, flush.old, flush.new, flush.old_down, flush.old_vhosts);
         let until = clock::mono().after(job.limit);
-        carry_out(&place, &arguments, handle, until)
+        carry_out(&place, &job.arguments, handle, until)
     });
     if matches!(*handle.lock(), Running::Aborted) {
         tracing::error!("flush script for user hash {hash}: ended, the move has taken too long");
@@ -234,9 +246,9 @@ fn ask(
     Ok(answer)
 }
 
-/// Replaces the variables.
-fn place(uri: &FlushUri, flush: &Flush) -> Result<FlushUri, FlushError> {
-    let fill = |text: &str| expand(text, &ip_text(flush.new), flush.new_name.as_deref());
+/// Replaces the variables by the address and the host name of the new backend.
+fn place(uri: &FlushUri, address: &str, name: Option<&str>) -> Result<FlushUri, FlushError> {
+    let fill = |text: &str| expand(text, address, name);
     Ok(match uri {
         FlushUri::Unix(path) => FlushUri::Unix(fill(path)?),
         FlushUri::Tcp(host, port) => FlushUri::Tcp(fill(host)?, *port),

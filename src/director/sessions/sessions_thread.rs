@@ -194,7 +194,8 @@ impl Thread {
                     let config = self.config.load();
                     let (script, limit) =
                         (flush_script(&config), clock::nanos(config.move_timeout));
-                    self.flushes.begin(ticket, flush, script.as_ref(), limit);
+                    self.flushes
+                        .begin(ticket, flush, &(self.locators)(), script.as_ref(), limit);
                 }
                 Message::AbortFlush(ticket) => self.flushes.abort(ticket),
                 Message::Stop => self.stopped = true,

@@ -88,7 +88,7 @@ impl UserMapError {
 
 /// The tags of the configuration, and those of the backends that the ring has now.
 fn known_tags(config: &Config, snapshot: Option<&Snapshot>) -> KnownTags {
-    let configured = config.director_mail_servers.iter();
+    let configured = config.backend_tags();
     let running = snapshot.into_iter().flat_map(|snapshot| {
         let backends = snapshot.backends.iter().flatten();
         let used: std::collections::BTreeSet<u16> = backends.map(|it| it.shown.tag.0).collect();
@@ -96,10 +96,7 @@ fn known_tags(config: &Config, snapshot: Option<&Snapshot>) -> KnownTags {
         let all = all.chain([(&b""[..], 0)]);
         all.filter(move |(_, id)| used.contains(id)).map(|it| it.0)
     });
-    configured
-        .map(|it| it.tag.as_bytes())
-        .chain(running)
-        .collect()
+    configured.map(str::as_bytes).chain(running).collect()
 }
 
 /// For `homing check`: reads the file, or asks the socketmap once. Returns a sentence about a map that is usable.

@@ -11,9 +11,9 @@ use homing_api::{Fault, Response, Whose, json_command, rows};
 use homing_core::UserHash;
 use homing_core::ring::{Request, Ticket, Whereabouts};
 use homing_director::messages::{health, ring};
-use homing_net::clock;
+use homing_net::{clock, known_names};
 use homing_settings::mail::serves_only_mail;
-use homing_wire::admin::{ATTACKS, Command, Fact, HOMES, MAIL_ONLY, Reply};
+use homing_wire::admin::{ATTACKS, Command, Fact, HOMES, MAIL_ONLY, Reply, Weight};
 use homing_wire::identity::BackendId;
 
 impl AdminIo {
@@ -31,6 +31,12 @@ impl AdminIo {
 
     /// Carries out a command that needs nothing more of `user_map`.
     pub(super) fn carry_out(&mut self, id: u32, command: Command, words: &str) {
+        if let Command::HostSet(Weight {
+            name: Some(name), ..
+        }) = &command
+        {
+            known_names::learn(name);
+        }
         let response = match command {
             Command::HostList => self.hosts(),
             Command::HealthList => self.health(),

@@ -342,7 +342,11 @@ impl AdminIo {
         let initial = self.setup.initial.backends.iter().flatten();
         let initial: Vec<_> = initial.map(|it| it.ip).collect();
         let snapshot = self.setup.daemon.user_table.snapshot();
-        let removed = rows::removed_hosts(configured.unwrap_or(&initial), &snapshot);
+        let removed = rows::removed_hosts(
+            configured.unwrap_or(&initial),
+            &snapshot,
+            homing_net::known_names::name_of,
+        );
         self.complete(ticket, Response::RemovedHosts(removed));
     }
 

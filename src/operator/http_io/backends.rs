@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 
-use super::call::{Answer, Call, blocking, json, json_with};
+use super::call::{Answer, Call, blocking, json, json_text, json_with};
 use super::director::{AdminCalls, judge};
 use homing_api::Response;
 use homing_api::documents::{Backend, BackendHealth, Drain};
 use homing_api::dump::{Dump, Step};
-use homing_api::http::addresses::address;
+use homing_api::http::addresses::{cursor_address, explicit_name, listed_name};
 use homing_api::http::documents as doc;
 use homing_api::http::paging::Wanted;
 use homing_api::http::problem::{Fault, Problem};
@@ -24,13 +24,14 @@ use homing_core::ip_text::{ip_order, ip_text};
 use homing_core::ring::MAX_RATE;
 use homing_core::snapshot::Snapshot;
 use homing_core::times::Took;
-use homing_net::clock;
+use homing_net::{clock, known_names};
 use homing_wire::admin::{Command, DrainRow, HealthRow, Host, MAX_VHOSTS, Reply};
 use homing_wire::identity::BackendId;
+use homing_wire::name_text::replace_ids;
 
 pub(super) async fn list(call: Call) -> Answer {
     let limit = call.limit()?;
-    let after = call.query("cursor").map(address).transpose()?;
+    let after = call.query("cursor").map(cursor_address).transpose()?;
     let mut director = call.director().await?;
     let all = director.hosts().await?;
     let mut hosts: Vec<_> = all.iter().collect();
@@ -133,7 +134,14 @@ pub(super) async fn command(call: Call, command: fn(BackendId) -> Command) -> An
 }
 
 pub(super) async fn add(call: Call) -> Answer {
-    let (ip, new): (_, NewBackend) = (BackendId::new(call.address()?), call.document()?);
+    let text = call.part("address");
+    let listed = listed_name(&call.app.daemon.user_table.snapshot().backends, text);
+    let name = explicit_name(text)?.or(listed);
+    let ip = match &name {
+        Some(name) => BackendId::of_name(name),
+        None => BackendId::new(call.address()?),
+    };
+    let new: NewBackend = call.document()?;
     if new
         .tag
         .iter()
@@ -142,7 +150,7 @@ pub(super) async fn add(call: Call) -> Answer {
         return Err(Problem::bad("a tag has neither '@' nor line breaks"));
     }
     new.vhosts.map(vhosts).transpose()?;
-    change(&call, ip, new.command(ip)).await
+    change(&call, ip, new.command(ip, name)).await
 }
 
 fn vhosts(vhosts: u32) -> Result<u32, Problem> {
@@ -239,7 +247,11 @@ pub(super) async fn drain_begin(call: Call) -> Answer {
 pub(super) async fn plan(call: Call) -> Answer {
     let backend = call.query("backend");
     let backend = backend.ok_or_else(|| Problem::bad("backend: an address is needed"))?;
-    let ip = call.known_backend(backend)?;
+    let explicit = explicit_name(backend)?;
+    let ip = match &explicit {
+        Some(name) if call.query("change") == Some("add") => BackendId::of_name(name),
+        _ => call.known_backend(backend)?,
+    };
     let weight = call.number("vhosts")?.map(vhosts).transpose()?;
     let tag = call.query("tag").filter(|tag| !tag.is_empty());
     let change = match (call.query("change"), weight) {
@@ -260,11 +272,18 @@ pub(super) async fn plan(call: Call) -> Answer {
     let lists = operator::plan::lists(&mut call.director().await?).await?;
     // There may be millions of users.
     let planned = blocking(move || lists.plan(&[ip], &change)).await?;
-    json(&planned.map_err(|error| match error {
+    let planned = planned.map_err(|error| match error {
         PlanError::UnknownBackend(ip) => Problem::of_reply(Reply::NotFound, &name(ip)),
         PlanError::OtherTag(..) => Problem::new(409, Fault::Client, error),
         PlanError::TooLarge(_) => Problem::new(422, Fault::Client, error),
-    })?)
+    })?;
+    // The name may be new. A caller that may only read must not fill the table of known names.
+    let name_of = |id| explicit.clone().filter(|_| id == ip.released_form());
+    let document = serde_json::to_string(&planned).map_err(Problem::director)?;
+    json_text(
+        StatusCode::OK,
+        replace_ids(&document, name_of).into_owned().into(),
+    )
 }
 
 pub(super) async fn dump(call: Call) -> Answer {
@@ -276,6 +295,7 @@ pub(super) async fn restore(call: Call) -> Answer {
     let (dry, others) = (call.flag("dry_run")?, call.flag("remove_others")?);
     let dump =
         Dump::parse_json(&call.body).map_err(|what| Problem::bad(format!("the dump: {what}")))?;
+    dump.names().for_each(|name| known_names::learn(&name));
     let tell = |step: &Step, reply: Option<Response>| {
         let text = |reply: Response| match judge(&reply, &name(step.ip())) {
             Ok(_) => reply.text(),

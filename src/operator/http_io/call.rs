@@ -1,5 +1,6 @@
 //! What an endpoint is given, and what it gives back.
 
+use std::borrow::Cow;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -13,12 +14,15 @@ use serde_json::{Map, Value};
 
 use super::App;
 use super::director::AdminCalls;
-use homing_api::http::addresses::{address, named};
+use homing_api::http::addresses::{address, explicit_name, named};
 use homing_api::http::paging::{Wanted, cursor};
 use homing_api::http::problem::{MEDIA_TYPE, Problem};
 use homing_api::http::routes::Route;
 use homing_api::http::tokens::Role;
 use homing_api::requests::ApiRequest;
+use homing_core::ip_text::ip_text;
+use homing_net::known_names::bytes_with_names;
+use homing_wire::admin::Reply;
 use homing_wire::identity::BackendId;
 
 /// Items of a list when nothing is said.
@@ -122,8 +126,16 @@ impl Call {
 
     /// A backend, by its address or the host name that it was configured by.
     pub(super) fn known_backend(&self, text: &str) -> Result<BackendId, Problem> {
-        named(&self.app.daemon.user_table.snapshot().backends, text)
-            .unwrap_or_else(|| address(text).map(BackendId::new))
+        if let Some(found) = named(&self.app.daemon.user_table.snapshot().backends, text) {
+            return found;
+        }
+        match explicit_name(text)? {
+            Some(name) => Err(Problem::of_reply(
+                Reply::NotFound,
+                &format!("backend {name}"),
+            )),
+            None => address(text).map(BackendId::new),
+        }
     }
 
     /// The user in the path.
@@ -147,7 +159,12 @@ impl Call {
     pub(super) fn typed_request(&self) -> Result<ApiRequest, Problem> {
         let mut fields: Map<String, Value> = self.document()?;
         for (field, text) in self.path.iter().chain(&self.query) {
-            if fields.insert(field.clone(), text.as_str().into()).is_some() {
+            let is_backend = matches!(field.as_str(), "address" | "backend");
+            let text = match is_backend && address(text).is_err() {
+                true => ip_text(self.known_backend(text)?),
+                false => text.clone(),
+            };
+            if fields.insert(field.clone(), text.into()).is_some() {
                 return Err(Problem::bad(format!("'{field}' is given twice")));
             }
         }
@@ -172,7 +189,20 @@ pub(super) fn json(document: &impl Serialize) -> Answer {
 pub(super) fn json_with(status: StatusCode, document: &impl Serialize) -> Answer {
     let bytes = serde_json::to_vec(document)
         .map_err(|error| Problem::director(format!("a document cannot be written: {error}")))?;
-    Ok(text(status, "application/json", bytes))
+    json_text(status, bytes)
+}
+
+/// A document that is JSON already.
+pub(super) fn json_text(status: StatusCode, bytes: Vec<u8>) -> Answer {
+    Ok(text(status, "application/json", with_names(bytes)))
+}
+
+/// A body in which named backends and proxies have their names, not their ids.
+pub(super) fn with_names(body: Vec<u8>) -> Vec<u8> {
+    match bytes_with_names(&body) {
+        Cow::Owned(replaced) => replaced,
+        Cow::Borrowed(_) => body,
+    }
 }
 
 /// A text of any media type.
@@ -195,7 +225,7 @@ pub(super) fn text(
 pub(super) fn problem(problem: &Problem) -> Response {
     let status = StatusCode::from_u16(problem.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let document = serde_json::to_vec(problem).unwrap_or_default();
-    text(status, MEDIA_TYPE, document)
+    text(status, MEDIA_TYPE, with_names(document))
 }
 
 /// Does work that waits or takes long, on another thread.

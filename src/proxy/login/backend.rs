@@ -238,6 +238,9 @@ impl Login {
         kind: BackendFailureKind,
         context: &mut SessionContext<'_>,
     ) {
+        if let Some(service) = self.session.backend() {
+            context.placement.connection_failed(service.id());
+        }
         self.hang_up(context.io);
         if self.session.is_connecting() {
             self.password.step_aside();

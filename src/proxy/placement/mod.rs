@@ -331,6 +331,11 @@ impl Placement {
         self.snapshot.load().host_name(backend)
     }
 
+    /// A connection to a backend has failed. A named one may have another address by now.
+    pub fn connection_failed(&self, backend: BackendId) {
+        self.user_table.backend_dns.connection_failed(backend);
+    }
+
     /// The dialer for clients' connections, with the present locators. `link` is the general one.
     pub fn dialer<'a>(&'a mut self, link: &'a BackendLink) -> Dialer<'a> {
         link.client_dialer(&self.snapshot.load().locators, &self.user_table.permit)

@@ -229,6 +229,9 @@ impl Client {
     }
 
     fn link_failed(&mut self, id: UpstreamId, why: String, env: &mut RoutedContext<'_>) {
+        if let Some(link) = self.links.get(&id) {
+            env.placement.connection_failed(link.address().id());
+        }
         let failure = match self.links.get(&id).is_some_and(|link| link.is_announced) {
             true => UpstreamFailure::Lost(why),
             false => UpstreamFailure::Connect(why),

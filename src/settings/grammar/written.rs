@@ -1,6 +1,7 @@
 //! How places and backends are written in a configuration file.
 
 use crate::{FlushUri, ListenAddress, MailServer};
+use homing_wire::name_text::with_prefix;
 
 /// A place as it is written in a configuration file.
 pub fn place_text(place: &ListenAddress) -> String {
@@ -10,11 +11,15 @@ pub fn place_text(place: &ListenAddress) -> String {
     }
 }
 
-/// A backend as it is written in a configuration file, by its address.
+/// A backend as it is written in a configuration file, by its identity.
 pub fn mail_server(server: &MailServer) -> String {
+    let backend = match server.ip.dns_name(server.name.as_deref()) {
+        Some(name) => with_prefix(&name),
+        None => server.ip.to_string(),
+    };
     match server.tag.as_str() {
-        "" => server.ip.to_string(),
-        tag => format!("{}@{tag}", server.ip),
+        "" => backend,
+        tag => format!("{backend}@{tag}"),
     }
 }
 

@@ -41,6 +41,14 @@ pub(crate) fn read(value: &DeValue<'_>) -> Result<Vec<Written>, InvalidValue> {
 }
 
 fn item(text: &str) -> Result<Written, InvalidValue> {
+    let is_named = |rest: &str| kinds::port(rest).is_err();
+    if ["name:", "srv:"]
+        .iter()
+        .any(|prefix| text.strip_prefix(prefix).is_some_and(is_named))
+    {
+        let what = "name: and srv: are for director_mail_servers. Write the plain host name, such as that of a Service";
+        return Err(format!("'{text}': {what}").into());
+    }
     let (host, port) = split_host_port(text)
         .filter(|(host, _)| !host.is_empty())
         .ok_or_else(|| format!("Invalid host '{text}'"))?;

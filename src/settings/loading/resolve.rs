@@ -20,6 +20,7 @@ use crate::schema::table::Spec;
 use crate::tier::fencing;
 use crate::tier::health;
 use crate::tier::lookups::CachedNetwork;
+use crate::tier::named_backends;
 use crate::tier::named_directors;
 use crate::tier::network::Network;
 use crate::tier::servers;
@@ -99,7 +100,8 @@ pub(crate) fn resolve(
     own_backends::resolve(own, &mut s, network, problems);
     s.has_lmtp_backend_timeout = document.place(key::lmtp_backend_timeout).is_some();
     s.has_usual_checks = s.health_checks.is_empty();
-    health::add_usual(&mut s);
+    let has_names = named_backends::has_any(document.list(key::director_mail_servers));
+    health::add_usual(&mut s, has_names);
     mail::check_backend_tls(document, &s, problems);
     let (directors, backends) = (key::director_servers, key::director_mail_servers);
     let (directors, at) = (document.list(directors), document.place(backends));
@@ -114,7 +116,7 @@ pub(crate) fn resolve(
         (s.director_servers, s.director_self) =
             servers::directors(directors, &ring, network, problems);
     }
-    s.director_mail_servers = servers::mail_servers(backends, at, network, problems);
+    named_backends::resolve(backends, at, &mut s, network, problems);
     s.mail_auth = MailAuth::of(document, &s, network, problems);
     own_logins::check(document, &s, problems);
     s.user_map = UserMapSource::of(document, network, problems);

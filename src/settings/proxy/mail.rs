@@ -271,6 +271,7 @@ pub(crate) fn check_backends(
         let mut backends = s
             .director_mail_servers
             .iter()
+            .filter(|server| !server.ip.is_named())
             .map(|it| (it.ip, port(&it.tag)));
         if let Some((ip, port)) = backends.find(|&(backend, port)| {
             network.reaches(SocketAddr::new(backend.default_locator(), port), address)

@@ -237,7 +237,7 @@ pub static HEALTH_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
         ),
         key(
             "backends",
-            "addresses, as an array or separated by spaces",
+            "addresses or name:HOST, as an array or separated by spaces",
             "Only these backends. Default: all.",
         ),
         key(
@@ -264,7 +264,7 @@ pub static TAG_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
         ),
         key(
             "standby",
-            "the address of a backend of this tag",
+            "the address or name:HOST of a backend of this tag",
             "It gets users only when all other backends of the tag are down, and keeps them until homing failback. It needs \
              state_path, and must be the same on all directors.",
         ),

@@ -29,6 +29,8 @@ macro_rules! declare_settings {
             pub director_self: Option<SocketAddr>,
             /// The names of `director_servers`, which then has their ids. Empty in a ring of addresses.
             pub director_names: std::collections::BTreeMap<homing_wire::identity::MemberId, homing_wire::dns_name::DnsName>,
+            /// The `srv:` items of `director_mail_servers`, whose other items may be none.
+            pub director_mail_services: Vec<$crate::MailService>,
             /// The `[[listener]]` tables. Empty when Dovecot's master hands the sockets over.
             pub listeners: Vec<Listener>,
             /// How backends are checked; empty: they are not.
@@ -70,6 +72,7 @@ macro_rules! declare_settings {
                     $($name: Default::default(),)*
                     director_self: None,
                     director_names: Default::default(),
+                    director_mail_services: Vec::new(),
                     listeners: Vec::new(),
                     health_checks: Vec::new(),
                     has_usual_checks: false,
@@ -89,6 +92,7 @@ macro_rules! declare_settings {
                 })*
                 self.director_self = running.director_self;
                 self.director_names.clone_from(&running.director_names);
+                self.director_mail_services.clone_from(&running.director_mail_services);
                 self.listeners.clone_from(&running.listeners);
             }
         }

@@ -9,6 +9,7 @@ use homing_wire::identity::BackendId;
 use ipnet::IpNet;
 
 use super::table::Spec;
+use crate::grammar::backend_name::named_backend;
 use crate::grammar::kinds::{self, Kind, show_size, show_time};
 use crate::grammar::{ranges, written};
 use crate::listening::listener;
@@ -244,6 +245,10 @@ impl FromText for Vec<IpAddr> {
 
 impl FromText for Vec<BackendId> {
     fn set(&mut self, spec: &Spec, text: &str) -> Result<(), InvalidValue> {
+        if let Some(backend) = named_backend(text) {
+            self.push(backend.map_err(|error| error.to_string())?);
+            return Ok(());
+        }
         let mut addresses: Vec<IpAddr> = Vec::new();
         addresses.set(spec, text)?;
         self.extend(addresses.into_iter().map(BackendId::new));

@@ -12,6 +12,7 @@ use homing_mail::sasl::Mechanism;
 use homing_wire::identity::BackendId;
 use toml::de::{DeTable, DeValue};
 
+use crate::grammar::backend_name::named_backend;
 use crate::grammar::{address, kinds, ranges};
 use crate::key;
 use crate::loading::problem::Problems;
@@ -78,20 +79,21 @@ pub(crate) fn read(
 /// LMTP gets one unless the file checks its port. That one only raises an alert: a flood of mail can exhaust the port
 /// of a backend that serves IMAP well, and moving its users would carry the flood to the next.
 ///
-/// A tag with settings of its own gets its own checks, and the others leave it out.
-pub(crate) fn add_usual(config: &mut Config) {
+/// A tag with settings of its own gets its own checks, and the others leave it out. `has_names`: the tier has named
+/// backends.
+pub(crate) fn add_usual(config: &mut Config, has_names: bool) {
     let tags = Vec::from_iter(config.own_tags());
     let names = BTreeSet::from_iter(tags.iter().map(|(tag, _)| tag.name.clone()));
     let written = |tag: Option<&String>| {
         let is_meant = |it: &&HealthCheck| it.tag.as_ref().filter(|it| names.contains(*it)) == tag;
         Vec::from_iter(config.health_checks.iter().filter(is_meant).cloned())
     };
-    let mut all = with_usual(written(None), config);
+    let mut all = with_usual(written(None), config, has_names);
     for check in all.iter_mut().filter(|it| it.tag.is_none()) {
         check.except_tags.clone_from(&names);
     }
     for (tag, own) in &tags {
-        for mut check in with_usual(written(Some(&tag.name)), own) {
+        for mut check in with_usual(written(Some(&tag.name)), own, has_names) {
             if check.tag.replace(tag.name.clone()).is_none() {
                 check.name = format!("{}@{}", check.name, tag.name);
             }
@@ -102,11 +104,14 @@ pub(crate) fn add_usual(config: &mut Config) {
 }
 
 /// All checks of the backends that are reached by `config`.
-fn with_usual(written: Vec<HealthCheck>, config: &Config) -> Vec<HealthCheck> {
+fn with_usual(written: Vec<HealthCheck>, config: &Config, has_names: bool) -> Vec<HealthCheck> {
     let usual = |name: &str, port: u16| {
         let mut check = new(protocol(name).ok()?, port);
         if config.backend_tls_at(port) == BackendTls::Implicit {
             (check.tls, check.tls_verify) = (CheckTls::Yes, false);
+        }
+        if has_names {
+            verify_as_logins(&mut check, config);
         }
         Some(check)
     };
@@ -130,6 +135,24 @@ fn with_usual(written: Vec<HealthCheck>, config: &Config) -> Vec<HealthCheck> {
         check.tls_certificate = config.certificate_for_backends();
     }
     checks
+}
+
+/// Makes a usual check verify certificates, if logins do so at all backends and a check can have their CAs. A named
+/// backend's address may pass to another server, which must not pass the check in its place.
+fn verify_as_logins(check: &mut HealthCheck, config: &Config) {
+    let has_only_ca_file =
+        config.ssl_client_ca_file.is_some() && config.ssl_client_ca_dir.is_none();
+    if !has_only_ca_file || !config.mail_backends_without_tls.is_empty() {
+        return;
+    }
+    check.tls = match config.backend_tls_at(check.port) {
+        BackendTls::None => return,
+        BackendTls::Implicit => CheckTls::Yes,
+        BackendTls::Auto | BackendTls::StartTls => CheckTls::StartTls,
+    };
+    check.tls_verify = true;
+    check.tls_ca.clone_from(&config.ssl_client_ca_file);
+    check.tls_name.clone_from(&config.mail_backend_tls_name);
 }
 
 /// Where backends take deliveries, if a listener has any.
@@ -298,12 +321,7 @@ fn read_key(name: &str, value: &DeValue<'_>, check: &mut HealthCheck) -> Result<
         "fall_share" => check.fall_share = count(value)?,
         "failover" => check.failover = yes(value)?,
         "tag" => check.tag = Some(text_or_empty(value)?),
-        "backends" => {
-            check.backends = keys::some(value, one_address)?
-                .into_iter()
-                .map(BackendId::new)
-                .collect()
-        }
+        "backends" => check.backends = keys::some(value, one_backend)?.into_iter().collect(),
         "haproxy" => check.haproxy = Some(yes(value)?),
         "source" => check.source = Some(one_address(string(value)?)?),
         _ => unreachable!("every key of the table is read"),
@@ -462,7 +480,15 @@ fn count(value: &DeValue<'_>) -> Result<u32, InvalidValue> {
     }
 }
 
-pub(crate) fn one_address(text: &str) -> Result<IpAddr, InvalidValue> {
+/// An address, or `name:HOST`.
+pub(crate) fn one_backend(text: &str) -> Result<BackendId, InvalidValue> {
+    match named_backend(text) {
+        Some(backend) => Ok(backend.map_err(|error| error.to_string())?),
+        None => one_address(text).map(BackendId::new),
+    }
+}
+
+fn one_address(text: &str) -> Result<IpAddr, InvalidValue> {
     let ip = address::parse_address(text).filter(|_| address::is_plain(text));
     let invalid = || ranges::refusal(text).unwrap_or_else(|| format!("Invalid address '{text}'"));
     Ok(ip.ok_or_else(invalid)?)

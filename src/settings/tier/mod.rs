@@ -8,12 +8,14 @@
 //! | `network` | what settings need to know of this machine and its network |
 //! | `fencing` | what `director_fencing` needs of the other settings |
 //! | `health` | the `[[health_check]]` tables |
+//! | `named_backends` | `name:` and `srv:` among the backends |
 //! | `tags` | the `[[tag]]` tables |
 //! | `user_map` | where the homes of users are written |
 
 pub(crate) mod fencing;
 pub mod health;
 pub(crate) mod lookups;
+pub(crate) mod named_backends;
 pub(crate) mod named_directors;
 pub mod network;
 pub(crate) mod servers;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use toml::de::{DeTable, DeValue};
 
-use super::health::{one_address, word};
+use super::health::{one_backend, word};
 use crate::loading::document::Document;
 use crate::loading::problem::Problems;
 use crate::loading::unknown::nearest;
@@ -46,6 +46,7 @@ impl Config {
         let mut config = Config {
             tags: Vec::new(),
             director_mail_servers: Vec::new(),
+            director_mail_services: Vec::new(),
             health_checks: Vec::new(),
             ..self.clone()
         };
@@ -73,8 +74,8 @@ impl Config {
             .own_tags()
             .map(|(tag, it)| (tag.name.as_str(), holds(&it)));
         let (tags, general) = (BTreeMap::from_iter(tags), holds(self));
-        let mut servers = self.director_mail_servers.iter();
-        servers.any(|it| *tags.get(it.tag.as_str()).unwrap_or(&general))
+        self.backend_tags()
+            .any(|tag| *tags.get(tag).unwrap_or(&general))
     }
 }
 
@@ -84,6 +85,8 @@ pub(crate) struct WrittenTag {
     settings: TagSettings,
     name_at: Option<usize>,
     standby_at: Option<usize>,
+    /// The standby as it was written.
+    standby_text: String,
     /// Its values for global settings.
     document: Document,
 }
@@ -117,7 +120,8 @@ fn read_table(table: &DeTable<'_>, at: usize, problems: &mut Problems<'_>) -> Op
         match name {
             "name" => (tag.settings.name, tag.name_at) = (word(value)?, Some(at)),
             "standby" => {
-                tag.settings.standby = Some(BackendId::new(one_address(string(value)?)?));
+                tag.settings.standby = Some(one_backend(string(value)?)?);
+                string(value)?.clone_into(&mut tag.standby_text);
                 tag.standby_at = Some(at);
             }
             // A global setting: see below.
@@ -157,11 +161,11 @@ pub(crate) fn check(tags: &[WrittenTag], config: &Config, problems: &mut Problem
 
 /// A director starts nevertheless: its ring may have backends that were added by a command.
 fn check_name(tag: &WrittenTag, config: &Config, problems: &mut Problems<'_>) {
-    let (name, servers) = (&tag.settings.name, &config.director_mail_servers);
-    if servers.iter().any(|it| it.tag == *name) {
+    let name = &tag.settings.name;
+    let mut known = Vec::from_iter(config.backend_tags());
+    if known.contains(&name.as_str()) {
         return;
     }
-    let mut known = Vec::from_iter(servers.iter().map(|it| it.tag.as_str()));
     known.retain(|it| !it.is_empty());
     known.sort_unstable();
     known.dedup();
@@ -183,10 +187,15 @@ fn check_standby(tag: &WrittenTag, config: &Config, problems: &mut Problems<'_>)
     };
     let servers = config.director_mail_servers.iter();
     let own = Vec::from_iter(servers.filter(|it| it.tag == *name).map(|it| it.ip));
-    if !own.contains(&standby) {
+    let is_listed = own.contains(&standby);
+    let standby = match standby.is_named() {
+        true => tag.standby_text.clone(),
+        false => standby.to_string(),
+    };
+    if !is_listed {
         let what = format!("{standby} is not a backend of the tag '{name}'");
         error(what, &format!("{standby}@{name} in director_mail_servers"));
-    } else if own.len() == 1 {
+    } else if config.backend_tags().filter(|other| other == name).count() == 1 {
         let what = format!("{standby} is the only backend of the tag '{name}'");
         let accepted = format!("a primary ADDRESS@{name} in director_mail_servers, or no standby");
         error(what, &accepted);

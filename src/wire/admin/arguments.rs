@@ -11,9 +11,11 @@ use serde::{Deserialize, Deserializer, Serialize};
 use super::error::shown;
 use super::field::{address, bytes_json, number};
 use super::{AdminError, Command, Network, parse};
+use crate::dns_name::DnsName;
 use crate::identity::BackendId;
 use crate::ip_text::ip_text;
 use crate::line::{escape_into, unescape};
+use crate::name_text::{prefixed_name, with_prefix};
 
 /// In HOST-SET and HOST-UPDATE this weight is none.
 const NOT_GIVEN: u32 = u32::MAX;
@@ -76,6 +78,9 @@ pub enum Whose {
 pub struct Weight {
     /// Its address.
     pub ip: BackendId,
+    /// The name that `ip` stands for. Without it a named backend cannot be added.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<DnsName>,
     /// Its tag; `None`: not said. Never empty.
     pub tag: Option<TextArg>,
     /// Its weight, however large; `None`: the one that it has, or the default.
@@ -156,14 +161,14 @@ impl<'a> ArgumentReader<'a> {
     }
 
     pub(super) fn host(&mut self) -> Read<BackendId> {
-        self.address().map(BackendId::new)
+        self.parsed("address", backend)
     }
 
     /// An address that may be absent or empty.
     pub(super) fn host_or_all(&mut self) -> Read<Option<BackendId>> {
         let value = self.optional_text()?;
-        let host = value.map(|value| address(&value).ok_or_else(|| self.bad("address", &value)));
-        Ok(host.transpose()?.map(BackendId::new))
+        let host = value.map(|value| backend(&value).ok_or_else(|| self.bad("address", &value)));
+        host.transpose()
     }
 
     pub(super) fn network(&mut self) -> Read<Network> {
@@ -196,13 +201,14 @@ impl<'a> ArgumentReader<'a> {
         let host = self.text("address")?;
         let at = memchr(b'@', &host).unwrap_or(host.len());
         let tag = host.get(at + 1..).filter(|tag| !tag.is_empty());
-        let ip = address(&host[..at]).ok_or_else(|| self.bad("address", &host))?;
+        let ip = backend(&host[..at]).ok_or_else(|| self.bad("address", &host))?;
         let vhosts = match is_needed {
             true => Some(self.number("weight")?),
             false => self.optional_number("weight")?,
         };
         Ok(Weight {
-            ip: BackendId::new(ip),
+            ip,
+            name: backend_name(&host[..at]),
             tag: tag.map(TextArg::from),
             vhosts: vhosts.filter(|vhosts| *vhosts != NOT_GIVEN),
         })
@@ -227,6 +233,16 @@ impl<'a> ArgumentReader<'a> {
         let command = Some(Box::new(parse(line)?)).filter(|it| it.can_be_gentle());
         command.ok_or_else(|| self.bad("order", line))
     }
+}
+
+/// An address, or `name:HOST`.
+fn backend(field: &[u8]) -> Option<BackendId> {
+    let named = backend_name(field).map(|name| BackendId::of_name(&name));
+    named.or_else(|| address(field).map(BackendId::new))
+}
+
+fn backend_name(field: &[u8]) -> Option<DnsName> {
+    prefixed_name(str::from_utf8(field).ok()?)?.ok()
 }
 
 /// The first field of a line, and those behind it.
@@ -290,7 +306,8 @@ arguments! {
     };
     Weight => |weight, name, line| {
         let tag = weight.tag.as_deref().map(|tag| [b"@", tag].concat());
-        line.push(&[ip_text(weight.ip).into_bytes(), tag.unwrap_or_default()].concat());
+        let backend = weight.name.as_ref().map_or_else(|| ip_text(weight.ip), with_prefix);
+        line.push(&[backend.into_bytes(), tag.unwrap_or_default()].concat());
         weight.vhosts.write(name, line);
     };
     Whose => |whose, name, line| match whose {

@@ -276,7 +276,12 @@ mod tests {
         let vhosts = prop_oneof![Just(None), (0..u32::MAX).prop_map(Some)];
         (any::<BackendId>(), tag, vhosts).prop_map(move |(ip, tag, vhosts)| {
             let vhosts = if needed { vhosts.or(Some(7)) } else { vhosts };
-            Weight { ip, tag, vhosts }
+            Weight {
+                ip,
+                name: None,
+                tag,
+                vhosts,
+            }
         })
     }
 

@@ -6,6 +6,7 @@ use std::str::FromStr;
 use serde::{Serialize, Serializer};
 
 use super::Network;
+use crate::dns_name::DnsName;
 use crate::identity::BackendId;
 use crate::ip_text::{AddressShaped, ip_text, parse_lenient};
 use crate::line::{escape_into, unescape};
@@ -39,7 +40,7 @@ plain_fields! {
     u32, u64: ToString::to_string, number;
     IpAddr: |ip: &IpAddr| ip_text(*ip), address;
     BackendId: |id: &BackendId| ip_text(*id), |field| address(field).map(BackendId::new);
-    SocketAddr, Network: ToString::to_string, |field| text(field).parse().ok();
+    SocketAddr, Network, DnsName: ToString::to_string, |field| text(field).parse().ok();
     String: String::as_bytes, |field| Some(text(field));
     Vec<u8>: Vec::as_slice, |field| Some(unescape(field).into_owned());
 }

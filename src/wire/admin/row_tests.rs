@@ -149,10 +149,11 @@ proptest! {
         ip: BackendId, vhosts: u32, users: u64, tag: Vec<u8>, down: bool, last_updown_change: u64,
     ) {
         let role = (vhosts % 2 == 0).then(|| super::PairRole::of(down, users % 2 == 0));
-        let row = Host { ip, vhosts, users, tag: tag.clone(), down, last_updown_change, role };
+        let name = (vhosts % 3 == 0).then(|| "imap-0.example.org".parse().unwrap());
+        let locator = (users % 3 == 0).then(|| ip.released_form());
+        let row = Host { ip, vhosts, users, tag, down, last_updown_change, role, name, locator };
         let read = Host::read(&written(|out| row.write(out)));
-        let tag = tag.clone();
-        prop_assert_eq!(read, Ok(Host { ip, vhosts, users, tag, down, last_updown_change, role }));
+        prop_assert_eq!(read, Ok(row));
     }
 
     #[test]

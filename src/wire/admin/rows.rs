@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::field::{FieldCodec, Flag, ZeroIsNone, bytes_json, ip_json, row_codec};
 use super::pair_role::RoleField;
 use super::{Network, PairRole, Unexpected};
+use crate::dns_name::DnsName;
 use crate::identity::BackendId;
 
 /// A backend: a row of HOST-LIST.
@@ -29,18 +30,27 @@ pub struct Host {
     /// `None`: its tag has no standby.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<PairRole>,
+    /// The name that `ip` stands for; `None`: the backend is known by its address.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<DnsName>,
+    /// Where a named backend is dialled now; `None`: nowhere, or it is not a named one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub locator: Option<IpAddr>,
 }
 
-row_codec!(Host, "HOST-LIST": ip, vhosts, users, tag, down = Flag("U", "D"), last_updown_change; role = RoleField);
+row_codec!(Host, "HOST-LIST": ip, vhosts, users, tag, down = Flag("U", "D"), last_updown_change; role = RoleField, name, locator);
 
-/// A backend of the settings that is not in the list.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A backend of the settings, or of an SRV set, that is not in the list.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemovedHost {
     /// Its address.
     pub ip: BackendId,
+    /// The name that `ip` stands for; `None`: the backend is known by its address.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<DnsName>,
 }
 
-row_codec!(RemovedHost, "HOST-LIST-REMOVED": ip);
+row_codec!(RemovedHost, "HOST-LIST-REMOVED": ip; name);
 
 /// A row of USER-LIST.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

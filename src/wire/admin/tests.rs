@@ -20,6 +20,7 @@ fn name(text: &str) -> User {
 fn weight(host: &str, tag: Option<&str>, vhosts: Option<u32>) -> Weight {
     Weight {
         ip: ip(host),
+        name: None,
         tag: tag.map(|tag| tag.as_bytes().into()),
         vhosts,
     }
@@ -275,6 +276,8 @@ fn the_recorded_list_of_backends() {
         down,
         last_updown_change,
         role: None,
+        name: None,
+        locator: None,
     };
     let rows = [
         row("127.61.0.11", 100, 5, "", false, 0),
@@ -295,7 +298,13 @@ fn the_recorded_list_of_backends() {
     );
     let odd = written(|out| row("10.0.0.1", 1, 0, "a\tb", false, 0).write(out));
     assert_eq!(odd, "10.0.0.1\t1\t0\ta\u{1}tb\tU\t0\n");
-    let removed = written(|out| RemovedHost { ip: ip("::2") }.write(out));
+    let removed = written(|out| {
+        RemovedHost {
+            ip: ip("::2"),
+            name: None,
+        }
+        .write(out)
+    });
     assert_eq!(removed, "::2\n");
 }
 

@@ -129,7 +129,7 @@ fn rows(data: &[u8]) {
     for reply in replies {
         one_line(1, |out| reply.write(out));
     }
-    one_line(1, |out| RemovedHost { ip }.write(out));
+    one_line(1, |out| RemovedHost { ip, name: None }.write(out));
     let host = Host {
         ip,
         vhosts: small,
@@ -138,6 +138,8 @@ fn rows(data: &[u8]) {
         down: bytes[20] & 2 == 2,
         last_updown_change: number,
         role: None,
+        name: None,
+        locator: None,
     };
     one_line(6, |out| host.write(out));
     let lookup = LookupRow {

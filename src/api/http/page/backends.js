@@ -33,8 +33,15 @@ const isUnfenced = (item) => ["fence-pending", "fence-failed"].includes(item.hea
 const isProblem = (item) =>
   hasFailedOver(item) || isUnfenced(item) || item.state !== "up" || !item.vhosts || Boolean(item.health?.failing.length);
 
+// A named backend has its name as its address. Those come behind the others, in the order of their names.
+const isNamed = (item) => item.address === item.name;
+const byName = (a, b) =>
+  isNamed(a) && isNamed(b) ? a.name.localeCompare(b.name, "en", { numeric: true }) : isNamed(a) - isNamed(b);
+const locatorOf = (item) =>
+  isNamed(item) ? element("span", { className: "quiet progress", textContent: item.locator ?? "no address" }) : "";
+
 function showBackends(list, drains) {
-  const backends = [...list.items].sort((a, b) => isProblem(b) - isProblem(a));
+  const backends = [...list.items].sort((a, b) => isProblem(b) - isProblem(a) || byName(a, b));
   known = { backends, drains };
   const isWhole = byId("backends-all").getAttribute("aria-expanded") === "true";
   const problems = backends.filter(isProblem).length;
@@ -76,7 +83,7 @@ function backendRow(item) {
   const more = element("button", { type: "button", className: "plain", textContent: "⋯", title: "Commands" });
   more.setAttribute("aria-label", `Commands for ${item.address}`);
   const row = element("tr", {},
-    element("td", { textContent: item.address }),
+    element("td", {}, item.address, locatorOf(item)),
     element("td", { className: "tag", textContent: item.tag || "–" }),
     element("td", {}, element("span", { className: `pill ${kind}`, textContent: state }), roleOf(item), progressOf(drain)),
     element("td", { className: "health" }, ...healthOf(item.health), loginTook(item)),

@@ -8,8 +8,8 @@ use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
 
 use super::hosts::Changes;
+use crate::operator::connection::backends::backend_ids;
 use crate::operator::connection::client::{Client, now};
-use crate::operator::connection::place::backend_ids;
 use crate::operator::display::output::{self, Table, cell};
 use crate::operator::display::sessions;
 use crate::operator::failure::{Code, Failure, Outcome};
@@ -43,7 +43,8 @@ struct Shown<'a> {
 
 /// Begins, ends, shows or waits for drains.
 pub(crate) fn run(args: &DrainArgs) -> Done {
-    let targets = args.host.as_deref().map(backend_ids).transpose()?;
+    let ids = |host| backend_ids(host, || connect(&args.common)?.hosts());
+    let targets = args.host.as_deref().map(ids).transpose()?;
     let (rate, gentle) = (args.rate, args.gentle);
     let pace = DrainRequest { rate, gentle }.pace();
     let pace = pace.or(args.by.map(Pace::Within));

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::hosts::Changes;
+use crate::operator::connection::backends::backend_ids;
 use crate::operator::connection::client::Client;
-use crate::operator::connection::place::backend_ids;
 use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{self, Table};
 use crate::operator::failure::{Code, Failure, Outcome};
@@ -26,13 +26,9 @@ pub(crate) fn run(args: &HealthArgs) -> Done {
             return show(&args.common, &rows).map(|()| Outcome::default());
         }
     };
-    let changes = Changes::new(connect_to_homing(&args.common)?, done);
-    changes.make_all(
-        &backend_ids(&args.host)?,
-        command,
-        Code::NotFound,
-        &args.common,
-    )
+    let mut client = connect_to_homing(&args.common)?;
+    let ips = backend_ids(&args.host, || client.hosts())?;
+    Changes::new(client, done).make_all(&ips, command, Code::NotFound, &args.common)
 }
 
 /// Has failed backends count as fenced.
@@ -40,7 +36,7 @@ fn overrule(args: &HostArgs) -> Done {
     let mut client = connect_to_homing(&args.common)?;
     let mut outcome = Outcome::default();
     let mut overruled = Vec::new();
-    for address in backend_ids(&args.host)? {
+    for address in backend_ids(&args.host, || client.hosts())? {
         match client.call(OverruleFence { address })? {
             Ok(_) => overruled.push(ip_text(address)),
             Err(error) => outcome.report(&error.into()),

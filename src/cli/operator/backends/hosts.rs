@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::logins;
+use crate::operator::connection::backends::{UNKNOWN, backend_ids, ids_of, name_to_add};
 use crate::operator::connection::client::{Client, now};
-use crate::operator::connection::place::backend_ids;
 use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{self, Table, cell, lossy};
 use crate::operator::display::sessions;
@@ -56,6 +56,8 @@ pub(crate) fn status(args: &StatusArgs, only: Option<BackendId>) -> Done {
     if only.is_none() && !args.common.json {
         logins::tell(&mut client)?;
     }
+    // The ids of names are in no useful order.
+    hosts.sort_by(|a, b| a.name.cmp(&b.name));
     if let Some(by) = args.sort {
         sort(&mut hosts, by, &shares);
     }
@@ -105,7 +107,7 @@ fn signed(off: i64) -> String {
 
 fn sort(hosts: &mut [Host], by: SortBy, shares: &Shares<'_>) {
     // The same order for those that are equal, whatever the director's.
-    hosts.sort_by(|a, b| ip_order(a.ip, b.ip));
+    hosts.sort_by(|a, b| a.name.cmp(&b.name).then(ip_order(a.ip, b.ip)));
     match by {
         SortBy::Problems => hosts.sort_by_key(takes_users),
         SortBy::Users => hosts.sort_by_key(|host| Reverse(host.users)),
@@ -141,9 +143,13 @@ fn table(
     ];
     let has_roles = hosts.iter().any(|host| host.role.is_some());
     let role = has_roles.then_some("role");
-    let mut table = Table::new(&Vec::from_iter(titles.into_iter().chain(role)))
-        .leaving(&["tag", "state changed"])
-        .wide(args.common.wide);
+    let has_names = hosts.iter().any(|host| host.name.is_some());
+    let locator = has_names.then_some("locator@");
+    let mut table = Table::new(&Vec::from_iter(
+        titles.into_iter().chain(role).chain(locator),
+    ))
+    .leaving(&["tag", "state changed"])
+    .wide(args.common.wide);
     for host in hosts {
         let taker = takers.get(&host.ip).filter(|_| host.down);
         let cells = [
@@ -157,7 +163,8 @@ fn table(
             taker.copied().unwrap_or_default().to_owned(),
         ];
         let role = has_roles.then(|| host.role.map_or("", PairRole::word).to_owned());
-        table.row(cells.into_iter().chain(role));
+        let locator = has_names.then(|| cell(host.locator));
+        table.row(cells.into_iter().chain(role).chain(locator));
         let is_in_reserve = host.role == Some(PairRole::Standby) && !host.down;
         table.problem(args.sort.is_none() && !takes_users(host) && !is_in_reserve);
     }
@@ -168,17 +175,19 @@ fn table(
 pub(crate) fn add(args: &AddArgs) -> Done {
     let (vhosts, tag) = (args.vhost_count, args.tag.clone());
     let new = NewBackend { vhosts, tag };
-    let changes = Changes::new(connect(&args.common)?, "added");
-    let ips = backend_ids(&args.host)?;
-    changes.make_all(&ips, |ip| new.command(ip), Code::Temporary, &args.common)
+    let mut changes = Changes::new(connect(&args.common)?, "added");
+    let name = name_to_add(&args.host, changes.client())?;
+    let ips = ids_of(&args.host, name.as_ref())?;
+    let command = |ip| new.command(ip, name.clone());
+    changes.make_all(&ips, command, Code::Temporary, &args.common)
 }
 
 /// Changes the weight of a known backend.
 pub(crate) fn update(args: &UpdateArgs) -> Done {
     let vhosts = args.vhost_count;
     let command = |ip| NewWeight { vhosts }.command(ip);
-    let changes = Changes::new(connect(&args.common)?, "updated");
-    let ips = backend_ids(&args.host)?;
+    let mut changes = Changes::new(connect(&args.common)?, "updated");
+    let ips = backend_ids(&args.host, || changes.client().hosts())?;
     // doveadm exits with 75 here and with 68 for the others; scripts may rely on it.
     changes.make_all(&ips, command, Code::Temporary, &args.common)
 }
@@ -189,13 +198,9 @@ pub(crate) fn change(
     done: &'static str,
     command: fn(BackendId) -> Command,
 ) -> Done {
-    let changes = Changes::new(connect(&args.common)?, done);
-    changes.make_all(
-        &backend_ids(&args.host)?,
-        command,
-        Code::NotFound,
-        &args.common,
-    )
+    let mut changes = Changes::new(connect(&args.common)?, done);
+    let ips = backend_ids(&args.host, || changes.client().hosts())?;
+    changes.make_all(&ips, command, Code::NotFound, &args.common)
 }
 
 /// The same change of one backend after the other.
@@ -288,9 +293,6 @@ impl Changes {
     }
 }
 
-/// What it means that a director does not know a backend.
-const UNKNOWN: &str = "doesn't exist: `homing status` shows the backends";
-
 /// Whether a director did what it was told about a backend.
 pub(crate) fn judge(ip: BackendId, answer: &Response, unknown: Code) -> Result<(), Failure> {
     let ip = ip_text(ip);
@@ -321,7 +323,10 @@ pub(crate) fn flush(args: &FlushArgs) -> Done {
     let mut client = connect(&args.common)?;
     let targets: Vec<_> = match args.host.as_str() {
         "all" => vec![None],
-        host => backend_ids(host)?.into_iter().map(Some).collect(),
+        host => backend_ids(host, || client.hosts())?
+            .into_iter()
+            .map(Some)
+            .collect(),
     };
     let mut outcome = Outcome::default();
     let (mut flushes, mut text) = (Vec::new(), String::new());

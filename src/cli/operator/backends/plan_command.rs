@@ -1,7 +1,7 @@
 //! The command `plan`: asks the director for its lists, and says what would move.
 
+use crate::operator::connection::backends::{backend_ids, ids_of, name_to_add};
 use crate::operator::connection::client::now;
-use crate::operator::connection::place::backend_ids;
 use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{self, Table, lossy};
 use crate::operator::failure::{Failure, Outcome};
@@ -38,8 +38,12 @@ fn show(common: &AdminOptions, host: &str, change: &Change) -> Done {
         let what = format!("weight {vhosts} is too large: directors take at most {MAX_VHOSTS}");
         return Err(Failure::temporary(what));
     }
-    let ips = backend_ids(host)?;
-    let lists = now(operator::plan::lists(&mut connect(common)?))?;
+    let mut client = connect(common)?;
+    let ips = match change {
+        Change::Add { .. } => ids_of(host, name_to_add(host, &mut client)?.as_ref())?,
+        _ => backend_ids(host, || client.hosts())?,
+    };
+    let lists = now(operator::plan::lists(&mut client))?;
     let document = lists.plan(&ips, change).map_err(|error| match error {
         PlanError::UnknownBackend(_) => Failure::not_found(error),
         PlanError::OtherTag(..) | PlanError::TooLarge(_) => Failure::temporary(error),

@@ -14,6 +14,7 @@ use homing_api::Response;
 use homing_api::dump::{Dump, Step};
 use homing_api::operator::restore::{self, Restored};
 use homing_core::words::counted;
+use homing_net::known_names;
 use homing_settings::text_file::{self, TextFault};
 
 /// Longest dump: 16,384 backends with long tags have a tenth of it.
@@ -34,6 +35,7 @@ pub(crate) fn dump(common: &AdminOptions) -> Done {
 pub(crate) fn restore(args: &RestoreArgs) -> Done {
     let text = file(&args.file)?;
     let dump = parse(&text, &args.file)?;
+    dump.names().for_each(|name| known_names::learn(&name));
     let mut outcome = Outcome::default();
     let restored = now(restore::restore(
         || ready(connect(&args.common)),

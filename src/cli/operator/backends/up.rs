@@ -1,8 +1,8 @@
 //! A backend comes back.
 
 use super::hosts::{Changes, judge};
+use crate::operator::connection::backends::backend_ids;
 use crate::operator::connection::client::{Client, now};
-use crate::operator::connection::place::backend_ids;
 use crate::operator::failure::{Code, Failure};
 use crate::operator::options::args::UpArgs;
 use crate::operator::{Done, connect};
@@ -19,7 +19,7 @@ pub(crate) fn up(args: &UpArgs) -> Done {
     }
     let mut changes = Changes::new(client, "up");
     let mut done = Vec::new();
-    for ip in backend_ids(&args.host)? {
+    for ip in backend_ids(&args.host, || changes.client().hosts())? {
         let answer = now(backends::up(changes.client(), ip))?;
         if changes.note(ip, answer, Code::NotFound) {
             done.push(ip);

@@ -15,14 +15,16 @@ use socket2::Socket;
 use super::place::Place;
 use crate::operator::display::output;
 use crate::operator::failure::Failure;
+use homing_api::names::ListNames;
 use homing_api::operator::Conversation;
 use homing_api::released;
 use homing_api::requests::{ApiError, TypedRequest};
 use homing_api::response::{ReadError, Response, Row};
-use homing_net::clock;
+use homing_net::{clock, known_names};
 use homing_wire::admin::{
     Command, FAILED, GREETING, Host, MAX_LINE, Peer, REQUESTS, User, handshake,
 };
+use homing_wire::name_text::may_have_id;
 
 /// A director greets at once; one that is just being started by Dovecot's master, soon.
 const GREETING_LIMIT: Duration = Duration::from_secs(5);
@@ -37,6 +39,15 @@ const MAX_JSON: u64 = 128 << 20;
 pub(crate) struct Client {
     stream: BufReader<Socket>,
     place: Place,
+    names: NamesState,
+}
+
+/// Whether the director was asked for the names behind ids. One that sends no id is never asked.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum NamesState {
+    Unneeded,
+    Needed,
+    Asked,
 }
 
 impl Client {
@@ -46,6 +57,7 @@ impl Client {
         let mut client = Client {
             stream: BufReader::with_capacity(1 << 16, stream),
             place,
+            names: NamesState::Unneeded,
         };
         client.limit(Some(GREETING_LIMIT))?;
         client.send(GREETING)?;
@@ -165,6 +177,16 @@ impl Client {
             .any(|it| it.0 == fact))
     }
 
+    /// Lets the output show names in the place of the ids that a reply had. If that fails, the reply still counts.
+    fn learn_names(&mut self) {
+        if self.names == NamesState::Needed {
+            self.names = NamesState::Asked;
+            if let Ok(Ok(reply)) = self.call(ListNames {}) {
+                reply.names.iter().for_each(known_names::learn);
+            }
+        }
+    }
+
     fn send(&mut self, bytes: &[u8]) -> Result<(), Failure> {
         let sent = self.stream.get_mut().write_all(bytes);
         sent.map_err(|error| Failure::temporary(format!("{}: {error}", self.place)))
@@ -179,6 +201,9 @@ impl Client {
                 line.pop();
                 if line.last() == Some(&b'\r') {
                     line.pop();
+                }
+                if self.names == NamesState::Unneeded && may_have_id(&line) {
+                    self.names = NamesState::Needed;
                 }
                 Ok(Some(line))
             }
@@ -243,10 +268,12 @@ impl Conversation for Client {
                 ))
             })
         };
-        Response::read(command, next_line).map_err(|error| match error {
+        let response = Response::read(command, next_line).map_err(|error| match error {
             ReadError::Connection(failure) => failure,
             other => self.unexpected(&other),
-        })
+        })?;
+        self.learn_names();
+        Ok(response)
     }
 
     async fn long_command(

@@ -6,7 +6,6 @@ use std::path::PathBuf;
 
 use crate::operator::failure::Failure;
 use homing_core::ip_text::parse_lenient;
-use homing_wire::identity::BackendId;
 
 /// Where a director is.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,14 +61,9 @@ impl Place {
     }
 }
 
-/// The backends that an operator named by an address or a host name.
-pub(crate) fn backend_ids(host: &str) -> Result<Vec<BackendId>, Failure> {
-    Ok(addresses(host)?.into_iter().map(BackendId::new).collect())
-}
-
 /// All addresses of a backend that an operator named: an address as the director would read it, or a
 /// name. In the order of the resolver, each once.
-fn addresses(host: &str) -> Result<Vec<IpAddr>, Failure> {
+pub(super) fn addresses(host: &str) -> Result<Vec<IpAddr>, Failure> {
     if host.bytes().all(|byte| byte.is_ascii_digit()) {
         // A director would take it for an address (12 is 0.0.0.12): more likely something is missing.
         return Err(Failure::usage(format!(

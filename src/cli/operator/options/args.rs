@@ -148,7 +148,7 @@ pub(crate) struct AddArgs {
     /// Tag of a new backend; a known one keeps its own.
     #[arg(short, long)]
     pub(crate) tag: Option<String>,
-    /// Address or host name, which stands for all of its addresses.
+    /// Address, name:HOST, or a host name, which stands for its named backend or for all of its addresses.
     pub(crate) host: String,
     /// Its weight [default: 100 for a new one, unchanged for a known one].
     #[arg(value_name = "WEIGHT", value_parser = clap::value_parser!(u32).range(0..=MAX_SAID))]
@@ -159,7 +159,7 @@ pub(crate) struct AddArgs {
 pub(crate) struct UpdateArgs {
     #[command(flatten)]
     pub(crate) common: AdminOptions,
-    /// Address or host name, which stands for all of its addresses.
+    /// Address, name:HOST, or a host name, which stands for its named backend or for all of its addresses.
     pub(crate) host: String,
     /// Its new weight.
     #[arg(value_name = "WEIGHT", value_parser = clap::value_parser!(u32).range(0..=MAX_SAID))]
@@ -170,7 +170,7 @@ pub(crate) struct UpdateArgs {
 pub(crate) struct HostArgs {
     #[command(flatten)]
     pub(crate) common: AdminOptions,
-    /// Address or host name, which stands for all of its addresses.
+    /// Address, name:HOST, or a host name, which stands for its named backend or for all of its addresses.
     pub(crate) host: String,
 }
 
@@ -181,7 +181,7 @@ pub(crate) struct UpArgs {
     /// Leave it to its health checks. Otherwise they change nothing until `homing health release HOST`.
     #[arg(long)]
     pub(crate) release: bool,
-    /// Address or host name, which stands for all of its addresses.
+    /// Address, name:HOST, or a host name, which stands for its named backend or for all of its addresses.
     pub(crate) host: String,
 }
 
@@ -230,7 +230,7 @@ pub(crate) struct FlushArgs {
     /// logins go to the old backend meanwhile.
     #[arg(long, value_name = "TIME", conflicts_with = "force_flush", value_parser = values::seconds)]
     pub(crate) gentle: Option<NonZeroU32>,
-    /// Address, host name, or all.
+    /// Address, name:HOST, host name, or all.
     pub(crate) host: String,
 }
 
@@ -258,7 +258,7 @@ pub(crate) struct DrainArgs {
     /// Show the drain of HOST, or all.
     #[arg(long, conflicts_with_all = ["rate", "by", "gentle", "wait", "cancel"])]
     pub(crate) status: bool,
-    /// Address or host name, which stands for all of its addresses.
+    /// Address, name:HOST, or a host name, which stands for its named backend or for all of its addresses.
     #[arg(required_unless_present = "status")]
     pub(crate) host: Option<String>,
 }
@@ -298,8 +298,8 @@ pub(crate) struct SessionsArgs {
     pub(crate) wide: bool,
     /// Only those of this mailbox, however its name is typed.
     pub(crate) user: Option<String>,
-    /// Only those at this backend.
-    #[arg(long, value_name = "IP")]
+    /// Only those at this backend: an address, or the name of a named backend.
+    #[arg(long, value_name = "IP", value_parser = values::backend)]
     pub(crate) backend: Option<BackendId>,
     /// Ask all proxies of the ring, through this one.
     #[arg(long)]

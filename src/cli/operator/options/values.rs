@@ -1,9 +1,25 @@
-//! How the options of commands are read: times and rates.
+//! How the options of commands are read: times, rates and backends.
 
 use std::num::NonZeroU32;
 
 use homing_core::ring::MAX_RATE;
 use homing_settings::kinds;
+use homing_wire::identity::BackendId;
+use homing_wire::name_text::prefixed_name;
+
+/// A text names no backend.
+#[derive(Debug, thiserror::Error)]
+#[error("an IP address, a named backend's full name, or name:HOST is needed")]
+pub(crate) struct InvalidBackend;
+
+/// The `--backend` of a command line. Nothing is looked up, so a single label needs the prefix: it may be a mistake.
+pub(crate) fn backend(text: &str) -> Result<BackendId, InvalidBackend> {
+    let name = prefixed_name(text).or_else(|| text.contains('.').then(|| text.parse()));
+    match name {
+        Some(Ok(name)) => Ok(BackendId::of_name(&name)),
+        _ => text.parse().map_err(|_| InvalidBackend),
+    }
+}
 
 /// A duration is 0, too long, or no time.
 #[derive(Debug, thiserror::Error)]

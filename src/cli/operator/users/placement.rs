@@ -5,8 +5,8 @@ use std::collections::{HashMap, HashSet};
 use super::user_names;
 use crate::operator::backends::hosts;
 use crate::operator::backends::hosts::judge;
+use crate::operator::connection::backends::backend_ids;
 use crate::operator::connection::client::{Client, now};
-use crate::operator::connection::place::backend_ids;
 use crate::operator::connection::source::{HashArgs, Source};
 use crate::operator::display::output::{self, Table, lossy};
 use crate::operator::display::sessions;
@@ -22,6 +22,7 @@ use homing_core::user_hash::Template;
 use homing_mail::name::{Rules, hashed};
 use homing_wire::admin::{Command, MAIL_ONLY, Reply, User, UserRow};
 use homing_wire::identity::BackendId;
+use homing_wire::name_text::prefixed_name;
 
 /// Whom somebody means with a word that may be a name or a user hash: the name, unless only the hash is known.
 fn meant(
@@ -74,6 +75,11 @@ pub(crate) fn status(args: &StatusArgs, user: &str, tag: Option<&str>) -> Done {
         eprintln!("no backend has the address {user}: this is the user of that name");
     }
     let hosts = client.hosts()?;
+    if let Ok(name) = prefixed_name(user).unwrap_or_else(|| user.parse())
+        && hosts.iter().any(|host| host.name.as_ref() == Some(&name))
+    {
+        return hosts::status(args, Some(BackendId::of_name(&name)));
+    }
     let whom = meant(&source, &mut client, user, &users::wanted_tags(tag, &hosts))?;
     // A hash has no home.
     let is_name = |it: &UserTag| !matches!(whom, User::Hash(hash) if hash != it.hash);
@@ -151,7 +157,8 @@ pub(crate) fn map(args: &MapArgs) -> Done {
             outcome.failed(failure.code);
         }
     }
-    let wanted = args.host.as_deref().map(backend_ids).transpose()?;
+    let ids = |host| backend_ids(host, || connect(&args.common)?.hosts());
+    let wanted = args.host.as_deref().map(ids).transpose()?;
     if let Some(client) = &mut client {
         let names =
             user_names::of_sessions(client, args.ring, only(wanted.as_deref()), &mut outcome)?;
@@ -259,7 +266,7 @@ pub(crate) fn move_user(args: &MoveArgs) -> Done {
     let template = source.template(&args.hash)?;
     let mut client = source.connect()?;
     let hash = source.hash(&mut client, (&args.hash, &template), &args.user)?;
-    let all = backend_ids(&args.host)?;
+    let all = backend_ids(&args.host, || client.hosts())?;
     let Some(&host) = all.first() else {
         return Err(Failure::temporary(format!("{}: no address", args.host)));
     };

@@ -112,6 +112,7 @@ impl World {
                     changed: Wall(0),
                     users: 10,
                     role: None,
+                    is_missing_from_dns: false,
                 };
                 (ip(n), backend)
             })

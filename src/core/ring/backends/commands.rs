@@ -5,6 +5,7 @@ use crate::backends::{BackendError, NewBackend};
 use crate::ring::driver::{Asker, Change, Event, OrderError};
 use crate::ring::tier::TierState;
 use homing_wire::admin::MAX_VHOSTS;
+use homing_wire::dns_name::DnsName;
 use homing_wire::identity::BackendId;
 
 /// Weight of a backend that is added without one.
@@ -14,6 +15,8 @@ const DEFAULT_VHOSTS: u32 = 100;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SetWeight<'a> {
     pub ip: BackendId,
+    /// The name that `ip` stands for. A named backend cannot be added without it.
+    pub name: Option<&'a DnsName>,
     /// The tag of a new backend. A known one must have it.
     pub tag: Option<&'a [u8]>,
     /// `None`: as it is.
@@ -34,8 +37,12 @@ pub(crate) fn set_weight(command: SetWeight<'_>, tier: &mut TierState) -> Result
     if let Some(vhosts) = vhosts.filter(|vhosts| *vhosts > MAX_VHOSTS) {
         return Err(OrderError::TooManyVhosts(vhosts));
     }
+    let name = command.name.map(DnsName::as_str);
     let from = if let Some(backend) = tier.backends().find(ip) {
         let before = backend.vhosts;
+        if name.is_some() && name != backend.name.as_deref() {
+            return Err(OrderError::NameCollision);
+        }
         if tag.is_some_and(|tag| tag != tier.backends().tag_name(backend.tag)) {
             return Err(OrderError::OtherTag(ip));
         }
@@ -45,9 +52,12 @@ pub(crate) fn set_weight(command: SetWeight<'_>, tier: &mut TierState) -> Result
         }
         before
     } else if command.may_add {
+        if ip.is_named() && name.is_none() {
+            return Err(OrderError::ReservedAddress);
+        }
         tier.builder.change_backends().add(NewBackend {
             ip,
-            name: None,
+            name,
             tag: tag.unwrap_or_default(),
             vhosts: vhosts.unwrap_or(DEFAULT_VHOSTS),
         })?;
@@ -70,6 +80,37 @@ pub(crate) fn add_named(new: NewBackend<'_>, tier: &mut TierState) -> Result<(),
         announce_change(new.ip, tier);
     }
     Ok(())
+}
+
+/// Adds the targets of an SRV set, except those that are known or were removed. Like backends of the settings they
+/// have no stamp, so any command about them wins, also one that this director has missed.
+pub(crate) fn discover(names: &[DnsName], tag: &[u8], tier: &mut TierState) {
+    let mut has_added = false;
+    for name in names {
+        let ip = BackendId::of_name(name);
+        if tier.backends().find(ip).is_some() || tier.backends().gone_since(ip).is_some() {
+            continue;
+        }
+        let backends = tier.builder.change_backends();
+        let new = NewBackend {
+            ip,
+            name: Some(name.as_str()),
+            tag,
+            vhosts: DEFAULT_VHOSTS,
+        };
+        if let Err(error) = backends.add(new) {
+            let why = format!("SRV target {name} is not added: {error}");
+            tier.mesh.log(Event::Ignored(why));
+            break;
+        }
+        backends.mark_ordered(ip, tier.mesh.has_neighbour());
+        tier.announce_backend(ip, None, None);
+        has_added = true;
+    }
+    if has_added {
+        tier.mark_stale();
+        tier.sync_for_command();
+    }
 }
 
 /// Takes a backend out of service, or puts it back.

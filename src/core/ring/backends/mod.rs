@@ -212,6 +212,9 @@ impl BackendLines {
             self.stamp(line, false, agreed, tier);
             return Some(Merged::Unchanged);
         }
+        if agreed != SURE && tier.backends().is_rediscovered(line) {
+            return Some(Merged::Older);
+        }
         let weight = match tier.backends().later(line) {
             NewerSide::Ours if by_stamps => return Some(Merged::Older),
             NewerSide::Theirs if by_stamps => SURE,

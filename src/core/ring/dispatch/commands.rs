@@ -3,7 +3,7 @@
 use crate::backends::{BackendError, NewBackend};
 use crate::ring::Ring;
 use crate::ring::backends::Fate;
-use crate::ring::backends::commands::{SetWeight, add_named, set_down, set_weight};
+use crate::ring::backends::commands::{SetWeight, add_named, discover, set_down, set_weight};
 use crate::ring::commands::{Admission, FlushOrder};
 use crate::ring::drains;
 use crate::ring::driver::{
@@ -148,6 +148,7 @@ impl Ring {
             Order::SetBackend { ip, tag, vhosts } | Order::UpdateBackend { ip, tag, vhosts } => {
                 let command = SetWeight {
                     ip: *ip,
+                    name: None,
                     tag: tag.as_deref(),
                     vhosts: *vhosts,
                     may_add: matches!(order, Order::SetBackend { .. }),
@@ -168,6 +169,21 @@ impl Ring {
                     vhosts: *vhosts,
                 };
                 add_named(new, tier)
+            }
+            Order::SetNamed { name, tag, vhosts } => {
+                let command = SetWeight {
+                    ip: BackendId::of_name(name),
+                    name: Some(name),
+                    tag: tag.as_deref(),
+                    vhosts: *vhosts,
+                    may_add: true,
+                    by,
+                };
+                set_weight(command, tier)
+            }
+            Order::Discover { names, tag } => {
+                discover(names, tag, tier);
+                Ok(())
             }
             Order::Up(ip) => set_down(*ip, false, by, tier),
             Order::Down(ip) => set_down(*ip, true, by, tier),

@@ -123,6 +123,7 @@ fn give_weight(
 ) -> Result<(), OrderError> {
     let command = SetWeight {
         ip,
+        name: None,
         tag: None,
         vhosts: Some(vhosts),
         may_add: false,

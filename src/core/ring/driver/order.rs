@@ -10,6 +10,7 @@ use crate::UserHash;
 use crate::backends::BackendError;
 use crate::ip_text::ip_text;
 use homing_wire::admin::MAX_VHOSTS;
+use homing_wire::dns_name::DnsName;
 use homing_wire::identity::BackendId;
 use homing_wire::ring::{MemberId, Task};
 
@@ -35,6 +36,22 @@ pub enum Order {
         tag: Vec<u8>,
         /// Its weight.
         vhosts: u32,
+    },
+    /// [`Order::SetBackend`] for a backend that is known by its DNS name.
+    SetNamed {
+        /// Its name.
+        name: DnsName,
+        /// Tag of a new one; a known one keeps its tag, which must be this one if it is given.
+        tag: Option<Vec<u8>>,
+        /// Weight; `None`: as it is, 100 for a new one.
+        vhosts: Option<u32>,
+    },
+    /// Adds the targets of an SRV set, except those that are known or were removed.
+    Discover {
+        /// The targets.
+        names: Vec<DnsName>,
+        /// Their tag; empty for none.
+        tag: Vec<u8>,
     },
     /// Gives a known backend another weight.
     UpdateBackend {
@@ -83,6 +100,7 @@ impl Order {
             | Order::UpdateBackend { ip, .. }
             | Order::Up(ip)
             | Order::Down(ip) => Some(*ip),
+            Order::SetNamed { name, .. } => Some(BackendId::of_name(name)),
             _ => None,
         }
     }
@@ -115,6 +133,12 @@ pub enum OrderError {
     /// A backend's tag cannot be changed.
     #[error("backend {} has another tag", ip_text(*.0))]
     OtherTag(BackendId),
+    /// An address in the range of named backends' ids cannot be added.
+    #[error("addresses in 100::/64 are reserved: add a named backend as name:HOST")]
+    ReservedAddress,
+    /// Another name has the same id.
+    #[error("another backend's name has the same hash: choose another name")]
+    NameCollision,
     /// The user is being moved.
     #[error("user is being moved: try again later")]
     Moving,

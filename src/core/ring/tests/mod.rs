@@ -16,6 +16,7 @@ use homing_wire::identity::BackendId;
 use homing_wire::ring::HomeQuestion;
 
 mod connections;
+mod discovery;
 mod drains;
 mod everywhere;
 mod floods;

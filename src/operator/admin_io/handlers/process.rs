@@ -1,12 +1,13 @@
-//! Requests about this process: whether its mail listeners are open, and its sandbox.
+//! Requests about this process: whether its mail listeners are open, its sandbox, and the names that it knows.
 
 use super::Handlers;
+use homing_api::names::{ListNames, Names};
 use homing_api::outcome::Outcome;
 use homing_api::requests::{ApiError, Completed, Handle, Handled, Join, Leave};
 use homing_api::sandbox::{Sandbox, SandboxLayer, ShowSandbox};
 use homing_core::ring::Input;
 use homing_director::messages::ring::Message;
-use homing_net::sandbox;
+use homing_net::{known_names, sandbox};
 use homing_wire::admin::{Presence, Reply};
 
 impl Handle<Leave> for Handlers<'_> {
@@ -18,6 +19,13 @@ impl Handle<Leave> for Handlers<'_> {
 impl Handle<Join> for Handlers<'_> {
     fn handle(&self, _: Join) -> Handled<Completed> {
         self.change_listeners(Presence::Join)
+    }
+}
+
+impl Handle<ListNames> for Handlers<'_> {
+    fn handle(&self, _: ListNames) -> Handled<Names> {
+        let names = known_names::all();
+        Ok(Outcome::Reply(Names { names }))
     }
 }
 

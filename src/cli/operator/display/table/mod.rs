@@ -5,6 +5,7 @@
 
 use unicode_width::UnicodeWidthStr;
 
+use homing_net::known_names::with_names;
 use homing_wire::escape::escape_controls;
 
 /// Blanks between columns.
@@ -256,7 +257,8 @@ const NOTHING: &str = "-";
 fn shown(cell: String) -> String {
     match cell.as_str() {
         "" => NOTHING.to_owned(),
-        _ => safe(&cell),
+        // The width is that of the name.
+        _ => safe(&with_names(&cell)),
     }
 }
 

@@ -7,6 +7,8 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use nix::sys::signal::SigSet;
 use nix::unistd::setsid;
 
+use homing_net::known_names;
+use homing_wire::admin::Host;
 use homing_wire::identity::BackendId;
 
 /// Runs the command after a line on standard input. Without one, as when `migrate` is killed, nothing is run.
@@ -26,20 +28,34 @@ pub(super) struct CopyCommand(Child);
 
 impl CopyCommand {
     /// The command waits for [`CopyCommand::release`]. Names reach it only through its environment.
+    /// `hosts` has the present addresses of named backends.
     pub(super) fn prepare(
         text: &str,
         user: &str,
         new_tag: &str,
         route: &Route,
+        hosts: &[Host],
     ) -> io::Result<CopyCommand> {
+        let [old, new] = [route.old_backend, route.new_backend].map(|backend| {
+            let listed = hosts.iter().find(|host| host.ip == backend);
+            known_names::for_script(backend, listed.and_then(|host| host.locator))
+        });
         let mut command = Command::new("sh");
         command
             .args(["-c", GATE, text])
             .env("HOMING_USER", user)
             .env("HOMING_OLD_TAG", &route.old_tag)
             .env("HOMING_NEW_TAG", new_tag)
-            .env("HOMING_OLD_BACKEND", route.old_backend.to_string())
-            .env("HOMING_NEW_BACKEND", route.new_backend.to_string())
+            .env("HOMING_OLD_BACKEND", old.address)
+            .env(
+                "HOMING_OLD_BACKEND_NAME",
+                old.name.map(String::from).unwrap_or_default(),
+            )
+            .env("HOMING_NEW_BACKEND", new.address)
+            .env(
+                "HOMING_NEW_BACKEND_NAME",
+                new.name.map(String::from).unwrap_or_default(),
+            )
             .stdin(Stdio::piped())
             // Standard output is for results.
             .stdout(io::stderr());

@@ -285,7 +285,11 @@ impl Job {
             old_backend: backend(placement.backend, Some(tag))?,
             new_backend: backend(placement.target, None)?,
         };
-        let command = CopyCommand::prepare(shared.command, &self.user, &self.tag, &route)
+        let hosts = match route.old_backend.is_named() || route.new_backend.is_named() {
+            true => shared.link.hosts()?,
+            false => Vec::new(),
+        };
+        let command = CopyCommand::prepare(shared.command, &self.user, &self.tag, &route, &hosts)
             .map_err(|error| self.give_up(&format!("sh cannot be started: {error}")))?;
         let note = Note::new(tag, &self.tag, command.session());
         let change = (self.own_reason(), Some(note.to_string()));

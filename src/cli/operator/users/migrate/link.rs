@@ -6,6 +6,7 @@ use crate::operator::connection::source::AdminOptions;
 use crate::operator::failure::Failure;
 use homing_api::homes::{ChangeSuspension, HomesReport, RingHomes};
 use homing_api::requests::{ApiError, TypedRequest};
+use homing_wire::admin::Host;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum LinkError {
@@ -29,11 +30,24 @@ impl<'a> ReconnectingClient<'a> {
     }
 
     fn call<R: TypedRequest>(&mut self, request: R) -> Result<R::Reply, LinkError> {
+        self.ask(|client| client.call(request))?
+            .map_err(LinkError::Refused)
+    }
+
+    /// The backends.
+    pub(super) fn hosts(&mut self) -> Result<Vec<Host>, LinkError> {
+        self.ask(Client::hosts)
+    }
+
+    fn ask<T>(
+        &mut self,
+        question: impl FnOnce(&mut Client) -> Result<T, Failure>,
+    ) -> Result<T, LinkError> {
         let client = self.client.take().map_or_else(|| connect(self.common), Ok);
         let mut client = client.map_err(LinkError::Lost)?;
-        let reply = client.call(request).map_err(LinkError::Lost)?;
+        let reply = question(&mut client).map_err(LinkError::Lost)?;
         self.client = Some(client);
-        reply.map_err(LinkError::Refused)
+        Ok(reply)
     }
 
     /// Asks all directors. Each reads its map file again if that has changed.

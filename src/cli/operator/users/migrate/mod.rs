@@ -48,7 +48,8 @@ pub(crate) struct MigrateArgs {
     #[command(flatten)]
     common: AdminOptions,
     /// Shell command that copies one user's mail, and then changes the map. Its environment has HOMING_USER,
-    /// HOMING_OLD_TAG, HOMING_NEW_TAG, HOMING_OLD_BACKEND and HOMING_NEW_BACKEND.
+    /// HOMING_OLD_TAG, HOMING_NEW_TAG, HOMING_OLD_BACKEND and HOMING_NEW_BACKEND. Named backends also give
+    /// HOMING_OLD_BACKEND_NAME and HOMING_NEW_BACKEND_NAME.
     #[arg(long, value_name = "COMMAND")]
     run: String,
     /// Migrate the users of this file, one on each line; - is standard input. A second column overrides TAG.

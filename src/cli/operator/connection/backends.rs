@@ -1,0 +1,74 @@
+//! Which backends an operator means by the argument of a command.
+
+use super::client::Client;
+use super::place::addresses;
+use crate::operator::failure::Failure;
+use homing_net::known_names;
+use homing_wire::admin::{Command, Host, RemovedHost};
+use homing_wire::dns_name::DnsName;
+use homing_wire::identity::BackendId;
+use homing_wire::name_text::prefixed_name;
+
+/// What it means that a director does not know a backend.
+pub(crate) const UNKNOWN: &str = "doesn't exist: `homing status` shows the backends";
+
+/// The named backend, or else one backend for each address of `host`. `hosts` is not asked for an address.
+///
+/// A name that the director lacks is not sent to it: its log could show only the id.
+pub(crate) fn backend_ids(
+    host: &str,
+    hosts: impl FnOnce() -> Result<Vec<Host>, Failure>,
+) -> Result<Vec<BackendId>, Failure> {
+    let explicit = explicit_name(host)?;
+    let Some(name) = explicit.clone().or_else(|| host.parse().ok()) else {
+        return ids_of(host, None);
+    };
+    let id = BackendId::of_name(&name);
+    if hosts()?.iter().any(|listed| listed.ip == id) {
+        Ok(vec![id])
+    } else if explicit.is_some() {
+        Err(Failure::not_found(format!("{name}: {UNKNOWN}")))
+    } else {
+        ids_of(host, None)
+    }
+}
+
+/// The backend of `name`, or else one for each address of `host`.
+pub(crate) fn ids_of(host: &str, name: Option<&DnsName>) -> Result<Vec<BackendId>, Failure> {
+    match name {
+        Some(name) => Ok(vec![BackendId::of_name(name)]),
+        None => Ok(addresses(host)?.into_iter().map(BackendId::new).collect()),
+    }
+}
+
+/// The named backend that `homing add HOST` means. A removed one counts too: it must not return under its address.
+pub(crate) fn name_to_add(host: &str, client: &mut Client) -> Result<Option<DnsName>, Failure> {
+    if let Some(name) = explicit_name(host)? {
+        known_names::learn(&name);
+        return Ok(Some(name));
+    }
+    let Ok(name) = host.parse() else {
+        return Ok(None);
+    };
+    let id = BackendId::of_name(&name);
+    if client.hosts()?.iter().any(|listed| listed.ip == id) {
+        return Ok(Some(name));
+    }
+    let removed = client.rows::<RemovedHost>(&Command::HostListRemoved)?;
+    let was_removed = removed.iter().any(|removed| removed.ip == id);
+    Ok(was_removed.then_some(name))
+}
+
+/// The name in `name:HOST`. `None`: the text lacks the prefix.
+fn explicit_name(host: &str) -> Result<Option<DnsName>, Failure> {
+    let invalid = |why: &str| Failure::usage(format!("invalid host '{host}': {why}"));
+    if host.starts_with("srv:") {
+        return Err(invalid(
+            "srv: is for director_mail_servers. Name one backend",
+        ));
+    }
+    // `addresses` says where a tag belongs.
+    let name = prefixed_name(host).filter(|_| !host.contains('@'));
+    name.transpose()
+        .map_err(|error| invalid(&error.to_string()))
+}

@@ -1,0 +1,98 @@
+use super::*;
+
+fn name(text: &str) -> DnsName {
+    text.parse().unwrap()
+}
+
+fn id(text: &str) -> BackendId {
+    BackendId::of_name(&name(text))
+}
+
+fn at(millis: u64) -> Mono {
+    Mono(0) + Duration::from_millis(millis)
+}
+
+fn list(named: &[&str]) -> BackendList {
+    BackendList {
+        is_synced: true,
+        named: named.iter().copied().map(name).collect(),
+        removed: BTreeSet::new(),
+    }
+}
+
+fn with_service(list: BackendList) -> BackendLookups {
+    let mut lookups = BackendLookups::default();
+    lookups.add_service(name("_imap.test"), b"east".to_vec());
+    lookups.follow(list);
+    lookups
+}
+
+/// Gives the SRV set these targets. Returns those that the ring is asked to add.
+fn answer(lookups: &mut BackendLookups, targets: &[&str]) -> Vec<String> {
+    let found = Found::Targets(targets.iter().copied().map(name).collect());
+    lookups.ended(
+        &Query::Targets(name("_imap.test")),
+        Ok::<_, &str>(found),
+        at(0),
+    );
+    let added = |step| match step {
+        Step::Ask(Request::Order(Order::Discover { names, tag })) => {
+            assert_eq!(tag, b"east");
+            names
+        }
+        Step::Ask(other) => panic!("{other:?}"),
+        Step::Say(..) | Step::SayOfBackend(..) => Vec::new(),
+    };
+    let steps = lookups.take_steps().into_iter();
+    steps.flat_map(added).map(String::from).collect()
+}
+
+#[test]
+fn a_name_is_looked_up_at_intervals_and_sooner_after_a_failed_connection() {
+    let mut lookups = BackendLookups::default();
+    lookups.follow(list(&["a"]));
+    let query = lookups.begin(at(0)).unwrap();
+    assert_eq!(lookups.begin(at(9000)), None, "it is still running");
+    lookups.ended(&query, Err("timeout"), at(9000));
+    assert_eq!(lookups.begin(at(10_999)), None);
+    assert_eq!(lookups.begin(at(11_000)).as_ref(), Some(&query));
+    lookups.ended(&query, Err("timeout"), at(11_000));
+    lookups.connections_failed(&[id("a")].into());
+    assert_eq!(lookups.begin(at(11_499)), None);
+    assert_eq!(lookups.begin(at(11_500)), Some(query));
+    assert_eq!(lookups.take_steps().len(), 1, "one line for both failures");
+}
+
+#[test]
+fn only_new_targets_are_added_and_only_in_a_synced_ring() {
+    let mut known = list(&["a"]);
+    known.removed.insert(id("b"));
+    let mut lookups = with_service(known.clone());
+    assert_eq!(answer(&mut lookups, &["a", "b", "c"]), ["c"]);
+    assert!(answer(&mut lookups, &[]).is_empty());
+    known.is_synced = false;
+    lookups.follow(known);
+    assert!(answer(&mut lookups, &["c"]).is_empty());
+}
+
+#[test]
+fn targets_do_not_fill_the_list() {
+    let many = Vec::from_iter((1..MAX_NAMED).map(|number| format!("old-{number}")));
+    let mut lookups = with_service(list(&Vec::from_iter(many.iter().map(String::as_str))));
+    assert_eq!(answer(&mut lookups, &["a", "b"]), ["a"]);
+}
+
+#[test]
+fn only_an_answer_says_that_a_backend_is_missing() {
+    let mut lookups = with_service(list(&["a", "b", "c"]));
+    answer(&mut lookups, &["a", "b"]);
+    let query = Query::Addresses(name("c"));
+    lookups.ended(&query, Err("timeout"), at(0));
+    assert_eq!(lookups.missing(), [].into());
+    answer(&mut lookups, &["a"]);
+    assert_eq!(lookups.missing(), [id("b")].into());
+    answer(&mut lookups, &["a", "b"]);
+    lookups.ended(&query, Ok::<_, &str>(Found::Addresses(Vec::new())), at(0));
+    lookups.ended(&query, Err("timeout"), at(0));
+    assert_eq!(lookups.missing(), [id("c")].into());
+}
