@@ -2,5 +2,6 @@
 
 mod backend_rig;
 mod backends;
+mod locators;
 mod members;
 mod tier;
