@@ -29,7 +29,7 @@ fn no_login_fails_while_dovecot_24_restarts() {
 
 fn restart(case: Case) {
     let site = Site::new();
-    let user = |number| User::proxied(&format!("user{number}"));
+    let user = |number| User::proxied(format!("user{number}"));
     let spec = TierSpec::new(case, (0..USERS).map(user).collect());
     let no_relay = SocketAddr::from((site.address(9), 1));
     let mut backend = start_backend(&site, &spec, 0, backend_ports(&spec), no_relay);
