@@ -1,4 +1,4 @@
-//! A director that is known by its DNS name, as operators write it and as the next process is told of it.
+//! A director that is known by its DNS name, as operators write it and as it is stored for the next process.
 
 use std::fmt::{self, Write};
 use std::net::IpAddr;

@@ -86,7 +86,7 @@ fn a_proxy_at_a_new_address_has_its_place_and_its_health_vote_again() {
     let with_check = |_, site: Site| {
         site.set("director_mail_servers", "\"10.88.0.2 10.88.0.3\"")
             .set("health_quorum", "3")
-            // Only failed connections cause lookups.
+            // No lookup comes from the interval.
             .set("resolve_interval", "0")
             .append(
                 "[[health_check]]\nprotocol = \"tcp\"\nport = 143\ninterval = \"1 s\"\nfall = 1\n",
@@ -383,15 +383,15 @@ fn the_log_names_programs_that_cannot_be_in_the_ring() {
     for pod in [&named, &listing_us] {
         pod.wait_log("one director_servers has name: entries, and the other one has addresses");
     }
-    let refusal = listing_us.command("ring add name:proxy-1.example.org");
+    drop(listing_us);
+    let not_listing_us = by_address("\"10.88.0.12\"");
+    named.wait_log("or it is Dovecot's director or a Homing that lists addresses");
+    let refusal = not_listing_us.command("ring add name:proxy-1.example.org");
     let said = String::from_utf8_lossy(&refusal.stderr);
     assert!(
         !refusal.status.success() && said.contains("known by address"),
         "{said}"
     );
-    drop(listing_us);
-    let _not_listing_us = by_address("\"10.88.0.12\"");
-    named.wait_log("or it is Dovecot's director or a Homing that lists addresses");
 }
 
 #[test]

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use homing_kit::authority::{Authority, expired, only_for_servers, write};
+use rustls::pki_types::ServerName;
 
 use super::*;
 use homing_core::Wall;
@@ -306,7 +307,7 @@ fn a_dialler_without_certificate_is_refused() {
     pair.wire[1].clear();
     pair.wire[1].extend_from_slice(START_TLS);
     client.take(&mut pair.wire[1]);
-    pair.ends[0] = RingTransport::Tls(client);
+    pair.ends[0] = RingTransport::Tls(client, Arc::clone(&acceptor));
     pair.wire[0].clear();
     // Its end of the handshake does not look for the line.
     let mut opened = Opened::default();

@@ -216,6 +216,7 @@ impl Worker {
             let (minor, me) = Line::parse_hello(line).map_err(wrong)?;
             self.check_identity(me, conn)?;
             conn.from = Some(me);
+            self.setup.member_names.look_up(me);
             let hello = Line::Hello { minor, me };
             self.health.heard(me, &hello, self.now);
             return Ok(());

@@ -15,6 +15,8 @@ const MAX_REQUESTS: usize = 256;
 pub(super) enum Request {
     /// A connection to a member at this address has failed or ended.
     Failed(MemberId, IpAddr),
+    /// A member may have a new address.
+    LookUp(MemberId),
     /// The ring's list is another one.
     ListChanged,
 }
@@ -43,6 +45,14 @@ impl MemberNames {
     pub fn connection_failed(&self, member: MemberId, address: IpAddr) {
         if member.is_named() {
             let _ = self.sender.try_send(Request::Failed(member, address));
+        }
+    }
+
+    /// A member is dialled, or has connected as after a restart. Its name is looked up again, if it has one. A host that
+    /// has vanished ends no connection, so a failure would take seconds to show.
+    pub fn look_up(&self, member: MemberId) {
+        if member.is_named() {
+            let _ = self.sender.try_send(Request::LookUp(member));
         }
     }
 

@@ -119,18 +119,27 @@ impl Worker {
         self.records
             .retain(|member, _| view.member_names.contains_key(member));
         for (&member, name) in &view.member_names {
-            let record = self.records.entry(member).or_insert_with(|| {
+            self.records.entry(member).or_insert_with(|| {
                 known_names::learn(name);
                 Record::new(name.clone(), member == view.me, view.host_of(member))
             });
-            // Also for a member that was removed and added again between two turns.
-            if let Some(address) = record.address()
-                && view.host_of(member) != Some(address)
-            {
-                let locator = SocketAddr::new(address, member.released_form().port());
-                self.ring
-                    .send(Message::Input(Input::Located(member, locator)));
-            }
+        }
+        let others = self.records.keys().filter(|member| **member != view.me);
+        others.for_each(|&member| self.tell_ring(member, view));
+        // Last, since the ring begins to dial then.
+        if !self.records.values().any(Record::is_unknown) {
+            self.tell_ring(view.me, view);
+        }
+    }
+
+    /// Gives the ring a member's address, unless it has that.
+    fn tell_ring(&self, member: MemberId, view: &RingView) {
+        if let Some(address) = self.records.get(&member).and_then(Record::address)
+            && view.host_of(member) != Some(address)
+        {
+            let locator = SocketAddr::new(address, member.released_form().port());
+            self.ring
+                .send(Message::Input(Input::Located(member, locator)));
         }
     }
 
@@ -165,10 +174,16 @@ impl Worker {
     }
 
     fn note(&mut self, request: Request) {
-        if let Request::Failed(member, address) = request
-            && let Some(record) = self.records.get_mut(&member)
-        {
-            record.connection_failed(address);
+        match request {
+            Request::Failed(member, address) => {
+                let entry = self.records.entry(member);
+                entry.and_modify(|record| record.connection_failed(address));
+            }
+            Request::LookUp(member) => {
+                self.records.entry(member).and_modify(Record::want_lookup);
+            }
+            // Each turn reads the list.
+            Request::ListChanged => {}
         }
     }
 

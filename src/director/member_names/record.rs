@@ -26,7 +26,7 @@ pub(super) struct Record {
     is_running: bool,
     /// The last lookup has given no address.
     is_missing: bool,
-    /// A connection has failed since the last lookup began.
+    /// A lookup was asked for since the last one began.
     is_wanted: bool,
     /// A connection to `address` has failed, so the next one of the name gets its turn.
     has_failed: bool,
@@ -66,6 +66,15 @@ impl Record {
 
     pub fn is_in_dns(&self) -> bool {
         self.address.is_some() && !self.is_missing
+    }
+
+    /// Whether its first lookup is still to come, and there is no saved address.
+    pub fn is_unknown(&self) -> bool {
+        self.address.is_none() && !self.is_missing
+    }
+
+    pub fn want_lookup(&mut self) {
+        self.is_wanted = true;
     }
 
     pub fn connection_failed(&mut self, address: IpAddr) {

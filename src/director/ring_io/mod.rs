@@ -539,6 +539,7 @@ impl<M: Machine> RingIo<M> {
 
     fn dial(&mut self, id: ConnId, director: MemberId, to: SocketAddr) {
         let until = clock::mono().after(DIAL_LIMIT);
+        self.member_names.look_up(director);
         let dialled = match director.is_named() && to == director.default_locator() {
             true => Err(io::Error::other("its name has no address yet")),
             false => socket(self.own, to).and_then(|fd| self.io.dial(fd, to, until, owner(id))),

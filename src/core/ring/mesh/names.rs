@@ -80,7 +80,7 @@ impl Mesh {
         }
     }
 
-    /// The time for which a start looks for the others begins anew.
+    /// The time for which a start looks for the others begins again.
     pub fn prolong_grace(&mut self) {
         if !self.standing.is_handshaked() {
             self.members.begin_grace(self.now.mono);
@@ -116,7 +116,7 @@ impl Mesh {
         }
     }
 
-    /// ME outside of TLS. It proves nothing, but shows a stale address before the other side has heard of us.
+    /// ME outside of TLS. It proves nothing, but shows a stale address before the other side knows who dials.
     pub(super) fn me_before_proof(&mut self, id: ConnId, who: MemberId) {
         let me = self.me();
         let Some(peer) = self.connections.get_mut(id) else {

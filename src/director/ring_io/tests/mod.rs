@@ -124,6 +124,11 @@ impl Machine for Script {
             }
             Input::Leave => Recorded::Left,
             Input::Secured(_)
+            | Input::Proven(..)
+            | Input::TlsFailed { .. }
+            | Input::Located(..)
+            | Input::NamesIncomplete
+            | Input::MemberName(_)
             | Input::Stalled(_)
             | Input::Suspended(_)
             | Input::Hurry
@@ -322,7 +327,7 @@ fn dialling_succeeds_fails_and_cannot_begin() {
     assert!(!rig.turn(30), "it is not watched for room any more");
     rig.output(Output::Dial(ConnId(2), nowhere, nowhere.default_locator()));
     rig.until_recorded(&Recorded::DialFailed(ConnId(2)));
-    rig.io.own = "192.0.2.1".parse().unwrap();
+    rig.io.own = "192.0.2.1".parse().ok();
     rig.output(Output::Dial(ConnId(3), there, there.default_locator()));
     assert!(rig.has_recorded(&Recorded::DialFailed(ConnId(3))));
     assert_eq!(rig.io.conns.len(), 1);
