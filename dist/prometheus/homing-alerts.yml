@@ -78,6 +78,20 @@ groups:
         annotations:
           summary: "Director {{ $labels.instance }} reaches none of the others"
           description: "Users that log in on both sides may get sessions on two backends."
+      - alert: HomingRingSplit
+        expr: homing_ring_directors_missing > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Director {{ $labels.instance }} does not reach {{ $value }} directors of its list"
+          description: "They are down, or serve in a ring of their own. homing status names them."
+      - alert: HomingRingRefused
+        expr: homing_ring_directors_refusing > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Director {{ $labels.instance }} and {{ $value }} others refuse each other"
+          description: "homing status names them. Check the ring's secret or certificates, and the list of directors."
       - alert: HomingDoublePlacement
         expr: increase(homing_double_placements_total[10m]) > 0
         labels: {severity: warning}

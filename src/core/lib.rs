@@ -31,6 +31,7 @@
 //! | [`failures`] | which logins have failed, and why |
 //! | [`times`] | how long the last checks and logins took |
 //! | [`availability`] | whether everybody can log in |
+//! | [`split`] | which directors this one does not reach, and when that is logged |
 //! | [`stats`] | what serving cores count |
 //! | [`kick_cause`] | why the ring ends a session |
 //! | [`backend_lookups`] | when named backends and SRV sets are looked up |
@@ -66,6 +67,7 @@ pub mod ring;
 pub mod sessions;
 pub mod snapshot;
 pub mod snapshot_builder;
+pub mod split;
 pub mod state;
 pub mod stats;
 pub mod suspension;

@@ -26,6 +26,8 @@ pub struct Permit(AtomicU64);
 /// The lowest bit says [`Lapse::Fence`].
 const FENCE: u64 = 1;
 const FOREVER: u64 = !FENCE;
+/// A lease that has long expired, at a time that no real one has.
+const EXCLUDED: u64 = 2 | FENCE;
 
 impl Default for Permit {
     fn default() -> Permit {
@@ -38,6 +40,16 @@ impl Permit {
     pub fn set(&self, until: u64, then: Lapse) {
         let fence = u64::from(then == Lapse::Fence);
         self.0.store(until & !FENCE | fence, Ordering::Release);
+    }
+
+    /// A majority refuses this proxy. Mail threads do as under [`Lapse::Fence`].
+    pub fn exclude(&self) {
+        self.0.store(EXCLUDED, Ordering::Release);
+    }
+
+    /// Whether [`Permit::exclude`] has come last.
+    pub fn is_excluded(&self) -> bool {
+        self.0.load(Ordering::Relaxed) == EXCLUDED
     }
 
     /// What applies now; `None`: the permit is valid.

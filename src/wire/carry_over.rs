@@ -79,6 +79,8 @@ names! {
     Vec<GracefulCommand>: "graceful commands",
     Vec<WaitingCommand>: "waiting commands",
     RingKnowledge: "ring",
+    crate::ring::SavedVotes: "votes",
+    VoteHolder: "vote holder",
     OperatorConnection: "operator",
     Vec<TicketSecret<'_>>: "ticket secrets",
     OwnCertificate<'_>: "self-signed certificate",
@@ -287,6 +289,20 @@ pub struct RingKnowledge {
     pub leftovers_until: u64,
     /// A proxy of the ring serves deliveries or commands, so planned moves must ask first.
     pub has_tasks: bool,
+}
+
+/// The process that has written a file of [`SavedVotes`](crate::ring::SavedVotes). By it the next one finds out whether
+/// the writer has ended.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VoteHolder {
+    /// The kernel's `boot_id`. Empty: it is not known.
+    pub boot: String,
+    /// The device of the file that the process keeps locked.
+    pub device: u64,
+    /// The inode of that file. A copy of the directory has another one.
+    pub inode: u64,
+    /// The process has left the ring for good.
+    pub has_ended: bool,
 }
 
 /// The leases whose holders may still write to a backend. Times are monotonic nanoseconds.

@@ -1004,6 +1004,26 @@ tests:
         eval_time: 20m
         exp_samples:
           - {labels: '{alertname="HomingFenced"}', value: 1}
+  - name: HomingRingSplit
+    interval: 1m
+    input_series:
+      - {series: 'homing_ring_directors_missing{job="homing",instance="d1:8080"}', values: '1x60'}
+      - {series: 'homing_ring_directors_missing{job="homing",instance="d2:8080"}', values: '0x18 1 1'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate='firing', alertname='HomingRingSplit'})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="HomingRingSplit"}', value: 1}
+  - name: HomingRingRefused
+    interval: 1m
+    input_series:
+      - {series: 'homing_ring_directors_refusing{job="homing",instance="d1:8080"}', values: '1x60'}
+      - {series: 'homing_ring_directors_refusing{job="homing",instance="d2:8080"}', values: '0x18 1 1'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate='firing', alertname='HomingRingRefused'})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="HomingRingRefused"}', value: 1}
   - name: HomingFencingVoid
     interval: 1m
     input_series:

@@ -4,4 +4,5 @@ mod backend_rig;
 mod backends;
 mod locators;
 mod members;
+mod splits;
 mod tier;

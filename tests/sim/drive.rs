@@ -27,6 +27,9 @@ impl World {
     pub fn boot_with(&mut self, n: usize, prepare: impl FnOnce(&mut Process)) {
         let me = self.nodes[n].id;
         let mut others: Vec<MemberId> = self.nodes.iter().map(|node| node.id).collect();
+        if let Some(pod) = &self.nodes[n].pod {
+            others.clone_from(&pod.list);
+        }
         others.retain(|id| *id != me);
         others.sort();
         others.dedup();
@@ -44,6 +47,9 @@ impl World {
         let mut process = Process::new(&options, me, &others, disk, clocks);
         if let Some(memory) = memory {
             memory.recall(&mut process, clocks.wall);
+        }
+        if let Some(pod) = &mut node.pod {
+            World::recall_pod(pod, me, self.more.next(), &mut process);
         }
         prepare(&mut process);
         node.process = Some(process);
@@ -80,6 +86,7 @@ impl World {
             self.forced.insert(ip, self.now);
         }
         self.follow_lease(n);
+        self.follow_pod(n);
         let users = self.end_lookups(n);
         self.settle(n);
         for user in users {
@@ -129,10 +136,10 @@ impl World {
     pub fn act(&mut self, n: usize, output: Output) {
         let at = self.nodes[n].at(n);
         match output {
-            Output::Dial(conn, to, _) => {
+            Output::Dial(conn, to, locator) => {
                 say!(self, "[{n}] dials {to:?} as {conn:?}");
                 self.dialled = self.now;
-                self.dial(n, conn, to);
+                self.dial(n, conn, MemberId::new(locator.ip(), locator.port()));
             }
             Output::Close(conn, rest) => {
                 say!(self, "[{n}] closes {conn:?} with {}", rest.escape_ascii());
@@ -144,6 +151,7 @@ impl World {
             Output::Query(event) => {
                 self.fail("L4 silence", format!("[{n}] nobody asked: {event:?}"))
             }
+            Output::SaveVotes(serial, votes) => self.begin_saving_votes(at, serial, votes),
             Output::Kick(kick) => self.begin_kick(n, kick),
             Output::AbortKick(key) => {
                 if let Some(process) = self.nodes[n].process.as_mut() {
@@ -274,8 +282,9 @@ impl World {
         let Some(process) = self.nodes[n].process.as_mut() else {
             return;
         };
-        // A timer that was replaced would set another one for ever. With fencing too many are replaced for that.
-        if self.options.fencing && process.tick_at.is_none_or(|at| at > self.now) {
+        // A timer that was replaced would set another one for ever. With roll calls too many are replaced for that.
+        let replaces_many = self.options.fencing || self.options.named;
+        if replaces_many && process.tick_at.is_none_or(|at| at > self.now) {
             return;
         }
         process.tick_at = None;

@@ -93,7 +93,7 @@ impl World {
     pub fn may_relay(&self, n: usize) -> bool {
         let process = self.nodes[n].process.as_ref();
         match process.map(|process| process.ring.permission()) {
-            None => false,
+            None | Some(Permission::Excluded) => false,
             Some(Permission::Always) => true,
             Some(Permission::Watched { is_paused, .. }) => !is_paused,
             Some(Permission::Leased(_)) => self.now < self.lease_end(n),

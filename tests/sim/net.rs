@@ -56,8 +56,11 @@ pub struct SimConnection {
 }
 
 impl World {
-    /// The process that listens as this director: the one started last.
+    /// The process that listens as this director: the one started last. In a ring of names `id` is a pod's address.
     pub fn listener(&self, id: MemberId) -> Option<usize> {
+        if self.options.named {
+            return self.pod_at(id.default_locator().ip());
+        }
         (0..self.nodes.len())
             .filter(|&n| self.nodes[n].id == id)
             .max_by_key(|&n| (self.nodes[n].process.is_some(), self.nodes[n].booted_at, n))
@@ -190,7 +193,7 @@ impl World {
 
     /// Whether a director or a backend is known by its name.
     fn has_names(&self) -> bool {
-        self.options.has_pods
+        self.options.has_pods || self.options.named
     }
 
     /// A ring of addresses uses nothing of [`HOMING_NAMES`]. Its directors announce the level before, so the recorded

@@ -46,6 +46,8 @@ pub struct Node {
     /// What the next process finds on the disk.
     pub memory: Option<Memory>,
     pub records_file: Option<Vec<u8>>,
+    /// In a ring of names, once a process has been started here.
+    pub pod: Option<crate::named_ring::ProxyPod>,
 }
 
 pub struct Process {
@@ -276,6 +278,7 @@ impl Node {
             skew,
             memory: None,
             records_file: None,
+            pod: None,
         }
     }
 

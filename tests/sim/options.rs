@@ -129,6 +129,8 @@ pub struct Options {
     pub has_standby: bool,
     /// The backends are pods, which are known by their names.
     pub has_pods: bool,
+    /// The directors are pods that are known by name.
+    pub named: bool,
 }
 
 impl Options {
@@ -194,6 +196,7 @@ impl Options {
             late_kicks: 0,
             has_standby: false,
             has_pods: false,
+            named: false,
         }
     }
 

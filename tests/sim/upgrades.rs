@@ -98,6 +98,7 @@ impl World {
         let permission = old.ring.permission();
         let lease_end = old.lease_end;
         let deliveries = old.table.deliveries.take();
+        let votes = old.ring.saved_votes();
         let mut knowledge = old.ring.bequeath();
         if inheritance == Inheritance::WithoutGrants {
             knowledge.grants.leases.clear();
@@ -109,6 +110,9 @@ impl World {
             new.table.deliveries = deliveries;
             new.ring.recall_drains(&drains);
             new.ring.inherit_locators(&locators, &mut new.table);
+            if let Some(votes) = votes {
+                new.ring.recall_votes(votes);
+            }
             new.ring.inherit_commands(commands, false);
             if let Permission::Leased(until) = permission {
                 new.ring.inherit_lease(until.unwrap_or_default());

@@ -75,6 +75,8 @@ pub enum Event {
     Ends(LinkId, usize),
     /// These are on the disk.
     RecordsWritten(At, Arc<Records>),
+    /// These votes, with their serial, are on the disk.
+    VotesWritten(At, u64, Box<homing_wire::ring::SavedVotes>),
     /// The proxy's sessions at this backend have ended.
     BackendLeft(At, BackendId, u64),
     Login,
@@ -167,6 +169,8 @@ pub struct World {
     pub next_link: LinkId,
     /// From, to: nothing gets through.
     pub blocked: BTreeSet<(usize, usize)>,
+    /// Where the names of directors lead now.
+    pub dns: BTreeMap<MemberId, IpAddr>,
     pub users: Vec<User>,
     pub sessions: BTreeMap<u64, Session>,
     pub next_session: u64,
@@ -255,6 +259,7 @@ impl World {
             links: BTreeMap::new(),
             next_link: 0,
             blocked: BTreeSet::new(),
+            dns: BTreeMap::new(),
             users: Vec::new(),
             sessions: BTreeMap::new(),
             next_session: 0,
@@ -312,7 +317,9 @@ impl World {
         for (n, id) in ids.iter().enumerate() {
             self.add_node(*id);
             let when = self.rng.below(3 * SECOND);
-            self.at(when, Event::Boot(n));
+            if !self.options.named {
+                self.at(when, Event::Boot(n));
+            }
         }
         // Where a second process of some identity is started.
         let twin = self.rng.index(ids.len());
@@ -485,6 +492,7 @@ impl World {
             Event::Written(id, side) => self.written(id, side),
             Event::Ends(id, side) => self.ends(id, side),
             Event::RecordsWritten(at, records) => self.records_written(at.node, &records),
+            Event::VotesWritten(at, serial, votes) => self.votes_written(at.node, serial, *votes),
             Event::BackendLeft(at, backend, serial) => self.backend_left(at.node, backend, serial),
             Event::Login => self.somebody_logs_in(),
             Event::Return(user) => self.user_logs_in(user),
@@ -542,6 +550,7 @@ fn process_of(event: &Event) -> Option<At> {
         | Event::Kick(at, _, _)
         | Event::Flushed(at, _, _, _)
         | Event::RecordsWritten(at, _)
+        | Event::VotesWritten(at, ..)
         | Event::BackendLeft(at, ..)
         | Event::Syn(at, ..)
         | Event::Failed(at, _) => Some(*at),

@@ -29,6 +29,10 @@ pub struct Logins {
     pub directors_heard: u32,
     /// Those that are not.
     pub directors_missing: Vec<String>,
+    /// Those that answer, and reject this one or cannot be authenticated.
+    pub directors_refusing: Vec<String>,
+    /// An authenticated majority refuses this named director, so it serves no clients.
+    pub excluded: bool,
     /// Other directors whose proxies refuse clients after `homing leave`.
     pub proxies_left: Vec<String>,
     /// The answer is `partly` only because proxies have left.
@@ -151,6 +155,7 @@ impl Logins {
         let planned = usize::from(facts.has_left) + usize::from(!facts.ring.absent.is_empty());
         let is_fault = |it: &&Objection| it.everybody != CanLogIn::Yes;
         let faults = availability.objections.iter().filter(is_fault).count();
+        let refusing = facts.ring.split.rejections.keys();
         Logins {
             only_maintenance: availability.everybody == CanLogIn::Partly && faults == planned,
             everybody: availability.everybody.word(),
@@ -161,6 +166,8 @@ impl Logins {
             directors: facts.ring.directors,
             directors_heard: facts.ring.directors.saturating_sub(missing),
             directors_missing: facts.ring.missing.clone(),
+            directors_refusing: refusing.map(|id| id.released_form().to_string()).collect(),
+            excluded: facts.ring.split.is_excluded,
             proxies_left: facts.ring.absent.clone(),
             votes_missing: facts.no_quorum.map_or(0, |it| it.needed - it.votes),
             fencing: facts.ring.fencing.as_ref().map(Fencing::of),

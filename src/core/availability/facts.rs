@@ -66,7 +66,7 @@ impl Ring {
             .chain(silent)
             .filter(|id| !is_heard(id))
             .collect();
-        missing.extend(&view.skipped);
+        missing.extend(view.skipped.union(&view.split.unreached));
         let absent = view.absent.intersection(&view.directors);
         let absent = absent.filter(|id| **id != view.me);
         let name = |id: &MemberId| id.released_form().to_string();
@@ -82,6 +82,8 @@ impl Ring {
                 .fencing
                 .clone()
                 .map(|status| while_ring_closes(status, heard)),
+            split: view.split.clone(),
+            vote_obstacle: view.vote_obstacle,
             overdue_moves: view.overdue_moves,
             ..own
         }
@@ -174,6 +176,8 @@ mod tests {
         let view = RingView {
             tunnel: None,
             fencing: None,
+            split: Default::default(),
+            vote_obstacle: None,
             overdue_moves: 0,
             other_standbys: None,
             me: id(1),

@@ -7,6 +7,7 @@ mod homes;
 mod locators;
 mod logins;
 mod pairs;
+mod split;
 mod state_file;
 mod tier;
 mod unfenced;
@@ -14,7 +15,8 @@ mod unreachable;
 
 use std::fmt;
 
-use crate::ring::FencingStatus;
+use crate::ring::{FencingStatus, VoteObstacle};
+use crate::split::Split;
 
 use crate::Mono;
 use crate::failures::Recent;
@@ -24,6 +26,7 @@ pub use homes::HomesFacts;
 pub use locators::{is_about_locators, of_locators};
 pub use logins::{LONG_WAIT, WaitingLogins};
 pub use pairs::{is_about_standby, of_standbys};
+pub use split::is_about_split;
 pub use state_file::StateFault;
 pub use tier::NoQuorum;
 pub use unfenced::PROMISE_VOID;
@@ -102,6 +105,10 @@ pub struct Ring {
     pub tunnel: Option<String>,
     /// `None`: fencing is off, or the ring thread does not answer.
     pub fencing: Option<FencingStatus>,
+    /// The directors that this one does not reach, or that reject it.
+    pub split: Split,
+    /// Why this process gets no lease, even from a majority.
+    pub vote_obstacle: Option<VoteObstacle>,
     /// Users whose moves have waited for the other directors for more than [`LONG_WAIT`].
     pub overdue_moves: usize,
 }
@@ -179,7 +186,8 @@ impl fmt::Display for Availability {
 /// Judges.
 pub fn judge(facts: &Facts) -> Availability {
     let fencing = facts.ring.fencing.as_ref().and_then(of_fencing);
-    let ring = fencing.into_iter().chain(of_ring(&facts.ring));
+    let ring = split::objections(&facts.ring).chain(fencing);
+    let ring = ring.chain(of_ring(&facts.ring));
     let ring = tier::own_absence(facts).into_iter().chain(ring);
     let unreachable = facts.unreachable.iter();
     let mut objections: Vec<Objection> = ring
@@ -311,7 +319,10 @@ fn missing(ring: &Ring) -> Option<Objection> {
     };
     Some(Objection {
         everybody: CanLogIn::Partly,
-        text: format!("{alone}{heard} of {all} directors heard: {names} {are} silent"),
+        text: format!(
+            "{alone}{heard} of {all}{}{names} {are} silent",
+            split::HEARD
+        ),
         look: RING,
     })
 }

@@ -86,6 +86,9 @@ pub enum MeRefused {
     /// Its certificate is that of another director.
     #[error("it announces another name than it proves")]
     OtherName,
+    /// Two processes have its name, and it is not the one that its left has dialled.
+    #[error("another process of its name is in the ring")]
+    OtherProcess,
 }
 
 impl MeRefused {
@@ -95,6 +98,7 @@ impl MeRefused {
             MeRefused::Unlisted,
             MeRefused::UnlistedName,
             MeRefused::OtherName,
+            MeRefused::OtherProcess,
         ];
         lasting.iter().any(|refusal| refusal.to_string() == text)
     }

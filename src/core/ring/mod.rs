@@ -14,6 +14,7 @@
 //! | `mesh` | members, connections, neighbours and tunnels |
 //! | `tier` | the mesh, and all that a snapshot shows: backends, rounds of SYNC, open questions |
 //! | `leases` | roll calls and fencing |
+//! | `voters` | in a ring of names: which processes vote, and how that changes |
 //! | `backends` | lines about backends, and saved ones |
 //! | `users` | lines about users |
 //! | `moves` | users who change their backend |
@@ -22,7 +23,7 @@
 //! | `commands`, `drains` | operators' commands that wait; backends that are emptied gradually |
 //! | `queries` | operators' questions to all directors |
 //! | `dispatch` | which part handles what, and in which order |
-//! | `rejoin` | this director has stalled, or lost its lease |
+//! | `rejoin` | this director has stalled, lost its lease, or is refused by a majority |
 //! | `upgrade` | what the next process inherits |
 //! | `report` | what operators are told |
 
@@ -65,6 +66,7 @@ mod timers;
 mod upgrade;
 mod users;
 mod views;
+mod voters;
 
 pub use backends::Recall;
 pub use commands::{GracePeriod, MAX_REQUESTS};
@@ -73,7 +75,7 @@ pub use driver::{
     Answer, Asker, Change, ConnId, Event, FailbackError, Flush, FlushResult, Gently, HomesEvent,
     Input, Kick, Level, Limits, LocalTask, LocatorEvent, Notice, Now, Order, OrderError, Output,
     Permission, QueryEvent, QueryInput, Request, RequestError, Resolved, Setting, Staying, Table,
-    TagEvent, Ticket, Tls,
+    TagEvent, Ticket, Tls, VoteObstacle,
 };
 pub use leases::{FencingStatus, RETRANSMIT};
 pub use locators::stored_locators;
@@ -93,6 +95,7 @@ use records::{HomeRounds, LoginNewsRelay, RecordKeeper};
 use standbys::Failovers;
 use tier::{TierState, settings};
 use users::{Feed, UserLines};
+use voters::Ballots;
 
 /// The machine. See the module's page.
 #[derive(Debug)]
@@ -104,6 +107,7 @@ pub struct Ring {
     feed: Feed,
     roll_calls: RollCalls,
     receipts: Receipts,
+    ballots: Ballots,
     records: RecordKeeper,
     homes: HomeRounds,
     failovers: Failovers,
@@ -119,6 +123,8 @@ pub struct Ring {
     carried: CarriedCommands,
     /// What the process before knew of the others, until [`Input::Start`] uses it.
     inherited: Option<RingKnowledge>,
+    /// An authenticated majority refused this director at the end of the last input.
+    is_excluded: bool,
     /// [`Input::Leave`] has come.
     is_leaving: bool,
 }
@@ -150,6 +156,7 @@ impl Ring {
             feed: Feed::default(),
             roll_calls: RollCalls::default(),
             receipts: Receipts::default(),
+            ballots: Ballots::default(),
             records: RecordKeeper::default(),
             homes: HomeRounds::default(),
             failovers: Failovers::default(),
@@ -164,6 +171,7 @@ impl Ring {
             flushes: Flushes::default(),
             carried: CarriedCommands::default(),
             inherited: None,
+            is_excluded: false,
             is_leaving: false,
         })
     }
@@ -250,6 +258,7 @@ impl Ring {
                 self.users.set_started(tier.now().wall);
                 self.homes.look(tier, table);
                 tier.close_pairs();
+                tier.votes.start();
                 self.begin_with_knowledge(table);
             }
             Input::Accepted { conn, source } => tier.mesh.accepted(conn, source),
@@ -290,6 +299,7 @@ impl Ring {
                 .send(table.take_login_news(), &mut tier.mesh),
             Input::QuietInquiries => self.quiet.note_inquiries(),
             Input::RecordsSaved(version) => self.records.saved(version, tier),
+            Input::VotesSaved(serial) => tier.votes.note_saved(serial),
             Input::HasLeft(has_left) => self.roll_calls.set_has_left(has_left),
             Input::Stalled(time) => self.stalled(Duration::from_nanos(time), table),
             // It has counted before the lease was checked.

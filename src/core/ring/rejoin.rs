@@ -24,6 +24,9 @@ impl Ring {
     /// What the proxy may do. The driver asks at the end of each turn.
     pub fn permission(&self) -> Permission {
         let tier = &self.tier;
+        if self.is_excluded {
+            return Permission::Excluded;
+        }
         if tier.has_fencing() {
             return Permission::Leased(tier.leases.until(&tier.mesh));
         }
@@ -69,6 +72,33 @@ impl Ring {
         {
             return;
         }
+        self.end_lease(table);
+    }
+
+    /// A director that a majority refuses ends its sessions, and joins again when it is let in. That majority moves users
+    /// without it.
+    pub(super) fn follow_refusals<T: Table>(&mut self, table: &mut T) {
+        let tier = &mut self.tier;
+        if tier.mesh.is_refused_by_majority() == self.is_excluded {
+            return;
+        }
+        self.is_excluded = !self.is_excluded;
+        if !self.is_excluded {
+            return tier.mesh.log(Event::Notice(Notice::NotExcluded));
+        }
+        tier.mesh.log(Event::Notice(Notice::Excluded));
+        if tier.leases.until(&tier.mesh).is_some() {
+            return self.end_lease(table);
+        }
+        table.end_all_sessions();
+        if tier.is_handshaked() {
+            self.rejoin("Refused by a majority, joining again", table);
+        }
+    }
+
+    fn end_lease<T: Table>(&mut self, table: &mut T) {
+        let tier = &mut self.tier;
+        let now = tier.now().mono;
         // The next lease may come before a mail thread has looked.
         table.end_all_sessions();
         tier.leases.expire(&mut tier.mesh);

@@ -11,6 +11,7 @@ use super::tier::settings::other_standbys;
 use super::views::{Report, RingView, Whereabouts};
 use crate::availability::LONG_WAIT;
 use crate::members::Member;
+use crate::split::Split;
 use crate::users::shard_of;
 use crate::{UserKey, Wall};
 use homing_wire::admin::{ConnKind, ConnStatus, DirectorRow, RingStatus, Traffic};
@@ -45,6 +46,7 @@ impl Ring {
             .backends()
             .iter()
             .filter_map(|backend| Some((backend.ip, backend.name.clone()?)));
+        let needs_vote = mesh.is_named() && self.tier.has_fencing();
         RingView {
             me: mesh.me(),
             joined: directors.len() == 1 || mesh.has_both_neighbours(),
@@ -65,9 +67,22 @@ impl Ring {
             handshaked: self.tier.is_handshaked(),
             tunnel: mesh.tunnelled_right(),
             fencing: self.tier.leases.status(self.moves.held(), mesh),
+            split: self.split(),
+            vote_obstacle: self.tier.votes.obstacle(mesh).filter(|_| needs_vote),
             overdue_moves: self.moves.held_longer_than(LONG_WAIT, mesh.now().mono),
             other_standbys: other_standbys(&self.tier),
             names: named.collect(),
+        }
+    }
+
+    /// What keeps this director apart from others of its list.
+    pub fn split(&self) -> Split {
+        let mesh = &self.tier.mesh;
+        Split {
+            directors: mesh.listed().count(),
+            unreached: mesh.unreached(),
+            rejections: mesh.rejections(),
+            is_excluded: self.is_excluded,
         }
     }
 
@@ -161,6 +176,10 @@ fn ring_status(mesh: &Mesh, now: Wall) -> RingStatus {
         return RingStatus::Handshaking;
     }
     if standing.is_synced() && !standing.is_open() {
+        // In a ring of addresses doveadm and its scripts expect what Dovecot's director says.
+        if mesh.is_named() && !mesh.has_neighbour() && mesh.listed().count() > 1 {
+            return RingStatus::Alone;
+        }
         return RingStatus::Synced;
     }
     let since = standing.sync_since().unwrap_or(now);

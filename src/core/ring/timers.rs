@@ -25,6 +25,10 @@ pub(crate) enum Timer {
     Renewal,
     /// Answer operators who wait for confirmations.
     Receipts,
+    /// Send a ballot, or look at the command that waits for one.
+    Ballots,
+    /// Save the voters, whose waits are over.
+    VotersSettled,
     /// Give the flushes a turn.
     Flushes,
     /// Give the drains a turn.

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use super::Ring;
 use super::commands::{FlushOrder, GracePeriod, GracefulCommand};
-use super::driver::{Order, Request, RequestError, Table};
+use super::driver::{Order, OrderError, Request, RequestError, Table};
 use super::tier::questions::SingleMove;
 use crate::records::Records;
 use crate::{Mono, UserHash, bans};
@@ -38,6 +38,8 @@ impl Ring {
         let mesh = &mut self.tier.mesh;
         self.replies
             .fail_all(self.queue.take_pending(), RequestError::TimedOut, mesh);
+        self.replies
+            .fail_all(self.ballots.give_up(), OrderError::VotersUndecided, mesh);
         self.failovers.give_up(mesh);
         let directors = || mesh.members().iter().map(|member| member.id);
         let is_passed_over =

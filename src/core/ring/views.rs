@@ -4,8 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
 use super::drains::Draining;
+use super::driver::VoteObstacle;
 use super::leases::FencingStatus;
 use crate::moves::Moving;
+use crate::split::Split;
 use crate::users::Entry;
 use crate::{Mono, Wall};
 use homing_wire::admin::DirectorRow;
@@ -55,6 +57,10 @@ pub struct RingView {
     pub tunnel: Option<MemberId>,
     /// `None`: fencing is off.
     pub fencing: Option<FencingStatus>,
+    /// The directors that this one does not reach, or that reject it.
+    pub split: Split,
+    /// With fencing in a ring of names: why this process gets no lease.
+    pub vote_obstacle: Option<VoteObstacle>,
     /// Users whose moves have been held for more than [`crate::availability::LONG_WAIT`].
     pub overdue_moves: usize,
     /// A neighbour whose `standby` settings differ.

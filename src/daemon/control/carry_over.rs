@@ -61,6 +61,9 @@ impl Shared {
         if let Some(members) = self.member_names.saved() {
             write(&NamedMembers(&members), &mut payload);
         }
+        if let Some(votes) = self.ring.votes() {
+            write(&votes, &mut payload);
+        }
         let bans = bans::list(&self.lookups.user_table().snapshot().records, clock::wall());
         write(
             &Vec::from_iter(bans.into_iter().map(|it| it.1)),

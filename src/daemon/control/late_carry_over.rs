@@ -16,6 +16,7 @@ use homing_net::clock;
 use homing_net::process_channel::ChannelError;
 use homing_operator::admin_io::handover::{HandedOperator, RestingAdmin};
 use homing_wire::carry_over::{RingKnowledge, write};
+use homing_wire::ring::SavedVotes;
 use homing_wire::takeover::Follows;
 
 /// How long inherited operators wait for a synced ring. It takes milliseconds, or 1.5 s for each director that is silent.
@@ -39,6 +40,9 @@ pub(super) async fn await_departure(shared: &Rc<Shared>, leaving: LeavingProcess
     }
     if let Some(knowledge) = departure.carried.ring {
         shared.ring.inherit(knowledge);
+    }
+    if let Some(votes) = departure.carried.votes {
+        shared.ring.inherit_votes(votes);
     }
     shared
         .inherited_operators
@@ -77,7 +81,8 @@ impl Shared {
             return admin.dismiss(carried);
         }
         let operators = admin.hand_over(carried);
-        if let Err(error) = send(next, knowledge.as_ref(), &operators) {
+        let votes = self.ring.votes();
+        if let Err(error) = send(next, knowledge.as_ref(), votes.as_ref(), &operators) {
             tracing::warn!("upgrade: operators must connect again: {error}");
         }
     }
@@ -86,11 +91,15 @@ impl Shared {
 fn send(
     next: &NewProcess,
     knowledge: Option<&RingKnowledge>,
+    votes: Option<&SavedVotes>,
     operators: &[HandedOperator],
 ) -> Result<(), ChannelError> {
     if let Some(knowledge) = knowledge {
         let mut payload = Secret::default();
         write(knowledge, &mut payload);
+        if let Some(votes) = votes {
+            write(votes, &mut payload);
+        }
         next.send_late(&payload, &[])?;
     }
     for operator in operators {

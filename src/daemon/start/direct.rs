@@ -109,6 +109,10 @@ pub(super) fn direct(
         .as_ref()
         .and_then(|before| before.carried.members.as_deref());
     kept.ring.members = ring::saved_members(&settings, carried);
+    kept.ring.votes = origin
+        .before
+        .as_mut()
+        .and_then(|before| before.carried.votes.take());
     let (lookups, driver, certificates) = start_tier(&shared, serves_dovecot, kept.ring, &own)?;
     let user_map = UserMapLoader::new(Arc::clone(lookups.user_table()), own.clone());
     user_map
@@ -190,6 +194,7 @@ pub fn start_tier(
     if let Some(path) = &settings.state_path {
         before.records = homing_director::state::read_records(path).map_err(Refused::config)?;
     }
+    let vote_file = ring::open_vote_file(settings, &mut before);
     let ring = ring::build(settings, before)?;
     // Read as whom a reload will read them.
     let (certificates, warnings) = ring::certificates(settings)?;
@@ -202,12 +207,15 @@ pub fn start_tier(
         random::seed(),
     )
     .map_err(Refused::environment)?;
-    let driver = Driver::new(
+    let mut driver = Driver::new(
         ring,
         Arc::clone(lookups.user_table()),
         certificates.clone(),
         own.clone(),
     );
+    if let Some(file) = vote_file {
+        driver.keep_votes_in(file);
+    }
     Ok((lookups, driver, certificates))
 }
 

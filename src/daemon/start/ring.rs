@@ -13,11 +13,12 @@ use homing_core::{Mono, Wall};
 use homing_director::director_tls::{Certificates, Subject};
 use homing_director::member_names::read_saved;
 use homing_director::ring_io::{limits, standbys};
+use homing_director::state::VoteFile;
 use homing_net::clock;
 use homing_net::{known_names, random};
 use homing_wire::identity::BackendId;
 use homing_wire::named_member::SavedMember;
-use homing_wire::ring::{Drain, MemberId};
+use homing_wire::ring::{Drain, MemberId, SavedVotes};
 
 /// Whom a director without others takes itself for; nobody can connect to port 0.
 const NOBODY: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
@@ -35,6 +36,8 @@ pub struct SavedRing {
     pub records: Records,
     /// The named directors, with their last addresses.
     pub members: Vec<SavedMember>,
+    /// A named director's vote, and the voters.
+    pub votes: Option<SavedVotes>,
 }
 
 /// The director of these settings, with its place among the others or alone.
@@ -80,6 +83,9 @@ pub fn build(settings: &homing_settings::Config, before: SavedRing) -> Result<Ri
     if settings.director_fencing {
         ring.enable_fencing();
     }
+    if let Some(votes) = before.votes {
+        ring.recall_votes(votes);
+    }
     if let Some(gone) = gone {
         ring.recall_backends(before.backends, gone);
         ring.recall_drains(&before.drains);
@@ -112,6 +118,31 @@ pub(super) fn saved_members(
         None => members.clear(),
     }
     members
+}
+
+/// Opens the file in which a named director keeps its vote. `before` gets the votes in it, unless an upgrade has brought
+/// later ones.
+pub(super) fn open_vote_file(
+    settings: &homing_settings::Config,
+    before: &mut SavedRing,
+) -> Option<VoteFile> {
+    let path = settings
+        .state_path
+        .as_ref()
+        .filter(|_| settings.has_named_directors())?;
+    match VoteFile::open(path) {
+        Ok((file, saved)) => {
+            before.votes = before.votes.take().or(saved);
+            Some(file)
+        }
+        Err(error) => {
+            let path = path.display();
+            tracing::warn!(
+                "state: {path}.votes cannot be kept, so a restart loses this director's vote: {error}"
+            );
+            None
+        }
+    }
 }
 
 fn id(address: SocketAddr) -> MemberId {

@@ -9,6 +9,7 @@ use homing_proxy::carry_over::InheritedProxy;
 use homing_wire::carry_over::{
     GracefulCommand, NamedMembers, RingKnowledge, StoredLocator, WaitingCommand, sections,
 };
+use homing_wire::ring::SavedVotes;
 
 /// Commands of an older process have no tickets. Theirs are above those of operators, and below those of host names.
 const FIRST_UNATTENDED_TICKET: u64 = 1 << 62;
@@ -24,6 +25,8 @@ pub struct CarriedOver {
     pub locators: Vec<StoredLocator>,
     /// The named directors, in their stored form. `None` in a ring of addresses.
     pub members: Option<String>,
+    /// A named director's votes so far.
+    pub votes: Option<SavedVotes>,
     /// The last section that was skipped. Penalties come in many sections of one name.
     skipped: String,
 }
@@ -33,6 +36,8 @@ pub struct CarriedOver {
 pub struct CarriedLate {
     /// `None`: the old process is of an older version, or has not said it.
     pub ring: Option<RingKnowledge>,
+    /// A named director's final votes.
+    pub votes: Option<SavedVotes>,
     /// The connections to its admin listeners.
     pub operators: Vec<HandedOperator>,
 }
@@ -50,6 +55,8 @@ impl CarriedOver {
         for section in sections(payload) {
             if let Some(commands) = section.read() {
                 self.commands = commands;
+            } else if let Some(votes) = section.read() {
+                self.votes = Some(votes);
             } else if let Some(commands) = section.read::<Vec<GracefulCommand>>() {
                 let tickets = FIRST_UNATTENDED_TICKET..;
                 self.commands = std::iter::zip(tickets, commands)
@@ -73,6 +80,8 @@ impl CarriedLate {
         for section in sections(&frame.payload) {
             if let Some(knowledge) = section.read() {
                 self.ring = Some(knowledge);
+            } else if let Some(votes) = section.read() {
+                self.votes = Some(votes);
             } else if let Some(state) = section.read()
                 && let Some(fd) = frame.descriptors.pop_front()
             {

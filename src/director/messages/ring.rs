@@ -75,6 +75,8 @@ pub enum Message {
     WaitingCommands(Sender<Vec<WaitingCommand>>),
     /// The process before this one knew this. It comes before [`Input::Start`].
     Inherit(Box<RingKnowledge>),
+    /// The last votes of the process before this one. They come before [`Input::Start`].
+    InheritVotes(Box<homing_wire::ring::SavedVotes>),
     /// At [`Message::Leave`] send what the next process inherits.
     MakeWay(Sender<RingKnowledge>),
     /// Send our place among the directors by address, from 0.

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 
 use crate::director_tls::Certificates;
 use crate::sessions::{DovecotSession, User};
-use crate::state::SavedUsers;
+use crate::state::{SavedUsers, VoteFile};
 use homing_core::homes::{HomeVerdict, LocalHomes, NO_MAP};
 use homing_core::pairs::Standbys;
 use homing_core::ring::{
@@ -14,6 +14,7 @@ use homing_core::ring::{
     RingState, RingView, Table, Tls, Whereabouts,
 };
 use homing_core::snapshot::Snapshot;
+use homing_core::split::Split;
 use homing_core::user_hash::cut_master_user;
 use homing_core::users::Shard;
 use homing_core::{Mono, Refusal, UserHash, UserKey};
@@ -24,6 +25,7 @@ use homing_user_table::UserTable;
 use homing_wire::carry_over::{RingKnowledge, StoredBan, StoredLocator, WaitingCommand};
 use homing_wire::dns_name::DnsName;
 use homing_wire::identity::BackendId;
+use homing_wire::ring::SavedVotes;
 use homing_wire::ring::{HomeQuestion, LoginNews, MemberId, QuietTest};
 use homing_wire::words::counted;
 
@@ -134,6 +136,14 @@ pub trait Machine {
 
     /// See [`Ring::inherit`].
     fn inherit(&mut self, _knowledge: RingKnowledge) {}
+
+    /// See [`Ring::recall_votes`].
+    fn recall_votes(&mut self, _votes: SavedVotes) {}
+
+    /// See [`Ring::split`].
+    fn split(&self) -> Split {
+        Split::default()
+    }
 
     /// See [`Ring::bequeath`].
     fn bequeath(&mut self) -> Option<RingKnowledge> {
@@ -287,6 +297,7 @@ pub fn places_users(config: &Config) -> bool {
 pub struct Driver {
     ring: Ring,
     table: SharedTable,
+    vote_file: Option<VoteFile>,
     certificates: Option<Arc<Certificates>>,
 }
 
@@ -303,6 +314,7 @@ impl Driver {
         Driver {
             ring,
             certificates,
+            vote_file: None,
             table: SharedTable {
                 user_table,
                 published: false,
@@ -315,6 +327,16 @@ impl Driver {
     /// The snapshot and the user table.
     pub fn user_table(&self) -> &Arc<UserTable> {
         &self.table.user_table
+    }
+
+    /// This named director keeps its vote in `file`. Before the ring thread starts.
+    pub fn keep_votes_in(&mut self, file: VoteFile) {
+        self.ring.save_votes_on_disk();
+        self.vote_file = Some(file);
+    }
+
+    pub(super) fn take_vote_file(&mut self) -> Option<VoteFile> {
+        self.vote_file.take()
     }
 
     /// See [`Ring::inherit_commands`].
@@ -538,6 +560,14 @@ impl Machine for Driver {
 
     fn inherit(&mut self, knowledge: RingKnowledge) {
         self.ring.inherit(knowledge);
+    }
+
+    fn recall_votes(&mut self, votes: SavedVotes) {
+        self.ring.recall_votes(votes);
+    }
+
+    fn split(&self) -> Split {
+        self.ring.split()
     }
 
     fn bequeath(&mut self) -> Option<RingKnowledge> {

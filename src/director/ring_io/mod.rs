@@ -9,6 +9,7 @@
 //! | `orders` | kicks and flush scripts, which another thread carries out |
 //! | `permit` | how long the mail threads may relay |
 //! | `secure` | where TLS stands between sockets and machine |
+//! | `splits` | the lines about directors that are not reached |
 //! | [`ring_thread`] | the thread |
 //!
 //! Everything that may happen ends the wait in one driver ([`homing_net::driver`]): listeners, connections, notes of
@@ -28,6 +29,7 @@ mod orders;
 mod permit;
 pub mod ring_thread;
 mod secure;
+mod splits;
 mod tcp;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -43,6 +45,7 @@ pub use driver::{Driver, Machine, limits, standbys};
 use log::Log;
 use orders::Orders;
 use permit::PermitKeeper;
+use splits::SplitLog;
 use tcp::RingSocket;
 
 use super::cores::Cores;
@@ -51,7 +54,7 @@ use super::messages::health::{self, HealthHandle};
 use super::messages::ring::{Message, Replies, Reply};
 use super::ring_history::RingHistory;
 use super::sessions::DovecotSession;
-use super::state::SavedUsers;
+use super::state::{SavedUsers, VoteKeeper};
 use homing_core::ring::{Change, ConnId, Event as RingEvent, Input, Now, Output, Ticket};
 use homing_core::{Mono, UserKey};
 use homing_net::clock;
@@ -140,6 +143,8 @@ pub struct RingIo<M> {
     scratch: Vec<u8>,
     now: Now,
     log: Log,
+    splits: SplitLog,
+    votes: Arc<VoteKeeper>,
     orders: Orders,
     /// `None` only in tests.
     permit: Option<PermitKeeper>,
@@ -204,6 +209,8 @@ impl<M: Machine> RingIo<M> {
             scratch: vec![0; READ_SIZE],
             now,
             log: Log::default(),
+            splits: SplitLog::default(),
+            votes: Arc::default(),
             orders: Orders::default(),
             permit: None,
             learnt: Vec::new(),
@@ -237,6 +244,7 @@ impl<M: Machine> RingIo<M> {
         self.drain_notes();
         self.settle();
         self.look_at_certificate();
+        self.look_for_split();
         if self.left {
             self.leave();
         } else if let Some(permit) = &mut self.permit {
@@ -512,6 +520,7 @@ impl<M: Machine> RingIo<M> {
                 self.answers.extend(self.orders.flush(flush));
             }
             Output::AbortFlush(key) => self.orders.abort_flush(key),
+            Output::SaveVotes(serial, votes) => self.votes.save(serial, *votes),
             Output::Wake(key) => self.woken.push(key),
             Output::Answer(ticket, answer) => {
                 self.note_removal(ticket);
@@ -532,7 +541,10 @@ impl<M: Machine> RingIo<M> {
                 self.ring_history
                     .lock()
                     .happened(&event, self.now.wall, self.now.mono);
-                self.log.event(&event, self.now.mono);
+                // A director that serves alone has said that, and is in no ring that could be synced.
+                if !matches!(event, RingEvent::Synced(_)) || !self.machine.split().is_alone() {
+                    self.log.event(&event, self.now.mono);
+                }
             }
         }
     }

@@ -80,6 +80,10 @@ impl PermitKeeper {
                 let until = until.map_or(0, |until| until.0.saturating_add_signed(self.ahead));
                 (until, Lapse::Fence, None)
             }
+            Permission::Excluded => {
+                self.stall = None;
+                return self.user_table.permit.exclude();
+            }
         };
         self.stall = stall;
         self.user_table.permit.set(until, lapse);

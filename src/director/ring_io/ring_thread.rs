@@ -24,7 +24,7 @@ use crate::messages::health::{self, HealthHandle};
 use crate::messages::ring::{Message, Replies, Reply};
 use crate::ring_history::RingHistory;
 use crate::sessions::{self, DovecotSession, Sessions};
-use crate::state::SavedUsers;
+use crate::state::{SavedUsers, VoteKeeper};
 use homing_core::Mono;
 use homing_core::ring::{Input, Order, QueryInput, Request, RingView, Ticket};
 use homing_core::users::SHARDS;
@@ -36,6 +36,7 @@ use homing_net::threads::cpu_of_ring;
 use homing_shared::local_proxy::LocalProxy;
 use homing_user_table::notes::Notes;
 use homing_wire::carry_over::{RingKnowledge, WaitingCommand};
+use homing_wire::ring::SavedVotes;
 
 /// Longest wait without events.
 const IDLE: Duration = Duration::from_secs(1);
@@ -73,6 +74,7 @@ pub struct Setup {
 pub struct RingThread {
     mailbox: Arc<Mailbox<Message>>,
     thread: RefCell<Option<JoinHandle<()>>>,
+    votes: Arc<VoteKeeper>,
 }
 
 impl RingThread {
@@ -81,11 +83,14 @@ impl RingThread {
     ///
     /// # Errors
     /// Out of descriptors or threads.
-    pub fn start(setup: Setup) -> Result<RingThread, StartError> {
+    pub fn start(mut setup: Setup) -> Result<RingThread, StartError> {
         let members = setup.driver.ring().members();
         let own = (!members.are_named()).then(|| members.locator(members.me()).ip());
         let mailbox = Arc::new(Mailbox::new()?);
         let user_table = Arc::clone(setup.driver.user_table());
+        let votes = setup.driver.ring().saved_votes();
+        let vote_file = setup.driver.take_vote_file();
+        let votes = Arc::new(VoteKeeper::start(votes, vote_file, Arc::clone(&mailbox))?);
         let mut ring = RingIo::new(
             setup.driver,
             own,
@@ -125,6 +130,7 @@ impl RingThread {
             Arc::new(move || user_table.snapshot().locators.clone())
         };
         ring.saved = setup.saved;
+        ring.votes = Arc::clone(&votes);
         ring.ring_history = setup.ring_history;
         // A director without others places them here and now, before anybody asks.
         ring.learn();
@@ -141,6 +147,7 @@ impl RingThread {
         Ok(RingThread {
             mailbox,
             thread: RefCell::new(Some(thread)),
+            votes,
         })
     }
 
@@ -178,17 +185,33 @@ impl RingThread {
         self.mailbox.send(Message::Inherit(Box::new(knowledge)));
     }
 
+    /// The latest votes of a named director, for the next process. They are final after [`RingThread::make_way`].
+    pub fn votes(&self) -> Option<SavedVotes> {
+        self.votes.latest()
+    }
+
+    /// Gives the machine the final votes of the process before. Call it before feeding [`Input::Start`].
+    pub fn inherit_votes(&self, votes: SavedVotes) {
+        self.mailbox.send(Message::InheritVotes(Box::new(votes)));
+    }
+
     /// As [`RingThread::leave`], and returns what the next process inherits. `None`: the thread has panicked.
     pub fn make_way(&self) -> Option<RingKnowledge> {
         let (sender, receiver) = bounded(1);
         self.mailbox.send(Message::MakeWay(sender));
-        self.leave();
+        self.end_thread();
+        self.votes.finish(false);
         receiver.try_recv().ok()
     }
 
     /// The process ends and no serving core works any more: the others are told what is left to be
     /// said, everything is closed, and the thread ends. Waits for that.
     pub fn leave(&self) {
+        self.end_thread();
+        self.votes.finish(true);
+    }
+
+    fn end_thread(&self) {
         self.mailbox.send(Message::Leave);
         let thread = self.thread.borrow_mut().take();
         if let Some(Err(_)) = thread.map(JoinHandle::join) {
@@ -281,6 +304,7 @@ impl<M: Machine> RingIo<M> {
                     let _ = sender.try_send(self.machine.waiting_commands().to_vec());
                 }
                 Message::Inherit(knowledge) => self.machine.inherit(*knowledge),
+                Message::InheritVotes(votes) => self.machine.recall_votes(*votes),
                 Message::MakeWay(heir) => self.heir = Some(heir),
                 Message::Rank(sender) => {
                     // As above.

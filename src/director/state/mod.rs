@@ -6,6 +6,7 @@
 //! | `write` | one whole file in the place of the one before |
 //! | `state_thread` | the thread that writes now and then, and at the end |
 //! | `records` | the file of suspensions and failovers |
+//! | `votes` | the file with a named director's vote |
 //! | `disk` | whether the files can be written, for the status |
 //! | `place` | the directory, and what is wrong with it |
 
@@ -20,6 +21,7 @@ mod place;
 mod read;
 mod records;
 mod state_thread;
+mod votes;
 mod write;
 
 pub use disk::StateDisk;
@@ -27,6 +29,7 @@ pub use place::{look, prepare};
 pub use read::{LIMIT, Unread, at_start, read};
 pub use records::{UnreadRecords, read_records};
 pub use state_thread::{Setup, StateThread};
+pub use votes::{VoteFile, VoteKeeper};
 pub use write::write_to;
 
 /// Users that were saved, until it is known whether they are needed.

@@ -24,8 +24,10 @@ impl App {
     /// The reason in one word; `None`: the process is ready. It asks no other thread.
     pub(super) fn why_not_ready(&self) -> Option<&'static str> {
         let phase = *self.phase.lock();
-        let is_fenced = self.daemon.user_table.permit.lapse() == Some(Lapse::Fence);
+        let permit = &self.daemon.user_table.permit;
+        let is_fenced = permit.lapse() == Some(Lapse::Fence);
         match phase {
+            Phase::Starting | Phase::Serving if permit.is_excluded() => Some("refused"),
             Phase::Starting => Some("starting"),
             Phase::Stopping => Some("stopping"),
             Phase::Serving if self.daemon.mail.presence.is_open() == Some(false) => Some("left"),

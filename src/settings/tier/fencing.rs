@@ -1,6 +1,6 @@
 //! What `director_fencing` needs of the other settings.
 
-use homing_wire::ring::MAX_ROLL_DIRECTORS;
+use homing_wire::ring::{MAX_ROLL_DIRECTORS, MAX_VOTERS};
 use homing_wire::words::counted;
 
 use crate::listening::listener_kind::Clients;
@@ -17,19 +17,27 @@ pub(crate) fn check(s: &Config, at: Option<usize>, has_dovecot: bool, problems: 
         return;
     }
     let directors = s.director_servers.len();
+    let most = match s.has_named_directors() {
+        true => MAX_VOTERS,
+        false => MAX_ROLL_DIRECTORS,
+    };
     // Two directors are a step in the replacement of one of three, so a start must accept them.
     if directors == 2 {
         let what = "director_servers has 2 directors: if one is down, the other is fenced; add a third one or a witness";
         problems.warning(at, KEY, what);
-    } else if !(3..=MAX_ROLL_DIRECTORS).contains(&directors) {
+    } else if !(3..=most).contains(&directors) {
         let what = format!(
             "director_servers has {directors}",
             directors = counted(directors, "director")
         );
         let accepted = format!(
-            "3 to {MAX_ROLL_DIRECTORS} directors; for two proxies add a witness, a director without listeners for clients"
+            "3 to {most} directors; for two proxies add a witness, a director without listeners for clients"
         );
         problems.error(at, KEY, what, accepted);
+    }
+    if s.has_named_directors() && s.state_path.is_none() {
+        let what = "named directors keep their votes beside state_path: without it each start waits up to 32 s for a lease";
+        problems.warning(at, KEY, what);
     }
     let mut listeners = s.listeners.iter();
     if has_dovecot || listeners.any(|it| it.kind.clients() == Clients::Dovecot) {

@@ -118,6 +118,8 @@ pub enum RingStatus {
     Synced,
     /// They have not for this many seconds.
     Syncing(u64),
+    /// This director serves alone, though its list has others.
+    Alone,
 }
 
 impl fmt::Display for RingStatus {
@@ -125,6 +127,7 @@ impl fmt::Display for RingStatus {
         match self {
             RingStatus::Handshaking => f.write_str("ring handshaking"),
             RingStatus::Synced => f.write_str("ring synced"),
+            RingStatus::Alone => f.write_str("ring split - serving alone"),
             RingStatus::Syncing(seconds) => {
                 write!(f, "ring syncing - last sync {seconds} secs ago")
             }

@@ -27,6 +27,7 @@ mod roll_call;
 mod stage;
 mod tunnel;
 mod usual;
+mod voters;
 mod write;
 
 pub use dense::{HandUsers, MAX_AGE};
@@ -46,6 +47,9 @@ pub use roll_call::{
 };
 pub use stage::{Context, Role, Stage};
 pub use tunnel::{Segment, SegmentContent};
+pub use voters::{
+    Ballot, BallotNumber, BallotPhase, MAX_VOTERS, ProcessToken, Proposal, SavedVotes, Seat, Voters,
+};
 pub use write::{DoesNotFit, Versions};
 
 /// Name in VERSION lines.
@@ -250,6 +254,12 @@ pub enum Command<'a> {
     Login(LoginLine),
     /// `LOCATE`: which address does DNS give a named backend at each director?
     Locate(LocatePoll),
+    /// `PROCESS`, between VERSION and ME of a named dialler: which process of its name it is.
+    Process(ProcessToken),
+    /// `VOTERS`: the latest voters that the sender knows.
+    Voters(Voters),
+    /// `BALLOT`: an attempt to change the voters.
+    Ballot(Ballot),
     /// This director must be forgotten.
     DirectorRemove(MemberId),
     /// A round of synchronisation.

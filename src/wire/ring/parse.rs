@@ -145,6 +145,9 @@ pub fn parse(line: &[u8], context: Context) -> Result<Line<'_>, RingError> {
         },
         Stage::Me => match word {
             b"ME" => me(Fields::new("ME", rest)),
+            b"PROCESS" => {
+                super::ProcessToken::read(&mut Fields::new("PROCESS", rest)).map(Command::Process)
+            }
             b"VERSION" => Err(RingError::Again("VERSION")),
             _ => Err(not_yet(word, "ME")),
         },
@@ -295,6 +298,8 @@ fn between_homing<'a>(word: &[u8], rest: Option<&'a [u8]>) -> Result<Command<'a>
         b"QUERY" => Command::Query(Query::read(Fields::new("QUERY", rest))?),
         b"ANSWER" => Command::Answer(AnswerPart::read(Fields::new("ANSWER", rest))?),
         b"NAME" => Command::Name(Fields::new("NAME", rest).at_least(1)?.dns_name()?),
+        b"VOTERS" => Command::Voters(super::Voters::read(Fields::new("VOTERS", rest))?),
+        b"BALLOT" => Command::Ballot(super::Ballot::read(Fields::new("BALLOT", rest))?),
         b"ASK-FIRST" => Command::AskFirst,
         b"MAY-MOVE" => Command::MayMove(MayMove::read(Fields::new("MAY-MOVE", rest))?),
         b"RECORD" => Command::Record(RecordLine::read(Fields::new("RECORD", rest))?),

@@ -1,9 +1,10 @@
 //! `ROLL`: a line that goes round the ring and collects who is in it (docs/protocol/ring.md, roll calls).
 
 use std::net::IpAddr;
+use std::num::NonZeroU32;
 
-use super::fields::{Fields, u32_of};
-use super::{Hash, MemberId, RingError};
+use super::fields::{Fields, u32_of, u64_of};
+use super::{Hash, MemberId, ProcessToken, RingError};
 use crate::ip_text::ip_text;
 use crate::line::push_number;
 
@@ -117,6 +118,10 @@ pub struct RollCall {
     pub ending: Vec<Hash>,
     /// The line goes leftwards round an older director, for at most this many more hops.
     pub detour: Option<u8>,
+    /// In a ring of names: the caller's process.
+    pub process: Option<ProcessToken>,
+    /// In a ring of names, if the caller asks for a lease: the version of its voters, or 0 if it knows none.
+    pub voters: Option<u64>,
 }
 
 impl Remark {
@@ -208,6 +213,8 @@ impl RollCall {
             directors: Vec::new(),
             ending: Vec::new(),
             detour: None,
+            process: None,
+            voters: None,
         };
         while let Some(field) = fields.optional() {
             call.add(&field)
@@ -219,6 +226,10 @@ impl RollCall {
     /// `None`: the field is no entry, or one too many.
     fn add(&mut self, field: &[u8]) -> Option<()> {
         let (letter, rest) = field.split_first()?;
+        if *letter == b'v' {
+            self.voters = Some(u64_of(rest)?);
+            return Some(());
+        }
         let remark = rest.last().copied().and_then(Remark::of);
         let number = u32_of(&rest[..rest.len() - usize::from(remark.is_some())])?;
         let attendance = match letter {
@@ -228,6 +239,10 @@ impl RollCall {
             b'o' => Attendance::Older,
             b'h' if remark.is_none() => {
                 self.detour = Some(u8::try_from(number).ok()?);
+                return Some(());
+            }
+            b't' if remark.is_none() => {
+                self.process = Some(ProcessToken(NonZeroU32::new(number)?));
                 return Some(());
             }
             b'u' if remark.is_none() => {
@@ -266,6 +281,12 @@ impl RollCall {
         }
         if let Some(hops) = self.detour {
             push_field(b"\th", hops.into(), out);
+        }
+        if let Some(token) = self.process {
+            push_field(b"\tt", token.0.get().into(), out);
+        }
+        if let Some(version) = self.voters {
+            push_field(b"\tv", version, out);
         }
     }
 }

@@ -50,6 +50,8 @@ impl Command<'_> {
         match self {
             Command::HandUsers(_) | Command::Ask { .. } => 1,
             Command::Users(_) => HOMING_USERS,
+            // Only rings of names have them, and no older Homing is in one.
+            Command::Voters(_) | Command::Ballot(_) => 1,
             Command::Order(_, Order::RingOpen(_))
             | Command::HostGone { .. }
             | Command::Joined { .. }
@@ -138,6 +140,15 @@ impl Command<'_> {
             } => push_not_asked(*director, *number, *by, out),
             Command::Moved(moved) => push_moved(moved, out),
             Command::Roll(call) => call.push(out),
+            Command::Process(token) => {
+                word(b"PROCESS", out);
+                token.push(out);
+            }
+            Command::Voters(voters) => {
+                word(b"VOTERS", out);
+                voters.push(out);
+            }
+            Command::Ballot(ballot) => ballot.push(out),
             Command::Via(segment) => segment.push(out),
             Command::Query(query) => query.push(out),
             Command::Answer(part) => part.push(out),

@@ -151,6 +151,7 @@ impl World<'_> {
                 | Output::Wake(_)
                 | Output::Event(_)
                 | Output::Answer(..)
+                | Output::SaveVotes(..)
                 | Output::Query(_) => {}
             }
         }

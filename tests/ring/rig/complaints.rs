@@ -16,7 +16,9 @@ const MARKS: [&str; 7] = [
     "panicked at",
 ];
 /// What is said in any test.
-const ALWAYS: [&str; 6] = [
+const ALWAYS: [&str; 7] = [
+    // About members that are cut off, or have not started yet. Whether the ring is closed in the end is checked apart.
+    "split ring: this director reaches ",
     // The backends have no doveadm port.
     "returns unchecked, and old processes there",
     // A member that inserts itself has the two beside it let go of each other. Dovecot warns.

@@ -24,6 +24,11 @@ pub fn write_metrics(logins: &Logins, out: &mut Exposition) {
     let help = "Directors in the list that are unreachable.";
     let missing = logins.directors_missing.len();
     out.gauge("homing_ring_directors_missing", help, missing);
+    let help = "Directors that answer, and reject this one or cannot be authenticated.";
+    let refusing = logins.directors_refusing.len();
+    out.gauge("homing_ring_directors_refusing", help, refusing);
+    let help = "1: an authenticated majority refuses this named director, so it serves no clients.";
+    out.gauge("homing_ring_excluded", help, logins.excluded);
     let help =
         "Votes that the quorum for a failover lacks. Above 0 a failed backend stays in service.";
     out.gauge("homing_health_votes_missing", help, logins.votes_missing);

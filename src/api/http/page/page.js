@@ -283,7 +283,7 @@ function showStatus(status) {
   say("up", `${number(up)} of ${number(status.backends)}`);
   byId("up").parentElement.className = status.backends_down ? "bad" : "";
   if (status.not_ready === "left") pill("warn", "has left the tier");
-  else if (["stopping", "fenced"].includes(status.not_ready)) pill("bad", status.not_ready);
+  else if (["stopping", "refused", "fenced"].includes(status.not_ready)) pill("bad", status.not_ready);
   else if (!status.handshaked) pill("bad", "joining the ring");
   else if (!status.synced) pill("warn", "ring not synced");
   else pill("good", status.alone ? "serving alone" : "ring synced");

@@ -12,7 +12,7 @@ use crate::operator::{Done, connect};
 use homing_api::Response;
 use homing_api::operator::ring;
 use homing_core::ip_text::{ip_text, parse_lenient};
-use homing_wire::admin::{Peer, Reply};
+use homing_wire::admin::{Peer, Reply, RingStatus};
 use homing_wire::named_member::NamedMember;
 
 /// Behind the status of a director after `homing leave`. "left" alone is the type of a neighbour.
@@ -32,6 +32,16 @@ fn status(common: &AdminOptions) -> Done {
     let peers = connect(common)?.directors()?;
     output::list(common.json, &peers, || table(&peers).wide(common.wide))?;
     Ok(Outcome::default())
+}
+
+/// A ring of addresses says `ring synced` also of a director that is alone, as Dovecot's does. People get the truth.
+fn status_of(peer: &Peer, all: &[Peer]) -> String {
+    let has_kind = |kinds: &[&str]| all.iter().any(|row| kinds.contains(&row.kind.as_str()));
+    let is_alone = has_kind(&["", "in", "out"]) && !has_kind(&["left", "right"]);
+    match is_alone && peer.status == RingStatus::Synced.to_string() {
+        true => RingStatus::Alone.to_string(),
+        false => peer.status.clone(),
+    }
 }
 
 fn table(peers: &[Peer]) -> Table {
@@ -65,7 +75,7 @@ fn table(peers: &[Peer]) -> Table {
             peer.address.map_or_else(|| "unknown".to_owned(), ip_text),
             cell(peer.port),
             peer.kind.clone(),
-            match (peer.has_left, peer.status.as_str()) {
+            match (peer.has_left, status_of(peer, peers).as_str()) {
                 (false, status) => status.to_owned(),
                 (true, "") => HAS_LEFT.to_owned(),
                 (true, status) => format!("{status}, {HAS_LEFT}"),

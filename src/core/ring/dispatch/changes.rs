@@ -20,7 +20,12 @@ impl Ring {
                     self.tier.rounds.release_parked(&mut self.tier.mesh, table);
                     self.neighbour_found();
                 }
-                MeshEvent::MembersChanged => self.tier.doubt_majority(),
+                MeshEvent::MembersChanged => {
+                    self.tier.doubt_majority();
+                    if !self.tier.has_fencing() {
+                        self.tier.votes.forget_if_unlike_list(&self.tier.mesh);
+                    }
+                }
                 MeshEvent::Alone => {
                     self.backend_lines.begin_alone(&mut self.tier);
                     self.become_synced(table);

@@ -47,6 +47,12 @@ impl Ring {
 
     /// Carries a command out, or hands it to the part that answers it later.
     pub(super) fn run<T: Table>(&mut self, ticket: Ticket, request: &Request, table: &mut T) {
+        if let Request::Order(order) | Request::KickNoWait(order) = request
+            && let Some(change) = self.voter_change(order)
+        {
+            let begun = self.ballots.order(ticket, change, &self.tier);
+            return self.answer_if_failed(ticket, begun.map_err(RequestError::Order));
+        }
         let begun = match request {
             &Request::Order(Order::Move(user, to)) if self.move_waits(user, to, table) => {
                 self.plan_move(SingleMove { ticket, user, to })

@@ -25,6 +25,7 @@ impl Ring {
             return tier.mesh.close(id, why, Level::Error);
         }
         settings::send(id, tier);
+        tier.votes.offer(id, &mut tier.mesh);
         tier.mesh.send_joined(id);
         self.records.send_all(id, tier);
         if tier

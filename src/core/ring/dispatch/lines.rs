@@ -109,6 +109,7 @@ impl Ring {
                 self.version_received(id, version, tls);
             }
             Command::Me { id: who, time } => tier.mesh.me_received(id, who, time),
+            Command::Process(token) => tier.mesh.token_received(id, token),
             Command::Options => {}
             Command::Settings(theirs) => settings::received(id, &theirs, tier),
             Command::HostHandStart(is_complete) => self.backends_begin(id, is_complete, table),
@@ -147,6 +148,10 @@ impl Ring {
                 if let Some(call) = self.roll_calls.received(id, &call, &mut tier.mesh) {
                     self.roll_call_is_home(call, table);
                 }
+            }
+            Command::Ballot(ballot) => self.ballot_received(id, ballot, table),
+            Command::Voters(voters) => {
+                self.voters_decided(voters, self.tier.mesh.member_at(id), table)
             }
 
             Command::Ask { hash, tag } => self.users.ask_received(hash, &tag, tier, table),

@@ -3,6 +3,7 @@
 //! | module | what it is about |
 //! |---|---|
 //! | `settle` | the end of every input, ticks and deadlines |
+//! | `voters` | what follows when the voters of a ring of names change |
 //! | `changes` | what follows when the mesh changes, the ring is synced, or a roll call is home |
 //! | `lines` | lines of other directors |
 //! | `handshake` | the lines of a handshake |
@@ -17,3 +18,4 @@ mod handshake;
 mod lines;
 mod planned;
 mod settle;
+mod voters;

@@ -15,6 +15,7 @@ impl Ring {
             return;
         }
         self.follow_mesh(table);
+        self.follow_refusals(table);
         // A director that finds itself alone is synced, so commands that waited for that can run. Each pass runs at
         // least one of a bounded number.
         loop {
@@ -114,6 +115,7 @@ impl Ring {
 
     /// Behind all other lines of the ring, since a roll call confirms what was sent before it.
     fn confirm<T: Table>(&mut self, table: &mut T) {
+        self.advance_ballots();
         self.receipts.answer(&self.moves, &mut self.tier, table);
         self.tier.rounds.announce_gap(&mut self.tier.mesh);
         self.roll_calls
@@ -170,6 +172,7 @@ impl Ring {
             backend_lines: _,
             locators: _,
             feed: _,
+            ballots: _,
             queries: _,
             login_news: _,
             replies: _,
@@ -177,6 +180,7 @@ impl Ring {
             flushes: _,
             carried: _,
             inherited: _,
+            is_excluded: _,
             is_leaving: _,
         } = self;
         let deadlines = [

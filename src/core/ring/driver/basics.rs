@@ -29,4 +29,6 @@ pub enum Permission {
     },
     /// With fencing: until the lease expires. `None`: there is none.
     Leased(Option<Mono>),
+    /// Not at all: an authenticated majority refuses this named director.
+    Excluded,
 }

@@ -312,6 +312,9 @@ impl Event {
             Event::Notice(Notice::CaughtUp | Notice::LeaseGranted | Notice::PromiseHolds) => {
                 Level::Info
             }
+            Event::Notice(Notice::NoVote(_)) => Level::Warning,
+            Event::Notice(Notice::Excluded) => Level::Error,
+            Event::Notice(Notice::NotExcluded) => Level::Info,
             Event::Notice(Notice::PromiseVoid(_)) => Level::Error,
             Event::Notice(Notice::LeaseExpired | Notice::CannotFence) => Level::Error,
             Event::Notice(Notice::Stalled(_) | Notice::Unfenced | Notice::Tunnel(_)) => {
@@ -360,6 +363,7 @@ impl Event {
             Event::Ordered(change) => change.cause(),
             Event::Notice(Notice::Stalled(_) | Notice::CaughtUp) => "stall",
             Event::Notice(Notice::Tunnel(_)) => "tunnel",
+            Event::Notice(Notice::Excluded | Notice::NotExcluded) => "excluded",
             Event::Notice(_) => "fencing",
             Event::Homes(_) => "homes",
             Event::OrderedAt(..) => "order",

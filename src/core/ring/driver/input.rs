@@ -81,6 +81,8 @@ pub enum Input<'a> {
     QuietInquiries,
     /// The records of this [`crate::records::Records::version`] are on disk.
     RecordsSaved(u64),
+    /// The [`crate::ring::Output::SaveVotes`] with this serial is carried out.
+    VotesSaved(u64),
     /// This director's proxy refuses mail clients after `homing leave`, or accepts them again.
     HasLeft(bool),
     /// The driver has not had a turn for this many nanoseconds ([`crate::ring::Permission::Watched`]). It comes before all that

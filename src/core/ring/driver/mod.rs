@@ -32,7 +32,7 @@ pub use event::{Asker, Change, Event, Level, Setting};
 pub use input::Input;
 pub use limits::{Limits, Tls};
 pub use locator_events::LocatorEvent;
-pub use notice::Notice;
+pub use notice::{Notice, VoteObstacle};
 pub use order::{Order, OrderError, Staying};
 pub use output::Output;
 pub use query::{QueryEvent, QueryInput};

@@ -25,6 +25,46 @@ pub enum Notice {
     PromiseHolds,
     /// The right is reached through other directors.
     Tunnel(MemberId),
+    /// The voters have changed, and this process gets no lease for now.
+    NoVote(VoteObstacle),
+    /// An authenticated majority refuses this named director.
+    Excluded,
+    /// It does so no more.
+    NotExcluded,
+}
+
+/// Why a fenced proxy of a ring of names gets no lease, even from a majority.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum VoteObstacle {
+    /// The ring has no voters yet, which needs all directors of the list.
+    NotFounded,
+    /// The ring's voters do not include this name.
+    NoVoter,
+    /// Another process holds the vote of this name, or none does yet.
+    NotSeated,
+    /// The lease of the process before may last for this many more seconds.
+    Predecessor(u64),
+}
+
+impl fmt::Display for VoteObstacle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            VoteObstacle::NotFounded => f.write_str(
+                "this director knows no voters yet: the first start of a ring needs all of director_servers",
+            ),
+            VoteObstacle::NoVoter => f.write_str(
+                "this director is no voter of the ring: stop it, or run `homing ring add` at a member",
+            ),
+            VoteObstacle::NotSeated => f.write_str(
+                "this process does not hold the vote of its name: stop any other process of that name, and start \
+                 the directors that are missing",
+            ),
+            VoteObstacle::Predecessor(seconds) => write!(
+                f,
+                "an earlier process of this name may still hold the lease: this one waits {seconds} s"
+            ),
+        }
+    }
 }
 
 impl fmt::Display for Notice {
@@ -58,6 +98,11 @@ impl fmt::Display for Notice {
             Notice::PromiseHolds => {
                 f.write_str("fencing: the promise holds again: no director serves unfenced")
             }
+            Notice::Excluded => f.write_str(
+                "a majority of the directors refuses this one: sessions are ended and logins refused",
+            ),
+            Notice::NotExcluded => f.write_str("no majority refuses this director any more"),
+            Notice::NoVote(obstacle) => write!(f, "fencing: {obstacle}"),
             Notice::Tunnel(right) => write!(
                 f,
                 "director {} cannot be reached directly: the ring is closed through the other directors",

@@ -222,6 +222,20 @@ pub enum OrderError {
          missing first, and keep at least two"
     )]
     LosesMajority,
+    /// In a fenced ring of names: another command to add or remove a director waits here.
+    #[error("another director is being added or removed: wait until that command has returned")]
+    VotersChanging,
+    /// In a fenced ring of names: the ballot has not ended in time. It may still succeed.
+    #[error(
+        "no majority has confirmed the change yet: check the list in `homing ring status`, and repeat the command"
+    )]
+    VotersUndecided,
+    /// [`homing_wire::ring::MAX_VOTERS`].
+    #[error(
+        "a ring of names with director_fencing has {} directors at most: remove one first",
+        homing_wire::ring::MAX_VOTERS
+    )]
+    TooManyVoters,
     /// Names so long that some director could not read the line.
     #[error("the name is too long for the ring")]
     TooLong,

@@ -8,7 +8,7 @@ use super::event::Event;
 use super::query::QueryEvent;
 use super::request::{Answer, Ticket};
 use crate::UserKey;
-use homing_wire::ring::MemberId;
+use homing_wire::ring::{MemberId, SavedVotes};
 
 /// What the driver must do.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,6 +35,9 @@ pub enum Output {
     Answer(Ticket, Answer),
     /// For the thread that asks and answers queries.
     Query(Box<QueryEvent>),
+    /// Keep this for the next process, in place of the one before. After [`crate::ring::Ring::save_votes_on_disk`],
+    /// [`crate::ring::Input::VotesSaved`] with the serial is the answer.
+    SaveVotes(u64, Box<SavedVotes>),
     /// For the log.
     Event(Event),
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::lease::Renewal;
 use super::old_writers::Countdown;
 use super::outcome::RollOutcome;
+use super::terms::count_listed;
 use crate::Mono;
 use crate::ring::mesh::Mesh;
 use homing_wire::ring::{Attendance, Fingerprint};
@@ -66,7 +67,8 @@ impl Confirmation {
         self.confirmed.extend(outcome.listed(Attendance::Present));
         // A director that cannot write its disk never confirms. Any later majority has one that has.
         let is_late = outcome.home.duration_since(self.begun) >= mesh.limits().move_limit;
-        let is_most = 2 * self.confirmed.len() > mesh.listed().count() && names_nobody;
+        let is_most =
+            2 * count_listed(&self.confirmed, mesh) > mesh.listed().count() && names_nobody;
         let is_confirmed = outcome.present().is_subset(&self.confirmed) || is_late && is_most;
         let is_silent =
             is_confirmed && writers.is_some_and(|writers| self.countdown.is_over(writers));

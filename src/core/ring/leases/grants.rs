@@ -4,11 +4,14 @@
 //! them has restarted.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use super::terms::{FENCED_AFTER, fingerprint};
+use super::terms::{FENCED_AFTER, fingerprint, predecessor_fingerprint};
 use crate::Mono;
 use homing_wire::carry_over::{GrantedLease, GrantedLeases};
-use homing_wire::ring::{Attendance, Fingerprint, MAX_IDLE_SECONDS, Remark, RollCall, RollEntry};
+use homing_wire::ring::{
+    Attendance, Fingerprint, MAX_IDLE_SECONDS, MemberId, Remark, RollCall, RollEntry,
+};
 
 /// The leases whose holders may still write to a backend.
 #[derive(Debug, Default)]
@@ -55,6 +58,37 @@ impl Grants {
         self.by_director
             .extend(directors.map(|director| (director, grant)));
         self.incomplete_until = now + FENCED_AFTER;
+    }
+
+    /// As [`Grants::presume`], for a process that has granted leases itself meanwhile. Those count from now too, and keep
+    /// what is known of their sessions.
+    pub fn presume_others(&mut self, directors: impl Iterator<Item = Fingerprint>, now: Mono) {
+        let is_known =
+            |grant: &Grant| !grant.is_presumed && now.duration_since(grant.last) < FENCED_AFTER;
+        let is_unknown =
+            |director: &Fingerprint| !self.by_director.get(director).is_some_and(is_known);
+        let unknown: Vec<Fingerprint> = directors.filter(is_unknown).collect();
+        self.presume(unknown.into_iter(), now);
+        for grant in self.by_director.values_mut() {
+            grant.last = now;
+        }
+    }
+
+    /// Lists an earlier process of a named director in a roll call. It may write to backends for the time of `wait`.
+    pub fn list_predecessor(
+        &self,
+        director: MemberId,
+        wait: Duration,
+        call: &mut RollCall,
+        now: Mono,
+    ) {
+        let of_name = self.by_director.get(&fingerprint(director));
+        let grant = Grant {
+            last: now + wait - FENCED_AFTER,
+            last_ending: of_name.and_then(|grant| grant.last_ending),
+            is_presumed: false,
+        };
+        list_lease(predecessor_fingerprint(director), grant.remark(now), call);
     }
 
     /// Forgets what [`Grants::presume`] has entered: the process before has said what it has granted.
@@ -128,22 +162,26 @@ impl Grants {
         }
         call.directors.push(own);
         for (&director, grant) in &self.by_director {
-            let remark = Some(grant.remark(now));
-            let mut entries = call.directors.iter_mut();
-            match entries.find(|entry| entry.director == director) {
-                None => call.directors.push(RollEntry {
-                    director,
-                    attendance: Attendance::Leased,
-                    remark,
-                }),
-                Some(entry) if entry.attendance == Attendance::Leased => {
-                    entry.remark = more_cautious(entry.remark, remark);
-                }
-                Some(entry) => {
-                    call.flags.has_lasting_sessions |=
-                        may_have_lasting_sessions(entry.remark, remark);
-                }
-            }
+            list_lease(director, grant.remark(now), call);
+        }
+    }
+}
+
+/// Enters a director that may hold a lease in a roll call, unless it has signed.
+fn list_lease(director: Fingerprint, remark: Remark, call: &mut RollCall) {
+    let remark = Some(remark);
+    let mut entries = call.directors.iter_mut();
+    match entries.find(|entry| entry.director == director) {
+        None => call.directors.push(RollEntry {
+            director,
+            attendance: Attendance::Leased,
+            remark,
+        }),
+        Some(entry) if entry.attendance == Attendance::Leased => {
+            entry.remark = more_cautious(entry.remark, remark);
+        }
+        Some(entry) => {
+            call.flags.has_lasting_sessions |= may_have_lasting_sessions(entry.remark, remark);
         }
     }
 }

@@ -11,7 +11,9 @@ use std::time::Duration;
 
 use super::old_writers::{Countdown, OldWriters, Witnesses};
 use super::outcome::{EndingSessions, RollOutcome, has_signed};
-use super::terms::{LEASE, MARGIN, RETRANSMIT, count_listed, fingerprint, is_majority};
+use super::terms::{
+    LEASE, MARGIN, RETRANSMIT, count_listed, fingerprint, is_majority, predecessor_fingerprint,
+};
 use crate::Mono;
 use crate::ring::driver::{Event, Level, Notice, OrderError};
 use crate::ring::mesh::{Mesh, PeerConnection};
@@ -168,7 +170,13 @@ impl Leases {
         let lease = self.0.as_ref()?;
         let now = mesh.now().mono;
         let is_recent = lease.is_recent(now);
-        let is_awaited = |id: &MemberId| is_recent && lease.awaited.contains(&fingerprint(*id));
+        let is_awaited = |id: &MemberId| {
+            let processes = [fingerprint(*id), predecessor_fingerprint(*id)];
+            is_recent
+                && processes
+                    .iter()
+                    .any(|process| lease.awaited.contains(process))
+        };
         Some(FencingStatus {
             lease_secs: self
                 .until(mesh)
@@ -213,6 +221,13 @@ impl Leases {
         if let Some(lease) = &mut self.0 {
             lease.leftovers_until = lease.leftovers_until.max(leftovers_until);
             lease.unfenced.extend(unfenced);
+        }
+    }
+
+    /// This process takes the vote of another one now, and signs roll calls as if it had just started.
+    pub fn count_as_new(&mut self, now: Mono) {
+        if let Some(lease) = &mut self.0 {
+            lease.leftovers_until = now + RETRANSMIT;
         }
     }
 
@@ -346,7 +361,7 @@ impl Leases {
         lease.awaited = outcome.listed(Attendance::Leased).collect();
         let is_majority = !flags.cut_short
             && is_majority(count_listed(&lease.present, mesh), mesh.listed().count());
-        let is_granted = is_majority && is_up_to_date(outcome, mesh);
+        let is_granted = is_majority && outcome.may_get_lease && is_up_to_date(outcome, mesh);
         lease.is_backed = is_granted && outcome.serial >= lease.ring_since;
         if is_granted {
             // The others must know of all sessions that the lease would prolong. A director without a lease has none,

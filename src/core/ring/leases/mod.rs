@@ -29,4 +29,4 @@ pub(crate) use outcome::{EndingSessions, RollOutcome};
 pub(crate) use receipts::Receipts;
 pub(crate) use roll_calls::RollCalls;
 pub use terms::RETRANSMIT;
-pub(crate) use terms::{LEASE, can_call_roll};
+pub(crate) use terms::{FENCED_AFTER, LEASE, can_call_roll, is_majority};

@@ -32,6 +32,8 @@ pub(crate) struct RollOutcome {
     pub sent: Mono,
     pub home: Mono,
     pub call: RollCall,
+    /// False: another process of this name holds its vote, or may still hold its lease.
+    pub may_get_lease: bool,
 }
 
 impl RollOutcome {

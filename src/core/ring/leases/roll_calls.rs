@@ -10,7 +10,7 @@ use std::time::Duration;
 use super::detour;
 use super::grants::Grants;
 use super::outcome::{EndingSessions, RollOutcome, has_signed};
-use super::terms::{can_call_roll, fingerprint};
+use super::terms::{can_call_roll, fingerprint, guest_fingerprint};
 use crate::Mono;
 use crate::ring::driver::{ConnId, Table};
 use crate::ring::mesh::Mesh;
@@ -55,6 +55,12 @@ impl RollCalls {
         self.grants.presume(all, mesh.now().mono);
     }
 
+    /// This process takes the vote of another one, which may have granted a lease to anybody until now.
+    pub fn presume_earlier_grants(&mut self, mesh: &Mesh) {
+        let all = mesh.listed().map(fingerprint);
+        self.grants.presume_others(all, mesh.now().mono);
+    }
+
     /// Our proxy has left its tier, or has joined it again.
     pub fn set_has_left(&mut self, has_left: bool) {
         self.has_left = has_left;
@@ -89,6 +95,8 @@ impl RollCalls {
         let is_awaited =
             has_receipts || tier.switches.awaits_roll_call() || tier.locators.awaits_roll_call();
         let is_needed = is_awaited || moves.held() > 0 || tier.has_fencing() || self.has_left;
+        // They show who is in a ring of names, and by which process.
+        let is_needed = is_needed || tier.mesh.is_named();
         let has_way =
             || can_call_roll(&tier.mesh) || tier.has_fencing() && tier.mesh.right().is_some();
         let pause = match is_awaited && tier.questions.roll_calls.is_empty() {
@@ -121,6 +129,7 @@ impl RollCalls {
         }
         let is_ending = tier.has_fencing() && !moves.ending_sessions(tier, table).is_empty();
         self.last_sent = now;
+        let is_named = tier.mesh.is_named();
         let call = RollCall {
             caller: tier.mesh.me(),
             number: tier.questions.open_roll_call(now),
@@ -136,6 +145,8 @@ impl RollCalls {
             directors: Vec::new(),
             ending: Vec::new(),
             detour: None,
+            process: is_named.then(|| tier.mesh.token()),
+            voters: (is_named && tier.has_fencing()).then(|| tier.votes.version()),
         };
         self.pass_on(call, &mut tier.mesh);
     }
@@ -165,12 +176,18 @@ impl RollCalls {
         if from != Some(id) || !mesh.is_listed(call.caller) {
             return None;
         }
+        if let Some(token) = call.process {
+            if call.caller == mesh.me() && token != mesh.token() {
+                return None;
+            }
+            mesh.note_caller(call.caller, token);
+        }
         let mut call = detour::follow(call.clone(), mesh)?;
         if call.caller == mesh.me() {
             return Some(call);
         }
-        let me = fingerprint(mesh.me());
-        let is_me = |entry: &RollEntry| entry.director == me && has_signed(entry);
+        let me = [fingerprint(mesh.me()), guest_fingerprint(mesh)];
+        let is_me = |entry: &RollEntry| me.contains(&entry.director) && has_signed(entry);
         let signed_at = call.directors.iter().position(is_me);
         // So a line whose caller has gone does not go round for ever, in either direction.
         if !call.flags.cut_short {
@@ -232,6 +249,7 @@ impl RollCalls {
             serial: question.serial,
             sent: question.sent,
             home: tier.now().mono,
+            may_get_lease: tier.votes.may_get_lease(&call, &tier.mesh),
             call,
         })
     }
@@ -239,14 +257,23 @@ impl RollCalls {
     /// Adds what this director has to say. Returns false if the line has no room for it.
     fn sign(&mut self, call: &mut RollCall, ending: &EndingSessions, tier: &TierState) -> bool {
         let own = RollEntry {
-            director: fingerprint(tier.mesh.me()),
+            director: match tier.votes.counts_in(call, &tier.mesh) {
+                true => fingerprint(tier.mesh.me()),
+                false => guest_fingerprint(&tier.mesh),
+            },
             attendance: match ending.is_empty() && !tier.switches.has_unsaved(&tier.builder) {
                 true => Attendance::Present,
                 false => Attendance::Busy,
             },
             remark: self.own_remark(tier),
         };
-        self.grants.sign(call, own, tier.now().mono);
+        let now = tier.now().mono;
+        self.grants.sign(call, own, now);
+        if call.voters.is_some() {
+            for (director, wait) in tier.votes.predecessors(now) {
+                self.grants.list_predecessor(director, wait, call, now);
+            }
+        }
         call.ending.extend(&ending.users);
         call.ending.sort_unstable();
         call.ending.dedup();

@@ -16,15 +16,27 @@ pub(super) const MARGIN: Duration = Duration::from_secs(2);
 /// Bytes may reach a backend for this long after a lease or a process has ended.
 pub(super) const SILENT_AFTER: Duration = RETRANSMIT.saturating_add(MARGIN);
 /// A director counts as leased for this long after its roll call has passed.
-pub(super) const FENCED_AFTER: Duration = LEASE.saturating_add(SILENT_AFTER);
+pub(crate) const FENCED_AFTER: Duration = LEASE.saturating_add(SILENT_AFTER);
 
 /// What stands for a director in a roll call.
 pub(super) fn fingerprint(director: MemberId) -> Fingerprint {
     Fingerprint(crc32fast::hash(&director.octets()))
 }
 
+/// What stands for this process in a roll call if it may not vote. No majority counts it, and it hides no lease of its name.
+pub(super) fn guest_fingerprint(mesh: &Mesh) -> Fingerprint {
+    let mut octets = mesh.me().octets();
+    octets.extend(mesh.token().0.get().to_be_bytes());
+    Fingerprint(crc32fast::hash(&octets))
+}
+
+/// What stands for the earlier processes of a named director. Its present one cannot sign for them.
+pub(super) fn predecessor_fingerprint(director: MemberId) -> Fingerprint {
+    Fingerprint(!fingerprint(director).0)
+}
+
 /// One director is never a majority: it has no ring that a roll call could go round.
-pub(super) fn is_majority(present: usize, directors: usize) -> bool {
+pub(crate) fn is_majority(present: usize, directors: usize) -> bool {
     present > directors.max(2) / 2
 }
 

@@ -68,8 +68,7 @@ impl Mesh {
     /// QUIT.
     pub fn quit_received(&mut self, id: ConnId, text: &[u8]) {
         let text = String::from_utf8_lossy(text).replace(char::is_control, "");
-        if MeRefused::is_exclusion(&text) && self.connection(id).is_some_and(|peer| peer.is_secure)
-        {
+        if MeRefused::is_exclusion(&text) && self.is_authenticated(id) {
             self.note_rejection(id, Some(Rejection::RefusesUs));
         }
         self.log(Event::Quit(self.member_at(id), text));

@@ -10,7 +10,9 @@ use crate::Mono;
 use crate::ring::driver::{ConnId, Now};
 use homing_wire::identity::BackendId;
 use homing_wire::line::Splitter;
-use homing_wire::ring::{Command, Context, DoesNotFit, MemberId, Role, Stage, Versions};
+use homing_wire::ring::{
+    Command, Context, DoesNotFit, MemberId, ProcessToken, Role, Stage, Versions,
+};
 
 /// What a connection has instead of a socket if other directors forward its bytes.
 #[derive(Debug)]
@@ -103,6 +105,8 @@ pub(crate) struct PeerConnection {
     pub is_secure: bool,
     /// The ring is synced as far as this neighbour is concerned.
     pub is_synced: bool,
+    /// What a named dialler has said in PROCESS.
+    pub(super) token: Option<ProcessToken>,
     /// `None`: it has a socket.
     pub(super) tunnel: Option<Tunnel>,
     /// The named members that the peer may claim to be.
@@ -166,6 +170,7 @@ impl PeerConnection {
             is_connected: role == Role::Acceptor,
             is_secure: false,
             is_synced: false,
+            token: None,
             tunnel: None,
             proven: Vec::new(),
             has_tried_tunnel: false,

@@ -113,6 +113,7 @@ impl Mesh {
             time: Some(self.now.wall.0),
         };
         self.send(id, &version);
+        self.send_token(id);
         self.send(id, &me);
         self.standing.mark_changed();
         if is_dialler {

@@ -3,7 +3,7 @@
 //! Between Homing directors JOINED goes round once. To others DIRECTOR says the same. It has no number, and each
 //! handshake has one for every director: while a ring of ten comes together, thousands go round before everything else.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -33,8 +33,11 @@ impl Mesh {
         self.rewirings
     }
 
-    /// Adds a member that another director has named. Returns false if there is no room for it.
+    /// Adds a member that another director has named. Returns false if there is no room for it, or the list is fixed.
     pub(super) fn learn_of(&mut self, who: MemberId) -> bool {
+        if self.is_list_fixed {
+            return self.is_listed(who);
+        }
         match self.members.add(who) {
             Ok(true) => {
                 self.events.push_back(MeshEvent::MembersChanged);
@@ -49,6 +52,27 @@ impl Mesh {
                 false
             }
         }
+    }
+
+    /// Makes these the other directors, until the next call. Returns whether any was removed.
+    pub fn fix_list(&mut self, voters: &BTreeSet<MemberId>) -> bool {
+        self.is_list_fixed = false;
+        let is_surplus = |who: &MemberId| *who != self.me() && !voters.contains(who);
+        let surplus: Vec<MemberId> = self.listed().filter(is_surplus).collect();
+        for &who in &surplus {
+            self.members.remove(who);
+            self.log(Event::Member(who, false));
+            self.events.push_back(MeshEvent::MembersChanged);
+            let is_its = |peer: &PeerConnection| peer.member == Some(who);
+            self.close_where(is_its, "Removing from ring", Level::Info);
+        }
+        // One that is only marked would come back with its ME.
+        self.members.purge();
+        for &who in voters {
+            self.learn_of(who);
+        }
+        self.is_list_fixed = true;
+        !surplus.is_empty()
     }
 
     /// A director that serves alone would not look for a new member otherwise.
@@ -75,7 +99,7 @@ impl Mesh {
     /// Removes another member, tells the others, and closes its connections. `sender`: the neighbour that has told us,
     /// or `None` at an operator's command. Returns false if the member is not listed.
     pub fn remove_member(&mut self, who: MemberId, sender: Option<MemberId>) -> bool {
-        if !self.members.remove(who) {
+        if self.is_list_fixed || !self.members.remove(who) {
             return false;
         }
         self.log(match sender {

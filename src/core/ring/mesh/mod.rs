@@ -17,6 +17,8 @@
 //! | `tunnel` | a right that is reached through other directors |
 //! | `membership` | directors that join, restart or are removed |
 //! | `names` | directors that are known by name: where they are, and who is admitted |
+//! | `processes` | two processes of one name |
+//! | `refusals` | directors that do not let this one in |
 //! | `standing` | whether this director is in a complete ring |
 //! | `clocks` | peers whose clocks differ |
 //! | `flood` | how much a peer may say |
@@ -40,6 +42,8 @@ mod membership;
 mod names;
 mod neighbours;
 mod probing;
+mod processes;
+mod refusals;
 mod search;
 mod sending;
 mod standing;
@@ -50,6 +54,7 @@ mod tunnel;
 pub(crate) use announcements::News;
 pub(crate) use connection::{Exchange, PeerConnection, PeerVersion};
 use connections::Connections;
+use processes::Processes;
 pub(crate) use standing::Standing;
 
 /// A change that the parts above must follow before they act again.
@@ -75,6 +80,9 @@ pub(crate) struct Mesh {
     left: Option<ConnId>,
     right: Option<ConnId>,
     standing: Standing,
+    processes: Processes,
+    /// The list is that of the voters, and no line of a single director changes it.
+    is_list_fixed: bool,
     /// The director that last accepted a connection of ours and closed it without a word.
     turned_away: Option<MemberId>,
     /// This director serves alone, and looks for the others again.
@@ -108,6 +116,8 @@ impl Mesh {
         Mesh {
             standing: Standing::at_start(members.iter().len() > 1, now.wall),
             members,
+            processes: Processes::new(first_number),
+            is_list_fixed: false,
             connections: Connections::default(),
             left: None,
             right: None,

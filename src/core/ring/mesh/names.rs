@@ -100,6 +100,12 @@ impl Mesh {
         self.members.are_named() && self.limits.tls != Tls::Off
     }
 
+    /// Whether the peer of a connection has proved who it is, as far as a ring of names demands that.
+    pub(super) fn is_authenticated(&self, id: ConnId) -> bool {
+        let needs_no_proof = self.members.are_named() && !self.demands_proof();
+        needs_no_proof || self.connection(id).is_some_and(|peer| peer.is_secure)
+    }
+
     /// Whether a connection is still before the TLS that named directors must have.
     pub(super) fn is_before_proof(&self, id: ConnId) -> bool {
         self.demands_proof() && self.connection(id).is_some_and(|peer| !peer.is_secure)

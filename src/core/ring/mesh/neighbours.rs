@@ -158,7 +158,7 @@ impl Mesh {
 
     /// ME on a connection that was accepted.
     pub(super) fn met(&mut self, id: ConnId, who: MemberId) {
-        let proof = self.check_proof(id, who);
+        let proof = self.check_proof(id, who).and(self.check_process(id, who));
         let Some(peer) = self.connections.get_mut(id) else {
             return;
         };

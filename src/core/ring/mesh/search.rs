@@ -152,9 +152,10 @@ impl Mesh {
         }
     }
 
-    /// Not with fencing, and not apart from a left that is alive: a tunnel can close the ring through it.
+    /// Not with fencing, not beside a majority that refuses this director, and not apart from a left that is alive: a
+    /// tunnel can close the ring through it.
     pub fn may_serve_alone(&self) -> bool {
-        !self.standing.needs_majority() && !self.left_can_carry()
+        !self.standing.needs_majority() && !self.left_can_carry() && !self.is_refused_by_majority()
     }
 
     /// Nobody can be dialled. Those who dialled us are presumed to be gone as well: a ring that passes lines on in one

@@ -380,6 +380,7 @@ impl World {
                 Output::AbortKick(_)
                 | Output::AbortFlush(_)
                 | Output::Flush(_)
+                | Output::SaveVotes(..)
                 | Output::Query(_) => {}
             }
         }

@@ -202,6 +202,7 @@ impl Scripted {
             Output::Answer(ticket, answer) => self.answers.push((ticket.0, answer)),
             Output::Flush(flush) => self.flushes.push(flush),
             Output::AbortKick(_) | Output::AbortFlush(_) => self.aborted += 1,
+            Output::SaveVotes(..) => {}
             Output::Query(event) => self.queries.push(*event),
             Output::Secure(_) => panic!("TLS is off"),
         }

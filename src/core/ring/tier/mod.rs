@@ -21,6 +21,7 @@ use super::leases::Leases;
 use super::locators::LocatorChanges;
 use super::mesh::{Mesh, News};
 use super::standbys::Switches;
+use super::voters::Votes;
 use crate::backends::{Backend, Backends};
 use crate::pairs::PairRole;
 use crate::snapshot::{RingState, Snapshot};
@@ -52,6 +53,7 @@ pub(crate) struct TierState {
     pub rounds: Rounds,
     pub questions: OpenQuestions,
     pub leases: Leases,
+    pub votes: Votes,
     pub drains: Drains,
     pub switches: Switches,
     pub locators: LocatorChanges,
@@ -81,6 +83,7 @@ impl TierState {
             rounds: Rounds::new(now),
             questions: OpenQuestions::new(first_number),
             leases: Leases::default(),
+            votes: Votes::default(),
             drains: Drains::default(),
             switches: Switches::default(),
             locators,

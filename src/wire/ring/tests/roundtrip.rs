@@ -195,6 +195,8 @@ fn a_line_of_level_5() -> BoxedStrategy<Command<'static>> {
             caller,
             number,
             hosts_hash,
+            process: None,
+            voters: None,
             flags: RollFlags {
                 cut_short: flags[0],
                 backends_differ: flags[1],

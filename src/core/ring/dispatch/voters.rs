@@ -1,0 +1,130 @@
+//! What follows for all parts when the voters of a ring of names change (docs/protocol/ring.md, voters).
+
+use crate::ring::Ring;
+use crate::ring::driver::{ConnId, Event, Notice, Order, Table};
+use crate::ring::voters::VoterChange;
+use homing_wire::ring::{Ballot, Command, MemberId, SavedVotes, Voters};
+
+impl Ring {
+    /// The driver writes [`crate::ring::Output::SaveVotes`] to a disk, and answers it. Before any input.
+    pub fn save_votes_on_disk(&mut self) {
+        self.tier.votes.use_disk();
+    }
+
+    /// Takes what an earlier process of this name has saved or handed over. With its token this process takes its vote
+    /// too, so that one must never vote again. Before [`crate::ring::Input::Start`].
+    pub fn recall_votes(&mut self, saved: SavedVotes) {
+        if saved.member != self.tier.mesh.me() {
+            return;
+        }
+        if let Some(token) = saved.token {
+            self.tier.mesh.set_token(token);
+        }
+        let tier = &mut self.tier;
+        if let Some(voters) = saved.voters.as_ref().filter(|voters| voters.is_valid()) {
+            tier.votes.adopt(voters, &mut tier.mesh);
+        }
+        if saved.token.is_some() {
+            tier.votes.recall_promises(saved);
+        }
+        match tier.has_fencing() {
+            true => self.list_voters(),
+            false => tier.votes.forget_if_unlike_list(&tier.mesh),
+        }
+    }
+
+    /// What [`Ring::recall_votes`] takes in the next process. `None`: this is a ring of addresses.
+    pub fn saved_votes(&self) -> Option<SavedVotes> {
+        let mesh = &self.tier.mesh;
+        mesh.is_named().then(|| self.tier.votes.to_saved(mesh))
+    }
+
+    /// The change of the voters that a command asks for. `None`: it needs no ballot.
+    pub(super) fn voter_change(&self, order: &Order) -> Option<VoterChange> {
+        let mesh = &self.tier.mesh;
+        if !mesh.is_named() || !self.tier.has_fencing() {
+            return None;
+        }
+        match *order {
+            Order::AddDirector(member) if mesh.check_new_member(member).is_ok() => {
+                Some(VoterChange::Add(member))
+            }
+            Order::RemoveDirector(member) => Some(VoterChange::Remove(member)),
+            Order::RemoveDirectorAt(ip) => mesh
+                .listed()
+                .find(|member| member.released_form().ip() == ip)
+                .map(VoterChange::Remove),
+            _ => None,
+        }
+    }
+
+    /// BALLOT.
+    pub(super) fn ballot_received<T: Table>(&mut self, id: ConnId, ballot: Ballot, table: &T) {
+        if self.tier.mesh.is_named()
+            && let Some(voters) = self.ballots.received(id, ballot, &mut self.tier)
+        {
+            self.voters_decided(voters, None, table);
+        }
+    }
+
+    /// A ballot has decided these voters. `sender`: the director that says so in VOTERS.
+    pub(super) fn voters_decided<T: Table>(
+        &mut self,
+        voters: Voters,
+        sender: Option<MemberId>,
+        table: &T,
+    ) {
+        let tier = &mut self.tier;
+        let was_seated = tier.votes.is_seated(&tier.mesh);
+        if !tier.mesh.is_named() || !tier.votes.adopt(&voters, &mut tier.mesh) {
+            return;
+        }
+        self.ballots.reset();
+        // Before connections are closed: a director that is removed learns why.
+        tier.mesh.broadcast(&Command::Voters(voters), sender);
+        if !tier.has_fencing() {
+            return;
+        }
+        if was_seated != tier.votes.is_seated(&tier.mesh) {
+            self.own_seat_changed();
+        }
+        self.list_voters();
+        self.tier.doubt_majority();
+        self.follow_mesh(table);
+    }
+
+    /// This process has got the seat of its name, or has lost it.
+    fn own_seat_changed(&mut self) {
+        let tier = &mut self.tier;
+        if let Some(obstacle) = tier.votes.obstacle(&tier.mesh) {
+            tier.mesh.log(Event::Notice(Notice::NoVote(obstacle)));
+        }
+        // However long this process has run, it knows neither what the earlier holder has granted nor what it was told.
+        if tier.votes.own_wait(&tier.mesh).is_some() {
+            tier.leases.count_as_new(tier.mesh.now().mono);
+            self.roll_calls.presume_earlier_grants(&tier.mesh);
+        }
+    }
+
+    /// With fencing the list of directors is that of the voters, whatever settings and lines say.
+    fn list_voters(&mut self) {
+        if let Some(voters) = self.tier.votes.members()
+            && self.tier.mesh.fix_list(&voters)
+            && self.tier.is_handshaked()
+        {
+            self.tier.sync_ring();
+        }
+    }
+
+    /// Gives the ballots a turn, answers the command that has waited for one, and has the votes saved.
+    pub(super) fn advance_ballots(&mut self) {
+        if !self.tier.mesh.is_named() {
+            return;
+        }
+        if let Some((ticket, result)) = self.ballots.take_answer(&self.tier) {
+            self.answer(ticket, result);
+        }
+        self.ballots.advance(&mut self.tier);
+        self.tier.votes.save(&mut self.tier.mesh);
+    }
+}

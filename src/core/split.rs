@@ -1,0 +1,150 @@
+//! What keeps this director apart from others of its list, and when the log says so (docs/ring.md, splits).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crate::Mono;
+use crate::members::Rejection;
+use homing_wire::ring::MemberId;
+
+/// A restart of another director, or the closing of the ring round it, is over sooner and needs no line.
+const LASTING: Duration = Duration::from_secs(5);
+/// A split that goes on is logged again after this time.
+const REMINDER: Duration = Duration::from_hours(1);
+
+/// Ends the words about directors that refuse this one.
+const REFUSES: &str = "refused this director: check its certificate, `homing ring add`, and that no other process has \
+                       its name";
+/// Ends the words about directors that have not proved who they are.
+const UNAUTHENTICATED: &str =
+    "cannot be authenticated: check the ring's secret or certificates on both sides";
+
+/// The default is a whole ring.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Split {
+    /// Directors in the list, this one included.
+    pub directors: usize,
+    /// Those that are not in this director's ring.
+    pub unreached: BTreeSet<MemberId>,
+    /// Those that answer, and do not let it in.
+    pub rejections: BTreeMap<MemberId, Rejection>,
+    /// An authenticated majority refuses it, so it serves no clients.
+    pub is_excluded: bool,
+}
+
+impl Split {
+    /// Whether every director of the list is reached, and none rejects this one.
+    pub fn is_whole(&self) -> bool {
+        self.unreached.is_empty() && self.rejections.is_empty()
+    }
+
+    /// Whether the list has other directors, and none of them is reached.
+    pub fn is_alone(&self) -> bool {
+        self.directors > 1 && self.unreached.len() + 1 == self.directors
+    }
+
+    /// One sentence for each kind of rejection, with its remedy.
+    pub fn rejection_texts(&self) -> impl Iterator<Item = String> {
+        let kinds = [
+            (Rejection::RefusesUs, REFUSES),
+            (Rejection::Unauthenticated, UNAUTHENTICATED),
+        ];
+        kinds.into_iter().filter_map(|(kind, words)| {
+            let of_kind = self.rejections.iter().filter(|(_, found)| **found == kind);
+            let names = names(of_kind.map(|(member, _)| member));
+            (!names.is_empty()).then(|| format!("{names} {words}"))
+        })
+    }
+
+    /// Whether a text ends in one of [`Split::rejection_texts`].
+    pub fn is_rejection_text(text: &str) -> bool {
+        text.ends_with(REFUSES) || text.ends_with(UNAUTHENTICATED)
+    }
+
+    fn log_line(&self) -> String {
+        let reached = self.directors.saturating_sub(self.unreached.len());
+        let mut line = format!(
+            "split ring: this director reaches {reached} of {} directors",
+            self.directors
+        );
+        if !self.unreached.is_empty() {
+            line += &format!(", not {}", names(self.unreached.iter()));
+        }
+        self.rejection_texts()
+            .fold(line, |line, text| format!("{line}; {text}"))
+    }
+}
+
+fn names<'a>(members: impl Iterator<Item = &'a MemberId>) -> String {
+    let names = members.map(|member| member.released_form().to_string());
+    Vec::from_iter(names).join(", ")
+}
+
+/// A line for the log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SplitNews {
+    /// A split has begun, changed or lasted for long.
+    Split(String),
+    /// The split that was logged is over.
+    Whole,
+}
+
+/// Decides which splits are logged.
+#[derive(Debug, Default)]
+pub struct SplitWatch {
+    /// When the ring was last whole, or the last line was written.
+    quiet_since: Option<Mono>,
+    /// The split of the last line.
+    logged: Option<Split>,
+}
+
+impl SplitWatch {
+    /// Takes the present state. It should be called about once a second.
+    pub fn look(&mut self, split: Split, now: Mono) -> Option<SplitNews> {
+        if split.is_whole() {
+            self.quiet_since = None;
+            return self.logged.take().map(|_| SplitNews::Whole);
+        }
+        let pause = match self.logged.as_ref() == Some(&split) {
+            true => REMINDER,
+            false => LASTING,
+        };
+        if now.duration_since(*self.quiet_since.get_or_insert(now)) < pause {
+            return None;
+        }
+        self.quiet_since = Some(now);
+        Some(SplitNews::Split(self.logged.insert(split).log_line()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_split_is_logged_when_it_lasts_and_then_hourly_until_it_is_over() {
+        let other = MemberId::new([10, 1, 0, 3].into(), 9090);
+        let split = Split {
+            directors: 3,
+            unreached: [other].into(),
+            ..Split::default()
+        };
+        let mut watch = SplitWatch::default();
+        let mut news = Vec::new();
+        for second in 0..4000 {
+            let is_split = second < 3 || (10..3900).contains(&second);
+            let state = match is_split {
+                true => split.clone(),
+                false => Split::default(),
+            };
+            let found = watch.look(state, Mono(second * Mono::SECOND));
+            news.extend(found.map(|found| (second, found)));
+        }
+        let line = "split ring: this director reaches 2 of 3 directors, not 10.1.0.3:9090";
+        let line = || SplitNews::Split(line.to_owned());
+        assert_eq!(
+            news,
+            [(15, line()), (3615, line()), (3900, SplitNews::Whole)]
+        );
+    }
+}
