@@ -49,4 +49,5 @@ mended! {
     a_flush_by_a_clock_that_was_ahead_voided_new_logins: 3242,
     a_director_that_lacked_a_backend_repaired_for_ever: 3253,
     a_slow_repair_undid_the_command_that_had_overtaken_it: 2618,
+    a_new_neighbour_took_a_running_move_for_finished: 3368,
 }

@@ -215,6 +215,14 @@ fn crash_loop_seeds() {
     assert!(report.logins_succeed());
 }
 
+/// In these seeds the restarts lose or spoil several roll calls in a row.
+#[test]
+fn lost_roll_calls_do_not_prolong_a_move() {
+    for seed in [514, 592, 1334] {
+        assert_eq!(run(seed, false).violation, None, "seed {seed}");
+    }
+}
+
 #[test]
 fn the_majority_serves_beside_an_older_director_and_names_it() {
     for (directors, older) in [(3, 0), (3, 2), (5, 3)] {

@@ -25,6 +25,9 @@ use homing_wire::ring::{
 const PAUSE: Duration = Duration::from_secs(1);
 /// The pause between roll calls while operators wait for them.
 const SHORT_PAUSE: Duration = Duration::from_millis(125);
+/// The pause between roll calls while fencing holds moves. A director in a crash loop loses or spoils many of them, and a
+/// move's countdown needs a good one to begin, and another to end.
+const HOLD_PAUSE: Duration = Duration::from_millis(250);
 /// A proxy counts as having left for this long after its last roll call. A new process has not left, and sends none.
 const LEFT_FOR: Duration = PAUSE.saturating_mul(4);
 
@@ -99,9 +102,12 @@ impl RollCalls {
         let is_needed = is_needed || tier.mesh.is_named();
         let has_way =
             || can_call_roll(&tier.mesh) || tier.has_fencing() && tier.mesh.right().is_some();
-        let pause = match is_awaited && tier.questions.roll_calls.is_empty() {
-            true => SHORT_PAUSE,
-            false => PAUSE,
+        let pause = if is_awaited && tier.questions.roll_calls.is_empty() {
+            SHORT_PAUSE
+        } else if tier.has_fencing() && moves.held() > 0 {
+            HOLD_PAUSE
+        } else {
+            PAUSE
         };
         (is_needed && has_way()).then(|| self.last_sent + pause)
     }

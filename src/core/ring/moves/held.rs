@@ -1,7 +1,8 @@
 //! Moves that end only after a roll call (docs/protocol/ring.md, fencing).
 //!
 //! USER-KILLED passes only the directors that are in the ring, and `move_timeout` ends a move whatever is missing. With
-//! fencing that is not enough, so every move is held. Without it, only moves that a gap in the ring would cut short are.
+//! fencing that is not enough, so every move is held. Without it, only moves that a gap in the ring would cut short are,
+//! and those that a director learns of by MOVED while they run.
 //!
 //! A held move may be unknown to the majority. So a director without a lease either tells the majority of it, or
 //! declares it void. It must never pass such a move on as a finished one.
@@ -39,12 +40,13 @@ impl UserMoves {
             .min()
     }
 
-    /// With fencing: a move begins, or gets another backend.
+    /// A move waits for a roll call that is sent from now on. Without fencing it waits for `move_timeout` at most.
     pub(super) fn hold(&mut self, key: UserKey, tier: &TierState) {
+        let now = tier.now().mono;
         let hold = Hold {
             first_roll_call: tier.questions.roll_calls.next_serial(),
-            begun: tier.now().mono,
-            until: None,
+            begun: now,
+            until: (!tier.has_fencing()).then(|| now + tier.limits().move_limit),
             countdown: Countdown::default(),
         };
         self.held.insert(key, hold);

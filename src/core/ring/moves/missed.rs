@@ -18,7 +18,7 @@ struct AdoptedMove {
     key: UserKey,
     slot: BackendSlot,
     logged: LoggedMove,
-    /// With fencing it must wait for a roll call.
+    /// Its old sessions may still exist, so it must wait for a roll call.
     is_held: bool,
     /// `None`: this director has decided it.
     sender: Option<MemberId>,
@@ -47,12 +47,19 @@ impl UserMoves {
         (is_fresh && is_there && (!is_void || self.held.contains_key(&key))).then_some(logged)
     }
 
-    fn moved_line(&self, key: UserKey, logged: LoggedMove) -> Option<Command<'static>> {
+    fn moved_line(
+        &self,
+        key: UserKey,
+        logged: LoggedMove,
+        tier: &TierState,
+    ) -> Option<Command<'static>> {
+        // Without fencing a running move has no hold. The receiver must not take it for finished.
+        let is_running = !tier.has_fencing() && self.running.state(key).is_some();
         Some(Command::Moved(Moved {
             hash: Hash::new(key.hash.0)?,
             host: logged.host,
             stamp: logged.stamp,
-            is_held: self.held.contains_key(&key),
+            is_held: self.held.contains_key(&key) || is_running,
         }))
     }
 
@@ -65,7 +72,7 @@ impl UserMoves {
         table: &mut T,
     ) -> bool {
         let logged = self.move_in_force(key, tier, table);
-        let Some(line) = logged.and_then(|logged| self.moved_line(key, logged)) else {
+        let Some(line) = logged.and_then(|logged| self.moved_line(key, logged, tier)) else {
             return false;
         };
         tier.mesh.send(id, &line);
@@ -259,11 +266,14 @@ impl UserMoves {
         self.log.put(key, logged);
         let before = tier.entry_of(key, table).map(|entry| entry.backend());
         let left = before.filter(|&before| before != slot);
-        let holds = tier.has_fencing() && (is_held || left.is_some());
+        let holds = match tier.has_fencing() {
+            true => is_held || left.is_some(),
+            false => is_held && left.is_some() && sender.is_some(),
+        };
         if holds {
             self.hold(key, tier);
         }
-        if let Some(line) = self.moved_line(key, logged) {
+        if let Some(line) = self.moved_line(key, logged, tier) {
             // A sender that takes the move for finished must hold it too.
             tier.mesh
                 .broadcast(&line, sender.filter(|_| is_held || !holds));
@@ -376,7 +386,7 @@ impl UserMoves {
             stamp: self.log.next_stamp(tier.now().wall),
         };
         self.log.put(key, later);
-        if let Some(line) = self.moved_line(key, later) {
+        if let Some(line) = self.moved_line(key, later, tier) {
             tier.mesh.broadcast(&line, None);
         }
     }
