@@ -1,0 +1,1 @@
+../../../prometheus/homing-alerts.yml

@@ -1,0 +1,70 @@
+{{/* Rejects values that the schema cannot judge, or whose remedy it cannot name. */}}
+{{- define "homing.checkValues" -}}
+{{- if not (or .Values.backends.service .Values.backends.servers) -}}
+{{- fail "no backends: set backends.service to the name of their headless Service, or list them in backends.servers" -}}
+{{- end -}}
+{{- if and .Values.fencing (lt (int .Values.replicas) 3) -}}
+{{- fail "fencing needs three proxies: set replicas to 3 or more, or fencing to false" -}}
+{{- end -}}
+{{- if not (include "homing.publicPorts" .) -}}
+{{- fail "no protocol for mail clients: enable one in protocols" -}}
+{{- end -}}
+{{- range $name := list "lmtp" "doveadm" "quotaStatus" -}}
+{{- $listener := get $.Values $name -}}
+{{- if and $listener.enabled (not $listener.allow) -}}
+{{- fail (printf "%s.allow is empty: list the networks of its clients" $name) -}}
+{{- end -}}
+{{- if and $listener.enabled $.Values.networkPolicy.enabled (not $listener.from) -}}
+{{- fail (printf "%s.from is empty, so the NetworkPolicy admits no client: list their pods or namespaces" $name) -}}
+{{- end -}}
+{{- end -}}
+{{- if and .Values.doveadm.enabled (not .Values.doveadm.passwordSecret) -}}
+{{- fail "doveadm needs a password: set doveadm.passwordSecret" -}}
+{{- end -}}
+{{- if and .Values.serviceMonitor.enabled .Values.networkPolicy.enabled (not .Values.http.from) -}}
+{{- fail "http.from is empty, so the NetworkPolicy does not admit Prometheus: list its pods or its namespace" -}}
+{{- end -}}
+{{- end -}}
+
+{{/*
+The voters of the ring change one at a time, so that the old and the new majority overlap. The ConfigMap has the number
+of the last release, which the StatefulSet may not have after a manual change.
+*/}}
+{{- define "homing.checkReplicas" -}}
+{{- $name := include "homing.fullname" . -}}
+{{- $wanted := int .Values.replicas -}}
+{{- $config := lookup "v1" "ConfigMap" .Release.Namespace $name -}}
+{{- $installed := dig "data" "replicas" $wanted $config | int -}}
+{{- if gt (max (sub $wanted $installed) (sub $installed $wanted)) 1 -}}
+{{- fail (printf "replicas cannot go from %d to %d: change it by one at a time (docs/kubernetes.md, Scaling the proxies)" $installed $wanted) -}}
+{{- end -}}
+{{- if gt $wanted $installed -}}
+{{- $ready := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "status" "readyReplicas" 0 | int -}}
+{{- if lt $ready $installed -}}
+{{- fail (printf "only %d of %d proxies are ready: add another when all have joined the ring (docs/kubernetes.md, Scaling the proxies)" $ready $installed) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Rejects objects that exist, and with which no login could work. Missing ones may still be installed later. */}}
+{{- define "homing.checkBackends" -}}
+{{- $backends := .Values.backends -}}
+{{- if $backends.service -}}
+{{- with lookup "v1" "Service" ($backends.namespace | default .Release.Namespace) $backends.service -}}
+{{- if ne (dig "spec" "clusterIP" "" .) "None" -}}
+{{- fail (printf "the Service %s is not headless, so it hides the backends: set backends.service to one with clusterIP: None" $backends.service) -}}
+{{- end -}}
+{{- $names := list -}}
+{{- range .spec.ports }}{{ $names = append $names .name }}{{ end -}}
+{{- if not (has $backends.portName $names) -}}
+{{- fail (printf "the Service %s has no port named %s: name one so, or set backends.portName" $backends.service $backends.portName) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- with include "homing.backendCaSecret" . -}}
+{{- $secret := lookup "v1" "Secret" $.Release.Namespace . -}}
+{{- if and $secret (not (dig "data" "ca.crt" "" $secret)) -}}
+{{- fail (printf "the Secret %s has no ca.crt to verify the backends: set backends.tls.caSecret, or backends.tls.verify to false" .) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}

@@ -1,0 +1,80 @@
+{{/* The configuration file, without director_servers. A change of this text restarts the proxies. */}}
+{{- define "homing.config" -}}
+{{- range $name, $value := include "homing.settings" . | fromJson -}}
+{{ $name }} = {{ toJson $value }}
+{{ end }}
+[[listener]]
+type = "ring"
+
+[[listener]]
+type = "health"
+{{- range $type, $enabled := .Values.protocols }}
+{{- if $enabled }}
+
+[[listener]]
+type = {{ quote $type }}
+{{- if $.Values.proxyProtocol.trustedNetworks }}
+haproxy = true
+{{- end }}
+{{- end }}
+{{- end }}
+{{- $listeners := include "homing.internalListeners" . | fromYaml }}
+{{- $_ := set $listeners "http" (dict "port" 8443 "allow" (concat .Values.http.allow (list "${NODE_IP}" "127.0.0.1"))) }}
+{{- range $type, $listener := $listeners }}
+{{- range $wildcard := ternary (list "*" "[::]") (list "*") $.Values.ipv6 }}
+
+[[listener]]
+type = {{ quote $type }}
+address = "{{ $wildcard }}:{{ $listener.port }}"
+allow = {{ toJson $listener.allow }}
+{{- if and (eq $type "doveadm") $.Values.tls.secretName }}
+ssl = true
+{{- end }}
+{{- end }}
+{{- end }}
+{{- with .Values.extraConfig }}
+
+{{ . }}
+{{- end }}
+{{- end -}}
+
+{{/* The settings outside tables, as JSON. */}}
+{{- define "homing.settings" -}}
+{{- $backends := .Values.backends -}}
+{{- $servers := $backends.servers -}}
+{{- if $backends.service -}}
+{{- $namespace := $backends.namespace | default .Release.Namespace -}}
+{{- $records := printf "srv:_%s._tcp.%s.%s.svc.%s" $backends.portName $backends.service $namespace .Values.clusterDomain -}}
+{{- $servers = prepend $servers $records -}}
+{{- end -}}
+{{- $settings := dict
+  "director_mail_servers" $servers
+  "director_fencing" .Values.fencing
+  "director_ring_secret_file" "/etc/homing/ring/secret"
+  "state_path" "/var/lib/homing/state/state"
+  "http_tokens" "/etc/homing/http/tokens"
+  "http_tls_cert" "/etc/homing/http/tls.crt"
+  "http_tls_key" "/etc/homing/http/tls.key"
+-}}
+{{- if .Values.tls.secretName -}}
+{{- $_ := set $settings "ssl_server_cert_file" "/etc/homing/tls/tls.crt" -}}
+{{- $_ := set $settings "ssl_server_key_file" "/etc/homing/tls/tls.key" -}}
+{{- end -}}
+{{- if include "homing.backendCaSecret" . -}}
+{{- $_ := set $settings "ssl_client_ca_file" "/etc/homing/backend-ca/ca.crt" -}}
+{{- end -}}
+{{- with $backends.tls.name -}}
+{{- $_ := set $settings "mail_backend_tls_name" . -}}
+{{- end -}}
+{{- with .Values.proxyProtocol.trustedNetworks -}}
+{{- $_ := set $settings "haproxy_trusted_networks" . -}}
+{{- end -}}
+{{- if .Values.doveadm.passwordSecret -}}
+{{- $_ := set $settings "doveadm_password_file" "/etc/homing/doveadm/password" -}}
+{{- $_ := set $settings "doveadm_backend_port" .Values.doveadm.port -}}
+{{- end -}}
+{{- range $name, $value := .Values.settings -}}
+{{- $_ := set $settings $name $value -}}
+{{- end -}}
+{{- toJson $settings -}}
+{{- end -}}
