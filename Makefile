@@ -31,7 +31,7 @@ MINUTES ?= 60
 ROUNDS ?= 10
 NICE ?= 0
 
-.PHONY: all test test-real-time test-all test-released test-newest test-other-servers test-deliveries test-migration test-upgrades test-user-map test-brute-force test-parsers test-imaptest test-thunderbird test-nfs test-epoll test-properties unit lint lint-scripts deny advisories sim sim-digests sim-size chaos old-program fuzz bench bench-counts bench-proxy bench-storm bench-sessions bench-long-link soak pictures demo screenshots deb rpm reproducible oci package-test image-test
+.PHONY: all test test-real-time test-all test-released test-newest test-other-servers test-deliveries test-migration test-upgrades test-user-map test-brute-force test-parsers test-imaptest test-thunderbird test-nfs test-kubernetes test-epoll test-properties unit lint lint-scripts deny advisories sim sim-digests sim-size chaos old-program fuzz bench bench-counts bench-proxy bench-storm bench-sessions bench-long-link soak pictures demo screenshots deb rpm reproducible oci package-test image-test
 
 all:
 	$(CARGO) build --release --workspace
@@ -120,6 +120,13 @@ test-nfs:
 	$(if $(HOMING),,$(CARGO) build --workspace --bin homing)
 	HOMING=$(or $(HOMING),target/debug/homing) tests/watch_sandbox.sh tests/nfs/run.py $(ONLY)
 
+# The Helm chart and the compose file on a real Kubernetes, before Dovecots in pods: ten minutes. Needs root.
+# Some phases: make test-kubernetes ONLY="chart rollout". With another program: make test-kubernetes HOMING=PROGRAM
+test-kubernetes:
+	sh tests/setup.sh kubernetes
+	$(if $(HOMING),,$(CARGO) build --workspace --bin homing)
+	HOMING=$(or $(HOMING),target/debug/homing) tests/kubernetes/run.py $(ONLY)
+
 # Tests of whole processes with io_uring denied, as in a container: epoll serves. Needs root.
 test-epoll:
 	sh tests/setup.sh
@@ -143,6 +150,7 @@ lint:
 	$(CARGO) fmt --manifest-path tests/fuzz/Cargo.toml --check
 	$(CARGO) clippy --manifest-path tests/fuzz/Cargo.toml --target-dir $(or $(CARGO_TARGET_DIR),target) -- -D warnings
 	$(MAKE) lint-scripts
+	if command -v helm >/dev/null; then helm lint --strict dist/helm/homing --set backends.service=dovecot; fi
 
 # shellcheck, ruff and mypy, on all scripts but those of tests/lint/exempt.txt.
 lint-scripts:

@@ -5,12 +5,13 @@
 # Postfix, nginx, Roundcube, chrony and CycloneDX's validator; cargo-nextest and cargo-deny, if the
 # machine has none. Safe to run again; does nothing when all is there.
 #
-#   tests/setup.sh [tools|linters|thunderbird|nfs|counts]
+#   tests/setup.sh [tools|linters|thunderbird|nfs|kubernetes|counts]
 #
 #   tools                  only the two programs for cargo
 #   linters                only shellcheck, ruff and mypy, for `make lint`
 #   thunderbird            only what `make test-thunderbird` needs
 #   nfs                    only what `make test-nfs` needs
+#   kubernetes             only what `make test-kubernetes` needs; micromamba must be in the PATH
 #   counts                 only what `make bench-counts` needs
 #
 #   HOMING_DEBIAN_MIRROR   where debootstrap gets Debian 13 from
@@ -48,6 +49,11 @@ libonig5 libsodium23 libargon2-1"
 # An NFS server, an emulator and its guests' system, unpacked beside the system: their packages start services.
 nfs=$cache/nfs
 nfs_packages="nfs-ganesha nfs-ganesha-vfs rpcbind qemu-system-x86 qemu-system-data seabios busybox-static"
+# A Kubernetes node, beside the system: containerd from Debian, and the rest from conda-forge.
+kubernetes=$cache/kubernetes
+kubernetes_packages="containerd runc containernetworking-plugins nftables iptables"
+kubernetes_programs="kubernetes-server=1.34.3 kubernetes-node=1.34.3 kubernetes-client=1.34.3 kubernetes-helm=4.2.0 \
+etcd=3.4.16 coredns=1.8.4 docker-compose=5.5.1"
 
 say() {
 	echo "tests/setup.sh: $*" >&2
@@ -143,6 +149,13 @@ check_root() {
 	esac
 }
 
+ensure_root() {
+	[ -e "$complete" ] && [ -n "$(version_24 "$root")" ] || check_root || {
+		make_root
+		check_root || fail "Dovecot 2.4 in $root does not work"
+	}
+}
+
 has_hdrhistogram() {
 	"$hdrhistogram/bin/python" -c 'import hdrh.log' 2>/dev/null
 }
@@ -231,6 +244,25 @@ make_nfs() {
 	# shellcheck disable=SC2086 # lists of words
 	unpack "$nfs" $nfs_packages $dependencies $kernel
 	echo "$nfs_packages" >"$nfs/complete"
+}
+
+# The marker is written last, and names the packages.
+has_kubernetes() {
+	[ "$(cat "$kubernetes/complete" 2>/dev/null)" = "$kubernetes_packages $kubernetes_programs" ]
+}
+
+make_kubernetes() {
+	command -v micromamba >/dev/null || fail "Debian has no Kubernetes: install micromamba, which gets it from conda-forge"
+	rm -rf "$kubernetes"
+	apt-get update -q
+	# shellcheck disable=SC2086 # a list of words
+	dependencies=$(apt-get install -s --no-install-recommends $kubernetes_packages | awk '/^Inst/ { print $2 }')
+	# shellcheck disable=SC2086 # lists of words
+	unpack "$kubernetes/debian" $kubernetes_packages $dependencies
+	# shellcheck disable=SC2086 # a list of words
+	micromamba create -q -y -p "$kubernetes/conda" --override-channels -c conda-forge $kubernetes_programs ||
+		fail "micromamba could not install $kubernetes_programs from conda-forge"
+	echo "$kubernetes_packages $kubernetes_programs" >"$kubernetes/complete"
 }
 
 has_tools() {
@@ -334,6 +366,8 @@ if [ "${1:-}" = tools ]; then
 fi
 [ "${1:-}" != thunderbird ] || other_packages="python3 util-linux iproute2 libnss3 thunderbird xvfb"
 [ "${1:-}" != nfs ] || other_packages="python3 util-linux mount iproute2 curl"
+[ "${1:-}" != kubernetes ] ||
+	other_packages="python3 util-linux mount iproute2 openssl curl haproxy debootstrap debian-archive-keyring"
 packages=$(missing_packages)
 [ -z "$packages" ] || install_packages "$packages"
 case ${1:-} in thunderbird | counts) exit 0 ;; esac
@@ -341,15 +375,17 @@ if [ "${1:-}" = nfs ]; then
 	has_nfs || make_nfs
 	exit
 fi
+if [ "${1:-}" = kubernetes ]; then
+	ensure_root
+	has_kubernetes || make_kubernetes
+	exit
+fi
 has_tools || make_tools
 case $(dovecot --version) in
 2.3.*) ;;
 *) fail "dovecot --version says $(dovecot --version); the tests need 2.3 as in Debian 12" ;;
 esac
-[ -e "$complete" ] && [ -n "$(version_24 "$root")" ] || check_root || {
-	make_root
-	check_root || fail "Dovecot 2.4 in $root does not work"
-}
+ensure_root
 has_hdrhistogram || make_hdrhistogram
 has_cyclonedx || make_cyclonedx
 has_webmail || make_webmail

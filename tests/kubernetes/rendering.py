@@ -1,0 +1,109 @@
+"""The chart without a cluster: helm lint, the schema, and the objects that the values give."""
+
+import json
+from pathlib import Path
+from typing import Any
+
+import manual
+from commands import expect_rejection, shell
+from waiting import expect
+
+CHART = "dist/helm/homing"
+MAIL_PORTS = {110, 143, 465, 587, 993, 995, 4190}
+ADMINISTRATORS = [{"podSelector": {"matchLabels": {"app": "admin"}}}]
+# On top of the page's values, these take every branch of the templates that the page does not.
+OTHER_VALUES = {
+    "replicas": 5,
+    "image": {"digest": f"sha256:{'0' * 64}", "pullSecrets": [{"name": "registry"}]},
+    "backends": {"servers": ["name:imap.example.org@old"], "tls": {"caSecret": "ca", "name": "imap.example.org"}},
+    "protocols": {"pop3": True, "submission": True, "managesieve": True},
+    "service": {"annotations": {"a": "b"}, "loadBalancerClass": "a/b", "loadBalancerSourceRanges": ["192.0.2.0/24"]},
+    "doveadm": {"enabled": True, "allow": ["10.244.0.0/16"], "from": ADMINISTRATORS, "passwordSecret": "doveadm"},
+    "quotaStatus": {"enabled": True, "allow": ["fd00::/64"], "from": ADMINISTRATORS},
+    "ring": {"existingSecret": "own-ring"},
+    "http": {"existingSecret": "own-http"},
+    "serviceMonitor": {"labels": {"release": "prometheus"}},
+    "alerts": {"labels": {"release": "prometheus"}},
+    "settings": {"user_table_limit": 20000000, "mail_master_logins": False, "login_trusted_networks": ["10.5.0.2"]},
+    "extraConfig": '[[health_check]]\nprotocol = "imap"\ninterval = "5 s"\n',
+    "antiAffinity": "required",
+    "nodeSelector": {"a": "b"},
+    "tolerations": [{"operator": "Exists"}],
+    "priorityClassName": "mail",
+    "podAnnotations": {"a": "b"},
+    "podLabels": {"a": "b"},
+    "extraEnv": [{"name": "A", "value": "b"}],
+    "extraVolumes": [{"name": "map", "configMap": {"name": "map"}}],
+    "extraVolumeMounts": [{"name": "map", "mountPath": "/etc/homing-map"}],
+    "persistence": {"storageClass": "fast"},
+    "ipv6": True,
+}
+ALL_VALUES = "-f values.yaml -f other-values.json"
+# Wrong values, and a part of the error.
+REJECTED = {
+    "backends.service=": "no backends",
+    "replicaCount=3": "replicaCount",
+    "backends.tls.verfy=false": "verfy",
+    "replicas=three": "replicas",
+    "replicas=2": "fencing needs three proxies",
+    "protocols.imap=false": "no protocol",
+    "protocols.lmtp=true": "lmtp",
+    "lmtp.enabled=true": "lmtp.allow is empty",
+    "lmtp.enabled=true,lmtp.allow={10.244.0.0/16}": "lmtp.from is empty",
+    "lmtp.allow={postfix}": "allow",
+    "doveadm.enabled=true,doveadm.allow={10.244.0.0/16},networkPolicy.enabled=false": "doveadm needs a password",
+    "serviceMonitor.enabled=true": "http.from is empty",
+    "settings.director_servers=10.1.0.2": "director_servers",
+}
+
+
+def render(values: str) -> dict[str, Any]:
+    """The chart's objects, by KIND/NAME."""
+    # kubectl only converts YAML to JSON here. It writes one object after the other.
+    text = shell(f"helm template mail {CHART} {values} | kubectl annotate --local -f - -o json test=yes")
+    objects = json.loads("[" + text.replace("\n}\n{", "\n},{") + "]")
+    return {f"{item['kind']}/{item['metadata']['name']}": item for item in objects}
+
+
+def ports_open_to_all(policy: dict[str, Any]) -> set[int]:
+    """A rule without peers admits everybody."""
+    return {port["port"] for rule in policy["spec"]["ingress"] if not rule.get("from") for port in rule["ports"]}
+
+
+def check_defaults() -> None:
+    objects = render("--set backends.service=dovecot")
+    settings = objects["ConfigMap/mail-homing"]["data"]["homing.toml"]
+    expect("director_fencing = true" in settings and settings.count('"name:') == 3, "not three fenced proxies")
+    for trust in ["_networks", "lmtp", "doveadm", "admin"]:
+        expect(trust not in settings, f"the default configuration has {trust}")
+    expect(ports_open_to_all(objects["NetworkPolicy/mail-homing"]) == {143, 993}, "the NetworkPolicy admits too much")
+    expect(objects["PodDisruptionBudget/mail-homing"]["spec"]["maxUnavailable"] == 1, "a drain may take two proxies")
+
+
+def check_all_values() -> None:
+    objects = render(ALL_VALUES)
+    public = {port["port"] for port in objects["Service/mail-homing"]["spec"]["ports"]}
+    expect(public == MAIL_PORTS, f"the public Service has the ports {public}")
+    expect(ports_open_to_all(objects["NetworkPolicy/mail-homing"]) == MAIL_PORTS, "the NetworkPolicy admits too much")
+    expect(not any(name.startswith("Secret/") for name in objects), "a Secret is made beside the existing ones")
+    pod = objects["StatefulSet/mail-homing"]["spec"]["template"]["spec"]
+    secrets = {source["secret"]["name"] for source in pod["volumes"][0]["projected"]["sources"] if "secret" in source}
+    expect(secrets == {"own-ring", "own-http", "mail-tls", "ca", "doveadm"}, f"the pods mount {secrets}")
+    rules = [rule for group in objects["PrometheusRule/mail-homing"]["spec"]["groups"] for rule in group["rules"]]
+    shipped = (manual.DIST / "prometheus/homing-alerts.yml").read_text()
+    expect(len(rules) == shipped.count("- alert:"), "the PrometheusRule lacks alerts")
+
+
+def write_values() -> None:
+    """Into the working directory."""
+    Path("values.yaml").write_text(manual.VALUES)
+    Path("other-values.json").write_text(json.dumps(OTHER_VALUES))
+
+
+def check_chart() -> None:
+    for values in ["--set backends.service=dovecot", "-f values.yaml", ALL_VALUES]:
+        shell(f"helm lint --strict {CHART} {values}")
+    for values, error in REJECTED.items():
+        expect_rejection(f"helm template mail {CHART} --set backends.service=dovecot --set '{values}'", error)
+    check_defaults()
+    check_all_values()
