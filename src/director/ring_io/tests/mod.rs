@@ -141,6 +141,7 @@ impl Machine for Script {
             | Input::LoginNews
             | Input::RecordsSaved(_)
             | Input::QuietInquiries
+            | Input::VotesSaved(_)
             | Input::Ordered(_) => Recorded::Other,
         };
         self.recorded.push(recorded);
