@@ -90,6 +90,10 @@ def scale_proxies(scene: Scene) -> None:
     scene.load.wait_for_everybody()
     shell(manual.REMOVE_PROXY)
     wait_until("the ring has three members", lambda: ring_size("mail-homing-1") == 3)
+    # The fourth proxy returns with the volume that it had as a member.
+    shell(manual.ADD_PROXY)
+    expect(ring_size("mail-homing-3") == 4, "the fourth proxy has not joined again")
+    shell(manual.REMOVE_PROXY)
     expect(pod_addresses(PROXIES) == first_three, "scaling has replaced other proxies")
 
 

@@ -11,7 +11,7 @@ Without an argument all phases run:
     backends          a rollout of the backends
     delete            all proxies are deleted at once
     force-delete      the same, without waiting for the old pods
-    scale-proxies     to four and back
+    scale-proxies     to four and back, twice
     scale-backends    to three and back
 
 Needs root and `tests/setup.sh kubernetes`. Everything runs in namespaces of its own, for processes, mounts and the
