@@ -200,12 +200,15 @@ fn help_begins_with_the_description_of_the_package() {
 #[test]
 fn a_missing_command_is_named() {
     for (words, usage) in [
-        (&["-c", "homing.toml"][..], "homing <COMMAND>"),
-        (&["-c", "status"], "homing <COMMAND>"),
-        (&["--json"], "homing <COMMAND>"),
-        (&["-c"], "homing <COMMAND>"),
-        (&["-c", "homing.toml", "ring"], "homing ring <COMMAND>"),
-        (&["plan", "-v"], "homing plan <COMMAND>"),
+        (&["-c", "homing.toml"][..], "homing [OPTIONS] <COMMAND>"),
+        (&["-c", "status"], "homing [OPTIONS] <COMMAND>"),
+        (&["--json"], "homing [OPTIONS] <COMMAND>"),
+        (&["-c"], "homing [OPTIONS] <COMMAND>"),
+        (
+            &["-c", "homing.toml", "ring"],
+            "homing ring [OPTIONS] <COMMAND>",
+        ),
+        (&["plan", "-v"], "homing plan [OPTIONS] <COMMAND>"),
     ] {
         let said = homing(words, "").failed(64);
         let cause = format!("there is no command in 'homing {}'", words.join(" "));
