@@ -44,7 +44,7 @@ fn start_proxy(address: &str) -> Homing {
     let http = (paragraphs.join("\n") + "\n")
         .replace("*:", &format!("{address}:"))
         .replace("allow = [", &format!("allow = [\"{BALANCER}\", "));
-    let imap = block("docs/proxy-logins.md", "toml", "haproxy = true")
+    let imap = block("docs/proxy-logins.md", "toml", "haproxy_trusted_networks")
         + &format!("address = \"{address}:993\"\n");
     machine::install(
         "/etc/homing/tokens",
