@@ -278,7 +278,8 @@ fn a_user_is_resumed_only_where_the_command_and_all_maps_agree() {
     );
     let (old, new) = (tier.network.address(11), tier.network.address(12));
     let told = format!(
-        "HOMING_NEW_BACKEND={new}\nHOMING_NEW_TAG=new\nHOMING_OLD_BACKEND={old}\nHOMING_OLD_TAG=old\nHOMING_USER=ann@x\n"
+        "HOMING_NEW_BACKEND={new}\nHOMING_NEW_BACKEND_NAME=\nHOMING_NEW_TAG=new\n\
+         HOMING_OLD_BACKEND={old}\nHOMING_OLD_BACKEND_NAME=\nHOMING_OLD_TAG=old\nHOMING_USER=ann@x\n"
     );
     assert_eq!((tier.read("env"), tier.home("ann@x")), (told, Some(NEW)));
     migrate("ann@x", GOOD, 0, "already at new");
