@@ -107,8 +107,11 @@ fn restarted(members: &'static str) {
         ..drain
     };
     other.finish(&mut ring, members);
-    // Moves that were under way when their director ended.
-    ring.whole_again(&["Finishing user"]);
+    // Moves that were under way when their director ended time out, at Dovecot and at Homing.
+    ring.whole_again(&[
+        "Finishing user",
+        "took too long, in state waiting-for-everyone",
+    ]);
     for order in ["HOMING-DRAIN 1", "HOMING-DRAIN-CANCEL 1"] {
         let told = ring.count_log(&format!(": {order}"));
         assert_eq!(told, 2, "{order} is in the log of both Homings");

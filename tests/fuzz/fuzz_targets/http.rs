@@ -83,6 +83,8 @@ fn dump(data: &[u8]) {
         down: last == 2,
         last_updown_change: 0,
         role: None,
+        name: None,
+        locator: None,
     };
     let now = [host(1), host(2), host(3)];
     let steps = dump.steps(&now, true);

@@ -273,7 +273,8 @@ impl World {
                 }
                 Output::Event(event) => self.note(|| format!("{node}: {event}")),
                 Output::Kick(_) => self.answers.push((node, Answer::KickOver)),
-                Output::Wake(_) | Output::Answer(..) | Output::Query(_) | Output::SaveVotes(..) => {}
+                Output::Wake(_) | Output::Answer(..) | Output::Query(_) | Output::SaveVotes(..) => {
+                }
             }
         }
         any
