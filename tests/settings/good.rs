@@ -146,7 +146,9 @@ fn the_shipped_file_loads_and_shows_the_defaults() {
         .filter(|spec| !not_default.contains(&spec.name))
     {
         assert_eq!(spec.show(&s), spec.show(&default), "{}", spec.name);
-        let optional = spec.name.contains("flush") || spec.name.contains("_tls_");
+        let optional = ["flush", "_tls_", "director_name", "_ring_secret_"]
+            .iter()
+            .any(|part| spec.name.contains(part));
         assert!(
             optional || text.contains(&format!("#{} = ", spec.name)),
             "{}",

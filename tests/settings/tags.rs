@@ -57,7 +57,7 @@ fn a_wrong_table_is_named_with_line_cause_and_remedy() {
         (
             "[[tag]]\nname = 'pair'\nstandby = 'two'",
             "5: tag.standby: Invalid address 'two'",
-            "the address of a backend",
+            "the address or name:HOST of a backend",
         ),
         (
             "[[tag]]\nname = 'pair'\nstandy = '10.2.0.32'",

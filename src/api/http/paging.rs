@@ -96,6 +96,6 @@ mod tests {
             }
             assert_eq!(seen, rows, "{limit}");
         }
-        assert!(cursor("10.0.0.1").is_err() && cursor("x-1").is_err());
+        assert!(cursor("10.0.0.1").is_err() && cursor("x y-1").is_err());
     }
 }
