@@ -266,7 +266,7 @@ impl Registry {
         // Inherited sessions are checked every second.
         let Some(user) = user else {
             let own = 0..self.last_thread();
-            return own.for_each(|live| self.command(live, ThreadCommand::CheckPlace(None)));
+            return own.for_each(|thread| self.command(thread, ThreadCommand::CheckPlace(None)));
         };
         for live in self.sessions.of_hash(user) {
             if let SessionOwner::Thread { thread, client } = live.owner() {

@@ -218,14 +218,14 @@ impl Worker {
     /// The last work of a turn, when sessions and kicks have had theirs.
     pub(super) fn admit(&mut self) {
         if self.next_queue().is_some() {
-            self.greet_until(clock::mono().after(clock::nanos(GREETING_TIME)));
+            self.greet_until(clock::mono() + GREETING_TIME);
         }
         self.make_owed_room();
         if self.thread.handshakes.is_empty() {
             return;
         }
         let mut now = clock::mono();
-        let end = now.after(clock::nanos(HANDSHAKE_TIME));
+        let end = now + HANDSHAKE_TIME;
         while now < end
             && let Some(key) = self.thread.handshakes.pop()
         {
@@ -257,7 +257,7 @@ impl Worker {
         } = newcomer;
         let client = peer.client.ip();
         let is_banned = || self.thread.link.is_banned(client);
-        if now.since(arrived) >= clock::nanos(STALE) && (has_gone(&fd) || is_banned()) {
+        if now.duration_since(arrived) >= STALE && (has_gone(&fd) || is_banned()) {
             return;
         }
         if self.thread.budget.is_exceeded() {
@@ -293,7 +293,7 @@ impl Worker {
 
     /// Ten times a second: held logins and slow connections make room for clients that wait, or for memory.
     pub(super) fn make_room(&mut self, now: Mono) {
-        let is_late = |arrived: Mono| now.since(arrived) >= clock::nanos(MAX_WAIT);
+        let is_late = |arrived: Mono| now.duration_since(arrived) >= MAX_WAIT;
         for class in ClientClass::ALL {
             for _ in 0..MAX_EVICTIONS {
                 if !self.newcomers.first_arrival(class).is_some_and(is_late) {
