@@ -1,7 +1,7 @@
 //! The DNS names behind the ids of named proxies and backends, for what operators read.
 //!
-//! An id is a hash of its name, so an entry is true for ever, and one table serves the whole process. Nothing may be
-//! decided by whether a name is in it.
+//! An id is a hash of its name, so an entry is true for ever, and one table serves the whole process. Only the words of
+//! a message may depend on whether a name is in it.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -39,6 +39,12 @@ pub fn name_of(id: impl AddressShaped) -> Option<DnsName> {
         return None;
     }
     NAMES.read().get(&id).cloned()
+}
+
+/// Whether a host name is the identity of a proxy or a backend.
+pub fn is_identity(name: &str) -> bool {
+    let name = name.parse::<DnsName>();
+    name.is_ok_and(|name| name_of(BackendId::of_name(&name)).is_some())
 }
 
 /// All names that [`name_of`] knows.

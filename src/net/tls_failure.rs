@@ -8,6 +8,7 @@ use rustls::{
 use x509_cert::der::DateTime;
 
 use crate::client_chain::ChainDefect;
+use crate::known_names;
 
 /// Most names of a certificate in one message, and most characters of each. The peer chooses them.
 const MAX_NAMES: usize = 8;
@@ -243,6 +244,26 @@ impl TlsPeer {
         )
     }
 
+    /// What to do about a certificate that lacks the `expected` name.
+    fn name_remedy(self, expected: &str) -> String {
+        let setting = match self {
+            // Accepting another name would send passwords to whichever server has the address.
+            TlsPeer::Backend | TlsPeer::CheckedBackend | TlsPeer::Established
+                if known_names::is_identity(expected) =>
+            {
+                return "another server may have this backend's address: check DNS. If it is the right server, add \
+                        the name to its subjectAltName"
+                    .to_owned();
+            }
+            TlsPeer::CheckedBackend => "tls_name",
+            TlsPeer::AuthServer => "mail_auth",
+            TlsPeer::Director => "director_servers",
+            TlsPeer::LoadTarget => "--tls-name",
+            _ => "mail_backend_tls_name",
+        };
+        format!("add the name to its subjectAltName, or put one of those into {setting}")
+    }
+
     /// Why its certificate is refused, and the remedy.
     pub fn certificate(self, why: &CertificateError) -> String {
         use CertificateError as Why;
@@ -260,17 +281,8 @@ impl TlsPeer {
             }
             (Why::NotValidForNameContext { expected, presented }, _) => {
                 let (name, names) = (expected.to_str(), presented_names(presented));
-                let setting = match self {
-                    TlsPeer::CheckedBackend => "tls_name",
-                    TlsPeer::AuthServer => "mail_auth",
-                    TlsPeer::Director => "director_servers",
-                    TlsPeer::LoadTarget => "--tls-name",
-                    _ => "mail_backend_tls_name",
-                };
-                format!(
-                    "certificate not valid for name \"{name}\", only for [{names}]; add the name to its \
-                     subjectAltName, or put one of those into {setting}"
-                )
+                let remedy = self.name_remedy(&name);
+                format!("certificate not valid for name \"{name}\", only for [{names}]; {remedy}")
             }
             (Why::UnknownIssuer, _) => format!(
                 "its CA is unknown; add that to {authorities}, and let the server send its intermediate certificates"

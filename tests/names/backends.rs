@@ -413,6 +413,9 @@ fn only_the_right_name_is_served(mode: &str, ssl: &str) {
             // The capability probe.
             proxy.wait_log("imap at imap-1.dovecot.test:10143: no password goes there");
             assert!(!dovecot.log_text().contains("ann"));
+            let log = proxy.0.log();
+            assert!(log.contains("another server may have this backend's address"));
+            assert!(!log.contains("put one of those into"), "{log}");
         }
         proxy.stop();
     }
