@@ -250,10 +250,23 @@ fn a_pod_without_rights_serves_follows_its_secret_and_keeps_its_state() {
     }
     set_mode(&next.path("state/state"), 0o660);
     pod.renew_secret(&next, 4, &second, 0o440);
-    let homing = pod.start(next);
+    let mut homing = pod.start(next);
     wait_until("the user is known", || {
         pod.exec(&homing, "map --json").contains("hash")
     });
+    stop(&mut homing);
+
+    // Another group has no such right.
+    let last = Site::new();
+    for volume in ["config", "state"] {
+        fs::rename(homing.site.path(volume), last.path(volume)).unwrap();
+    }
+    chown(last.path("state/state"), None, Some(FS_GROUP + 1)).unwrap();
+    set_mode(&last.path("state/state"), 0o660);
+    pod.renew_secret(&last, 5, &second, 0o440);
+    let mut homing = pod.start(last);
+    homing.wait_log("others may write to it (mode 660)");
+    assert_eq!(pod.exec(&homing, "map --json").trim(), "[]");
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crossbeam::channel::bounded;
-use nix::unistd::geteuid;
+use nix::unistd::{Gid, getegid, geteuid, getgroups};
 use thiserror::Error;
 
 use homing_core::state::{Decoder, Fault, Saved};
@@ -99,6 +99,12 @@ fn open(path: &Path) -> Result<File, Unread> {
     Ok(file)
 }
 
+/// Kubernetes gives the pod's `fsGroup` the right to write to each file of a volume, at every start.
+fn is_group_of_pod(group: Gid) -> bool {
+    let is_ours = || group == getegid() || getgroups().is_ok_and(|all| all.contains(&group));
+    homing_net::container::has_no_root() && is_ours()
+}
+
 /// Nobody but us, or root, can have written it.
 fn ours(file: &File) -> Result<(), Unread> {
     let meta = file.metadata().map_err(Unread::Io)?;
@@ -106,12 +112,8 @@ fn ours(file: &File) -> Result<(), Unread> {
     if owner != 0 && owner != geteuid().as_raw() {
         return Err(Unread::Foreign(owner));
     }
-    // Kubernetes gives the pod's `fsGroup` the right to write to each file of a volume, at every start.
-    let forbidden = match homing_net::container::has_no_root() {
-        true => 0o002,
-        false => 0o022,
-    };
-    if meta.mode() & forbidden != 0 {
+    let is_open_to_group = meta.mode() & 0o020 != 0 && !is_group_of_pod(Gid::from_raw(meta.gid()));
+    if is_open_to_group || meta.mode() & 0o002 != 0 {
         return Err(Unread::Open(meta.mode() & 0o7777));
     }
     Ok(())
