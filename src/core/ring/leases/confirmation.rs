@@ -6,13 +6,42 @@ use std::time::Duration;
 use super::lease::Renewal;
 use super::old_writers::Countdown;
 use super::outcome::RollOutcome;
-use super::terms::count_listed;
+use super::terms::{can_call_roll, count_listed};
 use crate::Mono;
 use crate::ring::mesh::Mesh;
+use crate::ring::tier::TierState;
 use homing_wire::ring::{Attendance, Fingerprint};
 
 /// How often a director looks whether its own sessions have ended.
 pub(crate) const LOOK: Duration = Duration::from_millis(50);
+
+/// What the state of the ring means for each [`Confirmation`].
+pub(crate) struct Situation {
+    /// No roll call is possible, and none is needed: only this director's sessions count.
+    pub has_nobody_to_ask: bool,
+    /// So it is, and they have ended.
+    is_done_alone: bool,
+    is_synced: bool,
+    /// Without fencing `move_timeout` ends the wait, as it ends a move.
+    limit: Option<Duration>,
+    now: Mono,
+}
+
+impl Situation {
+    /// `have_sessions_ended` says whether this director has none left to end.
+    pub fn of(tier: &TierState, have_sessions_ended: impl FnOnce() -> bool) -> Situation {
+        let is_synced = tier.is_synced();
+        let is_unfenced = !tier.has_fencing() && tier.is_handshaked();
+        let has_nobody_to_ask = is_unfenced && is_synced && !can_call_roll(&tier.mesh);
+        Situation {
+            has_nobody_to_ask,
+            is_done_alone: has_nobody_to_ask && have_sessions_ended(),
+            is_synced,
+            limit: is_unfenced.then(|| tier.limits().move_limit),
+            now: tier.now().mono,
+        }
+    }
+}
 
 /// One such wait: for a tag that changes sides, or for a backend that changes its address.
 #[derive(Debug)]
@@ -21,7 +50,7 @@ pub(crate) struct Confirmation {
     pub is_known: bool,
     pub begun: Mono,
     /// A roll call was asked for since the ring is synced.
-    pub is_called: bool,
+    is_called: bool,
     /// No director is waited for any more.
     pub is_clear: bool,
     /// Serial of the first roll call that was sent behind the change.
@@ -46,6 +75,19 @@ impl Confirmation {
     /// Whether directors that join must wait too.
     pub fn is_under_way(&self) -> bool {
         self.is_known && !self.is_clear
+    }
+
+    /// Ends the wait if no roll call can or need do that. Returns whether a roll call must be urged.
+    #[must_use]
+    pub fn advance(&mut self, situation: &Situation) -> bool {
+        let is_late = self.end(situation).is_some_and(|end| end <= situation.now);
+        self.is_clear |= situation.is_done_alone || is_late;
+        situation.is_synced && !std::mem::replace(&mut self.is_called, true)
+    }
+
+    /// When the wait ends in any case.
+    pub fn end(&self, situation: &Situation) -> Option<Mono> {
+        situation.limit.map(|limit| self.begun + limit)
     }
 
     /// Notes which directors have confirmed the change, and whether any is still waited for.

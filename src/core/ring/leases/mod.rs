@@ -21,7 +21,7 @@ mod receipts;
 mod roll_calls;
 mod terms;
 
-pub(crate) use confirmation::{Confirmation, LOOK};
+pub(crate) use confirmation::{Confirmation, LOOK, Situation};
 pub use lease::FencingStatus;
 pub(crate) use lease::{Leases, Renewal};
 pub(crate) use old_writers::Countdown;

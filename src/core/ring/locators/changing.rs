@@ -1,7 +1,7 @@
 //! The steps of a locator's change at this director: its sessions at the backend end, and the backend opens again.
 
 use crate::ring::driver::{Event, Kick, LocatorEvent, Table};
-use crate::ring::leases::{LOOK, can_call_roll};
+use crate::ring::leases::{LOOK, Situation};
 use crate::ring::moves::UserMoves;
 use crate::ring::tier::TierState;
 use crate::ring::timers::Timer;
@@ -38,25 +38,18 @@ pub(super) fn open_backends<T: Table>(
         return false;
     }
     let now = tier.now().mono;
-    let is_synced = tier.is_synced();
-    let is_unfenced = !tier.has_fencing() && tier.is_handshaked();
-    let has_nobody_to_ask = is_unfenced && is_synced && !can_call_roll(&tier.mesh);
-    let is_done_alone = has_nobody_to_ask && moves.ending_sessions(tier, table).is_empty();
-    let move_limit = tier.limits().move_limit;
+    let situation = Situation::of(tier, || moves.ending_sessions(tier, table).is_empty());
     let mut opened: Vec<BackendId> = Vec::new();
     for (&backend, closure) in &mut tier.locators.closed {
         let confirmation = &mut closure.confirmation;
-        // Without fencing `move_timeout` ends the wait, as it ends a move.
-        let until = is_unfenced.then(|| confirmation.begun + move_limit);
-        confirmation.is_clear |= is_done_alone || until.is_some_and(|until| until <= now);
-        if is_synced && !std::mem::replace(&mut confirmation.is_called, true) {
+        if confirmation.advance(&situation) {
             tier.questions.urge_roll_call();
         }
         if confirmation.is_clear && !closure.has_sessions {
             opened.push(backend);
-        } else if has_nobody_to_ask || closure.has_sessions {
+        } else if situation.has_nobody_to_ask || closure.has_sessions {
             tier.mesh.timers_mut().advance(Timer::Locators, now + LOOK);
-        } else if let Some(until) = until {
+        } else if let Some(until) = confirmation.end(&situation) {
             tier.mesh.timers_mut().advance(Timer::Locators, until);
         }
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::switches::{backends_of, log_tag};
 use crate::ring::driver::{Kick, NOWHERE, Table, TagEvent};
-use crate::ring::leases::{LOOK, can_call_roll};
+use crate::ring::leases::{LOOK, Situation};
 use crate::ring::moves::UserMoves;
 use crate::ring::moves::leaving::hashed_backend;
 use crate::ring::tier::TierState;
@@ -55,24 +55,17 @@ fn end_idle_sessions<T: Table>(tag: &[u8], tier: &mut TierState, table: &mut T) 
 /// Opens a tag if its switch is over, or else plans the next look.
 fn open_tag<T: Table>(tag: &[u8], moves: &UserMoves, tier: &mut TierState, table: &mut T) {
     let now = tier.now().mono;
-    let is_synced = tier.is_synced();
     let is_unsaved = tier.switches.is_unsaved(tag, &tier.builder);
-    let is_unfenced = !tier.has_fencing() && tier.is_handshaked();
-    let has_nobody_to_ask = is_unfenced && is_synced && !can_call_roll(&tier.mesh);
-    let is_done_alone = has_nobody_to_ask && moves.ending_sessions(tier, table).is_empty();
+    let situation = Situation::of(tier, || moves.ending_sessions(tier, table).is_empty());
     let Some(switch) = tier.switches.by_tag.get_mut(tag) else {
         return;
     };
-    // Without fencing `move_timeout` ends the wait, as it ends a move.
-    let until = is_unfenced.then(|| switch.confirmation.begun + tier.mesh.limits().move_limit);
-    switch.confirmation.is_clear |= is_done_alone || until.is_some_and(|until| until <= now);
-    if is_synced && !switch.confirmation.is_called {
-        switch.confirmation.is_called = true;
+    if switch.confirmation.advance(&situation) {
         tier.questions.urge_roll_call();
     }
     if !switch.confirmation.is_clear || is_unsaved || switch.end_sessions.is_some() {
-        let alone = has_nobody_to_ask.then(|| now + LOOK);
-        let waits = [alone, until]
+        let alone = situation.has_nobody_to_ask.then(|| now + LOOK);
+        let waits = [alone, switch.confirmation.end(&situation)]
             .into_iter()
             .filter(|_| !switch.confirmation.is_clear);
         for look in waits.chain([switch.end_sessions]).flatten() {
