@@ -268,7 +268,7 @@ impl Watch {
             Err(error) => (Level::Warning, format!("DNS lookup failed: {error}")),
             Ok(_) if !was_failing && was_empty == self.is_empty => return None,
             Ok(_) if self.is_empty => (Level::Warning, format!("DNS has no {record} for it")),
-            Ok(_) => (Level::Info, "it resolves again".to_owned()),
+            Ok(_) => (Level::Info, "it resolves now".to_owned()),
         };
         let line = format!("{subject}: {text}");
         Some(match query {

@@ -14,7 +14,6 @@ mod record;
 mod saved;
 
 use std::collections::BTreeMap;
-use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -29,6 +28,7 @@ use handle::Request;
 use homing_core::Mono;
 use homing_core::ring::{Input, RingView};
 use homing_net::mailbox::Mailbox;
+use homing_net::resolver::{self, LookupError};
 use homing_net::threads::{self, Cpus};
 use homing_net::{clock, known_names};
 use homing_settings::network::{Network, SystemNetwork};
@@ -72,7 +72,7 @@ pub fn start(handle: &Arc<MemberNames>, config: &SharedConfig, ring: Arc<Mailbox
 /// The result of one lookup.
 struct Answer {
     member: MemberId,
-    addresses: io::Result<Vec<IpAddr>>,
+    addresses: Result<Vec<IpAddr>, LookupError>,
 }
 
 struct Worker {
@@ -200,12 +200,12 @@ impl Worker {
             let name = record.name().clone();
             let answers = self.answers.clone();
             let spawned = threads::spawn("lookup", Cpus::All, move || {
-                let addresses = SystemNetwork.addresses(name.as_str());
+                let addresses = resolver::addresses(&name);
                 // Nobody listens any more at the end of the process.
                 let _ = answers.send(Answer { member, addresses });
             });
             if let Err(error) = spawned {
-                record.answered(Err(error));
+                record.answered(Err(error.into()));
             }
         }
     }

@@ -1,10 +1,10 @@
 //! One named director: when its name is looked up, and which of its addresses is dialled.
 
-use std::io;
 use std::net::IpAddr;
 use std::time::Duration;
 
 use homing_core::Mono;
+use homing_net::resolver::LookupError;
 use homing_wire::dns_name::DnsName;
 
 /// The shortest time between two lookups of one name. A director is not dialled more often either.
@@ -104,11 +104,11 @@ impl Record {
     }
 
     /// Takes the result of a lookup, with the preferred address first. Each change is logged once.
-    pub fn answered(&mut self, addresses: io::Result<Vec<IpAddr>>) {
+    pub fn answered(&mut self, addresses: Result<Vec<IpAddr>, LookupError>) {
         self.is_running = false;
         let addresses = match addresses {
             Ok(addresses) if !addresses.is_empty() => addresses,
-            Ok(_) => return self.note_missing(&"the answer is empty"),
+            Ok(_) => return self.note_missing(&"the name does not exist, or has no address"),
             Err(error) => return self.note_missing(&error),
         };
         let mut known = addresses.iter();
