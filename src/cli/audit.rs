@@ -104,7 +104,8 @@ fn of_user(config: &Config, findings: &mut Findings) {
 }
 
 fn of_ring(config: &Config, findings: &mut Findings) {
-    let (is_ring, has_tls) = (!config.director_servers.is_empty(), config.has_ring_tls());
+    let is_ring = !config.director_servers.is_empty();
+    let has_tls = config.has_ring_tls();
     findings.add(
         is_ring && !has_tls,
         "the ring has no TLS: anyone who can forge a director's address can add a backend and collect passwords",

@@ -45,11 +45,16 @@ impl DnsName {
     /// The address-shaped id that stands for the name in ring lines, hash points and stored data. It must never change
     /// between releases: it places the users of a named backend.
     pub(crate) fn id(&self) -> IpAddr {
-        let mut octets = [0; 16];
-        octets[..8].copy_from_slice(&ID_PREFIX);
-        octets[8..].copy_from_slice(&Md5::digest(self.0.as_bytes())[..8]);
-        Ipv6Addr::from(octets).into()
+        let mut hash = [0; 8];
+        hash.copy_from_slice(&Md5::digest(self.0.as_bytes())[..8]);
+        id_of_hash(u64::from_be_bytes(hash))
     }
+}
+
+/// The id whose lower half is this hash of a name.
+pub(crate) fn id_of_hash(hash: u64) -> IpAddr {
+    let prefix = u128::from(u64::from_be_bytes(ID_PREFIX));
+    Ipv6Addr::from_bits(prefix << 64 | u128::from(hash)).into()
 }
 
 /// Whether an address-shaped id stands for a name.

@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv6Addr};
 use crate::dns_name::{DnsName, InvalidName};
 
 /// Before a host name, it asks that the name be the identity.
-const PREFIX: &str = "name:";
+pub(crate) const PREFIX: &str = "name:";
 /// How the text of each id of a name begins.
 const ID_START: &str = "100::";
 /// The longest text of such an id: four groups follow.

@@ -7,8 +7,8 @@ use std::str::FromStr;
 
 use crate::dns_name::{DnsName, InvalidName};
 use crate::identity::MemberId;
+use crate::name_text::PREFIX;
 
-const PREFIX: &str = "name:";
 /// The first line of a list of [`SavedMember`]s.
 const HEADING: &str = "homing-members 1";
 const ADDED: &str = "added";

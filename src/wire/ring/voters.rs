@@ -1,20 +1,19 @@
 //! `PROCESS`, `VOTERS` and `BALLOT`: which process votes under which name, and how that changes
 //! (docs/protocol/ring.md, voters). Only rings of names have these lines.
 
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 use std::num::NonZeroU32;
 
 use serde::{Deserialize, Serialize};
 
 use super::fields::Fields;
 use super::{MemberId, RingError};
+use crate::dns_name::id_of_hash;
 use crate::line::push_number;
 
 /// Most voters of a ring. The longest [`Ballot`] with this many still fits into a line.
 pub const MAX_VOTERS: usize = 24;
 
-/// The upper half of every id that is made of a name. A seat leaves it out.
-const NAMED_PREFIX: u128 = 0x100 << 112;
 /// Hexadecimal digits of a seat: the lower half of the id, the port, the holder and the wait.
 const SEAT_DIGITS: usize = 16 + 4 + 8 + 2;
 
@@ -144,9 +143,9 @@ impl Seat {
         let is_hex = field.len() == SEAT_DIGITS && field.iter().all(u8::is_ascii_hexdigit);
         let digits = str::from_utf8(field).ok().filter(|_| is_hex)?;
         let bits = u128::from_str_radix(digits, 16).ok()?;
-        let id = Ipv6Addr::from_bits(NAMED_PREFIX | bits >> 56);
+        let id = id_of_hash((bits >> 56) as u64);
         Some(Seat {
-            member: MemberId::new(id.into(), (bits >> 40) as u16),
+            member: MemberId::new(id, (bits >> 40) as u16),
             holder: NonZeroU32::new((bits >> 8) as u32).map(ProcessToken),
             wait: bits as u8,
         })
