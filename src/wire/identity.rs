@@ -107,18 +107,18 @@ impl AddressShaped for BackendId {
     }
 }
 
-/// The API describes an id as the address that it is written as, without a schema of its own.
+/// The API shows the id of a named backend as its name, so the schema has no format of an address.
 impl JsonSchema for BackendId {
     fn inline_schema() -> bool {
-        IpAddr::inline_schema()
+        String::inline_schema()
     }
 
     fn schema_name() -> Cow<'static, str> {
-        IpAddr::schema_name()
+        String::schema_name()
     }
 
     fn json_schema(generator: &mut SchemaGenerator) -> Schema {
-        IpAddr::json_schema(generator)
+        String::json_schema(generator)
     }
 }
 

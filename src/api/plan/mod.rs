@@ -210,7 +210,7 @@ pub struct Flow {
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
 #[schemars(rename = "PlannedBackend")]
 pub struct Load {
-    /// Its address.
+    /// Its address, or the name of a named backend.
     #[serde(rename = "address", serialize_with = "ip_json")]
     pub ip: BackendId,
     /// Its tag.
