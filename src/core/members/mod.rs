@@ -92,7 +92,8 @@ pub enum MeRefused {
 }
 
 impl MeRefused {
-    /// Whether the text of a QUIT says that the sender does not count us as a member.
+    /// Whether the text of a QUIT says that the sender does not count us as a member. QUIT has no other field, so these
+    /// four texts are part of the protocol (docs/protocol/ring.md).
     pub fn is_exclusion(text: &str) -> bool {
         let lasting = [
             MeRefused::Unlisted,

@@ -383,3 +383,16 @@ fn a_number_that_was_overtaken_is_taken_once() {
     }
     assert!(!members.take_overtaken(id(1), 2));
 }
+
+#[test]
+fn the_texts_of_an_exclusion_stay_as_other_versions_send_them() {
+    for text in [
+        "it is not in the list of directors",
+        "the name that it proves is not in the list of directors: `homing ring add name:HOST` adds one",
+        "it announces another name than it proves",
+        "another process of its name is in the ring",
+    ] {
+        assert!(MeRefused::is_exclusion(text), "{text}");
+    }
+    assert!(!MeRefused::is_exclusion(&MeRefused::BackOff.to_string()));
+}
