@@ -4,6 +4,7 @@
 use std::fs::{self, OpenOptions};
 use std::io::Write;
 use std::net::Ipv4Addr;
+use std::thread;
 
 use homing_kit::clock::PATIENCE;
 use homing_kit::e2e::{
@@ -12,6 +13,8 @@ use homing_kit::e2e::{
 };
 use homing_kit::name_server::{NameServer, Zone};
 use homing_kit::standalone::line::Line;
+use nix::sys::stat::Mode;
+use nix::unistd::mkfifo;
 use serde_json::json;
 
 use crate::backend_rig::{Client, IMAP, Proxy, World, backend, slowly};
@@ -152,6 +155,105 @@ fn sessions_at_a_pod_that_runs_on_end_at_a_stale_proxy_also_after_an_upgrade() {
     }
     tier.proxies[1].wait_log("cause: the backend's address has changed");
     tier.proxies.into_iter().for_each(Proxy::stop);
+}
+
+const LMTP: u16 = 10024;
+const DOVEADM: u16 = 24245;
+const EX_TEMPFAIL: i32 = 75;
+
+/// One proxy with IMAP, LMTP and doveadm, before one backend that begins at 11.
+fn proxy_of_all_protocols(world: &mut World) -> Proxy {
+    let own = world.site.address(CURRENT);
+    let listener = |kind, port| {
+        format!(
+            "[[listener]]\ntype = '{kind}'\naddress = '{own}:{port}'\nallow = ['127.0.0.0/8']\n"
+        )
+    };
+    let password = world.path("doveadm-password");
+    fs::write(&password, "secret\n").unwrap();
+    let settings = world.settings(CURRENT, &format!("name:{}", backend(0)));
+    let settings = (world.with_imap(settings, CURRENT))
+        .append(&(listener("lmtp", LMTP) + &listener("doveadm", DOVEADM)))
+        .set("lmtp_backend_port", &LMTP.to_string())
+        .set("doveadm_password_file", &format!("{password:?}"));
+    world.serve(&[(0, 11)]);
+    let proxy = world.start(settings);
+    proxy.wait_log(&format!("takes logins at {}", world.site.address(11)));
+    proxy
+}
+
+fn dovecot_of_all_protocols(world: &World, name: &str, host: u8) -> Dovecot {
+    let service = |name, port| {
+        format!("service {name} {{\n inet_listener {name} {{\n port = {port}\n }}\n}}\n")
+    };
+    let settings = "protocols = imap lmtp\ndoveadm_password = secret\n".to_owned()
+        + &service("lmtp", LMTP)
+        + &service("doveadm", DOVEADM);
+    world.dovecot(name, host, &settings)
+}
+
+#[test]
+fn a_delivery_and_a_command_at_the_former_address_fail_temporarily() {
+    let mut world = World::new();
+    let old = dovecot_of_all_protocols(&world, "old", 11);
+    let new = dovecot_of_all_protocols(&world, "new", 12);
+    let proxy = proxy_of_all_protocols(&mut world);
+    let own = world.site.address(CURRENT);
+    let mut mta = Client::connect(own, LMTP);
+    mta.ask("LHLO mx.test", "250 ");
+    let begin_message = |mta: &mut Client| {
+        mta.ask("MAIL FROM:<>", "250 ");
+        mta.ask("RCPT TO:<ann>", "250 ");
+        mta.ask("DATA", "354 ");
+    };
+    begin_message(&mut mta);
+
+    let server = format!("{own}:{DOVEADM}");
+    // The command stalls at the backend, as on storage that hangs.
+    old.doveadm(&["mailbox", "create", "-u", "bob", "Sent"]);
+    mkfifo(&world.path("mail/bob/subscriptions"), Mode::all()).unwrap();
+    let (output, status) = thread::scope(|scope| {
+        let command =
+            scope.spawn(|| old.doveadm(&["mailbox", "list", "-s", "-S", &server, "-u", "bob"]));
+        slowly("the command to reach the backend", || {
+            world.command(&proxy, "sessions").contains("bob")
+        });
+        world.serve(&[(0, 12)]);
+        proxy.wait_log(&format!("takes logins at {}", world.site.address(12)));
+        command.join().unwrap()
+    });
+    assert_eq!(status, Some(EX_TEMPFAIL), "{output}");
+    // Dovecot would wait for that process when it stops.
+    old.kill_service("doveadm-server");
+    let reply = mta.ask("Subject: first\r\n\r\n.", "");
+    assert!(reply.starts_with('4'), "{reply}");
+
+    begin_message(&mut mta);
+    let reply = mta.ask("Subject: second\r\n\r\n.", "");
+    assert!(reply.starts_with("250 "), "{reply}");
+    slowly("the log of the delivery", || {
+        new.log_text().contains("saved mail")
+    });
+    let (subjects, _) = new.doveadm(&["fetch", "-u", "ann", "hdr.subject", "all"]);
+    assert_eq!(subjects.trim(), "hdr.subject: second");
+    proxy.stop();
+}
+
+#[test]
+fn a_login_that_waits_for_its_backend_follows_it_to_a_new_address() {
+    let mut world = World::new();
+    let proxy = proxy_of_all_protocols(&mut world);
+    let mut client = Client::connect(world.site.address(CURRENT), IMAP);
+    let login = thread::spawn(move || (client.log_in("ann"), client));
+    proxy.wait_log("user=<ann>");
+    let _new = dovecot_of_all_protocols(&world, "new", 12);
+    world.serve(&[(0, 12)]);
+    let (answer, mut client) = login.join().unwrap();
+    assert!(answer.starts_with("a OK"), "{answer}");
+    assert!(client.ask("b ID NIL", "* ID").contains("new"));
+    let log = proxy.0.log();
+    assert!(!log.contains("is being moved"), "{log}");
+    proxy.stop();
 }
 
 /// Gives the first backend an address in the tier's /etc/hosts. The file always has the name, so no name server is asked.

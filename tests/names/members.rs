@@ -16,11 +16,14 @@ use homing::wire::health::{Line as HealthLine, MINOR};
 use homing_kit::HOMING;
 use homing_kit::clock::PATIENCE;
 use homing_kit::manual::block;
+use homing_kit::name_server::Zone;
 use homing_kit::standalone::{Site, wait_until};
 use nix::sys::signal::Signal;
 use parking_lot::Mutex;
 
-use crate::tier::{Pod, RING_PORT, SECRET, Tier, address, id, name, servers, wait_for_ring, zone};
+use crate::tier::{
+    Pod, RING_PORT, SECRET, Tier, address, address_v6, id, name, servers, wait_for_ring, zone,
+};
 
 const HEALTH_PORT: u16 = 9092;
 const OTHER_SECRET: &str = "c41e88b05a7d4f2b9e6031d7a5c8f429\n";
@@ -110,6 +113,64 @@ fn a_proxy_at_a_new_address_has_its_place_and_its_health_vote_again() {
         pods.iter()
             .any(|pod| pod.log().contains("health takes backend 10.88.0.3 down"))
     });
+}
+
+#[test]
+fn proxies_and_a_backend_change_their_addresses_in_a_network_of_ipv6() {
+    let mut tier = Tier::new(&[1, 2]);
+    let places = |second, backend| {
+        Zone::default()
+            .address(&name(1), address_v6(11))
+            .address(&name(2), address_v6(second))
+            .address("imap-0.example.org", address_v6(backend))
+    };
+    let start = |tier: &Tier, number, host| {
+        let site = tier.site(number);
+        let site = site
+            .set("director_mail_servers", "\"name:imap-0.example.org\"")
+            .append("[[health_check]]\nprotocol = \"tcp\"\nport = 143\ninterval = \"1 s\"\n");
+        tier.start_with(number, host, site)
+    };
+    let wait_for_check = |backend, proxy| {
+        let listener = TcpListener::bind((address_v6(backend), 143)).unwrap();
+        listener.set_nonblocking(true).unwrap();
+        wait_until("a check of the backend", || {
+            let connection = listener.accept();
+            connection.is_ok_and(|(_, peer)| peer.ip() == address_v6(proxy))
+        });
+    };
+    tier.dns.serve(&places(12, 2));
+    let first = start(&tier, 1, 11);
+    let second = start(&tier, 2, 12);
+    wait_until("a ring", || first.is_in_ring() && second.is_in_ring());
+    wait_for_check(2, 12);
+
+    drop(second);
+    tier.dns.serve(&places(22, 3));
+    let second = start(&tier, 2, 22);
+    wait_until("a ring", || second.is_in_ring() && first.is_in_ring());
+    wait_for_check(3, 22);
+}
+
+#[test]
+fn a_secret_guards_a_ring_of_addresses_too() {
+    let tier = Tier::new(&[]);
+    let start = |number: u8| {
+        let host = 10 + number;
+        let own = address(host);
+        let listener = format!("[[listener]]\ntype = \"ring\"\naddress = \"{own}:{RING_PORT}\"\n");
+        let site = tier.site_without_ring(number).append(&listener);
+        let site = site.set("director_servers", "\"10.88.0.11 10.88.0.12\"");
+        tier.start_with(number, host, site)
+    };
+    let [first, second] = [1, 2].map(start);
+    wait_for_ring(&[&first, &second]);
+
+    drop(second);
+    fs::write(tier.path("secret"), OTHER_SECRET).unwrap();
+    let stranger = start(2);
+    stranger.wait_log("its secret is not in our director_ring_secret_file");
+    assert!(!stranger.is_in_ring());
 }
 
 #[test]

@@ -5,7 +5,7 @@
 
 use std::cell::Cell;
 use std::fs::{self, File};
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 use std::os::fd::AsRawFd;
 use std::path::PathBuf;
 use std::process::{self, Command, Output};
@@ -37,6 +37,11 @@ pub fn id(number: u8) -> MemberId {
 
 pub fn address(host: u8) -> Ipv4Addr {
     Ipv4Addr::new(10, 88, 0, host)
+}
+
+/// The same host by IPv6.
+pub fn address_v6(host: u8) -> Ipv6Addr {
+    Ipv6Addr::new(0xfd88, 0, 0, 0, 0, 0, 0, host.into())
 }
 
 /// A zone with each proxy's number and its host.
@@ -72,7 +77,11 @@ impl Tier {
         // A bridge without an address of its own changes it with its ports.
         shell("ip link set lo up; ip link add name pods address 02:00:00:00:00:01 up type bridge");
         for host in OWN_HOSTS {
-            shell(&format!("ip address add {}/24 dev pods", address(host)));
+            shell(&format!(
+                "ip address add {}/24 dev pods; ip address add {}/64 dev pods nodad",
+                address(host),
+                address_v6(host)
+            ));
         }
         let tier = Tier {
             dns: NameServer::start(address(OWN_HOSTS[0]), &Zone::default()),
@@ -161,8 +170,10 @@ impl PodNetwork {
         shell(&format!(
             "ip link add name {port} type veth peer name eth0 address 02:00:00:00:00:{host:02x} netns {path}
              ip link set {port} master pods up
-             nsenter --net={path} sh -ec 'ip link set lo up; ip address add {}/24 dev eth0; ip link set eth0 up'",
-            address(host)
+             nsenter --net={path} sh -ec 'ip link set lo up; ip address add {}/24 dev eth0
+                 ip address add {}/64 dev eth0 nodad; ip link set eth0 up'",
+            address(host),
+            address_v6(host)
         ));
         network
     }

@@ -58,8 +58,14 @@ impl Login {
     }
 
     fn leave_for_move(&mut self, context: &mut SessionContext<'_>) {
-        let why = "no answer yet, and the user is being moved".to_owned();
-        self.backend_lost(why, BackendFailureKind::Placement, context);
+        let snapshot = context.placement.snapshot();
+        let why = match self.session.backend() {
+            Some(backend) if snapshot.locators.is_changing(backend.id()) => {
+                "no answer yet, and the backend's address has changed"
+            }
+            _ => "no answer yet, and the user is being moved",
+        };
+        self.backend_lost(why.to_owned(), BackendFailureKind::Placement, context);
     }
 
     /// Asks again what placement could not decide.
