@@ -15,8 +15,8 @@ use crate::trace::say;
 use crate::world::{Event, World};
 
 /// A machine that wants to be called again at once more often than this does not come to an end.
-/// Looking through all users is 64 turns, for each drain and each bulk reset.
-const MOST_TICKS: u32 = 2000;
+/// Looking through all users is 64 turns for each backend of each flush. Up to 16 flushes run at once.
+const MOST_TICKS: u32 = 20_000;
 
 impl World {
     pub fn boot(&mut self, n: usize) {

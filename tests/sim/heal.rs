@@ -165,6 +165,10 @@ impl World {
 
     fn look_while_settled(&mut self, since: u64, ordered: u64) {
         if !self.to_order.is_empty() || !self.asked.is_empty() {
+            // A flush from before may still be moving users, one at a time. L2 bounds that.
+            if self.asked.values().any(|asked| asked.many) {
+                self.order_given_at = self.now;
+            }
             self.give_next_order();
             if self.now > self.order_given_at + ORDERED {
                 let text = self.disagreement().unwrap_or_default();

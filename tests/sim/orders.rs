@@ -30,7 +30,7 @@ pub struct PendingOrder {
     /// The backend that it sets down, or up.
     downs: Option<(BackendId, bool)>,
     /// It moves all users, perhaps one after the other.
-    many: bool,
+    pub many: bool,
 }
 
 /// A move that was ordered while its backend's users were being forgotten ends with them where it came
