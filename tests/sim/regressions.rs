@@ -1,6 +1,12 @@
 //! Seeds that have failed, by what was wrong: with the machine, or with what the simulator asked of it.
 
+use homing_core::ring::Order;
+
+use crate::node::backend_ip;
+use crate::options::SECOND;
 use crate::run;
+use crate::size::calm;
+use crate::world::World;
 
 /// A test for each fault, with the seeds that showed it.
 macro_rules! mended {
@@ -50,4 +56,30 @@ mended! {
     a_director_that_lacked_a_backend_repaired_for_ever: 3253,
     a_slow_repair_undid_the_command_that_had_overtaken_it: 2618,
     a_new_neighbour_took_a_running_move_for_finished: 3368,
+}
+
+#[test]
+fn a_late_weight_that_changed_nothing_undid_the_next_one() {
+    let mut world = calm(4);
+    let ip = backend_ip(0);
+    let set = |vhosts| Order::SetBackend {
+        ip,
+        tag: None,
+        vhosts: Some(vhosts),
+    };
+    let weight = |world: &World| {
+        let process = world.nodes[0].process.as_ref().unwrap();
+        process.ring.backends().find(ip).unwrap().vhosts
+    };
+    let before = weight(&world);
+    // What [2] writes to its left is late.
+    let mut links = world.links.values_mut();
+    let link = links.find(|link| link.ends[0].at.node == 1).unwrap();
+    link.pipes[1].stalled_until = world.now + 3 * SECOND;
+    assert!(world.give_order(2, set(before)));
+    world.pass(SECOND);
+    assert!(world.give_order(3, set(before + 1)));
+    world.pass(30 * SECOND);
+    assert_eq!(world.disagreement(), None);
+    assert_eq!(weight(&world), before + 1);
 }

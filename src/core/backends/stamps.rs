@@ -126,6 +126,11 @@ impl Backends {
         line.ip.is_named() && is_unordered && self.gone_since(line.ip).is_some()
     }
 
+    /// Whether a line has neither another state nor a later stamp, so that it goes no further.
+    pub fn has_no_news(&self, line: &HostLine<'_>) -> bool {
+        self.is_as_told(line) && self.later(line) != NewerSide::Theirs
+    }
+
     /// Whether a line about a backend is older than what is known here.
     pub fn later(&self, line: &HostLine<'_>) -> NewerSide {
         let Some(stamps) = line.stamps else {

@@ -86,8 +86,15 @@ impl BackendLines {
         // Its changes after an agreement with us are newer than our list, however long other lines are under way.
         let issuer = origin.and_then(|origin| tier.mesh.members().get(origin.director));
         let agreed = issuer.map_or(0, |member| member.agreed);
-        let merged = self.merge(&HostLine::from(host), agreed, tier);
-        pass_on(merged, host.ip, origin, tier.mesh.member_at(id), tier);
+        let line = HostLine::from(host);
+        let sender = tier.mesh.member_at(id);
+        let is_later = tier.backends().later(&line) == NewerSide::Theirs;
+        match self.merge(&line, agreed, tier) {
+            // A command that changes nothing goes round too. Else the issuer's left would get only the copy that travels
+            // against the SYNCs, and that may arrive behind the next command, and undo it.
+            Some(Merged::Unchanged) if is_later => tier.announce_backend(host.ip, origin, sender),
+            merged => pass_on(merged, host.ip, origin, sender, tier),
+        }
     }
 
     /// Forgets the users of a backend and perhaps the backend itself, and tells the others. Without an origin the command

@@ -228,7 +228,7 @@ impl Ring {
         }
         let order = received.order()?;
         let price = match &order {
-            Order::Host(host) if self.tier.backends().is_as_told(&HostLine::from(host)) => {
+            Order::Host(host) if self.tier.backends().has_no_news(&HostLine::from(host)) => {
                 IDLE_LINE
             }
             _ => price_of_order(&order),
