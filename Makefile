@@ -173,7 +173,7 @@ advisories:
 # A simulated ring of directors, optimised and with all checks; one seed alone, with everything that
 # happens: HOMING_SIM_SEED=<n> make sim
 sim:
-	HOMING_SIM_SEEDS=$(SEEDS) $(CARGO) test --profile sim -p homing-core --test sim -- --nocapture seeds
+	HOMING_SIM_SEEDS=$(SEEDS) $(CARGO) test --profile long-sim -p homing-core --test sim -- --nocapture seeds
 
 # Records a digest of all that the simulated directors write and log, for 1,000 seeds of each kind. It fails if one
 # differs from the committed one.
