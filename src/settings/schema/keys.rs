@@ -31,13 +31,14 @@ const fn key(name: &'static str, accepts: &'static str, about: &'static str) -> 
     }
 }
 
-/// Joins items as in "a, b or c". The tables of keys are built once, so their texts may leak.
-fn enumeration(items: impl Iterator<Item = impl Into<String>>, conjunction: &str) -> &'static str {
+/// Joins items as in "a, b or c".
+fn enumeration(items: impl Iterator<Item = impl Into<String>>, conjunction: &str) -> String {
     let mut items: Vec<String> = items.map(Into::into).collect();
     let last = items.pop().unwrap_or_default();
-    format!("{} {conjunction} {last}", items.join(", ")).leak()
+    format!("{} {conjunction} {last}", items.join(", "))
 }
 
+/// The tables of keys are built once and keep their texts, so those may leak.
 fn about_address() -> &'static str {
     let port = |it: &Protocol| Some(format!("{} ({})", it.tls_port()?, it.name()));
     let ports = enumeration(Protocol::ALL.iter().filter_map(port), "and");
@@ -55,7 +56,7 @@ pub static LISTENER_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
     vec![
         key(
             "type",
-            enumeration(ListenerKind::all().map(ListenerKind::name), "or"),
+            enumeration(ListenerKind::all().map(ListenerKind::name), "or").leak(),
             "The protocol. Required.",
         ),
         key(
@@ -154,7 +155,7 @@ pub static HEALTH_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
         ),
         key(
             "protocol",
-            enumeration(CheckProtocol::ALL.iter().map(|it| it.name()), "or"),
+            enumeration(CheckProtocol::ALL.iter().map(|it| it.name()), "or").leak(),
             "The protocol. tcp only connects; the others expect a greeting and a reply. Required.",
         ),
         key(
