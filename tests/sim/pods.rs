@@ -78,7 +78,9 @@ pub struct Pods {
     answers: BTreeMap<(usize, BackendId), Option<IpAddr>>,
     /// The pod of each session, by [`key`].
     connections: BTreeMap<(usize, usize, u64), usize>,
-    /// The pod that the users of each backend have reached last.
+    /// Pods that DNS has named at some director. Users reach others only by chance, at an address that is used again.
+    announced: BTreeSet<usize>,
+    /// The announced pod that the users of each backend have reached last.
     reached: BTreeMap<BackendId, usize>,
     /// Pods of a backend whose users have gone on to a later pod.
     left: BTreeSet<usize>,
@@ -183,6 +185,8 @@ impl World {
                 Some(Resolver::Silent) => continue,
             };
             let address = self.pods.address_of(backend, time);
+            let pod = address.and_then(|address| self.pods.at(address, time));
+            self.pods.announced.extend(pod);
             self.pods.answers.insert((n, backend), address);
             let addresses = Vec::from_iter(address);
             self.ask(n, &Request::Resolved(Resolved { backend, addresses }));
@@ -221,8 +225,10 @@ impl World {
             return true;
         }
         pods.served += 1;
-        let before = pods.reached.insert(backend, pod);
-        pods.left.extend(before.filter(|before| *before < pod));
+        if pods.announced.contains(&pod) {
+            let before = pods.reached.insert(backend, pod);
+            pods.left.extend(before.filter(|before| *before < pod));
+        }
         true
     }
 
@@ -397,6 +403,12 @@ fn pod_seeds() {
     });
     assert!(report.is_clean(), "{}", report.failures());
     assert!(changes > 2 * count, "users followed only {changes} pods");
+}
+
+/// A backend is at A, B and A again, and DNS is late. Its users reach the third pod before DNS has named the second.
+#[test]
+fn a_proxy_may_follow_dns_to_a_pod_that_dns_has_not_replaced_yet() {
+    assert_eq!(run(6844, false, false).violation, None);
 }
 
 #[test]
