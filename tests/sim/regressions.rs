@@ -56,6 +56,7 @@ mended! {
     a_director_that_lacked_a_backend_repaired_for_ever: 3253,
     a_slow_repair_undid_the_command_that_had_overtaken_it: 2618,
     a_new_neighbour_took_a_running_move_for_finished: 3368,
+    a_crossing_command_was_rejected_as_a_slow_repair_for_ever: 1673,
 }
 
 #[test]

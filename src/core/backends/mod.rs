@@ -97,6 +97,8 @@ pub struct Backend {
     pub ordered: Wall,
     /// What `ordered` was before the last command. A line that is no later repeats a state that is over.
     pub ordered_before: Wall,
+    /// How many such lines were rejected since the ring was last synced.
+    rejections: u8,
     /// When its users were last forgotten; 0: never.
     pub emptied: Wall,
     /// What user entries and hash rings call it.
@@ -192,6 +194,7 @@ impl Backends {
             changed: 0,
             ordered: gone,
             ordered_before: gone,
+            rejections: 0,
             emptied: gone,
             slot,
         };
@@ -300,6 +303,7 @@ impl Backends {
     pub fn all_synced(&mut self) {
         for backend in &mut self.list {
             backend.desynced = false;
+            backend.rejections = 0;
         }
     }
 

@@ -13,6 +13,10 @@ pub(crate) const SURE: u64 = u64::MAX;
 /// No host name is longer. One that is would only take the room of the tag in our own lines.
 const MAX_NAME: usize = 255;
 
+/// Most lines about one backend that count as slow repairs before the ring is synced again. Between clocks that are far
+/// apart a stamp loses seconds, so a crossing command may look like a repair. Its director would repeat it for ever.
+const MAX_REJECTIONS: u8 = 8;
+
 /// A HOST line, in a block of hosts or with an origin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HostLine<'a> {
@@ -167,7 +171,8 @@ impl Backends {
         if self.is_as_told(line) {
             return Ok(Merged::Unchanged);
         }
-        if is_overtaken(known, line, agreed) {
+        if is_overtaken(known, line, agreed) && known.rejections < MAX_REJECTIONS {
+            self.list[index].rejections += 1;
             return Ok(Merged::Older);
         }
         let outcome = cross(known, line, agreed);

@@ -69,6 +69,12 @@ fn a_repair_that_a_command_has_overtaken_does_not_undo_it() {
     // Another command crosses as always, even with a slower clock.
     backends.merge(&stamped(120, 1001), true, 0).unwrap();
     assert_eq!(backends.find(ip(1)).unwrap().vhosts, 120);
+
+    // So does one that its director keeps repeating, whatever its stamp says.
+    let mut repeat = || backends.merge(&stamped(100, 1000), true, 0);
+    let rejected = (0..100).take_while(|_| repeat() == Ok(Merged::Older));
+    assert_eq!(rejected.count(), usize::from(MAX_REJECTIONS) - 1);
+    assert_eq!(backends.find(ip(1)).unwrap().vhosts, 100);
 }
 
 #[test]
