@@ -378,6 +378,14 @@ fn fenced_successor_seeds() {
     run_seeds(true, "HOMING_SIM_FENCED_SUCCESSOR_SEED");
 }
 
+/// In a broken ring a second move of a user is learnt of while the first one waits.
+#[test]
+fn two_moves_hold_a_user_no_longer_than_one() {
+    for seed in [809, 1401] {
+        assert_eq!(run(seed, false, false).violation, None, "seed {seed}");
+    }
+}
+
 /// Runs a scenario on a ring of three, whose pods are on nodes 0 to 2.
 fn with_three(fencing: bool, scenario: impl FnOnce(&mut Cluster<'_>)) {
     let print = std::env::var("HOMING_SIM_PRINT").is_ok();

@@ -454,6 +454,11 @@ impl Moves {
             .map(|record| record.state)
     }
 
+    /// When the move of a user began. `None`: there is none.
+    pub fn since(&self, key: UserKey) -> Option<Mono> {
+        Some(self.records.get(&MoveKey::of(key))?.since)
+    }
+
     /// All moves, by hash and tag.
     pub fn iter(&self) -> impl Iterator<Item = Moving> {
         self.records.iter().map(|(move_key, record)| Moving {

@@ -40,13 +40,19 @@ impl UserMoves {
             .min()
     }
 
-    /// A move waits for a roll call that is sent from now on. Without fencing it waits for `move_timeout` at most.
+    /// A move waits for a roll call that is sent from now on. Without fencing the user waits for `move_timeout` at
+    /// most, counted from the first of the moves that have joined.
     pub(super) fn hold(&mut self, key: UserKey, tier: &TierState) {
         let now = tier.now().mono;
+        let end = || {
+            let held_until = self.held.get(&key).and_then(|hold| hold.until);
+            let since = self.running.since(key).unwrap_or(now);
+            held_until.unwrap_or(since + tier.limits().move_limit)
+        };
         let hold = Hold {
             first_roll_call: tier.questions.roll_calls.next_serial(),
             begun: now,
-            until: (!tier.has_fencing()).then(|| now + tier.limits().move_limit),
+            until: (!tier.has_fencing()).then(end),
             countdown: Countdown::default(),
         };
         self.held.insert(key, hold);
