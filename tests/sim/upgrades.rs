@@ -18,7 +18,7 @@ use crate::past::save;
 use crate::rng::Rng;
 use crate::trace::say;
 use crate::world::World;
-use crate::{finish, number, run_all};
+use crate::{Outcome, finish, number, run_all};
 
 /// `HOMING_SIM_SEEDS` of a run that does not set it. The tests here take a tenth of that number.
 const SEEDS: u64 = 400;
@@ -306,25 +306,49 @@ fn an_upgrade_forgets_no_lease_that_it_has_granted() {
     assert!(held_for(Inheritance::WithoutGrants) < 30);
 }
 
-/// The seeds of `fencing.rs`, with an upgrade every few seconds. A quarter of those is from an older release.
+/// A seed of `fencing.rs`, with an upgrade every few seconds. A quarter of those is from an older release.
+fn run_with_upgrades(seed: u64, is_printed: bool) -> Outcome {
+    let mut rng = Rng::new(!seed);
+    finish(seed, World::fenced(seed, None, is_printed), |world| {
+        while world.violation.is_none() && world.now < world.options.run {
+            world.pass(rng.below(15 * SECOND));
+            let inheritance = match rng.percent(25) {
+                true => Inheritance::Nothing,
+                false => Inheritance::Whole,
+            };
+            world.upgrade(rng.index(world.options.directors), inheritance);
+        }
+        world.run_until(world.options.run + 45 * SECOND);
+    })
+}
+
 #[test]
 fn fencing_keeps_its_promise_in_seeds_with_upgrades_and_faults() {
-    let run = |seed: u64| {
-        let mut rng = Rng::new(!seed);
-        let is_printed = seeds().count() == 1;
-        finish(seed, World::fenced(seed, None, is_printed), |world| {
-            while world.violation.is_none() && world.now < world.options.run {
-                world.pass(rng.below(15 * SECOND));
-                let inheritance = match rng.percent(25) {
-                    true => Inheritance::Nothing,
-                    false => Inheritance::Whole,
-                };
-                world.upgrade(rng.index(world.options.directors), inheritance);
-            }
-            world.run_until(world.options.run + 45 * SECOND);
-        })
-    };
-    for outcome in run_all(seeds(), run) {
+    let is_printed = seeds().count() == 1;
+    for outcome in run_all(seeds(), |seed| run_with_upgrades(seed, is_printed)) {
         assert_eq!(outcome.violation, None, "HOMING_SIM_FROM={}", outcome.seed);
     }
+}
+
+/// A proxy loses its power, starts again, and is upgraded from an older release at once. Then a user of the first
+/// process is moved.
+#[test]
+fn an_upgrade_without_an_inheritance_waits_for_the_bytes_of_a_crashed_process() {
+    let mut world = ring(1, true, 3, 3);
+    let (user, from) = settled_user(&mut world, 1);
+    world.stop(1, false);
+    let crash = world.now;
+    world.boot(1);
+    world.await_logins(&[0, 1, 2]);
+    assert!(world.upgrade(1, Inheritance::Nothing));
+    world.await_logins(&[0, 1, 2]);
+    assert!(world.now < crash + 5 * SECOND);
+    let to = other_backend(from);
+    world.ask(0, &Request::Order(Order::Move(user, to)));
+    while world.login_goes_to(0, user) != Some(to) {
+        assert!(world.now < crash + 30 * SECOND);
+        world.pass(STEP);
+    }
+    assert!(world.now >= crash + 10 * SECOND);
+    assert_eq!(world.violation, None);
 }

@@ -208,18 +208,21 @@ impl Leases {
     pub fn inherit(&mut self, until: Mono) {
         if let Some(lease) = &mut self.0 {
             lease.inherited = Some(until);
-            lease.leftovers_until = Mono(0);
         }
     }
 
-    /// Takes [`Leases::leftovers_until`] and [`Leases::unfenced`] of the process before.
+    /// Takes [`Leases::leftovers_until`] and [`Leases::unfenced`] of the process before. Without them this one counts as
+    /// new, since that process may have followed a crash a moment ago.
     pub fn inherit_knowledge(
         &mut self,
         leftovers_until: Mono,
         unfenced: impl Iterator<Item = MemberId>,
     ) {
         if let Some(lease) = &mut self.0 {
-            lease.leftovers_until = lease.leftovers_until.max(leftovers_until);
+            lease.leftovers_until = match lease.inherited {
+                Some(_) => leftovers_until,
+                None => lease.leftovers_until.max(leftovers_until),
+            };
             lease.unfenced.extend(unfenced);
         }
     }
