@@ -12,6 +12,8 @@ use crate::world::World;
 /// L3: a weak flag lives for 30 s, a kill for 30 s and the delay of 2 s; the driver is a little late.
 const WEAK: u64 = 32 * SECOND;
 const KILL: u64 = 34 * SECOND;
+/// A move that is learnt of by MOVED is held for this long at most. Its USER-MOVE may come only then.
+const HOLD: u64 = 30 * SECOND;
 /// S2: as long as news of a user may be under way, in seconds.
 const ON_ITS_WAY: u64 = 5;
 /// A queue of bytes that the machine handed over; it closes what does not take its bytes.
@@ -76,7 +78,12 @@ impl World {
                 ));
             }
             // With fencing a move waits for as long as a fault lasts. The end of a seed looks for leftovers.
-            if old(flags.killing, KILL) && !self.options.fencing {
+            let was_held = |since| process.conflicts.contains(&(key.hash, since));
+            let limit = match flags.killing.is_some_and(was_held) {
+                true => HOLD + KILL,
+                false => KILL,
+            };
+            if old(flags.killing, limit) && !self.options.fencing {
                 found = Some((
                     "L3 kill",
                     format!("[{n}] {key:?} is killed since {:?}", flags.killing),

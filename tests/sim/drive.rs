@@ -185,6 +185,11 @@ impl World {
                 if matches!(event, RingEvent::Ordered(_)) {
                     self.ordered_while_healing();
                 }
+                if let RingEvent::TwoBackends { hash, .. } = event
+                    && let Some(process) = self.nodes[n].process.as_mut()
+                {
+                    process.conflicts.insert((hash, self.now));
+                }
             }
         }
     }

@@ -71,6 +71,8 @@ pub struct Process {
     pub sweep_order: [usize; SWEEP_STEPS],
     /// Since when a user is weak, and being killed, as seen from outside.
     pub flags: BTreeMap<UserKey, Flags>,
+    /// When it has learnt that a user is on two backends. Such a user may be held from then on.
+    pub conflicts: BTreeSet<(UserHash, u64)>,
     pub paused_since: Option<u64>,
     /// With fencing: what the mail threads read of the lease, in simulated time.
     pub lease_end: u64,
@@ -428,6 +430,7 @@ impl Process {
             sweep_at: 0,
             sweep_order: std::array::from_fn(|part| part),
             flags: BTreeMap::new(),
+            conflicts: BTreeSet::new(),
             paused_since: None,
             lease_end: 0,
             before: Before::default(),
