@@ -68,6 +68,10 @@ impl World {
             return false;
         }
         say!(self, "[{n}] is upgraded: {inheritance:?}");
+        // Its commands are set aside for as long as the upgrade waits.
+        for asked in self.asked.values_mut().filter(|asked| asked.at == old) {
+            asked.since = self.now + MOVES_LIMIT;
+        }
         self.feed(n, Input::Upgrading(true));
         self.feed(n, Input::Hurry);
         let limit = self.now + MOVES_LIMIT;
@@ -328,6 +332,12 @@ fn fencing_keeps_its_promise_in_seeds_with_upgrades_and_faults() {
     for outcome in run_all(seeds(), |seed| run_with_upgrades(seed, is_printed)) {
         assert_eq!(outcome.violation, None, "HOMING_SIM_FROM={}", outcome.seed);
     }
+}
+
+/// Commands have taken the old process's numbers ahead of the clock, and its last SYNC is on its way.
+#[test]
+fn the_first_sync_after_an_upgrade_is_not_dropped_as_old() {
+    assert_eq!(run_with_upgrades(332, false).violation, None);
 }
 
 /// A proxy loses its power, starts again, and is upgraded from an older release at once. Then a user of the first

@@ -91,6 +91,7 @@ impl Ring {
     /// wait for [`super::Input::Upgrading`].
     pub fn inherit_commands(&mut self, commands: Vec<WaitingCommand>, has_left: bool) {
         self.carried.inherit(commands);
+        self.tier.rounds.follow_predecessor();
         self.roll_calls.set_has_left(has_left);
         // Neighbours may connect, and send roll calls, before the old process has said which leases it has granted.
         self.roll_calls.presume_leases(&self.tier.mesh);

@@ -98,6 +98,8 @@ pub(crate) struct Rounds {
     last_repair: Option<LastRepair>,
     /// SYNCs of others wait for a right, or for what they must not overtake.
     has_parked: bool,
+    /// After an upgrade: the highest number that the process before is known to have used.
+    predecessor_seq: Option<u32>,
 }
 
 impl Rounds {
@@ -121,7 +123,13 @@ impl Rounds {
             closed_from: 0,
             last_repair: None,
             has_parked: false,
+            predecessor_seq: None,
         }
+    }
+
+    /// This process takes over from another one, whose SYNCs may still be on their way.
+    pub fn follow_predecessor(&mut self) {
+        self.predecessor_seq = Some(0);
     }
 
     /// The number of our newest SYNC.
@@ -259,6 +267,11 @@ impl Rounds {
         if is_between_homing(mesh) {
             self.seq = self.seq.max(short(mesh.now().wall));
         }
+        // Each command takes a number, so that process may have been far ahead of the clock.
+        if let Some(used) = self.predecessor_seq.filter(|used| *used > self.seq) {
+            self.seq = used.wrapping_add(1);
+            self.since = self.seq;
+        }
     }
 
     /// Our SYNC has not come home yet, or came home with old news.
@@ -282,6 +295,9 @@ impl Rounds {
 
     /// A SYNC of ours has come back. Returns whether it completes the round of a ring that is not synced.
     pub(super) fn is_home(&mut self, sync: &Sync, backends: &Backends, mesh: &mut Mesh) -> bool {
+        if !mesh.standing().is_handshaked() {
+            self.predecessor_seq = self.predecessor_seq.map(|used| used.max(sync.seq));
+        }
         let own = OwnRound {
             seq: self.seq,
             since: self.since,
