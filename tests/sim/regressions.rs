@@ -58,6 +58,7 @@ mended! {
     a_new_neighbour_took_a_running_move_for_finished: 3368,
     a_crossing_command_was_rejected_as_a_slow_repair_for_ever: 1673,
     a_held_move_and_its_late_user_move_were_given_the_time_of_one: 3533,
+    two_directors_each_took_the_move_of_the_other_for_void: 3440,
 }
 
 #[test]

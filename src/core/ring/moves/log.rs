@@ -58,6 +58,11 @@ impl MoveLog {
         self.clock
     }
 
+    /// Makes all further stamps at least as late as `time`.
+    pub fn skip_to(&mut self, time: Wall) {
+        self.clock = self.clock.max(time.stamp_after(0));
+    }
+
     pub fn get(&self, key: UserKey) -> Option<LoggedMove> {
         self.by_user.get(&(key.hash, key.tag)).copied()
     }

@@ -226,6 +226,14 @@ impl UserMoves {
             && entry.backend() != theirs
             && !tier.has_fencing()
         {
+            // Between distant clocks each side may take the other's move for void. They would answer each other for ever.
+            let emptied = tier
+                .backends()
+                .by_slot(theirs)
+                .map(|backend| backend.emptied);
+            if let Some(emptied) = emptied.filter(|emptied| *emptied > tier.now().wall) {
+                self.log.skip_to(emptied);
+            }
             self.decide(key, entry.backend(), false, tier, table);
         }
     }
