@@ -264,7 +264,7 @@ impl Moves {
 
     /// A move begins. `false`: this user is moving already; that move goes on, as its issuer's and with
     /// the old backend of its beginning, to the new backend of this one. A delay begins again, for others
-    /// may only now end sessions.
+    /// may only now end sessions. For the same reason a flush script gets at least that long before it times out.
     pub fn begin(&mut self, begin: Begin, context: &Context, out: &mut Vec<Effect>) -> bool {
         let move_key = MoveKey::of(begin.key);
         let deadline = after(context.now, context.limit);
@@ -279,6 +279,9 @@ impl Moves {
             }
             if record.state == State::Delay {
                 record.delay(move_key, &mut self.deadlines, context);
+            } else if record.state == State::Flushing {
+                let earliest = after(context.now, context.kick_delay);
+                record.set_deadline(record.deadline.max(earliest), move_key, &mut self.deadlines);
             }
             return false;
         }
@@ -553,9 +556,18 @@ impl Record {
         context: &Context,
     ) {
         self.state = State::Delay;
+        self.set_deadline(after(context.now, context.kick_delay), move_key, deadlines);
+    }
+
+    fn set_deadline(
+        &mut self,
+        deadline: Mono,
+        move_key: MoveKey,
+        deadlines: &mut BTreeSet<(Mono, MoveKey)>,
+    ) {
         deadlines.remove(&(self.deadline, move_key));
-        self.deadline = after(context.now, context.kick_delay);
-        deadlines.insert((self.deadline, move_key));
+        self.deadline = deadline;
+        deadlines.insert((deadline, move_key));
     }
 }
 
