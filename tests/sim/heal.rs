@@ -40,8 +40,9 @@ pub enum Phase {
 /// L1: the longest that all may take to agree on the backends.
 const AGREE: u64 = 60 * SECOND;
 /// The same with a member that is treated as a Dovecot director: one that could not be reached is left
-/// alone for a minute, and a connection that vanished is noticed after 45 s.
-const AGREE_MIXED: u64 = 180 * SECOND;
+/// alone for a minute, and a connection that vanished is noticed after 45 s. The same for a ring whose connections
+/// are too narrow for what has piled up.
+const AGREE_SLOWLY: u64 = 180 * SECOND;
 /// Users are told about when a session refreshes them, which is every half of the expiry.
 const SPREAD: u64 = 30 * SECOND;
 const LOOK: u64 = 500 * MS;
@@ -143,8 +144,8 @@ impl World {
             }
             Some(text) => {
                 say!(self, "not whole yet: {text}");
-                let most = if self.options.old.is_some() {
-                    AGREE_MIXED
+                let most = if self.options.old.is_some() || self.is_clogged() {
+                    AGREE_SLOWLY
                 } else {
                     AGREE
                 };

@@ -59,6 +59,8 @@ mended! {
     a_crossing_command_was_rejected_as_a_slow_repair_for_ever: 1673,
     a_held_move_and_its_late_user_move_were_given_the_time_of_one: 3533,
     two_directors_each_took_the_move_of_the_other_for_void: 3440,
+    a_flush_script_timed_out_just_behind_a_second_move: 5802,
+    a_clogged_ring_was_given_no_more_time_than_others: 5770,
 }
 
 #[test]

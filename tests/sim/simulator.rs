@@ -62,6 +62,8 @@ struct Outcome {
     mixed: bool,
     /// Clocks were apart, or set back: some are not heard before they show the old time again.
     skewed: bool,
+    /// At some time the connections were too narrow for the ring's news.
+    clogged: bool,
 }
 
 /// Runs one seed to its end.
@@ -91,6 +93,7 @@ fn finish(seed: u64, mut world: World, run: impl FnOnce(&mut World)) -> Outcome 
         strict: world.options.strict,
         mixed: world.options.old.is_some(),
         skewed: world.skewed > 0,
+        clogged: world.clogged.is_some(),
         stats: world.stats,
         violation: world.violation,
     }
