@@ -464,6 +464,9 @@ impl World {
             self.stats.lines += 1;
             self.stats.bytes += line.len() as u64 + 1;
             self.stats.syncs += u64::from(line.starts_with(b"SYNC"));
+            if line.starts_with(b"USER-MOVE") {
+                self.note_move_line(line);
+            }
             if self.is_quiet_phase() {
                 let from = self.links.get(&id).map(|link| link.ends[side].at.node);
                 let text = line.escape_ascii().to_string();

@@ -250,6 +250,19 @@ impl World {
         }
     }
 
+    /// A USER-MOVE is written. If it is behind a later one, the two have crossed, as an order and a drain may.
+    pub fn note_move_line(&mut self, line: &[u8]) {
+        let Some((hash, to, stamp)) = stamped_move(line) else {
+            return;
+        };
+        let latest = self.latest_moves.entry(hash).or_insert((stamp, to));
+        let has_crossed = stamp <= latest.0 && to != latest.1;
+        *latest = (stamp, to).max(*latest);
+        if has_crossed {
+            self.excuse(hash, HUNG);
+        }
+    }
+
     fn excuse(&mut self, hash: u32, time: u64) {
         let until = self.forced_users.entry(hash).or_default();
         *until = (*until).max(self.now + time);
@@ -378,4 +391,12 @@ impl World {
         self.weights.remove(&ip);
         self.give_order(n, Order::Drain(ip, rate));
     }
+}
+
+/// The user, the backend and the stamp of a USER-MOVE. `None`: it has no stamp.
+fn stamped_move(line: &[u8]) -> Option<(u32, BackendId, u64)> {
+    let mut fields = str::from_utf8(line).ok()?.split('\t').skip(4);
+    let hash = fields.next()?.parse().ok()?;
+    let to = BackendId::new(fields.next()?.parse().ok()?);
+    Some((hash, to, fields.next()?.parse().ok()?))
 }

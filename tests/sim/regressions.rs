@@ -61,6 +61,7 @@ mended! {
     two_directors_each_took_the_move_of_the_other_for_void: 3440,
     a_flush_script_timed_out_just_behind_a_second_move: 5802,
     a_clogged_ring_was_given_no_more_time_than_others: 5770,
+    a_move_that_crossed_a_drain_was_not_excused_as_two_orders_are: 8130,
 }
 
 #[test]

@@ -181,6 +181,8 @@ pub struct World {
     pub forced_users: BTreeMap<u32, u64>,
     /// Where users were last ordered to move, and when.
     pub moved: BTreeMap<u32, (BackendId, u64)>,
+    /// The highest stamp that a USER-MOVE of each user has had, and its backend.
+    pub latest_moves: BTreeMap<u32, (u64, BackendId)>,
     /// Who must be moved once more: at which director, where to, and until when, as soon as the move has ended
     /// there.
     pub again: Option<(usize, u32, BackendId, u64)>,
@@ -267,6 +269,7 @@ impl World {
             forced: BTreeMap::new(),
             forced_users: BTreeMap::new(),
             moved: BTreeMap::new(),
+            latest_moves: BTreeMap::new(),
             again: None,
             to_order: VecDeque::new(),
             order_given_at: 0,
