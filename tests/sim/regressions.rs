@@ -62,6 +62,7 @@ mended! {
     a_flush_script_timed_out_just_behind_a_second_move: 5802,
     a_clogged_ring_was_given_no_more_time_than_others: 5770,
     a_move_that_crossed_a_drain_was_not_excused_as_two_orders_are: 8130,
+    a_director_that_had_missed_a_restart_dropped_its_syncs_for_two_minutes: 8795,
 }
 
 #[test]

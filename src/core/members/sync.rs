@@ -8,6 +8,8 @@ const COPIES: u32 = 4;
 /// A SYNC with a lower number is an old one, unless its clock is ahead by this many seconds: then
 /// its director has started again and counts from the beginning.
 const RESTART_LEAD: u64 = 120;
+/// The same for a Homing director. Its numbers may have run ahead of the clock, from which its next process counts.
+const HOMING_RESTART_LEAD: u64 = 30;
 
 /// What to do with another director's SYNC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,7 +66,11 @@ impl Member {
         self.heard_sync(sync.seq);
         let time = sync.time.map_or(now, u64::from);
         let older = sync.seq < self.last_sync_seq;
-        if older && time < self.last_sync_time + RESTART_LEAD {
+        let lead = match self.homing {
+            true => HOMING_RESTART_LEAD,
+            false => RESTART_LEAD,
+        };
+        if older && time < self.last_sync_time + lead {
             return SyncVerdict::Stale;
         }
         if older || sync.seq > self.last_sync_seq || time > self.last_sync_time {

@@ -241,6 +241,10 @@ fn copies_one_to_four_of_a_sync_pass() {
 fn an_old_sync_is_dropped_unless_its_director_has_restarted() {
     let mut member = Member::new(id(44));
     assert_eq!(receive(&mut member, 9, 1000), SyncVerdict::Forward);
+    assert_eq!(receive(&mut member, 8, 1029), SyncVerdict::Stale);
+    assert_eq!(receive(&mut member, 1, 1030), SyncVerdict::Forward);
+    member.homing = false;
+    assert_eq!(receive(&mut member, 9, 1000), SyncVerdict::Forward);
     assert_eq!(receive(&mut member, 8, 1119), SyncVerdict::Stale);
     assert_eq!(receive(&mut member, 1, 1120), SyncVerdict::Forward);
     assert_eq!((member.last_sync_seq, member.last_sync_count), (1, 1));
