@@ -42,8 +42,10 @@ def install() -> None:
     """The page's first command, and its upgrade to the values for production."""
     # The namespace rejects pods that fall short of the standard. Only the test's Dovecots do.
     shell("kubectl label namespace default pod-security.kubernetes.io/enforce=restricted")
-    status = shell(manual.INSTALL)
-    expect("dovecot-1.dovecot.default.svc.cluster.local" in status, f"the status lacks a backend:\n{status}")
+    shell(manual.INSTALL)
+    # A proxy adds the backends a moment after it has become ready.
+    status = manual.INSTALL.splitlines()[-1]
+    wait_until("the status has the backends", lambda: "dovecot-1.dovecot.default.svc.cluster.local" in shell(status))
     shell("kubectl label namespace default pod-security.kubernetes.io/enforce-")
     expect_no_crash()
     assign_load_balancer("mail-homing")

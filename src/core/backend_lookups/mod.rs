@@ -110,8 +110,14 @@ impl BackendLookups {
         self.watches.entry(Query::Targets(name)).or_default();
     }
 
-    /// Takes the present list. A new backend is looked up at once.
+    /// Takes the present list. A new backend is looked up at once. So are the SRV sets when the ring is synced and has
+    /// no named backend yet: the proxy is ready then, and its first logins need one.
     pub fn follow(&mut self, list: BackendList) {
+        if list.is_synced && !self.list.is_synced && list.named.is_empty() {
+            for watch in self.watches.values_mut() {
+                watch.ended = None;
+            }
+        }
         self.watches.retain(|query, _| match query {
             Query::Targets(_) => true,
             Query::Addresses(name) => list.named.contains(name),

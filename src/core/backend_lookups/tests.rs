@@ -64,6 +64,16 @@ fn a_name_is_looked_up_at_intervals_and_sooner_after_a_failed_connection() {
 }
 
 #[test]
+fn a_set_is_looked_up_at_once_when_a_ring_without_backends_is_synced() {
+    let mut lookups = with_service(BackendList::default());
+    assert!(answer(&mut lookups, &["a"]).is_empty());
+    assert_eq!(lookups.begin(at(1)), None);
+    lookups.follow(list(&[]));
+    let query = Query::Targets(name("_imap.test"));
+    assert_eq!(lookups.begin(at(1)), Some(query));
+}
+
+#[test]
 fn only_new_targets_are_added_and_only_in_a_synced_ring() {
     let mut known = list(&["a"]);
     known.removed.insert(id("b"));
