@@ -85,7 +85,10 @@ impl Backend {
             (_, ["UNAUTHENTICATE", ..] | [.., "UNAUTHENTICATE"]) => true,
             _ => false,
         };
-        assert!(!is_forbidden, "the backend runs {line:?}");
+        // A server rejects a line whose tag has a control character.
+        let tag = text.split([' ', '\t']).find(|word| !word.is_empty());
+        let is_rejected = tags > 0 && tag.is_some_and(|tag| tag.contains(char::is_control));
+        assert!(!is_forbidden || is_rejected, "the backend runs {line:?}");
         let size = line.strip_suffix("}\r").and_then(|it| it.rsplit_once('{'));
         let size = size.and_then(|(_, size)| size.trim_end_matches('+').parse().ok());
         if self.protocol != Protocol::Pop3 && self.choose() {
