@@ -30,7 +30,8 @@ said=$("$programs/homing" --version)
 }
 
 sh tests/setup.sh
-HOMING_RELEASED=$(realpath "$programs/homing") $cargo test --workspace --test beside
+# One at a time: a program that one test copies cannot start while another test forks.
+HOMING_RELEASED=$(realpath "$programs/homing") $cargo test --workspace --test beside -- --test-threads 1
 
 # These packages are for nobody: small programs, packed quickly.
 export DPKG_DEB_COMPRESSOR_TYPE=gzip DPKG_DEB_COMPRESSOR_LEVEL=1
