@@ -170,7 +170,7 @@ advisories:
 	        "Allow git to reach GitHub, or name a mirror (SECURITY.md)." >&2; exit 1; }
 	$(CARGO) deny --workspace check advisories
 
-# Simulated rings of directors, with all checks: 40 minutes. tests/sim/README.md says how to run one seed.
+# Simulated rings of directors, with all checks: half an hour. tests/sim/README.md says how to run one seed.
 sim:
 	HOMING_SIM_SEEDS=$(SEEDS) $(CARGO) test --profile long-sim -p homing-core --test sim -- --nocapture seeds
 
