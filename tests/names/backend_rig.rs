@@ -21,6 +21,9 @@ use serde_json::Value;
 pub const SERVICE: &str = "_imap._tcp.dovecot.test";
 /// The port of IMAP, at proxies and backends.
 pub const IMAP: u16 = 10143;
+/// The same for LMTP and doveadm.
+pub const LMTP: u16 = 10024;
+pub const DOVEADM: u16 = 24245;
 /// How the id of every name begins.
 const ID_START: &str = "100::";
 
@@ -97,6 +100,22 @@ impl World {
             .append(&format!(
                 "[[listener]]\ntype = 'imap'\naddress = '{own}:{IMAP}'\n"
             ))
+    }
+
+    /// The same with LMTP and doveadm too. The password of doveadm is `secret`.
+    pub fn with_all_protocols(&self, settings: Site, host: u8) -> Site {
+        let own = self.site.address(host);
+        let listener = |kind, port| {
+            format!(
+                "[[listener]]\ntype = '{kind}'\naddress = '{own}:{port}'\nallow = ['127.0.0.0/8']\n"
+            )
+        };
+        let password = self.path("doveadm-password");
+        fs::write(&password, "secret\n").unwrap();
+        self.with_imap(settings, host)
+            .append(&(listener("lmtp", LMTP) + &listener("doveadm", DOVEADM)))
+            .set("lmtp_backend_port", &LMTP.to_string())
+            .set("doveadm_password_file", &format!("{password:?}"))
     }
 
     /// Starts a proxy, and does not wait for its ring.

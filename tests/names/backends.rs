@@ -12,7 +12,9 @@ use homing_kit::name_server::Zone;
 use homing_kit::standalone::{EchoAuth, Peer, Site};
 use rcgen::SanType;
 
-use crate::backend_rig::{Client, IMAP, Proxy, SERVICE, World, backend, script, slowly};
+use crate::backend_rig::{
+    Client, DOVEADM, IMAP, LMTP, Proxy, SERVICE, World, backend, script, slowly,
+};
 
 const SRV: &str = "srv:_imap._tcp.dovecot.test";
 
@@ -368,38 +370,28 @@ fn only_the_right_name_is_served(mode: &str, ssl: &str) {
     let tls = format!(
         "protocols = imap lmtp\nssl = yes\nssl_cert = <{cert}\nssl_key = <{key}\ndoveadm_password = secret\n"
     ) + &secure("imap-login", "imap", IMAP)
-        + &secure("lmtp", "lmtp", 10024)
-        + &secure("doveadm", "doveadm", 24245);
+        + &secure("lmtp", "lmtp", LMTP)
+        + &secure("doveadm", "doveadm", DOVEADM);
     let dovecot = world.dovecot("first", 11, &tls);
     world.serve(&[(0, 11), (1, 11)]);
-    let password = world.path("doveadm-password");
-    fs::write(&password, "secret\n").unwrap();
 
     for (number, host, is_right) in [(1, 21, false), (0, 22, true)] {
         let own = world.site.address(host);
-        let listener = |kind, port| {
-            format!(
-                "[[listener]]\ntype = '{kind}'\naddress = '{own}:{port}'\nallow = ['127.0.0.0/8']\n"
-            )
-        };
         let settings = world.settings(host, &format!("name:{}", backend(number)));
-        let settings = (world.with_imap(settings, host))
-            .append(&(listener("lmtp", 10024) + &listener("doveadm", 24245)))
-            .set("lmtp_backend_port", "10024")
+        let settings = (world.with_all_protocols(settings, host))
             .set("mail_backend_tls", &format!("'{mode}'"))
-            .set("ssl_client_ca_file", &format!("'{ca}'"))
-            .set("doveadm_password_file", &format!("{password:?}"));
+            .set("ssl_client_ca_file", &format!("'{ca}'"));
         let proxy = world.start(settings);
         proxy.wait_column("locator", &world.site.address(11).to_string());
 
         let login = Client::connect(own, IMAP).log_in("ann");
         assert_eq!(login.starts_with("a OK"), is_right, "{login}");
-        let mut lmtp = Client::connect(own, 10024);
+        let mut lmtp = Client::connect(own, LMTP);
         lmtp.ask("LHLO mx.test", "250 ");
         lmtp.ask("MAIL FROM:<>", "250 ");
         let recipient = lmtp.ask("RCPT TO:<ann>", "");
         assert_eq!(recipient.starts_with("250 "), is_right, "{recipient}");
-        let server = format!("{own}:24245");
+        let server = format!("{own}:{DOVEADM}");
         let (boxes, status) = dovecot.doveadm(&["mailbox", "list", "-S", &server, "-u", "ann"]);
         assert_eq!(status == Some(0), is_right, "{boxes}");
         slowly("the verdict of the checks", || {

@@ -17,7 +17,7 @@ use nix::sys::stat::Mode;
 use nix::unistd::mkfifo;
 use serde_json::json;
 
-use crate::backend_rig::{Client, IMAP, Proxy, World, backend, slowly};
+use crate::backend_rig::{Client, DOVEADM, IMAP, LMTP, Proxy, World, backend, slowly};
 
 const USERS: usize = 8;
 /// The last parts of the proxies' addresses. The first gets current answers, and the second stale ones.
@@ -157,25 +157,12 @@ fn sessions_at_a_pod_that_runs_on_end_at_a_stale_proxy_also_after_an_upgrade() {
     tier.proxies.into_iter().for_each(Proxy::stop);
 }
 
-const LMTP: u16 = 10024;
-const DOVEADM: u16 = 24245;
 const EX_TEMPFAIL: i32 = 75;
 
 /// One proxy with IMAP, LMTP and doveadm, before one backend that begins at 11.
 fn proxy_of_all_protocols(world: &mut World) -> Proxy {
-    let own = world.site.address(CURRENT);
-    let listener = |kind, port| {
-        format!(
-            "[[listener]]\ntype = '{kind}'\naddress = '{own}:{port}'\nallow = ['127.0.0.0/8']\n"
-        )
-    };
-    let password = world.path("doveadm-password");
-    fs::write(&password, "secret\n").unwrap();
     let settings = world.settings(CURRENT, &format!("name:{}", backend(0)));
-    let settings = (world.with_imap(settings, CURRENT))
-        .append(&(listener("lmtp", LMTP) + &listener("doveadm", DOVEADM)))
-        .set("lmtp_backend_port", &LMTP.to_string())
-        .set("doveadm_password_file", &format!("{password:?}"));
+    let settings = world.with_all_protocols(settings, CURRENT);
     world.serve(&[(0, 11)]);
     let proxy = world.start(settings);
     proxy.wait_log(&format!("takes logins at {}", world.site.address(11)));
