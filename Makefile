@@ -50,6 +50,7 @@ test-real-time:
 test-all: lint deny old-program
 	$(MAKE) test TESTS=all
 	$(MAKE) test-epoll test-deliveries test-migration test-upgrades package-test image-test fuzz
+	$(MAKE) test-brute-force HOMING=$(or $(CARGO_TARGET_DIR),target)/release/homing ONLY=a_million::
 	$(PACKAGE_CARGO) run --release -- demo --logins 200000
 
 # Today's program and package beside those of the newest release, which is built from git. Needs root.
@@ -81,11 +82,11 @@ test-user-map:
 	HOMING_FULL_SIZE=1 $(CARGO) test --workspace --test mail -- --nocapture user_map::a_large_map
 
 # The release build with 10,000 users at one address, and under wrong passwords from a million addresses. Needs root.
-# With another program: make test-brute-force HOMING=PROGRAM
+# One of them: make test-brute-force ONLY=a_million::. With another program: make test-brute-force HOMING=PROGRAM
 test-brute-force:
 	$(if $(HOMING),,$(CARGO) build --release --bin homing)
 	HOMING_FULL_SIZE=1 HOMING=$(abspath $(or $(HOMING),target/release/homing)) $(CARGO) test --workspace --test mail -- \
-	    --nocapture --test-threads 1 shared_address:: a_million::
+	    --nocapture --test-threads 1 $(or $(ONLY),shared_address:: a_million::)
 
 # LMTP, doveadm and quota-status at the usual sizes and at ten times these: CPU time and memory of the release build.
 # With another program: make test-parsers HOMING=PROGRAM
