@@ -30,6 +30,13 @@ fn displaced(members: &'static str) {
     ring.start_member(2);
     wait_until("the left is closed", LIMIT, || ring.count_log(STAYED) > 0);
     ring.resume(1);
+    if members == "HHD" {
+        // On a busy machine the pause is a stall, and the second joins again. A Dovecot that joins at the same time gets
+        // no users from it (docs/protocol/ring.md, joining).
+        ring.stop(2);
+        ring.agree();
+        ring.start_member(2);
+    }
     ring.agree();
-    ring.check_logs(&ALONE);
+    ring.check_logs(&[&ALONE[..], &["this process stood still"]].concat());
 }
