@@ -102,12 +102,15 @@ impl Rules {
     /// Only ASCII letters are lowered, as Dovecot's auth and director do it: lookups must lead to the same backend.
     pub(crate) fn plain(&self, typed: &[u8]) -> Vec<u8> {
         let mut name = without_blanks(self.cut_master(typed)).to_vec();
-        for byte in &mut name {
-            // As in Dovecot, the last pair for a character wins.
-            let mut pairs = self.translation.as_bytes().chunks_exact(2);
-            let pair = pairs.rfind(|pair| pair[0] == *byte);
-            *byte = pair.map_or(*byte, |pair| pair[1]).to_ascii_lowercase();
+        if !self.translation.is_empty() {
+            for byte in &mut name {
+                // As in Dovecot, the last pair for a character wins.
+                let mut pairs = self.translation.as_bytes().chunks_exact(2);
+                let pair = pairs.rfind(|pair| pair[0] == *byte);
+                *byte = pair.map_or(*byte, |pair| pair[1]);
+            }
         }
+        name.make_ascii_lowercase();
         name.drain(detail(&name, &self.detail_delimiters));
         if !name.contains(&b'@') && !self.default_domain.is_empty() {
             name.push(b'@');
