@@ -27,6 +27,8 @@ pub struct LastOrder {
     pub order: String,
     /// Who gave it, in the words of the log.
     pub by: String,
+    /// The same in the words of events: `root at 10.1.0.3`.
+    pub operator: String,
     /// When this director heard about it.
     pub at: Wall,
 }
@@ -37,7 +39,7 @@ pub struct LastOrders(BTreeMap<BackendId, LastOrder>);
 
 impl LastOrders {
     /// An operator has given an order, in the form of the log: who, a colon, and the command.
-    pub fn note(&mut self, text: &str, at: Wall) {
+    pub fn note(&mut self, text: &str, operator: &str, at: Wall) {
         let Some((by, order)) = text.rsplit_once(": ") else {
             return;
         };
@@ -62,9 +64,19 @@ impl LastOrders {
         let order = LastOrder {
             order: order.to_owned(),
             by: by.to_owned(),
+            operator: operator.to_owned(),
             at,
         };
         self.0.insert(ip, order);
+    }
+
+    /// The backends whose last command has begun a drain, each with its operator.
+    pub fn drains(&self) -> impl Iterator<Item = (BackendId, &str)> {
+        let drains = self
+            .0
+            .iter()
+            .filter(|(_, last)| last.order.contains("HOMING-DRAIN "));
+        drains.map(|(&backend, last)| (backend, last.operator.as_str()))
     }
 
     /// The last order for this backend.
@@ -90,7 +102,7 @@ mod tests {
             "pid 8 uid 0 (root): HOST-DOWN",
         ];
         for (at, line) in lines.iter().enumerate() {
-            orders.note(line, Wall(at as u64));
+            orders.note(line, "ann", Wall(at as u64));
         }
         let last = orders.of(ip(1)).expect("it was changed");
         assert_eq!(
@@ -105,7 +117,11 @@ mod tests {
         let mut orders = LastOrders::default();
         for number in 0..KEPT_MAX as u32 + 2 {
             let ip = std::net::Ipv4Addr::from(0x0a00_0000 + number);
-            orders.note(&format!("ann: HOST-UP {ip}"), Wall(u64::from(number)));
+            orders.note(
+                &format!("ann: HOST-UP {ip}"),
+                "ann",
+                Wall(u64::from(number)),
+            );
         }
         assert_eq!(orders.0.len(), KEPT_MAX);
         assert_eq!(orders.of([10, 0, 0, 1].into()), None);

@@ -13,6 +13,9 @@
 //! | [`context`] | from a command to what the ring is asked |
 //! | [`response`] | what a director answers, as a value and as lines |
 //! | [`ring_report`] | what all directors say to one question |
+//! | [`tier`] | the traffic, events, configuration and traces of all proxies |
+//! | [`process`] | reloads and upgrades |
+//! | [`command_text`] | an admin line as the command that sends it |
 //! | [`homes`] | suspensions, and what all directors say about the homes of users |
 //! | [`names`] | the names of named backends and proxies |
 //! | [`sandbox`] | which layers of the sandbox are in force |
@@ -34,6 +37,7 @@
 #![forbid(unsafe_code)]
 
 pub mod attacks;
+pub mod command_text;
 pub mod context;
 pub mod documents;
 pub mod dump;
@@ -46,6 +50,7 @@ pub mod names;
 pub mod operator;
 pub mod outcome;
 pub mod plan;
+pub mod process;
 pub mod released;
 pub mod requests;
 pub mod response;
@@ -55,6 +60,7 @@ pub mod sandbox;
 pub mod session;
 pub mod session_count;
 pub mod shares;
+pub mod tier;
 pub mod user_tag;
 
 pub use context::Context;

@@ -8,8 +8,14 @@ use serde_json::{Value, json};
 
 use crate::homes::RingHomes;
 use crate::requests::{ApiError, Completed, RingSessions, RingWhy};
+use crate::ring_report::{Answers, proxy_name};
+use crate::tier::{
+    ListTierEvents, ListTierSettings, ShowTier, TierEvents, TierReport, TierSettings, TraceQuery,
+    TraceReport,
+};
 use homing_core::records::{RecordChange, RecordError};
 use homing_core::ring::{Answer, FailbackError, Request, RequestError};
+use homing_wire::identity::MemberId;
 
 /// The result of a handler that has accepted its request.
 #[derive(Debug, PartialEq, Eq)]
@@ -93,7 +99,7 @@ fn failback_error(tag: &str, error: &RequestError) -> ApiError {
 
 /// A request that every director of the ring answers. Directors accept no other requests from each other.
 ///
-/// It goes over the ring as JSON, in the form of the [`ApiRequest`](crate::requests::ApiRequest) that it holds.
+/// It goes over the ring as JSON. A director that does not know a query sends an empty answer.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RingQuery {
     /// Asks for sessions of mail clients.
@@ -105,6 +111,57 @@ pub enum RingQuery {
     /// Asks for the homes of some users.
     #[serde(rename = "RingHomes")]
     Homes(RingHomes),
+    /// Asks for the state and the traffic of each proxy.
+    Tier(ShowTier),
+    /// Asks for the latest events.
+    Events(ListTierEvents),
+    /// Asks for the configuration in force.
+    Settings(ListTierSettings),
+    /// Begins or renews a trace, and asks for its lines.
+    Trace(TraceQuery),
+}
+
+impl RingQuery {
+    /// Whether only the director that asks is to answer.
+    pub fn is_local(&self) -> bool {
+        match self {
+            RingQuery::Sessions(_) | RingQuery::Homes(_) => false,
+            RingQuery::Why(request) => request.local,
+            RingQuery::Tier(request) => request.local,
+            RingQuery::Events(request) => request.local,
+            RingQuery::Settings(request) => request.local,
+            RingQuery::Trace(query) => query.order.local,
+        }
+    }
+
+    /// The operator's reply. `asker`: this director.
+    pub fn reply(&self, answers: Answers, asker: MemberId) -> Value {
+        match self {
+            RingQuery::Sessions(_) | RingQuery::Why(_) => json!(answers.into_report()),
+            RingQuery::Homes(_) => json!(answers.into_homes()),
+            RingQuery::Tier(request) => {
+                let (reports, unanswered) = answers.of_proxies();
+                json!(TierReport::join(
+                    request,
+                    proxy_name(asker),
+                    reports,
+                    unanswered
+                ))
+            }
+            RingQuery::Events(_) => {
+                let (events, unanswered) = answers.of_proxies();
+                json!(TierEvents::join(events, unanswered))
+            }
+            RingQuery::Settings(_) => {
+                let (settings, unanswered) = answers.of_proxies();
+                json!(TierSettings::join(&settings, unanswered))
+            }
+            RingQuery::Trace(_) => {
+                let (traces, unanswered) = answers.of_proxies();
+                json!(TraceReport::join(traces, unanswered))
+            }
+        }
+    }
 }
 
 #[cfg(test)]
@@ -123,7 +180,11 @@ mod tests {
         };
         let requests: [ApiRequest; 3] = [
             RingSessions::default().into(),
-            RingWhy { user: None }.into(),
+            RingWhy {
+                user: None,
+                local: false,
+            }
+            .into(),
             homes.into(),
         ];
         for request in requests {

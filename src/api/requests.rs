@@ -13,8 +13,13 @@ use crate::homes::{ChangeSuspension, HomesReport, ListSuspensions, RingHomes, Su
 use crate::http::routes::{CURSOR, LIMIT, Method, Route};
 use crate::names::{ListNames, Names};
 use crate::outcome::Outcome;
+use crate::process::{ProcessStatus, Reload, ShowProcess, Upgrade};
 use crate::ring_report::RingReport;
 use crate::sandbox::{Sandbox, ShowSandbox};
+use crate::tier::{
+    ListTierEvents, ListTierSettings, ReadTrace, ShowTier, StartTrace, TierEvents, TierReport,
+    TierSettings, TraceReport, TraceStarted,
+};
 use crate::user_tag::{FindTag, UserTag};
 use homing_wire::admin::{BanRow, Network};
 use homing_wire::identity::BackendId;
@@ -94,7 +99,7 @@ requests! {
     ListAttacks -> Attacks: Get "/api/v1/attacks" ? [USER, LIMIT, CURSOR],
         "The accounts under a brute force attack, at any proxy of the ring.";
     Leave -> Completed: Post "/api/v1/leave",
-        "Closes the mail listeners of this proxy. Lookups and the ring go on.";
+        "Closes the mail listeners of this proxy. It stays in the ring.";
     Join -> Completed: Post "/api/v1/join",
         "Opens the mail listeners of this proxy again.";
     ShowSandbox -> Sandbox: Get "/api/v1/sandbox",
@@ -113,8 +118,8 @@ requests! {
         "Lets health move the users of a failed backend without the fence command. The backend must be unable to write.";
     RingSessions -> RingReport: Get "/api/v1/ring/sessions" ? [USER, BACKEND, LIMIT_EACH],
         "Sessions of mail clients at all proxies of the ring. Names the directors that have not answered within 3 s.";
-    RingWhy -> RingReport: Get "/api/v1/ring/why" ? [USER],
-        "The last failed logins at all directors of the ring; with a user, also the user's sessions.";
+    RingWhy -> RingReport: Get "/api/v1/ring/why" ? [USER, LOCAL],
+        "The last failed logins at all directors of the ring; with a user, also the user's sessions and deliveries.";
     ListSuspensions -> Suspensions: Get "/api/v1/suspensions" ? [USER, LIMIT, CURSOR],
         "The users that are suspended.";
     ChangeSuspension -> Completed: Patch "/api/v1/suspensions/{user}",
@@ -123,12 +128,29 @@ requests! {
         "The tag, backend, suspension and sessions of some users, as each director of the ring sees them.";
     NameDirector -> Completed: Post "/api/v1/ring/names",
         "Tells the ring the DNS name behind a director's id, for DIRECTOR-ADD. Adding name:HOST does that by itself.";
+    ShowTier -> TierReport: Get "/api/v1/tier" ? [LOCAL],
+        "All proxies, the traffic of each backend, the heaviest users and clients, and the last failures and deliveries.";
+    ListTierEvents -> TierEvents: Get "/api/v1/tier/events" ? [LOCAL],
+        "The latest events of all proxies.";
+    ListTierSettings -> TierSettings: Get "/api/v1/tier/settings" ? [LOCAL],
+        "The configuration in force at all proxies.";
+    StartTrace -> TraceStarted: Post "/api/v1/users/{user}/trace",
+        "Begins to trace a user's dialogues at all proxies.";
+    ReadTrace -> TraceReport: Post "/api/v1/traces/{id}/read",
+        "The lines of a trace since its last read. A trace ends if it is not read for 8 s.";
+    ShowProcess -> ProcessStatus: Get "/api/v1/process",
+        "The process that serves, and the results of its last reload and upgrade.";
+    Reload -> ProcessStatus: Post "/api/v1/reload",
+        "Makes this proxy read its configuration again. It does not wait: ask for the process.";
+    Upgrade -> ProcessStatus: Post "/api/v1/upgrade",
+        "Lets the installed program take over from this process. It does not wait: ask for the process.";
 }
 
 const USER: (&str, &str) = (
     "user",
     "Only those of this user, however the name was typed.",
 );
+const LOCAL: (&str, &str) = ("local", "true: ask only this proxy.");
 const BACKEND: (&str, &str) = ("backend", "Only those at the backend with this address.");
 const LIMIT_EACH: (&str, &str) = (
     "limit",
@@ -136,9 +158,11 @@ const LIMIT_EACH: (&str, &str) = (
 );
 
 impl ApiRequest {
-    /// Whether it is a change, which the log must show. [`RingHomes`] is a query, although its route has POST.
+    /// Whether it is a change, which the log must show. [`RingHomes`] and [`ReadTrace`] are queries, although
+    /// their routes have POST.
     pub fn is_change(&self) -> bool {
-        self.method() != Method::Get && !matches!(self, ApiRequest::RingHomes(_))
+        self.method() != Method::Get
+            && !matches!(self, ApiRequest::RingHomes(_) | ApiRequest::ReadTrace(_))
     }
 }
 
@@ -158,8 +182,11 @@ pub struct RingSessions {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RingWhy {
-    /// Only those of this user, together with the user's sessions.
+    /// Only those of this user, together with the user's sessions and last deliveries.
     pub user: Option<String>,
+    /// Ask only this proxy. Released proxies know no such field, so it is left out if false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub local: bool,
 }
 
 /// Lists the bans of the mail proxy.

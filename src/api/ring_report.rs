@@ -11,14 +11,15 @@ use serde::{Deserialize, Serialize};
 use crate::homes::{DirectorHomes, HomesReport};
 use homing_wire::admin::{FailureRow, MailSessionRow};
 use homing_wire::ring::{AnswerPart, MemberId};
+use homing_wire::traffic::DeliveryRow;
 
 /// Most sessions in the report of one director, as in a page over HTTP.
 pub const MAX_SESSIONS: usize = 1000;
 /// Most bytes of its rows: room for that many usual sessions.
-const MAX_ROW_BYTES: usize = 256 * 1024;
+pub(crate) const MAX_ROW_BYTES: usize = 256 * 1024;
 /// Most bytes of that report, with its few other fields.
 const MAX_REPORT_BYTES: usize = MAX_ROW_BYTES + 1024;
-/// In messages about homes, the name of a director without a ring.
+/// The name of a director without a ring.
 const ALONE: &str = "localhost";
 
 /// Sessions and failed logins at the directors of a ring. Each director is named by its ring address and port.
@@ -28,6 +29,9 @@ pub struct RingReport {
     pub sessions: Vec<RingSession>,
     /// By director; of each the faults of the tier first, then refused users.
     pub failures: Vec<RingFailure>,
+    /// The last deliveries to the user, if one was named. By director; of each the newest first.
+    #[serde(default)]
+    pub deliveries: Vec<RingDelivery>,
     /// The directors that have answered.
     pub answered: Vec<String>,
     /// Those among them that have more rows than their answers hold.
@@ -56,6 +60,16 @@ pub struct RingFailure {
     pub row: FailureRow,
 }
 
+/// A delivery through some proxy.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RingDelivery {
+    /// The proxy.
+    pub director: String,
+    /// The delivery.
+    #[serde(flatten)]
+    pub row: DeliveryRow,
+}
+
 /// A director whose answer is missing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Unanswered {
@@ -81,8 +95,24 @@ fn name(director: MemberId) -> String {
     director.released_form().to_string()
 }
 
+/// What reports of the tier call a proxy.
+pub fn proxy_name(proxy: MemberId) -> String {
+    or_alone(name(proxy))
+}
+
+fn or_alone(name: String) -> String {
+    if name.ends_with(":0") {
+        ALONE.to_owned()
+    } else {
+        name
+    }
+}
+
 /// The first rows that fit into `room` as JSON, and whether those are all.
-fn fitting<T: Serialize>(rows: impl Iterator<Item = T>, room: &mut usize) -> (Vec<T>, bool) {
+pub(crate) fn fitting<T: Serialize>(
+    rows: impl Iterator<Item = T>,
+    room: &mut usize,
+) -> (Vec<T>, bool) {
     let mut kept = Vec::new();
     for row in rows {
         let length = serde_json::to_vec(&row).map_or(usize::MAX, |it| it.len() + 1);
@@ -102,6 +132,7 @@ impl RingReport {
         sessions: Vec<MailSessionRow>,
         limit: usize,
         failures: Vec<FailureRow>,
+        deliveries: Vec<DeliveryRow>,
     ) -> RingReport {
         let (director, mut room) = (name(director), MAX_ROW_BYTES);
         let is_within_limit = sessions.len() <= limit;
@@ -110,6 +141,11 @@ impl RingReport {
             row,
         });
         let (failures, has_all_failures) = fitting(failures, &mut room);
+        let deliveries = deliveries.into_iter().map(|row| RingDelivery {
+            director: director.clone(),
+            row,
+        });
+        let (deliveries, _) = fitting(deliveries, &mut room);
         let sessions = sessions.into_iter().take(limit).map(|row| RingSession {
             director: director.clone(),
             // No document has this field.
@@ -124,6 +160,7 @@ impl RingReport {
         RingReport {
             sessions,
             failures,
+            deliveries,
             truncated: Vec::from_iter((!is_whole).then(|| director.clone())),
             answered: vec![director],
             unanswered: Vec::new(),
@@ -176,6 +213,32 @@ impl Answers {
         self.0.values().all(|it| matches!(it, Progress::Over(_)))
     }
 
+    /// Expects no answer but that of `director`.
+    pub fn expect_only(&mut self, director: MemberId) {
+        self.0.retain(|expected, _| *expected == director);
+    }
+
+    /// The directors whose answers are still expected.
+    pub fn awaited(&self) -> impl Iterator<Item = MemberId> {
+        let awaited = self
+            .0
+            .iter()
+            .filter(|(_, progress)| matches!(progress, Progress::Reading(..)));
+        awaited.map(|(director, _)| *director)
+    }
+
+    /// As [`Answers::read`], with the names of [`proxy_name`].
+    pub(crate) fn of_proxies<T: DeserializeOwned>(self) -> (Vec<(String, T)>, Vec<Unanswered>) {
+        let (answers, unanswered) = self.read();
+        (
+            answers
+                .into_iter()
+                .map(|(proxy, answer)| (or_alone(proxy), answer))
+                .collect(),
+            unanswered,
+        )
+    }
+
     /// The answers that have come, each with its director; and the other directors.
     fn read<T: DeserializeOwned>(self) -> (Vec<(String, T)>, Vec<Unanswered>) {
         let (mut answers, mut unanswered) = (Vec::new(), Vec::new());
@@ -208,6 +271,7 @@ impl Answers {
         for (director, report) in reports {
             all.sessions.extend(report.sessions);
             all.failures.extend(report.failures);
+            all.deliveries.extend(report.deliveries);
             if !report.truncated.is_empty() {
                 all.truncated.push(director.clone());
             }
@@ -218,15 +282,8 @@ impl Answers {
 
     /// The same for a question about homes.
     pub fn into_homes(self) -> HomesReport {
-        let (answers, unanswered) = self.read::<DirectorHomes>();
-        let named = |(director, answer): (String, _)| DirectorHomes {
-            director: if director.ends_with(":0") {
-                ALONE.to_owned()
-            } else {
-                director
-            },
-            ..answer
-        };
+        let (answers, unanswered) = self.of_proxies();
+        let named = |(director, answer)| DirectorHomes { director, ..answer };
         HomesReport {
             directors: answers.into_iter().map(named).collect(),
             unanswered,
@@ -276,7 +333,7 @@ mod tests {
             user: "\u{1}".repeat(200),
             ..FailureRow::default()
         };
-        let report = RingReport::of(director(1), Vec::new(), 0, vec![row; 512]);
+        let report = RingReport::of(director(1), Vec::new(), 0, vec![row; 512], Vec::new());
         assert!((100..512).contains(&report.failures.len()));
         let json = serde_json::to_vec(&report).expect("JSON");
         let mut answers = Answers::expect(&[1, 2, 3, 4, 5].map(|it| (director(it), it != 5)));

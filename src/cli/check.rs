@@ -9,14 +9,19 @@ use super::ConfigArgs;
 use super::audit::{Finding, audit};
 use super::operator::trust_remarks;
 use super::print::counted;
+use homing_core::user_hash::Template;
 use homing_daemon::preflight::Exit;
 use homing_daemon::start::direct::AS_ROOT;
 use homing_daemon::start::faults::{self, Fault, Subject};
 use homing_daemon::start::{refuse, ring};
 use homing_director::privileges::{self, Account};
-use homing_settings::mail::serves_mail;
+use homing_mail::routed::RoutedProtocol;
+use homing_settings::mail::{asks_dovecot, serves_mail};
 use homing_settings::network::SystemNetwork;
-use homing_settings::{self as settings, Config, Loaded, Problem, Sockets};
+use homing_settings::{self as settings, Config, Listener, Loaded, Problem, Sockets};
+
+const NO_DECISION_ON_DOMAINS: &str = "deliveries to ann@example.org and logins of ann get different backends. Set \
+    auth_default_domain if users log in without a domain, or else distinct_domainless_names = true";
 
 /// `homing check`.
 #[derive(Args)]
@@ -91,6 +96,9 @@ pub(super) fn check(args: &CheckArgs) -> ExitCode {
         begins: true,
     });
     warnings.iter().for_each(|it| warn(it));
+    if lacks_decision_on_domains(&settings) {
+        warn(NO_DECISION_ON_DOMAINS);
+    }
     check_user_map(&settings, who.as_ref(), &mut found);
     for fault in found {
         match fault.ends {
@@ -103,6 +111,22 @@ pub(super) fn check(args: &CheckArgs) -> ExitCode {
     }
     describe_backends(&settings, file, args.can_start);
     conclude(&settings, file, args.security)
+}
+
+/// Whether deliveries to `ann@example.org` and logins of `ann` would get different backends, and the file does not say
+/// that this is right. Dovecot's auth makes one name of both by itself.
+fn lacks_decision_on_domains(settings: &Config) -> bool {
+    let is_lmtp = |listener: &Listener| listener.kind.name() == RoutedProtocol::Lmtp.name();
+    let hashes_domain =
+        Template::parse(&settings.director_username_hash, &|_| None).is_ok_and(|template| {
+            template.hash(b"ann", &mut Vec::new())
+                != template.hash(b"ann@example.org", &mut Vec::new())
+        });
+    settings.listeners.iter().any(is_lmtp)
+        && hashes_domain
+        && settings.auth_default_domain.is_empty()
+        && !settings.distinct_domainless_names
+        && !asks_dovecot(settings)
 }
 
 /// The last lines for a valid configuration.

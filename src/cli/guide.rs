@@ -9,10 +9,30 @@ use clap_complete::Shell;
 use super::Cli;
 use homing_daemon::preflight::Exit;
 
+/// Homing itself runs these.
+const INTERNAL: [&str; 2] = ["keeper", "keep-sockets"];
+const DESCRIPTION: &str = "\
+A mail proxy for IMAP, POP3, ManageSieve, submission and LMTP that keeps each user on one backend.
+
+Several proxies form a ring, with failover and drains of backends. Homing also works as the director behind the login \
+processes of Dovecot 2.3 and 2.4.
+
+To start, edit /etc/homing/homing.toml, then use homing check and homing run. homing config example prints such a file.";
+
+/// With the commands that the first page of help leaves out.
+fn all_commands() -> clap::Command {
+    Cli::command()
+        .long_about(DESCRIPTION)
+        .mut_subcommands(|command| {
+            let is_internal = INTERNAL.contains(&command.get_name());
+            command.hide(is_internal)
+        })
+}
+
 /// Prints the completions of a shell.
 pub(super) fn completions(shell: Shell) -> ExitCode {
     let mut script = Vec::new();
-    clap_complete::generate(shell, &mut Cli::command(), "homing", &mut script);
+    clap_complete::generate(shell, &mut all_commands(), "homing", &mut script);
     print!("{}", String::from_utf8_lossy(&script));
     ExitCode::SUCCESS
 }
@@ -20,7 +40,7 @@ pub(super) fn completions(shell: Shell) -> ExitCode {
 /// Writes `homing.1`, `homing-status.1` and so on.
 pub(super) fn man(dir: &Path) -> ExitCode {
     let written =
-        std::fs::create_dir_all(dir).and_then(|()| clap_mangen::generate_to(Cli::command(), dir));
+        std::fs::create_dir_all(dir).and_then(|()| clap_mangen::generate_to(all_commands(), dir));
     match written {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => fail(&dir.display().to_string(), &error),

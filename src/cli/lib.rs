@@ -3,6 +3,7 @@
 //! | module | what it is about |
 //! |---|---|
 //! | `check`, `audit` | `homing check`, and its `--security` |
+//! | `config` | `homing config` |
 //! | `state` | `homing state` |
 //! | `operator` | the commands for operators |
 //! | `import`, `example`, `demo` | `homing import-dovecot`, `example` and `demo` |
@@ -15,6 +16,7 @@ mod print;
 
 mod audit;
 mod check;
+mod config;
 mod demo;
 mod example;
 mod guide;
@@ -34,57 +36,70 @@ use homing_daemon::sockets::{self, default_admin::DefaultAdmin};
 use homing_daemon::start::{RunOptions, USAGE, refuse, run};
 use homing_settings::{self as settings, ListenAddress};
 
-/// Keeps all mail connections of one user on one backend.
+/// What the first page of help has below the commands.
+const MORE_HELP: &str = "\
+More commands: failback, dump, restore, user-map, histogram, state, clean, completions, man.
+Older spellings, such as homing flush and homing why, keep working: see docs/command-names.md.";
+
 #[derive(Parser)]
-#[command(name = "homing", version)]
+#[command(name = "homing", version, after_help = MORE_HELP)]
 #[command(
-    about = "A mail proxy for IMAP, POP3, ManageSieve, submission and LMTP that keeps each user on one backend",
-    long_about = "A mail proxy for IMAP, POP3, ManageSieve, submission and LMTP that keeps each user on one backend.\n\n\
-                  Several proxies form a ring, with failover and drains of backends. Homing also works as the director \
-                  behind the login processes of Dovecot 2.3 and 2.4.\n\n\
-                  To start, edit /etc/homing/homing.toml, then use homing check and homing run. homing example prints \
-                  such a file."
+    about = "A mail proxy for IMAP, POP3, ManageSieve, submission and LMTP that keeps each user on one backend"
 )]
 struct Cli {
     #[command(subcommand)]
     command: Command,
-    /// Replace ${NAME} in the values of the configuration file by that environment variable. HOMING_EXPAND_ENV=1 does
-    /// the same.
+    /// Replace ${NAME} in the configuration by that environment variable, as HOMING_EXPAND_ENV=1 does.
     #[arg(long, global = true, display_order = 900)]
     expand_env: bool,
 }
 
 #[derive(Subcommand)]
 enum Command {
-    /// Run the proxy or director.
+    /// Run the proxy.
     Run(RunArgs),
-    /// Run the director as a service of Dovecot's master, which hands over its listeners.
-    DovecotService(RunArgs),
     /// Check a configuration file, and report its errors.
     Check(check::CheckArgs),
-    /// Convert the configuration of a Dovecot director or proxy for Homing.
-    ImportDovecot(import::ImportArgs),
-    /// Print the reference of all settings, as Markdown.
-    Settings,
-    /// Show the state file that a director has saved for its next start.
-    State(state::StateArgs),
-    /// Run a demo: IMAP sessions, a delivery and lookups against built-in backends.
+    #[command(flatten)]
+    Tier(operator::TierCommand),
+    /// Run a demo: IMAP sessions and a delivery, with built-in backends.
     Demo(demo::DemoArgs),
     #[command(flatten)]
+    Grouped(operator::GroupedCommand),
+    /// The configuration: example, explain, show, import.
+    #[command(subcommand)]
+    Config(config::ConfigCommand),
+    #[command(flatten)]
     Operator(operator::OperatorCommand),
+    /// Run the director as a service of Dovecot's master, which hands over its listeners.
+    #[command(hide = true)]
+    DovecotService(RunArgs),
+    /// Convert the configuration of a Dovecot director or proxy for Homing.
+    #[command(hide = true)]
+    ImportDovecot(import::ImportArgs),
+    /// Print the reference of all settings, as Markdown.
+    #[command(hide = true)]
+    Settings,
+    /// Show the state file that a director has saved for its next start.
+    #[command(hide = true)]
+    State(state::StateArgs),
     /// Print a shell completion script.
+    #[command(hide = true)]
     Completions {
         /// The shell.
         shell: clap_complete::Shell,
     },
     /// Write a manual page for each command.
+    #[command(hide = true)]
     Man {
         /// Directory; created if missing.
         dir: PathBuf,
     },
     /// Print an example file: configuration, Dovecot include, systemd unit, alerts, Grafana dashboard.
+    #[command(hide = true)]
     Example(example::ExampleArgs),
     /// Remove sockets and FIFO that a killed director left behind.
+    #[command(hide = true)]
     Clean(ConfigArgs),
     /// The process that keeps sockets in their places; started by `run`.
     #[command(hide = true)]
@@ -142,10 +157,10 @@ pub fn main() -> ExitCode {
         Command::DovecotService(args) => run::dovecot_service(&args.into()),
         Command::Check(args) => check::check(&args),
         Command::ImportDovecot(args) => import::import(&args),
-        Command::Settings => {
-            print!("{}", settings::reference());
-            ExitCode::SUCCESS
-        }
+        Command::Settings => config::explain(None),
+        Command::Config(command) => config::run(command),
+        Command::Tier(command) => operator::run_tier(&command),
+        Command::Grouped(command) => operator::run_grouped(command),
         Command::State(args) => state::show(&args),
         Command::Demo(args) => demo::demo(&args),
         Command::Operator(command) => operator::run(&command),

@@ -225,7 +225,7 @@ fn split_word(text: &str) -> (&str, &str) {
 }
 
 /// Reverses `escape_ascii` for the bytes that a login name can have.
-fn unescape(text: &str) -> Vec<u8> {
+pub fn unescape(text: &str) -> Vec<u8> {
     let (mut name, mut rest) = (Vec::new(), text);
     while let Some((plain, escaped)) = rest.split_once('\\') {
         name.extend_from_slice(plain.as_bytes());

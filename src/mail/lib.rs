@@ -36,6 +36,7 @@
 //! | [`attacks`] | which accounts are under a brute force attack |
 //! | `generations` | the tables of these two, which forget by age and by size |
 //! | [`proxy_protocol`] | how a load balancer names its client |
+//! | [`trace`] | what `homing user trace` shows of a dialogue |
 //! | [`log`] | the lines that Dovecot's login processes would log |
 
 #![forbid(unsafe_code)]
@@ -68,6 +69,7 @@ pub mod routed;
 pub mod sasl;
 pub mod scanner;
 pub mod session;
+pub mod trace;
 pub mod unnamed_proxy;
 pub mod user_map;
 

@@ -29,6 +29,11 @@ pub fn real() -> Wall {
     Wall(read(ClockId::CLOCK_REALTIME_COARSE).0)
 }
 
+/// The clock of the system in microseconds since 1970, for the lines of a trace.
+pub fn real_micros() -> u64 {
+    nanos_of(read(ClockId::CLOCK_REALTIME)).cast_unsigned() / 1000
+}
+
 /// Wall time in whole seconds, for user time stamps. It never jumps: where the system's clock is put right,
 /// it runs an eighth faster or slower until it shows the same. So no user of a live session becomes
 /// old in a moment. The coarse clock is at most one timer tick late, and costs a third.

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use crossbeam::channel::bounded;
 
+use crate::ProcessRecord;
 use homing_core::availability::{
     Availability, Facts, FenceCommandFacts, HomesFacts, Ring, Tag, UnreachableBackend, judge,
 };
-use homing_core::ring::Now;
+use homing_core::ring::{Now, RingView};
 use homing_director::messages::health::HealthHandle;
 use homing_director::messages::ring::Message;
 use homing_director::state::StateDisk;
@@ -40,14 +41,24 @@ pub struct DaemonHandles {
     pub user_map: Arc<UserMapLoader>,
     /// Whether the state can be saved.
     pub state_disk: Arc<StateDisk>,
+    /// The results of reloads and upgrades.
+    pub process: Arc<ProcessRecord>,
 }
 
 impl DaemonHandles {
     /// Whether everybody can log in, and the facts behind that. Waits for the ring thread, two seconds at most.
     pub fn login_status(&self) -> (Facts, Availability) {
+        self.login_status_by(self.ring_view())
+    }
+
+    /// Waits for the ring thread. `None`: it has not answered within two seconds.
+    pub(crate) fn ring_view(&self) -> Option<RingView> {
         let (sender, receiver) = bounded(1);
         self.ring.send(Message::RingView(sender));
-        let view = receiver.recv_timeout(ANSWER_LIMIT).ok();
+        receiver.recv_timeout(ANSWER_LIMIT).ok()
+    }
+
+    pub(crate) fn login_status_by(&self, view: Option<RingView>) -> (Facts, Availability) {
         let snapshot = self.user_table.snapshot();
         let users = self.user_table.counted_per_backend(snapshot.backends.len());
         let checks = self.health.rows();
@@ -89,6 +100,7 @@ impl DaemonHandles {
             failures: self.user_table.failures.lock().recent(now.mono),
             waiting: self.mail.waiting_logins.all(),
             state_fault: self.state_disk.fault(),
+            spellings: self.mail.spellings(now.mono),
             homes: HomesFacts::of(&snapshot, now.wall),
         };
         let availability = judge(&facts);

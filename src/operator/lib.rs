@@ -7,6 +7,7 @@
 //! | `lazy_thread` | how either thread starts with its first listener |
 //! | [`peer`] | the client of either, for the log |
 //! | `daemon_handles` | the parts of the daemon that both look at |
+//! | `process_record` | the results of reloads and upgrades |
 //! | [`auth_users`] | the users that Dovecot's auth lists |
 
 pub mod admin_io;
@@ -15,5 +16,7 @@ mod daemon_handles;
 pub mod http_io;
 mod lazy_thread;
 pub mod peer;
+mod process_record;
 
 pub use daemon_handles::DaemonHandles;
+pub use process_record::ProcessRecord;

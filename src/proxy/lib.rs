@@ -17,6 +17,8 @@
 //! | `auth` | who checks passwords, and what a wrong one costs |
 //! | `limits` | how much one client, user or backend may take |
 //! | `metrics` | what has become of logins |
+//! | `traffic` | logins, deliveries and bytes by backend; the heaviest users and clients |
+//! | [`trace`] | the dialogues of one user, for an operator |
 //! | `upgrade` | sessions, logins and state that go to the next process |
 //! | `test_builds` | a guard that only test builds can switch off |
 //!
@@ -37,6 +39,8 @@ mod relay;
 mod routed;
 mod test_builds;
 pub mod tls;
+pub mod trace;
+mod traffic;
 mod upgrade;
 mod worker;
 
@@ -519,6 +523,9 @@ fn start_workers(
     limit.iter().for_each(SessionLimit::announce);
     let balance = Arc::new(Balance::new(last.thread, limit.unwrap_or_default())?);
     last.registry.counts.timer.prepare(last.thread);
+    last.registry
+        .counts
+        .set_connection_limit(balance.limit().most);
     let (mut queues, mut threads) = (Vec::new(), Vec::new());
     for thread in 0..last.thread {
         let mut link = last.clone();

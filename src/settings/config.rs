@@ -35,14 +35,15 @@ const FLUSH_TARGETS: &str = "unix:PATH, tcp:HOST:PORT or exec:PROGRAM";
 const PEM_FILES: &str = "absolute paths, each optionally with one * wildcard";
 
 declare_settings! {
-    /// All directors of the ring, this one included. Empty: alone. Without a port an item has the port of the ring
-    /// listener. Host names are looked up once. With name: in front of all items, directors are known by name and may
+    /// All proxies of the ring, this one included. Empty: alone. Without a port an item has the port of the ring
+    /// listener. Host names are looked up once. With name: in front of all items, proxies are known by name and may
     /// change their addresses: see docs/ring.md.
     director_servers: Vec<SocketAddr> = "" by resolve, Restart,
+        renamed("proxies"),
         accepting("host, host:port, IPv6 or [IPv6]:port; or name:host, name:host:port"),
         shown_by(|config, _| named_directors::show(config));
 
-    /// Which name: item of director_servers this director is: HOST or HOST:PORT. The domain may be left out. Empty: the
+    /// Which name: item of the setting proxies this proxy is: HOST or HOST:PORT. The domain may be left out. Empty: the
     /// machine's host name.
     director_name: Option<String> = "", Restart;
 
@@ -50,10 +51,11 @@ declare_settings! {
     /// resolve_interval. With name:HOST the name is the backend's identity, and its address may change. srv:NAME adds
     /// each target of these SRV records in that way. See docs/named-backends.md.
     director_mail_servers: Vec<MailServer> = "" by resolve, RingDecides,
+        renamed("backends"),
         accepting("address, first-last, host name, name:HOST or srv:NAME, each optionally with @tag"),
         shown_by(|config, _| named_backends::show(config));
 
-    /// How often host names of director_mail_servers, and named directors, are looked up again; 0: never. A named
+    /// How often host names of backends, and named proxies, are looked up again; 0: never. A named
     /// director is also looked up when a connection to it fails. It does not apply to named backends.
     resolve_interval: Duration = "60 s", Live, range(0, 86_400);
 
@@ -214,7 +216,7 @@ declare_settings! {
     mail_backend_tls: BackendTls = "auto", Live, per_tag();
 
     /// The host name that the certificates of all backends must have. Empty: each its own host name as in
-    /// director_mail_servers, or its address if it has none there.
+    /// the setting backends, or its address if it has none there.
     mail_backend_tls_name: Option<String> = "", Live, per_tag();
 
     /// What encrypts a session after its TLS handshake, towards clients and backends. homing: Homing's record layer,
@@ -367,6 +369,10 @@ declare_settings! {
     /// name as typed. Empty: none.
     auth_default_domain: String = "", Live;
 
+    /// Names without a domain are other mailboxes than names with one, or all names have one. Homing then does not warn
+    /// that ann and ann@example.org get different backends.
+    distinct_domainless_names: bool = "no", Live;
+
     /// Pairs of characters. The proxy replaces the first of each pair with the second when it chooses a backend.
     /// Set it as in Dovecot's auth, or to %@ for Cyrus.
     auth_username_translation: String = "", Live;
@@ -434,7 +440,7 @@ declare_settings! {
     new_user_rate: u32 = "0", Live;
 
     /// File in which backends and users are kept for the next start: a director that finds no running ring begins with
-    /// them instead of director_mail_servers. Its directory must belong to user; one that is not there is made. Empty:
+    /// them instead of the configured ones. Its directory must belong to user; one that is not there is made. Empty:
     /// none.
     state_path: Option<PathBuf> = "", Restart;
 

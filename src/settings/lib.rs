@@ -13,6 +13,7 @@
 //! | `files` | the secrets that only a reload reads again |
 //! | `shared` | the configuration in force, which all threads read |
 //! | [`mod@diff`] | what a reload would change, and whether it can |
+//! | `in_force` | a configuration as rows, for operators |
 //! | [`import`] | a Dovecot 2.3 configuration to a configuration file |
 //!
 //! The grammar is in docs/protocol/configuration.md. Only [`network`] asks the system anything
@@ -23,6 +24,7 @@ pub mod diff;
 mod files;
 mod grammar;
 pub mod import;
+mod in_force;
 mod listening;
 mod loading;
 mod proxy;
@@ -40,12 +42,14 @@ pub use config::{Config, key};
 pub use diff::{Change, diff};
 pub use grammar::written::place_text;
 pub use import::import_dovecot;
+pub use in_force::{InForce, in_force};
 pub use listening::listener::MAX_LISTENERS;
 pub use listening::listener_kind::{Clients, ListenerKind, Transport};
 pub use listening::own_backends::OwnBackend;
 pub use loading::load::{Loaded, certificates, listeners, load, load_with, parse, read};
 pub use loading::problem::{Problem, describe_problems};
 pub use loading::resolve::Sockets;
+pub use loading::unknown::suggestion;
 pub use loading::variables::{expand_variables, expands_variables};
 pub use proxy::tls_policy::{CertificateDemand, MinProtocol, SslOptions, TlsList, UsernameField};
 pub use shared::{ConfigCache, SharedConfig};
@@ -420,6 +424,12 @@ impl Config {
             key: (self.director_ring_tls_key.clone()).or(self.director_ring_tls_cert.clone())?,
             ca: self.director_ring_tls_ca.clone()?,
         })
+    }
+
+    /// Whether all connections of this process to other directors have TLS.
+    pub fn has_encrypted_ring(&self) -> bool {
+        self.director_ring_secret_file.is_some()
+            || self.ring_tls().is_some() && self.director_ring_tls_required
     }
 
     /// The files for HTTP over TCP; `None`: it is plain.

@@ -21,6 +21,7 @@
 //! | [`time`], [`tls`] | values that the pure crates share with those that have clocks and sockets |
 //! | [`text`] | text files as editors save them |
 //! | [`wiping`] | buffers of lines that carry passwords |
+//! | [`traffic`], [`trace`] | what proxies report of their traffic, and of one user's dialogues |
 //! | [`metrics`] | the text formats of Prometheus |
 //! | [`hgrm`], [`ranks`] | HdrHistogram's distributions; percentiles |
 
@@ -52,5 +53,7 @@ pub mod takeover;
 pub mod text;
 pub mod time;
 pub mod tls;
+pub mod trace;
+pub mod traffic;
 pub mod wiping;
 pub mod words;

@@ -9,6 +9,15 @@ pub fn counted(count: impl Display, one: &str) -> String {
     format!("{count} {one}{plural}")
 }
 
+/// An age in one unit: `90 s`, `15 min`, `3 hours`.
+pub fn rough_duration(seconds: u64) -> String {
+    match seconds {
+        0..120 => format!("{seconds} s"),
+        120..7200 => format!("{} min", seconds / 60),
+        _ => counted(seconds / 3600, "hour"),
+    }
+}
+
 /// A time in UTC, as the command line writes local ones: `2026-11-23 18:38:23 +00:00`.
 #[derive(Clone, Copy, Debug)]
 pub struct Utc(

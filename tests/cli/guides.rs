@@ -19,7 +19,9 @@ fn shells_get_completions() {
         assert!(!script.contains("keeper;"), "{shell}: an internal command");
     }
     let script = homing(&["completions", "bash"], "").ok();
-    let checked = Command::new("bash").args(["-n", "-c", &script]).output();
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    fs::write(&file, script).expect("room");
+    let checked = Command::new("bash").arg("-n").arg(file.path()).output();
     assert!(checked.expect("bash").status.success());
     homing(&["completions", "dos"], "").failed(64);
 }

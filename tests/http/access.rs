@@ -96,7 +96,7 @@ fn a_command_is_copied_with_the_keyboard_and_a_selected_address_stays_selected()
     browser.type_into(first, ENTER);
     browser.wait_text("#commands-title", "Backend 127.61.0.12");
     browser.type_into("#commands-list li:first-child button", ENTER);
-    browser.wait_text("#copied", "Copied: homing up 127.61.0.12");
+    browser.wait_text("#copied", "Copied: homing backend enable 127.61.0.12");
     browser.type_into("#commands form button", ESCAPE);
     // The keyboard is where it was, also after the page has been drawn again.
     let at = "return document.activeElement === document.querySelector('#backends tr:first-child button')";
@@ -106,7 +106,7 @@ fn a_command_is_copied_with_the_keyboard_and_a_selected_address_stays_selected()
     assert_eq!(browser.script(at), true);
     browser.type_into("#user", &format!("{CONTROL}v"));
     let pasted = browser.script("return document.querySelector('#user').value");
-    assert_eq!(pasted, "homing up 127.61.0.12");
+    assert_eq!(pasted, "homing backend enable 127.61.0.12");
 }
 
 #[test]

@@ -165,7 +165,7 @@ fn failed_logins_are_told_by_their_reason() {
     let why = stage.get("/api/v1/users/ann/why");
     assert_eq!(why["items"][0]["failures"][0], *failure);
     let reason = why["items"][0]["reason"].as_str().expect("a sentence");
-    assert!(reason.ends_with("if auth gives it this tag"), "{reason}");
+    assert!(reason.ends_with("if the user has this tag"), "{reason}");
 }
 
 #[test]

@@ -10,6 +10,7 @@
 //! | `metrics` | gives metrics, the dashboard's queries and alert rules to promtool. `alerts.yml` has a tier that is well, and for each alert the trouble that sets it off |
 //! | `page` | clicks through the dashboard in chromium, and fails when its console complains |
 //! | `proxies` | all views of proxies without Dovecot: figures under IMAP load, the first line after each fault, `/readyz` |
+//! | `on_call` | the questions of an administrator on call, at three proxies before real Dovecots: by a command, and in chromium |
 //! | `access` | uses the keyboard alone, measures the contrast of each text, and asks for the names that a screen reader says |
 
 mod access;
@@ -20,6 +21,7 @@ mod health;
 mod live;
 mod logins;
 mod metrics;
+mod on_call;
 mod orders;
 mod page;
 mod proxies;

@@ -1,5 +1,6 @@
 //! The dashboard, in a real browser.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use crate::browser::Browser;
@@ -35,9 +36,14 @@ const COVERED: &str = "
 
 /// Opens the page and gives it a token.
 pub fn open(stage: &Stage, token: &str) -> Browser {
+    open_at(stage.address(), token)
+}
+
+/// The same for the proxy with this HTTP listener.
+pub fn open_at(address: SocketAddr, token: &str) -> Browser {
     let browser = Browser::start();
     browser.look(DESK, false);
-    browser.open(&format!("http://{}/", stage.address()));
+    browser.open(&format!("http://{address}/"));
     browser.wait_text("#door-title", "Token");
     browser.type_into("#token", token);
     browser.click("#door-form button");
@@ -232,7 +238,8 @@ fn it_is_usable_on_a_phone_by_day_and_by_night() {
     let _searched = stage.session("user7");
     browser.type_into("#user", "user7");
     browser.click("#why-form button");
-    browser.wait_text("#why", "hash ring says");
+    browser.wait_text("#why", "user7 is logged in");
+    browser.wait_text("#top-users", "user");
     browser.wait_text("#backends", "draining");
     browser.wait_text("#backends tr:nth-child(1)", "down by health");
     browser.wait_text("#backends tr:nth-child(2)", "held by hand");

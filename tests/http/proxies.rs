@@ -108,14 +108,14 @@ fn both_leave(stage: &Stage, other: &Director, browser: &Browser) {
 
     homing(&stage.director, &["leave"]);
     says(stage, browser, "No: this proxy has left the tier");
-    browser.wait_text("#mail-state", "mail sessions left, none accepted");
+    browser.wait_text("#proxies tr:first-child", "drain");
     browser.wait_text("#state", "has left the tier");
     homing(other, &["join"]);
     says(stage, browser, "Partly: this proxy has left the tier");
     homing(&stage.director, &["join"]);
     says(stage, browser, "Yes");
     wait_until("it has joined", PATIENCE, || {
-        browser.text("#mail-state") == "mail sessions"
+        !browser.text("#proxies").contains("drain")
     });
 }
 

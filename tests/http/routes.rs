@@ -155,6 +155,10 @@ fn every_answer_is_as_it_is_described() {
         if path == "/api/v1/backends/{address}/overrule" {
             continue;
         }
+        // It would replace the process. It has the answer of `/api/v1/reload`.
+        if path == "/api/v1/upgrade" {
+            continue;
+        }
         let body = match (method.as_str(), path.as_str()) {
             (_, "/api/v1/backends/{address}") if method != "DELETE" => r#"{"vhosts": 50}"#,
             (_, "/api/v1/backends/{address}/drain") => r#"{"rate": 2}"#,
@@ -174,6 +178,11 @@ fn every_answer_is_as_it_is_described() {
         let path = match path.as_str() {
             "/api/v1/backends/{address}/drain" => "/api/v1/backends/127.61.0.13/drain".to_owned(),
             "/api/v1/plan" => "/api/v1/plan?change=down&backend=127.61.0.11".to_owned(),
+            "/api/v1/traces/{id}/read" => {
+                let started = stage.admin("POST", "/api/v1/users/user1/trace", "");
+                let id = started.expect(200).json()["id"].clone();
+                path.replace("{id}", id.as_str().expect("an id"))
+            }
             path => filled(path),
         };
         let mut answer = stage.admin(&method, &path, with_body);

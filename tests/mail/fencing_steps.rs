@@ -148,7 +148,7 @@ fn one_proxy_of_three_is_replaced_with_a_restart_after_every_step() {
     let mut newcomer = None;
     for instruction in instructions("Replacing a director") {
         match instruction.split(' ').collect::<Vec<_>>()[..] {
-            ["director_servers", "=", ..] => {
+            ["proxies", "=", ..] => {
                 directors = tier.directors(instruction.split_once(" = ").unwrap().1);
                 for number in tier.numbers() {
                     tier.change(number, "director_servers", &directors);

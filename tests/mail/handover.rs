@@ -18,7 +18,7 @@ use crate::crowd::{MESSAGE, Seen, Session, start_backend};
 use crate::line::Line;
 use crate::networks::Network;
 use crate::rig::{Site, wait_until};
-use crate::stage::{Ground, lone, open_to_all, order, ring_member};
+use crate::stage::{Ground, http, lone, open_to_all, order, ring_member};
 
 const USERS: usize = 20;
 const UPGRADES: usize = 10;
@@ -215,16 +215,17 @@ fn survivors_of(crash: &str, old_dies: bool) -> usize {
         });
         let _over = SetOnDrop(is_over);
         tier.line.signal(Signal::SIGUSR2);
-        let old = tier.line.follow_log(if old_dies {
-            " connections and "
-        } else {
-            " mail session"
-        });
         if old_dies {
             wait_until("the old process has died", || {
                 !tier.line.site.path("crash").exists()
             });
+            // Its last lines may not have reached the log.
+            let process = http(&tier.line.site, "/api/v1/process");
+            let (_, pid) = process.split_once("\"pid\":").expect(&process);
+            let pid = pid.split([',', '}']).next().unwrap();
+            tier.line.follow(pid.parse().unwrap());
         } else {
+            let old = tier.line.follow_log(" mail session");
             tier.line.wait_end(old);
             tier.line
                 .hear("STATUS=upgrade given up: the new process has died");

@@ -85,6 +85,52 @@ pub fn start_ring(sites: Vec<Site>) -> Vec<Homing> {
     proxies
 }
 
+/// Proxies in a ring, with as many backends.
+pub struct Proxies {
+    pub all: Vec<Homing>,
+    _backends: Vec<Backend>,
+    pub network: Network,
+}
+
+impl Proxies {
+    pub fn start(count: usize) -> Proxies {
+        let network = Network::claim();
+        let backends = (11..).zip(0..count).map(|(last, number)| {
+            Backend::start((network.address(last), BACKEND_PORT).into(), OFFER, number)
+        });
+        Proxies {
+            _backends: backends.collect(),
+            all: start_ring(
+                (0..count)
+                    .map(|number| ring_member(&network, number, count))
+                    .collect(),
+            ),
+            network,
+        }
+    }
+
+    pub fn imap(&self, proxy: usize) -> SocketAddr {
+        (
+            self.network
+                .address(1 + u8::try_from(proxy).expect("few of them")),
+            1143,
+        )
+            .into()
+    }
+
+    pub fn backend(&self, number: u8) -> String {
+        self.network.address(11 + number).to_string()
+    }
+
+    /// What a command at the first proxy says. It must succeed.
+    #[track_caller]
+    pub fn answer(&self, words: &[&str]) -> String {
+        let (status, said) = order(&self.all[0].site, words);
+        assert_eq!(status, 0, "{words:?}: {said}");
+        said
+    }
+}
+
 /// Backends, and settings for them.
 pub struct Ground {
     pub site: Site,

@@ -171,7 +171,7 @@ fn operators_use_and_see_names() {
         (
             "add srv:_imap._tcp.test",
             64,
-            "srv: is for director_mail_servers",
+            "srv: is for the setting backends",
         ),
     ] {
         let failure = world.try_command(&proxy, words);

@@ -19,9 +19,9 @@ def value(settings: str, name: str) -> str:
 
 FSTAB = block("docs/nfs.md", "fstab", "nfs")
 DOVECOT = block("docs/nfs.md", "dovecot-2.3", "mmap_disable")
-HOMING = block("docs/nfs.md", "toml", "director_mail_servers")
+HOMING = block("docs/nfs.md", "toml", "backends =")
 HOMING_FENCE = block("docs/nfs.md", "toml", "health_fence_command")
 
 NFS_SERVER = FSTAB.partition(":")[0]
-BACKENDS = value(HOMING, "director_mail_servers").split()
-PROXIES = value(HOMING, "director_servers").split()
+BACKENDS = value(HOMING, "backends").split()
+PROXIES = value(HOMING, "proxies").split()

@@ -247,7 +247,7 @@ backend_of() {
 }
 
 configure() {
-    sed -i 's/^director_mail_servers = .*/director_mail_servers = "127.0.0.11-127.0.0.13"/' "$inside/etc/homing/homing.toml"
+    sed -i 's/^\(backends\|director_mail_servers\) = .*/\1 = "127.0.0.11-127.0.0.13"/' "$inside/etc/homing/homing.toml"
     # As it is installed it listens everywhere.
     must in_it systemctl stop dovecot
     version=$(in_it dovecot --version | cut -c1-3)

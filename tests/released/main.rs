@@ -22,6 +22,9 @@ fn homing() -> PathBuf {
 #[test]
 fn commands_arguments_and_options() {
     let mut facts = usage::of(&homing(), "homing");
+    // The first page of help leaves out older spellings, so each recorded command is asked for its own.
+    let recorded = Release::all().iter().flat_map(Release::commands).collect();
+    usage::add_unlisted(&homing(), &recorded, &mut facts);
     // What one process of Homing starts another one with, of another version perhaps.
     for words in [["run", "--take-over"].as_slice(), &["keeper"]] {
         if usage::takes(&homing(), words) {

@@ -71,7 +71,7 @@ fn all_problems_at_once_in_order_of_the_file() {
             "t.toml:2: nonsense: Unknown setting: nonsense",
             "t.toml:4: listener.type: Unknown type 'x'",
             "t.toml:5: listener.path: The path 'y' is not absolute",
-            "t.toml: director_mail_servers: Empty server list",
+            "t.toml: backends: Empty server list",
         ]
     );
 }
@@ -232,7 +232,7 @@ fn unknown_settings() {
         "auth_master_user_separator"
     );
     assert!(hint("director_doveadm_port = 1").contains("type \"admin\""));
-    assert!(hint("zzz = 1").starts_with("director_servers, "));
+    assert!(hint("zzz = 1").starts_with("proxies, "));
     assert_eq!(
         hint("[[listener]]\ntype = 'login'\npath = '/a/b'\nmod = '1'"),
         "did you mean mode?"
@@ -240,6 +240,57 @@ fn unknown_settings() {
     check(
         "director_consistent_hashing = 'no'",
         "director_consistent_hashing: Consistent hashing is always on",
+    );
+}
+
+#[test]
+fn names_of_other_programs_lead_to_ours() {
+    for (line, ours) in [
+        ("ssl_cert = '/a'", "ssl_server_cert_file"),
+        ("upstream = 'a'", "backends"),
+        ("server = 'a'", "backends"),
+        ("backend = 'a'", "backends"),
+        ("proxys = 'a'", "did you mean proxies?"),
+    ] {
+        let text = format!("backends = '::1'\n{line}\n");
+        let problems = parse(Path::new("t.toml"), &text, &Lab, &Sockets::FromSettings).unwrap_err();
+        assert_eq!(problems[0].accepted, ours, "{line}");
+    }
+}
+
+#[test]
+fn a_renamed_setting_is_called_as_the_file_calls_it() {
+    for name in ["backends", "director_mail_servers"] {
+        let found = errors(&format!("{name} = '10.2.0.11:143'"));
+        assert!(
+            found[0].starts_with(&format!("t.toml:1: {name}: ")),
+            "{found:?}"
+        );
+        assert!(
+            found[0].contains("set imap_backend_port") && !found[0].contains("passdb"),
+            "{found:?}"
+        );
+    }
+    check_backends(
+        "'10.2.0.11'\nbackends = '10.2.0.12'",
+        "backends and director_mail_servers are one setting",
+    );
+}
+
+#[test]
+fn both_names_of_a_setting_give_one_configuration() {
+    let loaded = |backends: &str, proxies: &str| {
+        let text = format!(
+            "{backends} = '10.2.0.11 10.2.0.12@a'\n{proxies} = '10.1.0.2 10.1.0.3'\n\
+             [[listener]]\ntype = 'ring'\naddress = '10.1.0.2:9090'\n"
+        );
+        let loaded = parse(Path::new("t.toml"), &text, &Lab, &Sockets::FromSettings);
+        let settings = loaded.expect("it is valid").settings;
+        format!("{settings:?}")
+    };
+    assert_eq!(
+        loaded("backends", "proxies"),
+        loaded("director_mail_servers", "director_servers")
     );
 }
 
@@ -270,7 +321,7 @@ fn backends() {
     check_backends("'a_b!'", "Unknown mail host: a_b!");
     check_backends(
         "'127.61.0.1:143'",
-        "Unknown mail host: 127.61.0.1:143 (a backend has no port here: it comes from the passdb)",
+        "Unknown mail host: 127.61.0.1:143 (a backend has no port here: set imap_backend_port, lmtp_backend_port and so on)",
     );
     check_backends(
         "'127.61.0.250-252'",
@@ -491,7 +542,7 @@ fn tcp_listeners() {
     );
     check_listener(
         "type = 'ring'\naddress = '*:1'\nallow = ['::/0']",
-        "5: listener.allow: A ring listener accepts the directors of director_servers",
+        "5: listener.allow: A ring listener accepts only the addresses in proxies",
     );
     check_listener(
         "type = 'admin'\naddress = '*:1'",

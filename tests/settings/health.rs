@@ -329,7 +329,7 @@ fn a_health_listener_is_one_of_directors() {
     assert!(error("path = '/x'").contains("A health listener needs an address"));
     let said = error("address = '10.1.0.2:1'\nallow = ['::1']");
     assert!(
-        said.contains("A health listener accepts the directors of director_servers"),
+        said.contains("A health listener accepts only the addresses in proxies"),
         "{said}"
     );
 }

@@ -30,12 +30,14 @@ fn blocks_of_settings_load() {
             }
             let has = |what: &str| block.contains(what);
             let mut whole = String::new();
-            if !has("director_mail_servers") {
+            let top = block.lines().take_while(|line| !line.starts_with("[["));
+            let sets = |name: &str| top.clone().any(|line| line.starts_with(name));
+            if !sets("backends") && !sets("director_mail_servers") {
                 whole.push_str("director_mail_servers = \"10.2.0.11\"\n");
             }
             whole.push_str(block);
             // Directors need a ring, which docs/ring.md has.
-            if has("director_servers") && !has("\"ring\"") {
+            if (sets("proxies") || sets("director_servers")) && !has("\"ring\"") {
                 whole.push_str("\n[[listener]]\ntype = \"ring\"\naddress = \"10.1.0.2:9090\"\n");
             }
             let problems = parse(Path::new("page"), &whole, &Lab, &Sockets::FromSettings).err();

@@ -386,7 +386,7 @@ fn reason(row: &LookupRow, computed: Option<BackendId>, hosts: &[Host]) -> &'sta
             "unknown, and no backend of the tag is usable: a login would wait, then fail"
         }
         (None, Some(_)) => {
-            "unknown: the next login goes where the hash ring says, if auth gives it this tag"
+            "unknown: the next login goes where the hash ring says, if the user has this tag"
         }
         (Some(current), Some(hashed)) if current == hashed => {
             "where the hash ring says; stays as long as it is refreshed"

@@ -10,6 +10,8 @@ use homing_core::Wall;
 /// Events that are kept; some hundred bytes each.
 pub const EVENTS_MAX: usize = 256;
 
+/// The cause of an event that is an operator's command.
+pub const COMMAND: &str = "order";
 /// An event that repeats itself within this time, in seconds, is one event with a count.
 const REPEATS_WITHIN: u64 = 60;
 

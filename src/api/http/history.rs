@@ -16,9 +16,25 @@ pub const STEP: u64 = 2;
 pub const SAMPLES_MAX: usize = 150;
 
 /// Upper ends of the bands of latency in microseconds; one band more has all that is above.
-pub const BANDS: [u64; 12] = [
+pub type Bands = [u64; 12];
+/// For a director, which answers a lookup in microseconds.
+const LOOKUP_BANDS: Bands = [
     20, 50, 100, 200, 500, 1_000, 2_000, 5_000, 10_000, 50_000, 200_000, 1_000_000,
 ];
+/// For a proxy: from a backend's cache to `login_proxy_timeout`.
+const LOGIN_BANDS: Bands = [
+    1_000, 2_000, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 1_000_000, 2_500_000,
+    10_000_000, 30_000_000,
+];
+
+/// The bands that fit what a process serves.
+pub fn bands(serves_mail: bool) -> &'static Bands {
+    if serves_mail {
+        &LOGIN_BANDS
+    } else {
+        &LOOKUP_BANDS
+    }
+}
 
 /// Counters at one time, since the start.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -28,12 +44,12 @@ pub struct Totals {
     /// Lookups that got none, and logins that a backend or the placement has failed.
     pub failed: u64,
     /// Successful lookups and logins by the band of their latency.
-    pub bands: [u64; BANDS.len() + 1],
+    pub bands: [u64; LOGIN_BANDS.len() + 1],
 }
 
 impl Totals {
     /// From what all serving cores have counted, and the successful and failed logins at the proxy.
-    pub fn of(sum: &Stats, logins: &LoginTimes, failed_logins: u64) -> Totals {
+    pub fn of(sum: &Stats, logins: &LoginTimes, failed_logins: u64, ends: &Bands) -> Totals {
         let failed = sum.timed_out.iter().chain(&sum.refused).sum::<u64>() + sum.misconfigured;
         let logins = logins.iter().map(|(_, times)| times);
         let succeeded: u64 = logins.clone().map(Histogram::len).sum();
@@ -43,15 +59,15 @@ impl Totals {
             ..Totals::default()
         };
         let latencies = sum.latency.iter().chain(logins);
-        latencies.for_each(|it| banded(it, &mut totals.bands));
+        latencies.for_each(|it| banded(it, ends, &mut totals.bands));
         totals
     }
 }
 
-fn banded(histogram: &Histogram<u64>, bands: &mut [u64]) {
+fn banded(histogram: &Histogram<u64>, ends: &Bands, bands: &mut [u64]) {
     for step in histogram.iter_recorded() {
         let micros = step.value_iterated_to() / 1000;
-        let band = BANDS.partition_point(|&end| end < micros);
+        let band = ends.partition_point(|&end| end < micros);
         bands[band] += step.count_since_last_iteration();
     }
 }
@@ -127,7 +143,7 @@ mod tests {
         stats.misconfigured = 2;
         let mut imap = homing_core::stats::histogram();
         imap.saturating_record_n(3_000_000, 7);
-        let totals = Totals::of(&stats, &vec![("imap", imap)], 3);
+        let totals = Totals::of(&stats, &vec![("imap", imap)], 3, bands(false));
         assert_eq!((totals.answered, totals.bands[7]), (7, 7));
         assert_eq!((totals.bands[0], totals.bands[1]), (2, 1));
         assert_eq!((totals.bands[11], totals.bands[12]), (1, 1));

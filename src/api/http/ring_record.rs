@@ -1,12 +1,14 @@
 //! What the ring did, for metrics and for the page: numbers since the start, and the last events.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::events::{self, Events};
+use crate::command_text::{command_text, operator_text};
 use crate::last_order::LastOrders;
 use homing_core::log_limit::LogLimit;
 use homing_core::ring::{Change, Event, Kick, Level};
 use homing_core::{Mono, Wall};
+use homing_wire::identity::MemberId;
 use homing_wire::metrics::{Exposition, Kind};
 
 /// Numbers since the start.
@@ -62,6 +64,7 @@ pub struct RingRecord {
     unended: String,
     events: Events,
     orders: LastOrders,
+    unreachable: BTreeMap<MemberId, Wall>,
     limits: BTreeMap<&'static str, LogLimit>,
 }
 
@@ -102,11 +105,37 @@ impl RingRecord {
         (self.counts.not_ended, self.unended.clone())
     }
 
-    /// An operator has given this director an order: who, a colon, and the command.
-    pub fn ordered(&mut self, text: &str, wall: Wall, mono: Mono) {
-        self.orders.note(text, wall);
-        let line = format!("admin client {text}");
-        self.add(wall, mono, "info", "order", line);
+    /// An operator has given a command at the director `at`. `text`: who, a colon, and the admin line.
+    pub fn ordered(&mut self, text: &str, at: MemberId, wall: Wall, mono: Mono) {
+        self.note_command(text, text, at, wall, mono);
+    }
+
+    /// `logged`: `text` as the log has it, with the director if that is another one.
+    fn note_command(&mut self, text: &str, logged: &str, at: MemberId, wall: Wall, mono: Mono) {
+        let (client, words) = text.split_once(": ").unwrap_or(("", text));
+        let operator = operator_text(client, at);
+        self.orders.note(logged, &operator, wall);
+        self.add(
+            wall,
+            mono,
+            "info",
+            events::COMMAND,
+            format!("{operator}: {}", command_text(words)),
+        );
+    }
+
+    /// These directors are not heard now. Call it every second.
+    pub fn note_unreachable(&mut self, missing: &BTreeSet<MemberId>, wall: Wall) {
+        self.unreachable
+            .retain(|director, _| missing.contains(director));
+        for &director in missing {
+            self.unreachable.entry(director).or_insert(wall);
+        }
+    }
+
+    /// The directors that are not heard, and since when.
+    pub fn unreachable(&self) -> &BTreeMap<MemberId, Wall> {
+        &self.unreachable
     }
 
     /// What operators have changed last.
@@ -124,9 +153,9 @@ impl RingRecord {
             Event::NotSynced => counts.desyncs += 1,
             _ => {}
         }
-        if matches!(event, Event::OrderedAt(..)) {
-            let text = event.to_string().replacen("admin client ", "", 1);
-            self.orders.note(&text, wall);
+        if let Event::OrderedAt(director, text) = event {
+            let logged = event.to_string().replacen("admin client ", "", 1);
+            return self.note_command(text, &logged, *director, wall, mono);
         }
         // Changes of backends are seen in the snapshot, no matter who made them.
         if !matches!(

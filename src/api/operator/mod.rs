@@ -13,6 +13,7 @@
 //! | [`ring`] | directors of the ring |
 //! | [`plan`] | what a change of backends would move |
 //! | [`why`] | why a user is where it is |
+//! | [`user_summary`] | whether a user can log in |
 //! | [`restore`] | the backends as a dump, and back |
 
 pub mod backends;
@@ -26,6 +27,7 @@ pub mod sessions;
 pub mod suspensions;
 #[cfg(test)]
 mod tests;
+pub mod user_summary;
 pub mod users;
 pub mod why;
 

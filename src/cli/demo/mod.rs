@@ -445,8 +445,9 @@ fn serve(
         names: ring::names(settings),
         reload: Reload {
             read: Arc::new(move || Ok(loaded.clone())),
-            // There is no file that could have changed.
-            apply: std::rc::Rc::new(|_, _| None),
+            apply: std::rc::Rc::new(|_, _| {
+                Err(vec!["the demo has no configuration file".to_owned()])
+            }),
             secrets: control::SecretTargets::default(),
         },
     };

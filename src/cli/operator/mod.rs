@@ -2,7 +2,9 @@
 //!
 //! | module | what |
 //! |---|---|
-//! | `options` | the command lines |
+//! | `grouped` | `homing backend`, `user` and `proxy`: their command lines, and what each calls |
+//! | `options` | the command lines of the older spellings, which most implementations take |
+//! | `tier` | what all proxies say: `top`, `events`, and the lists |
 //! | `connection` | where the director is, and one connection to it |
 //! | `display` | tables, JSON, and what several commands print |
 //! | `failure` | how a command fails; exit codes |
@@ -15,21 +17,25 @@ mod backends;
 mod connection;
 mod display;
 mod failure;
+mod grouped;
 mod options;
 mod proxy;
 mod ring;
+mod tier;
 mod users;
 
 use std::process::ExitCode;
 
+pub(super) use grouped::{GroupedCommand, TierCommand};
 pub(super) use options::args::OperatorCommand;
 pub(super) use proxy::trust::remarks as trust_remarks;
+pub(super) use tier::settings::ConfigShowArgs;
 
 use backends::{drain, health, hosts, plan_command, restore, up};
 use connection::client::Client;
 use connection::source::{AdminOptions, Source};
 use failure::{Failure, Outcome};
-use proxy::{histogram, mail, requests, sandbox};
+use proxy::{histogram, mail, requests};
 use ring::members;
 use users::{migrate, placement, suspensions, user_map, why};
 
@@ -37,13 +43,7 @@ use homing_wire::admin::Command;
 
 /// Runs one command; its exit status.
 pub(super) fn run(command: &OperatorCommand) -> ExitCode {
-    let done = match command {
-        OperatorCommand::Status(args) if args.sandbox => sandbox::status(&args.common),
-        OperatorCommand::Status(args) => match args.user() {
-            Ok(None) => hosts::status(args, None),
-            Ok(Some((user, tag))) => placement::status(args, user, tag),
-            Err(failure) => Err(failure),
-        },
+    exit(match command {
         OperatorCommand::Map(args) => placement::map(args),
         OperatorCommand::Add(args) => hosts::add(args),
         OperatorCommand::Update(args) => hosts::update(args),
@@ -67,7 +67,27 @@ pub(super) fn run(command: &OperatorCommand) -> ExitCode {
         OperatorCommand::Plan(args) => plan_command::run(args),
         OperatorCommand::Why(args) => why::run(args),
         OperatorCommand::Histogram(args) => histogram::run(args),
-    };
+    })
+}
+
+pub(super) fn run_tier(command: &TierCommand) -> ExitCode {
+    exit(command.run())
+}
+
+pub(super) fn run_grouped(command: GroupedCommand) -> ExitCode {
+    exit(command.run())
+}
+
+pub(super) fn show_config(args: &ConfigShowArgs) -> ExitCode {
+    exit(tier::settings::show(args))
+}
+
+/// A paragraph that fits the terminal, with all lines but the first behind `indent` blanks.
+pub(super) fn folded(text: &str, indent: usize) -> String {
+    display::output::folded(text, indent, display::output::terminal())
+}
+
+fn exit(done: Done) -> ExitCode {
     match done {
         Ok(outcome) => ExitCode::from(outcome.status()),
         Err(failure) => {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Ring, SILENT, Tag};
+use crate::Mono;
 use crate::pairs::PairRole;
 use crate::ring::{FencingStatus, Now, RingView};
 use crate::snapshot::Snapshot;
@@ -39,6 +40,25 @@ impl Tag {
     }
 }
 
+impl RingView {
+    /// The directors that this one does not hear. `silent`: as in [`Ring::of`].
+    pub fn missing(&self, silent: &[MemberId], now: Mono) -> BTreeSet<MemberId> {
+        let is_heard = |id: &MemberId| {
+            let mut heard = self.heard.iter();
+            heard.any(|it| it.0 == *id && now.since(it.1) < SILENT)
+        };
+        let neighbours = self.heard.iter().map(|it| it.0);
+        let silent = silent.iter().copied();
+        let silent = silent.filter(|id| self.directors.contains(id));
+        let mut missing: BTreeSet<_> = neighbours
+            .chain(silent)
+            .filter(|id| !is_heard(id))
+            .collect();
+        missing.extend(self.skipped.union(&self.split.unreached));
+        missing
+    }
+}
+
 impl Ring {
     /// `view`: what the ring thread says, if it answers. `silent`: directors whose votes are missing. Only this names
     /// those that are no neighbours.
@@ -55,18 +75,7 @@ impl Ring {
         let Some(view) = view else {
             return own;
         };
-        let is_heard = |id: &MemberId| {
-            let mut heard = view.heard.iter();
-            heard.any(|it| it.0 == *id && now.mono.since(it.1) < SILENT)
-        };
-        let neighbours = view.heard.iter().map(|it| it.0);
-        let silent = silent.iter().copied();
-        let silent = silent.filter(|id| view.directors.contains(id));
-        let mut missing: BTreeSet<_> = neighbours
-            .chain(silent)
-            .filter(|id| !is_heard(id))
-            .collect();
-        missing.extend(view.skipped.union(&view.split.unreached));
+        let missing = view.missing(silent, now.mono);
         let absent = view.absent.intersection(&view.directors);
         let absent = absent.filter(|id| **id != view.me);
         let name = |id: &MemberId| id.released_form().to_string();

@@ -6,7 +6,7 @@ use crate::homes::{DirectorName, HomesState, MapAgreement};
 use crate::records::RecordKind;
 use crate::snapshot::Snapshot;
 use crate::suspension::reason_and_operator;
-use crate::words::counted;
+use crate::words::rough_duration;
 
 /// The commands that tell more.
 const SUSPENSIONS: &str = "homing suspend";
@@ -69,7 +69,10 @@ impl HomesFacts {
             add(CanLogIn::Yes, format!("{UNSUPPORTED}{why}"), RING);
         }
         for (age, user, why) in &self.oldest {
-            let text = format!("user {user} has been suspended for {}: {why}", length(*age));
+            let text = format!(
+                "user {user} has been suspended for {}: {why}",
+                rough_duration(*age)
+            );
             add(CanLogIn::Yes, text, SUSPENSIONS);
         }
         if self.suspended > self.oldest.len() {
@@ -77,14 +80,6 @@ impl HomesFacts {
             add(CanLogIn::Yes, text, SUSPENSIONS);
         }
         all
-    }
-}
-
-fn length(seconds: u64) -> String {
-    match seconds {
-        0..120 => format!("{seconds} s"),
-        120..7200 => format!("{} min", seconds / 60),
-        _ => counted(seconds / 3600, "hour"),
     }
 }
 

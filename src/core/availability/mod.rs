@@ -7,6 +7,7 @@ mod homes;
 mod locators;
 mod logins;
 mod pairs;
+mod spellings;
 mod split;
 mod state_file;
 mod tier;
@@ -26,6 +27,7 @@ pub use homes::HomesFacts;
 pub use locators::{is_about_locators, of_locators};
 pub use logins::{LONG_WAIT, WaitingLogins};
 pub use pairs::{is_about_standby, of_standbys};
+pub use spellings::{TWO_SPELLINGS, spelling_warning};
 pub use split::is_about_split;
 pub use state_file::StateFault;
 pub use tier::NoQuorum;
@@ -144,6 +146,8 @@ pub struct Facts {
     pub waiting: Vec<WaitingLogins>,
     /// Why `state_path` cannot be written.
     pub state_fault: Option<StateFault>,
+    /// How the names of users were spelt in logins and deliveries at this proxy.
+    pub spellings: homing_wire::traffic::NameSpellings,
     /// Suspensions, and the comparison of user maps.
     pub homes: HomesFacts,
 }
@@ -214,6 +218,7 @@ pub fn judge(facts: &Facts) -> Availability {
         .chain(facts.waiting.iter().map(WaitingLogins::objection))
         .chain(facts.failures.iter().filter_map(logins::of_failures))
         .chain(facts.state_fault.as_ref().map(StateFault::objection))
+        .chain(spellings::objection(&facts.spellings))
         .collect();
     // Stable: of what is equally bad the cause is named before what comes of it.
     objections.sort_by_key(|it| it.everybody);

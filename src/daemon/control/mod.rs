@@ -180,14 +180,15 @@ pub type Read = Result<Loaded, Vec<Problem>>;
 pub type ReadAgain = Arc<dyn Fn() -> Read + Send + Sync>;
 
 /// See [`Reload::apply`].
-pub type Apply = Rc<dyn Fn(Read, &Config) -> Option<Reloaded>>;
+pub type Apply = Rc<dyn Fn(Read, &Config) -> Result<Reloaded, Vec<String>>>;
 
 /// How the configuration is read again.
 pub struct Reload {
     /// Reads the file. Names of servers are looked up, which may take seconds: called on a thread of
     /// its own.
     pub read: ReadAgain,
-    /// Compares it with the configuration in force, and reads the files that it names. `None`: the reload is refused.
+    /// Compares it with the configuration in force, and reads the files that it names. The error has the lines that it
+    /// has logged for a refusal.
     pub apply: Apply,
     /// Where the secrets lay before the start read them.
     pub secrets: SecretTargets,
@@ -213,8 +214,7 @@ struct Shared {
     kept: Vec<Listener>,
     default_admin: Option<DefaultAdmin>,
     stop: Cell<bool>,
-    /// How often the configuration was read again.
-    reloads: Cell<u64>,
+    process: Arc<homing_operator::ProcessRecord>,
     /// What this process was told while it could do nothing about it.
     put_off: RefCell<VecDeque<Notice>>,
     /// How many listeners were accepted from: the number of the next one.
@@ -296,7 +296,7 @@ pub fn run(mut control: Control) -> Result<(), StartError> {
         kept: std::mem::take(&mut origin.kept),
         default_admin: origin.default_admin.take(),
         stop: Cell::new(false),
-        reloads: Cell::new(0),
+        process: Arc::clone(&handles.process),
         put_off: RefCell::default(),
         listens: Cell::new(0),
         listening: RefCell::default(),
@@ -407,6 +407,7 @@ fn prepare_operator(
         mail: Arc::clone(&handles.own),
         user_map: Arc::clone(&handles.user_map),
         state_disk: Arc::clone(&handles.state_disk),
+        process: Arc::clone(&handles.process),
     });
     let admin = AdminThread::new(admin_io::Setup {
         daemon: Arc::clone(&daemon),

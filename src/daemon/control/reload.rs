@@ -6,6 +6,7 @@ use super::elsewhere::{BlockingError, elsewhere};
 use super::{Read, Reload, Shared};
 use crate::signals::{ControlSource, Notice};
 use crate::systemd;
+use homing_api::process::ReloadResult;
 use homing_director::director_tls::Certificates;
 use homing_director::messages::{health, ring};
 use homing_director::user_map::{PreparedMap, UserMapError};
@@ -20,8 +21,8 @@ pub struct Reloaded {
     pub certificates: Option<Arc<Certificates>>,
     /// For the mail proxy.
     pub proxy_files: ProxyFiles,
-    /// How many differences the log has named.
-    pub changes: usize,
+    /// The differences that the log has named.
+    pub changes: Vec<String>,
 }
 
 impl Shared {
@@ -39,36 +40,52 @@ impl Shared {
 
     /// Reads the settings again, unless the process is to end meanwhile.
     pub(super) async fn reload(&self, reload: &mut Reload, source: &mut ControlSource) {
-        let (read, map) = match self.read_again(reload, source).await {
-            Ok(read) => read,
-            Err(why) => return tracing::error!("the configuration was not read: {why}"),
-        };
-        let config = self.lookups.user_table().config();
-        let current = config.current();
-        let suites = read.as_ref().map_or(Ok(()), |it| {
-            let new = it.settings.clone().in_place_of(&current);
-            self.mail.check_suites(&new)
-        });
-        let is_done = match (map, suites) {
-            (Ok(map), Ok(())) => (reload.apply)(read, &current).map(|it| self.publish(it, map)),
-            (Err(_), _) => {
-                tracing::error!("reload: user_map is refused, nothing was changed");
-                None
-            }
-            (_, Err(error)) => {
-                tracing::error!("reload: {error}; nothing was changed");
-                None
-            }
-        };
-        self.reloads.set(self.reloads.get() + 1);
-        let count = self.reloads.get();
+        self.process.begin_reload();
+        let result = self.try_reload(reload, source).await;
+        let is_applied = result.is_ok();
+        let (Ok(lines) | Err(lines)) = result;
+        let count = self.process.end_reload(ReloadResult { is_applied, lines });
         // `systemctl reload` waits for it (dist/homing.service). Nothing can be done when nobody listens.
-        let _ = match is_done {
-            Some(()) => systemd::notify(&format!("STATUS=reload {count}: done")),
-            None => systemd::notify(&format!(
+        let _ = match is_applied {
+            true => systemd::notify(&format!("STATUS=reload {count}: done")),
+            false => systemd::notify(&format!(
                 "STATUS=reload {count}: refused, nothing was changed; the log says why"
             )),
         };
+    }
+
+    /// Returns the differences, or why nothing was changed. Both are logged.
+    async fn try_reload(
+        &self,
+        reload: &Reload,
+        source: &mut ControlSource,
+    ) -> Result<Vec<String>, Vec<String>> {
+        let logged = |line: String| {
+            tracing::error!("{line}");
+            vec![line]
+        };
+        let read = self.read_again(reload, source).await;
+        let (read, map) =
+            read.map_err(|why| logged(format!("the configuration was not read: {why}")))?;
+        // The loader of the map has logged its error.
+        let map = map.map_err(|error| {
+            [
+                vec![error.to_string()],
+                logged("reload: user_map is refused, nothing was changed".to_owned()),
+            ]
+            .concat()
+        })?;
+        let current = self.lookups.user_table().config().current();
+        if let Ok(loaded) = &read {
+            let suites = self
+                .mail
+                .check_suites(&loaded.settings.clone().in_place_of(&current));
+            suites.map_err(|error| logged(format!("reload: {error}; nothing was changed")))?;
+        }
+        let reloaded = (reload.apply)(read, &current)?;
+        let changes = reloaded.changes.clone();
+        self.publish(reloaded, map);
+        Ok(changes)
     }
 
     /// Reads the configuration and its user map on another thread. An invalid configuration has no map.
@@ -115,6 +132,6 @@ impl Shared {
         self.mail.reloaded(config, proxy_files);
         map.into_iter().for_each(PreparedMap::install);
         // A `log_level` that names `homing::cli` means this line too.
-        tracing::info!(target: "homing_daemon::start::direct", "reload: done, {changes} differences");
+        tracing::info!(target: "homing_daemon::start::direct", "reload: done, {} differences", changes.len());
     }
 }

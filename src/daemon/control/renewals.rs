@@ -59,7 +59,7 @@ pub(super) async fn watch(shared: Rc<Shared>, mut targets: SecretTargets, apply:
                 settings: Config::clone(&current),
                 warnings: Vec::new(),
             };
-            if let Some(reloaded) = apply(Ok(same), &current) {
+            if let Ok(reloaded) = apply(Ok(same), &current) {
                 shared.publish(reloaded, None);
             }
         }

@@ -8,6 +8,7 @@ use homing_director::messages::ring::Replies;
 use homing_director::ring_history::RingHistory;
 use homing_director::state::StateDisk;
 use homing_director::user_map::UserMapLoader;
+use homing_operator::ProcessRecord;
 use homing_proxy::registry::Registry;
 
 pub(super) struct SharedHandles {
@@ -18,6 +19,7 @@ pub(super) struct SharedHandles {
     pub(super) own: Arc<Registry>,
     pub(super) user_map: Arc<UserMapLoader>,
     pub(super) state_disk: Arc<StateDisk>,
+    pub(super) process: Arc<ProcessRecord>,
 }
 
 impl SharedHandles {
@@ -33,6 +35,7 @@ impl SharedHandles {
             own: Arc::clone(own),
             user_map,
             state_disk: Arc::default(),
+            process: Arc::default(),
         })
     }
 }

@@ -20,6 +20,7 @@ use homing_director::cores::Cores;
 use homing_director::pause::Paused;
 use homing_net::clock;
 use homing_operator::admin_io::handover::RestingAdmin;
+use homing_settings::mail::serves_only_mail;
 use homing_wire::takeover::{Listeners, Offer};
 use homing_wire::words::counted;
 
@@ -104,6 +105,7 @@ impl Shared {
         done.inspect_err(|why| {
             self.ring.feed(Input::Upgrading(false));
             tracing::error!("upgrade: given up, this process goes on: {why}");
+            self.process.fail_upgrade(why.to_string());
             // Nothing can be done when systemd does not listen.
             let _ = systemd::notify(&format!("STATUS=upgrade given up: {why}"));
         })
@@ -156,11 +158,16 @@ impl Shared {
         let end = gone.inspect_err(|_| self.mail.resume())?;
         let millis = clock::mono().since(began) / 1_000_000;
         let (relays, parked, pid) = (end.relays, end.parked, next.pid());
+        let taken = match serves_only_mail(&self.lookups.user_table().config().load()) {
+            true => "the listeners".to_owned(),
+            false => format!(
+                "{} and {}",
+                counted(relays, "connection"),
+                counted(parked, "waiting lookup")
+            ),
+        };
         tracing::info!(
-            "upgrade: process {pid} has taken over {relays} and {parked}; \
-             logins stood still for {millis} ms",
-            relays = counted(relays, "connection"),
-            parked = counted(parked, "waiting lookup")
+            "upgrade: process {pid} has taken over {taken}; logins stood still for {millis} ms"
         );
         Ok(Successor {
             next,

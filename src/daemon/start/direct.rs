@@ -231,7 +231,7 @@ fn apply(
     level: Level,
     http: Arc<ArcSwap<http_io::HttpCredentials>>,
     adjust: impl Fn(&mut Config),
-) -> impl Fn(Read, &Config) -> Option<Reloaded> {
+) -> impl Fn(Read, &Config) -> Result<Reloaded, Vec<String>> {
     move |read, current| {
         let mut new = match read {
             Ok(loaded) => {
@@ -239,10 +239,9 @@ fn apply(
                 loaded.settings
             }
             Err(problems) => {
-                let lines = settings::describe_problems(&problems);
-                lines.iter().for_each(|line| tracing::error!("{line}"));
-                tracing::error!("reload: the configuration is invalid, nothing was changed");
-                return None;
+                let mut lines = settings::describe_problems(&problems);
+                lines.push("reload: the configuration is invalid, nothing was changed".to_owned());
+                return Err(logged(lines));
             }
         };
         adjust(&mut new);
@@ -252,8 +251,7 @@ fn apply(
         warn(warnings);
         let served = usable(http::config(&new), "the files of http_*")?;
         let proxy_files = ProxyFiles::read(&new)
-            .inspect_err(|error| tracing::error!("{error}; nothing was changed"))
-            .ok()?;
+            .map_err(|error| logged(vec![format!("{error}; nothing was changed")]))?;
         for change in &changes {
             match change.reload {
                 table::Reload::Live => tracing::info!("reload: {change}"),
@@ -262,26 +260,27 @@ fn apply(
                 }
             }
         }
-        if let Err(error) = check_auth_paths(&new) {
-            tracing::error!("reload: {error}; nothing was changed");
-            return None;
-        }
+        check_auth_paths(&new)
+            .map_err(|error| logged(vec![format!("reload: {error}; nothing was changed")]))?;
         level.set(&new.log_level);
         http.store(Arc::new(served));
-        Some(Reloaded {
+        Ok(Reloaded {
             config: Arc::new(new),
             certificates,
             proxy_files,
-            changes: changes.len(),
+            changes: changes.iter().map(ToString::to_string).collect(),
         })
     }
 }
 
-/// What a reload has read from `files`. `None`: they cannot be used, which is logged.
-fn usable<T>(read: Result<T, Refused>, files: &str) -> Option<T> {
-    let log = |refused: &Refused| {
-        tracing::error!("{refused}");
-        tracing::error!("reload: {files} cannot be used, nothing was changed");
-    };
-    read.inspect_err(log).ok()
+/// What a reload has read from `files`.
+fn usable<T>(read: Result<T, Refused>, files: &str) -> Result<T, Vec<String>> {
+    let verdict = format!("reload: {files} cannot be used, nothing was changed");
+    read.map_err(|refused| logged(vec![refused.to_string(), verdict]))
+}
+
+/// Logs why a reload is refused.
+fn logged(lines: Vec<String>) -> Vec<String> {
+    lines.iter().for_each(|line| tracing::error!("{line}"));
+    lines
 }

@@ -233,8 +233,17 @@ impl Service for RingThread {
 
 fn serve(mut ring: RingIo<Driver>) {
     sandbox::confine(Files::None, ring.io.ring());
+    let mut next_look = Mono(0);
     take_turns("serve the director ring", || {
         ring.pause();
+        let now = ring.now;
+        if now.mono >= next_look {
+            next_look = now.mono.after(Mono::SECOND);
+            let missing = ring.machine.ring_view().missing(&[], now.mono);
+            ring.ring_history
+                .lock()
+                .note_unreachable(&missing, now.wall);
+        }
         ring.turn(IDLE).map(|_| !ring.left)
     });
 }
@@ -330,7 +339,9 @@ impl<M: Machine> RingIo<M> {
     /// An operator's order is an event here, and a line in the logs of other directors.
     fn ordered(&mut self, text: &str) {
         let now = self.now;
-        self.ring_history.lock().ordered(text, now.wall, now.mono);
+        self.ring_history
+            .lock()
+            .ordered(text, self.machine.ring_view().me, now.wall, now.mono);
         self.handle(Input::Ordered(text));
     }
 

@@ -99,6 +99,11 @@ impl Exchange {
         self.mode == Mode::Compressed
     }
 
+    /// See [`super::Scanner::is_at_rest`].
+    pub fn is_at_rest(&self) -> bool {
+        self.is_exact() && self.activity() != Activity::Busy
+    }
+
     /// Whether the client's next byte begins a command that no open one depends on.
     pub fn is_before_command(&self) -> bool {
         self.is_exact() && self.sending == Sending::Nothing && self.pending == Pending::Nothing

@@ -166,6 +166,19 @@ impl Scanner {
         }
     }
 
+    /// Whether both sides are known to be between two commands. An IDLE or a mail transaction may be open.
+    pub fn is_at_rest(&self) -> bool {
+        match &self.framing {
+            Framing::Commands(scanner) => scanner.exchange.is_at_rest(),
+            Framing::Smtp(scanner) => scanner.is_at_rest(),
+        }
+    }
+
+    /// Whether the session uses COMPRESS.
+    pub fn is_compressed(&self) -> bool {
+        matches!(&self.framing, Framing::Commands(scanner) if scanner.exchange.is_compressed())
+    }
+
     /// Keeps new commands from the backend until [`Scanner::release`], which the caller owes at `until`. What an open
     /// command or a transaction needs still passes. So does everything in a session that cannot be followed.
     pub fn hold(&mut self, until: Duration) {

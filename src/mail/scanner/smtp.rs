@@ -123,6 +123,11 @@ impl SmtpScanner {
         }
     }
 
+    /// See [`super::Scanner::is_at_rest`].
+    pub fn is_at_rest(&self) -> bool {
+        self.is_between_commands() && self.unanswered == 0 && self.reply_length == 0
+    }
+
     /// Whether a reply of the proxy's own can follow what the backend has sent.
     pub fn is_between_replies(&self) -> bool {
         self.reply_length == 0 && !self.is_reply_continued

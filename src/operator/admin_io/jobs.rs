@@ -6,16 +6,19 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::admin_thread::Message;
+use super::proxy_report;
 use super::setup::{Configured, Count, Setup};
 use crate::DaemonHandles;
 use homing_api::{UserList, Whose, rows};
 use homing_core::ring::Ticket;
+use homing_director::messages::ring;
 use homing_net::clock;
 use homing_net::mailbox::Mailbox;
 use homing_net::sandbox;
 use homing_net::threads::{self, Cpus};
 use homing_user_table::UserTable;
 use homing_wire::identity::BackendId;
+use homing_wire::ring::QueryId;
 
 /// Counts of sessions that are under way at a time; each may make Dovecot list all that there are.
 const COUNTS_MAX: usize = 4;
@@ -23,6 +26,8 @@ const COUNTS_MAX: usize = 4;
 /// Threads at a time that ask the serving cores what they counted; each makes every core copy that.
 const ASKS_MAX: usize = 2;
 
+/// Reports for the ring that are made at a time. Each takes milliseconds.
+const REPORTS_MAX: usize = 16;
 /// Users in all lists that are being made or written: 64 MiB. One list may be larger, alone.
 const LISTED_MAX: usize = 4 << 20;
 
@@ -42,6 +47,8 @@ pub(super) struct Jobs {
     counts: usize,
     asks: usize,
     asks_waiting: VecDeque<(Ticket, Option<usize>)>,
+    /// Each thread that makes a report holds a clone.
+    reporters: Arc<()>,
 }
 
 impl Jobs {
@@ -59,6 +66,7 @@ impl Jobs {
             counts: 0,
             asks: 0,
             asks_waiting: VecDeque::new(),
+            reporters: Arc::default(),
         }
     }
 
@@ -156,6 +164,24 @@ impl Jobs {
         self.begin("admin-logins", Message::Failed(ticket), move || {
             Message::Availability(ticket, daemon.login_status().1)
         });
+    }
+
+    /// Sends this proxy's report as the answer to a query. If too many are being made, the query gets none.
+    pub(super) fn report_to_ring(&self, query: QueryId) {
+        if Arc::strong_count(&self.reporters) > REPORTS_MAX {
+            return;
+        }
+        let (daemon, reporter) = (Arc::clone(&self.daemon), Arc::clone(&self.reporters));
+        let spawned = threads::spawn("admin-report", Cpus::All, move || {
+            let report = serde_json::json!(proxy_report::make(&daemon)).to_string();
+            daemon
+                .ring
+                .send(ring::Message::AnswerQuery(query, report.into_bytes()));
+            drop(reporter);
+        });
+        if let Err(error) = spawned {
+            tracing::error!("cannot start the thread admin-report: {error}");
+        }
     }
 
     /// [`Message::Configured`] follows. A question that comes while they are being read waits until they are read

@@ -10,7 +10,7 @@
 //! | `handlers` | the handler of each typed request |
 //! | `typed_requests`, `typed_replies` | carries out what such a handler returns, and makes the response |
 //! | `ring_queries` | requests that go to all directors |
-//! | `query_answers`, `homes_query` | this director's answers to them |
+//! | `query_answers`, `homes_query`, `proxy_report` | this director's answers to them |
 //! | `sessions` | how many sessions somebody has |
 //! | `user_tags` | commands that need the tag of a user's home |
 //! | [`handover`] | connections go to the next process in an upgrade |
@@ -28,6 +28,7 @@ mod handlers;
 pub mod handover;
 mod homes_query;
 mod jobs;
+mod proxy_report;
 mod query_answers;
 mod ring_queries;
 mod sessions;

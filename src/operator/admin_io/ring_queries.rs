@@ -11,21 +11,24 @@ use homing_core::Mono;
 use homing_core::ring::{QueryEvent, Ticket};
 use homing_director::messages::ring::Message;
 use homing_net::{clock, random};
-use homing_wire::ring::Segment;
+use homing_wire::ring::{MemberId, Segment};
 
 /// How long answers are waited for. A director that runs answers within milliseconds for each hop.
 const ANSWER_TIMEOUT: u64 = 3 * Mono::SECOND;
+/// How long a director is waited for that the ring does not hear anyway. A live view would stall for it at each query.
+const UNREACHABLE_TIMEOUT: u64 = Mono::SECOND / 2;
 /// Most queries under way, as many as HTTP can have. Each holds the answers of all directors.
 const MAX_QUERIES: usize = 32;
 
 /// A query of ours that is under way.
 pub(super) struct PendingQuery {
     ticket: Ticket,
-    deadline: Mono,
+    query: RingQuery,
+    sent: Mono,
     /// `None` until the ring thread has sent the query.
     answers: Option<Answers>,
-    /// The reply is a `HomesReport`, not a `RingReport`.
-    is_about_homes: bool,
+    /// This director. It is known from the same moment on.
+    asker: Option<MemberId>,
 }
 
 fn too_many() -> ApiError {
@@ -34,7 +37,7 @@ fn too_many() -> ApiError {
 
 impl AdminIo {
     /// Sends a query to all directors. The response follows when all have answered, or at the deadline.
-    pub(super) fn ask_ring(&mut self, id: u32, query: &RingQuery) {
+    pub(super) fn ask_ring(&mut self, id: u32, query: RingQuery) {
         let question = serde_json::json!(query).to_string().into_bytes();
         if Segment::room_for(&question) < question.len() {
             let error = ApiError::Invalid("the user name is too long for the ring".to_owned());
@@ -45,9 +48,10 @@ impl AdminIo {
         }
         let pending = PendingQuery {
             ticket: self.ticket(id),
-            deadline: clock::mono().after(ANSWER_TIMEOUT),
+            query,
+            sent: clock::mono(),
             answers: None,
-            is_about_homes: matches!(query, RingQuery::Homes(_)),
+            asker: None,
         };
         let number = random::seed();
         self.queries.insert(number, pending);
@@ -57,7 +61,23 @@ impl AdminIo {
     /// Handles what the ring thread reports about a query, be it ours or another director's.
     pub(super) fn query_event(&mut self, event: QueryEvent) {
         match event {
-            QueryEvent::Asked(query, me) => query_answers::answer(&self.setup, &query, me),
+            QueryEvent::Asked(query, me) => {
+                if let Some(pending) = self
+                    .queries
+                    .get_mut(&query.id.number)
+                    .filter(|_| query.id.asker == me)
+                {
+                    pending.asker = Some(me);
+                    if let Some(answers) = pending
+                        .answers
+                        .as_mut()
+                        .filter(|_| pending.query.is_local())
+                    {
+                        answers.expect_only(me);
+                    }
+                }
+                query_answers::answer(&self.setup, &self.jobs, &query, me);
+            }
             QueryEvent::Dropped(number) => self.finish_query(number),
             QueryEvent::Sent(number, directors) => {
                 if let Some(pending) = self.queries.get_mut(&number) {
@@ -78,18 +98,36 @@ impl AdminIo {
 
     fn finish_query(&mut self, number: u64) {
         if let Some(pending) = self.queries.remove(&number) {
-            let report = pending.answers.ok_or_else(too_many);
-            let result = report.map(|answers| match pending.is_about_homes {
-                true => serde_json::json!(answers.into_homes()),
-                false => serde_json::json!(answers.into_report()),
-            });
+            let answered = pending.answers.zip(pending.asker).ok_or_else(too_many);
+            let result = answered.map(|(answers, asker)| pending.query.reply(answers, asker));
             self.complete(pending.ticket, Response::Api(result));
         }
     }
 
+    /// A suspension and a migration rely on the answers about homes, so those always get the whole time.
+    fn deadline(&self, pending: &PendingQuery) -> Mono {
+        let history = self.setup.daemon.ring_history.lock();
+        let is_hopeless = |answers: &Answers| {
+            answers
+                .awaited()
+                .all(|director| history.unreachable().contains_key(&director))
+        };
+        let is_brief = !matches!(pending.query, RingQuery::Homes(_))
+            && pending.answers.as_ref().is_some_and(is_hopeless);
+        pending.sent.after(if is_brief {
+            UNREACHABLE_TIMEOUT
+        } else {
+            ANSWER_TIMEOUT
+        })
+    }
+
     /// The time until the next deadline of a query.
     pub(super) fn next_query_timeout(&self) -> Option<Duration> {
-        let next = self.queries.values().map(|query| query.deadline).min()?;
+        let next = self
+            .queries
+            .values()
+            .map(|query| self.deadline(query))
+            .min()?;
         Some(Duration::from_nanos(next.since(clock::mono())))
     }
 
@@ -98,7 +136,7 @@ impl AdminIo {
         let late = self
             .queries
             .iter()
-            .filter(|(_, query)| query.deadline <= self.now);
+            .filter(|(_, query)| self.deadline(query) <= self.now);
         for number in late.map(|(number, _)| *number).collect::<Vec<_>>() {
             self.finish_query(number);
         }

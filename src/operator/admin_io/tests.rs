@@ -82,6 +82,7 @@ impl Stage {
         let daemon = DaemonHandles {
             mail: Arc::default(),
             state_disk: Arc::default(),
+            process: Arc::default(),
             user_map: homing_director::user_map::UserMapLoader::new(
                 Arc::clone(&user_table),
                 Arc::new(homing_proxy::registry::Registry::default()),

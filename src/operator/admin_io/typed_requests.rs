@@ -24,7 +24,7 @@ impl AdminIo {
         match request.dispatch(&handlers) {
             Ok(Outcome::Reply(reply)) => self.respond(id, form.response(Ok(reply))),
             Ok(Outcome::Change(change)) => self.send_change(id, PendingChange { change, form }),
-            Ok(Outcome::Query(query)) => self.ask_ring(id, &query),
+            Ok(Outcome::Query(query)) => self.ask_ring(id, query),
             Ok(Outcome::UserTagOf(user)) => self.find_tag(id, user.as_bytes(), AwaitsTag::Request),
             Err(error) => self.respond(id, form.response(Err(error))),
         }

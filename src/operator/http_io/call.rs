@@ -164,7 +164,11 @@ impl Call {
                 true => ip_text(self.known_backend(text)?),
                 false => text.clone(),
             };
-            if fields.insert(field.clone(), text.into()).is_some() {
+            let value = match field.as_str() {
+                "local" => self.flag(field)?.into(),
+                _ => Value::from(text),
+            };
+            if fields.insert(field.clone(), value).is_some() {
                 return Err(Problem::bad(format!("'{field}' is given twice")));
             }
         }

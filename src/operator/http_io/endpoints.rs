@@ -13,6 +13,7 @@ use homing_api::operator::backends::{Done, NewBackend, NewWeight};
 use homing_api::operator::drain::DrainRequest;
 use homing_api::operator::flush::{FlushRequest, Flushed};
 use homing_api::operator::suspensions::{SuspendRequest, SuspensionChanged};
+use homing_api::operator::user_summary::UserSummary;
 use homing_api::operator::users::{KickRequest, Kicked, MoveRequest, Moved};
 use homing_api::operator::{plan::PlannedChange, restore::Restored, ring::ChangedDirector};
 use homing_api::requests::REQUEST_ROUTES;
@@ -145,6 +146,9 @@ endpoints! {
     UserWhy: Get "/api/v1/users/{user}/why" -> Json(schema::<doc::Whys>), users::why,
         "Why a user is where it is.",
         .query(&[TAG]);
+    UserSummary: Get "/api/v1/users/{user}/summary" -> Json(schema::<UserSummary>), users::summary,
+        "Whether a user can log in, with the user's sessions, failed logins and deliveries at all proxies.",
+        .query(&[("local", "true: ask only this proxy.")]);
     UserMove: Post "/api/v1/users/{user}/move" -> Json(schema::<Moved>), users::move_user,
         "Moves a user, and ends its sessions elsewhere.",
         .query(&[COUNT]).body(schema::<MoveRequest>);

@@ -108,7 +108,7 @@ pub(super) async fn live(call: Call) -> Answer {
     let after = call.number("after")?.unwrap_or(0);
     json(&doc::Live {
         step: history::STEP,
-        bands_us: history::BANDS.to_vec(),
+        bands_us: history::bands(serves_mail(&call.app.daemon.user_table.config().load())).to_vec(),
         samples: call.app.history.lock().after(after),
     })
 }

@@ -8,8 +8,9 @@ use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use super::{App, scrape};
 use homing_api::http::backend_events::changes;
-use homing_api::http::history::{STEP, Totals};
+use homing_api::http::history::{self, STEP, Totals};
 use homing_net::clock;
+use homing_settings::mail::serves_mail;
 
 /// Keeps the number of descriptors fresh on kernels that do not count them. It has a task of its own, since a listing
 /// may take seconds.
@@ -32,7 +33,13 @@ pub(super) async fn run(app: Arc<App>) {
         tick.tick().await;
         if let Ok(counted) = scrape::counted(&app).await {
             let mail = &app.daemon.mail.counts;
-            let totals = Totals::of(&counted.sum, &mail.timer.read(None), mail.failed_logins());
+            let bands = history::bands(serves_mail(&app.daemon.user_table.config().load()));
+            let totals = Totals::of(
+                &counted.sum,
+                &mail.timer.read(None),
+                mail.failed_logins(),
+                bands,
+            );
             app.history.lock().add(clock::wall(), totals);
         }
         let now = app.daemon.user_table.snapshot();

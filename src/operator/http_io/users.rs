@@ -7,15 +7,19 @@ use std::time::Duration;
 use axum::http::StatusCode;
 
 use super::call::{Answer, Call, blocking, json, json_with};
+use super::director::AdminCalls;
 use super::director::judge;
 use super::user_names::{self, Span};
 use homing_api::Response;
+use homing_api::documents::Why;
 use homing_api::documents::{Mapped, UserLocation};
 use homing_api::http::documents as doc;
 use homing_api::http::problem::{Fault, Problem};
 use homing_api::operator::suspensions::{self, SuspensionChanged};
+use homing_api::operator::user_summary::UserSummary;
 use homing_api::operator::users::{self, KickRequest, MoveRequest};
 use homing_api::operator::{Conversation, why};
+use homing_api::requests::RingWhy;
 use homing_core::UserHash;
 use homing_core::user_hash::cut_master_user;
 use homing_core::users::Entry;
@@ -199,8 +203,31 @@ pub(super) async fn places(call: Call) -> Answer {
 }
 
 pub(super) async fn why(call: Call) -> Answer {
+    let items = explain(&call, &mut call.director().await?).await?;
+    json(&doc::Whys { items })
+}
+
+pub(super) async fn summary(call: Call) -> Answer {
     let user = call.user()?;
-    let whom = (user, hash_of(&call, user).0);
+    let mut director = call.director().await?;
+    let places = explain(&call, &mut director).await?;
+    let request = RingWhy {
+        user: Some(user.to_owned()),
+        local: call.flag("local")?,
+    };
+    let report = serde_json::from_value(director.request(request.into()).await?)
+        .map_err(Problem::director)?;
+    json(&UserSummary::new(
+        user,
+        places,
+        report,
+        homing_net::clock::wall(),
+    ))
+}
+
+async fn explain(call: &Call, director: &mut AdminCalls) -> Result<Vec<Why>, Problem> {
+    let user = call.user()?;
+    let whom = (user, hash_of(call, user).0);
     let stay = call
         .app
         .daemon
@@ -209,10 +236,8 @@ pub(super) async fn why(call: Call) -> Answer {
         .load()
         .director_user_expire
         .into();
-    let mut director = call.director().await?;
-    let items = why::why(&mut director, whom, call.query("tag"), Some(stay)).await?;
-    let items = items.map_err(|what| Problem::new(422, Fault::State, what))?;
-    json(&doc::Whys { items })
+    let items = why::why(director, whom, call.query("tag"), Some(stay)).await?;
+    items.map_err(|what| Problem::new(422, Fault::State, what))
 }
 
 pub(super) async fn failures(call: Call) -> Answer {

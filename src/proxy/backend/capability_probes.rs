@@ -225,7 +225,11 @@ impl Worker {
         self.known.retain(|key, _| is_there(key));
         let has_gone = self.known.len() < before;
         let counts = &self.registry.counts;
-        counts.forget_times(|ip| targets.iter().any(|(_, known)| known.id() == ip));
+        let is_known = |ip| targets.iter().any(|(_, known)| known.id() == ip);
+        counts.forget_times(is_known);
+        if has_gone {
+            self.registry.traffic.retain_backends(is_known);
+        }
         let now = clock::mono();
         let is_due = |(_, to): &&Target| {
             let known = self.known.get(&(to.id(), to.port()));

@@ -351,5 +351,5 @@ fn an_idle_session_does_not_grow() {
         size_of::<Connection>(),
         size_of::<crate::registry::LiveSession>(),
     ];
-    assert!(sizes[0] <= 248 && sizes[1] <= 168, "{sizes:?}");
+    assert!(sizes[0] <= 264 && sizes[1] <= 168, "{sizes:?}");
 }

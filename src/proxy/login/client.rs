@@ -100,6 +100,9 @@ impl Login {
         context: &SessionContext<'_>,
     ) -> ControlFlow<LoginEnd> {
         let before = self.client_ip();
+        if let Some(trace) = &mut self.trace {
+            trace.client_sent(plain, context.now);
+        }
         self.session.from_client(plain, context.time());
         let client = self.client_ip();
         // A proxy has named its client, who is turned away as if nobody stood between.

@@ -189,6 +189,13 @@ impl Login {
             self.report_events(context);
             let handshake = self.handshakes[Side::Client as usize].as_ref();
             if !handshake.is_some_and(Handshake::awaits_hello) {
+                if let Some(trace) = &mut self.trace {
+                    trace.proxy_sent(
+                        self.session.client_out(),
+                        &context.link.registry.traces,
+                        context.now,
+                    );
+                }
                 send(
                     &mut self.client.stream,
                     self.session.client_out(),

@@ -4,20 +4,24 @@ use homing_core::availability::LONG_WAIT;
 use homing_core::failures::{Failure, Reason, Trouble};
 use homing_core::{DelayReason, Via};
 use homing_mail::log::{BackendFailureKind, Event, Level, TLS_REQUIRED};
+use homing_wire::trace::{TraceSource, TraceStep};
+use homing_wire::traffic::TrafficCounts;
 
 use super::route;
 use super::state::Login;
 use crate::config::Service;
 use crate::placement::Placement;
+use crate::trace::{LoginTrace, TracedConnection};
+use crate::traffic::Party;
 use crate::worker::context::SessionContext;
 
 impl Login {
     /// Logs and counts what has happened in the dialogue since the last call.
     pub(super) fn report_events(&mut self, context: &mut SessionContext<'_>) {
-        let service = &self.client.service;
-        let protocol = service.policy.protocol;
+        let protocol = self.client.service.policy.protocol;
         let name = protocol.process_name();
         for event in self.session.take_events() {
+            let service = &self.client.service;
             let link = context.link;
             link.counts().login(link.thread, protocol, &event);
             if let Some(pool) = &service.pool {
@@ -40,10 +44,88 @@ impl Login {
                 Level::Warning => tracing::warn!("{name}: {line}"),
                 Level::Info => tracing::info!("{name}: {line}"),
             }
-            if let Some(failure) = self.failure(&event, service, context.placement) {
+            let failure = self.failure(&event, service, context.placement);
+            if link.registry.traces.is_any_active(context.now) {
+                self.trace_result(&event, failure.as_ref(), context);
+            }
+            if let Some(failure) = failure {
+                self.count_failure(&failure, context);
                 context.placement.failed(failure, context.now);
             }
         }
+    }
+
+    fn count_failure(&self, failure: &Failure, context: &SessionContext<'_>) {
+        let party = Party {
+            user: None,
+            client: self.client_ip(),
+            backend: failure.backend,
+            protocol: self.client.service.policy.protocol.into(),
+        };
+        let counts = TrafficCounts {
+            failures: 1,
+            ..TrafficCounts::default()
+        };
+        context
+            .link
+            .registry
+            .traffic
+            .count(context.link.thread, &party, counts, context.now);
+    }
+
+    /// Adds the result of a login to the traces of its user. The words of a backend or of an auth service stay out,
+    /// since they may repeat the password.
+    fn trace_result(
+        &mut self,
+        event: &Event,
+        failure: Option<&Failure>,
+        context: &SessionContext<'_>,
+    ) {
+        let credentials = self.session.credentials();
+        let mut step = TraceStep::new(TraceSource::Proxy, "");
+        let (user, backend) = match (event, failure, credentials) {
+            (_, Some(failure), _) => {
+                step.text = format!("login failed: {}", failure.reason);
+                (failure.user.as_bytes(), failure.backend)
+            }
+            (Event::Started { backend, after, .. }, _, Some(credentials)) => {
+                let security = if self.session.origin().tls {
+                    "with"
+                } else {
+                    "without"
+                };
+                step.text = format!(
+                    "logged in by {}, {security} TLS",
+                    credentials.mechanism.name()
+                );
+                step.took_us = Some(after.as_micros() as u64);
+                (credentials.mailbox(), backend.map(|address| address.id()))
+            }
+            (
+                Event::Again {
+                    backend, trouble, ..
+                },
+                _,
+                Some(credentials),
+            ) => {
+                step.text = format!(
+                    "login is tried again: {}",
+                    Reason::Backend(trouble_of(*trouble))
+                );
+                (credentials.mailbox(), backend.map(|address| address.id()))
+            }
+            _ => return,
+        };
+        let (registry, protocol) = (&context.link.registry, self.client.service.policy.protocol);
+        let connection = TracedConnection {
+            mailbox: registry.sessions.naming().rules.mailbox(user),
+            session: self.session.origin().session.to_string(),
+            protocol: protocol.name(),
+            client: self.client_ip(),
+            backend,
+        };
+        let trace = self.trace.get_or_insert_with(|| LoginTrace::new(protocol));
+        trace.conclude(connection, step, &registry.traces, context.now);
     }
 
     /// Counts the login for the status while it has waited for its user's place, or for an absent backend, for more

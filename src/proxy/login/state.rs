@@ -29,6 +29,7 @@ use crate::metrics::waiting_logins::WaitingLoginGuard;
 use crate::placement::Placement;
 use crate::registry::{LoginGuard, SessionGuard};
 use crate::relay::AcceptedLogin;
+use crate::trace::LoginTrace;
 use crate::worker::context::SessionContext;
 use crate::worker::token::Token;
 
@@ -83,6 +84,8 @@ pub(crate) struct Login {
     pub(super) entered: Option<SessionGuard>,
     /// Counts it for the status while it has waited for its user's place for long.
     pub(super) stalled: Option<WaitingLoginGuard>,
+    /// `Some` if an operator traces any user: this may turn out to be that one.
+    pub(super) trace: Option<Box<LoginTrace>>,
 }
 
 impl Login {
@@ -105,7 +108,9 @@ impl Login {
         let policy = Arc::clone(&service.policy);
         let timestamp = context.checks.timestamp(&service);
         let stream = Stream::new(context.io.adopt(socket, Token::Client(key).into())?);
+        let is_traced = context.link.registry.traces.is_any_active(context.now);
         Ok(Box::new(Login {
+            trace: is_traced.then(|| LoginTrace::new(policy.protocol)),
             client: ClientEnd::new(service, key, stream, Buffers::new(width, 0)),
             session: Session::new(policy, origin, protection, timestamp, context.time()),
             backend: None,

@@ -6,7 +6,7 @@
 )]
 
 use std::borrow::{Borrow, Cow};
-use std::cmp::Ordering;
+use std::cmp::{Ordering, Reverse};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::ops::Bound;
@@ -22,6 +22,7 @@ use homing_net::clock;
 use homing_wire::identity::BackendId;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 
+use super::census::{AddressCounts, Leaders};
 use super::expiring::ExpiringByUser;
 use super::session::{ListPosition, LiveSession, SessionProtocol};
 
@@ -85,16 +86,26 @@ impl PartialEq for Listed {
 
 impl Eq for Listed {}
 
+/// The sessions of a shard at one backend.
+#[derive(Default)]
+struct AtBackend {
+    listed: BTreeSet<Listed>,
+    by_protocol: [u32; SessionProtocol::COUNT],
+}
+
 /// The sessions of some user hashes.
 #[derive(Default)]
 struct Shard {
     by_user: ByHash,
     /// Only sessions whose name leads to another hash than their user's, as when an auth service names the mailbox.
     by_name: ByHash,
-    by_backend: BTreeMap<BackendId, BTreeSet<Listed>>,
+    by_backend: BTreeMap<BackendId, AtBackend>,
     by_protocol: [usize; SessionProtocol::COUNT],
     /// Users with a session that has ended, but would not count as silent yet, and when that was last active.
     just_ended: ExpiringByUser<Mono>,
+    busiest_users: Leaders<UserHash>,
+    /// By the logins of each address in all shards.
+    busiest_clients: Leaders<IpAddr>,
 }
 
 impl Shard {
@@ -114,7 +125,9 @@ impl Shard {
     /// The sessions of one backend, or those of each.
     fn backends(&self, host: Option<BackendId>) -> impl Iterator<Item = &BTreeSet<Listed>> {
         let bound = host.map_or(Bound::Unbounded, Bound::Included);
-        self.by_backend.range((bound, bound)).map(|(_, all)| all)
+        self.by_backend
+            .range((bound, bound))
+            .map(|(_, all)| &all.listed)
     }
 }
 
@@ -148,6 +161,7 @@ pub struct SessionIndex {
     naming: ArcSwap<Naming>,
     /// Held for writing while sessions are indexed by new rules.
     renaming: RwLock<()>,
+    logins_by_client: AddressCounts,
 }
 
 impl SessionIndex {
@@ -162,7 +176,19 @@ impl SessionIndex {
         shard.by_user.insert(about.hash, live);
         shard.by_protocol[about.protocol.index()] += 1;
         let backend = shard.by_backend.entry(about.backend).or_default();
-        backend.insert(Listed(Arc::clone(live)));
+        backend.listed.insert(Listed(Arc::clone(live)));
+        backend.by_protocol[about.protocol.index()] += 1;
+        let of_user = match shard.busiest_users.count(about.hash) {
+            Some(before) => before + 1,
+            None => shard.by_user.of(about.hash).count() as u32,
+        };
+        shard.busiest_users.update(about.hash, of_user);
+        if !about.protocol.is_task() {
+            let client = network(about.client);
+            shard
+                .busiest_clients
+                .update(client, self.logins_by_client.enter(client));
+        }
         // New rules are stored before their shards are read: either this sees the rules, or they see the session.
         let newest = self.naming();
         match newest.version == naming.version {
@@ -186,10 +212,20 @@ impl SessionIndex {
         shard.by_user.remove(about.hash, live);
         shard.by_protocol[about.protocol.index()] -= 1;
         if let Some(backend) = shard.by_backend.get_mut(&about.backend) {
-            backend.remove(&live.position);
-            if backend.is_empty() {
+            backend.listed.remove(&live.position);
+            backend.by_protocol[about.protocol.index()] -= 1;
+            if backend.listed.is_empty() {
                 shard.by_backend.remove(&about.backend);
             }
+        }
+        if let Some(before) = shard.busiest_users.count(about.hash) {
+            shard.busiest_users.update(about.hash, before - 1);
+        }
+        if !about.protocol.is_task() {
+            let client = network(about.client);
+            shard
+                .busiest_clients
+                .update(client, self.logins_by_client.leave(client));
         }
     }
 
@@ -230,6 +266,77 @@ impl SessionIndex {
         let index = protocol.into().index();
         let count = |shard: &Mutex<Shard>| shard.lock().by_protocol[index];
         self.shards.iter().map(count).sum()
+    }
+
+    /// The sessions of each backend and protocol. A pair may come several times, with a part of its count each.
+    pub(crate) fn counts_by_backend(&self) -> Vec<(BackendId, SessionProtocol, u64)> {
+        let mut counts = Vec::new();
+        for shard in &self.shards {
+            for (&backend, sessions) in &shard.lock().by_backend {
+                let of_protocols = SessionProtocol::all().zip(sessions.by_protocol);
+                let in_use = of_protocols.filter(|(_, count)| *count > 0);
+                counts.extend(in_use.map(|(protocol, count)| (backend, protocol, count.into())));
+            }
+        }
+        counts
+    }
+
+    /// A name of each of the `limit` user hashes with the most sessions.
+    pub(crate) fn users_with_most_sessions(&self, limit: usize) -> Vec<Box<[u8]>> {
+        let mut leaders = Vec::new();
+        for shard in &self.shards {
+            let shard = shard.lock();
+            let named = |(hash, count)| {
+                Some((
+                    Reverse(count),
+                    shard.by_user.of(hash).next()?.about.user.clone(),
+                ))
+            };
+            leaders.extend(shard.busiest_users.iter().filter_map(named));
+        }
+        leaders.sort();
+        leaders
+            .into_iter()
+            .take(limit)
+            .map(|(_, name)| name)
+            .collect()
+    }
+
+    /// The `limit` client addresses with the most logins that are open.
+    pub(crate) fn clients_with_most_sessions(&self, limit: usize) -> Vec<IpAddr> {
+        let mut leaders = BTreeSet::new();
+        for shard in &self.shards {
+            leaders.extend(
+                shard
+                    .lock()
+                    .busiest_clients
+                    .iter()
+                    .map(|(client, _)| client),
+            );
+        }
+        let all = self.len();
+        let counted = leaders
+            .into_iter()
+            .map(|client| (Reverse(self.logins_by_client.estimate(client, all)), client));
+        let ranked = BTreeSet::from_iter(counted.filter(|(count, _)| count.0 > 0));
+        ranked
+            .into_iter()
+            .take(limit)
+            .map(|(_, client)| client)
+            .collect()
+    }
+
+    /// How many logins a mailbox has open.
+    pub(crate) fn count_logins_of(&self, name: &[u8]) -> u64 {
+        self.of_name(name)
+            .iter()
+            .filter(|live| !live.about.protocol.is_task())
+            .count() as u64
+    }
+
+    /// About how many logins are open from an address, or from its /64.
+    pub(crate) fn estimate_logins_from(&self, client: IpAddr) -> u64 {
+        self.logins_by_client.estimate(network(client), self.len())
     }
 
     /// How many sessions of a user hash pass `test`.

@@ -1,5 +1,6 @@
 //! What the mail threads share with operators and the ring: the live sessions, and the way to end them.
 
+mod census;
 mod expiring;
 mod guard;
 mod index;
@@ -43,6 +44,8 @@ use crate::metrics::counts::Counts;
 use crate::metrics::waiting_logins::WaitingLoginCounts;
 use crate::routed::RoutedCounts;
 use crate::test_builds::keeps_moved_sessions;
+use crate::trace::Traces;
+use crate::traffic::Traffic;
 use crate::upgrade::Predecessor;
 use crate::worker::link::{CommandQueue, KickCommand, ThreadCommand};
 pub(crate) use guard::SessionGuard;
@@ -66,6 +69,9 @@ pub struct Registry {
     pub(crate) logins: Arc<PendingLogins>,
     /// The results of logins.
     pub counts: Counts,
+    pub(crate) traffic: Traffic,
+    /// The users whom operators trace.
+    pub traces: Arc<Traces>,
     /// Logins that are stalled now.
     pub waiting_logins: Arc<WaitingLoginCounts>,
     /// Networks that operators have banned.
@@ -130,6 +136,10 @@ impl Registry {
             config,
             ..Registry::default()
         }
+    }
+
+    pub(crate) fn config(&self) -> &homing_settings::SharedConfig {
+        &self.config
     }
 
     /// Names the threads' queues, in their order. Only the first call counts: a process has one mail proxy.

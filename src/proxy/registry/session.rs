@@ -33,7 +33,7 @@ const LONG_TASK: u64 = 10 * Mono::SECOND;
 pub(crate) const PENDING_LOGIN: &str = "login";
 
 /// What is spoken in a session.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum SessionProtocol {
     /// A client has logged in.
     Login(Protocol),
@@ -45,6 +45,14 @@ pub enum SessionProtocol {
 
 impl SessionProtocol {
     pub(super) const COUNT: usize = Protocol::ALL.len() + RoutedProtocol::ALL.len();
+
+    /// Those of sessions, in the order of their indexes.
+    pub(super) fn all() -> impl Iterator<Item = SessionProtocol> {
+        let logins = Protocol::ALL.map(SessionProtocol::Login);
+        logins
+            .into_iter()
+            .chain(RoutedProtocol::ALL.map(SessionProtocol::Task))
+    }
 
     /// As in settings, logs and metrics.
     pub fn name(self) -> &'static str {

@@ -228,6 +228,9 @@ impl Relay {
         let out = self.client.stream.sent;
         let event = format_args!("{how} ({idle}s idle, in={sent}, out={out}){cause}");
         tracing::info!("{name}: {}", self.log_line(event));
+        if let Some(trace) = &self.trace {
+            trace.note(&format!("{how}{cause}"), now);
+        }
     }
 
     /// Closes the backend's side as `end` says. Returns the client, who still gets what was sent to it.
@@ -244,6 +247,7 @@ impl Relay {
         how: BackendClose,
         context: &mut SessionContext<'_>,
     ) -> ClientEnd {
+        self.count_bytes(context);
         if how == BackendClose::AtOnce {
             close_at_once(&self.backend, context.io);
             return self.client;

@@ -7,6 +7,7 @@
 //! | `session` | the session, and what its thread asks of it |
 //! | `traffic` | passes bytes on, by copy or by splice |
 //! | `delivery` | watches whether the backend acknowledges them |
+//! | `observation` | counts them, and traces them |
 //! | `place` | whether the session is still where its user lives |
 //! | `graceful`, `graceful_step` | when it may end without disturbing its user |
 //! | `ending` | why and how it ends |
@@ -17,6 +18,7 @@ mod ending;
 mod graceful;
 mod graceful_step;
 mod moving;
+mod observation;
 mod place;
 mod session;
 mod traffic;

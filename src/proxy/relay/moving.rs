@@ -79,6 +79,7 @@ impl Relay {
 
     /// Begins the way to the next process, for a session that [`Relay::can_move`].
     pub fn depart(mut self, context: &mut SessionContext<'_>) -> Departing {
+        self.count_bytes(context);
         self.client.buffers.release(context.budget);
         Departing {
             relay: self,
@@ -118,6 +119,9 @@ impl Relay {
         let about = &entered.live().about;
         let buffers = Buffers::new(moved.width, client.sent + backend.sent);
         let relay = Relay {
+            // The process before has counted them.
+            counted: [backend.sent as u32, client.sent as u32],
+            trace: None,
             client: ClientEnd::new(service, key, client, buffers),
             backend,
             delivery: DeliveryWatch::default(),

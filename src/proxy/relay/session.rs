@@ -20,6 +20,7 @@ use crate::connection::buffers::Sockets;
 use crate::connection::client_end::{BUSY_CHECK_INTERVAL, ClientEnd};
 use crate::limits::budget::Budget;
 use crate::registry::SessionGuard;
+use crate::trace::SessionTrace;
 use crate::worker::context::SessionContext;
 
 /// How long the rest of a TLS record may take. A phone in a tunnel has the same time to acknowledge what it is sent.
@@ -120,6 +121,9 @@ pub(crate) struct Relay {
     pub(super) mechanism: Mechanism,
     /// Where the client has connected to.
     pub(super) local: IpAddr,
+    /// [`Relay::sent`], when the bytes were last added to the proxy's traffic.
+    pub(super) counted: [u32; 2],
+    pub(super) trace: Option<Box<SessionTrace>>,
 }
 
 impl Relay {
@@ -140,6 +144,8 @@ impl Relay {
             typed: login.typed.map(Box::new),
             mechanism: login.mechanism,
             local: login.local,
+            counted: [0; 2],
+            trace: None,
         };
         (relay, login.pipelined)
     }
@@ -175,7 +181,8 @@ impl Relay {
             || self.place != PlaceState::Settled
             || self.client.buffers.is_charged()
             || self.delivery.is_awaited(&self.backend)
-            || self.scanner.held_until().is_some();
+            || self.scanner.held_until().is_some()
+            || self.has_uncounted_bytes();
         match is_busy {
             true => Some(now.after(nanos(BUSY_CHECK_INTERVAL))),
             false if self.delivery.is_kept_alive() => None,
@@ -185,6 +192,7 @@ impl Relay {
 
     /// Its timer has expired.
     pub fn tick(&mut self, context: &mut SessionContext<'_>) -> ControlFlow<RelayEnd> {
+        self.count_bytes(context);
         let sockets = Sockets {
             client: &self.client.stream,
             backend: Some(&self.backend),

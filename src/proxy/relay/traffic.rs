@@ -7,6 +7,7 @@ use homing_core::Mono;
 use homing_mail::Secret;
 use homing_net::driver::Driver;
 
+use super::observation::trace_bytes;
 use super::session::{ClientFlow, Relay, RelayEnd};
 use crate::connection::buffers::{Side, Width};
 use crate::limits::budget::Budget;
@@ -31,6 +32,7 @@ impl Relay {
         context: &mut SessionContext<'_>,
     ) -> ControlFlow<RelayEnd> {
         self.note_activity(context.now);
+        self.observe_login(context);
         self.pass_plain(pipelined, context)?;
         self.pass_half_close(context)
     }
@@ -54,10 +56,12 @@ impl Relay {
             },
             Side::Client => client.pass_to(&mut self.backend, context.io, |said| {
                 self.client_flow = ClientFlow::Open;
+                trace_bytes(&mut self.trace, &self.scanner, side, said, context.now);
                 verdict = self.scanner.scan_client(said).map(drop);
                 verdict.is_ok()
             }),
             Side::Backend => self.backend.pass_to(client, context.io, |said| {
+                trace_bytes(&mut self.trace, &self.scanner, side, said, context.now);
                 verdict = self.scanner.scan_backend(said);
                 verdict.is_ok()
             }),
@@ -83,9 +87,14 @@ impl Relay {
             return Continue(());
         }
         self.client_flow = ClientFlow::Open;
+        if let Some(trace) = &mut self.trace {
+            trace.synchronise(&self.scanner);
+        }
         match self.scanner.scan_client(&mut plain) {
             Ok(count) => {
                 plain.truncate(count);
+                self.trace
+                    .take_if(|trace| !trace.record(Side::Client, &plain, context.now));
                 self.backend.send(plain, context.io);
                 self.note_activity(context.now);
                 Continue(())
@@ -140,7 +149,9 @@ impl Relay {
             Width::Initial | Width::Narrow => return 0,
         };
         let opaque = match side {
-            _ if self.client.stream.has_tls() || self.backend.has_tls() => 0,
+            _ if self.client.stream.has_tls() || self.backend.has_tls() || self.trace.is_some() => {
+                0
+            }
             Side::Client => self.scanner.opaque_from_client(),
             Side::Backend => self.scanner.opaque_from_backend(),
         };

@@ -10,7 +10,7 @@ use homing_wire::metrics::{Exposition, Kind};
 use super::backend_slots::BackendSlots;
 
 /// `result` in metrics, in the order of [`Outcome`].
-const RESULTS: [&str; 5] = ["ok", "refused", "failed", "in_doubt", "cancelled"];
+pub(super) const RESULTS: [&str; 5] = ["ok", "refused", "failed", "in_doubt", "cancelled"];
 
 /// The limits and counters of LMTP, doveadm and quota-status that all mail threads share.
 #[derive(Debug, Default)]

@@ -23,6 +23,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// One user of a client.
 pub(super) struct Hold {
     pub wanted: Wanted,
+    /// When the client has named the user.
+    pub began: Mono,
     /// What Dovecot's auth has said. The default: nothing.
     pub found: Found,
     pub gate: HomeGate,

@@ -59,18 +59,17 @@ impl Client {
             Ok(state) => (state, None),
             Err(why) => (HoldState::Void(None), Some(why)),
         };
-        let found = Found::default();
-        self.holds.insert(
-            id,
-            Hold {
-                wanted,
-                found,
-                gate: HomeGate::default(),
-                fault: None,
-                source: None,
-                state,
-            },
-        );
+        let hold = Hold {
+            wanted,
+            began: env.now,
+            found: Found::default(),
+            gate: HomeGate::default(),
+            fault: None,
+            source: None,
+            state,
+        };
+        self.observe_request(&hold, env);
+        self.holds.insert(id, hold);
         match failure {
             Some(why) => self.tell(Event::Placed(id, Err(why)), env),
             None => self.place(id, env),
@@ -393,9 +392,12 @@ impl Client {
         if held.session.live().bytes() != bytes {
             held.session.touch(env.now, bytes.0, bytes.1);
         }
-        if !held.is_in_place(env) {
-            let backend = held.session.backend();
-            self.revoke(backend, MOVED, env);
+        let is_in_place = held.is_in_place(env);
+        let (session, address) = (Arc::clone(&held.session), held.target.address);
+        self.count_bytes(&session, address, env);
+        drop(session);
+        if !is_in_place {
+            self.revoke(address.id(), MOVED, env);
         }
     }
 
@@ -475,6 +477,13 @@ impl Client {
             HoldState::Void(backend) => *backend,
             HoldState::Lookup(_) | HoldState::Waiting(_) => None,
         };
+        self.observe_result(
+            &hold,
+            backend.map(|address| address.id()),
+            outcome,
+            words,
+            env,
+        );
         let level = match outcome {
             Outcome::Ok | Outcome::Refused | Outcome::Cancelled => Level::Info,
             Outcome::Failed => Level::Warning,

@@ -8,6 +8,7 @@ use homing_net::clock::nanos;
 use homing_net::driver::{Driver, Sock};
 use homing_shared::backend::Upstream;
 use homing_wire::identity::BackendService;
+use homing_wire::traffic::TrafficCounts;
 
 use super::backend_slots::BackendSlot;
 
@@ -37,6 +38,10 @@ pub(super) struct RoutedLink {
     parts_by: Option<Mono>,
     /// Its goodbye is read only when the thread is awake anyway. That spares a delivery two of nine wake-ups.
     pub is_left_unread: bool,
+    /// Plain text that has come from it.
+    pub received: u64,
+    /// The bytes that [`RoutedLink::take_uncounted`] has returned.
+    counted: TrafficCounts,
 }
 
 impl RoutedLink {
@@ -53,6 +58,8 @@ impl RoutedLink {
             is_finishing: false,
             parts_by: None,
             is_left_unread: false,
+            received: 0,
+            counted: TrafficCounts::default(),
         }
     }
 
@@ -71,6 +78,16 @@ impl RoutedLink {
 
     pub fn sent(&self) -> u64 {
         self.upstream.sent
+    }
+
+    /// The bytes that have passed since the last call.
+    pub fn take_uncounted(&mut self) -> TrafficCounts {
+        let passed = TrafficCounts {
+            bytes_to_backend: self.sent(),
+            bytes_to_client: self.received,
+            ..TrafficCounts::default()
+        };
+        passed.since(std::mem::replace(&mut self.counted, passed))
     }
 
     pub fn is_parting(&self) -> bool {

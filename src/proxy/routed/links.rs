@@ -198,7 +198,9 @@ impl Client {
         let input = link.upstream.receive(kept, env.io);
         let has_finished = link.upstream.has_finished();
         let later_fault = link.upstream.fault();
-        let has_answered = input.plain.as_ref().is_ok_and(|plain| !plain.is_empty());
+        let received = input.plain.as_ref().map_or(0, |plain| plain.len() as u64);
+        let has_answered = received > 0;
+        link.received += received;
         if let Some(slot) = link.slot.as_mut().filter(|_| has_answered) {
             slot.set_unanswered(false);
         }

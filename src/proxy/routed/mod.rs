@@ -13,6 +13,7 @@
 //! | `passdb` | lookups at Dovecot's auth |
 //! | `own_sessions` | doveadm's `proxy list` and `proxy kick` |
 //! | `counts` | what all threads share: limits and metrics |
+//! | `observation` | traffic, the last deliveries, and traces |
 //! | `duplicates_file` | the possible duplicates of a process that has ended |
 //! | `offers` | whether the backends have SMTPUTF8 |
 
@@ -25,6 +26,7 @@ mod hold;
 mod holds;
 mod link;
 mod links;
+mod observation;
 mod offers;
 mod own_sessions;
 mod passdb;

@@ -37,8 +37,21 @@ pub struct CertificateStatus {
     pub expires: Option<Wall>,
     /// What is wrong with them.
     pub warnings: BTreeSet<CertificateWarning>,
+    /// The configured ones.
+    pub files: Vec<CertificateFile>,
     /// The set that this is about, and how many of its dates had passed.
     basis: (Weak<CertificateSet>, usize),
+}
+
+/// A certificate for mail clients, as operators see it.
+#[derive(Clone, Debug)]
+pub struct CertificateFile {
+    /// Its file.
+    pub file: PathBuf,
+    /// The host names that it is for.
+    pub names: Vec<String>,
+    /// The end of its validity, or of that of an intermediate.
+    pub expires: Wall,
 }
 
 /// Makes certificates of the files' contents, as a start would.
@@ -156,6 +169,7 @@ impl Certificates {
         Some(CertificateStatus {
             expires,
             warnings,
+            files: set.files(),
             basis,
         })
     }

@@ -101,6 +101,10 @@ impl Worker {
         if let Some(leave) = self.state.drain_mut(DrainCause::Leave) {
             leave.count_arrivals(self.conns.len());
             leave.resume(keys);
+            // They would log in by the configuration of their accept, even after a reload and a join.
+            if leave.is_over(now) {
+                self.dismiss_logins();
+            }
         }
         let Some(exit) = self.state.drain_mut(DrainCause::Exit) else {
             return;
@@ -154,11 +158,7 @@ impl Worker {
         self.listeners.stop_all(&mut *self.thread.io);
         let has_successor = self.thread.link.successor.get().is_some();
         if !has_successor {
-            self.arrivals.clear(&mut *self.thread.io);
-            self.dismiss_newcomers();
-            for key in self.logins() {
-                self.with_login(key, clock::mono(), Login::dismiss);
-            }
+            self.dismiss_logins();
         }
         self.thread.knows_homes &= !how.can_reconnect;
         self.routed
@@ -170,6 +170,15 @@ impl Worker {
         self.state
             .begin_exit(Retiring::new(how, self.conns.len()), departures);
         self.next_tick = clock::mono();
+    }
+
+    /// Closes the clients that have not logged in. One that waits for an answer gets a temporary failure.
+    fn dismiss_logins(&mut self) {
+        self.arrivals.clear(&mut *self.thread.io);
+        self.dismiss_newcomers();
+        for key in self.logins() {
+            self.with_login(key, clock::mono(), Login::dismiss);
+        }
     }
 
     /// An operator has taken the proxy out of its tier. `ending`: how sessions end; `None`: they go on.

@@ -61,6 +61,8 @@ pub(crate) enum ThreadCommand {
     Kick(KickCommand),
     /// Check whether this client's sessions are where their users live. `None`: all sessions.
     CheckPlace(Option<Token>),
+    /// Trace the session with this key, if its user is traced.
+    Trace(usize),
     /// Close the connections of routed clients to this backend, whose address has changed.
     LeaveAddress(BackendId),
     /// End a connection before its login: another thread needs room for a client that has arrived at this time.

@@ -402,6 +402,7 @@ impl Worker {
         thread.link.registry.end_rehomed(MOST_RENAMED);
         if thread.link.thread == 0 {
             thread.link.penalties.expire(since(now));
+            thread.link.registry.traces.remove_ended(now);
         }
         for served in self.listeners.services() {
             if let Served::Login(service) = served {
@@ -554,6 +555,7 @@ impl Worker {
                         .check_places(None, &mut self.thread, clock::mono());
                     self.plan_check(None);
                 }
+                ThreadCommand::Trace(key) => self.with_relay(key, clock::mono(), Relay::join_trace),
                 ThreadCommand::LeaveAddress(backend) => {
                     self.routed
                         .leave_address(backend, &mut self.thread, clock::mono());

@@ -278,7 +278,7 @@ impl Table {
             problems.error(at, "listener.allow", what, LISTENER_KEYS[7].accepts);
         }
         if kind.clients() == Clients::Directors {
-            let what = format!("A {name} listener accepts the directors of director_servers");
+            let what = format!("A {name} listener accepts only the addresses in director_servers");
             self.refuse("allow", &what, "nothing", problems);
         }
         if !kind.is_proxied() {

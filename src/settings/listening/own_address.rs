@@ -21,7 +21,8 @@ pub(crate) fn fill(document: &mut Document, network: &dyn Network, problems: &mu
     if items.is_empty() {
         if document.place(key::director_servers).is_none() || problems.errors.is_empty() {
             let what = "It has no address, and director_servers is empty";
-            let accepted = "address = \"IP:PORT\", or all proxies in director_servers";
+            let accepted =
+                "address = \"IP:PORT\", or the addresses of the ring in director_servers";
             problems.error(Some(first.at), "listener", what, accepted);
         }
         return;

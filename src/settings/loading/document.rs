@@ -9,13 +9,13 @@ use toml::de::{DeTable, DeValue};
 
 use super::brackets;
 use super::problem::Problems;
-use super::unknown::nearest;
+use super::unknown::suggestion;
 use super::variables;
 use crate::Config;
 use crate::grammar::items;
 use crate::grammar::kinds::Kind;
 use crate::listening::listener::{self, Listed};
-use crate::schema::table::{self, Spec, TABLE};
+use crate::schema::table::{self, Spec};
 use crate::tier::health;
 use crate::tier::tags::{self, WrittenTag};
 
@@ -55,6 +55,11 @@ pub(crate) fn read(text: &str, problems: &mut Problems<'_>) -> Option<(Document,
         } else if name == "tag" {
             document.tags = tags::read((value.get_ref(), at), problems);
         } else if let Some(spec) = table::find(name) {
+            if document.place(spec).is_some() {
+                let what = format!("{} and {} are one setting", spec.preferred_name, spec.name);
+                problems.error(Some(at), name, what, "one of them");
+                continue;
+            }
             document.take((spec, at), value, &mut config, problems);
         } else {
             unknown(name, value.get_ref(), at, problems);
@@ -235,16 +240,10 @@ fn unknown(name: &str, value: &DeValue<'_>, at: usize, problems: &mut Problems<'
     let what = format!("Unknown setting: {name}");
     let hint = match name {
         "director_consistent_hashing" => return consistent_hashing(value, at, problems),
-        "director_doveadm_port" => {
-            "a [[listener]] of type \"admin\" with an address and an allow list".to_owned()
-        }
-        "master_user_separator" => "auth_master_user_separator".to_owned(),
         _ => match brackets::array_of(name) {
             Some(right) => right.to_owned(),
-            None => {
-                let tables = ["listener", "health_check", "tag"];
-                nearest(problems, name, TABLE.iter().map(|s| s.name).chain(tables))
-            }
+            None if problems.advises() => suggestion(name),
+            None => String::new(),
         },
     };
     problems.error(Some(at), name, what, hint);

@@ -94,6 +94,7 @@ pub fn parse(
         syntax::tell(text, &wrong_value, &mut problems);
     }
     variables::suggest_flag(&mut problems);
+    problems.use_written_names();
     problems.sort();
     match settings {
         Some(settings) if problems.errors.is_empty() => Ok(Loaded {

@@ -11,9 +11,11 @@
 //! | `syntax` | what makes a text no TOML |
 //! | `brackets` | tables in single brackets instead of double ones |
 //! | `unknown` | what is said of unknown keys |
+//! | `foreign_names` | our names for the settings of Dovecot 2.3, nginx and HAProxy |
 
 pub(crate) mod brackets;
 pub(crate) mod document;
+mod foreign_names;
 pub(crate) mod load;
 pub(crate) mod problem;
 pub(crate) mod resolve;

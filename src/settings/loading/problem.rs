@@ -3,6 +3,8 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use crate::schema::table::TABLE;
+
 /// Problems that are told in full; a file that is something else altogether has thousands.
 const MAX_SENTENCES: usize = 100;
 
@@ -105,6 +107,31 @@ impl<'a> Problems<'a> {
     /// Whether advice on one more mistake still helps; it takes time.
     pub(crate) fn advises(&self) -> bool {
         self.errors.len() < MAX_SENTENCES
+    }
+
+    /// Calls a renamed setting as the file does. One that the file does not have gets its new name.
+    pub(crate) fn use_written_names(&mut self) {
+        let is_written = |name: &str| {
+            self.text.lines().any(|line| {
+                line.trim_start_matches([' ', '\t', '"', '\''])
+                    .starts_with(name)
+            })
+        };
+        for spec in TABLE
+            .iter()
+            .filter(|spec| spec.name != spec.preferred_name && !is_written(spec.name))
+        {
+            for problem in self.errors.iter_mut().chain(&mut self.warnings) {
+                if problem.key == spec.name {
+                    spec.preferred_name.clone_into(&mut problem.key);
+                }
+                problem.what = problem.what.replace(spec.name, spec.preferred_name);
+                // A suggestion for a misspelt older name is that name.
+                if !problem.what.starts_with("Unknown setting") {
+                    problem.accepted = problem.accepted.replace(spec.name, spec.preferred_name);
+                }
+            }
+        }
     }
 
     /// Adds an error at a byte offset of the file.

@@ -45,7 +45,7 @@ fn about_address() -> &'static str {
     format!(
         "TCP. For mail clients without it: the protocol's usual ports, on IPv4 and IPv6. TLS begins with the first byte \
          on ports {ports}, and by STARTTLS on others; ssl changes that. For ring and health without it: this machine's \
-         entry in director_servers. The ring has that entry's port or {RING_PORT}, and health has {HEALTH_PORT}. With \
+         entry in the setting proxies. The ring has that entry's port or {RING_PORT}, and health has {HEALTH_PORT}. With \
          name: entries they listen on all addresses."
     )
     .leak()
@@ -126,7 +126,7 @@ pub static LISTENER_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
         key(
             "backends",
             "host, host:port, IPv6 or [IPv6]:port; an array of strings, or one string with items separated by spaces",
-            "Only for submission: where its logins go instead of director_mail_servers, such as relays without mailboxes. \
+            "Only for submission: where its logins go instead of the tier's backends, such as relays without mailboxes. \
          They are used round robin, and such logins do not enter the user table.",
         ),
         key(
@@ -260,7 +260,7 @@ pub static TAG_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
     let own = [
         key(
             "name",
-            "a tag, as it stands behind @ in director_mail_servers",
+            "a tag, as it stands behind @ in the list of backends",
             "The backends that the table is for. Required.",
         ),
         key(

@@ -131,8 +131,10 @@ impl Reload {
 /// One setting.
 #[derive(Clone, Copy)]
 pub struct Spec {
-    /// Its key in the file.
+    /// Its key in the file, under which it was first released.
     pub name: &'static str,
+    /// The key that the manual uses. Most settings have only one.
+    pub preferred_name: &'static str,
     /// Its type.
     pub kind: Kind,
     /// Its default, as it would be written; empty for none.
@@ -174,6 +176,7 @@ impl Spec {
     ) -> Spec {
         Spec {
             name,
+            preferred_name: name,
             kind: T::KIND,
             default,
             min: 0,
@@ -206,6 +209,12 @@ impl Spec {
         Spec { kind, ..self }
     }
 
+    /// Gives it a better name. The declared one stays valid.
+    pub(crate) const fn renamed(mut self, preferred_name: &'static str) -> Spec {
+        self.preferred_name = preferred_name;
+        self
+    }
+
     pub(crate) const fn accepting(mut self, accepted: &'static str) -> Spec {
         self.accepted = Some(accepted);
         self
@@ -231,8 +240,10 @@ impl Spec {
 
     /// The rows of [`TABLE`] for this declaration. It runs once, so the texts may leak.
     pub(crate) fn rows(&self) -> Vec<Spec> {
+        let name = |protocol: Protocol| &*format!("{}_{}", protocol.name(), self.name).leak();
         let row = |protocol: Protocol| Spec {
-            name: format!("{}_{}", protocol.name(), self.name).leak(),
+            name: name(protocol),
+            preferred_name: name(protocol),
             default: protocol.port().to_string().leak(),
             about: self.about.replace("PROTOCOL", protocol.title()).leak(),
             protocol: Some(protocol),
@@ -323,7 +334,9 @@ impl Spec {
 
 /// The row for a name that was read from a file. Code names a setting by [`key`](crate::key).
 pub fn find(name: &str) -> Option<&'static Spec> {
-    TABLE.iter().find(|spec| spec.name == name)
+    TABLE
+        .iter()
+        .find(|spec| spec.name == name || spec.preferred_name == name)
 }
 
 /// The settings reference, as Markdown.
@@ -339,12 +352,19 @@ pub fn reference() -> String {
             default => format!("`{default}`"),
         };
         let (kind, range, reload) = (s.kind.name(), s.range_text(), s.reload().name());
-        let name = s.name;
-        let _ = writeln!(
-            out,
-            "| `{name}` | {kind} | {default} | {range} | {reload} | {} |",
-            s.about
-        );
+        let mut row = |name: &str, about: &str| {
+            let _ = writeln!(
+                out,
+                "| `{name}` | {kind} | {default} | {range} | {reload} | {about} |"
+            );
+        };
+        row(s.preferred_name, s.about);
+        if s.name != s.preferred_name {
+            row(
+                s.name,
+                &format!("The older name of `{}`. It stays valid.", s.preferred_name),
+            );
+        }
     }
     out.push_str("\n## Types\n\n| type | accepted |\n|---|---|\n");
     for kind in [Time, Uint, Size, Bool, Text, Path, AbsolutePath, List] {

@@ -457,10 +457,11 @@ fn mail_item<'i>(
     match addresses_of(place, network) {
         Ok(ips) => Ok((ips, Some(place))),
         Err(why) => {
-            let port = split_host_port(place)
-                .is_some_and(|(host, port)| port.is_some() && parse_address(host).is_some());
+            let port = split_host_port(place).is_some_and(|(host, port)| {
+                port.is_some() && (parse_address(host).is_some() || !host.contains(':'))
+            });
             let hint = if port {
-                " (a backend has no port here: it comes from the passdb)"
+                " (a backend has no port here: set imap_backend_port, lmtp_backend_port and so on)"
             } else {
                 &why
             };

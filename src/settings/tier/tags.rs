@@ -171,7 +171,7 @@ fn check_name(tag: &WrittenTag, config: &Config, problems: &mut Problems<'_>) {
     known.dedup();
     let mut accepted = format!("a backend ADDRESS@{name} there");
     if !known.is_empty() {
-        let hint = nearest(problems, name, known.into_iter());
+        let hint = nearest(name, known.into_iter());
         accepted = format!("{accepted}, or another name: {hint}");
     }
     let what = format!("No backend of director_mail_servers has the tag '{name}'");

@@ -9,6 +9,7 @@ use super::shown::{commands, variants};
 
 const PACKAGES: &str = "tests/packages/run.sh";
 const FENCING_STEPS: &str = "tests/mail/fencing_steps.rs";
+const ON_CALL: &str = "tests/http/on_call/mod.rs";
 const CERTIFICATE_FILES: &str = "tests/mail/certificate_files.rs";
 
 /// Never run here, with whatever arguments.
@@ -59,7 +60,20 @@ const ELSEWHERE: [(&str, &str); 21] = [
 ];
 
 /// The same for commands whose words stand one by one in a test: what is there.
-const WORD_BY_WORD: [(&str, &str, &str); 14] = [
+const WORD_BY_WORD: [(&str, &str, &str); 19] = [
+    (
+        "homing user trace ann",
+        "tests/mail/trace.rs",
+        r#""user", "trace", "#,
+    ),
+    (
+        "homing upgrade",
+        "tests/mail/grouped_commands.rs",
+        r#"["upgrade""#,
+    ),
+    ("homing proxy can-stop", ON_CALL, r#"["proxy", "can-stop""#),
+    ("homing proxy drain", ON_CALL, r#"["proxy", "drain""#),
+    ("homing proxy drain --wait", ON_CALL, r#"["proxy", "drain""#),
     (
         "homing ring remove 10.1.0.4",
         FENCING_STEPS,
@@ -71,7 +85,7 @@ const WORD_BY_WORD: [(&str, &str, &str); 14] = [
         r#"["homing", "ring", "add", address]"#,
     ),
     (
-        "homing health overrule 10.2.0.12",
+        "homing backend health overrule 10.2.0.12",
         "tests/health/fence/dovecots.rs",
         r#"command(&["health", "overrule", "#,
     ),
@@ -81,7 +95,7 @@ const WORD_BY_WORD: [(&str, &str, &str); 14] = [
         r#"["check", "--security", "#,
     ),
     (
-        "homing migrate ann '' --run COMMAND",
+        "homing user migrate ann '' --run COMMAND",
         "tests/mail/migration.rs",
         r#"["migrate", "ann@x", "new", "--run", GOOD]"#,
     ),

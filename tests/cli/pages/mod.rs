@@ -63,13 +63,14 @@ fn meant(text: &str) -> String {
 }
 
 /// What must be so before a command makes sense.
-const BEFORE: [(&str, &str); 7] = [
+const BEFORE: [(&str, &str); 8] = [
     // Another command may have moved her a moment ago.
     (
-        "homing move --gentle",
+        "homing user move",
         "for i in $(seq 100); do homing why ann --json | grep -qE '\"(moving|ending)\"' || break; sleep 0.1; done",
     ),
     ("homing ring remove", "homing ring add 10.1.0.5"),
+    ("homing proxy remove", "homing proxy add 10.1.0.5"),
     (
         "homing ring certificates",
         "homing ring certificates man 10.1.0.5",

@@ -45,12 +45,18 @@ fn install_files(block: &str, address: Ipv4Addr) {
 /// What a block leaves to other pages: the backends, the ring, and a listener.
 fn missing_settings(block: &str) -> String {
     let mut missing = String::new();
-    if !block.contains("director_mail_servers") {
-        missing += "director_mail_servers = \"10.2.0.11\"\n";
+    let sets = |names: [&str; 2]| {
+        let top = block.lines().take_while(|line| !line.starts_with("[["));
+        let mut keys = top.filter_map(|line| line.split(' ').next());
+        keys.any(|key| names.contains(&key))
+    };
+    if !sets(["backends", "director_mail_servers"]) {
+        missing += "backends = \"10.2.0.11\"\n";
     }
-    let is_in_a_ring = block.contains("director_servers") || block.contains("director_ring_");
-    if is_in_a_ring && !block.contains("director_servers") {
-        missing += "director_servers = \"10.1.0.2 10.1.0.3 10.1.0.4\"\n";
+    let has_proxies = sets(["proxies", "director_servers"]);
+    let is_in_a_ring = has_proxies || block.contains("director_ring_");
+    if is_in_a_ring && !has_proxies {
+        missing += "proxies = \"10.1.0.2 10.1.0.3 10.1.0.4\"\n";
     }
     if is_in_a_ring && !block.contains("type = \"ring\"") {
         missing += "[[listener]]\ntype = \"ring\"\n";

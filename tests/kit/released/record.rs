@@ -72,6 +72,16 @@ impl Release {
         lines.map(str::to_owned).collect()
     }
 
+    /// The commands that it has recorded, such as `homing ring status`. One that is being recorded has none yet.
+    pub fn commands(&self) -> BTreeSet<String> {
+        let recorded = self
+            .file("commands.txt")
+            .exists()
+            .then(|| self.lines("commands.txt"));
+        let command = |line: String| Some(line.strip_suffix(": is a command")?.to_owned());
+        recorded.into_iter().flatten().filter_map(command).collect()
+    }
+
     /// Holds the facts of today's program against those of the release, or records them.
     #[track_caller]
     pub fn hold(&self, topic: &str, today: &Facts) {

@@ -1,5 +1,6 @@
 //! Commands, arguments and options of a program, read from its help.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -13,6 +14,18 @@ pub fn of(program: &Path, name: &str) -> Facts {
     let mut facts = Facts::default();
     describe(program, &[name.to_owned()], &mut facts);
     facts
+}
+
+/// Adds the facts of each of `commands` that the program has, though its help does not list it.
+pub fn add_unlisted(program: &Path, commands: &BTreeSet<String>, facts: &mut Facts) {
+    for command in commands {
+        let words = Vec::from_iter(command.split(' ').map(str::to_owned));
+        if let [_, first] = &words[..]
+            && takes(program, &[first])
+        {
+            describe(program, &words, facts);
+        }
+    }
 }
 
 /// Whether the program takes these words: it says their help.

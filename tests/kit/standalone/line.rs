@@ -149,6 +149,11 @@ impl Line {
             let (_, rest) = lines.find_map(|line| line.split_once("upgrade: process "))?;
             rest.split(' ').next()?.parse().ok()
         });
+        self.follow(pid)
+    }
+
+    /// Takes this process for the main one. Returns the one before.
+    pub fn follow(&mut self, pid: i32) -> Pid {
         std::mem::replace(&mut self.main, Pid::from_raw(pid))
     }
 

@@ -50,7 +50,7 @@ function showBackends(list, drains) {
   say("backends-problems", problems ? `· ${number(problems)} of ${number(backends.length)} need attention` : "");
   byId("backends-all").hidden = backends.length <= BACKENDS_AT_FIRST;
   say("backends-all", isWhole ? `Show ${BACKENDS_AT_FIRST}` : `Show all ${number(backends.length)}`);
-  byId("health-column").hidden = !backends.some((item) => item.health || item.login_us);
+  byId("health-column").hidden = !backends.some((item) => item.health || summaryOf(item)?.login_p99_us);
   byId("backends").parentElement.className = byId("health-column").hidden ? "unchecked" : "";
   say("backends-more", list.next ? "There are more; the first 1000 are known here." : "");
 }
@@ -63,11 +63,18 @@ byId("backends-all").addEventListener("click", (event) => {
 
 const drainOf = (item) => known.drains.find((it) => it.address === item.address);
 
-// How fast users leave, and until when.
+// What all proxies say of a backend.
+const summaryOf = (item) => tier?.backends.find((it) => it.backend === item.address);
+
+// How many users have left, until when the rest will, and who has begun the drain.
 function progressOf(drain) {
-  if (drain?.state !== "draining") return "";
+  if (!drain) return "";
   const ends = Date.now() / 1000 + drain.users_left / drain.rate;
-  return element("span", { className: "quiet progress", textContent: `${number(drain.rate)} a second, until about ${clock(ends)}` });
+  const parts = [`${number(drain.users_moved)} of ${number(drain.users_moved + drain.users_left)} moved`];
+  if (drain.state === "draining") parts.push(`${number(drain.rate)} a second, until about ${clock(ends)}`);
+  const operator = summaryOf(drain)?.drained_by;
+  if (operator) parts.push(`by ${operator}`);
+  return smallPrint(parts.join(", "));
 }
 
 // What a backend is in a tag with a standby.
@@ -89,6 +96,7 @@ function backendRow(item) {
     element("td", { className: "health" }, ...healthOf(item.health), loginTook(item)),
     element("td", { className: "number", textContent: number(item.vhosts) }),
     element("td", { className: "number", textContent: number(item.users) }),
+    ...trafficCells(tier && (summaryOf(item)?.traffic ?? NO_TRAFFIC)),
     element("td", { className: "balance" }, ...balanceOf(item)),
     element("td", { className: "number" }, more));
   row.dataset.key = item.address;
@@ -106,9 +114,10 @@ function balanceOf(item) {
   return [element("span", { textContent: `${off > 0 ? "+" : ""}${off} %` }), bar];
 }
 
-// How long logins take there, through Homing's own proxy.
+// How long logins take there, at the proxy that sees it slowest.
 function loginTook(item) {
-  const text = item.login_us === undefined ? "" : `logins in ${micros(item.login_us)}, p99 ${micros(item.login_p99_us)}`;
+  const p99 = summaryOf(item)?.login_p99_us;
+  const text = p99 ? `logins: p99 ${micros(p99)}` : "";
   return element("span", { className: "quiet login-time", textContent: text });
 }
 
@@ -118,7 +127,8 @@ function healthOf(health) {
   const [kind, text] = { up: ["good", "passes"], down: ["bad", "fails"] }[health.state] || ["warn", "unknown"];
   const pill = element("span", { className: `pill ${kind}`, textContent: text, title: health.failing.join("\n") });
   const why = health.decision === "in-service" ? health.failing : [health.reason, ...health.failing];
-  const took = health.took_us === null ? [] : [`in ${micros(health.took_us)}, p99 ${micros(health.took_p99_us)}`];
+  // A check that never connects has no time.
+  const took = !health.took_us ? [] : [`in ${micros(health.took_us)}, p99 ${micros(health.took_p99_us)}`];
   return [pill, element("span", { className: "quiet", textContent: [...took, ...why].join("; ") })];
 }
 
@@ -132,7 +142,7 @@ function pairCommands(item, back) {
   if (hasFailedOver(item)) {
     commands.push([`homing failback ${tag}`, "gives the tag back to its primaries; their copy must be current"]);
   } else if (item.role === "primary" && item.state === "up") {
-    commands.push([`homing down ${item.address}`, "fails the tag over to its standby, if no other primary is up"]);
+    commands.push([`homing backend disable ${item.address}`, "fails the tag over to its standby, if no other primary is up"]);
   }
   return commands;
 }
@@ -140,35 +150,35 @@ function pairCommands(item, back) {
 // Pairs of a command and what it does, for the state that the backend is in.
 function commandsFor(item, drain) {
   const ip = item.address;
-  const back = item.health ? `homing up --release ${ip}` : `homing up ${ip}`;
-  const show = [`homing map ${ip}`, "shows its users"];
+  const back = `homing backend enable ${ip}`;
+  const show = isWithoutMail() ? [`homing map ${ip}`, "shows its users"] : [`homing user sessions --backend ${ip}`, "shows its sessions"];
   if (drain) {
     const faster = drain.rate * 2;
     return [
-      [`homing drain ${ip} --rate ${faster}`, `has ${faster} users leave in a second, instead of ${drain.rate}`],
-      [`homing drain ${ip} --cancel`, "ends the drain, and gives it the former weight"],
+      [`homing backend drain ${ip} --rate ${faster}`, `moves ${faster} users a second, instead of ${drain.rate}`],
+      [back, "ends the drain, and restores its weight"],
       show,
     ];
   }
   if (isUnfenced(item)) {
     return [
-      ["homing health", "shows why it is not fenced"],
-      [`homing health overrule ${ip}`, "moves its users without the fence command; stop the backend first"],
+      ["homing backend health", "shows why it is not fenced"],
+      [`homing backend health overrule ${ip}`, "moves its users without the fence command; stop the backend first"],
       show,
     ];
   }
   if (item.role) return [...pairCommands(item, back), show];
   if (item.state !== "up") {
     return [
-      [back, "gives it new users again"],
-      [`homing flush ${ip}`, "moves its users to other backends now"],
-      ...(item.health ? [["homing health", "shows its checks, and who has taken it down"]] : []),
+      [back, "puts it back into service"],
+      [`homing backend rebalance ${ip} --now`, "moves its users to other backends at once"],
+      ...(item.health ? [["homing backend health", "shows its checks, and who has taken it down"]] : []),
       show,
     ];
   }
   return [
-    [`homing drain ${ip} --rate 20`, "has 20 users leave in a second, and gives it no new ones"],
-    [`homing down ${ip}`, "gives it no new users; those that it has stay"],
+    [`homing backend drain ${ip} --within 1h`, "moves its users gracefully, and gives it no new ones"],
+    [`homing backend disable ${ip}`, "takes it out of service, and moves its users at once"],
     show,
   ];
 }

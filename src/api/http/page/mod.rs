@@ -1,4 +1,4 @@
-//! The dashboard: five files that are part of the program, with no build step and no request to
+//! The dashboard: files that are part of the program, with no build step and no request to
 //! anybody else.
 
 /// The document.
@@ -6,7 +6,12 @@ pub const HTML: &str = include_str!("index.html");
 /// How it looks.
 pub const CSS: &str = include_str!("page.css");
 /// What it does.
-pub const JS: &str = concat!(include_str!("page.js"), include_str!("backends.js"));
+pub const JS: &str = concat!(
+    include_str!("page.js"),
+    include_str!("tier.js"),
+    include_str!("user.js"),
+    include_str!("backends.js")
+);
 /// Its icon.
 pub const ICON: &str = include_str!("favicon.svg");
 

@@ -8,7 +8,6 @@ const PAUSE_MS = 1000;
 const ANSWER_MS = 3000;
 const SAMPLES_MAX = 150;
 const EVENTS_MAX = 100;
-const FAILURES_SHOWN = 20;
 // Backends that are shown before somebody asks for all; those with problems are the first.
 const BACKENDS_AT_FIRST = 16;
 const SVG = "http://www.w3.org/2000/svg";
@@ -82,10 +81,10 @@ async function look(isAgain = false) {
 async function draw(status) {
   drawing = true;
   try {
-    const [live, events, failures, backends, ring, drains] = await Promise.all([
+    drawTier();
+    const [live, events, backends, ring, drains] = await Promise.all([
       ask(`/api/v1/live?after=${lastSample}`),
       ask(`/api/v1/events?after=${lastEvent}`),
-      ask("/api/v1/failures"),
       ask("/api/v1/backends?limit=1000"),
       askAll("/api/v1/ring"),
       askAll("/api/v1/drains"),
@@ -95,7 +94,6 @@ async function draw(status) {
     showRing(ring, status);
     showLive(live);
     showEvents(events);
-    showFailures(failures.items);
     showBackends(backends, drains);
   } catch (error) {
     // The next look opens the door.
@@ -192,7 +190,7 @@ function become(own, fresh) {
 }
 
 const number = (value) => Math.round(value).toLocaleString("en");
-const rate = (value) => (value > 0 && value < 10 ? value.toFixed(1) : number(value));
+const rate = (value) => (value > 0 && value < 10 ? value.toFixed(value < 1 ? 2 : 1) : number(value));
 const clock = (seconds) => new Date(seconds * 1000).toLocaleTimeString("en-GB");
 const two = (value) => String(Math.floor(value)).padStart(2, "0");
 
@@ -252,33 +250,16 @@ function tellEverybody(kind, answer, reasons) {
     element("code", { className: "quiet", textContent: look }))));
 }
 
-function showFailures(items) {
-  byId("failed").hidden = !items.length;
-  byId("failed-logins").replaceChildren(...items.slice(0, FAILURES_SHOWN).map(failureRow));
-}
-
-function failureRow(it) {
-  const times = it.count > 1 ? `${number(it.count)} times` : "";
-  const way = [it.protocol, it.client && `from ${it.client}`, it.proxy && `at ${it.proxy}`].filter(Boolean).join(" ");
-  return element("li", { title: it.detail },
-    element("time", { textContent: clock(it.last), title: when(it.last) }),
-    element("b", { textContent: it.user }),
-    element("span", { className: "grow", textContent: it.text }),
-    element("span", { className: "quiet", textContent: [times, way].filter(Boolean).join(", ") }));
-}
-
 // ---- figures and ring
 
 function showStatus(status) {
   say("version", `version ${status.version}, since ${when(status.started)}`);
   say("users", number(status.users));
-  say("connections", number(status.connections + (status.mail_connections ?? 0)));
+  // A witness serves no mail, but shows the tier that does.
+  const hasMail = status.mail_sessions !== null || tier?.proxies.some((proxy) => proxy.serves_mail);
+  document.body.className = hasMail ? "" : "without-mail";
+  if (isWithoutMail()) say("connections", number(status.connections));
   say("latency-of", latencyOf(status));
-  byId("mail").hidden = status.mail_sessions === null;
-  say("mail-sessions", number(status.mail_sessions));
-  const left = status.mail_accepts === false;
-  byId("mail").className = left ? "bad" : "";
-  say("mail-state", left ? "mail sessions left, none accepted" : "mail sessions");
   const up = status.backends - status.backends_down;
   say("up", `${number(up)} of ${number(status.backends)}`);
   byId("up").parentElement.className = status.backends_down ? "bad" : "";
@@ -288,6 +269,8 @@ function showStatus(status) {
   else if (!status.synced) pill("warn", "ring not synced");
   else pill("good", status.alone ? "serving alone" : "ring synced");
 }
+
+const isWithoutMail = () => document.body.className === "without-mail";
 
 // The two kinds of login are timed differently.
 function latencyOf(status) {
@@ -335,24 +318,13 @@ function showRing(items, status) {
     const kind = ours ? (status.synced ? "good" : "warn") : "far";
     shapes.push(drawn("path", { class: `link ${kind}`, d: `M${from.x} ${from.y}A85 85 0 0 1 ${to.x} ${to.y}` }));
   });
-  // Names of many directors have no room for a port that all have.
-  const ports = new Set(nodes.map((node) => node.name.split(":").pop()));
-  const isShort = nodes.length > 4 && ports.size === 1;
   nodes.forEach((node, index) => {
     const { x, y } = at(index);
     const group = drawn("g", { class: `${kindOf(node, status.synced)} ${index === own ? "self" : ""}` });
-    const out = 1.3;
-    group.append(drawn("circle", { cx: x, cy: y, r: index === own ? 13 : 10 }));
-    const below = nodes.length < 2 || y >= -20 ? 22 : -18;
-    group.append(drawn("text", { x: Math.abs(x) > 20 ? x * out : x, y: y + below },
-      isShort ? node.name.replace(/:\d+$/, "") : node.name));
+    group.append(drawn("title", {}, node.name), drawn("circle", { cx: x, cy: y, r: index === own ? 16 : 13 }));
     shapes.push(group);
   });
-  const middle = status.alone ? "alone" : status.synced ? "synced" : "not synced";
-  shapes.push(drawn("text", { class: "middle", x: 0, y: 0 }, middle));
-  if (status.sync_since) {
-    shapes.push(drawn("text", { class: "under", x: 0, y: 18 }, `since ${clock(status.sync_since)}`));
-  }
+  shapes.push(drawn("text", { x: 0, y: 9 }, status.alone ? "alone" : status.synced ? "synced" : "not synced"));
   settle(ring, ...shapes);
   const self = nodes[own];
   say("me", self && !self.name.endsWith(":0") ? self.name : location.host || "this director");
@@ -389,9 +361,11 @@ function showLive(live) {
   const last = samples[samples.length - 1];
   if (!last) return;
   lastSample = last.at;
-  say("logins", rate(last.logins));
-  say("failures", rate(last.failures));
-  byId("failures").parentElement.className = last.failures > 0 ? "bad" : "";
+  if (isWithoutMail()) {
+    say("logins", rate(last.logins));
+    say("failures", rate(last.failures));
+    byId("failures").parentElement.className = last.failures > 0 ? "bad" : "";
+  }
   say("live-span", `· last ${Math.round((samples.length * live.step) / 6) / 10} min`);
   say("rate-from", `${Math.round((SAMPLES_MAX * live.step) / 60)} min ago`);
   drawRate();
@@ -461,60 +435,3 @@ function tellLatency() {
 }
 
 matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => samples.length && drawHeat());
-
-// ---- one user
-
-byId("why-form").addEventListener("submit", async (event) => {
-  event.preventDefault();
-  const user = encodeURIComponent(byId("user").value);
-  try {
-    const [found, sessions] = await Promise.all([
-      ask(`/api/v1/users/${user}/why`),
-      ask(`/api/v1/sessions?user=${user}`),
-    ]);
-    byId("why").replaceChildren(...found.items.map(whyOf), ...sessionsOf(sessions));
-  } catch (error) {
-    if (error instanceof Outdated) return;
-    if (error.status === 401) return openDoor(error.message);
-    byId("why").replaceChildren(element("p", { className: "fault", textContent: error.message }));
-  }
-});
-
-function whyOf(why) {
-  const state = why.current_state ? ` (${why.current_state}, weight ${why.current_vhosts})` : "";
-  const pairs = [
-    ["now on", why.current ? why.current + state : "nowhere"],
-    ["hash ring says", why.hashed || "nowhere"],
-    ["last refresh", why.last_refresh ? when(why.last_refresh) : "–"],
-    ["expires", why.expires ? when(why.expires) : "–"],
-    ["hash", String(why.hash)],
-    ["tag", why.tag || "none"],
-    ...why.extra,
-  ];
-  if (why.attack) {
-    const { since, guesses, client, is_slowed: isSlowed } = why.attack;
-    const slowed = isSlowed ? "; logins from new addresses are slowed" : "";
-    pairs.unshift(["under attack", `since ${when(since)}: ${guesses} wrong passwords, the last from ${client}${slowed}`]);
-  }
-  const list = element("dl", {});
-  for (const [name, value] of pairs) {
-    list.append(element("dt", { textContent: name }), element("dd", { textContent: value }));
-  }
-  const failed = element("ul", { className: "rows" }, ...why.failures.map(failureRow));
-  return element("div", {}, element("p", { className: "reason", textContent: why.reason }), list, failed);
-}
-
-// Sessions at Homing's own mail proxy.
-function sessionsOf(list) {
-  if (!list.items.length) return [];
-  const names = ["from", "to", "since", "idle", "bytes in", "bytes out", "TLS"];
-  const head = element("tr", {}, ...names.map((textContent) => element("th", { textContent, scope: "col" })));
-  const rows = list.items.map((it) => {
-    const values = [`${it.client} ${it.protocol} ${it.command ?? ""}`.trim(), it.backend, when(it.since),
-      `${number(it.idle_seconds)} s`, number(it.bytes_to_backend), number(it.bytes_to_client), it.tls ? "yes" : "no"];
-    return element("tr", {}, ...values.map((textContent) => element("td", { textContent })));
-  });
-  const table = element("table", { id: "sessions" }, element("thead", {}, head), element("tbody", {}, ...rows));
-  const more = list.next ? [element("p", { className: "quiet", textContent: "There are more." })] : [];
-  return [element("div", { className: "wide" }, table), ...more];
-}

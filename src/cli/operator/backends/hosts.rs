@@ -14,6 +14,7 @@ use crate::operator::options::args::{
     AddArgs, FlushArgs, HostArgs, SortBy, StatusArgs, UpdateArgs,
 };
 use crate::operator::proxy::sandbox;
+use crate::operator::tier::status_notes;
 use crate::operator::{Done, connect};
 use homing_api::Response;
 use homing_api::documents::{Backend, state};
@@ -55,6 +56,7 @@ pub(crate) fn status(args: &StatusArgs, only: Option<BackendId>) -> Done {
     };
     if only.is_none() && !args.common.json {
         logins::tell(&mut client)?;
+        status_notes::tell(&mut client, &all)?;
     }
     // The ids of names are in no useful order.
     hosts.sort_by(|a, b| a.name.cmp(&b.name));

@@ -45,7 +45,7 @@ pub(crate) fn warn_of_hidden_faults(client: &mut Client) {
     }
 }
 
-fn ask(client: &mut Client) -> Result<Vec<LoginsRow>, Failure> {
+pub(crate) fn ask(client: &mut Client) -> Result<Vec<LoginsRow>, Failure> {
     match client.knows_logins()? {
         true => client.rows::<LoginsRow>(&Command::Logins),
         false => Ok(Vec::new()),

@@ -1,6 +1,6 @@
 //! The command `plan`: asks the director for its lists, and says what would move.
 
-use crate::operator::connection::backends::{backend_ids, ids_of, name_to_add};
+use crate::operator::connection::backends::{UNKNOWN, backend_ids, ids_of, name_to_add};
 use crate::operator::connection::client::now;
 use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{self, Table, lossy};
@@ -10,6 +10,7 @@ use crate::operator::{Done, connect};
 use homing_api::operator;
 use homing_api::plan::{Change, Flow, Plan, PlanError};
 use homing_core::ip_text::ip_text;
+use homing_core::words::counted;
 use homing_wire::admin::MAX_VHOSTS;
 use homing_wire::identity::BackendId;
 
@@ -60,6 +61,54 @@ fn show(common: &AdminOptions, host: &str, change: &Change) -> Done {
         let title = format!("{} {names}{}", document.change, vhosts.unwrap_or_default());
         output::print(&text(&title, &document.plan, room))?;
     }
+    Ok(Outcome::default())
+}
+
+/// Says which users would leave `host` after `change`, or all backends, if they were moved at once.
+pub(crate) fn show_moves(
+    common: &AdminOptions,
+    host: Option<&str>,
+    change: Option<Change>,
+) -> Done {
+    let mut client = connect(common)?;
+    let hosts = client.hosts()?;
+    let ids = host
+        .map(|host| backend_ids(host, || Ok(hosts.clone())))
+        .transpose()?;
+    if let Some(unknown) = ids
+        .iter()
+        .flatten()
+        .find(|id| hosts.iter().all(|host| host.ip != **id))
+    {
+        return Err(Failure::not_found(format!(
+            "{}: {UNKNOWN}",
+            ip_text(*unknown)
+        )));
+    }
+    let changed = ids
+        .as_deref()
+        .filter(|_| change.is_some())
+        .unwrap_or_default();
+    let lists = now(operator::plan::lists(&mut client))?;
+    let plan = lists
+        .plan(changed, &change.unwrap_or(Change::Up))
+        .map_err(Failure::temporary)?
+        .plan;
+    let mut moves = plan.flush;
+    moves.retain(|flow| {
+        ids.as_ref()
+            .is_none_or(|ids| flow.from.is_some_and(|from| ids.contains(&from)))
+    });
+    moves.extend(plan.failover);
+    let users: u64 = moves.iter().map(|flow| flow.users).sum();
+    match common.json {
+        true => output::json(&serde_json::json!({ "users": users, "moves": moves })),
+        false => output::print(&format!(
+            "Dry run: {} would move. Nothing was changed.\n{}",
+            counted(users, "user"),
+            flows(&moves, false, output::terminal())
+        )),
+    }?;
     Ok(Outcome::default())
 }
 

@@ -105,11 +105,11 @@ fn parse(text: &str, path: &Path) -> Result<Dump, Failure> {
     })
 }
 
-/// Whether a line begins with a key that every dump has, in TOML or in JSON.
+/// Whether a line begins with a key that every dump has, in TOML or in JSON. A configuration has `backends` too.
 fn has_keys(text: &str) -> bool {
     text.lines().any(|line| {
         let key = line.trim_start_matches(['{', '"', ' ', '\t']);
-        key.starts_with("format") || key.starts_with("backends")
+        key.starts_with("format") || key.starts_with("removed")
     })
 }
 

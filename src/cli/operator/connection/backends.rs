@@ -64,7 +64,7 @@ fn explicit_name(host: &str) -> Result<Option<DnsName>, Failure> {
     let invalid = |why: &str| Failure::usage(format!("invalid host '{host}': {why}"));
     if host.starts_with("srv:") {
         return Err(invalid(
-            "srv: is for director_mail_servers. Name one backend",
+            "srv: is for the setting backends. Name one backend",
         ));
     }
     // `addresses` says where a tag belongs.

@@ -284,7 +284,10 @@ impl Conversation for Client {
         let Some(seconds) = gentle else {
             return self.request(&command);
         };
-        self.must_be_homing("sees whether sessions are quiet", ": leave --gentle out")?;
+        self.must_be_homing(
+            "sees whether sessions are quiet",
+            ": leave --gentle out, or give --now",
+        )?;
         eprintln!(
             "waiting until the sessions are idle, until {} at most; the command goes on if this is interrupted",
             output::time(clock::wall().0 + u64::from(seconds))

@@ -28,13 +28,13 @@ const DEFAULT_SETTINGS: &str = "/etc/homing/homing.toml";
 /// What every admin command takes.
 #[derive(Args, Clone, Debug, Default)]
 pub(crate) struct AdminOptions {
-    /// The director's admin socket: a path with a /, or host:port, or [IPv6]:port. Without it, that of
+    /// The proxy's admin socket: a path with a /, or host:port, or [IPv6]:port. Without it, that of
     /// the configuration file; without that, /run/dovecot/director-admin, then /run/homing/admin.
     #[arg(short = 'a', long, value_name = "SOCKET")]
-    socket_path: Option<String>,
-    /// Configuration file of the director [default: /etc/homing/homing.toml, if there is one].
+    pub(crate) socket_path: Option<String>,
+    /// Configuration file of the proxy [default: /etc/homing/homing.toml, if there is one].
     #[arg(short, long, value_name = "FILE")]
-    config: Option<PathBuf>,
+    pub(crate) config: Option<PathBuf>,
     /// Report what was done, on standard error.
     #[arg(short, long)]
     pub(crate) verbose: bool,
@@ -239,7 +239,9 @@ fn load(file: &Path) -> Result<Config, Failure> {
         Ok(loaded) => return Ok(loaded.settings),
         Err(problems) => problems,
     };
-    if problems.iter().all(|problem| problem.key == RING)
+    if problems
+        .iter()
+        .all(|problem| RING.contains(&problem.key.as_str()))
         && let Some(settings) = without_ring(file)
     {
         return Ok(settings);
@@ -254,15 +256,18 @@ fn load(file: &Path) -> Result<Config, Failure> {
     })
 }
 
-/// The setting that only a director itself can judge.
-const RING: &str = "director_servers";
+/// The setting that only a director itself can judge, by both its names.
+const RING: [&str; 2] = [
+    settings::key::director_servers.preferred_name,
+    settings::key::director_servers.name,
+];
 
 /// The settings but for the list of directors. That must name the machine that it is read on, by a ring
 /// listener; but Dovecot's master may have that listener, and operators may be on another machine.
 fn without_ring(file: &Path) -> Option<Config> {
     let text = settings::read(file).ok()?;
     let mut table: toml::Table = text.parse().ok()?;
-    table.remove(RING)?;
+    RING.iter().find_map(|name| table.remove(*name))?;
     // These may take their address from the list.
     if let Some(toml::Value::Array(listeners)) = table.get_mut("listener") {
         let kind = |it: &toml::Value| ListenerKind::of(it.get("type")?.as_str()?);

@@ -17,59 +17,83 @@ use homing_wire::identity::BackendId;
 /// (docs/protocol/admin.md, commands). The director has its own limit, 1000.
 const MAX_SAID: i64 = 0xffff_fffe;
 
-/// Commands for operators.
+/// The commands from before they were grouped. The first page of help lists only `ban`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum OperatorCommand {
-    /// Show the backends; or, with USER, where a user is and would go.
-    Status(StatusArgs),
     /// Show which users are on which backend.
     #[command(disable_help_flag = true)]
+    #[command(hide = true)]
     Map(MapArgs),
     /// Add a backend, or change the weight of one.
+    #[command(hide = true)]
     Add(AddArgs),
     /// Change the weight of a backend. With 0 it gets no new users.
+    #[command(hide = true)]
     Update(UpdateArgs),
     /// Put a backend back into service.
+    #[command(hide = true)]
     Up(UpArgs),
     /// Take a backend out of service for new users. Its users stay until they are flushed or expire.
+    #[command(hide = true)]
     Down(HostArgs),
     /// Remove a backend. Its users are forgotten at once, their sessions at Dovecot's proxies go on.
+    #[command(hide = true)]
     Remove(HostArgs),
     /// Move one user to a backend.
+    #[command(hide = true)]
     Move(MoveArgs),
     /// End a user's sessions.
+    #[command(hide = true)]
     Kick(KickArgs),
     /// End a user's sessions, and let logins and deliveries fail temporarily until `resume`; or list the suspensions.
+    #[command(hide = true)]
     Suspend(SuspendArgs),
     /// Lift a user's suspension.
+    #[command(hide = true)]
     Resume(ResumeArgs),
     /// Move users to another tag. Each is suspended while a command copies the mail and changes the user map.
+    #[command(hide = true)]
+    #[command(
+        override_usage = "homing migrate [OPTIONS] --run <COMMAND> <USER> <TAG>\n       \
+    homing migrate [OPTIONS] --run <COMMAND> --from <FILE> [TAG]"
+    )]
     Migrate(MigrateArgs),
     /// Move the users of a backend to where the hash ring places them.
+    #[command(hide = true)]
     Flush(FlushArgs),
     /// Drain a backend: set its weight to 0, and move its users away gradually.
+    #[command(hide = true)]
     Drain(DrainArgs),
     /// Show the health checks of the backends; hold or release a backend; or overrule the fence command.
+    #[command(hide = true)]
     Health(HealthArgs),
     /// Show the sessions of mail clients at the proxy.
+    #[command(hide = true)]
     Sessions(SessionsArgs),
     #[command(flatten)]
     Request(RequestCommand),
     /// Show the user map in force at this director; read its file again, or confirm a large change.
+    #[command(hide = true)]
     UserMap(crate::operator::users::user_map::UserMapArgs),
     /// Print all backends in a form that `restore` reads.
+    #[command(hide = true)]
     Dump(AdminOptions),
     /// Restore the backends from the output of `dump`.
+    #[command(hide = true)]
     Restore(RestoreArgs),
     /// The directors of the ring.
     #[command(subcommand)]
+    #[command(hide = true)]
     Ring(RingCommand),
     /// Dry run: show which users a change of backends would move.
     #[command(subcommand)]
+    #[command(hide = true)]
     Plan(PlanCommand),
     /// Explain a user's backend, and show the user's failed logins.
+    #[command(hide = true)]
     Why(WhyArgs),
     /// Show how long logins and lookups took, and how long lookups waited for what.
+    #[command(hide = true)]
     Histogram(HistogramArgs),
 }
 
@@ -307,6 +331,24 @@ pub(crate) struct SessionsArgs {
 }
 
 impl SessionsArgs {
+    /// For the one proxy of `common`.
+    pub(crate) fn of(
+        common: &AdminOptions,
+        user: Option<String>,
+        backend: Option<BackendId>,
+        ring: bool,
+    ) -> SessionsArgs {
+        SessionsArgs {
+            sockets: Vec::from_iter(common.socket_path.clone()),
+            config: common.config.clone(),
+            json: common.json,
+            wide: common.wide,
+            user,
+            backend,
+            ring,
+        }
+    }
+
     /// For each proxy.
     pub(crate) fn commons(&self) -> Vec<AdminOptions> {
         let common =

@@ -21,17 +21,20 @@ use homing_wire::admin::{Command, MailSessionRow, Network};
 /// How often `leave --wait` lists the sessions.
 const LOOK_PAUSE: Duration = Duration::from_secs(1);
 /// How long after their time the last sessions may take to end. A backend gets 5 s to close.
-const CLOSING_TIME: Duration = Duration::from_secs(10);
+pub(super) const CLOSING_TIME: Duration = Duration::from_secs(10);
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum RequestCommand {
     /// Ban an address or a network at all proxies of the ring; or list the bans.
     Ban(BanArgs),
-    /// Take this proxy out of service: it accepts no mail clients until `homing join`. Lookups and the ring go on.
+    /// Take this proxy out of service: it accepts no mail clients until `homing join`. It stays in the ring.
+    #[command(hide = true)]
     Leave(LeaveArgs),
     /// Put this proxy back into service after `homing leave`.
+    #[command(hide = true)]
     Join(AdminOptions),
     /// Give a tag that has failed over back to its primaries. Their copy of the mail must be current.
+    #[command(hide = true)]
     Failback(FailbackArgs),
 }
 
@@ -79,8 +82,8 @@ pub(crate) fn run(command: &RequestCommand) -> Done {
     match command {
         RequestCommand::Ban(args) => ban(args),
         RequestCommand::Failback(args) => failback(args),
-        RequestCommand::Leave(args) => leave(args),
-        RequestCommand::Join(common) => change_listeners(common, Join {}),
+        RequestCommand::Leave(args) => leave(&args.common, args.gentle.map(u32::from), args.wait),
+        RequestCommand::Join(common) => join(common),
     }?;
     Ok(Outcome::default())
 }
@@ -106,13 +109,21 @@ fn connect_to_proxy(common: &AdminOptions, does: &str) -> Result<Client, Failure
     }
 }
 
-fn leave(args: &LeaveArgs) -> Result<(), Failure> {
-    let gentle = args.gentle.map(u32::from);
-    change_listeners(&args.common, Leave { gentle })?;
-    match gentle.filter(|_| args.wait) {
-        Some(seconds) => await_last_session(&args.common, Duration::from_secs(seconds.into())),
+/// `gentle`: the seconds after which the last sessions end. Without it they go on. `waits`: for their end.
+pub(crate) fn leave(
+    common: &AdminOptions,
+    gentle: Option<u32>,
+    waits: bool,
+) -> Result<(), Failure> {
+    change_listeners(common, Leave { gentle })?;
+    match gentle.filter(|_| waits) {
+        Some(seconds) => await_last_session(common, Duration::from_secs(seconds.into())),
         None => Ok(()),
     }
+}
+
+pub(crate) fn join(common: &AdminOptions) -> Result<(), Failure> {
+    change_listeners(common, Join {})
 }
 
 /// `gentle`: the time after which the proxy ends all sessions.

@@ -104,7 +104,7 @@ fn table(peers: &[Peer]) -> Table {
 }
 
 /// Adds a director, or removes it.
-fn change(args: &DirectorArgs, add: bool) -> Done {
+pub(crate) fn change(args: &DirectorArgs, add: bool) -> Done {
     let wrong = |what: &dyn Display| Failure::usage(format!("'{}': {what}", args.ip));
     let changed = if NamedMember::is_meant_by(&args.ip) {
         let mut member: NamedMember = args.ip.parse().map_err(|cause| wrong(&cause))?;

@@ -4,7 +4,7 @@ use crate::operator::connection::client::Client;
 use crate::operator::display::output::safe;
 use crate::operator::failure::{Failure, Outcome};
 use homing_api::requests::TypedRequest;
-use homing_api::ring_report::{NoAnswer, RingReport};
+use homing_api::ring_report::{NoAnswer, RingReport, Unanswered};
 
 /// Asks, and names the gaps on standard error. A director without an answer makes the outcome a temporary failure.
 pub(crate) fn ask(
@@ -19,16 +19,24 @@ pub(crate) fn ask(
             safe(director)
         );
     }
-    for missing in &report.unanswered {
-        let why = match missing.reason {
-            NoAnswer::Unsupported => "it is Dovecot's director or an older Homing; ask it directly",
-            NoAnswer::Timeout => {
-                "it is down, stopped, unreachable, or not a current Homing; see `homing ring status`"
-            }
-            NoAnswer::Invalid => "what came is incomplete or invalid; try again",
-        };
-        let text = format!("no answer from {}: {why}", safe(&missing.director));
-        outcome.report(&Failure::temporary(text));
-    }
+    name_unanswered(&report.unanswered, outcome);
     Ok(report)
+}
+
+/// Names the proxies without an answer on standard error. Each makes the outcome a temporary failure.
+pub(crate) fn name_unanswered(unanswered: &[Unanswered], outcome: &mut Outcome) {
+    for missing in unanswered {
+        outcome.report(&no_answer(&missing.director, missing.reason));
+    }
+}
+
+pub(crate) fn no_answer(proxy: &str, reason: NoAnswer) -> Failure {
+    let why = match reason {
+        NoAnswer::Unsupported => "it is Dovecot's director or an older Homing; ask it directly",
+        NoAnswer::Timeout => {
+            "it is down, stopped, unreachable, or not a current Homing; see `homing ring status`"
+        }
+        NoAnswer::Invalid => "what came is incomplete or invalid; try again",
+    };
+    Failure::temporary(format!("no answer from {}: {why}", safe(proxy)))
 }

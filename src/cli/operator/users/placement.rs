@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use super::user_names;
 use crate::operator::backends::hosts;
 use crate::operator::backends::hosts::judge;
-use crate::operator::connection::backends::backend_ids;
+use crate::operator::connection::backends::{UNKNOWN, backend_ids};
 use crate::operator::connection::client::{Client, now};
 use crate::operator::connection::source::{HashArgs, Source};
 use crate::operator::display::output::{self, Table, lossy};
@@ -305,6 +305,45 @@ pub(crate) fn move_user(args: &MoveArgs) -> Done {
         sessions::name_counted(&mut client, &moved.ended);
     }
     sessions::failure(moved.ended.astray.as_ref()).map_or(Ok(Outcome::default()), Err)
+}
+
+/// Says what [`move_user`] would do.
+pub(crate) fn plan_move(args: &MoveArgs) -> Done {
+    let source = Source::new(&args.common);
+    let template = source.template(&args.hash)?;
+    let mut client = source.connect()?;
+    let user = User::Hash(source.hash(&mut client, (&args.hash, &template), &args.user)?);
+    let hosts = client.hosts()?;
+    let ids = backend_ids(&args.host, || Ok(hosts.clone()))?;
+    let Some(host) = hosts.iter().find(|host| ids.first() == Some(&host.ip)) else {
+        return Err(Failure::not_found(format!("{}: {UNKNOWN}", args.host)));
+    };
+    let place = now(users::places(
+        &mut client,
+        &user,
+        vec![host.tag.clone()],
+        false,
+    ))?
+    .pop();
+    let from = place
+        .and_then(|(_, row, _)| row.current)
+        .map(|(backend, _)| ip_text(backend));
+    let home = now(users::home(&mut client, &args.user))?;
+    if let Some(refusal) = home.and_then(|home| home.refuses_move(&host.tag, from.is_some())) {
+        return Err(Failure::temporary(output::safe(&refusal)));
+    }
+    let (name, to) = (&args.user, ip_text(host.ip));
+    match from {
+        from if args.common.json => {
+            output::json(&serde_json::json!({ "user": name, "from": from, "to": to }))
+        }
+        Some(from) if from == to => output::print(&format!("{name} is on {to} already\n")),
+        Some(from) => output::print(&format!("{name} would move from {from} to {to}\n")),
+        None => output::print(&format!(
+            "{name} is on no backend, and would be placed on {to}\n"
+        )),
+    }?;
+    Ok(Outcome::default())
 }
 
 /// Says which sessions of a user a move leaves alone, and why.

@@ -4,8 +4,8 @@ use std::net::IpAddr;
 
 use serde::Serialize;
 
-use crate::operator::connection::client::now;
-use crate::operator::connection::source::Source;
+use crate::operator::connection::client::{Client, now};
+use crate::operator::connection::source::{AdminOptions, HashArgs, Source};
 use crate::operator::display::output::{self, Table};
 use crate::operator::failure::{Failure, Outcome};
 use crate::operator::options::args::WhyArgs;
@@ -110,7 +110,10 @@ fn failure_table<'a>(all: impl Iterator<Item = (&'a FailureRow, &'a str)>) -> Ta
 /// The same at all directors.
 fn failures_of_ring(args: &WhyArgs) -> Done {
     let mut outcome = Outcome::default();
-    let request = RingWhy { user: None };
+    let request = RingWhy {
+        user: None,
+        local: false,
+    };
     let report = ring_report::ask(&mut connect(&args.common)?, request, &mut outcome)?;
     let rows = report.failures.iter().map(|it| (&it.row, &*it.director));
     match args.common.json {
@@ -155,25 +158,30 @@ fn print_with_ring(args: &WhyArgs, places: &[Why], report: &RingReport) -> Resul
     Ok(())
 }
 
-fn of_user(args: &WhyArgs, name: &str) -> Done {
-    let source = Source::new(&args.common);
-    let template = source.template(&args.hash)?;
+/// Where a user is and why, under `tag` or under all tags; and the connection that has told it.
+pub(super) fn explain(
+    common: &AdminOptions,
+    hash: &HashArgs,
+    name: &str,
+    tag: Option<&str>,
+) -> Result<(Client, Vec<Why>), Failure> {
+    let source = Source::new(common);
+    let template = source.template(hash)?;
     // Only the settings of this director say how long its users stay.
     let stay = source
         .settings()?
         .map(|it| u64::from(it.director_user_expire));
     let mut client = source.connect()?;
-    let hash = source.hash(&mut client, (&args.hash, &template), name)?;
-    let found = now(why::why(
-        &mut client,
-        (name, hash),
-        args.tag.as_deref(),
-        stay,
-    ))?;
-    let found = found.map_err(Failure::temporary)?;
+    let hash = source.hash(&mut client, (hash, &template), name)?;
+    let found = now(why::why(&mut client, (name, hash), tag, stay))?;
+    Ok((client, found.map_err(Failure::temporary)?))
+}
+
+fn of_user(args: &WhyArgs, name: &str) -> Done {
+    let (mut client, found) = explain(&args.common, &args.hash, name, args.tag.as_deref())?;
     if args.ring {
         let (mut outcome, user) = (Outcome::default(), Some(name.to_owned()));
-        let report = ring_report::ask(&mut client, RingWhy { user }, &mut outcome)?;
+        let report = ring_report::ask(&mut client, RingWhy { user, local: false }, &mut outcome)?;
         return print_with_ring(args, &found, &report).map(|()| outcome);
     }
     match args.common.json {
@@ -199,7 +207,7 @@ fn of_user(args: &WhyArgs, name: &str) -> Done {
 }
 
 /// A failed login for people.
-fn line(it: &FailureRow) -> String {
+pub(super) fn line(it: &FailureRow) -> String {
     let times = match it.count {
         1 => String::new(),
         count => format!(" {count} times since {}", output::time(it.first)),
@@ -240,7 +248,7 @@ fn home_lines(why: &Why) -> Vec<(&'static str, String)> {
 }
 
 /// Lines of name and value. `room`: columns of the terminal; `None` when it is none.
-fn text(why: &Why, room: Option<usize>) -> String {
+pub(super) fn text(why: &Why, room: Option<usize>) -> String {
     let state = why.current_state.unwrap_or("no longer in the list");
     let vhosts = why.current_vhosts.map(|it| match room {
         Some(_) => format!(", weight {it}"),

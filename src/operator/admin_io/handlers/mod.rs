@@ -6,9 +6,10 @@
 //! | `directors` | the name of a director that is added |
 //! | `failback` | a tag returns to its primaries |
 //! | `fence_command` | an operator overrules the fence command |
-//! | `process` | this process leaves or joins its tier; its sandbox |
+//! | `process` | this process leaves or joins its tier; reloads and upgrades; its sandbox |
 //! | `queries` | those that all directors answer |
 //! | `suspensions` | suspended users |
+//! | `traces` | the dialogues of one user |
 //! | `user_map` | the user map in force, and a user's tag |
 
 mod brute_force;
@@ -18,6 +19,7 @@ mod fence_command;
 mod process;
 mod queries;
 mod suspensions;
+mod traces;
 mod user_map;
 
 use super::setup::Setup;

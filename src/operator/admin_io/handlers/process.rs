@@ -1,8 +1,12 @@
-//! Requests about this process: whether its mail listeners are open, its sandbox, and the names that it knows.
+//! Requests about this process: whether its mail listeners are open, reloads and upgrades, its sandbox, and the names that it knows.
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 
 use super::Handlers;
 use homing_api::names::{ListNames, Names};
 use homing_api::outcome::Outcome;
+use homing_api::process::{ProcessStatus, Reload, ShowProcess, Upgrade};
 use homing_api::requests::{ApiError, Completed, Handle, Handled, Join, Leave};
 use homing_api::sandbox::{Sandbox, SandboxLayer, ShowSandbox};
 use homing_core::ring::Input;
@@ -41,7 +45,37 @@ impl Handle<ShowSandbox> for Handlers<'_> {
     }
 }
 
+impl Handle<ShowProcess> for Handlers<'_> {
+    fn handle(&self, _: ShowProcess) -> Handled<ProcessStatus> {
+        Ok(Outcome::Reply(self.setup.daemon.process.status()))
+    }
+}
+
+impl Handle<Reload> for Handlers<'_> {
+    fn handle(&self, _: Reload) -> Handled<ProcessStatus> {
+        self.signal(Signal::SIGHUP)
+    }
+}
+
+impl Handle<Upgrade> for Handlers<'_> {
+    fn handle(&self, _: Upgrade) -> Handled<ProcessStatus> {
+        self.signal(Signal::SIGUSR2)
+    }
+}
+
 impl Handlers<'_> {
+    /// Takes the way that systemd and scripts take, so control has one. The reply is the status from before the signal.
+    fn signal(&self, signal: Signal) -> Handled<ProcessStatus> {
+        let before = self.setup.daemon.process.status();
+        match sandbox::run_unconfined(move || kill(Pid::this(), signal)) {
+            Ok(Ok(())) => Ok(Outcome::Reply(before)),
+            _ => Err(ApiError::TryAgain(format!(
+                "{signal} could not be sent: send it to process {}",
+                before.pid
+            ))),
+        }
+    }
+
     fn change_listeners(&self, presence: Presence) -> Handled<Completed> {
         let daemon = &self.setup.daemon;
         let reply = daemon.mail.presence.change(presence);

@@ -5,6 +5,9 @@ use homing_api::homes::{HomesReport, RingHomes};
 use homing_api::outcome::{Outcome, RingQuery};
 use homing_api::requests::{Handle, Handled, RingSessions, RingWhy};
 use homing_api::ring_report::RingReport;
+use homing_api::tier::{
+    ListTierEvents, ListTierSettings, ShowTier, TierEvents, TierReport, TierSettings,
+};
 
 impl Handle<RingSessions> for Handlers<'_> {
     fn handle(&self, request: RingSessions) -> Handled<RingReport> {
@@ -25,5 +28,23 @@ impl Handle<RingHomes> for Handlers<'_> {
             *user = self.setup.mailbox(user);
         }
         Ok(Outcome::Query(RingQuery::Homes(request)))
+    }
+}
+
+impl Handle<ShowTier> for Handlers<'_> {
+    fn handle(&self, request: ShowTier) -> Handled<TierReport> {
+        Ok(Outcome::Query(RingQuery::Tier(request)))
+    }
+}
+
+impl Handle<ListTierEvents> for Handlers<'_> {
+    fn handle(&self, request: ListTierEvents) -> Handled<TierEvents> {
+        Ok(Outcome::Query(RingQuery::Events(request)))
+    }
+}
+
+impl Handle<ListTierSettings> for Handlers<'_> {
+    fn handle(&self, request: ListTierSettings) -> Handled<TierSettings> {
+        Ok(Outcome::Query(RingQuery::Settings(request)))
     }
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use rustls::sign::CertifiedKey;
 
+use super::certificates::CertificateFile;
 use crate::tls::certificate_files::{CertificateFileError, Content};
 use homing_core::Wall;
 use homing_core::availability::{CertificateDefect, CertificateWarning};
@@ -223,6 +224,17 @@ impl CertificateSet {
         let last_of = |name: &String| self.named(name).map(|one| one.expires).max();
         let of_all = self.all.iter().map(|one| one.expires).max();
         self.by_name.keys().filter_map(last_of).chain(of_all).min()
+    }
+
+    /// Each certificate, the one that expires first at the front.
+    pub fn files(&self) -> Vec<CertificateFile> {
+        let mut files = Vec::from_iter(self.all.iter().map(|one| CertificateFile {
+            file: one.file.clone(),
+            names: one.names.clone(),
+            expires: one.expires,
+        }));
+        files.sort_by_key(|file| file.expires);
+        files
     }
 
     /// How many starts and ends of validity have passed. [`CertificateSet::warnings`] changes only with this.

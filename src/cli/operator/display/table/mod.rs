@@ -77,6 +77,7 @@ pub(crate) struct Table {
     /// Columns that go where there is no room, the least important first.
     leaving: &'static [&'static str],
     is_wide: bool,
+    has_notes: bool,
 }
 
 impl Table {
@@ -88,6 +89,7 @@ impl Table {
             rows: Vec::new(),
             leaving: &[],
             is_wide: false,
+            has_notes: true,
         }
     }
 
@@ -100,6 +102,14 @@ impl Table {
     /// Shows all columns whole, whatever the terminal.
     pub(crate) fn wide(self, is_wide: bool) -> Table {
         Table { is_wide, ..self }
+    }
+
+    /// Leaves out the lines below the table, for a view that must fit the screen.
+    pub(crate) fn without_notes(self) -> Table {
+        Table {
+            has_notes: false,
+            ..self
+        }
     }
 
     /// One more row, with a cell for every column. An empty cell shows as `-`, so that it is seen.
@@ -143,7 +153,10 @@ impl Table {
         if (0..self.columns.len()).any(|at| !is_there(at) && !self.is_empty(at)) {
             notes.push("--wide shows more columns".to_owned());
         }
-        for note in notes.iter().filter(|note| note.len() <= room) {
+        for note in notes
+            .iter()
+            .filter(|note| self.has_notes && note.len() <= room)
+        {
             text.push_str(note);
             text.push('\n');
         }

@@ -3,6 +3,7 @@
 //! | module | what it is about |
 //! |---|---|
 //! | `user_list` | the users of `--from` |
+//! | `dry_run` | what a migration would do |
 //! | `run` | which users are migrated when |
 //! | `job` | the steps for one user |
 //! | `note` | what a suspension says about its migration |
@@ -11,6 +12,7 @@
 //! | `progress` | what is printed |
 
 mod copy_command;
+mod dry_run;
 mod job;
 mod link;
 mod note;
@@ -40,10 +42,6 @@ use user_list::Wanted;
 const MAX_PARALLEL: i64 = 256;
 
 #[derive(Args, Debug)]
-#[command(
-    override_usage = "homing migrate [OPTIONS] --run <COMMAND> <USER> <TAG>\n       \
-    homing migrate [OPTIONS] --run <COMMAND> --from <FILE> [TAG]"
-)]
 pub(crate) struct MigrateArgs {
     #[command(flatten)]
     common: AdminOptions,
@@ -64,6 +62,9 @@ pub(crate) struct MigrateArgs {
     /// How long each step waits for the proxies, such as "5 min" or 300. COMMAND has no limit.
     #[arg(long, value_name = "TIME", default_value = "60", value_parser = values::seconds)]
     timeout: NonZeroU32,
+    /// Only show which users would go from which tag to which.
+    #[arg(long)]
+    dry_run: bool,
     /// Login name. With --from it is left out.
     #[arg(required_unless_present = "from")]
     user: Option<String>,
@@ -80,6 +81,9 @@ pub(crate) fn run(args: &MigrateArgs) -> Done {
     check_ring(&mut client)?;
     let hosts = client.hosts()?;
     let users = wanted(args, &hosts.iter().map(|it| &it.tag[..]).collect())?;
+    if args.dry_run {
+        return dry_run::show(&mut client, &users, &args.common);
+    }
     let shared = job::Shared {
         link: link::ReconnectingClient::new(&args.common, client),
         command: &args.run,

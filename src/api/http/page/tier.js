@@ -1,0 +1,193 @@
+
+// ---- what all proxies say
+
+// Rows of each list.
+const ROWS_SHOWN = 10;
+// A certificate that expires within so many days is marked. The log warns from then on too.
+const EXPIRES_SOON_DAYS = 21;
+// Each column of traffic: its title, its class, and its text for sessions and rates. Narrow screens drop the minor ones.
+const TRAFFIC = [
+  ["Sessions", "sessions", (sessions) => number(sessions)],
+  ["Logins/s", "", (_, rates) => rate(rates.logins)],
+  ["Failed/s", "minor", (_, rates) => rate(rates.failures)],
+  ["Mails/s", "minor", (_, rates) => rate(rates.deliveries)],
+  ["In/s", "minor", (_, rates) => bytes(rates.bytes_to_backend)],
+  ["Out/s", "", (_, rates) => bytes(rates.bytes_to_client)],
+];
+const NO_TRAFFIC = {
+  sessions: 0,
+  per_second: { logins: 0, failures: 0, deliveries: 0, bytes_to_backend: 0, bytes_to_client: 0 },
+};
+
+// The last report of the tier.
+let tier = null;
+let isAskingTier = false;
+
+function bytes(value) {
+  const [size, unit] = [[1e9, "GB"], [1e6, "MB"], [1e3, "kB"]].find(([size]) => value >= size) ?? [1, "B"];
+  return `${(value / size).toFixed(size > 1 && value < 10 * size ? 1 : 0)} ${unit}`;
+}
+
+const trafficCells = (traffic) => TRAFFIC.map(([, kind, text]) => element("td", {
+  className: `number traffic mail ${kind}`,
+  textContent: traffic ? text(traffic.sessions, traffic.per_second) : "–",
+}));
+
+for (const head of document.querySelectorAll("[data-traffic-before]")) {
+  const next = head.children[head.dataset.trafficBefore] ?? null;
+  for (const [textContent, kind] of TRAFFIC) {
+    head.insertBefore(element("th", { scope: "col", className: `number traffic mail ${kind}`, textContent }), next);
+  }
+}
+
+// A proxy that does not answer delays this by up to 3 s, so nothing else waits for it.
+async function drawTier() {
+  if (isAskingTier) return;
+  isAskingTier = true;
+  try {
+    const [report, attacks, bans, suspensions] = await Promise.all([
+      ask("/api/v1/tier"),
+      ...["attacks", "bans", "suspensions"].map((list) => ask(`/api/v1/${list}?limit=${ROWS_SHOWN}`)),
+    ]);
+    tier = report;
+    showTier();
+    showList("attacks", attacks, attackRow);
+    showList("bans", bans, banRow);
+    showList("suspensions", suspensions, suspensionRow);
+  } catch (error) {
+    // The next look opens the door, or says that this proxy is silent.
+    if (error.status && error.status !== 401) settle(byId("tier-notes"), note(`No figures of the tier: ${error.message}`));
+  }
+  isAskingTier = false;
+}
+
+const note = (textContent) => element("li", {}, element("span", { className: "grow", textContent }));
+
+function showTier() {
+  showTierFigures();
+  showTierNotes();
+  settle(byId("proxies"), ...tier.unanswered.map(silentProxyRow), ...tier.proxies.map(proxyRow));
+  showConsumers();
+  byId("failed").hidden = !tier.failures.length;
+  settle(byId("failed-logins"), ...tier.failures.slice(0, 2 * ROWS_SHOWN).map(failureRow));
+  byId("delivered-card").hidden = !tier.deliveries.length;
+  settle(byId("deliveries"), ...tier.deliveries.slice(0, ROWS_SHOWN).map(deliveryRow));
+  showCertificates();
+}
+
+function showTierFigures() {
+  if (isWithoutMail()) return;
+  const rates = tier.traffic.per_second;
+  say("mail-sessions", number(tier.traffic.sessions));
+  say("connections", number(tier.proxies.reduce((sum, proxy) => sum + proxy.connections, 0)));
+  say("logins", rate(rates.logins));
+  say("failures", rate(rates.failures));
+  say("delivered", rate(rates.deliveries));
+  say("bandwidth", bytes(rates.bytes_to_backend + rates.bytes_to_client));
+}
+
+// What the answer of this proxy above does not say.
+function showTierNotes() {
+  const own = tier.proxies.find((proxy) => proxy.proxy === tier.asked);
+  const others = tier.proxies.filter((proxy) => proxy.summary !== "Yes" && proxy.summary !== own?.summary);
+  const warnings = tier.warnings.filter((text) => !byId("reasons").textContent.includes(text.split(",")[0]));
+  settle(byId("tier-notes"), ...[
+    ...warnings,
+    ...others.map((proxy) => `At proxy ${proxy.proxy}: ${proxy.summary}`),
+    ...tier.truncated.map((proxy) => `The answer of proxy ${proxy} has no room for all backends.`),
+  ].map(note));
+}
+
+const smallPrint = (textContent) => element("span", { className: "quiet progress", textContent });
+
+function proxyRow(proxy) {
+  const kind = { serving: "good", fenced: "bad" }[proxy.state] ?? "warn";
+  const canStop = !proxy.stop_obstacles.length;
+  const about = [proxy.proxy === tier.asked && "this proxy", `version ${proxy.version}`].filter(Boolean).join(", ");
+  const row = element("tr", {},
+    element("td", {}, proxy.proxy, smallPrint(about)),
+    element("td", {}, element("span", { className: `pill ${kind}`, textContent: proxy.state })),
+    ...trafficCells(proxy.traffic),
+    element("td", {}, canStop ? "yes" : "no", smallPrint(proxy.stop_obstacles.join("; "))));
+  row.dataset.key = proxy.proxy;
+  return row;
+}
+
+function silentProxyRow(proxy) {
+  const since = proxy.unreachable_since;
+  const state = since ? "unreachable" : proxy.reason === "unsupported" ? "older release" : "no answer";
+  const row = element("tr", {},
+    element("td", {}, proxy.proxy),
+    element("td", {}, element("span", { className: `pill ${since ? "bad" : "warn"}`, textContent: state }),
+      smallPrint(since ? `since ${when(since)}` : "")),
+    ...trafficCells(null),
+    element("td", { textContent: "–" }));
+  row.dataset.key = proxy.proxy;
+  return row;
+}
+
+function showConsumers() {
+  const weight = {
+    bytes: (it) => it.per_second.bytes_to_backend + it.per_second.bytes_to_client,
+    sessions: (it) => it.sessions,
+    logins: (it) => it.per_second.logins + it.per_second.failures,
+  }[byId("top-measure").value];
+  const show = (id, consumers, nameOf) => {
+    const heaviest = [...consumers].sort((a, b) => weight(b) - weight(a)).slice(0, ROWS_SHOWN);
+    settle(byId(id), ...heaviest.map((it) => element("tr", {}, element("td", {}, nameOf(it.name)), ...trafficCells(it))));
+  };
+  show("top-users", tier.users, (textContent) => element("button", { type: "button", textContent }));
+  show("top-clients", tier.clients, (address) => address);
+}
+
+byId("top-measure").addEventListener("change", () => tier && showConsumers());
+
+// A line of a list: when, who, what, and details.
+function listRow(at, who, what, details) {
+  return element("li", {},
+    element("time", { textContent: clock(at), title: when(at) }),
+    element("b", { textContent: who }),
+    element("span", { className: "grow", textContent: what }),
+    element("span", { className: "quiet", textContent: details.filter(Boolean).join(", ") }));
+}
+
+function failureRow(it) {
+  const way = [it.protocol, it.client && `from ${it.client}`, `at ${it.director}`, it.backend && `to ${it.backend}`];
+  const row = listRow(it.last, it.user, it.text, [it.count > 1 && `${number(it.count)} times`, way.filter(Boolean).join(" ")]);
+  row.title = it.detail;
+  return row;
+}
+
+const deliveryRow = (it) =>
+  listRow(it.at, it.user, `${it.result}: ${it.detail}`, [`from ${it.client} at ${it.director} to ${it.backend ?? "no backend"}`]);
+const attackRow = (it) => listRow(it.last, it.user, `${number(it.guesses)} wrong passwords`, [`the last from ${it.client}`]);
+const banRow = (it) => listRow(it.since, it.network, it.why, [`${number(Math.ceil(it.seconds_left / 60))} min left`]);
+const suspensionRow = (it) => listRow(it.since, it.user, it.why, []);
+
+function showList(id, list, rowOf) {
+  const remark = list.next ? "There are more." : list.items.length ? "" : "None.";
+  settle(byId(id), ...list.items.map(rowOf), ...(remark ? [element("li", { className: "quiet", textContent: remark })] : []));
+}
+
+// A certificate that several proxies have stands once.
+function showCertificates() {
+  const all = new Map();
+  for (const { proxy, certificates } of tier.proxies) {
+    for (const certificate of certificates) {
+      const key = JSON.stringify(certificate);
+      all.set(key, { ...certificate, proxies: [...(all.get(key)?.proxies ?? []), proxy] });
+    }
+  }
+  byId("certificates-card").hidden = !all.size;
+  const soonest = [...all.values()].sort((a, b) => a.expires - b.expires).slice(0, ROWS_SHOWN);
+  settle(byId("certificates"), ...soonest.map((it) => {
+    const days = Math.floor((it.expires - Date.now() / 1000) / 86400);
+    const kind = days < 0 ? "bad" : days < EXPIRES_SOON_DAYS ? "warn" : "good";
+    const where = it.proxies.length === tier.proxies.length ? "all proxies" : it.proxies.join(", ");
+    return element("li", {},
+      element("span", { className: `pill ${kind}`, textContent: days < 0 ? "expired" : `${number(days)} days` }),
+      element("b", { textContent: it.names.join(", ") || it.purpose }),
+      element("span", { className: "grow", textContent: `expires ${when(it.expires)}` }),
+      element("span", { className: "quiet", textContent: `${it.file} at ${where}` }));
+  }));
+}

@@ -1,0 +1,110 @@
+//! Whether a user can log in, and all that the tier knows of the user: `homing user show`.
+
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::documents::Why;
+use crate::ring_report::{RingFailure, RingReport};
+use homing_core::Wall;
+use homing_core::ip_text::ip_text;
+use homing_core::words::{counted, rough_duration};
+use homing_mail::routed::RoutedProtocol;
+
+/// A user in the tier.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct UserSummary {
+    /// In a sentence or two: whether the user is logged in, and if not, what is known of the cause.
+    pub answer: String,
+    /// Where the user is and why, under each tag.
+    pub places: Vec<Why>,
+    /// The user's sessions, failures and deliveries at all proxies.
+    #[serde(flatten)]
+    pub report: RingReport,
+}
+
+impl UserSummary {
+    /// `user`: the name as the operator has typed it.
+    pub fn new(user: &str, places: Vec<Why>, report: RingReport, now: Wall) -> UserSummary {
+        let mut sentences = vec![state(user, &places, &report)];
+        sentences.extend(last_failed_login(&report).map(|failure| failure_sentence(failure, now)));
+        if places
+            .iter()
+            .any(|place| place.attack.as_ref().is_some_and(|attack| attack.is_slowed))
+        {
+            sentences.push("The account is under a brute force attack, so logins from new addresses are slowed.".to_owned());
+        }
+        UserSummary {
+            answer: sentences.join(" "),
+            places,
+            report,
+        }
+    }
+}
+
+fn is_login(protocol: &str) -> bool {
+    RoutedProtocol::of(protocol).is_none()
+}
+
+fn state(user: &str, places: &[Why], report: &RingReport) -> String {
+    let home = places.iter().find_map(|place| place.home.as_ref());
+    if let Some(why) = home.and_then(|home| home.suspension.as_ref()) {
+        return format!("{user} cannot log in: the user is suspended: {why}.");
+    }
+    if let Some(problem) = home
+        .filter(|home| !home.auth_may_override)
+        .and_then(|home| home.problem())
+    {
+        return format!("{user} cannot log in: {problem}.");
+    }
+    let logins = report
+        .sessions
+        .iter()
+        .map(|session| &session.row)
+        .filter(|row| is_login(&row.protocol));
+    let mut backends = Vec::from_iter(logins.map(|row| ip_text(row.backend)));
+    let sessions = counted(backends.len(), "session");
+    backends.sort();
+    backends.dedup();
+    let next = Vec::from_iter(
+        places
+            .iter()
+            .filter_map(|place| place.current.as_deref().or(place.hashed.as_deref())),
+    );
+    match (backends.as_slice(), next.as_slice()) {
+        ([], []) => format!("{user} cannot log in: no backend is in service for the user."),
+        ([], [backend]) => {
+            format!("{user} has no session. The next login goes to backend {backend}.")
+        }
+        ([], _) => format!(
+            "{user} has no session. The backend of the next login depends on the user's tag."
+        ),
+        _ => format!(
+            "{user} is logged in: {sessions} on backend {}.",
+            backends.join(" and ")
+        ),
+    }
+}
+
+/// The newest one, unless a session has begun after it.
+fn last_failed_login(report: &RingReport) -> Option<&RingFailure> {
+    let failures = report
+        .failures
+        .iter()
+        .filter(|failure| is_login(&failure.row.protocol));
+    let last = failures.max_by_key(|failure| failure.row.last)?;
+    let mut logins = report
+        .sessions
+        .iter()
+        .filter(|session| is_login(&session.row.protocol));
+    logins
+        .all(|session| session.row.since <= last.row.last)
+        .then_some(last)
+}
+
+fn failure_sentence(failure: &RingFailure, now: Wall) -> String {
+    let ago = rough_duration(now.0.saturating_sub(failure.row.last));
+    format!(
+        "A login failed {ago} ago at proxy {}: {}.",
+        failure.director, failure.row.text
+    )
+}

@@ -1,0 +1,106 @@
+//! One proxy's answer to [`ShowTier`](super::ShowTier). It goes over the ring as JSON.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::ring_report::{MAX_ROW_BYTES, fitting};
+use homing_wire::admin::FailureRow;
+use homing_wire::identity::BackendId;
+use homing_wire::traffic::{DeliveryRow, NameSpellings, ProxyTraffic};
+
+/// How a proxy is.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct ProxyState {
+    /// The version of its program.
+    pub version: String,
+    /// When its process began, seconds since 1970.
+    pub started: u64,
+    /// `serving`, `draining`, `drained`, `starting` or `fenced`.
+    pub state: String,
+    /// Whether it has listeners for mail clients. A witness has none.
+    pub serves_mail: bool,
+    /// Client connections, with or without a login.
+    pub connections: u64,
+    /// How many of them it may have.
+    pub connection_limit: u64,
+    /// Its own answer to whether everybody can log in, with the worst reason.
+    pub summary: String,
+    /// Whether it accepts and makes only ring connections with TLS.
+    pub has_encrypted_ring: bool,
+    /// Those for mail clients, and that of the ring.
+    pub certificates: Vec<CertificateRow>,
+}
+
+impl ProxyState {
+    /// The `state` of a proxy that accepts clients.
+    pub const SERVING: &'static str = "serving";
+}
+
+/// A certificate of a proxy.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct CertificateRow {
+    /// `mail` or `ring`.
+    pub purpose: String,
+    /// Its file.
+    pub file: String,
+    /// Its first few host names.
+    pub names: Vec<String>,
+    /// Seconds since 1970.
+    pub expires: u64,
+}
+
+/// How long logins at a backend take, from the password to its OK.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoginTime {
+    /// Where.
+    pub backend: BackendId,
+    /// The 99th percentile of the last logins, in microseconds.
+    pub p99_us: u64,
+}
+
+/// All that a proxy adds to the report of the tier. A field that another release lacks is empty.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ProxyReport {
+    /// How it is.
+    pub state: ProxyState,
+    /// What passes through it.
+    pub traffic: ProxyTraffic,
+    /// By backend.
+    pub login_times: Vec<LoginTime>,
+    /// Its last failed logins and deliveries.
+    pub failures: Vec<FailureRow>,
+    /// Its last deliveries.
+    pub deliveries: Vec<DeliveryRow>,
+    /// The spellings of user names that it has seen.
+    pub spellings: NameSpellings,
+    /// The proxies that it does not hear, each with the time since when.
+    pub unreachable: Vec<(String, u64)>,
+    /// Who has begun the drain of a backend.
+    pub drain_operators: Vec<(BackendId, String)>,
+    /// Rows are missing, since an answer has no room for them.
+    pub is_truncated: bool,
+}
+
+impl ProxyReport {
+    /// Cuts the lists that grow with the number of backends and certificates, so that the ring carries the report.
+    pub fn fit(mut self) -> ProxyReport {
+        let backends = std::mem::take(&mut self.traffic.backends);
+        let login_times = std::mem::take(&mut self.login_times);
+        let drain_operators = std::mem::take(&mut self.drain_operators);
+        let certificates = std::mem::take(&mut self.state.certificates);
+        let fixed = serde_json::to_vec(&self).map_or(0, |json| json.len());
+        let mut room = MAX_ROW_BYTES.saturating_sub(fixed);
+        self.traffic.backends = self.fitting(backends, &mut room);
+        self.login_times = self.fitting(login_times, &mut room);
+        self.drain_operators = self.fitting(drain_operators, &mut room);
+        self.state.certificates = self.fitting(certificates, &mut room);
+        self
+    }
+
+    fn fitting<T: Serialize>(&mut self, rows: Vec<T>, room: &mut usize) -> Vec<T> {
+        let (kept, is_whole) = fitting(rows.into_iter(), room);
+        self.is_truncated |= !is_whole;
+        kept
+    }
+}

@@ -1,0 +1,315 @@
+//! The proxies, backends and heaviest users of the tier, joined from the reports of all proxies.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::proxy_report::{ProxyReport, ProxyState};
+use super::stop::stop_obstacles;
+use crate::ring_report::{NoAnswer, RingDelivery, RingFailure, Unanswered};
+use homing_core::availability::spelling_warning;
+use homing_core::ip_text::ip_text;
+use homing_wire::identity::BackendId;
+use homing_wire::traffic::{BackendTraffic, ConsumerTraffic, NameSpellings, TrafficCounts};
+
+/// Asks all proxies how they are, and what passes through them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ShowTier {
+    /// Ask only this proxy.
+    #[serde(default)]
+    pub local: bool,
+}
+
+/// Averages of the last 20 to 30 seconds, per second.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct TrafficRates {
+    /// Successful logins.
+    pub logins: f64,
+    /// Logins, deliveries and doveadm commands that were rejected or have failed.
+    pub failures: f64,
+    /// Recipients whose mail a backend has accepted.
+    pub deliveries: f64,
+    /// Bytes from clients to backends.
+    pub bytes_to_backend: f64,
+    /// Bytes from backends to clients.
+    pub bytes_to_client: f64,
+}
+
+impl TrafficRates {
+    /// Bytes in both directions.
+    pub fn bytes(&self) -> f64 {
+        self.bytes_to_backend + self.bytes_to_client
+    }
+
+    fn add(&mut self, counts: TrafficCounts, seconds: f64) {
+        let rate = |count: u64| count as f64 / seconds.max(1.0);
+        self.logins += rate(counts.logins);
+        self.failures += rate(counts.failures);
+        self.deliveries += rate(counts.deliveries);
+        self.bytes_to_backend += rate(counts.bytes_to_backend);
+        self.bytes_to_client += rate(counts.bytes_to_client);
+    }
+}
+
+/// The traffic of the tier, a proxy, a backend or a protocol.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct TrafficSummary {
+    /// Sessions, deliveries and commands in progress.
+    pub sessions: u64,
+    /// Since the start or the upgrade of each proxy.
+    pub total: TrafficCounts,
+    /// Of late.
+    pub per_second: TrafficRates,
+}
+
+impl TrafficSummary {
+    fn add(&mut self, row: &BackendTraffic, seconds: f64) {
+        self.sessions = self.sessions.saturating_add(row.sessions);
+        self.total += row.total;
+        self.per_second.add(row.recent, seconds);
+    }
+}
+
+/// A proxy that has answered.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct ProxySummary {
+    /// Its ring address and port.
+    pub proxy: String,
+    /// How it is.
+    #[serde(flatten)]
+    pub state: ProxyState,
+    /// What passes through it.
+    pub traffic: TrafficSummary,
+    /// Why the others could not do without it. Empty: it may be stopped. null: the others were not asked.
+    pub stop_obstacles: Option<Vec<String>>,
+}
+
+/// A proxy that has not answered.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SilentProxy {
+    /// Its ring address and port.
+    pub proxy: String,
+    /// Why.
+    pub reason: NoAnswer,
+    /// Since when the other proxies have not reached it, seconds since 1970; null: none of them misses it.
+    pub unreachable_since: Option<u64>,
+}
+
+/// The traffic of one backend, at all proxies.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct BackendSummary {
+    /// Its address, or its name.
+    pub backend: String,
+    /// Of all protocols.
+    pub traffic: TrafficSummary,
+    /// Of each protocol that it has served.
+    pub protocols: Vec<ProtocolSummary>,
+    /// The 99th percentile of the time from a password to its OK, at the proxy where that is highest.
+    pub login_p99_us: Option<u64>,
+    /// Who has begun its last drain, if no other command has changed it since.
+    pub drained_by: Option<String>,
+}
+
+/// The traffic of one protocol at one backend.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct ProtocolSummary {
+    /// `imap`, `lmtp` and so on.
+    pub protocol: String,
+    /// Its traffic.
+    pub traffic: TrafficSummary,
+}
+
+/// One of the heaviest users or client addresses. The figures are sums over the proxies at which it is among those.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Consumer {
+    /// The mailbox, or the address. An IPv6 address stands for its /64.
+    pub name: String,
+    /// Logins that are open. For an address it is an estimate at a proxy with many thousand sessions.
+    pub sessions: u64,
+    /// Of late.
+    pub per_second: TrafficRates,
+}
+
+/// The tier.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct TierReport {
+    /// The proxy that was asked.
+    pub asked: String,
+    /// The sum of the proxies that have answered.
+    pub traffic: TrafficSummary,
+    /// Those proxies.
+    pub proxies: Vec<ProxySummary>,
+    /// The others.
+    pub unanswered: Vec<SilentProxy>,
+    /// The proxies whose answers had no room for all backends or certificates.
+    pub truncated: Vec<String>,
+    /// The backends that have had traffic, or are being drained.
+    pub backends: Vec<BackendSummary>,
+    /// The heaviest users by bytes, sessions and logins. The one with the most bytes comes first.
+    pub users: Vec<Consumer>,
+    /// The same for client addresses.
+    pub clients: Vec<Consumer>,
+    /// The last failed logins and deliveries, the newest first.
+    pub failures: Vec<RingFailure>,
+    /// The last deliveries, the newest first.
+    pub deliveries: Vec<RingDelivery>,
+    /// What only the reports of several proxies together may show.
+    pub warnings: Vec<String>,
+}
+
+impl TierReport {
+    /// Joins the `reports` of the proxies. `asked`: the one that has asked them.
+    pub fn join(
+        request: &ShowTier,
+        asked: String,
+        reports: Vec<(String, ProxyReport)>,
+        unanswered: Vec<Unanswered>,
+    ) -> TierReport {
+        let all = || reports.iter().map(|(_, report)| report);
+        let mut tier = TierReport {
+            asked,
+            unanswered: unanswered
+                .into_iter()
+                .map(|missing| silent_proxy(missing, all()))
+                .collect(),
+            backends: join_backends(all()),
+            users: join_consumers(all(), |report| &report.traffic.users),
+            clients: join_consumers(all(), |report| &report.traffic.clients),
+            warnings: Vec::from_iter(spelling_warning(&NameSpellings {
+                without_domain: all().find_map(|report| report.spellings.without_domain.clone()),
+                with_domain: all().find_map(|report| report.spellings.with_domain.clone()),
+            })),
+            ..TierReport::default()
+        };
+        for (proxy, report) in reports {
+            tier.add_proxy(proxy, report);
+        }
+        tier.failures
+            .sort_by_key(|failure| Reverse(failure.row.last));
+        tier.deliveries
+            .sort_by_key(|delivery| Reverse(delivery.row.at));
+        if !request.local {
+            for index in 0..tier.proxies.len() {
+                tier.proxies[index].stop_obstacles =
+                    Some(stop_obstacles(&tier, &tier.proxies[index]));
+            }
+        }
+        tier
+    }
+
+    /// The proxy that was asked. `None`: it has not answered its own question in time.
+    pub fn own_proxy(&self) -> Option<&ProxySummary> {
+        self.proxies
+            .iter()
+            .find(|summary| summary.proxy == self.asked)
+    }
+
+    /// `None`: the backend has had no traffic.
+    pub fn backend(&self, backend: BackendId) -> Option<&BackendSummary> {
+        let name = ip_text(backend);
+        self.backends.iter().find(|summary| summary.backend == name)
+    }
+
+    fn add_proxy(&mut self, proxy: String, report: ProxyReport) {
+        let mut traffic = TrafficSummary::default();
+        for row in &report.traffic.backends {
+            traffic.add(row, report.traffic.seconds);
+            self.traffic.add(row, report.traffic.seconds);
+        }
+        let failures = report.failures.into_iter();
+        self.failures.extend(failures.map(|row| RingFailure {
+            director: proxy.clone(),
+            row,
+        }));
+        let deliveries = report.deliveries.into_iter();
+        self.deliveries.extend(deliveries.map(|row| RingDelivery {
+            director: proxy.clone(),
+            row,
+        }));
+        self.truncated
+            .extend(report.is_truncated.then(|| proxy.clone()));
+        self.proxies.push(ProxySummary {
+            proxy,
+            state: report.state,
+            traffic,
+            stop_obstacles: None,
+        });
+    }
+}
+
+/// The proxy that has missed it longest knows best: another one may have started later.
+fn silent_proxy<'r>(
+    missing: Unanswered,
+    reports: impl Iterator<Item = &'r ProxyReport>,
+) -> SilentProxy {
+    let noticed = reports.flat_map(|report| &report.unreachable);
+    SilentProxy {
+        unreachable_since: noticed
+            .filter(|(proxy, _)| *proxy == missing.director)
+            .map(|(_, since)| *since)
+            .min(),
+        proxy: missing.director,
+        reason: missing.reason,
+    }
+}
+
+fn join_backends<'r>(reports: impl Iterator<Item = &'r ProxyReport>) -> Vec<BackendSummary> {
+    let mut backends = BTreeMap::<BackendId, BackendSummary>::new();
+    let mut protocols = BTreeMap::<(BackendId, &str), TrafficSummary>::new();
+    for report in reports {
+        for row in &report.traffic.backends {
+            if let Some(backend) = row.backend {
+                backends
+                    .entry(backend)
+                    .or_default()
+                    .traffic
+                    .add(row, report.traffic.seconds);
+                protocols
+                    .entry((backend, &row.protocol))
+                    .or_default()
+                    .add(row, report.traffic.seconds);
+            }
+        }
+        for time in &report.login_times {
+            let highest = &mut backends.entry(time.backend).or_default().login_p99_us;
+            *highest = Some(time.p99_us).max(*highest);
+        }
+        for (backend, operator) in &report.drain_operators {
+            backends.entry(*backend).or_default().drained_by = Some(operator.clone());
+        }
+    }
+    for ((backend, protocol), traffic) in protocols {
+        let protocol = protocol.to_owned();
+        backends
+            .entry(backend)
+            .or_default()
+            .protocols
+            .push(ProtocolSummary { protocol, traffic });
+    }
+    let named = |(backend, summary)| BackendSummary {
+        backend: ip_text(backend),
+        ..summary
+    };
+    backends.into_iter().map(named).collect()
+}
+
+fn join_consumers<'r>(
+    reports: impl Iterator<Item = &'r ProxyReport>,
+    rows: impl Fn(&'r ProxyReport) -> &'r Vec<ConsumerTraffic>,
+) -> Vec<Consumer> {
+    let mut by_name = BTreeMap::<&str, Consumer>::new();
+    for report in reports {
+        for row in rows(report) {
+            let consumer = by_name.entry(&row.name).or_default();
+            consumer.name.clone_from(&row.name);
+            consumer.sessions = consumer.sessions.saturating_add(row.sessions);
+            consumer.per_second.add(row.recent, report.traffic.seconds);
+        }
+    }
+    let mut consumers = Vec::from_iter(by_name.into_values());
+    consumers.sort_by(|one, other| other.per_second.bytes().total_cmp(&one.per_second.bytes()));
+    consumers
+}

@@ -1,0 +1,94 @@
+//! The configuration in force at all proxies, and where they differ.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::ring_report::Unanswered;
+
+/// Asks all proxies for their configuration.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ListTierSettings {
+    /// Ask only this proxy.
+    #[serde(default)]
+    pub local: bool,
+}
+
+/// One row of a proxy's answer.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SettingInForce {
+    /// See [`TierSetting::name`].
+    pub name: String,
+    /// As it would be written.
+    pub value: String,
+    /// Whether that is the default.
+    pub is_default: bool,
+}
+
+/// One value of a setting.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SettingValue {
+    /// As it would be written; empty for none.
+    pub value: String,
+    /// The proxies that have it.
+    pub proxies: Vec<String>,
+}
+
+/// A setting at all proxies.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct TierSetting {
+    /// Its key in the file. That of a table has the table's name in front, as in `listener.imap`.
+    pub name: String,
+    /// Several, if proxies differ.
+    pub values: Vec<SettingValue>,
+    /// Whether all proxies have the default.
+    pub is_default: bool,
+}
+
+/// The configuration of the tier.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct TierSettings {
+    /// In the order of the reference.
+    pub items: Vec<TierSetting>,
+    /// The proxies that have not answered.
+    pub unanswered: Vec<Unanswered>,
+}
+
+impl TierSettings {
+    /// Joins the answers of the proxies. A proxy that lacks a table has the empty value for it.
+    pub fn join(
+        answers: &[(String, Vec<SettingInForce>)],
+        unanswered: Vec<Unanswered>,
+    ) -> TierSettings {
+        let mut items: Vec<TierSetting> = Vec::new();
+        for row in answers.iter().flat_map(|(_, rows)| rows) {
+            if items.iter().all(|known| known.name != row.name) {
+                items.push(TierSetting::of(&row.name, answers));
+            }
+        }
+        TierSettings { items, unanswered }
+    }
+}
+
+impl TierSetting {
+    fn of(name: &str, answers: &[(String, Vec<SettingInForce>)]) -> TierSetting {
+        let mut setting = TierSetting {
+            name: name.to_owned(),
+            values: Vec::new(),
+            is_default: true,
+        };
+        for (proxy, rows) in answers {
+            let row = rows.iter().find(|row| row.name == name);
+            setting.is_default &= row.is_some_and(|row| row.is_default);
+            let value = row.map(|row| row.value.clone()).unwrap_or_default();
+            match setting.values.iter_mut().find(|known| known.value == value) {
+                Some(known) => known.proxies.push(proxy.clone()),
+                None => setting.values.push(SettingValue {
+                    value,
+                    proxies: vec![proxy.clone()],
+                }),
+            }
+        }
+        setting
+    }
+}

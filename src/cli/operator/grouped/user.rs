@@ -1,0 +1,127 @@
+//! `homing user`.
+
+use std::num::NonZeroU32;
+
+use clap::{Args, Subcommand};
+
+use super::pace::PaceArgs;
+use crate::operator::Done;
+use crate::operator::connection::source::{AdminOptions, HashArgs};
+use crate::operator::options::args::{KickArgs, MoveArgs, SessionsArgs};
+use crate::operator::options::values;
+use crate::operator::proxy::mail;
+use crate::operator::tier::TierOptions;
+use crate::operator::users::migrate::{self, MigrateArgs};
+use crate::operator::users::suspensions::{self, ResumeArgs, SuspendArgs};
+use crate::operator::users::trace::{self, TraceArgs};
+use crate::operator::users::{placement, show};
+use homing_wire::identity::BackendId;
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum UserCommand {
+    /// Show whether a user can log in, with the user's sessions, failed logins and deliveries.
+    Show(UserShowArgs),
+    /// Show the sessions of a user, or of all users.
+    Sessions(UserSessionsArgs),
+    /// Print a user's commands and responses live, for 15 minutes at most.
+    Trace(TraceArgs),
+    /// End a user's sessions at once.
+    Kick(UserKickArgs),
+    /// Move a user to another backend, gracefully.
+    Move(UserMoveArgs),
+    /// End a user's sessions, and let logins and deliveries fail temporarily until `resume`; or list the suspensions.
+    Suspend(SuspendArgs),
+    /// Lift a user's suspension.
+    Resume(ResumeArgs),
+    /// Move users to another tag. Each is suspended while a command copies the mail and changes the user map.
+    #[command(
+        override_usage = "homing user migrate [OPTIONS] --run <COMMAND> <USER> <TAG>\n       \
+        homing user migrate [OPTIONS] --run <COMMAND> --from <FILE> [TAG]"
+    )]
+    Migrate(MigrateArgs),
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct UserShowArgs {
+    #[command(flatten)]
+    options: TierOptions,
+    /// Login name, however it is typed.
+    user: String,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct UserSessionsArgs {
+    #[command(flatten)]
+    options: TierOptions,
+    /// Only those at this backend: an address, or the name of a named backend.
+    #[arg(long, value_name = "HOST", value_parser = values::backend)]
+    backend: Option<BackendId>,
+    /// Login name, however it is typed.
+    user: Option<String>,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct UserKickArgs {
+    #[command(flatten)]
+    common: AdminOptions,
+    /// End each session when it is idle, and the rest after this time, such as 2h or 90s.
+    #[arg(long, value_name = "TIME", value_parser = values::seconds)]
+    within: Option<NonZeroU32>,
+    /// Login name.
+    user: String,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct UserMoveArgs {
+    #[command(flatten)]
+    common: AdminOptions,
+    #[command(flatten)]
+    pace: PaceArgs,
+    /// Login name.
+    user: String,
+    /// The backend; of a name with several addresses the first.
+    host: String,
+}
+
+impl UserCommand {
+    pub(super) fn run(self) -> Done {
+        match self {
+            UserCommand::Show(args) => show::run(&args.options, &args.user),
+            UserCommand::Sessions(UserSessionsArgs {
+                options,
+                backend,
+                user,
+            }) => mail::run(&SessionsArgs::of(
+                &options.common,
+                user,
+                backend,
+                !options.local,
+            )),
+            UserCommand::Trace(args) => trace::run(&args),
+            UserCommand::Kick(args) => placement::kick(&KickArgs {
+                common: args.common,
+                passdb_field: None,
+                gentle: args.within,
+                user: args.user,
+            }),
+            UserCommand::Move(args) => move_user(args),
+            UserCommand::Suspend(args) => suspensions::suspend(&args),
+            UserCommand::Resume(args) => suspensions::resume(&args),
+            UserCommand::Migrate(args) => migrate::run(&args),
+        }
+    }
+}
+
+fn move_user(args: UserMoveArgs) -> Done {
+    let move_args = MoveArgs {
+        common: args.common,
+        hash: HashArgs::default(),
+        gentle: args.pace.within(),
+        user: args.user,
+        host: args.host,
+    };
+    match args.pace.dry_run {
+        true => placement::plan_move(&move_args),
+        false => placement::move_user(&move_args),
+    }
+}

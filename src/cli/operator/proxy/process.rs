@@ -1,0 +1,94 @@
+//! `homing reload` and `homing upgrade`: each sends its request, and waits for the result.
+
+use std::thread;
+use std::time::Duration;
+
+use crate::operator::connection::source::AdminOptions;
+use crate::operator::display::output;
+use crate::operator::failure::{Code, Failure, Outcome};
+use crate::operator::{Done, connect, tier};
+use homing_api::process::{ProcessStatus, Reload, ShowProcess, Upgrade};
+use homing_net::clock;
+
+const LOOK_PAUSE: Duration = Duration::from_millis(50);
+/// A large user map is read in a minute or two, and an upgrade waits 80 s for moves.
+const TIMEOUT: Duration = Duration::from_secs(600);
+
+/// Asks until `finished` has a result.
+fn poll<T>(
+    what: &str,
+    mut finished: impl FnMut() -> Result<Option<T>, Failure>,
+) -> Result<T, Failure> {
+    let end = clock::mono().after(clock::nanos(TIMEOUT));
+    while clock::mono() < end {
+        thread::sleep(LOOK_PAUSE);
+        if let Some(result) = finished()? {
+            return Ok(result);
+        }
+    }
+    Err(Failure::temporary(format!(
+        "the {what} has not ended in {} s: see the log",
+        TIMEOUT.as_secs()
+    )))
+}
+
+pub(crate) fn reload(common: &AdminOptions) -> Done {
+    let mut client = connect(common)?;
+    let before = tier::call(&mut client, Reload {})?;
+    let result = poll("reload", || {
+        let now = tier::call(&mut client, ShowProcess {})?;
+        if now.pid != before.pid {
+            return Err(Failure::temporary(
+                "another process has taken over meanwhile: reload again",
+            ));
+        }
+        Ok(now
+            .last_reload
+            .filter(|_| now.reloads_done > before.reloads_begun))
+    })?;
+    if common.json {
+        output::json(&result)?;
+    }
+    if !result.is_applied {
+        return Err(Failure::new(Code::Settings, result.lines.join("\n")));
+    }
+    if !common.json {
+        let differences = result
+            .lines
+            .iter()
+            .map(|line| format!("{}\n", output::safe(line)));
+        let count = homing_core::words::counted(result.lines.len(), "difference");
+        output::print(&format!(
+            "{}reloaded, {count}\n",
+            String::from_iter(differences)
+        ))?;
+    }
+    Ok(Outcome::default())
+}
+
+pub(crate) fn upgrade(common: &AdminOptions) -> Done {
+    let mut client = connect(common)?;
+    let before = tier::call(&mut client, Upgrade {})?;
+    // The connection goes to the new process. An older release answers, but does not know the request.
+    let after: Option<ProcessStatus> = poll("upgrade", || match client.call(ShowProcess {})? {
+        Ok(now) if now.pid != before.pid => Ok(Some(Some(now))),
+        Ok(now) if now.failed_upgrades > before.failed_upgrades => {
+            Err(Failure::temporary(format!(
+                "the upgrade has failed, and process {} goes on: {}",
+                now.pid,
+                output::safe(&now.upgrade_failure.unwrap_or_default())
+            )))
+        }
+        Ok(_) => Ok(None),
+        Err(_) => Ok(Some(None)),
+    })?;
+    match (common.json, &after) {
+        (true, _) => output::json(&after)?,
+        (false, Some(now)) => output::print(&format!(
+            "process {} has taken over, version {}\n",
+            now.pid, now.version
+        ))?,
+        (false, None) => output::print("an older release has taken over\n")?,
+    }
+    Ok(Outcome::default())
+}

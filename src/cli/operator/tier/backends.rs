@@ -1,0 +1,180 @@
+//! `homing backend list`: each backend's state, and its traffic at all proxies.
+
+use clap::Args;
+use serde::Serialize;
+
+use super::{TierOptions, figures};
+use crate::operator::connection::client::Client;
+use crate::operator::display::output::{self, Table, safe};
+use crate::operator::failure::{Failure, Outcome};
+use crate::operator::{Done, connect};
+use homing_api::documents::{Backend, Drain};
+use homing_api::shares::Shares;
+use homing_api::tier::{ProtocolSummary, TierReport, TrafficSummary};
+use homing_core::ip_text::ip_order;
+use homing_net::clock;
+use homing_wire::admin::{Command, DrainRow, Host};
+
+#[derive(Args, Debug)]
+pub(crate) struct BackendListArgs {
+    #[command(flatten)]
+    options: TierOptions,
+    /// A row for each protocol of each backend.
+    #[arg(long)]
+    by_protocol: bool,
+}
+
+/// A backend, with all that the tier says of it.
+#[derive(Serialize)]
+pub(super) struct BackendRow {
+    #[serde(flatten)]
+    backend: Backend,
+    drain: Option<Drain>,
+    /// Who has begun the drain.
+    drained_by: Option<String>,
+    pub traffic: TrafficSummary,
+    protocols: Vec<ProtocolSummary>,
+}
+
+impl BackendRow {
+    /// All backends, by name and address.
+    pub(super) fn all(
+        client: &mut Client,
+        hosts: &[Host],
+        tier: &TierReport,
+    ) -> Result<Vec<BackendRow>, Failure> {
+        let drains = client.rows::<DrainRow>(&Command::DrainList)?;
+        let shares = Shares::of(hosts);
+        let mut sorted = Vec::from_iter(hosts);
+        sorted.sort_by(|one, other| one.name.cmp(&other.name).then(ip_order(one.ip, other.ip)));
+        let row = |host: &Host| {
+            let summary = tier.backend(host.ip).cloned().unwrap_or_default();
+            let drain = Some(Drain::of(host.ip, &drains, hosts, clock::wall().0))
+                .filter(|drain| drain.state.is_some());
+            BackendRow {
+                backend: Backend {
+                    login_p99_us: summary.login_p99_us,
+                    ..Backend::of(host, &shares)
+                },
+                drained_by: summary.drained_by.filter(|_| drain.is_some()),
+                drain,
+                traffic: summary.traffic,
+                protocols: summary.protocols,
+            }
+        };
+        Ok(sorted.into_iter().map(row).collect())
+    }
+
+    fn state(&self) -> &'static str {
+        match &self.drain {
+            _ if self.backend.state != "up" => self.backend.state,
+            Some(_) if self.backend.users == 0 => "drained",
+            Some(_) => "draining",
+            None => self.backend.state,
+        }
+    }
+
+    /// Its drain and the progress, in a sentence.
+    pub(super) fn drain_text(&self) -> Option<String> {
+        let drain = self.drain.as_ref()?;
+        let (moved, left) = (
+            drain.users_moved.unwrap_or(0),
+            drain.users_left.unwrap_or(0),
+        );
+        let mut text = match left {
+            0 => format!("Backend {} is drained", drain.address),
+            _ => format!(
+                "Backend {} is draining: {moved} of {} users have moved",
+                drain.address,
+                moved + left
+            ),
+        };
+        text.extend(
+            drain
+                .ends
+                .filter(|_| left > 0)
+                .map(|ends| format!(", the rest by about {}", output::time(ends))),
+        );
+        text.extend(
+            drain
+                .begun
+                .map(|begun| format!(". Begun {}", output::time(begun))),
+        );
+        text.extend(
+            self.drained_by
+                .as_ref()
+                .map(|operator| format!(" by {operator}")),
+        );
+        Some(safe(&text) + ".")
+    }
+}
+
+pub(crate) fn list(args: &BackendListArgs) -> Done {
+    let common = &args.options.common;
+    let mut client = connect(common)?;
+    let tier = super::call(&mut client, args.options.request())?;
+    let hosts = client.hosts()?;
+    let rows = BackendRow::all(&mut client, &hosts, &tier)?;
+    output::list(common.json, &rows, || match args.by_protocol {
+        true => protocol_table(&rows).wide(common.wide),
+        false => table(&rows).wide(common.wide),
+    })?;
+    for text in rows
+        .iter()
+        .filter_map(BackendRow::drain_text)
+        .filter(|_| !common.json)
+    {
+        output::print(&format!(
+            "{}\n",
+            output::folded(&text, 0, output::terminal())
+        ))?;
+    }
+    let mut outcome = Outcome::default();
+    super::name_silent(&tier, &mut outcome);
+    Ok(outcome)
+}
+
+pub(super) fn table(rows: &[BackendRow]) -> Table {
+    let titles = [
+        &["backend", "tag", "state", "weight#", "users#"],
+        &figures::TITLES[..],
+        &["login p99#"],
+    ]
+    .concat();
+    let mut table = Table::new(&titles).leaving(&["tag", "weight", "in/s", "users", "mails/s"]);
+    for row in rows {
+        let backend = &row.backend;
+        let state = [
+            backend.address.clone(),
+            backend.tag.clone(),
+            row.state().to_owned(),
+            backend.vhosts.to_string(),
+            backend.users.to_string(),
+        ];
+        let login = backend
+            .login_p99_us
+            .map(|micros| output::duration(micros.saturating_mul(1000)).replace(' ', ""));
+        table.row(
+            state
+                .into_iter()
+                .chain(figures::summary_cells(&row.traffic))
+                .chain([output::cell(login)]),
+        );
+        table.problem(row.state() != "up");
+    }
+    table
+}
+
+fn protocol_table(rows: &[BackendRow]) -> Table {
+    let mut table = Table::new(&[&["backend", "protocol"], &figures::TITLES[..]].concat());
+    for row in rows {
+        for ProtocolSummary { protocol, traffic } in &row.protocols {
+            table.row(
+                [row.backend.address.clone(), protocol.clone()]
+                    .into_iter()
+                    .chain(figures::summary_cells(traffic)),
+            );
+        }
+    }
+    table
+}

@@ -1,0 +1,87 @@
+//! Commands that show what all proxies say.
+//!
+//! | module | what |
+//! |---|---|
+//! | `backends` | `backend list` |
+//! | `proxies` | `proxy list`, and the certificates |
+//! | `top` | `top` |
+//! | `events` | `events` |
+//! | `settings` | `config show` |
+//! | `status_notes` | what `status` says of drains and of other proxies |
+//! | `figures` | traffic in the cells of a table |
+
+pub(super) mod backends;
+pub(super) mod events;
+mod figures;
+pub(super) mod proxies;
+pub(super) mod settings;
+pub(super) mod status_notes;
+pub(super) mod top;
+
+use clap::Args;
+
+use crate::operator::connection::client::Client;
+use crate::operator::connection::source::AdminOptions;
+use crate::operator::display::output::{self, safe};
+use crate::operator::failure::{Failure, Outcome};
+use crate::operator::ring::ring_report::no_answer;
+use homing_api::requests::{ApiError, TypedRequest};
+use homing_api::ring_report::NoAnswer;
+use homing_api::tier::{ShowTier, SilentProxy, TierReport};
+
+/// What every command takes that asks all proxies.
+#[derive(Args, Debug)]
+pub(crate) struct TierOptions {
+    #[command(flatten)]
+    pub(crate) common: AdminOptions,
+    /// Ask only this proxy, not all.
+    #[arg(long)]
+    pub(crate) local: bool,
+}
+
+impl TierOptions {
+    fn request(&self) -> ShowTier {
+        ShowTier { local: self.local }
+    }
+}
+
+/// Sends a request that released proxies do not know.
+pub(crate) fn call<R: TypedRequest>(client: &mut Client, request: R) -> Result<R::Reply, Failure> {
+    client.call(request)?.map_err(|error| match error {
+        ApiError::Invalid(text) if text.starts_with("unknown variant") => Failure::temporary(format!(
+            "{}: this Homing is older than the command: upgrade it, or use the older spelling (docs/command-names.md)",
+            client.place()
+        )),
+        ApiError::Invalid(text) => Failure::usage(safe(&text)),
+        other => other.into(),
+    })
+}
+
+/// Says on standard error whose figures are missing. A proxy without an answer makes the outcome a temporary failure.
+pub(crate) fn name_silent(tier: &TierReport, outcome: &mut Outcome) {
+    for proxy in &tier.truncated {
+        eprintln!(
+            "homing: the answer of {} has no room for all backends",
+            safe(proxy)
+        );
+    }
+    for silent in &tier.unanswered {
+        outcome.report(&match silent.unreachable_since {
+            Some(_) => Failure::temporary(format!(
+                "no answer from {}: {}",
+                safe(&silent.proxy),
+                silence_text(silent)
+            )),
+            None => no_answer(&silent.proxy, silent.reason),
+        });
+    }
+}
+
+/// The state of a proxy that has not answered.
+fn silence_text(silent: &SilentProxy) -> String {
+    match (silent.unreachable_since, silent.reason) {
+        (Some(since), _) => format!("unreachable since {}", output::time(since)),
+        (None, NoAnswer::Unsupported) => "older release, no figures".to_owned(),
+        (None, _) => "no answer".to_owned(),
+    }
+}

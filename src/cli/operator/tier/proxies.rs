@@ -1,0 +1,151 @@
+//! `homing proxy list`, and the certificates of all proxies.
+
+use serde::Serialize;
+
+use super::{TierOptions, figures, silence_text};
+use crate::operator::display::output::{self, Table, safe};
+use crate::operator::failure::Outcome;
+use crate::operator::{Done, connect};
+use homing_api::tier::{CertificateRow, ProxyState, TierReport};
+use homing_net::clock;
+
+/// A certificate that expires within this many days is shown first. The log warns from then on too.
+const EXPIRES_SOON: i64 = 21;
+
+/// A proxy without an answer is a row of this list, so it is no failure.
+pub(crate) fn list(options: &TierOptions) -> Done {
+    let tier = super::call(&mut connect(&options.common)?, options.request())?;
+    if options.common.json {
+        output::json(
+            &serde_json::json!({ "asked": tier.asked, "proxies": tier.proxies, "unanswered": tier.unanswered }),
+        )?;
+        return Ok(Outcome::default());
+    }
+    output::print(
+        &table(&tier)
+            .wide(options.common.wide)
+            .render(output::terminal()),
+    )?;
+    for line in unreachable_lines(&tier).chain(trouble_lines(&tier)) {
+        output::print(&format!(
+            "{}\n",
+            output::folded(&line, 0, output::terminal())
+        ))?;
+    }
+    Ok(Outcome::default())
+}
+
+/// A sentence for each proxy that has not answered.
+pub(super) fn unreachable_lines(tier: &TierReport) -> impl Iterator<Item = String> {
+    tier.unanswered
+        .iter()
+        .map(|silent| format!("Proxy {}: {}.", safe(&silent.proxy), silence_text(silent)))
+}
+
+fn trouble_lines(tier: &TierReport) -> impl Iterator<Item = String> {
+    let troubled = tier
+        .proxies
+        .iter()
+        .filter(|proxy| proxy.state.summary != "Yes");
+    troubled.map(|proxy| {
+        safe(&format!(
+            "Can everybody log in at {}? {}",
+            proxy.proxy, proxy.state.summary
+        ))
+    })
+}
+
+pub(super) fn table(tier: &TierReport) -> Table {
+    let titles = [
+        &["proxy", "state"],
+        &figures::TITLES[..],
+        &["full#", "can stop", "version", "started@"],
+    ]
+    .concat();
+    let mut table = Table::new(&titles).leaving(&["started", "version", "in/s", "mails/s"]);
+    for proxy in &tier.proxies {
+        let state = &proxy.state;
+        let can_stop = proxy
+            .stop_obstacles
+            .as_ref()
+            .map(|obstacles| if obstacles.is_empty() { "yes" } else { "no" });
+        let rest = [
+            output::cell(
+                state
+                    .connections
+                    .saturating_mul(100)
+                    .checked_div(state.connection_limit)
+                    .map(|used| format!("{used}%")),
+            ),
+            output::cell(can_stop),
+            state.version.clone(),
+            output::time(state.started),
+        ];
+        let start = [proxy.proxy.clone(), state.state.clone()];
+        table.row(
+            start
+                .into_iter()
+                .chain(figures::summary_cells(&proxy.traffic))
+                .chain(rest),
+        );
+        table.problem(state.state != ProxyState::SERVING);
+    }
+    for silent in &tier.unanswered {
+        let state = if silent.unreachable_since.is_some() {
+            "unreachable"
+        } else {
+            "unknown"
+        };
+        let cells = [silent.proxy.clone(), state.to_owned()]
+            .into_iter()
+            .chain(std::iter::repeat(String::new()));
+        table.row(cells.take(titles.len()));
+        table.problem(true);
+    }
+    table
+}
+
+#[derive(Serialize)]
+struct ProxyCertificate<'t> {
+    proxy: &'t str,
+    #[serde(flatten)]
+    certificate: &'t CertificateRow,
+}
+
+pub(crate) fn certificates(options: &TierOptions) -> Done {
+    let tier = super::call(&mut connect(&options.common)?, options.request())?;
+    let mut rows = Vec::new();
+    for summary in &tier.proxies {
+        let own = summary.state.certificates.iter();
+        rows.extend(own.map(|certificate| ProxyCertificate {
+            proxy: &summary.proxy,
+            certificate,
+        }));
+    }
+    output::list(options.common.json, &rows, || {
+        let titles = ["proxy", "for", "days left#", "expires@", "names", "file"];
+        let mut table = Table::new(&titles)
+            .leaving(&["expires"])
+            .wide(options.common.wide);
+        for ProxyCertificate { proxy, certificate } in &rows {
+            let days = certificate
+                .expires
+                .cast_signed()
+                .saturating_sub(clock::real().0.cast_signed())
+                .div_euclid(86_400);
+            table.row([
+                (*proxy).to_owned(),
+                certificate.purpose.clone(),
+                days.to_string(),
+                output::time(certificate.expires),
+                certificate.names.join(","),
+                certificate.file.clone(),
+            ]);
+            table.problem(days < EXPIRES_SOON);
+        }
+        table
+    })?;
+    let mut outcome = Outcome::default();
+    super::name_silent(&tier, &mut outcome);
+    Ok(outcome)
+}

@@ -1,0 +1,62 @@
+//! What `homing status` says above its table: drains, unreachable proxies, and what only several proxies together know.
+
+use std::io::{self, IsTerminal};
+
+use super::backends::BackendRow;
+use super::proxies::unreachable_lines;
+use crate::operator::backends::logins;
+use crate::operator::connection::client::Client;
+use crate::operator::display::output::{self, safe};
+use crate::operator::failure::Failure;
+use homing_api::tier::{ShowTier, TierReport};
+use homing_wire::admin::{Host, REQUESTS};
+
+/// In a pipe, and on a terminal without a size, the table stands alone and the notes go to standard error. If that is no
+/// terminal either, it gets only the warnings. Dovecot's director and older releases have no notes.
+pub(crate) fn tell(client: &mut Client, hosts: &[Host]) -> Result<(), Failure> {
+    if !client.knows(REQUESTS)? {
+        return Ok(());
+    }
+    let Ok(mut tier) = client.call(ShowTier::default())? else {
+        return Ok(());
+    };
+    let Some(room) = output::terminal() else {
+        let lines = match io::stderr().is_terminal() {
+            true => notes(&tier, &BackendRow::all(client, hosts, &tier)?),
+            false => tier.warnings,
+        };
+        for line in lines {
+            eprintln!("homing: {}", safe(&line));
+        }
+        return Ok(());
+    };
+    // The answer above has this proxy's own warning.
+    if logins::ask(client)?.iter().any(|row| {
+        row.text
+            .starts_with(homing_core::availability::TWO_SPELLINGS)
+    }) {
+        tier.warnings.clear();
+    }
+    let notes = notes(&tier, &BackendRow::all(client, hosts, &tier)?);
+    let text = String::from_iter(
+        notes
+            .iter()
+            .map(|note| output::folded(note, 2, Some(room)) + "\n"),
+    );
+    match text.is_empty() {
+        true => Ok(()),
+        false => output::print(&(text + "\n")),
+    }
+}
+
+fn notes(tier: &TierReport, backends: &[BackendRow]) -> Vec<String> {
+    let warnings = tier
+        .warnings
+        .iter()
+        .map(|warning| format!("Warning: {}.", safe(warning)));
+    let drains = backends.iter().filter_map(BackendRow::drain_text);
+    warnings
+        .chain(unreachable_lines(tier))
+        .chain(drains)
+        .collect()
+}

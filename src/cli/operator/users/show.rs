@@ -1,0 +1,91 @@
+//! `homing user show`: first the answer, then what it rests on.
+
+use super::why;
+use crate::operator::Done;
+use crate::operator::connection::source::HashArgs;
+use crate::operator::display::output::{self, Table, safe};
+use crate::operator::failure::{Failure, Outcome};
+use crate::operator::proxy::mail;
+use crate::operator::ring::ring_report;
+use crate::operator::tier::TierOptions;
+use homing_api::operator::user_summary::UserSummary;
+use homing_api::requests::RingWhy;
+use homing_api::ring_report::RingDelivery;
+use homing_core::ip_text::ip_text;
+use homing_net::clock;
+
+pub(crate) fn run(options: &TierOptions, user: &str) -> Done {
+    if user.trim().is_empty() {
+        return Err(Failure::usage("the user's name is empty"));
+    }
+    let (mut client, places) = why::explain(&options.common, &HashArgs::default(), user, None)?;
+    let mut outcome = Outcome::default();
+    let request = RingWhy {
+        user: Some(user.to_owned()),
+        local: options.local,
+    };
+    let report = ring_report::ask(&mut client, request, &mut outcome)?;
+    let summary = UserSummary::new(user, places, report, clock::wall());
+    match options.common.json {
+        true => output::json(&summary)?,
+        false => print(&summary, options.common.wide)?,
+    }
+    Ok(outcome)
+}
+
+fn print(summary: &UserSummary, is_wide: bool) -> Result<(), Failure> {
+    let (room, report) = (output::terminal(), &summary.report);
+    output::print(&format!(
+        "{}\n",
+        output::folded(&safe(&summary.answer), 0, room)
+    ))?;
+    if !report.sessions.is_empty() {
+        output::print("\nSessions:\n")?;
+        mail::print_of_ring(&report.sessions, is_wide)?;
+    }
+    for failures in report
+        .failures
+        .chunk_by(|one, next| one.director == next.director)
+    {
+        let lines = String::from_iter(failures.iter().map(|failure| why::line(&failure.row)));
+        output::print(&format!(
+            "\nFailures at proxy {}:\n{lines}",
+            safe(&failures[0].director)
+        ))?;
+    }
+    if !report.deliveries.is_empty() {
+        let table = delivery_table(&report.deliveries).wide(is_wide);
+        output::print(&format!("\nLast deliveries:\n{}", table.render(room)))?;
+    }
+    for place in &summary.places {
+        output::print(&format!("\nPlacement:\n{}", why::text(place, room)))?;
+    }
+    Ok(())
+}
+
+fn delivery_table(deliveries: &[RingDelivery]) -> Table {
+    let mut table = Table::new(&[
+        "time",
+        "backend@",
+        "result",
+        "proxy@",
+        "client@",
+        "recipient",
+        "response",
+    ])
+    .leaving(&["client", "recipient", "proxy"]);
+    let mut newest_first = Vec::from_iter(deliveries);
+    newest_first.sort_by_key(|delivery| std::cmp::Reverse(delivery.row.at));
+    for RingDelivery { director, row } in newest_first {
+        table.row([
+            output::time(row.at),
+            output::cell(row.backend.map(ip_text)),
+            row.result.clone(),
+            director.clone(),
+            ip_text(row.client),
+            row.user.clone(),
+            row.detail.clone(),
+        ]);
+    }
+    table
+}

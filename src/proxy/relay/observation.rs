@@ -1,0 +1,82 @@
+//! What operators see of a session: its traffic, and its trace.
+
+use std::ops::ControlFlow::{self, Continue};
+
+use homing_core::Mono;
+use homing_mail::scanner::Scanner;
+use homing_wire::traffic::TrafficCounts;
+
+use super::session::{Relay, RelayEnd};
+use crate::connection::buffers::Side;
+use crate::trace::SessionTrace;
+use crate::traffic::Party;
+use crate::worker::context::SessionContext;
+
+impl Relay {
+    /// The bytes sent to the backend and to the client, modulo 2^32. Far fewer pass between two counts.
+    pub(super) fn sent(&self) -> [u32; 2] {
+        [self.backend.sent as u32, self.client.stream.sent as u32]
+    }
+
+    pub(super) fn has_uncounted_bytes(&self) -> bool {
+        self.sent() != self.counted
+    }
+
+    /// Counts the login that has made this session, and has it traced if its user is.
+    pub(super) fn observe_login(&mut self, context: &SessionContext<'_>) {
+        let (registry, live) = (&context.link.registry, self.entered.live());
+        registry.note_spelling(live, context.now);
+        self.trace = SessionTrace::of(live, registry, context.now);
+        self.count_traffic(1, context);
+    }
+
+    /// Adds the bytes since the last call to the proxy's traffic.
+    pub(super) fn count_bytes(&mut self, context: &SessionContext<'_>) {
+        if self.has_uncounted_bytes() {
+            self.count_traffic(0, context);
+        }
+    }
+
+    fn count_traffic(&mut self, logins: u64, context: &SessionContext<'_>) {
+        let sent = self.sent();
+        let counts = TrafficCounts {
+            logins,
+            bytes_to_backend: sent[0].wrapping_sub(self.counted[0]).into(),
+            bytes_to_client: sent[1].wrapping_sub(self.counted[1]).into(),
+            ..TrafficCounts::default()
+        };
+        self.counted = sent;
+        let party = Party::of_session(&self.entered.live().about);
+        context
+            .link
+            .registry
+            .traffic
+            .count(context.link.thread, &party, counts, context.now);
+    }
+
+    /// An operator traces a user whose session this may be.
+    pub fn join_trace(&mut self, context: &mut SessionContext<'_>) -> ControlFlow<RelayEnd> {
+        if self.trace.is_none() {
+            self.trace = SessionTrace::of(self.entered.live(), &context.link.registry, context.now);
+            if let Some(trace) = &self.trace {
+                trace.note("session is open", context.now);
+            }
+        }
+        Continue(())
+    }
+}
+
+/// Traces bytes that `scanner` is about to see. A trace that has ended is dropped.
+#[inline]
+pub(super) fn trace_bytes(
+    trace: &mut Option<Box<SessionTrace>>,
+    scanner: &Scanner,
+    side: Side,
+    bytes: &[u8],
+    now: Mono,
+) {
+    trace.take_if(|trace| {
+        trace.synchronise(scanner);
+        !trace.record(side, bytes, now)
+    });
+}

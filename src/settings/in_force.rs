@@ -1,0 +1,81 @@
+//! A configuration as rows, for `homing config show`.
+
+use super::schema::table::TABLE;
+use super::{Config, HealthCheck, ListenAddress, Listener};
+
+/// A setting and its value.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct InForce {
+    /// The key. That of a table has the table's name in front, as in `listener.imap`.
+    pub name: String,
+    /// As it would be written; empty for none.
+    pub value: String,
+    /// Whether that is the default.
+    pub is_default: bool,
+}
+
+/// All settings in the order of the reference, then listeners, health checks and tags.
+pub fn in_force(config: &Config) -> Vec<InForce> {
+    let defaults = Config::default();
+    let mut rows = Vec::from_iter(TABLE.iter().map(|spec| InForce {
+        name: spec.preferred_name.to_owned(),
+        value: spec.show(config),
+        is_default: spec.show(config) == spec.show(&defaults),
+    }));
+    let mut add = |name: String, value: String| match rows.iter_mut().find(|row| row.name == name) {
+        Some(row) => row.value = format!("{}, {value}", row.value),
+        None => rows.push(InForce {
+            name,
+            value,
+            is_default: false,
+        }),
+    };
+    for listener in &config.listeners {
+        add(
+            format!("listener.{}", listener.kind.name()),
+            listener_text(listener),
+        );
+    }
+    for check in &config.health_checks {
+        add(format!("health_check.{}", check.name), check_text(check));
+    }
+    for tag in &config.tags {
+        if let Some(standby) = tag.standby {
+            add(format!("tag.{}.standby", tag.name), standby.to_string());
+        }
+        let own = config.of_tag(&tag.name);
+        for spec in TABLE.iter().filter(|spec| tag.sets(spec.name)) {
+            add(
+                format!("tag.{}.{}", tag.name, spec.preferred_name),
+                spec.show(&own),
+            );
+        }
+    }
+    rows
+}
+
+/// Without the IP address, in which the proxies of a tier differ anyway.
+fn listener_text(listener: &Listener) -> String {
+    let place = match &listener.place {
+        ListenAddress::Tcp(address) => format!("port {}", address.port()),
+        ListenAddress::Unix(path) | ListenAddress::Fifo(path) => path.display().to_string(),
+    };
+    let allowed = listener.allow.iter().map(|network| format!(" {network}"));
+    match String::from_iter(allowed).as_str() {
+        "" => place,
+        networks => format!("{place} for{networks}"),
+    }
+}
+
+fn check_text(check: &HealthCheck) -> String {
+    format!(
+        "{} port {}, every {} s, timeout {} s, rise {}, fall {}, failover {}",
+        check.protocol.name(),
+        check.port,
+        check.interval.as_secs(),
+        check.timeout.as_secs(),
+        check.rise,
+        check.fall,
+        check.failover
+    )
+}
