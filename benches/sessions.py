@@ -46,6 +46,10 @@ ssl = {ssl}
 type = "http"
 path = "{folder}/http"
 mode = "0600"
+
+[[listener]]
+type = "admin"
+path = "{folder}/admin"
 """
 # A new session has timers for its first ten seconds.
 SETTLE_SECONDS = 15
@@ -103,6 +107,12 @@ class Proxy:
     def first_page(self) -> None:
         if len(json.loads(self.ask("/api/v1/sessions?limit=1"))["items"]) != 1:
             sys.exit("the first page is empty")
+
+    def top(self) -> None:
+        command = [f"/proc/{self.process.pid}/exe", "top", "--once", "--json", "-a", str(self.folder / "admin")]
+        shown = subprocess.run(command, stdout=subprocess.PIPE, check=True, timeout=LIMIT_SECONDS)
+        if not json.loads(shown.stdout)["backends"]:
+            sys.exit("top shows no backend")
 
     def kick(self) -> None:
         self.kicked += 1
@@ -191,7 +201,9 @@ def verdict(is_reached: bool) -> str:
 def measure(proxies: list[Proxy], rounds: int) -> str:
     time.sleep(SETTLE_SECONDS)
     rows = [turns("during the logins", proxies), idle(proxies, rounds)]
-    for title, act in ("scrape", Proxy.scrape), ("first page", Proxy.first_page), ("kick by name", Proxy.kick):
+    requests = {"scrape": Proxy.scrape, "first page": Proxy.first_page, "`homing top`": Proxy.top,
+                "kick by name": Proxy.kick}
+    for title, act in requests.items():
         rows.append(request(title, act, proxies, rounds))
     for proxy in proxies:
         if (left := proxy.count()) != proxy.sessions - proxy.kicked:
@@ -227,8 +239,8 @@ def write_requests(text: str, rounds: int) -> None:
         (f"Written by `make bench-sessions`, {rounds} rounds in turns, and {FLUSHES} for the flush. Two "
          f"whole processes run side by side, each with one mail thread and {len(BACKENDS)} backends. Each session "
          "has its own user. Clients and backends are in memory, so the kernel's part is missing."),
-        ("Requests go by HTTP and are timed at the client. Idle time is that of the whole process, before the "
-         "first refresh of a user. A turn is the CPU time of the mail thread between two waits. A virtual machine "
+        ("Requests are timed at the client. All but `top` go by HTTP. Idle time is that of the whole process, before "
+         "the first refresh of a user. A turn is the CPU time of the mail thread between two waits. A virtual machine "
          "may count the pauses of its host as CPU time."),
     ], text)
 
