@@ -3,7 +3,7 @@
 
 // Rows of each list.
 const ROWS_SHOWN = 10;
-// A certificate that expires within so many days is marked. The log warns from then on too.
+// A certificate that expires within this number of days is marked. The log warns from then on too.
 const EXPIRES_SOON_DAYS = 21;
 // Each column of traffic: its title, its class, and its text for sessions and rates. Narrow screens drop the minor ones.
 const TRAFFIC = [
