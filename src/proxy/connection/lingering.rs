@@ -17,6 +17,8 @@ pub(crate) const LINGER_TIMEOUT: Duration = Duration::from_secs(120);
 const PAUSE: Duration = Duration::from_secs(5);
 /// Fewer bytes are with the client in a moment, as the answer to its LOGOUT. The kernel delivers them after the close.
 const FEW: usize = 16 * 1024;
+/// A client that was sent more may still be reading it, also if it has kept up with a busy proxy so far.
+const MUCH: u64 = 1024 * 1024;
 
 /// A client whose last bytes are on their way.
 #[derive(Debug)]
@@ -77,10 +79,12 @@ impl Lingering {
         }
         let left = untaken(client, io);
         self.is_slow.set(self.is_slow.get() || left > FEW);
-        match self.is_slow.get() && !has_finished {
-            true => left == 0,
-            false => left <= FEW,
+        if has_finished || !(self.is_slow.get() || client.sent > MUCH) {
+            return left <= FEW;
         }
+        // Its end of file comes before the reset with which a closed socket answers further commands.
+        client.half_close(io);
+        untaken(client, io) == 0
     }
 
     /// Goes on while the client of a session takes its time: what it says now is of no use to anybody.
