@@ -2,7 +2,7 @@
 # Installs what the end-to-end tests need, on Debian 12: Dovecot 2.3 from apt, a Debian 13 with
 # Dovecot 2.4 in a root directory of its own, HdrHistogram's Python port, with which the load
 # generator's results are read back, Prometheus' promtool, chromium and faketime, mail programs,
-# Postfix, nginx, Roundcube, chrony and CycloneDX's validator; cargo-nextest and cargo-deny, if the
+# Postfix, nginx, Roundcube, chrony, PostgreSQL, OpenLDAP and CycloneDX's validator; cargo-nextest and cargo-deny, if the
 # machine has none. Safe to run again; does nothing when all is there.
 #
 #   tests/setup.sh [tools|linters|thunderbird|nfs|kubernetes|counts]
@@ -46,6 +46,10 @@ webmail=$cache/webmail
 webmail_packages="roundcube-core php-auth-sasl php-mail-mime php-net-smtp php-net-socket php-pear \
 php-masterminds-html5 php8.2-cli php8.2-common php8.2-intl php8.2-mbstring php8.2-sqlite3 php8.2-xml \
 libonig5 libsodium23 libargon2-1"
+# PostgreSQL and OpenLDAP for the exports of a user map, beside the system: their packages set up databases.
+directories=$cache/directories
+directory_packages="postgresql-15 postgresql-client-15 libpq5 libicu72 libxml2 slapd ldap-utils libldap-2.5-0 \
+libltdl7 libwrap0 libnsl2 libtirpc3"
 # An NFS server, an emulator and its guests' system, unpacked beside the system: their packages start services.
 nfs=$cache/nfs
 nfs_packages="nfs-ganesha nfs-ganesha-vfs rpcbind qemu-system-x86 qemu-system-data seabios busybox-static"
@@ -205,6 +209,25 @@ make_chrony() {
 	rm -rf "$chrony"
 	unpack "$chrony" chrony
 	has_chrony || fail "chrony in $chrony does not work"
+}
+
+has_directories() {
+	"$directories/bin/postgres" --version >/dev/null 2>&1 && "$directories/bin/slapd" -VV 2>/dev/null
+}
+
+make_directories() {
+	rm -rf "$directories"
+	# shellcheck disable=SC2086 # a list of words
+	unpack "$directories" $directory_packages
+	mkdir -p "$directories/bin"
+	libraries=$(find "$directories" -type d -name '*-linux-gnu' | tr '\n' :)$directories/usr/lib
+	for program in lib/postgresql/15/bin/psql lib/postgresql/15/bin/initdb bin/ldapsearch sbin/slapd \
+		lib/postgresql/15/bin/postgres; do
+		wrapper=$directories/bin/${program##*/}
+		printf '#!/bin/sh\nLD_LIBRARY_PATH=%s exec %s "$@"\n' "$libraries" "$directories/usr/$program" >"$wrapper"
+		chmod 755 "$wrapper"
+	done
+	has_directories || fail "PostgreSQL or OpenLDAP in $directories does not work"
 }
 
 has_webmail() {
@@ -390,4 +413,5 @@ has_hdrhistogram || make_hdrhistogram
 has_cyclonedx || make_cyclonedx
 has_webmail || make_webmail
 has_chrony || make_chrony
+has_directories || make_directories
 say "Dovecot $(dovecot --version | cut -d' ' -f1) here, $(version_24 "$root" | cut -d' ' -f1) in $root"
