@@ -12,8 +12,9 @@ export HOMING_ADMIN_SOCKET :=
 TESTS ?= default
 # Suites that run whole processes of Homing.
 PROCESSES = abuse admin chaos cli dovecot_service e2e health http keeper mail names native released ring ring_io takeover
-# Those of the mail proxy run a second time, by epoll. The proxy's tests with real Dovecots name both drivers themselves.
-PROXY_SUITES = binary(mail) | test(proxies::moves::) | test(proxies::dead_connections::)
+# Those of the mail proxy run a second time, by epoll, unless they are about maps and pairs.
+# The proxy's tests with real Dovecots name both drivers themselves.
+PROXY_SUITES = (binary(mail) - test(/^(home_records|map_exports|map_safety|pairs)::/)) | test(proxies::moves::) | test(proxies::dead_connections::)
 # Seconds for each fuzz target.
 SECONDS ?= 60
 # Inputs for each property test.
@@ -31,7 +32,7 @@ MINUTES ?= 60
 ROUNDS ?= 10
 NICE ?= 0
 
-.PHONY: all test test-real-time test-all test-released test-newest test-other-servers test-deliveries test-migration test-upgrades test-user-map test-brute-force test-parsers test-imaptest test-thunderbird test-nfs test-kubernetes test-epoll test-properties unit lint lint-scripts deny advisories sim sim-digests sim-size chaos old-program fuzz bench bench-counts bench-proxy bench-storm bench-sessions bench-long-link soak pictures demo screenshots deb rpm reproducible oci package-test image-test
+.PHONY: all test test-real-time test-all test-released test-newest test-other-servers test-deliveries test-migration test-upgrades test-user-map test-brute-force test-parsers test-imaptest test-thunderbird test-nfs test-kubernetes test-epoll test-properties unit lint lint-scripts deny advisories sim sim-digests sim-size chaos old-program fuzz bench bench-counts bench-proxy bench-storm bench-sessions bench-long-link bench-migration soak pictures demo screenshots deb rpm reproducible oci package-test image-test
 
 all:
 	$(CARGO) build --release --workspace
@@ -67,10 +68,15 @@ test-deliveries:
 	HOMING_FULL_SIZE=1 $(CARGO) test --workspace --test mail -- --nocapture --test-threads 1 lmtp_volume::
 	HOMING_MAILS=$(MAILS) $(CARGO) test --workspace --test chaos -- --nocapture deliveries::
 
-# 200 users migrate from Dovecot 2.3 to 2.4 under load, with kills. Needs root.
+# 200 users migrate from Dovecot 2.3 to 2.4 and back under load, with kills. Needs root.
 test-migration:
 	sh tests/setup.sh
-	HOMING_FULL_SIZE=1 $(CARGO) test --workspace --test e2e -- --nocapture migration::
+	HOMING_FULL_SIZE=1 $(CARGO) test --workspace --test e2e -- --nocapture migration::users_migrate
+
+# The length of a migration's suspension, beside dsync's own second pass. Needs root.
+bench-migration:
+	sh tests/setup.sh
+	HOMING_ROUNDS=20 $(CARGO) test --workspace --test e2e -- --nocapture migration::suspension
 
 # Ten upgrades in a row under 5,000 sessions, by both drivers. Needs root.
 test-upgrades:
@@ -80,6 +86,7 @@ test-upgrades:
 # A user map of 10 million users: its memory, and logins while it is read.
 test-user-map:
 	HOMING_FULL_SIZE=1 $(CARGO) test --workspace --test mail -- --nocapture user_map::a_large_map
+	HOMING_FULL_SIZE=1 $(CARGO) test --workspace --test mail -- --nocapture home_records::a_proxy_that_joins
 
 # The release build with 10,000 users at one address, and under wrong passwords from a million addresses. Needs root.
 # One of them: make test-brute-force ONLY=a_million::. With another program: make test-brute-force HOMING=PROGRAM

@@ -122,6 +122,24 @@ fn request_text(request: ApiRequest) -> Option<String> {
             Some(why) => format!("user suspend {}{}", change.user, why_option(&why)),
             None => format!("user resume {}", change.user),
         },
+        ApiRequest::ChangeHomes(change) => {
+            let users = change.users.join(" ");
+            format!(
+                "user home {users} {}",
+                change.tag.as_deref().unwrap_or("--forget")
+            )
+        }
+        ApiRequest::StartCopy(copy) => {
+            let step = format!("{:?}", copy.step).to_lowercase();
+            format!(
+                "user migrate {}: step {step}, from {} to {}",
+                copy.user, copy.from, copy.to
+            )
+        }
+        ApiRequest::StartListing(listing) => {
+            format!("user migrate: list the users of {}", listing.address)
+        }
+        ApiRequest::InitHomes(_) => "user home --init".to_owned(),
         ApiRequest::StartTrace(trace) => {
             format!(
                 "user trace {}{}",
@@ -130,6 +148,13 @@ fn request_text(request: ApiRequest) -> Option<String> {
             )
         }
         ApiRequest::Failback(failback) => format!("failback {}", failback.tag),
+        ApiRequest::Failover(failover) => {
+            format!(
+                "failover {}{}",
+                failover.tag,
+                if failover.force { " --force" } else { "" }
+            )
+        }
         ApiRequest::OverruleFence(fence) => {
             format!("backend health overrule {}", ip_text(fence.address))
         }

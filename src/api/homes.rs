@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::home_records::RecordsState;
 use crate::ring_report::{NoAnswer, Unanswered};
 use homing_core::words::counted;
 use homing_wire::identity::BackendId;
@@ -89,6 +90,9 @@ pub struct DirectorHomes {
     pub serves_users: bool,
     /// Its `user_map`; null: it has none.
     pub map: Option<MapState>,
+    /// Its home records; null: it is an older Homing.
+    #[serde(default)]
+    pub records: Option<RecordsState>,
     /// One for each user of the question, in that order.
     pub users: Vec<UserHome>,
 }
@@ -102,6 +106,9 @@ pub struct MapState {
     pub is_loading: bool,
     /// With `reread`: why the file as it is now was not loaded.
     pub refusal: Option<String>,
+    /// It declares that it is wrong without the home records.
+    #[serde(default)]
+    pub requires_records: bool,
 }
 
 /// What one director knows about a user.
@@ -109,8 +116,17 @@ pub struct MapState {
 pub struct UserHome {
     /// The mailbox.
     pub user: String,
-    /// By this director's map; null: it names none.
+    /// By the user's home record, else by this director's map; null: neither names one.
     pub tag: Option<String>,
+    /// By the map alone.
+    #[serde(default)]
+    pub map_tag: Option<String>,
+    /// By the home record alone.
+    #[serde(default)]
+    pub record: Option<String>,
+    /// The home record, or its removal, is on this director's disk.
+    #[serde(default)]
+    pub is_record_saved: bool,
     /// Why the map has not answered.
     pub map_error: Option<String>,
     /// Where a login would go under that tag; null: nowhere.
@@ -146,6 +162,12 @@ pub enum Obstacle {
         "director {0} is Dovecot's or an older Homing, and knows no suspensions: upgrade it, or remove it from the ring"
     )]
     OldDirector(String),
+    /// It cannot keep home records.
+    #[error("director {0} is an older Homing, and knows no home records: upgrade it")]
+    NoRecords(String),
+    /// It has just started.
+    #[error("director {0} is still receiving the home records")]
+    AwaitsRecords(String),
     /// It would forget them.
     #[error("director {0} has no state_path, and would forget a suspension: set it, and restart")]
     NoStatePath(String),
@@ -183,12 +205,29 @@ pub enum Obstacle {
     Disagreement(String, String, String, String),
 }
 
+impl MapState {
+    /// Whether the map is a socketmap.
+    pub fn is_socketmap(&self) -> bool {
+        u64::from_str_radix(&self.digest, 16) == Ok(1)
+    }
+}
+
 impl Obstacle {
+    /// Whether only an operator can remove it, so that waiting is of no use.
+    pub fn is_lasting(&self) -> bool {
+        use Obstacle::*;
+        matches!(
+            self,
+            OldDirector(_) | NoRecords(_) | NoStatePath(_) | NoMap(_)
+        )
+    }
+
     /// The director that is named first.
     pub fn director(&self) -> &str {
         use Obstacle::*;
         match self {
             OldDirector(it) | NoStatePath(it) | Silent(it) | NotTold(it) | NotSaved(it) => it,
+            NoRecords(it) | AwaitsRecords(it) => it,
             NoMap(it) | MapLoading(it) | Undecided(it) | Sessions(it, _) => it,
             MapRefused(it, _) | MapFailed(it, _) | Disagreement(it, ..) => it,
         }
@@ -230,6 +269,57 @@ impl HomesReport {
         let mut proxies = self.directors.iter().filter(|it| self.is_proxy(it));
         let first = self.unsupported().or_else(|| self.silent().next());
         first.or_else(|| proxies.find_map(of_map))
+    }
+
+    /// Why no home record can be changed now.
+    pub fn unfit_for_records(&self) -> Option<Obstacle> {
+        let of_records = |director: &DirectorHomes| match director.records {
+            None => Some(Obstacle::NoRecords(director.director.clone())),
+            Some(state) if state.is_awaited => {
+                Some(Obstacle::AwaitsRecords(director.director.clone()))
+            }
+            Some(_) => None,
+        };
+        self.unfit_for_migration()
+            .or_else(|| self.directors.iter().find_map(of_records))
+    }
+
+    /// The first director whose home records are not initialised on its disk.
+    pub fn uninitialised(&self) -> Option<Obstacle> {
+        let is_initialised = |state: RecordsState| state.is_initialised;
+        let mut directors = self.directors.iter();
+        let lacking = directors.find(|director| !director.records.is_some_and(is_initialised))?;
+        Some(Obstacle::NotSaved(lacking.director.clone()))
+    }
+
+    /// Whether the map of every proxy requires the home records.
+    pub fn requires_records(&self) -> bool {
+        let mut proxies = self
+            .directors
+            .iter()
+            .filter(|director| self.is_proxy(director));
+        proxies.all(|proxy| proxy.map.as_ref().is_some_and(|map| map.requires_records))
+    }
+
+    /// Why the user's home record is not this one on every disk. `None` as `tag`: no record is wanted.
+    pub fn unconfirmed_record(&self, index: usize, tag: Option<&str>) -> Option<Obstacle> {
+        let judge = |(director, user): (&DirectorHomes, &UserHome)| {
+            let name = director.director.clone();
+            match user.record.as_deref() == tag {
+                true => (!user.is_record_saved).then_some(Obstacle::NotSaved(name)),
+                false => Some(Obstacle::NotTold(name)),
+            }
+        };
+        self.unfit_for_records()
+            .or_else(|| self.user(index).find_map(judge))
+    }
+
+    /// Whether the map of every proxy gives the user this tag.
+    pub fn maps_give(&self, index: usize, tag: &str) -> bool {
+        let mut proxies = self
+            .user(index)
+            .filter(|(director, _)| self.is_proxy(director));
+        proxies.all(|(_, user)| user.map_tag.as_deref() == Some(tag))
     }
 
     /// The map of a witness does not count, unless there are only witnesses.
@@ -294,6 +384,9 @@ impl DirectorHomes {
         if self.map.as_ref().is_some_and(|it| it.is_loading) {
             return Err(Obstacle::MapLoading(name()));
         }
+        if self.records.is_some_and(|state| state.is_awaited) {
+            return Err(Obstacle::AwaitsRecords(name()));
+        }
         if let Some(error) = &user.map_error {
             return Err(Obstacle::MapFailed(name(), error.clone()));
         }
@@ -333,6 +426,7 @@ mod tests {
             has_state_path: true,
             serves_users: is_proxy,
             map: is_proxy.then(MapState::default),
+            records: Some(RecordsState::default()),
             users: vec![UserHome {
                 tag: is_proxy.then(|| "old".to_owned()),
                 suspension: Some("repair".to_owned()),

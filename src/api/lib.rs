@@ -16,6 +16,7 @@
 //! | [`tier`] | the traffic, events, configuration and traces of all proxies |
 //! | [`process`] | reloads and upgrades |
 //! | [`command_text`] | an admin line as the command that sends it |
+//! | [`home_records`] | the homes that Homing has changed |
 //! | [`homes`] | suspensions, and what all directors say about the homes of users |
 //! | [`names`] | the names of named backends and proxies |
 //! | [`sandbox`] | which layers of the sandbox are in force |
@@ -41,6 +42,7 @@ pub mod command_text;
 pub mod context;
 pub mod documents;
 pub mod dump;
+pub mod home_records;
 pub mod homes;
 pub mod http;
 pub mod in_service;

@@ -13,8 +13,9 @@ use crate::tier::{
     ListTierEvents, ListTierSettings, ShowTier, TierEvents, TierReport, TierSettings, TraceQuery,
     TraceReport,
 };
+use homing_core::home_records::HomeChange;
 use homing_core::records::{RecordChange, RecordError};
-use homing_core::ring::{Answer, FailbackError, Request, RequestError};
+use homing_core::ring::{Answer, FailbackError, FailoverRequest, Request, RequestError};
 use homing_wire::identity::MemberId;
 
 /// The result of a handler that has accepted its request.
@@ -47,11 +48,15 @@ impl<Reply: Serialize> Outcome<Reply> {
 pub enum RingChange {
     /// Sets or lifts a suspension or a ban.
     Record(RecordChange),
+    /// Sets or removes home records.
+    Homes(HomeChange),
     /// Gives a tag back to its primaries.
     Failback {
         /// The tag that has failed over.
         tag: String,
     },
+    /// Gives a tag to its standby.
+    Failover(FailoverRequest),
 }
 
 impl RingChange {
@@ -59,6 +64,8 @@ impl RingChange {
     pub fn request(&self) -> Request {
         match self {
             RingChange::Record(change) => Request::Record(change.clone()),
+            RingChange::Homes(change) => Request::Homes(change.clone()),
+            RingChange::Failover(request) => Request::Failover(request.clone()),
             RingChange::Failback { tag } => Request::Failback(tag.clone().into()),
         }
     }
@@ -72,7 +79,10 @@ impl RingChange {
             return Ok(Completed::Done);
         };
         Err(match self {
-            RingChange::Record(_) => record_error(error),
+            RingChange::Record(_) | RingChange::Homes(_) => record_error(error),
+            RingChange::Failover(request) => {
+                failback_error(&String::from_utf8_lossy(&request.tag), error)
+            }
             RingChange::Failback { tag } => failback_error(tag, error),
         })
     }
@@ -84,6 +94,7 @@ fn record_error(error: &RequestError) -> ApiError {
         RequestError::Record(cause) if *cause != RecordError::TooManyBans => {
             ApiError::Refused(format!("suspension: {cause}"))
         }
+        RequestError::HomeRecord(cause) => ApiError::Refused(format!("home record: {cause}")),
         _ => ApiError::TryAgain(error.to_string()),
     }
 }
@@ -91,7 +102,9 @@ fn record_error(error: &RequestError) -> ApiError {
 fn failback_error(tag: &str, error: &RequestError) -> ApiError {
     let text = format!("tag {tag}: {error}");
     match error {
-        RequestError::Failback(FailbackError::Unconfirmed) => ApiError::TryAgain(text),
+        RequestError::Failback(FailbackError::Unconfirmed | FailbackError::Promoting) => {
+            ApiError::TryAgain(text)
+        }
         RequestError::Failback(_) | RequestError::Record(_) => ApiError::Refused(text),
         _ => ApiError::TryAgain(text),
     }

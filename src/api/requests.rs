@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::attacks::{Attacks, ListAttacks};
+use crate::home_records::{ChangeHomes, HomeList, InitHomes, ListHomes};
 use crate::homes::{ChangeSuspension, HomesReport, ListSuspensions, RingHomes, Suspensions};
 use crate::http::routes::{CURSOR, LIMIT, Method, Route};
 use crate::names::{ListNames, Names};
@@ -22,6 +23,7 @@ use crate::tier::{
 };
 use crate::user_tag::{FindTag, UserTag};
 use homing_wire::admin::{BanRow, Network};
+use homing_wire::copy::{CopyStarted, CopyStatus, ShowCopy, StartCopy, StartListing};
 use homing_wire::identity::BackendId;
 
 /// A request, and the type of its reply.
@@ -114,6 +116,8 @@ requests! {
         "The tag that this director's user_map gives a user, and whether the user is suspended.";
     Failback -> Completed: Post "/api/v1/tags/{tag}/failback",
         "Gives a tag that has failed over back to its primaries. Their copy of the mail must be current.";
+    Failover -> Completed: Post "/api/v1/tags/{tag}/failover",
+        "Gives a tag to its standby. All sessions at its primaries end before one begins there.";
     OverruleFence -> Completed: Post "/api/v1/backends/{address}/overrule",
         "Lets health move the users of a failed backend without the fence command. The backend must be unable to write.";
     RingSessions -> RingReport: Get "/api/v1/ring/sessions" ? [USER, BACKEND, LIMIT_EACH],
@@ -126,6 +130,18 @@ requests! {
         "Suspends or resumes a user, if the present reason is the expected one. Waits for no confirmation.";
     RingHomes -> HomesReport: Post "/api/v1/ring/homes",
         "The tag, backend, suspension and sessions of some users, as each director of the ring sees them.";
+    ListHomes -> HomeList: Get "/api/v1/homes" ? [CURSOR],
+        "The home records, which win over user_map.";
+    ChangeHomes -> Completed: Post "/api/v1/homes",
+        "Sets or removes the home records of users who are suspended, or whose home stays. Waits for no confirmation.";
+    InitHomes -> Completed: Post "/api/v1/homes/init",
+        "Initialises the home records, so that user_map may require them. Waits for no confirmation.";
+    StartCopy -> CopyStarted: Post "/api/v1/copies",
+        "Begins a step of a user's migration at the doveadm ports of two backends. It does not wait.";
+    StartListing -> CopyStarted: Post "/api/v1/backends/{address}/listing",
+        "Begins to list the users of a backend's userdb, through its doveadm port. It does not wait.";
+    ShowCopy -> CopyStatus: Get "/api/v1/copies/{id}" ? [CURSOR],
+        "The state and the result of a step or a listing. A result is kept for a minute.";
     NameDirector -> Completed: Post "/api/v1/ring/names",
         "Tells the ring the DNS name behind a director's id, for DIRECTOR-ADD. Adding name:HOST does that by itself.";
     ShowTier -> TierReport: Get "/api/v1/tier" ? [LOCAL],
@@ -294,6 +310,17 @@ pub struct UserMapStatus {
 pub struct Failback {
     /// The tag that has failed over.
     pub tag: String,
+}
+
+/// Lets the standby of a tag take over.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Failover {
+    /// The tag.
+    pub tag: String,
+    /// Also if the standby is down, and lacks the mail since then.
+    #[serde(default)]
+    pub force: bool,
 }
 
 /// Counts a failed backend as fenced, for its present failure only.

@@ -215,6 +215,9 @@ impl From<&Answer> for Response {
             Answer::Failed(RequestError::Record(error)) => {
                 return Response::Text(error.to_string());
             }
+            Answer::Failed(RequestError::HomeRecord(error)) => {
+                return Response::Text(error.to_string());
+            }
             Answer::Failed(RequestError::Failback(error)) => {
                 return Response::Text(error.to_string());
             }

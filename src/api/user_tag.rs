@@ -28,6 +28,8 @@ pub enum TagSource {
     MapDefault,
     /// The socketmap.
     Socketmap,
+    /// A home record.
+    Record,
     /// The tag is only one that was asked about.
     Asked,
 }
@@ -45,6 +47,7 @@ impl TagSource {
             TagSource::MapDomain => "user_map, the line of the domain",
             TagSource::MapDefault => "user_map, the line *",
             TagSource::Socketmap => "user_map, the socketmap",
+            TagSource::Record => "a home record, which wins over user_map",
             TagSource::Asked => "only this question; user_map does not give it",
         }
     }
@@ -67,6 +70,9 @@ pub struct UserTag {
     pub map_error: Option<String>,
     /// Dovecot's auth is in use, whose `director_tag` wins over the map.
     pub auth_may_override: bool,
+    /// An auth server checks the passwords. It may name the user's backend, and cannot be asked without a login.
+    #[serde(default)]
+    pub has_auth_server: bool,
     /// Since when the user is suspended; null: it is not.
     pub suspended_since: Option<u64>,
     /// The reason of the suspension, and who has given it.
@@ -104,7 +110,7 @@ impl UserTag {
         let home = name(self.tag.as_deref().unwrap_or_default());
         self.problem().or(Some(format!(
             "the home of {user} is the tag {home}, and this backend has the tag {other}. A move copies no mail: use \
-             `homing migrate {user} {other} --run COMMAND`"
+             `homing migrate {user} {other}`"
         )))
     }
 }
@@ -119,7 +125,7 @@ fn only_an_auth_service_puts_a_user_under_another_tag() {
     };
     assert_eq!(ann.refuses_move(b"old", false), None);
     let refusal = ann.refuses_move(b"", true).unwrap();
-    assert!(refusal.contains("`homing migrate ann - "), "{refusal}");
+    assert!(refusal.contains("`homing migrate ann -`"), "{refusal}");
     ann.auth_may_override = true;
     assert_eq!(ann.refuses_move(b"new", true), None);
     ann.tag = None;

@@ -38,7 +38,7 @@ use homing_settings::{self as settings, ListenAddress};
 
 /// What the first page of help has below the commands.
 const MORE_HELP: &str = "\
-More commands: failback, dump, restore, user-map, histogram, state, clean, completions, man.
+More commands: failover, failback, dump, restore, user-map, histogram, state, clean, completions, man.
 Older spellings, such as homing flush and homing why, keep working: see docs/command-names.md.";
 
 #[derive(Parser)]

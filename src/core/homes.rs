@@ -3,10 +3,15 @@
 use std::fmt;
 use std::net::SocketAddr;
 
+use homing_wire::home::GROUPS;
 use homing_wire::ring::MemberId;
 
 /// The digest of a director that places users and has no `user_map`.
 pub const NO_MAP: u64 = 0;
+
+/// What is said while a map requires home records that no director has.
+pub const NO_RECORDS: &str = "user_map requires home records, and no proxy has them. Start a proxy that has them, or \
+    restore their file. If this site never had any, run `homing user home --init`";
 
 /// The result of the last comparison.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -17,6 +22,33 @@ pub struct HomesState {
     pub digest: u64,
     /// Why homes cannot change, and no tag can fail over.
     pub unsupported: Option<Unsupported>,
+    /// This director has a map, and may lack home records that others have. Logins wait.
+    pub awaits_records: bool,
+    /// A director with another map has gone, and cannot be asked any more.
+    pub open_dispute: Option<OpenDispute>,
+}
+
+/// The groups of names in which the map of a missing director differed from this one's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OpenDispute {
+    /// The first such director.
+    pub director: MemberId,
+    groups: [u64; GROUPS.div_ceil(64)],
+}
+
+impl OpenDispute {
+    pub(crate) fn new(director: MemberId, differing: impl Iterator<Item = usize>) -> OpenDispute {
+        let mut groups = [0; GROUPS.div_ceil(64)];
+        for group in differing {
+            groups[group / 64] |= 1 << (group % 64);
+        }
+        OpenDispute { director, groups }
+    }
+
+    /// Whether the maps differed in this group.
+    pub fn concerns(&self, group: usize) -> bool {
+        self.groups[group / 64] & (1 << (group % 64)) != 0
+    }
 }
 
 /// Whether all directors that can be reached have the same map.
@@ -86,6 +118,15 @@ pub struct LocalHomes {
     pub digest: Option<u64>,
     /// Records survive a restart.
     pub has_state_path: bool,
+    /// Counts how often an operator has confirmed the map in force. That ends an [`OpenDispute`].
+    pub confirmations: u64,
+}
+
+impl LocalHomes {
+    /// Whether a `user_map` is in force.
+    pub fn has_map(&self) -> bool {
+        self.digest.is_some_and(|digest| digest != NO_MAP)
+    }
 }
 
 /// The ring's answer to a [`homing_wire::ring::HomeQuestion`].

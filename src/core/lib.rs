@@ -16,6 +16,7 @@
 //! | [`health`] | which backends do not work, and what is ordered then |
 //! | [`hash_ring`] | which backend a new user gets |
 //! | [`pairs`] | which side of a tag with a standby serves |
+//! | [`promotion`] | at which side the storage of such a tag is promoted |
 //! | [`admission`] | how many new users are let in |
 //! | [`snapshot`] | what every lookup reads: backends, rings, ring state |
 //! | [`expiry`] | when a user is forgotten |
@@ -26,6 +27,7 @@
 //! | [`records`] | suspensions, failovers, bans and locators, which all directors keep |
 //! | [`bans`] | which networks are banned |
 //! | [`suspension`] | the reason of a suspension, and who has given it |
+//! | [`home_records`] | the homes that Homing has changed |
 //! | [`homes`] | what the ring knows of the user maps of its directors |
 //! | [`sessions`] | how sessions are ended |
 //! | [`failures`] | which logins have failed, and why |
@@ -52,6 +54,7 @@ pub mod expiry;
 pub mod failures;
 pub mod hash_ring;
 pub mod health;
+pub mod home_records;
 pub mod homes;
 pub mod host_names;
 pub mod kick_cause;
@@ -62,6 +65,7 @@ pub mod members;
 pub mod moves;
 pub mod pairs;
 pub mod parking;
+pub mod promotion;
 pub mod records;
 pub mod ring;
 pub mod sessions;

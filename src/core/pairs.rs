@@ -1,9 +1,10 @@
-//! Tags with a standby: which of their backends serve (docs/homes.md, pairs with a witness).
+//! Tags with a standby: which of their backends serve (docs/pairs.md).
 //!
 //! The settings name the standby. The record of a failover names it again, and counts more. So neither a reload nor a
 //! director with other settings gives users back to a primary.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use crate::ip_text::{ip_text, parse_lenient};
 use crate::records::{RecordKind, Records};
@@ -11,7 +12,42 @@ pub use homing_wire::admin::PairRole;
 use homing_wire::identity::BackendId;
 
 /// The `standby` settings, by tag.
-pub type Standbys = BTreeMap<Box<[u8]>, BackendId>;
+pub type Standbys = BTreeMap<Box<[u8]>, Standby>;
+
+/// The settings of one tag with a standby.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Standby {
+    /// The standby.
+    pub backend: BackendId,
+    /// Only an operator's command makes the tag fail over.
+    pub is_manual: bool,
+    /// The time limit of the tag's `promote_command`. `None`: it has none.
+    pub promote_limit: Option<Duration>,
+}
+
+impl From<BackendId> for Standby {
+    fn from(backend: BackendId) -> Standby {
+        Standby {
+            backend,
+            is_manual: false,
+            promote_limit: None,
+        }
+    }
+}
+
+/// Why a standby takes over.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FailoverCause {
+    /// All primaries are down.
+    PrimariesDown,
+    /// `homing failover`.
+    Command,
+    /// The same, although the standby was down.
+    Forced,
+}
+
+/// Ends the text of a failover with [`FailoverCause::Forced`].
+pub const WAS_BEHIND: &str = "although it was behind";
 
 /// The tags that have a standby or have failed over.
 pub type Pairs = BTreeMap<Box<[u8]>, Pair>;
@@ -32,8 +68,15 @@ impl Pair {
 }
 
 /// The text of a failover's record. Its first word is the standby.
-pub fn failover_text(standby: BackendId) -> String {
-    format!("{} took over, all others were down", ip_text(standby))
+pub fn failover_text(standby: BackendId, cause: FailoverCause) -> String {
+    let standby = ip_text(standby);
+    match cause {
+        FailoverCause::PrimariesDown => format!("{standby} took over, all others were down"),
+        FailoverCause::Command => format!("{standby} took over by an operator's command"),
+        FailoverCause::Forced => {
+            format!("{standby} took over by an operator's command, {WAS_BEHIND}")
+        }
+    }
 }
 
 /// What the settings and the records say together.
@@ -43,7 +86,8 @@ pub fn pairs(standbys: &Standbys, records: &Records) -> Pairs {
         has_failed_over,
     };
     let configured = standbys.iter();
-    let configured = configured.map(|(tag, ip)| (tag.clone(), pair(Some(*ip), false)));
+    let configured =
+        configured.map(|(tag, standby)| (tag.clone(), pair(Some(standby.backend), false)));
     let failed_over = records.all(RecordKind::Failover).map(|(tag, record)| {
         let standby = record.text.split(' ').next().and_then(parse_lenient);
         (Box::from(tag), pair(standby.map(BackendId::new), true))
@@ -56,9 +100,15 @@ pub fn pairs(standbys: &Standbys, records: &Records) -> Pairs {
 /// What other directors are told about the settings; 0: there is no standby.
 pub fn digest(standbys: &Standbys) -> u32 {
     let mut crc = crc32fast::Hasher::new();
-    for (tag, ip) in standbys {
+    for (tag, standby) in standbys {
         crc.update(tag);
-        crc.update(format!("\t{}\n", ip_text(*ip)).as_bytes());
+        crc.update(format!("\t{}\n", ip_text(standby.backend)).as_bytes());
+        if standby.is_manual {
+            crc.update(b"manual\n");
+        }
+        if standby.promote_limit.is_some() {
+            crc.update(b"promote\n");
+        }
     }
     crc.finalize().max(u32::from(!standbys.is_empty()))
 }

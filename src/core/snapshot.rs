@@ -9,6 +9,7 @@ use super::expiry::Expiry;
 use super::hash_ring::HashRing;
 use super::pairs::PairRole;
 use super::{BackendSlot, TagId, UserHash, UserKey, Wall};
+use crate::home_records::HomeRecords;
 use crate::homes::HomesState;
 use crate::locators::Locators;
 use crate::records::Records;
@@ -59,6 +60,8 @@ pub struct BackendState {
     pub role: Option<PairRole>,
     /// Its tag changes between primaries and standby, or its locator is not confirmed: all logins wait.
     pub is_switching: bool,
+    /// Its tag has a `promote_command`, which has not succeeded for it. It runs no mail server, and is not checked.
+    pub is_dormant: bool,
 }
 
 /// Tags by name. The hash is seeded, so that nobody can choose names that collide.
@@ -107,6 +110,8 @@ pub struct Snapshot {
     pub drains: Arc<[Drain]>,
     /// Suspended users, and tags that have failed over.
     pub records: Arc<Records>,
+    /// The homes that Homing has changed.
+    pub home_records: Arc<HomeRecords>,
     /// Whether the directors agree on their user maps.
     pub homes: HomesState,
 }

@@ -6,10 +6,12 @@ use std::sync::Arc;
 use super::backends::{Backend, BackendError, Backends, NewBackend};
 use super::expiry::Expiry;
 use super::hash_ring::{HashRing, Usable};
+use super::home_records::HomeRecords;
 use super::homes::HomesState;
 use super::ip_text::ip_text;
 use super::lookup::suffix;
 use super::pairs::{PairRole, Pairs, Standbys, pairs};
+use super::promotion::Promotion;
 use super::records::Records;
 use super::snapshot::{BackendState, BackendView, RingState, Snapshot, TagIds, tag_ids};
 use super::state::SavedBackend;
@@ -57,6 +59,9 @@ pub struct SnapshotBuilder {
     /// Backends that are being drained.
     drains: Arc<[Drain]>,
     records: Arc<Records>,
+    home_records: Arc<HomeRecords>,
+    /// The next snapshot has other home records. Its backends need not be rebuilt for that.
+    has_new_homes: bool,
     homes: HomesState,
     standbys: Standbys,
     /// What snapshots show of `standbys` and `records`.
@@ -106,6 +111,8 @@ impl SnapshotBuilder {
             flushing: Arc::default(),
             drains: Arc::default(),
             records: Arc::default(),
+            home_records: Arc::default(),
+            has_new_homes: false,
             homes: HomesState::default(),
             standbys: Standbys::new(),
             pairs: Pairs::new(),
@@ -171,6 +178,17 @@ impl SnapshotBuilder {
         Arc::make_mut(&mut self.records)
     }
 
+    /// The homes that Homing has changed.
+    pub fn home_records(&self) -> &Arc<HomeRecords> {
+        &self.home_records
+    }
+
+    /// The home records, to be changed. A start puts those of its file here, before the first snapshot.
+    pub fn change_home_records(&mut self) -> &mut HomeRecords {
+        self.has_new_homes = true;
+        Arc::make_mut(&mut self.home_records)
+    }
+
     /// Whether the directors agree on their user maps.
     pub(super) fn homes(&self) -> HomesState {
         self.homes
@@ -196,6 +214,7 @@ impl SnapshotBuilder {
     /// They count from the next [`SnapshotBuilder::update_pairs`] on.
     pub(super) fn set_standbys(&mut self, standbys: Standbys) {
         self.standbys = standbys;
+        self.shown = None;
     }
 
     pub(super) fn pairs(&self) -> &Pairs {
@@ -235,6 +254,14 @@ impl SnapshotBuilder {
         Some(pair.role(backend.ip))
     }
 
+    /// See [`BackendState::is_dormant`].
+    fn is_dormant(&self, backend: &Backend) -> bool {
+        let tag = self.backends.tag_name(backend.tag);
+        let standby = self.standbys.get(tag);
+        standby.is_some_and(|standby| standby.promote_limit.is_some())
+            && !(PairRole::serves(self.role(backend)) && Promotion::is_complete(tag, &self.records))
+    }
+
     /// What it has of the settings.
     pub fn config(&self) -> &Config {
         &self.config
@@ -258,7 +285,7 @@ impl SnapshotBuilder {
 
     /// Whether the next snapshot will show other backends than the last one.
     pub fn has_changed(&self) -> bool {
-        self.shown.is_none()
+        self.has_new_homes || self.shown.is_none()
     }
 
     /// Expiry times of users.
@@ -274,6 +301,7 @@ impl SnapshotBuilder {
     /// A snapshot of the present state, with the next generation.
     pub fn snapshot(&mut self, standing: RingState) -> Snapshot {
         self.generation += 1;
+        self.has_new_homes = false;
         let shown = match self.shown.take() {
             Some(shown) => shown,
             None => self.show(),
@@ -300,6 +328,7 @@ impl SnapshotBuilder {
             flushing: Arc::clone(&self.flushing),
             drains: Arc::clone(&self.drains),
             records: Arc::clone(&self.records),
+            home_records: Arc::clone(&self.home_records),
             homes: self.homes,
         }
     }
@@ -358,6 +387,7 @@ impl SnapshotBuilder {
                     ordered: backend.ordered,
                     emptied: backend.emptied,
                     role: self.role(backend),
+                    is_dormant: self.is_dormant(backend),
                     is_switching: self.switching.contains(self.backends.tag_name(backend.tag))
                         || self.locators.is_unconfirmed(backend.ip),
                 },

@@ -89,7 +89,7 @@ impl DaemonHandles {
             has_left: self.mail.presence.is_open() == Some(false),
             serves_lookups: self.cores.connections() > 0,
             map_refusal: self.user_map.status().refusal,
-            standbys: homing_core::availability::of_standbys(&snapshot, view.as_ref()),
+            standbys: homing_core::availability::of_standbys(&snapshot, view.as_ref(), &checks),
             locators: homing_core::availability::of_locators(&snapshot),
             fence_command: FenceCommandFacts::of(&checks, without_fence_command),
             no_quorum: self.health.no_quorum(),
@@ -101,7 +101,7 @@ impl DaemonHandles {
             waiting: self.mail.waiting_logins.all(),
             state_fault: self.state_disk.fault(),
             spellings: self.mail.spellings(now.mono),
-            homes: HomesFacts::of(&snapshot, now.wall),
+            homes: HomesFacts::of(&snapshot, self.user_map.outage(), now.wall),
         };
         let availability = judge(&facts);
         (facts, availability)

@@ -7,7 +7,7 @@ use homing_core::user_hash::cut_master_user;
 use homing_core::{DelayReason, Mono, TagId, UserKey};
 use homing_mail::penalty::Penalties;
 use homing_net::clock::nanos;
-use homing_user_table::homes::{HomeRefusal, HomeSearch, HomeStatus, suspension};
+use homing_user_table::homes::{HomeRefusal, HomeSearch, HomeStatus, MIGRATION_WAIT, suspension};
 use homing_wire::auth::{Found, Reply, parse_reply};
 use homing_wire::home::{HomeFailure, HomeFault};
 
@@ -30,7 +30,13 @@ pub(super) enum Home {
 impl Home {
     /// Until when a lookup may wait that has come at `since`, if that is sooner than usual.
     pub fn deadline(&self, since: Mono) -> Option<Mono> {
-        matches!(self, Home::Missing(_)).then(|| since.after(nanos(Penalties::least())))
+        match self {
+            Home::Missing(_) => Some(since.after(nanos(Penalties::least()))),
+            Home::Searching(search) if search.waits_for_migration() => {
+                Some(since.after(MIGRATION_WAIT))
+            }
+            Home::Searching(_) | Home::Unasked => None,
+        }
     }
 }
 

@@ -417,7 +417,10 @@ impl Context {
         let parked = Parked {
             reason,
             since: self.now,
-            deadline: waiting.home.deadline(self.now).unwrap_or(deadline),
+            deadline: waiting
+                .home
+                .deadline(self.now)
+                .map_or(deadline, |own| own.min(deadline)),
             key: self.parked_key(&waiting.question, reason),
             bytes: waiting.line.len(),
             lookup: waiting,

@@ -390,6 +390,14 @@ declare_settings! {
     /// Empty: users have no fixed home. See docs/user-map.md.
     user_map: Option<UserMapSource> = "" by resolve, Live, accepting(user_map::ACCEPTED);
 
+    /// While the socketmap of user_map fails, a user's last answer is used if it is younger than this. 0: logins and
+    /// deliveries fail temporarily during an outage.
+    user_map_outage_cache: Duration = "0 s", Live, range(0, 2_592_000);
+
+    /// The socketmap of user_map is wrong without the home records, so logins fail temporarily if those are lost. A map
+    /// file declares that by the line "require home records".
+    user_map_requires_records: bool = "no", Live;
+
     /// This many directors must agree that a backend has failed, or has recovered. 0: the majority of all directors of
     /// the ring, reachable or not.
     health_quorum: u32 = "0", Live, range(0, 1024);

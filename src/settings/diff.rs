@@ -5,7 +5,7 @@ use std::fmt;
 
 use super::grammar::written::{mail_server, place_text};
 use super::schema::table::{Reload, Spec, TABLE};
-use super::{Config, HealthCheck, Listener, MailServer, TagSettings, key};
+use super::{Config, HealthCheck, Listener, MailServer, key};
 
 /// One difference between two configurations.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -110,15 +110,16 @@ fn of_tag(tag: &str, old: &Config, new: &Config) -> Vec<String> {
     if tables[0] == tables[1] {
         return Vec::new();
     }
-    let standby = |table: Option<&TagSettings>| Some(table?.standby?.to_string());
-    let [before, after] = tables.map(|it| standby(it).unwrap_or_default());
-    let standby = arrow(&before, &after).map(|it| ("standby", it));
+    let [before, after] = tables.map(|table| table.cloned().unwrap_or_default().pair_values());
+    let pairs = before.into_iter().zip(after);
+    let standby =
+        pairs.filter_map(|((key, before), (_, after))| Some((key, arrow(&before, &after)?)));
     let [old, new] = [old, new].map(|it| it.of_tag(tag));
     let is_set = |spec: &&Spec| tables.iter().flatten().any(|it| it.sets(spec.name));
     let change = |spec: &Spec| Some((spec.name, setting(spec, &old, &new).pop()?));
     let settings = TABLE.iter().filter(is_set).filter_map(change);
     let line = |(name, change)| format!("{tag}: {name}: {change}");
-    standby.into_iter().chain(settings).map(line).collect()
+    standby.chain(settings).map(line).collect()
 }
 
 fn quoted(text: &str) -> &str {

@@ -40,8 +40,10 @@ pub fn in_force(config: &Config) -> Vec<InForce> {
         add(format!("health_check.{}", check.name), check_text(check));
     }
     for tag in &config.tags {
-        if let Some(standby) = tag.standby {
-            add(format!("tag.{}.standby", tag.name), standby.to_string());
+        for (key, value) in tag.pair_values() {
+            if !value.is_empty() {
+                add(format!("tag.{}.{key}", tag.name), value);
+            }
         }
         let own = config.of_tag(&tag.name);
         for spec in TABLE.iter().filter(|spec| tag.sets(spec.name)) {

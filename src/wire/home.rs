@@ -2,6 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
+/// Home records and map files are compared in this many groups of names. Directors of all versions must agree on it.
+pub const GROUPS: usize = 1025;
+
 /// The kind of a line in a map file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MapLine {

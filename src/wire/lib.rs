@@ -18,6 +18,7 @@
 //! | [`ip_text`], [`name_text`] | addresses and names as text |
 //! | [`srv`] | a name server's answer to an SRV query |
 //! | [`home`] | why a user does not reach its home |
+//! | [`copy`] | the steps of a migration at the backends |
 //! | [`time`], [`tls`] | values that the pure crates share with those that have clocks and sockets |
 //! | [`text`] | text files as editors save them |
 //! | [`wiping`] | buffers of lines that carry passwords |
@@ -31,6 +32,7 @@ pub mod admin;
 pub mod anvil;
 pub mod auth;
 pub mod carry_over;
+pub mod copy;
 pub mod dns_name;
 pub mod dovecot_service;
 pub mod escape;

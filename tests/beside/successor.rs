@@ -144,3 +144,28 @@ fn it_starts_with_the_state_of_the_released() {
     assert_eq!(down, ["10.2.0.4"]);
     homing.stop();
 }
+
+/// It knows no home records, and would send migrated users to their old mailboxes.
+#[test]
+fn the_release_rejects_a_map_that_requires_home_records() {
+    let site = Site::new();
+    let (map, config) = (site.path("users"), site.path("check.toml"));
+    let settings = format!("director_mail_servers = \"10.2.0.1@old\"\nuser_map = {map:?}\n");
+    std::fs::write(
+        &config,
+        settings + "[[listener]]\ntype = \"imap\"\naddress = \"127.0.0.1:1143\"\n",
+    )
+    .unwrap();
+    let objections = |text: &str| {
+        std::fs::write(&map, text).unwrap();
+        let mut check = Command::new(released());
+        let output = check
+            .args(["check", "--config"])
+            .arg(&config)
+            .output()
+            .unwrap();
+        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).contains("line 2")
+    };
+    assert!(!objections("* old\n# no more\n"));
+    assert!(objections("* old\nrequire home records\n"));
+}

@@ -56,6 +56,7 @@ mod quota_status;
 mod recipes;
 mod refusals;
 mod replay;
+mod replicator;
 mod restarts;
 mod senders;
 mod service;

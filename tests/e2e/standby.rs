@@ -25,7 +25,7 @@ struct Tier {
     site: Site,
 }
 
-fn start_proxy(site: &Site, host: u8) -> Homing {
+pub fn start_proxy(site: &Site, host: u8) -> Homing {
     let own = standalone::Site::new().alone();
     fs::set_permissions(own.path(""), Permissions::from_mode(0o777)).expect("chmod");
     let [map, admin, state] = ["users", "admin", "state"].map(|it| own.path(it));

@@ -129,6 +129,10 @@ fn a_failover_shows_in_backends_and_metrics_until_the_failback() {
     let done = post("tags/pair/failback").expect(200).json();
     assert_eq!(done, json!({ "state": "done" }));
     shows("standby", 0);
+    post("tags/other/failover").expect(404);
+    assert_eq!(post("tags/pair/failover").expect(200).json(), done);
+    shows("active-standby", 1);
+    post("tags/pair/failover").expect(409);
 }
 
 #[test]

@@ -147,8 +147,12 @@ fn every_answer_is_as_it_is_described() {
         if path == "/api/v1/ring/{address}" {
             continue;
         }
-        // It needs a tag that has failed over: see `requests.rs`.
-        if path == "/api/v1/tags/{tag}/failback" {
+        // They need a tag with a standby: see `requests.rs`.
+        if path.starts_with("/api/v1/tags/{tag}/fail") {
+            continue;
+        }
+        // It needs a user map, and has the answer of `/api/v1/homes/init`.
+        if path == "/api/v1/homes" && method == "POST" {
             continue;
         }
         // It needs a fence command that fails: see `health.rs`.
@@ -166,6 +170,10 @@ fn every_answer_is_as_it_is_described() {
             (_, "/api/v1/bans/{network}") => r#"{"seconds": 600}"#,
             (_, "/api/v1/suspensions/{user}") => r#"{"why": "repair"}"#,
             (_, "/api/v1/ring/homes") => r#"{"users": ["user1"], "tag": "t1"}"#,
+            (_, "/api/v1/homes/init") => r#"{"force": true}"#,
+            (_, "/api/v1/copies") => {
+                r#"{"user": "user1", "step": "check", "from": "127.61.0.11", "to": "127.61.0.12", "seconds": 1}"#
+            }
             (_, "/api/v1/ring/names") => r#"{"name": "proxy-4.example.org"}"#,
             (_, "/api/v1/restore") => r#"{"format": 1, "backends": []}"#,
             _ => "",
@@ -180,6 +188,11 @@ fn every_answer_is_as_it_is_described() {
             "/api/v1/plan" => "/api/v1/plan?change=down&backend=127.61.0.11".to_owned(),
             "/api/v1/traces/{id}/read" => {
                 let started = stage.admin("POST", "/api/v1/users/user1/trace", "");
+                let id = started.expect(200).json()["id"].clone();
+                path.replace("{id}", id.as_str().expect("an id"))
+            }
+            "/api/v1/copies/{id}" => {
+                let started = stage.admin("POST", "/api/v1/backends/127.61.0.11/listing", "");
                 let id = started.expect(200).json()["id"].clone();
                 path.replace("{id}", id.as_str().expect("an id"))
             }

@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::ops::DerefMut;
+use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 
+use nix::sys::socket;
 use parking_lot::{Mutex, MutexGuard};
 use rustls::{ConnectionCommon, ServerConfig, ServerConnection, SideData, StreamOwned};
 
@@ -48,6 +50,7 @@ impl<C: DerefMut<Target = ConnectionCommon<S>>, S: SideData> Stream for StreamOw
 
 /// Its threads end with their connections, and with the test program.
 pub struct Backend {
+    listener: Arc<TcpListener>,
     said: Arc<Mutex<Vec<String>>>,
     /// For each text that was counted: how many lines were searched, and how many had it.
     counted: Mutex<BTreeMap<String, (usize, usize)>>,
@@ -55,7 +58,22 @@ pub struct Backend {
     flooded: Arc<AtomicU64>,
 }
 
+/// The connections of a listener, until [`Backend::close_port`].
+fn until_closed(listener: &TcpListener) -> impl Iterator<Item = TcpStream> {
+    let is_closed = |error: &std::io::Error| error.kind() == std::io::ErrorKind::InvalidInput;
+    let open = listener
+        .incoming()
+        .take_while(move |result| !result.as_ref().is_err_and(is_closed));
+    open.flatten()
+}
+
 impl Backend {
+    /// New connections are refused from now on. Those that exist go on.
+    pub fn close_port(&self) {
+        let closed = socket::shutdown(self.listener.as_raw_fd(), socket::Shutdown::Read);
+        closed.expect("a listening socket");
+    }
+
     /// `number`: it says that to anyone who logs in.
     pub fn start(address: SocketAddr, offer: &str, number: usize) -> Backend {
         Backend::serving(address, offer, number, None)
@@ -73,12 +91,14 @@ impl Backend {
         tls: Option<Arc<ServerConfig>>,
     ) -> Backend {
         let listener = TcpListener::bind(address).expect("an address of the test's own network");
+        let listener = Arc::new(listener);
+        let arrivals = Arc::clone(&listener);
         let said = Arc::new(Mutex::new(Vec::new()));
         let (door, flooded) = (Arc::default(), Arc::default());
         let (all, offer) = (Arc::clone(&said), offer.to_owned());
         let (entrance, sent) = (Arc::clone(&door), Arc::clone(&flooded));
         thread::spawn(move || {
-            for socket in listener.incoming().flatten() {
+            for socket in until_closed(&arrivals) {
                 let (said, offer, tls) = (Arc::clone(&all), offer.clone(), tls.clone());
                 let talk = Talk {
                     offer,
@@ -93,6 +113,7 @@ impl Backend {
             }
         });
         Backend {
+            listener,
             said,
             counted: Mutex::default(),
             door,
@@ -103,8 +124,10 @@ impl Backend {
     /// One that begins so, and then never stops.
     pub fn babbling(address: SocketAddr, begin: &'static str) -> Backend {
         let listener = TcpListener::bind(address).expect("an address of the test's own network");
+        let listener = Arc::new(listener);
+        let arrivals = Arc::clone(&listener);
         thread::spawn(move || {
-            for mut socket in listener.incoming().flatten() {
+            for mut socket in until_closed(&arrivals) {
                 thread::spawn(move || {
                     // An error means that the other side has gone.
                     let mut sent = socket.write_all(begin.as_bytes());
@@ -115,6 +138,7 @@ impl Backend {
             }
         });
         Backend {
+            listener,
             said: Arc::default(),
             counted: Mutex::default(),
             door: Arc::default(),

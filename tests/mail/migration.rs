@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
 use homing_kit::socketmap::SocketmapServer;
@@ -17,8 +17,8 @@ use crate::rig::homing::{PROGRAM, end_with_us, run, wait_end};
 use crate::rig::{Homing, Site, wait_until};
 use crate::stage::{give, http, list, open_to_all, ring_member, start_ring};
 
-const OLD: usize = 0;
-const NEW: usize = 1;
+pub const OLD: usize = 0;
+pub const NEW: usize = 1;
 /// Notes the run, and enters the user in the maps that are its arguments.
 const ENTER: &str = r#"printf '%s\n' "$HOMING_USER" >> runs
 for map; do
@@ -29,8 +29,8 @@ const GOOD: &str = "sh enter map0 map1";
 /// The same once the file `go` is there, or after a minute.
 const SLOW: &str = "touch begun; for i in $(seq 3000); do [ -e go ] && break; sleep 0.02; done; sh enter map0 map1";
 
-struct Tier {
-    proxies: Vec<Homing>,
+pub struct Tier {
+    pub proxies: Vec<Homing>,
     backends: [Backend; 2],
     /// Has the maps. Commands run in it.
     files: Site,
@@ -38,11 +38,11 @@ struct Tier {
 }
 
 impl Tier {
-    fn start() -> Tier {
+    pub fn start() -> Tier {
         Tier::with(|_, site| site)
     }
 
-    fn with(change: impl Fn(usize, Site) -> Site) -> Tier {
+    pub fn with(change: impl Fn(usize, Site) -> Site) -> Tier {
         let (network, files) = (Network::claim(), Site::new());
         open_to_all(&files);
         fs::write(files.path("enter"), ENTER).unwrap();
@@ -75,19 +75,19 @@ impl Tier {
         }
     }
 
-    fn path(&self, name: &str) -> PathBuf {
+    pub fn path(&self, name: &str) -> PathBuf {
         self.files.path(name)
     }
 
-    fn director(&self, number: u8) -> String {
+    pub fn director(&self, number: u8) -> String {
         format!("{}:19190", self.network.address(1 + number))
     }
 
-    fn imap(&self, proxy: u8) -> SocketAddr {
+    pub fn imap(&self, proxy: u8) -> SocketAddr {
         (self.network.address(1 + proxy), 1143).into()
     }
 
-    fn command(&self, words: &[&str]) -> Command {
+    pub fn command(&self, words: &[&str]) -> Command {
         let mut command = Command::new(PROGRAM);
         command.arg("-a").arg(self.proxies[0].site.path("admin"));
         command.args(words).current_dir(self.path(""));
@@ -96,7 +96,7 @@ impl Tier {
 
     /// A command at the first proxy ends with this status, and says this. All that it says.
     #[track_caller]
-    fn expect(&self, words: &[&str], status: i32, text: &str) -> String {
+    pub fn expect(&self, words: &[&str], status: i32, text: &str) -> String {
         let (found, out, error) = run(self.command(words), &self.path(""));
         let said = out + &error;
         assert!(
@@ -107,7 +107,7 @@ impl Tier {
     }
 
     /// Starts a command whose output goes to the file `said`.
-    fn begin(&self, words: &[&str]) -> Child {
+    pub fn begin(&self, words: &[&str]) -> Child {
         let (mut command, said) = (
             self.command(words),
             File::create(self.path("said")).unwrap(),
@@ -116,13 +116,13 @@ impl Tier {
         command.spawn().unwrap()
     }
 
-    fn read(&self, name: &str) -> String {
+    pub fn read(&self, name: &str) -> String {
         fs::read_to_string(self.path(name)).unwrap_or_default()
     }
 
     /// The backend at which both proxies log the user in; `None`: both fail temporarily.
     #[track_caller]
-    fn home(&self, name: &str) -> Option<usize> {
+    pub fn home(&self, name: &str) -> Option<usize> {
         let homes = [0, 1].map(|proxy| {
             let answer = Client::connect(self.imap(proxy))
                 .0
@@ -143,14 +143,62 @@ impl Tier {
         homes[0]
     }
 
-    fn suspended(&self) -> Vec<String> {
+    /// Runs a script of the manual with the first proxy's paths. Returns its output; as an error if it fails.
+    pub fn try_recipe(
+        &self,
+        script: &str,
+        environment: &[(&str, String)],
+    ) -> Result<String, String> {
+        let own = |name: &str| self.path(name).display().to_string();
+        let site = &self.proxies[0].site;
+        let script = script
+            .replace("/etc/homing/users", &own("map0"))
+            .replace("/var/backups/", &own("backup-"))
+            .replace("/var/lib/homing/", &site.path("").display().to_string());
+        let programs = Path::new(PROGRAM).parent().unwrap().display();
+        let mut command = Command::new("sh");
+        command
+            .args(["-ec", &script])
+            .env(
+                "PATH",
+                format!(
+                    "{programs}:{}/bin:/usr/bin:/bin",
+                    crate::map_exports::SERVERS
+                ),
+            )
+            .env("HOMING_ADMIN_SOCKET", site.path("admin"))
+            .envs(environment.iter().cloned());
+        let (status, out, error) = run(command, &self.path(""));
+        (status == 0).then_some(out).ok_or(error)
+    }
+
+    #[track_caller]
+    pub fn run_recipe(&self, script: &str) {
+        self.try_recipe(script, &[]).unwrap();
+    }
+
+    /// Gives both proxies this map.
+    pub fn set_maps(&self, text: &str) {
+        for (number, proxy) in self.proxies.iter().enumerate() {
+            fs::write(self.path(&format!("map{number}")), text).unwrap();
+            give(proxy, &["user-map", "--reload"]);
+        }
+    }
+
+    /// The same with the line that requires home records.
+    pub fn require_records(&self, text: &str) {
+        self.expect(&["user", "home", "--init"], 0, "");
+        self.set_maps(&format!("{text}require home records\n"));
+    }
+
+    pub fn suspended(&self) -> Vec<String> {
         let all = list(&self.proxies[1], &["suspend"]);
         all.iter()
             .map(|it| it["user"].as_str().unwrap().to_owned())
             .collect()
     }
 
-    fn wait_metric(&self, line: &str) {
+    pub fn wait_metric(&self, line: &str) {
         wait_until(line, || {
             http(&self.proxies[0].site, "/metrics").contains(&format!("\n{line}\n"))
         });
@@ -269,7 +317,7 @@ fn a_user_is_resumed_only_where_the_command_and_all_maps_agree() {
     );
     assert_eq!(tier.home("ann@x"), Some(OLD));
     migrate("ann@x", "true", 70, "says tag old");
-    assert_eq!(tier.home("ann@x"), None);
+    assert_eq!(tier.suspended(), ["ann@x"]);
     migrate(
         "Ann@x",
         &format!("env | grep ^HOMING_[UON] | sort > env; {GOOD}"),
@@ -300,7 +348,7 @@ fn a_user_is_resumed_only_where_the_command_and_all_maps_agree() {
         said.contains(&format!("disagree: {} says tag new", tier.director(0))),
         "{said}"
     );
-    assert_eq!(tier.home("cleo@x"), None);
+    assert_eq!(tier.suspended(), ["cleo@x"]);
     tier.wait_metric("homing_user_maps_differ 1.0");
     tier.expect(
         &["status"],
@@ -417,7 +465,7 @@ fn an_interrupted_run_finishes_its_users_and_a_killed_one_is_taken_over() {
     killed.wait().unwrap();
     let mut last = tier.begin(&words);
     hear("ben@x: waiting for the command of an earlier run");
-    assert_eq!(tier.home("ben@x"), None);
+    assert_eq!(tier.suspended(), ["ben@x"]);
     fs::write(tier.path("go"), "").unwrap();
     assert_eq!(wait_end(&mut last).code(), Some(0), "{}", tier.read("said"));
     assert_eq!(
@@ -427,13 +475,148 @@ fn an_interrupted_run_finishes_its_users_and_a_killed_one_is_taken_over() {
     assert_eq!((tier.home("ben@x"), tier.suspended()), (Some(NEW), vec![]));
 }
 
+/// Runs until the file `go` is there, and changes no map.
+const WAIT: &str = "touch begun; for i in $(seq 3000); do [ -e go ] && break; sleep 0.02; done";
+
+#[test]
+fn a_login_waits_through_a_migration_and_a_lost_terminal_leaves_nobody_suspended() {
+    let tier = Tier::start();
+    tier.require_records("@x old\n");
+    fs::write(tier.path("list"), "ann@x\nben@x\n").unwrap();
+    let words = "user migrate --from list --to new --parallel 1 --report report --run";
+    let mut migrate = tier.begin(&Vec::from_iter(words.split(' ').chain([WAIT])));
+    wait_until("the command", || tier.path("begun").exists());
+    let mut ann = Client::connect(tier.imap(1)).0;
+    ann.send(b"a LOGIN ann@x secret\r\n");
+    assert_eq!(tier.home("ben@x"), Some(OLD));
+    let hang_up = || kill(Pid::from_raw(migrate.id().cast_signed()), Signal::SIGHUP).unwrap();
+    hang_up();
+    wait_until("the run stops", || tier.read("said").contains("stopping"));
+    hang_up();
+    kill(Pid::from_raw(migrate.id().cast_signed()), Signal::SIGTERM).unwrap();
+    assert!(
+        !tier
+            .backends
+            .iter()
+            .any(|backend| backend.has_read("ann@x"))
+    );
+    fs::write(tier.path("go"), "").unwrap();
+    assert!(ann.line().ends_with("Logged in at 1"));
+    assert_eq!(
+        wait_end(&mut migrate).code(),
+        Some(75),
+        "{}",
+        tier.read("said")
+    );
+    assert_eq!((tier.suspended(), tier.home("ben@x")), (vec![], Some(OLD)));
+    let report = tier.read("report");
+    let rows = Vec::from_iter(
+        report
+            .lines()
+            .map(|line| serde_json::from_str::<Value>(line).unwrap()),
+    );
+    let of = |user: &str| rows.iter().find(|row| row["user"] == user).unwrap();
+    assert_eq!(
+        [&of("ann@x")["result"], &of("ben@x")["result"]],
+        ["migrated", "not_started"]
+    );
+    assert!(of("ann@x")["suspended_ms"].is_u64(), "{report}");
+}
+
+#[test]
+fn a_run_asks_about_changed_names_and_has_time_limits() {
+    let tier = Tier::start();
+    tier.require_records("@x old\n");
+    let said = tier.expect(&["migrate", "a+b@x", "new", "--run", GOOD], 64, "--yes");
+    assert!(
+        said.contains("a+b@x is a name of the mailbox a@x"),
+        "{said}"
+    );
+    assert_eq!(
+        (tier.read("runs"), tier.home("a@x")),
+        (String::new(), Some(OLD))
+    );
+    tier.expect(
+        &["migrate", "a+b@x", "new", "--yes", "--run", "true"],
+        0,
+        "a@x: migrated",
+    );
+
+    let words = [
+        "migrate",
+        "ben@x",
+        "new",
+        "--copy-timeout",
+        "1",
+        "--run",
+        "sleep 600",
+    ];
+    tier.expect(
+        &words,
+        75,
+        "killed at --copy-timeout; the user is still at old",
+    );
+    assert_eq!(tier.home("ben@x"), Some(OLD));
+    tier.expect(
+        &["migrate", "ben@x", "new"],
+        75,
+        "nobody was migrated: this proxy has no doveadm_backend_port",
+    );
+    tier.expect(
+        &["migrate", "ben@x", "new", "--until", "25:00"],
+        64,
+        "00:00 to 23:59",
+    );
+}
+
+#[test]
+fn no_user_begins_after_the_time_of_until() {
+    let tier = Tier::start();
+    tier.require_records("@x old\n");
+    fs::write(tier.path("list"), "ann@x\nben@x\n").unwrap();
+    // A zone in which a minute ends some seconds from now.
+    let now = homing::net::clock::real().0;
+    let west = (now + 8) % 60;
+    let minutes = (now + 8 - west) / 60;
+    let until = format!("{:02}:{:02}", minutes / 60 % 24, minutes % 60);
+    let words = [
+        "migrate",
+        "--from",
+        "list",
+        "new",
+        "--parallel",
+        "1",
+        "--until",
+        &until,
+        "--run",
+        WAIT,
+    ];
+    let mut command = tier.command(&words);
+    let said = File::create(tier.path("said")).unwrap();
+    command
+        .env("TZ", format!("ZONE0:00:{west:02}"))
+        .stdout(said.try_clone().unwrap())
+        .stderr(said);
+    end_with_us(&mut command);
+    let mut migrate = command.spawn().unwrap();
+    wait_until("the time has come", || {
+        tier.read("said").contains("the time of --until has come")
+    });
+    fs::write(tier.path("go"), "").unwrap();
+    assert_eq!(wait_end(&mut migrate).code(), Some(75));
+    assert_eq!((tier.suspended(), tier.home("ben@x")), (vec![], Some(OLD)));
+}
+
 #[test]
 fn a_socketmap_is_asked_again_after_the_command() {
     let server = SocketmapServer::start(&[("*", "old")]);
     let tier = Tier::with(|_, site| site.set("user_map", &format!("{:?}", server.table())));
     let mut migrate = tier.begin(&["migrate", "ann@x", "new", "--run", SLOW]);
     wait_until("the command", || tier.path("begun").exists());
-    assert_eq!((tier.home("ann@x"), tier.home("ben@x")), (None, Some(OLD)));
+    assert_eq!(
+        (tier.suspended(), tier.home("ben@x")),
+        (vec!["ann@x".to_owned()], Some(OLD))
+    );
     server.set("ann@x", "new");
     fs::write(tier.path("go"), "").unwrap();
     assert_eq!(

@@ -60,6 +60,16 @@ fn a_wrong_table_is_named_with_line_cause_and_remedy() {
             "the address or name:HOST of a backend",
         ),
         (
+            "[[tag]]\nname = 'pair'\nfailover = 'manual'",
+            "5: tag.failover: The tag 'pair' has no standby",
+            "standby = \"ADDRESS\"",
+        ),
+        (
+            "[[tag]]\nname = 'pair'\nstandby = '10.2.0.32'\npromote_command = '/bin/true'",
+            "6: tag.promote_command: director_fencing is off",
+            "director_fencing = true",
+        ),
+        (
             "[[tag]]\nname = 'pair'\nstandy = '10.2.0.32'",
             "5: tag.standy: Unknown setting",
             "did you mean standby?",
@@ -102,6 +112,28 @@ fn a_reload_names_what_changes_in_a_tag() {
     assert_eq!(lines(&diff(&plain, &with)), [told]);
     let told = "tag: pair: standby: 10.2.0.32 -> (none): changed";
     assert_eq!(lines(&diff(&with, &settings(STATE))), [told]);
+}
+
+#[test]
+fn a_witness_checks_imap_by_default_and_is_warned_if_it_has_no_vote() {
+    let witness = |more: &str| {
+        let text = format!(
+            "{STATE}proxies = '10.1.0.2 10.1.0.3 10.1.0.9'\n[[tag]]\nname = 'pair'\nstandby = '10.2.0.32'\n\
+             [[listener]]\ntype = 'ring'\naddress = '10.1.0.2:9090'\n{more}"
+        );
+        let loaded = read(&text).unwrap();
+        let checks = Vec::from_iter(
+            loaded
+                .settings
+                .health_checks
+                .iter()
+                .map(|check| check.name.clone()),
+        );
+        (checks, lines(&loaded.warnings).concat().contains("no vote"))
+    };
+    assert_eq!(witness(""), (vec![], true));
+    let health = "[[listener]]\ntype = 'health'\naddress = '10.1.0.2:9192'\n";
+    assert_eq!(witness(health), (vec!["imap-143".to_owned()], false));
 }
 
 const IMAP: &str = "[[listener]]\ntype = 'imap'\naddress = '10.1.0.2:143'\n";

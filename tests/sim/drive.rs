@@ -39,7 +39,11 @@ impl World {
         node.dark = false;
         let clocks = node.clocks(self.now);
         let memory = node.memory.take();
-        let disk = (memory.as_ref(), node.records_file.as_deref());
+        let disk = crate::node::Disk {
+            memory: memory.as_ref(),
+            records: node.records_file.as_deref(),
+            homes: node.homes_file.as_deref(),
+        };
         let options = Options {
             fencing: self.options.fencing && self.options.rolled_back != Some(n),
             ..self.options.clone()
@@ -127,6 +131,7 @@ impl World {
         }
         self.tell_cores(n);
         self.follow_records(n);
+        self.follow_homes(n);
         self.follow_switches(n);
         self.catch_up(n);
         self.set_timer(n);
@@ -152,6 +157,10 @@ impl World {
                 self.fail("L4 silence", format!("[{n}] nobody asked: {event:?}"))
             }
             Output::SaveVotes(serial, votes) => self.begin_saving_votes(at, serial, votes),
+            Output::Promote(promote) => self.fail(
+                "S7 panic",
+                format!("[{n}] no tag has a command: {promote:?}"),
+            ),
             Output::Kick(kick) => self.begin_kick(n, kick),
             Output::AbortKick(key) => {
                 if let Some(process) = self.nodes[n].process.as_mut() {

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 
 use homing_core::ring::{ConnId, Input};
-use homing_wire::ring::{HOMING_NAMES, HOMING_REMARKS, MemberId};
+use homing_wire::ring::{HOMING, HOMING_NAMES, HOMING_REMARKS, MemberId};
 
 use crate::bugs::Bug;
 use crate::options::{MS, SECOND, Split};
@@ -180,7 +180,7 @@ impl World {
             None => bytes,
         };
         let bytes = self.age(id, bytes);
-        let bytes = self.hide_level_of_names(bytes);
+        let bytes = self.hide_unused_levels(bytes);
         self.count_lines(id, side, &bytes);
         let Some(link) = self.links.get_mut(&id) else {
             return;
@@ -196,21 +196,26 @@ impl World {
         self.options.has_pods || self.options.named
     }
 
-    /// A ring of addresses uses nothing of [`HOMING_NAMES`]. Its directors announce the level before, so the recorded
-    /// digests show that nothing else differs.
-    fn hide_level_of_names(&self, mut bytes: Vec<u8>) -> Vec<u8> {
-        if self.has_names() || !bytes.contains(&b'=') {
+    /// Directors announce no level whose lines their ring does not use, so the recorded digests show that nothing else
+    /// differs.
+    fn hide_unused_levels(&self, mut bytes: Vec<u8>) -> Vec<u8> {
+        if self.options.has_homes || !bytes.contains(&b'=') {
             return bytes;
         }
         // Without its TAB, which a tunnel escapes.
         let level = |level: u32| format!("homing={level}").into_bytes();
-        let announced = level(HOMING_NAMES);
+        let announced = level(HOMING);
+        let used = level(if self.has_names() {
+            HOMING_NAMES
+        } else {
+            HOMING_REMARKS
+        });
         let find = |bytes: &[u8]| {
             let mut windows = bytes.windows(announced.len());
             windows.position(|window| window == announced)
         };
         while let Some(at) = find(&bytes) {
-            bytes[at..at + announced.len()].copy_from_slice(&level(HOMING_REMARKS));
+            bytes[at..at + announced.len()].copy_from_slice(&used);
         }
         bytes
     }
@@ -392,7 +397,7 @@ impl World {
     }
 
     fn shut(&mut self, id: LinkId, side: usize, rest: Vec<u8>) {
-        let rest = self.hide_level_of_names(rest);
+        let rest = self.hide_unused_levels(rest);
         if let Some(link) = self.links.get_mut(&id) {
             link.pipes[side].queue.extend(rest);
             self.pump(id, side);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use homing_core::admission::has_room;
+use homing_core::home_records::HomeRecords;
 use homing_core::homes::LocalHomes;
 use homing_core::parking::Parking;
 use homing_core::records::Records;
@@ -20,6 +21,7 @@ use homing_wire::ring::MemberId;
 
 use crate::beside::{Beside, Found};
 use crate::bugs::Before;
+use crate::homes::HomesWriter;
 use crate::net::LinkId;
 use crate::options::{Options, SECOND};
 use crate::past::Memory;
@@ -46,6 +48,7 @@ pub struct Node {
     /// What the next process finds on the disk.
     pub memory: Option<Memory>,
     pub records_file: Option<Vec<u8>>,
+    pub homes_file: Option<Vec<u8>>,
     /// In a ring of names, once a process has been started here.
     pub pod: Option<crate::named_ring::ProxyPod>,
 }
@@ -80,6 +83,7 @@ pub struct Process {
     pub before: Before,
     /// The records are being written.
     pub is_saving: bool,
+    pub homes_writer: HomesWriter,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -280,6 +284,7 @@ impl Node {
             skew,
             memory: None,
             records_file: None,
+            homes_file: None,
             pod: None,
         }
     }
@@ -363,17 +368,29 @@ pub fn limits(options: &Options, now: Now) -> Limits {
     }
 }
 
+/// What a process finds when it starts.
+#[derive(Clone, Copy)]
+pub struct Disk<'a> {
+    pub memory: Option<&'a Memory>,
+    pub records: Option<&'a [u8]>,
+    pub homes: Option<&'a [u8]>,
+}
+
 impl Process {
     pub fn new(
         options: &Options,
         me: MemberId,
         others: &[MemberId],
-        (memory, records_file): (Option<&Memory>, Option<&[u8]>),
+        disk: Disk<'_>,
         now: Now,
     ) -> Process {
         let limits = limits(options, now);
         let mut director = director(options);
-        if let Some(file) = records_file {
+        let memory = disk.memory;
+        if let Some(file) = disk.homes {
+            *director.change_home_records() = HomeRecords::from_file(file).unwrap();
+        }
+        if let Some(file) = disk.records {
             *director.change_records() = Records::from_file(file).unwrap();
         }
         let mut director = director.with_standbys(crate::standby::standbys(options));
@@ -410,7 +427,8 @@ impl Process {
                 ending: BTreeMap::new(),
                 ended_backends: Vec::new(),
                 homes: LocalHomes {
-                    is_used: options.has_standby,
+                    is_used: options.has_standby || options.has_homes,
+                    digest: options.has_homes.then_some(2),
                     has_state_path: true,
                     ..LocalHomes::default()
                 },
@@ -435,6 +453,7 @@ impl Process {
             lease_end: 0,
             before: Before::default(),
             is_saving: false,
+            homes_writer: HomesWriter::default(),
             ring,
         }
     }

@@ -127,6 +127,8 @@ pub struct Options {
     pub late_kicks: u64,
     /// The second tag has a standby.
     pub has_standby: bool,
+    /// The directors have a user map, and so wait for the home records.
+    pub has_homes: bool,
     /// The backends are pods, which are known by their names.
     pub has_pods: bool,
     /// The directors are pods that are known by name.
@@ -195,6 +197,7 @@ impl Options {
             rolled_back: None,
             late_kicks: 0,
             has_standby: false,
+            has_homes: false,
             has_pods: false,
             named: false,
         }

@@ -17,6 +17,7 @@ mod fencing;
 mod flood;
 mod flush;
 mod heal;
+mod homes;
 mod museum;
 mod named_ring;
 mod net;

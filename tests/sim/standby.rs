@@ -28,7 +28,7 @@ fn backend(number: usize) -> BackendId {
 }
 
 fn standby_at(number: usize) -> Standbys {
-    [(tag_name(PAIR).as_bytes().into(), backend(number))].into()
+    [(tag_name(PAIR).as_bytes().into(), backend(number).into())].into()
 }
 
 /// The settings of all directors.

@@ -75,6 +75,7 @@ pub enum Event {
     Ends(LinkId, usize),
     /// These are on the disk.
     RecordsWritten(At, Arc<Records>),
+    HomesWritten(At, Arc<homing_core::home_records::HomeRecords>),
     /// These votes, with their serial, are on the disk.
     VotesWritten(At, u64, Box<homing_wire::ring::SavedVotes>),
     /// The proxy's sessions at this backend have ended.
@@ -494,6 +495,7 @@ impl World {
             Event::Arrive(id, from) => self.arrive(id, from),
             Event::Written(id, side) => self.written(id, side),
             Event::Ends(id, side) => self.ends(id, side),
+            Event::HomesWritten(at, records) => self.homes_written(at.node, records),
             Event::RecordsWritten(at, records) => self.records_written(at.node, &records),
             Event::VotesWritten(at, serial, votes) => self.votes_written(at.node, serial, *votes),
             Event::BackendLeft(at, backend, serial) => self.backend_left(at.node, backend, serial),
@@ -553,6 +555,7 @@ fn process_of(event: &Event) -> Option<At> {
         | Event::Kick(at, _, _)
         | Event::Flushed(at, _, _, _)
         | Event::RecordsWritten(at, _)
+        | Event::HomesWritten(at, _)
         | Event::VotesWritten(at, ..)
         | Event::BackendLeft(at, ..)
         | Event::Syn(at, ..)

@@ -2,7 +2,7 @@
 
 use super::{CanLogIn, NAMED, Objection, RING};
 use crate::Wall;
-use crate::homes::{DirectorName, HomesState, MapAgreement};
+use crate::homes::{DirectorName, HomesState, MapAgreement, NO_RECORDS};
 use crate::records::RecordKind;
 use crate::snapshot::Snapshot;
 use crate::suspension::reason_and_operator;
@@ -14,6 +14,7 @@ const MAPS: &str = "homing user-map";
 /// Begins the text of an objection to the ring as a whole.
 const UNSUPPORTED: &str = "homes cannot change: ";
 const DIFFER: &str = "user maps differ: ";
+const UNKNOWN: &str = "homes are unknown: ";
 
 /// What is known of homes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -24,11 +25,29 @@ pub struct HomesFacts {
     pub oldest: Vec<(u64, String, String)>,
     /// The result of the last comparison.
     pub state: HomesState,
+    /// Why the map gives no homes.
+    pub map_fault: Option<MapOutage>,
+}
+
+/// Why a map that is in force gives no homes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MapOutage {
+    /// It requires home records, and there are none.
+    NoRecords,
+    /// The same, but another director may have them.
+    AwaitsRecords,
+    /// The socketmap has failed its last lookup.
+    Socketmap {
+        /// The server, and the cause.
+        why: String,
+        /// Earlier answers are used meanwhile.
+        has_cache: bool,
+    },
 }
 
 impl HomesFacts {
     /// Walks all suspensions, which are 20,000 at most.
-    pub fn of(snapshot: &Snapshot, now: Wall) -> HomesFacts {
+    pub fn of(snapshot: &Snapshot, map_fault: Option<MapOutage>, now: Wall) -> HomesFacts {
         let mut all: Vec<_> = snapshot.records.all(RecordKind::Suspension).collect();
         all.sort_by_key(|it| it.1.since);
         let oldest = all.iter().take(NAMED).map(|(user, record)| {
@@ -39,13 +58,22 @@ impl HomesFacts {
         HomesFacts {
             suspended: all.len(),
             oldest: oldest.collect(),
-            state: snapshot.homes,
+            state: HomesState {
+                // Other objections say that the ring is not complete.
+                awaits_records: snapshot.homes.awaits_records
+                    && snapshot.handshaked
+                    && (snapshot.home_records.digest() != 0
+                        || map_fault == Some(MapOutage::AwaitsRecords)),
+                ..snapshot.homes
+            },
+            map_fault,
         }
     }
 
     /// Whether an objection with this text and command is one of these.
     pub fn is_subject_of(text: &str, look: &str) -> bool {
-        look == SUSPENSIONS || text.starts_with(UNSUPPORTED) || text.starts_with(DIFFER)
+        let subjects = [UNSUPPORTED, DIFFER, UNKNOWN];
+        look == SUSPENSIONS || subjects.iter().any(|subject| text.starts_with(subject))
     }
 
     /// A suspension is only a warning: an operator wants it, and a migration makes some for hours.
@@ -58,12 +86,36 @@ impl HomesFacts {
                 look,
             })
         };
-        if let MapAgreement::Differ(director) = self.state.maps {
+        if let (MapAgreement::Differ(director), None) = (self.state.maps, self.state.open_dispute) {
             let text = format!(
                 "{DIFFER}{} has another user_map, and users whose home has changed fail temporarily",
                 DirectorName(director)
             );
             add(CanLogIn::Partly, text, MAPS);
+        }
+        if let Some(dispute) = self.state.open_dispute {
+            let text = format!(
+                "{DIFFER}{} had another user_map and has gone, so users whose home may differ fail temporarily. Start \
+                 it, or run `homing user-map --confirm DIGEST` with this proxy's digest if its map is right",
+                DirectorName(dispute.director)
+            );
+            add(CanLogIn::Partly, text, MAPS);
+        }
+        if self.state.awaits_records {
+            let text = format!("{UNKNOWN}logins wait until all proxies have the same home records");
+            add(CanLogIn::Partly, text, RING);
+        }
+        match &self.map_fault {
+            Some(MapOutage::AwaitsRecords) => {}
+            Some(MapOutage::NoRecords) => add(CanLogIn::No, format!("{UNKNOWN}{NO_RECORDS}"), MAPS),
+            Some(MapOutage::Socketmap { why, has_cache }) => {
+                let effect = match has_cache {
+                    true => "users without a cached answer fail temporarily",
+                    false => "logins and deliveries fail temporarily",
+                };
+                add(CanLogIn::Partly, format!("{UNKNOWN}{why}: {effect}"), MAPS);
+            }
+            None => {}
         }
         if let Some(why) = self.state.unsupported {
             add(CanLogIn::Yes, format!("{UNSUPPORTED}{why}"), RING);

@@ -23,7 +23,7 @@ use crate::Mono;
 use crate::failures::Recent;
 pub use certificate::{CertificateDefect, CertificateWarning};
 pub use fence_command::FenceCommandFacts;
-pub use homes::HomesFacts;
+pub use homes::{HomesFacts, MapOutage};
 pub use locators::{is_about_locators, of_locators};
 pub use logins::{LONG_WAIT, WaitingLogins};
 pub use pairs::{is_about_standby, of_standbys};

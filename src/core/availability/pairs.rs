@@ -2,7 +2,9 @@
 
 use super::{BACKENDS, CanLogIn, Objection, RING};
 use crate::TagId;
-use crate::pairs::PairRole;
+use crate::health::{Decision, Row};
+use crate::pairs::{PairRole, WAS_BEHIND};
+use crate::promotion::Promotion;
 use crate::records::RecordKind;
 use crate::ring::RingView;
 use crate::snapshot::{BackendView, Snapshot};
@@ -25,12 +27,12 @@ fn objection(everybody: CanLogIn, text: &str, look: &'static str) -> Objection {
 }
 
 /// What an operator must know about standbys. `view`: what the ring thread says, if it answers.
-pub fn of_standbys(snapshot: &Snapshot, view: Option<&RingView>) -> Vec<Objection> {
+pub fn of_standbys(snapshot: &Snapshot, view: Option<&RingView>, checks: &[Row]) -> Vec<Objection> {
     let mut tags: Vec<_> = snapshot.tags.iter().collect();
     tags.sort();
     let of_tags = tags
         .into_iter()
-        .filter_map(|(name, id)| of_tag(name, *id, snapshot));
+        .filter_map(|(name, id)| of_tag(name, *id, snapshot, checks));
     let differs = view.and_then(|it| it.other_standbys).map(|id| {
         let director = id.released_form();
         let text = format!(
@@ -41,7 +43,7 @@ pub fn of_standbys(snapshot: &Snapshot, view: Option<&RingView>) -> Vec<Objectio
     of_tags.chain(differs).collect()
 }
 
-fn of_tag(name: &[u8], id: TagId, snapshot: &Snapshot) -> Option<Objection> {
+fn of_tag(name: &[u8], id: TagId, snapshot: &Snapshot, checks: &[Row]) -> Option<Objection> {
     let tag = String::from_utf8_lossy(name);
     let all = snapshot.backends.iter().flatten().map(|it| it.shown);
     let backends = all.filter(|it| it.tag == id);
@@ -51,24 +53,51 @@ fn of_tag(name: &[u8], id: TagId, snapshot: &Snapshot) -> Option<Objection> {
             && !snapshot.locators.is_unconfirmed(backend.ip)
     };
     if snapshot.backends.iter().flatten().any(is_switching) && snapshot.handshaked {
-        let awaited = match snapshot.records.is_saved(RecordKind::Failover, name) {
-            true => "all directors have ended its old sessions",
-            false => "the change is saved beside state_path",
+        let is_saved = snapshot.records.is_saved(RecordKind::Failover, name);
+        let awaited = match Promotion::of(name, &snapshot.records) {
+            Promotion::Failed(why) => {
+                format!("promote_command succeeds. It has failed, and is repeated: {why}")
+            }
+            Promotion::Running(director) => {
+                format!("promote_command has succeeded at proxy {director}")
+            }
+            _ if is_saved => "all directors have ended its old sessions".to_owned(),
+            _ => "the change is saved beside state_path".to_owned(),
         };
         let text = format!("tag {tag} is switching: logins wait until {awaited}");
         return Some(objection(CanLogIn::Partly, &text, RING));
     }
     if let Some(record) = snapshot.records.get(RecordKind::Failover, name) {
         let (since, why) = (Utc(record.since.0), &record.text);
+        let advice = match why.ends_with(WAS_BEHIND) {
+            true => {
+                "The primary has mail that the standby lacks. Do not overwrite either copy: merge them both ways"
+            }
+            false => "Bring the primary's copy up to date, and keep mail that only it has",
+        };
         let text = format!(
-            "tag {tag} has failed over at {since}: {why}. Bring the primary's copy up to date, then run `homing \
-             failback {tag}`"
+            "tag {tag} has failed over at {since}: {why}. {advice}, then run `homing failback {tag}`"
         );
         return Some(objection(CanLogIn::Yes, &text, BACKENDS));
     }
     let with = |role| backends.clone().filter(move |it| it.role == Some(role));
     let has_standby = with(PairRole::Standby).any(|it| !it.down && it.vhosts > 0);
     let has_primary = with(PairRole::Primary).next().is_some();
+    let is_behind = |row: &Row| row.tag == name && row.decision == Decision::Behind;
+    if checks.iter().any(is_behind) {
+        let text = format!(
+            "tag {tag} does not fail over: its standby was down when the primary failed, and lacks mail. Repair the \
+             primary, or run `homing failover {tag} --force` to serve the older copy"
+        );
+        return Some(objection(CanLogIn::Partly, &text, BACKENDS));
+    }
+    let is_due = has_primary && has_standby && with(PairRole::Primary).all(|primary| primary.down);
+    if is_due && snapshot.homes.unsupported.is_none() {
+        let text = format!(
+            "the primaries of tag {tag} are down: `homing failover {tag}` lets its standby take over"
+        );
+        return Some(objection(CanLogIn::Partly, &text, BACKENDS));
+    }
     let (everybody, why) = match (has_primary, has_standby) {
         (false, false) => return None,
         (false, true) => {

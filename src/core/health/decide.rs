@@ -161,6 +161,7 @@ impl Health {
             | Decision::Kept(_)
             | Decision::Unfenced(_)
             | Decision::Falling
+            | Decision::Behind
             | Decision::Stays(_) => Level::Warning,
             Decision::Down | Decision::Waits(_) | Decision::Rising(_) | Decision::Held => {
                 Level::Info
@@ -282,6 +283,7 @@ impl Health {
         match &self.obstacle {
             _ if !is_checked => Decision::Stays(Obstacle::Unchecked),
             _ if consensus != Verdict::Good => Decision::Down,
+            _ if self.is_behind(backend, view, now) => Decision::Behind,
             None | Some(Obstacle::Other(_)) => match self.must_wait(ip, backend, view, now) {
                 0 => Decision::Down,
                 seconds => Decision::Waits(seconds),
@@ -375,7 +377,10 @@ impl Health {
         view: &View,
         now: Mono,
     ) {
-        if consensus == Verdict::Good && self.must_wait(ip, backend, view, now) == 0 {
+        if consensus == Verdict::Good
+            && self.must_wait(ip, backend, view, now) == 0
+            && !self.is_behind(backend, view, now)
+        {
             let weight = mark.weight.unwrap_or(backend.vhosts);
             let slowly = self.policy.slow_start > 0 && weight > 1;
             let step = if slowly { 0 } else { STEPS - 1 };
@@ -400,7 +405,7 @@ impl Health {
         view: &View,
         now: Mono,
     ) {
-        if consensus == Verdict::Failed {
+        if consensus == Verdict::Failed || self.is_behind(backend, view, now) {
             // One that is still down takes nobody's place.
             if backend.down {
                 self.begin(ip, self.mark_when_down(backend), now);

@@ -57,6 +57,8 @@ pub enum Decision {
     Stays(Obstacle),
     /// Health has taken it down too often. It is good, and comes back if it stays so for this many seconds.
     Waits(u64),
+    /// It is a standby that was down when its primaries failed. It is good, and stays down.
+    Behind,
     /// It comes back: this many of a hundred of its weight.
     Rising(u32),
     /// An operator has set its state, and has not released it.
@@ -116,6 +118,9 @@ impl fmt::Display for Decision {
                 f,
                 "down by health, and good: it has failed again and again, and waits {seconds} s"
             ),
+            Decision::Behind => f.write_str(
+                "down by health, and good: this standby is behind, and comes back with a primary",
+            ),
             Decision::Rising(percent) => write!(f, "slow start at {percent} %"),
             Decision::Held => f.write_str("held by hand"),
             Decision::DownByHand => f.write_str("down by hand"),
@@ -126,7 +131,7 @@ impl fmt::Display for Decision {
 impl Decision {
     /// Whether the log is to say it after the other.
     pub(super) fn is_news_after(&self, before: Option<&Decision>) -> bool {
-        let stays = |it: &Decision| matches!(it, Decision::Stays(_));
+        let stays = |it: &Decision| matches!(it, Decision::Stays(_) | Decision::Behind);
         before.is_none_or(|before| before.word() != self.word() || stays(self) != stays(before))
     }
 
@@ -139,7 +144,7 @@ impl Decision {
             Decision::Unfenced(status) if status.is_failure() => "fence-failed",
             Decision::Unfenced(_) => "fence-pending",
             Decision::Falling => "falling",
-            Decision::Down | Decision::Stays(_) | Decision::Waits(_) => "down",
+            Decision::Down | Decision::Stays(_) | Decision::Waits(_) | Decision::Behind => "down",
             Decision::Rising(_) => "rising",
             Decision::Held => "held",
             Decision::DownByHand => "down-by-hand",

@@ -109,6 +109,8 @@ pub struct Backend {
     pub role: Option<PairRole>,
     /// It is a named backend that has left DNS. While it also fails a check it does not count for the floor.
     pub is_missing_from_dns: bool,
+    /// It runs no mail server until it is promoted, so no check concerns it.
+    pub is_dormant: bool,
 }
 
 /// How things are.
@@ -248,9 +250,10 @@ impl Health {
         self.view.as_ref()
     }
 
-    /// Whether a check concerns a backend.
+    /// Whether a check concerns a backend. A dormant one runs no mail server, so a check must name it.
     fn concerns(plan: &Plan, ip: BackendId, backend: &Backend) -> bool {
-        plan.tag.as_ref().is_none_or(|tag| *tag == backend.tag)
+        (!backend.is_dormant || !plan.backends.is_empty())
+            && plan.tag.as_ref().is_none_or(|tag| *tag == backend.tag)
             && !plan.except_tags.contains(&backend.tag)
             && (plan.backends.is_empty() || plan.backends.contains(&ip))
     }

@@ -31,6 +31,28 @@ impl Health {
             && self.can_all_primaries_go(tag, view, |ip| says(ip, Verdict::Failed))
     }
 
+    /// Whether a standby that is down must stay so, because no primary works from which it could catch up. Once up, it
+    /// would take over with an outdated copy.
+    pub(super) fn is_behind(&self, backend: &Backend, view: &View, now: Mono) -> bool {
+        if backend.role != Some(PairRole::Standby) || !backend.down {
+            return false;
+        }
+        let is_primary =
+            |other: &Backend| other.tag == backend.tag && other.role == Some(PairRole::Primary);
+        let mut primaries = view
+            .backends
+            .iter()
+            .filter(|(_, other)| is_primary(other))
+            .peekable();
+        let fails = |ip| {
+            self.consensus(ip, view, now) == Verdict::Failed
+                || self
+                    .watches_of(ip)
+                    .any(|(_, watch)| watch.in_trouble().is_some())
+        };
+        primaries.peek().is_some() && primaries.all(|(&ip, primary)| primary.down || fails(ip))
+    }
+
     /// A primary that an operator holds stays up, and with it the tag stays where it is.
     fn can_all_primaries_go(
         &self,

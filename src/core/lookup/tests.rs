@@ -27,6 +27,7 @@ fn lab() -> Snapshot {
         })
     };
     Snapshot {
+        home_records: Default::default(),
         locators: Locators::default(),
         generation: 1,
         handshaked: true,

@@ -38,15 +38,18 @@ pub enum RecordKind {
     Ban = 2,
     /// A named backend is at an address. The key is its id.
     Locator = 3,
+    /// A tag's storage is not promoted at its primary. The key is the tag. See [`crate::promotion`].
+    Promotion = 4,
 }
 
 impl RecordKind {
     /// All of them, by their numbers.
-    pub const ALL: [RecordKind; 4] = [
+    pub const ALL: [RecordKind; 5] = [
         RecordKind::Suspension,
         RecordKind::Failover,
         RecordKind::Ban,
         RecordKind::Locator,
+        RecordKind::Promotion,
     ];
 
     /// `None`: a later release has added it.

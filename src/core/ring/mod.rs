@@ -18,7 +18,7 @@
 //! | `backends` | lines about backends, and saved ones |
 //! | `users` | lines about users |
 //! | `moves` | users who change their backend |
-//! | `records`, `standbys` | suspensions, bans and user maps; failovers of whole tags |
+//! | `records`, `standbys` | suspensions, bans, home records and user maps; failovers of whole tags |
 //! | `locators` | the addresses of named backends |
 //! | `commands`, `drains` | operators' commands that wait; backends that are emptied gradually |
 //! | `queries` | operators' questions to all directors |
@@ -72,10 +72,10 @@ pub use backends::Recall;
 pub use commands::{GracePeriod, MAX_REQUESTS};
 pub use drains::{DrainState, Draining, MAX_DRAINS, MAX_RATE};
 pub use driver::{
-    Answer, Asker, Change, ConnId, Event, FailbackError, Flush, FlushResult, Gently, HomesEvent,
-    Input, Kick, Level, Limits, LocalTask, LocatorEvent, Notice, Now, Order, OrderError, Output,
-    Permission, QueryEvent, QueryInput, Request, RequestError, Resolved, Setting, Staying, Table,
-    TagEvent, Ticket, Tls, VoteObstacle,
+    Answer, Asker, Change, ConnId, Event, FailbackError, FailoverRequest, Flush, FlushResult,
+    Gently, HomesEvent, Input, Kick, Level, Limits, LocalTask, LocatorEvent, Notice, Now, Order,
+    OrderError, Output, Permission, Promote, QueryEvent, QueryInput, Request, RequestError,
+    Resolved, Setting, Staying, Table, TagEvent, Ticket, Tls, VoteObstacle,
 };
 pub use leases::{FencingStatus, RETRANSMIT};
 pub use locators::stored_locators;
@@ -92,7 +92,7 @@ use mesh::Mesh;
 use moves::UserMoves;
 use queries::Queries;
 use records::{HomeRounds, LoginNewsRelay, RecordKeeper};
-use standbys::Failovers;
+use standbys::{Failovers, Promotions};
 use tier::{TierState, settings};
 use users::{Feed, UserLines};
 use voters::Ballots;
@@ -111,6 +111,7 @@ pub struct Ring {
     records: RecordKeeper,
     homes: HomeRounds,
     failovers: Failovers,
+    promotions: Promotions,
     locators: LocatorKeeper,
     login_news: LoginNewsRelay,
     queries: Queries,
@@ -160,6 +161,7 @@ impl Ring {
             records: RecordKeeper::default(),
             homes: HomeRounds::default(),
             failovers: Failovers::default(),
+            promotions: Promotions::default(),
             locators: LocatorKeeper::new(first_number, now.mono),
             login_news: LoginNewsRelay::default(),
             queries: Queries::default(),
@@ -283,6 +285,9 @@ impl Ring {
             Input::Kicked(key) => self.moves.kicked(key, tier, table),
             Input::KickOver => tier.kicks.end_one(),
             Input::Flushed(key, result) => self.moves.flushed(key, result, tier, table),
+            Input::Promoted(tag, result) => {
+                self.promotions.ended(tag, result, &mut self.records, tier)
+            }
             Input::Request(ticket, request) => self.requested(ticket, request, table),
             Input::Requests(all) => {
                 tier.begin_batch();
@@ -299,6 +304,10 @@ impl Ring {
                 .send(table.take_login_news(), &mut tier.mesh),
             Input::QuietInquiries => self.quiet.note_inquiries(),
             Input::RecordsSaved(version) => self.records.saved(version, tier),
+            Input::HomesSaved(version) => {
+                tier.builder.change_home_records().set_saved(version);
+                tier.mark_stale();
+            }
             Input::VotesSaved(serial) => tier.votes.note_saved(serial),
             Input::HasLeft(has_left) => self.roll_calls.set_has_left(has_left),
             Input::Stalled(time) => self.stalled(Duration::from_nanos(time), table),

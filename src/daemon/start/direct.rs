@@ -193,6 +193,8 @@ pub fn start_tier(
     let settings = &config.current();
     if let Some(path) = &settings.state_path {
         before.records = homing_director::state::read_records(path).map_err(Refused::config)?;
+        before.home_records =
+            homing_director::state::read_home_records(path).map_err(Refused::config)?;
     }
     let vote_file = ring::open_vote_file(settings, &mut before);
     let ring = ring::build(settings, before)?;

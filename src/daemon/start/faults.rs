@@ -250,7 +250,10 @@ fn files(subject: &Subject<'_>, warnings: &mut Vec<String>) -> Vec<Fault> {
         .map(by_whom)
         .map(Refused::config);
     let state_path = settings.state_path.as_deref().filter(|_| subject.begins);
-    let records = state_path.and_then(|path| state::read_records(path).err());
+    let records = state_path.and_then(|path| {
+        let of_homes = || state::read_home_records(path).err();
+        state::read_records(path).err().or_else(of_homes)
+    });
     let records = records
         .filter(state::UnreadRecords::is_damaged)
         .map(Refused::config);
@@ -316,7 +319,15 @@ pub fn other_user(settings: &Config) -> Option<&str> {
 pub fn programs(settings: &Config) -> impl Iterator<Item = (&'static str, &Path)> {
     let fence = settings.health_fence_command.as_deref();
     let fence = fence.map(|program| ("health_fence_command", program));
-    flush_program(settings).into_iter().chain(fence)
+    let promote = settings
+        .tags
+        .iter()
+        .filter_map(|tag| tag.promote_command.as_deref());
+    let promote = promote.map(|program| ("promote_command", program));
+    flush_program(settings)
+        .into_iter()
+        .chain(fence)
+        .chain(promote)
 }
 
 /// The program that is run when a user has been moved, with its setting, if its path is known before.

@@ -4,6 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use crate::preflight::Refused;
+use homing_core::home_records::HomeRecords;
 use homing_core::host_names::HostNames;
 use homing_core::records::Records;
 use homing_core::ring::{Now, Ring};
@@ -34,6 +35,8 @@ pub struct SavedRing {
     pub drains: Vec<Drain>,
     /// Suspended users, and tags that had failed over.
     pub records: Records,
+    /// The homes that Homing had changed.
+    pub home_records: HomeRecords,
     /// The named directors, with their last addresses.
     pub members: Vec<SavedMember>,
     /// A named director's vote, and the voters.
@@ -56,6 +59,7 @@ pub fn build(settings: &homing_settings::Config, before: SavedRing) -> Result<Ri
     };
     let mut director = director(settings)?;
     *director.change_records() = before.records;
+    *director.change_home_records() = before.home_records;
     let mut director = director.with_standbys(standbys(settings));
     let mut gone = None;
     // The removal of an SRV target lasts, also that of the last backend.

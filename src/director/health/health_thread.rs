@@ -402,6 +402,7 @@ impl Worker {
                 down: shown.down,
                 changed: shown.last_updown_change,
                 role: shown.role,
+                is_dormant: shown.is_dormant,
                 is_missing_from_dns: self.setup.user_table.backend_dns.is_missing(backend.ip),
                 users: users.get(slot).copied().unwrap_or(0),
             };

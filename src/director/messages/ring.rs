@@ -49,6 +49,8 @@ pub enum Message {
     Input(Input<'static>),
     /// An operator is about to add the director of this name.
     MemberName(DnsName),
+    /// The `promote_command` of this tag has ended.
+    Promoted(Box<[u8]>, Result<(), String>),
     /// An operator asks for something.
     Request(Ticket, Request),
     /// An operator has given an order: who and what.

@@ -8,7 +8,7 @@ use crate::director_tls::Certificates;
 use crate::sessions::{DovecotSession, User};
 use crate::state::{SavedUsers, VoteFile};
 use homing_core::homes::{HomeVerdict, LocalHomes, NO_MAP};
-use homing_core::pairs::Standbys;
+use homing_core::pairs::{Standby, Standbys};
 use homing_core::ring::{
     ConnId, Draining, Event, Input, Limits, Now, Output, Permission, Recall, Report, Ring,
     RingState, RingView, Table, Tls, Whereabouts,
@@ -19,7 +19,7 @@ use homing_core::user_hash::cut_master_user;
 use homing_core::users::Shard;
 use homing_core::{Mono, Refusal, UserHash, UserKey};
 use homing_net::{known_names, random};
-use homing_settings::{Clients, Config, Listener, TagSettings};
+use homing_settings::{Config, TagSettings};
 use homing_shared::local_proxy::LocalProxy;
 use homing_user_table::UserTable;
 use homing_wire::carry_over::{RingKnowledge, StoredBan, StoredLocator, WaitingCommand};
@@ -49,7 +49,17 @@ pub fn limits(config: &Config) -> Limits {
 
 /// The `standby` of each tag that has one.
 pub fn standbys(config: &Config) -> Standbys {
-    let standby = |tag: &TagSettings| Some((tag.name.as_bytes().into(), tag.standby?));
+    let standby = |tag: &TagSettings| {
+        let standby = Standby {
+            backend: tag.standby?,
+            is_manual: tag.is_manual,
+            promote_limit: tag
+                .promote_command
+                .as_ref()
+                .map(|_| config.health_fence_timeout),
+        };
+        Some((tag.name.as_bytes().into(), standby))
+    };
     config.tags.iter().filter_map(standby).collect()
 }
 
@@ -238,7 +248,13 @@ impl Table for SharedTable {
             is_used: map.is_some() || config.tags.iter().any(|it| it.standby.is_some()),
             digest: digest.or(places_users(&config).then_some(NO_MAP)),
             has_state_path: config.state_path.is_some(),
+            confirmations: self.user_table.homes.confirmations(),
         }
+    }
+
+    fn map_sums(&self) -> Vec<u64> {
+        let map = self.user_table.homes.map();
+        map.map(|map| map.sums().to_vec()).unwrap_or_default()
     }
 
     fn take_home_questions(&mut self) -> Vec<(u64, HomeQuestion)> {
@@ -251,7 +267,10 @@ impl Table for SharedTable {
 
     fn disputes_home(&mut self, question: &HomeQuestion) -> bool {
         let places_users = places_users(&self.user_table.config().load());
-        self.user_table.homes.disputes(question, places_users)
+        let snapshot = self.user_table.snapshot();
+        self.user_table
+            .homes
+            .disputes(question, places_users, &snapshot)
     }
 
     fn sessions_of(&mut self, mailbox: &[u8], keep_tag: Option<&[u8]>, ends: bool) -> usize {
@@ -287,10 +306,7 @@ impl Drop for SharedTable {
 
 /// False for a witness, which has only listeners for directors and operators.
 pub fn places_users(config: &Config) -> bool {
-    let is_inner =
-        |it: &Listener| matches!(it.kind.clients(), Clients::Directors | Clients::Operators);
-    // Dovecot's master passes its listeners, so the settings have none.
-    config.listeners.is_empty() || !config.listeners.iter().all(is_inner)
+    !config.is_witness()
 }
 
 /// The machine and its table. Knows neither sockets nor clocks.

@@ -8,6 +8,7 @@
 //! | `log` | what is logged, and how often |
 //! | `orders` | kicks and flush scripts, which another thread carries out |
 //! | `permit` | how long the mail threads may relay |
+//! | `promote_command` | runs the command that promotes a pair's storage |
 //! | `secure` | where TLS stands between sockets and machine |
 //! | `splits` | the lines about directors that are not reached |
 //! | [`ring_thread`] | the thread |
@@ -27,6 +28,7 @@ pub mod driver;
 mod log;
 mod orders;
 mod permit;
+mod promote_command;
 pub mod ring_thread;
 mod secure;
 mod splits;
@@ -148,6 +150,8 @@ pub struct RingIo<M> {
     orders: Orders,
     /// `None` only in tests.
     permit: Option<PermitKeeper>,
+    /// Has the settings and the locators for a promotion.
+    user_table: Option<Arc<homing_user_table::UserTable>>,
     /// Sessions whose users must be placed before any lookup is.
     learnt: Vec<DovecotSession>,
     /// Users that were saved.
@@ -213,6 +217,7 @@ impl<M: Machine> RingIo<M> {
             votes: Arc::default(),
             orders: Orders::default(),
             permit: None,
+            user_table: None,
             learnt: Vec::new(),
             saved: None,
             ring_history: Arc::default(),
@@ -518,6 +523,11 @@ impl<M: Machine> RingIo<M> {
             Output::Flush(flush) => {
                 self.ring_history.lock().flushed();
                 self.answers.extend(self.orders.flush(flush));
+            }
+            Output::Promote(promote) => {
+                if let Some(user_table) = &self.user_table {
+                    promote_command::run(&promote, user_table, &self.mailbox);
+                }
             }
             Output::AbortFlush(key) => self.orders.abort_flush(key),
             Output::SaveVotes(serial, votes) => self.votes.save(serial, *votes),

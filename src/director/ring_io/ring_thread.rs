@@ -119,6 +119,7 @@ impl RingThread {
         let permission = ring.machine.permission();
         ring.permit = Some(PermitKeeper::new(Arc::clone(&user_table), permission));
         ring.health = Some(setup.health);
+        ring.user_table = Some(Arc::clone(&user_table));
         ring.member_names = setup.member_names;
         ring.learnt = setup.learnt;
         let homes = {
@@ -267,6 +268,10 @@ impl<M: Machine> RingIo<M> {
                 Message::Unlisten(number) => self.io.unlisten(number),
                 Message::StopListening => self.stop_listening(),
                 Message::Input(input) => self.handle(input),
+                Message::Promoted(tag, result) => {
+                    let result = result.as_ref().copied().map_err(String::as_str);
+                    self.handle(Input::Promoted(&tag, result));
+                }
                 Message::MemberName(name) => self.handle(Input::MemberName(&name)),
                 Message::Request(ticket, request) => {
                     self.note_hand(ticket, &request);

@@ -10,12 +10,13 @@ use parking_lot::Mutex;
 
 /// What the state thread has found, for `homing status`.
 #[derive(Debug, Default)]
-pub struct StateDisk(Mutex<[Option<StateFault>; 3]>);
+pub struct StateDisk(Mutex<[Option<StateFault>; 4]>);
 
 /// Something that the state thread does with the disk. Each has a result of its own.
 #[derive(Clone, Copy)]
 pub(super) enum DiskAccess {
     WriteRecords,
+    WriteHomes,
     WriteState,
     Check,
 }

@@ -6,6 +6,7 @@
 //! | `write` | one whole file in the place of the one before |
 //! | `state_thread` | the thread that writes now and then, and at the end |
 //! | `records` | the file of suspensions and failovers |
+//! | `homes` | the file of the home records |
 //! | `votes` | the file with a named director's vote |
 //! | `disk` | whether the files can be written, for the status |
 //! | `place` | the directory, and what is wrong with it |
@@ -17,6 +18,7 @@ use homing_core::state::SavedUser;
 use homing_wire::identity::BackendId;
 
 mod disk;
+mod homes;
 mod place;
 mod read;
 mod records;
@@ -25,6 +27,7 @@ mod votes;
 mod write;
 
 pub use disk::StateDisk;
+pub use homes::read_home_records;
 pub use place::{look, prepare};
 pub use read::{LIMIT, Unread, at_start, read};
 pub use records::{UnreadRecords, read_records};

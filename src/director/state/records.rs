@@ -8,15 +8,17 @@ use thiserror::Error;
 use homing_core::records::{RecordFileError, Records};
 use homing_shared::files::kept_file;
 
-/// Why a start cannot have its records. Without them it might serve a suspended user, or an outdated primary.
+/// Why a start cannot have its records. Without them it might serve a suspended user, an outdated primary, or
+/// an old home.
 #[derive(Debug, Error)]
 #[error(
-    "{}: {cause}. It lists suspended users and tags that have failed over. Restore it, or remove it and start this \
+    "{}: {cause}. It lists {content}. Restore it, or remove it and start this \
      director while another one of its ring runs",
     path.display()
 )]
 pub struct UnreadRecords {
     path: PathBuf,
+    content: &'static str,
     cause: Cause,
 }
 
@@ -44,12 +46,25 @@ fn path_of(state_path: &Path) -> PathBuf {
 /// # Errors
 /// There is one, and it cannot be read.
 pub fn read_records(state_path: &Path) -> Result<Records, UnreadRecords> {
-    let path = path_of(state_path);
+    let content = "suspended users and tags that have failed over";
+    read_file(path_of(state_path), content, Records::from_file)
+}
+
+/// A missing file has no records. `content` says what the file lists, for an error.
+pub(super) fn read_file<T: Default>(
+    path: PathBuf,
+    content: &'static str,
+    parse: fn(&[u8]) -> Result<T, RecordFileError>,
+) -> Result<T, UnreadRecords> {
     if !path.is_file() {
-        return Ok(Records::default());
+        return Ok(T::default());
     }
-    let read = || Ok(Records::from_file(&std::fs::read(&path)?)?);
-    read().map_err(|cause| UnreadRecords { path, cause })
+    let read = || Ok(parse(&std::fs::read(&path)?)?);
+    read().map_err(|cause| UnreadRecords {
+        path,
+        content,
+        cause,
+    })
 }
 
 /// When this returns, the records survive a power cut.

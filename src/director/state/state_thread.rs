@@ -9,13 +9,16 @@ use std::time::Duration;
 use crossbeam::channel::{Receiver, RecvTimeoutError, Sender, bounded, unbounded};
 
 use super::disk::{self, DiskAccess, StateDisk};
+use super::homes::HomesFile;
 use super::records::write_records;
 use super::write::write;
 use crate::messages::health::HealthHandle;
 use crate::messages::ring;
 use crate::pause::{PauseRequest, Paused, pause};
 use homing_core::Mono;
+use homing_core::home_records::HomeRecords;
 use homing_core::log_limit::{LogLimit, left_out};
+use homing_core::records::Records;
 use homing_core::ring::Input;
 use homing_core::state::Head;
 use homing_net::clock;
@@ -87,6 +90,7 @@ impl StateThread {
             disk: Arc::clone(disk),
             ring,
             records_written: 0,
+            homes_file: HomesFile::default(),
         };
         let own = mailbox.clone();
         // A thread that is not there needs not know.
@@ -149,6 +153,7 @@ struct Writer {
     ring: Arc<Mailbox<ring::Message>>,
     /// Their version in the file, which the snapshot learns later.
     records_written: u64,
+    homes_file: HomesFile,
 }
 
 impl Writer {
@@ -200,14 +205,41 @@ impl Writer {
 
     /// Writes the records if they have changed, and with `again` also if there are any. False: that has failed.
     fn save_records(&mut self, again: bool) -> bool {
-        let records = Arc::clone(&self.user_table.snapshot().records);
+        // The homes first: a user must not be resumed on disk before the new home is there.
+        let snapshot = self.user_table.snapshot();
+        let has_homes = self.save_homes(&snapshot.home_records);
+        self.save_other_records(&snapshot.records, again) && has_homes
+    }
+
+    fn save_homes(&mut self, records: &Arc<HomeRecords>) -> bool {
+        let path = &self.setup.path;
+        let saved = self.homes_file.save(path, records);
+        self.disk
+            .note(DiskAccess::WriteHomes, path, saved.as_ref().err());
+        match &saved {
+            Ok(true) => {
+                let input = Input::HomesSaved(records.version());
+                self.ring.send(ring::Message::Input(input));
+            }
+            Ok(false) => {}
+            Err(error) => {
+                if let Some(more) = self.limit.allow(clock::mono()) {
+                    let (path, more) = (path.display(), left_out(more));
+                    tracing::error!("state: {path}.homes cannot be written: {error}{more}");
+                }
+            }
+        }
+        saved.is_ok()
+    }
+
+    fn save_other_records(&mut self, records: &Records, again: bool) -> bool {
         let is_new = records.has_unsaved() && records.version() > self.records_written;
         if !is_new && (!again || records.line_count() == 0) {
             self.disk
                 .note(DiskAccess::WriteRecords, &self.setup.path, None);
             return true;
         }
-        let error = write_records(&self.setup.path, &records).err();
+        let error = write_records(&self.setup.path, records).err();
         self.disk
             .note(DiskAccess::WriteRecords, &self.setup.path, error.as_ref());
         if let Some(error) = error {

@@ -1,5 +1,6 @@
 //! Reads a map file, and tells whether it has changed since.
 
+use std::borrow::Cow;
 use std::fmt;
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Read};
@@ -7,6 +8,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use super::refused::RefusedMap;
 use super::{RefusalCause, UserMapError, known_tags};
 use homing_mail::name::Rules;
 use homing_mail::user_map::{KnownTags, MapParser, MapTable};
@@ -62,12 +64,19 @@ impl MapFile {
     /// Reads the file that a configuration names, if it names one. That takes seconds for millions of users.
     ///
     /// # Errors
-    /// It cannot be read, or a line is wrong. Whether its tags exist is not checked yet.
+    /// It cannot be read, a line is wrong, or a reload has refused it. Whether its tags exist is not checked yet.
     pub fn of(config: &Config) -> Result<Option<MapFile>, UserMapError> {
         let Some(UserMapSource::File(path)) = &config.user_map else {
             return Ok(None);
         };
-        MapFile::read(path, &rules(config, path)?, &known_tags(config, None)).map(Some)
+        let file = MapFile::read(path, &rules(config, path)?, &known_tags(config, None))?;
+        match RefusedMap::of(config).filter(|refused| refused.has(file.digest())) {
+            Some(refused) => {
+                let cause = RefusalCause::RefusedBefore(refused.into_path());
+                Err(UserMapError::new(path.display(), cause))
+            }
+            None => Ok(Some(file)),
+        }
     }
 
     pub(super) fn read(
@@ -151,6 +160,22 @@ impl UserMap for MapFile {
 
     fn line(&self, mailbox: &[u8]) -> Option<MapLine> {
         Some(self.table.home_of(mailbox)?.0)
+    }
+
+    fn key<'a>(&self, mailbox: &'a [u8]) -> Cow<'a, [u8]> {
+        self.table.key(mailbox).into()
+    }
+
+    fn requires_records(&self) -> bool {
+        self.table.requires_records()
+    }
+
+    fn sums(&self) -> &[u64] {
+        self.table.sums()
+    }
+
+    fn groups_of(&self, mailbox: &[u8]) -> Vec<usize> {
+        self.table.groups_of(mailbox)
     }
 }
 

@@ -6,13 +6,16 @@ use std::sync::Arc;
 use parking_lot::{Condvar, Mutex};
 
 use super::file::{self, FileStamp, MapFile};
-use super::socketmap::{FAILURES, SocketmapClient};
+use super::refused::RefusedMap;
+use super::socketmap::{FAILURES, SocketmapClient, SocketmapOptions};
 use super::{RefusalCause, UserMapError, known_tags};
 use homing_api::requests::UserMapStatus;
 use homing_core::Mono;
+use homing_core::availability::MapOutage;
 use homing_core::records::RecordKind;
 use homing_mail::name::Rules;
-use homing_mail::user_map::{MapChanges, MovedUser};
+use homing_mail::shown;
+use homing_mail::user_map::{MapChanges, MovedUser, REQUIRE_RECORDS};
 use homing_net::clock;
 use homing_net::sandbox;
 use homing_net::threads::{self, Cpus};
@@ -21,10 +24,15 @@ use homing_settings::user_map::{SocketmapServer, UserMapSource};
 use homing_shared::local_proxy::LocalProxy;
 use homing_user_table::UserTable;
 use homing_user_table::homes::UserMap;
+use homing_wire::home::GROUPS;
 use homing_wire::metrics::Exposition;
+use homing_wire::words::counted;
 
 /// For this long [`UserMapLoader::reread`] does not read a refused file again. Later the tags or the ring may differ.
 const REFUSAL_HOLDS: u64 = 5 * Mono::SECOND;
+
+/// Most changed homes that the log names at one reload.
+const LOGGED_CHANGES: usize = 100;
 
 #[derive(Clone)]
 enum LoadedMap {
@@ -136,7 +144,7 @@ impl UserMapLoader {
                 Some(self.attempt(FileStamp::of(path).ok(), load)?)
             }
             Some(UserMapSource::Socketmap(server)) => {
-                Some(self.attempt(None, || self.connect(server))?)
+                Some(self.attempt(None, || self.connect(server, config))?)
             }
         };
         Ok(PreparedMap { map, turn })
@@ -176,14 +184,19 @@ impl UserMapLoader {
     }
 
     /// As [`UserMapLoader::reread`], also for a file that was just refused. The map with the digest `confirmed` may
-    /// change any number of lines, until the next map is in force.
+    /// change any number of lines, until the next map is in force. If it is the one in force, it wins against the map of
+    /// a director that has gone.
     pub fn reload(self: &Arc<Self>, confirmed: Option<u64>) {
         let mut state = self.state.lock();
         state.confirmed = confirmed.or(state.confirmed);
         if let Some(refusal) = &mut state.refusal {
             refusal.holds_until = Mono::default();
         }
+        let in_force = state.file().map(|(file, _)| file.digest());
         drop(state);
+        if confirmed.is_some() && confirmed == in_force {
+            self.user_table.homes.confirm_map();
+        }
         self.reread();
     }
 
@@ -204,6 +217,22 @@ impl UserMapLoader {
         }
     }
 
+    /// Why the map in force gives no homes; `None`: it does.
+    pub fn outage(&self) -> Option<MapOutage> {
+        let map = self.state.lock().in_force.clone()?;
+        let snapshot = self.user_table.snapshot();
+        if map.shared().lacks_records(&snapshot) {
+            return Some(match snapshot.homes.awaits_records {
+                true => MapOutage::AwaitsRecords,
+                false => MapOutage::NoRecords,
+            });
+        }
+        match map {
+            LoadedMap::Socketmap(client) => client.outage(),
+            LoadedMap::File(..) => None,
+        }
+    }
+
     /// Adds its metrics to a scrape.
     pub fn write_metrics(&self, out: &mut Exposition) {
         let status = self.status();
@@ -211,6 +240,12 @@ impl UserMapLoader {
         out.gauge("homing_user_map_names", help, status.names.unwrap_or(0));
         let help = "1 if the last user_map was refused, so that the old one is in force.";
         out.gauge("homing_user_map_refused", help, status.refusal.is_some());
+        let help = "Users whose home is a record, which wins over user_map.";
+        out.gauge(
+            "homing_home_records",
+            help,
+            self.user_table.snapshot().home_records.count(),
+        );
         FAILURES.publish();
     }
 
@@ -249,16 +284,38 @@ impl UserMapLoader {
         })
     }
 
-    fn connect(&self, server: &SocketmapServer) -> Result<LoadedMap, UserMapError> {
+    fn connect(
+        &self,
+        server: &SocketmapServer,
+        config: &Config,
+    ) -> Result<LoadedMap, UserMapError> {
+        let options = SocketmapOptions {
+            cache_lifetime: config.user_map_outage_cache,
+            requires_records: config.user_map_requires_records,
+        };
         if let Some(LoadedMap::Socketmap(client)) = &self.state.lock().in_force
             && client.server() == server
+            && client.options() == options
         {
             return Ok(LoadedMap::Socketmap(Arc::clone(client)));
         }
-        let client = SocketmapClient::start(server.clone(), super::tag_finder(&self.user_table));
+        if self.would_stop_logins(options.requires_records) {
+            return Err(UserMapError::new(&server.text, RefusalCause::NoRecords));
+        }
+        let client =
+            SocketmapClient::start(server.clone(), options, super::tag_finder(&self.user_table));
         let client =
             client.map_err(|it| UserMapError::new(&server.text, RefusalCause::NoThread(it)))?;
         Ok(LoadedMap::Socketmap(Arc::new(client)))
+    }
+
+    /// Whether a map would stop all logins that the one in force serves, since it requires records that are missing.
+    fn would_stop_logins(&self, requires_records: bool) -> bool {
+        let snapshot = self.user_table.snapshot();
+        let in_force = self.user_table.homes.map();
+        requires_records
+            && !snapshot.home_records.is_initialised()
+            && in_force.is_some_and(|map| !map.requires_records())
     }
 
     fn load_file(
@@ -283,20 +340,64 @@ impl UserMapLoader {
         if let Some((old, _)) = same.filter(|(old, _)| old.digest() == new.digest()) {
             return Ok(LoadedMap::File(Arc::clone(old), stamp));
         }
+        if self.would_stop_logins(new.requires_records()) {
+            return Err(UserMapError::new(path.display(), RefusalCause::NoRecords));
+        }
         if let Some((old, _)) = &old {
-            let judged = self.judge(old, &new, config, same.is_none());
+            // The size first, so that a truncated export is noted whatever else is wrong.
+            let judged = self.judge_size(old, &new, same.is_none());
+            let judged = judged.and_then(|()| self.judge_support(old, &new, config));
+            match (&judged, RefusedMap::of(config)) {
+                (Ok(()), Some(refused)) => refused.forget(new.digest()),
+                (Err(RefusalCause::Unconfirmed { digest, .. }), Some(refused)) => {
+                    refused.note(*digest)
+                }
+                _ => {}
+            }
             judged.map_err(|cause| UserMapError::new(path.display(), cause))?;
         }
         Ok(LoadedMap::File(Arc::new(new), stamp))
     }
 
-    /// Whether `new` may follow `old`. `needs_reload`: it belongs to a configuration that is not in force.
-    fn judge(
+    /// Names the homes that a reload has changed, since an outdated export looks like any other.
+    fn log_changes(&self, old: &MapFile, new: &MapFile) {
+        let snapshot = self.user_table.snapshot();
+        let has_no_record = |name: &[u8]| snapshot.home_records.get(name).is_none();
+        let mut moved = MovedUser::all(&old.table, &new.table, has_no_record);
+        for user in moved.by_ref().take(LOGGED_CHANGES) {
+            tracing::warn!("user_map: {user}");
+        }
+        if let more @ 1.. = moved.count() {
+            tracing::warn!("user_map: it changes {}", counted(more, "more home"));
+        }
+        if old.requires_records() && !new.requires_records() && snapshot.home_records.count() > 0 {
+            tracing::warn!(
+                "user_map: the line '{REQUIRE_RECORDS}' is gone. The records still apply, but their loss would not be noticed"
+            );
+        }
+    }
+
+    /// Names the records that the rules for names of this map do not find, as after a new default domain.
+    fn log_unused_records(&self, map: &MapFile) {
+        let records = &self.user_table.snapshot().home_records;
+        let names = (0..GROUPS).flat_map(|group| records.of_group(group).map(|(name, _)| name));
+        let mut unused = names.filter(|name| records.get(&map.table.key(name)).is_none());
+        if let Some(first) = unused.next() {
+            tracing::error!(
+                "user_map: the rules for names have changed, so the map decides in place of {}, such as that of {}: \
+                 undo the change, or set these homes again by `homing user home`",
+                counted(unused.count() + 1, "home record"),
+                shown(first)
+            );
+        }
+    }
+
+    /// Whether all directors support the changes of homes from `old` to `new`.
+    fn judge_support(
         &self,
         old: &MapFile,
         new: &MapFile,
         config: &Config,
-        needs_reload: bool,
     ) -> Result<(), RefusalCause> {
         let snapshot = self.user_table.snapshot();
         let unsupported = snapshot.homes.unsupported;
@@ -308,14 +409,26 @@ impl UserMapLoader {
                 _ => RefusalCause::NoStatePath(user),
             });
         }
-        let digest = new.digest();
+        Ok(())
+    }
+
+    /// Whether the change is small, or confirmed. `needs_reload`: `new` belongs to a configuration that is not in force.
+    fn judge_size(
+        &self,
+        old: &MapFile,
+        new: &MapFile,
+        needs_reload: bool,
+    ) -> Result<(), RefusalCause> {
+        let (snapshot, digest) = (self.user_table.snapshot(), new.digest());
         if self.state.lock().confirmed == Some(digest) {
             return Ok(());
         }
-        // A migration changes as many users at a time as the operator likes.
-        let is_suspended =
-            |name: &[u8]| snapshot.records.get(RecordKind::Suspension, name).is_some();
-        let changes = MapChanges::between(&old.table, &new.table, is_suspended);
+        // A migration changes as many users at a time as the operator likes, and a record wins over any line.
+        let is_intended = |name: &[u8]| {
+            snapshot.records.get(RecordKind::Suspension, name).is_some()
+                || snapshot.home_records.get(name).is_some()
+        };
+        let changes = MapChanges::between(&old.table, &new.table, is_intended);
         match changes.need_confirmation() {
             true => Err(RefusalCause::Unconfirmed {
                 changes,
@@ -359,6 +472,16 @@ impl PreparedMap {
         let end_sessions = move || {
             // The next map waits for this.
             let turn = turn;
+            match (&old, &map) {
+                (Some(LoadedMap::File(old, _)), Some(LoadedMap::File(new, _))) => {
+                    turn.0.log_changes(old, new);
+                    if old.table.rules() != new.table.rules() {
+                        turn.0.log_unused_records(new);
+                    }
+                }
+                (_, Some(LoadedMap::File(new, _))) => turn.0.log_unused_records(new),
+                _ => {}
+            }
             let [old, new] = [old, map].map(|it| it.as_ref().map(LoadedMap::shared));
             turn.0
                 .sessions

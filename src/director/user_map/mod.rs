@@ -4,11 +4,15 @@
 //! |---|---|
 //! | `loader` | puts a map in force, or keeps the old one and says why |
 //! | `file` | reads a map file |
+//! | `refused` | lets a start refuse the map that a reload has refused |
+//! | `outage_cache` | the last answers of a socketmap |
 //! | `socketmap`, `connection` | asks a socketmap server; one connection to it |
 
 mod connection;
 mod file;
 mod loader;
+mod outage_cache;
+mod refused;
 mod socketmap;
 
 use std::io;
@@ -20,7 +24,7 @@ pub use file::MapFile;
 pub use loader::{PreparedMap, UserMapLoader};
 
 use connection::SocketmapConnection;
-use homing_core::homes::Unsupported;
+use homing_core::homes::{NO_RECORDS, Unsupported};
 use homing_core::snapshot::Snapshot;
 use homing_mail::user_map::{KnownTags, MapChanges, MapFault, MovedUser};
 use homing_settings::Config;
@@ -62,6 +66,13 @@ enum RefusalCause {
         digest: u64,
         needs_reload: bool,
     },
+    #[error(
+        "a reload has refused this map as a possibly truncated export. Repair it, or remove {} if it is intended",
+        .0.display()
+    )]
+    RefusedBefore(std::path::PathBuf),
+    #[error("{NO_RECORDS}")]
+    NoRecords,
     #[error("{0}, which needs state_path: set it at all directors, and restart them")]
     NoStatePath(MovedUser),
     #[error("{0}, but {1}")]

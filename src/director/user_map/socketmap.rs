@@ -1,4 +1,4 @@
-//! Asks a socketmap server for homes, on threads of its own. Nothing is cached: the server is the only truth.
+//! Asks a socketmap server for homes, on threads of its own. While it answers, nothing comes from a cache.
 
 use std::io;
 use std::sync::Arc;
@@ -7,9 +7,15 @@ use std::time::Duration;
 
 use crossbeam::channel::{Receiver, RecvTimeoutError, Sender, bounded};
 
+use parking_lot::Mutex;
+
 use super::connection::{SocketmapConnection, SocketmapError, deadline};
+use super::outage_cache::OutageCache;
 use homing_core::Mono;
+use homing_core::availability::MapOutage;
+use homing_mail::name::home_key;
 use homing_mail::user_map::{TagFault, socketmap};
+use homing_net::clock;
 use homing_net::metrics::Counter;
 use homing_net::sandbox::{self, Files};
 use homing_net::threads::{self, Cpus};
@@ -18,6 +24,8 @@ use homing_user_table::homes::{MapFailure, MapResult, UserMap};
 
 /// The protocol has one request at a time. At a millisecond for each, these make 16,000 a second.
 const CONNECTIONS: usize = 16;
+/// What the status asks for during an outage. Its failures are those of no user, and are not counted.
+const PROBE: &[u8] = b"*";
 /// More lookups would not be answered before their deadline.
 const MAX_WAITING: usize = 16_384;
 /// An idle connection is closed before a firewall forgets it. Postfix waits as long.
@@ -31,6 +39,15 @@ pub(super) static FAILURES: Counter = Counter::new(
 /// Spells the value of a reply as the backends have the tag.
 pub(super) type FindTag = Box<dyn Fn(&[u8]) -> Result<Box<[u8]>, TagFault> + Send + Sync>;
 
+/// The settings of a socketmap, but for its server.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct SocketmapOptions {
+    /// `user_map_outage_cache`.
+    pub cache_lifetime: Duration,
+    /// `user_map_requires_records`.
+    pub requires_records: bool,
+}
+
 struct Lookup {
     mailbox: Vec<u8>,
     deadline: Mono,
@@ -41,7 +58,11 @@ struct Lookup {
 
 struct Shared {
     server: SocketmapServer,
+    options: SocketmapOptions,
     find_tag: FindTag,
+    cache: Option<Mutex<OutageCache>>,
+    /// Why the last lookup has failed. `None`: it has not.
+    failure: Mutex<Option<MapFailure>>,
     /// Counts the lookups that the server has answered.
     replies: AtomicU64,
     /// Lookups in the queue and at the server.
@@ -57,11 +78,19 @@ pub(super) struct SocketmapClient {
 }
 
 impl SocketmapClient {
-    pub(super) fn start(server: SocketmapServer, find_tag: FindTag) -> io::Result<SocketmapClient> {
+    pub(super) fn start(
+        server: SocketmapServer,
+        options: SocketmapOptions,
+        find_tag: FindTag,
+    ) -> io::Result<SocketmapClient> {
+        let lifetime = clock::nanos(options.cache_lifetime);
         let (queue, lookups) = bounded(MAX_WAITING);
         let shared = Arc::new(Shared {
             server,
+            options,
             find_tag,
+            cache: (lifetime > 0).then(|| Mutex::new(OutageCache::new(lifetime, clock::mono()))),
+            failure: Mutex::default(),
             replies: AtomicU64::new(0),
             pending: AtomicUsize::new(0),
             is_down: AtomicBool::new(false),
@@ -76,6 +105,21 @@ impl SocketmapClient {
     pub(super) fn server(&self) -> &SocketmapServer {
         &self.shared.server
     }
+
+    pub(super) fn options(&self) -> SocketmapOptions {
+        self.shared.options
+    }
+
+    /// `None`: the last lookup has succeeded. Otherwise the server is asked again, so that the next call sees a recovery
+    /// also while nobody logs in.
+    pub(super) fn outage(&self) -> Option<MapOutage> {
+        let failure = self.shared.failure.lock().clone()?;
+        self.ask(PROBE, Box::new(drop));
+        Some(MapOutage::Socketmap {
+            why: failure.to_string(),
+            has_cache: self.shared.cache.is_some(),
+        })
+    }
 }
 
 impl UserMap for SocketmapClient {
@@ -87,10 +131,14 @@ impl UserMap for SocketmapClient {
         None
     }
 
+    fn requires_records(&self) -> bool {
+        self.shared.options.requires_records
+    }
+
     fn ask(&self, mailbox: &[u8], done: Box<dyn FnOnce(MapResult) + Send>) {
         let shared = &*self.shared;
         if shared.pending.fetch_add(1, Relaxed) > 0 && shared.is_down.load(Relaxed) {
-            return done(shared.finish(Err(SocketmapError::TimedOut)));
+            return done(shared.finish(mailbox, Err(SocketmapError::TimedOut)));
         }
         let lookup = Lookup {
             mailbox: mailbox.to_vec(),
@@ -99,7 +147,7 @@ impl UserMap for SocketmapClient {
             done,
         };
         if let Err(refused) = self.queue.try_send(lookup) {
-            (refused.into_inner().done)(shared.finish(Err(SocketmapError::Overloaded)));
+            (refused.into_inner().done)(shared.finish(mailbox, Err(SocketmapError::Overloaded)));
         }
     }
 }
@@ -116,7 +164,8 @@ impl Shared {
             };
             match next {
                 Ok(lookup) => {
-                    let found = self.finish(self.look_up(&mut connection, &lookup));
+                    let found =
+                        self.finish(&lookup.mailbox, self.look_up(&mut connection, &lookup));
                     (lookup.done)(found);
                 }
                 Err(RecvTimeoutError::Timeout) => connection.close(),
@@ -147,11 +196,33 @@ impl Shared {
         Ok(None)
     }
 
-    fn finish(&self, found: Result<Option<Box<[u8]>>, SocketmapError>) -> MapResult {
+    fn finish(
+        &self,
+        mailbox: &[u8],
+        found: Result<Option<Box<[u8]>>, SocketmapError>,
+    ) -> MapResult {
         self.pending.fetch_sub(1, Relaxed);
-        found.map_err(|cause| {
-            FAILURES.add(1);
-            MapFailure(format!("{}: {cause}", self.server.text).into())
-        })
+        let cause = match found {
+            Ok(tag) => {
+                *self.failure.lock() = None;
+                if let Some(cache) = &self.cache {
+                    cache
+                        .lock()
+                        .note(&home_key(mailbox), tag.as_deref(), clock::mono());
+                }
+                return Ok(tag);
+            }
+            Err(cause) => cause,
+        };
+        FAILURES.add(u64::from(mailbox != PROBE));
+        let failure = MapFailure(format!("{}: {cause}", self.server.text).into());
+        // The server has answered, and the home is not the cached one any more.
+        if matches!(cause, SocketmapError::Tag(_)) {
+            return Err(failure);
+        }
+        *self.failure.lock() = Some(failure.clone());
+        let cache = self.cache.as_ref();
+        let cached = cache.and_then(|cache| cache.lock().get(&home_key(mailbox), clock::mono()));
+        cached.map(Some).ok_or(failure)
     }
 }

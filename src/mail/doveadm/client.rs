@@ -1,4 +1,4 @@
-//! Homing as the client of a backend's doveadm port: one `who`, then any number of `kick`s.
+//! Homing as the client of a backend's doveadm port: one `who`, then any number of `kick`s; or one other command.
 //!
 //! A connection never has a second `who`. Dovecot 2.4 may send the value of a kick behind its status, where it would
 //! shift the columns of the next answer.
@@ -21,6 +21,11 @@ use crate::text::shown;
 /// Most bytes that a backend may send in one connection. `who` needs about 60 a user, so half a million users fit.
 const MAX_RECEIVED: usize = 32 << 20;
 
+/// The same for another command: the flags of three million messages, or the names of ten million users.
+const MAX_ANSWER: usize = 256 << 20;
+/// Bytes of log lines that are kept. The first ones name the cause.
+const MAX_LOG: usize = 1024;
+
 /// Why a backend's doveadm is of no use. The connection must end.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DoveadmError {
@@ -31,8 +36,8 @@ pub enum DoveadmError {
     #[error("its answer is not in doveadm's format")]
     Garbled,
     /// The answers exceed the limit.
-    #[error("it sent more than {} MiB", MAX_RECEIVED >> 20)]
-    TooLong,
+    #[error("it sent more than {} MiB", .0 >> 20)]
+    TooLong(usize),
     /// The command has ended with this status.
     #[error("the command has failed with {0}; see the backend's log")]
     Failed(String),
@@ -45,6 +50,39 @@ pub enum DoveadmReply {
     Users(UserList),
     /// The user's processes have been told to end, or there were none. Only a later `who` shows that they are gone.
     Kicked,
+    /// The command of [`DoveadmClient::with_command`] has ended, in whatever way.
+    Answer(CommandAnswer),
+}
+
+/// All that a backend has said to a command.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CommandAnswer {
+    /// Escaped values, each followed by a TAB.
+    pub values: Vec<u8>,
+    /// `+`, or a failure such as `-NOUSER`.
+    pub status: String,
+    /// The beginning of its log lines.
+    log: Vec<u8>,
+}
+
+impl CommandAnswer {
+    /// Whether the command has succeeded.
+    pub fn is_ok(&self) -> bool {
+        self.status == "+"
+    }
+
+    /// The first error in the log lines, else the status.
+    pub fn error(&self) -> String {
+        let mut lines = self.log.split(|byte| *byte == b'\n');
+        let error = lines.find(|line| line.first().is_some_and(|level| (3..=6).contains(level)));
+        let error = error.map(|line| {
+            // Behind the name of the process.
+            let start = memchr::memmem::find(line, b": ").map_or(1, |at| at + 2);
+            // The cause stands last, behind paths.
+            line[start..].chunks(200).take(3).map(shown).collect()
+        });
+        error.unwrap_or_else(|| format!("status {}; see the backend's log", self.status))
+    }
 }
 
 #[derive(Debug)]
@@ -53,6 +91,7 @@ enum ClientStage {
     LoggingIn,
     Listing(WhoReader),
     Kicking,
+    Answering(CommandAnswer),
     /// No command is under way.
     Idle,
 }
@@ -64,6 +103,8 @@ pub struct DoveadmClient {
     passwords: Arc<DoveadmPasswords>,
     frames: FrameReader,
     answer: AnswerReader,
+    /// The line that is sent in place of `who`.
+    command: Option<Vec<u8>>,
     received: usize,
     output: Secret,
 }
@@ -81,9 +122,26 @@ impl DoveadmClient {
             passwords,
             frames: FrameReader::default(),
             answer: AnswerReader::default(),
+            command: None,
             received: 0,
             output: Secret::default(),
         }
+    }
+
+    /// Sends this command in place of `who`. `user` is empty for a command of the whole server.
+    #[must_use]
+    pub fn with_command(mut self, user: &[u8], words: &[&str]) -> DoveadmClient {
+        let mut line = Vec::new();
+        for field in [user]
+            .into_iter()
+            .chain(words.iter().map(|word| word.as_bytes()))
+        {
+            line.push(b'\t');
+            escape_into(field, &mut line);
+        }
+        line.push(b'\n');
+        self.command = Some(line);
+        self
     }
 
     /// Kicks a user. Call it only after a [`DoveadmReply`].
@@ -108,8 +166,9 @@ impl DoveadmClient {
 
     fn advance(&mut self, bytes: &[u8]) -> Result<Progress<DoveadmReply>, DoveadmError> {
         self.received += bytes.len();
-        if self.received > MAX_RECEIVED {
-            return Err(DoveadmError::TooLong);
+        let most = self.command.as_ref().map_or(MAX_RECEIVED, |_| MAX_ANSWER);
+        if self.received > most {
+            return Err(DoveadmError::TooLong(most));
         }
         match self.stage {
             ClientStage::Connecting => {
@@ -135,8 +194,14 @@ impl DoveadmClient {
             }
             LoginStep::StartTls(_) => Err(DoveadmError::Garbled),
             LoginStep::Done(behind) => {
-                self.send(b"\t\twho\n");
-                self.stage = ClientStage::Listing(WhoReader::default());
+                append(
+                    &mut self.output,
+                    self.command.as_deref().unwrap_or(b"\t\twho\n"),
+                );
+                self.stage = match self.command {
+                    Some(_) => ClientStage::Answering(CommandAnswer::default()),
+                    None => ClientStage::Listing(WhoReader::default()),
+                };
                 self.read_answer(&behind)
             }
         }
@@ -150,12 +215,18 @@ impl DoveadmClient {
             let Some((channel, data)) = frame.map_err(|_| DoveadmError::Garbled)? else {
                 return Ok(progress);
             };
+            if let (Channel::Log, ClientStage::Answering(answer)) = (channel, &mut self.stage) {
+                let room = MAX_LOG - answer.log.len();
+                answer.log.extend_from_slice(&data[..data.len().min(room)]);
+            }
             if channel == Channel::Log || matches!(self.stage, ClientStage::Idle) {
                 continue;
             }
             let piece = self.answer.read(data).map_err(|_| DoveadmError::Garbled)?;
-            if let ClientStage::Listing(reader) = &mut self.stage {
-                reader.read(piece.values)?;
+            match &mut self.stage {
+                ClientStage::Listing(reader) => reader.read(piece.values)?,
+                ClientStage::Answering(answer) => answer.values.extend_from_slice(piece.values),
+                _ => {}
             }
             if let Some((status, _)) = piece.end {
                 progress = Progress::Done(self.end_command(&status)?);
@@ -171,6 +242,10 @@ impl DoveadmClient {
                 reader.finish(is_dovecot_23).map(DoveadmReply::Users)
             }
             (ClientStage::Kicking, b"+" | b"-NOTFOUND") => Ok(DoveadmReply::Kicked),
+            (ClientStage::Answering(answer), _) => Ok(DoveadmReply::Answer(CommandAnswer {
+                status: shown(status),
+                ..answer
+            })),
             _ => Err(DoveadmError::Failed(shown(status))),
         }
     }
@@ -272,6 +347,6 @@ mod tests {
         assert_eq!(failure, Err(DoveadmError::Failed("-TEMPFAIL".to_owned())));
         assert_eq!(logged_in().advance(b"* OK"), Err(DoveadmError::Garbled));
         let flood = logged_in().advance(&vec![0; MAX_RECEIVED]);
-        assert_eq!(flood, Err(DoveadmError::TooLong));
+        assert_eq!(flood, Err(DoveadmError::TooLong(MAX_RECEIVED)));
     }
 }

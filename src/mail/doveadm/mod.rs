@@ -13,7 +13,8 @@
 //! | `call` | one connection to a backend |
 //! | `frames` | frames, answers, and the data behind a command |
 //! | `output` | what the client is sent |
-//! | `client` | Homing's own `who` and `kick` at a backend |
+//! | `client` | Homing's own commands at a backend |
+//! | [`inventory`] | what a user has at a backend, and how two backends differ |
 //! | `who` | the users that a backend lists, and which of them a kick would hit |
 //! | `mask` | which names `kick` reads as the name of one user |
 
@@ -23,6 +24,7 @@ mod client;
 mod command;
 mod frames;
 mod handshake;
+pub mod inventory;
 mod job;
 mod mask;
 mod options;
@@ -37,7 +39,7 @@ use std::time::Duration;
 use crate::input::Input;
 use crate::log::Level;
 use crate::routed::{Action, Context, Dialogue, Event, Peer, Reading};
-pub use client::{DoveadmClient, DoveadmError, DoveadmReply};
+pub use client::{CommandAnswer, DoveadmClient, DoveadmError, DoveadmReply};
 use command::Command;
 pub use handshake::{BackendLoginError, DoveadmPasswords};
 use handshake::{MAX_HANDSHAKE_LINE, minor_version};

@@ -43,6 +43,14 @@ pub fn request(id: u32, user: &[u8], service: &str, origin: &Origin) -> Result<S
     line.ok_or(Unplaced::Unknown)
 }
 
+/// The line that asks what an IMAP login of a user would get, while there is no client.
+pub fn request_without_client(user: &[u8]) -> Vec<u8> {
+    let mut line = b"PASS\t1\t".to_vec();
+    escape_into(user, &mut line);
+    line.extend_from_slice(b"\tservice=imap\n");
+    line
+}
+
 /// The number of a request, and its answer. `None`: the line is none.
 pub fn answer(line: &[u8]) -> Option<(u32, Result<Found, Unplaced>)> {
     let mut parts = fields(line);

@@ -9,9 +9,10 @@ use crate::text::without_blanks;
 mod alias;
 #[cfg(test)]
 mod backend_tests;
+mod idn;
 
-pub(crate) use alias::folded;
 pub use alias::{AliasLineFault, Aliases};
+pub use idn::{home_key, other_spellings};
 
 /// What differs between names that mean the same mailbox.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

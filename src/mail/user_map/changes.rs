@@ -102,9 +102,19 @@ pub struct MovedUser {
 impl MovedUser {
     /// Any one. A new line counts if a domain or `*` has given its user another home before.
     pub fn between(old: &MapTable, new: &MapTable) -> Option<MovedUser> {
-        old.iter().chain(new.iter()).find_map(|(name, _)| {
+        MovedUser::all(old, new, |_| true).next()
+    }
+
+    /// All whose key `counts`, each once.
+    pub fn all<'a>(
+        old: &'a MapTable,
+        new: &'a MapTable,
+        counts: impl Fn(&[u8]) -> bool + 'a,
+    ) -> impl Iterator<Item = MovedUser> + 'a {
+        let added = new.iter().filter(|(name, _)| old.line_of(name).is_none());
+        old.iter().chain(added).filter_map(move |(name, _)| {
             let (from, to) = (old.tag_of(name)?, new.tag_of(name)?);
-            (from != to).then(|| MovedUser {
+            (from != to && counts(name)).then(|| MovedUser {
                 name: shown(name),
                 from: shown(written(from)),
                 to: shown(written(to)),

@@ -1,6 +1,6 @@
 //! One line of a map file, as people and their programs write it.
 
-use super::LineFault;
+use super::{LineFault, REQUIRE_RECORDS};
 use crate::text::shown;
 
 /// Words by which a header row names its first column.
@@ -92,6 +92,22 @@ impl<'l> Columns<'l> {
         !self.text.contains('@') && words.any(is_title)
     }
 
+    /// Whether the line is [`REQUIRE_RECORDS`], in any letter case and with any separators.
+    pub(super) fn is_requirement(&self) -> bool {
+        let is_gap = |c: char| is_blank(c) || is_separator(c) || matches!(c, '"' | '\'');
+        let mut words = self.text.split(is_gap).filter(|word| !word.is_empty());
+        let mut expected = REQUIRE_RECORDS.split(' ');
+        // Most lines end this at their length or their first byte.
+        self.text.len() >= REQUIRE_RECORDS.len()
+            && matches!(self.text.as_bytes()[0], b'r' | b'R' | b'"' | b'\'')
+            && expected.all(|word| {
+                words
+                    .next()
+                    .is_some_and(|found| found.eq_ignore_ascii_case(word))
+            })
+            && words.next().is_none()
+    }
+
     /// Refuses what no login would ever match: its user would silently get the home of the domain.
     pub(super) fn check(&self) -> Result<(), LineFault> {
         let (name, tag) = (self.name, self.tag);
@@ -116,4 +132,12 @@ impl<'l> Columns<'l> {
             false => Ok(()),
         }
     }
+}
+
+/// The line that gives a user a tag. `None`: a map would read it in another way.
+pub fn map_line(name: &str, tag: &str) -> Option<String> {
+    let line = format!("{name} {tag}");
+    let columns = Columns::of(line.as_bytes()).ok()??;
+    let is_same = columns.name == name && columns.tag == tag && columns.check().is_ok();
+    is_same.then(|| format!("{line}\n"))
 }

@@ -16,12 +16,15 @@ mod table;
 mod tests;
 
 pub use changes::{MapChanges, MovedUser};
-pub use line::Columns;
+pub use line::{Columns, map_line};
 pub use parser::MapParser;
 pub use table::MapTable;
 
 use crate::text::shown;
 
+/// The line by which a map declares that it is wrong without the home records. It has three words, so older versions
+/// reject it.
+pub const REQUIRE_RECORDS: &str = "require home records";
 /// The key for all users that have no line of their own or of their domain.
 const EVERYBODY: &[u8] = b"*";
 /// How a map names the backends without a tag. An empty column is too often a mistake.

@@ -6,7 +6,7 @@ use std::mem::take;
 use super::line::Columns;
 use super::table::{MapTable, MapTag, key};
 use super::{KnownTags, LineFault, MapFault};
-use crate::name::{Rules, folded};
+use crate::name::{Rules, home_key};
 
 /// Longest line, with its comment. A file that is no text has longer ones.
 const MAX_LINE: usize = 16 * 1024;
@@ -101,6 +101,10 @@ impl MapParser {
         let Some(columns) = Columns::of(line)?.filter(|it| it.text != self.header) else {
             return Ok(None);
         };
+        if columns.is_requirement() {
+            self.table.requires_records = true;
+            return Ok(None);
+        }
         let (name, tag) = (columns.name.as_bytes(), columns.tag.as_bytes());
         if self.entry_lines.is_empty()
             && !tag.is_empty()
@@ -114,7 +118,7 @@ impl MapParser {
         let tag = self.tag_number(tag)?;
         let key = key(self.table.rules(), name);
         // Some names of a domain may be exempt from its alias.
-        let own_domain = name.starts_with(b"@").then(|| folded(name));
+        let own_domain = name.starts_with(b"@").then(|| home_key(name).into_owned());
         for key in own_domain.iter().filter(|it| **it != key).chain([&key]) {
             self.table.append(key, tag)?;
             self.entry_lines.push(self.number);

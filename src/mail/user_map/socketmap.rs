@@ -1,6 +1,7 @@
 //! Postfix's socketmap protocol, as socketmap_table(5) has it: each request and each reply is one netstring.
 
 use super::{EVERYBODY, MAX_NAME, domain};
+use crate::name::other_spellings;
 use crate::text::{shown, split_word};
 
 /// Longest reply, as in Postfix.
@@ -31,11 +32,12 @@ pub fn keys(mailbox: &[u8]) -> Vec<Vec<u8>> {
         return Vec::new();
     }
     let keys = [Some(mailbox), domain(mailbox), Some(EVERYBODY)];
-    let mut keys: Vec<_> = keys
-        .into_iter()
-        .flatten()
-        .map(<[u8]>::to_ascii_lowercase)
-        .collect();
+    let spellings = |key: &[u8]| {
+        [key.to_ascii_lowercase()]
+            .into_iter()
+            .chain(other_spellings(key))
+    };
+    let mut keys = Vec::from_iter(keys.into_iter().flatten().flat_map(spellings));
     keys.dedup();
     keys
 }

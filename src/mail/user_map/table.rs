@@ -1,10 +1,12 @@
 //! The entries of a map file in memory. An entry takes its name and nine bytes.
 
-use homing_wire::home::MapLine;
+use std::borrow::Cow;
+
+use homing_wire::home::{GROUPS, MapLine};
 use siphasher::sip::SipHasher13;
 
-use super::{EVERYBODY, KnownTags, LineFault, MapFault, domain, written};
-use crate::name::{Rules, folded};
+use super::{EVERYBODY, KnownTags, LineFault, MapFault, REQUIRE_RECORDS, domain, written};
+use crate::name::{Rules, home_key};
 use crate::text::shown;
 
 /// The bytes before the name of an entry: its length, and the number of its tag.
@@ -23,7 +25,10 @@ pub struct MapTable {
     rules: Rules,
     seed: u64,
     names: usize,
+    /// The digest of each group of entries.
+    sums: Vec<u64>,
     digest: u64,
+    pub(super) requires_records: bool,
 }
 
 #[derive(Debug)]
@@ -50,10 +55,21 @@ pub(super) fn key(rules: &Rules, name: &[u8]) -> Vec<u8> {
         return name.to_vec();
     }
     let mailbox = rules.mailbox(name);
-    if mailbox.is_ascii() {
-        mailbox
-    } else {
-        folded(&mailbox)
+    match home_key(&mailbox) {
+        Cow::Borrowed(_) => mailbox,
+        Cow::Owned(key) => key,
+    }
+}
+
+/// The group in which maps compare the line of this key. Domains and `*` stand for many users, so they share no group
+/// with mailboxes. Proxies of all versions must agree on it.
+fn group_of(key: &[u8], hash: u64) -> usize {
+    const DOMAIN_GROUPS: usize = 128;
+    const MAILBOX_GROUPS: usize = GROUPS - 1 - DOMAIN_GROUPS;
+    match key {
+        EVERYBODY => GROUPS - 1,
+        [b'@', ..] => MAILBOX_GROUPS + (hash % DOMAIN_GROUPS as u64) as usize,
+        _ => (hash % MAILBOX_GROUPS as u64) as usize,
     }
 }
 
@@ -113,7 +129,42 @@ impl MapTable {
 
     /// The same for all files with the same entries, whatever their form and order, on any machine. Never 0 or 1.
     pub fn digest(&self) -> u64 {
-        self.digest.max(2)
+        let of_requirement = match self.requires_records {
+            true => hash(REQUIRE_RECORDS.as_bytes()),
+            false => 0,
+        };
+        self.digest.wrapping_add(of_requirement).max(2)
+    }
+
+    /// Whether it has the line [`REQUIRE_RECORDS`].
+    pub fn requires_records(&self) -> bool {
+        self.requires_records
+    }
+
+    /// The key under which this map, and the home records, have a mailbox.
+    pub fn key(&self, mailbox: &[u8]) -> Vec<u8> {
+        key(&self.rules, mailbox)
+    }
+
+    /// The digest of each of the [`GROUPS`].
+    pub fn sums(&self) -> &[u64] {
+        &self.sums
+    }
+
+    /// The groups in which another map must have the same lines to give a mailbox the same home.
+    pub fn groups_of(&self, mailbox: &[u8]) -> Vec<usize> {
+        let key = self.key(mailbox);
+        let mut groups = Vec::new();
+        for name in [Some(&key[..]), domain(&key), Some(EVERYBODY)]
+            .into_iter()
+            .flatten()
+        {
+            groups.push(group_of(name, hash(name)));
+            if self.find(name).is_some() {
+                break;
+            }
+        }
+        groups
     }
 
     /// Those by which its names were read.
@@ -170,11 +221,12 @@ impl MapTable {
     pub(super) fn index(&mut self, lines: &[u32]) -> Result<(), MapFault> {
         self.entries.shrink_to_fit();
         self.slots = vec![0; lines.len() + lines.len() / 2 + 1];
+        self.sums = vec![0; GROUPS];
         let mut offset = 0;
         for &line in lines {
             let (name, tag) = self.entry(offset);
             let (next, hash) = (offset + HEAD + name.len(), hash(name));
-            let slot = self.slot(name, hash);
+            let (slot, group) = (self.slot(name, hash), group_of(name, hash));
             match (self.slots[slot] as usize).checked_sub(1) {
                 Some(earlier) if self.entry(earlier).1 == tag => {}
                 Some(earlier) => {
@@ -185,6 +237,7 @@ impl MapTable {
                     self.names += 1;
                     let entry = mix(hash ^ self.tags[usize::from(tag)].hash.rotate_left(1));
                     self.digest = self.digest.wrapping_add(entry);
+                    self.sums[group] = self.sums[group].wrapping_add(entry);
                 }
             }
             offset = next;

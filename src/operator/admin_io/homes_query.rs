@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use super::setup::Setup;
 use crate::DaemonHandles;
 use homing_api::documents::lossy;
+use homing_api::home_records::RecordsState;
 use homing_api::homes::{DirectorHomes, MapState, RingHomes, UserHome};
 use homing_core::UserKey;
 use homing_core::records::RecordKind;
@@ -15,6 +16,7 @@ use homing_core::suspension::reason_and_operator;
 use homing_core::users::{Home, shard_of};
 use homing_director::messages::ring::Message;
 use homing_director::ring_io::driver::places_users;
+use homing_mail::name::home_key;
 use homing_net::clock;
 use homing_user_table::homes::MapResult;
 use homing_wire::ring::QueryId;
@@ -59,6 +61,7 @@ pub(super) fn answer(setup: &Setup, id: QueryId, request: RingHomes) {
             digest: format!("{:016x}", it.digest()),
             is_loading,
             refusal,
+            requires_records: it.requires_records(),
         }),
         users: Mutex::new(mailboxes.iter().map(|it| (it.clone(), Ok(None))).collect()),
     });
@@ -83,6 +86,10 @@ impl Drop for PendingAnswer {
             has_state_path: config.state_path.is_some(),
             serves_users: places_users(&config),
             map: self.map.take(),
+            records: Some(RecordsState {
+                is_initialised: snapshot.home_records.is_initialised_on_disk(),
+                is_awaited: snapshot.homes.awaits_records,
+            }),
             users: users
                 .map(|(user, tag)| self.home(user, &tag, &snapshot))
                 .collect(),
@@ -93,7 +100,8 @@ impl Drop for PendingAnswer {
 }
 
 impl PendingAnswer {
-    fn home(&self, user: String, found: &MapResult, snapshot: &Snapshot) -> UserHome {
+    /// `in_map`: what the map alone says of the user.
+    fn home(&self, user: String, in_map: &MapResult, snapshot: &Snapshot) -> UserHome {
         let (key, records) = (user.as_bytes(), &snapshot.records);
         let hash = snapshot.username_hash.hash(key, &mut Vec::new());
         let place = |tag: Option<&[u8]>| {
@@ -104,6 +112,14 @@ impl PendingAnswer {
             let entry = self.daemon.user_table.peek(key, clock::wall(), snapshot);
             Some(Home::of(entry.as_ref(), key, snapshot))
         };
+        let map = self.daemon.user_table.homes.map();
+        let recorded = map
+            .as_ref()
+            .and_then(|map| map.recorded_home(key, snapshot));
+        let found = recorded.as_ref().unwrap_or(in_map);
+        // A witness has no map, and keeps the records all the same.
+        let record_key = map.map_or_else(|| home_key(key), |map| map.key(key));
+        let homes = &snapshot.home_records;
         let tag = found.as_ref().ok().and_then(Option::as_deref);
         let places = [tag, self.target.as_deref().map(str::as_bytes)].map(place);
         let [backend, target] = places.map(|it| match it {
@@ -118,13 +134,18 @@ impl PendingAnswer {
             });
         UserHome {
             tag: tag.map(lossy),
+            map_tag: in_map.as_ref().ok().and_then(Option::as_deref).map(lossy),
+            record: homes.get(&record_key).map(|record| lossy(record.tag)),
+            is_record_saved: homes.is_saved(&record_key),
             map_error: found.as_ref().err().map(ToString::to_string),
             backend,
             target,
             is_undecided: places.iter().any(|it| matches!(it, Some(Home::Wait(_)))),
             suspension: record.map(|it| reason_and_operator(it).0.to_owned()),
             is_saved: records.is_saved(RecordKind::Suspension, key),
-            sessions: self.daemon.mail.end_named(key, None, false) + usize::from(is_being_kicked),
+            sessions: self.daemon.mail.end_named(key, None, false)
+                + self.daemon.mail.copies.running(key)
+                + usize::from(is_being_kicked),
             user,
         }
     }

@@ -38,6 +38,7 @@ impl Setup {
             user: String::from_utf8_lossy(&mailbox).into_owned(),
             hash: snapshot.username_hash.hash(&mailbox, &mut Vec::new()).0,
             auth_may_override: config.mail_auth == MailAuth::Dovecot || !serves_only_mail(&config),
+            has_auth_server: matches!(config.mail_auth, MailAuth::Server(_)),
             suspended_since: record.map(|it| it.since.0),
             suspension: record.map(|it| it.text.to_string()),
             ..UserTag::default()
@@ -79,7 +80,9 @@ impl AdminIo {
         let Some(map) = self.setup.daemon.user_table.homes.map() else {
             return admin.send(Message::Tag(ticket, Box::new((found, waiting))));
         };
+        let recorded = map.recorded_home(&mailbox, &self.setup.daemon.user_table.snapshot());
         let source = match map.line(&mailbox) {
+            _ if recorded.is_some() => TagSource::Record,
             Some(MapLine::Mailbox) => TagSource::MapMailbox,
             Some(MapLine::Domain) => TagSource::MapDomain,
             Some(MapLine::Everybody) => TagSource::MapDefault,
@@ -97,7 +100,10 @@ impl AdminIo {
             }
             admin.send(Message::Tag(ticket, Box::new((found, waiting))));
         };
-        map.ask(&mailbox, Box::new(done));
+        match recorded {
+            Some(home) => done(home),
+            None => map.ask(&mailbox, Box::new(done)),
+        }
     }
 
     /// Goes on with what has waited for the map.

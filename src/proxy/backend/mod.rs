@@ -10,11 +10,13 @@
 //! | `capability_probes` | asks backends what they offer |
 //! | `common_offer` | what clients are offered of that |
 //! | `closing` | connections whose session has ended, until the backend closes them too |
+//! | `copies` | has a backend copy a user's mail from another one, for a migration |
 //! | `kicks` | ends the processes that users have left at a backend, through its doveadm port |
 
 pub(crate) mod capability_probes;
 pub(crate) mod closing;
 pub(crate) mod common_offer;
+pub(crate) mod copies;
 pub(crate) mod kicks;
 pub(crate) mod link;
 pub(crate) mod pool;

@@ -11,7 +11,6 @@ use homing_mail::session::Action;
 use homing_net::driver::Driver;
 use homing_net::{Stream, tcp};
 use homing_shared::backend::FENCED;
-use homing_wire::home::HomeFailure;
 use homing_wire::takeover::MailboxAnswer;
 
 use super::handshake::{Handshake, HandshakeFailure};
@@ -101,7 +100,8 @@ impl Login {
             );
             self.session.fail(&why, BackendFailureKind::Other, now);
         } else if is_overdue && self.home.is_pending(&self.session) {
-            self.session.refuse_home(HomeFailure::timed_out(), now);
+            let failure = self.home.gate(&self.session).timeout_failure();
+            self.session.refuse_home(failure, now);
         }
         self.session.tick(now);
         if self.session.is_challenged() && self.password.is_in_the_way(now) {

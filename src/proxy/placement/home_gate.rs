@@ -76,6 +76,19 @@ impl HomeGate {
         self.is_pending
     }
 
+    /// Whether it is pending because a migration has suspended the user.
+    pub fn waits_for_migration(&self) -> bool {
+        self.search
+            .as_deref()
+            .is_some_and(HomeSearch::waits_for_migration)
+    }
+
+    /// Why the user gets no backend if the caller stops waiting.
+    pub fn timeout_failure(&self) -> HomeFailure {
+        let search = self.search.as_deref();
+        search.map_or_else(HomeFailure::timed_out, HomeSearch::timeout_failure)
+    }
+
     /// The tag that was last found. `None`: nothing was searched.
     pub fn tag(&self) -> Option<&[u8]> {
         self.search.as_deref().map(HomeSearch::tag)

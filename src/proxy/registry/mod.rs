@@ -34,6 +34,7 @@ use homing_wire::identity::BackendId;
 use parking_lot::Mutex;
 
 use crate::auth::penalties::{NewsOutbox, SharedPenalties};
+pub use crate::backend::copies::{Copies, CopyError};
 use crate::backend::kicks::BackendKicks;
 use crate::backend::unreachable::Unreachable;
 use crate::limits::backend_turns::BackendTurns;
@@ -91,6 +92,8 @@ pub struct Registry {
     pub(crate) backend_turns: Arc<BackendTurns>,
     /// The way to the thread that kicks users at backends.
     pub(crate) backend_kicks: BackendKicks,
+    /// The copies of migrations.
+    pub copies: Copies,
     next_number: AtomicU64,
     /// By thread.
     threads: OnceLock<Vec<CommandQueue>>,
@@ -327,6 +330,8 @@ impl Registry {
                     };
                     self.command(thread, ThreadCommand::Kick(kick));
                 }
+                // Its thread looks at the flag.
+                SessionOwner::Copy => {}
                 SessionOwner::Predecessor { number } => {
                     let kick = ThreadCommand::KickInherited {
                         number,

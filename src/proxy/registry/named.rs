@@ -7,6 +7,7 @@ use std::sync::{Arc, Weak};
 
 use homing_core::snapshot::Snapshot;
 use homing_core::{TagId, UserHash};
+use homing_mail::name::other_spellings;
 use homing_user_table::UserTable;
 use homing_user_table::homes::UserMap;
 use homing_wire::identity::BackendId;
@@ -59,6 +60,9 @@ impl Registry {
         // Read first: the list may become whole behind the search.
         let unlisted = usize::from(!self.knows_all_tasks());
         let mut meant = self.sessions.of_mailbox(mailbox);
+        for spelling in other_spellings(mailbox) {
+            meant.extend(self.sessions.of_mailbox(&spelling));
+        }
         meant.retain(|live| match keep_tag {
             Some(kept) => live.about.tag.as_deref().is_some_and(|tag| tag != kept),
             None => !live.about.is_relayed,
@@ -86,11 +90,16 @@ impl Registry {
         if old.map(UserMap::digest) == new.map(UserMap::digest) {
             return;
         }
+        let snapshot = self.user_table.get().map(|table| table.snapshot());
+        let home = |map: &dyn UserMap, mailbox: &[u8]| match &snapshot {
+            Some(snapshot) => map.home(mailbox, snapshot),
+            None => map.look_up(mailbox),
+        };
         let naming = Arc::clone(&self.sessions.naming());
         let gives = |map: Option<&dyn UserMap>, live: &LiveSession| {
             let (tag, mailbox) = (live.about.tag.as_deref()?, live.mailbox(&naming.rules));
             match map {
-                Some(map) => Some(map.look_up(&mailbox)?.ok()?.as_deref() == Some(tag)),
+                Some(map) => Some(home(map, &mailbox)?.ok()?.as_deref() == Some(tag)),
                 None => Some(tag.is_empty()),
             }
         };

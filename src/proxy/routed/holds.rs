@@ -16,7 +16,7 @@ use homing_mail::routed::{
 use homing_mail::session::{Claim, Destination};
 use homing_net::clock::nanos;
 use homing_shared::backend::FENCED;
-use homing_wire::home::HomeFailure;
+use homing_user_table::homes::MIGRATION_WAIT;
 use homing_wire::identity::BackendId;
 use homing_wire::identity::BackendService;
 use homing_wire::takeover::PlaceAnswer;
@@ -130,7 +130,9 @@ impl Client {
         let mut gate = std::mem::take(gate);
         let hold = &self.holds[&id];
         let entered = self.enter(hold, &mut gate, env);
+        let is_delivery = self.service.spec.protocol == RoutedProtocol::Lmtp;
         let patience = match gate.is_pending() {
+            true if is_delivery && gate.waits_for_migration() => MIGRATION_WAIT,
             true => nanos(hold.wanted.patience.max(HOME_TIMEOUT)),
             false => nanos(hold.wanted.patience),
         };
@@ -140,7 +142,7 @@ impl Client {
                 return;
             }
             Err(Unplaced::Moving) if gate.is_pending() => {
-                let why = Unplaced::NotHome(HomeFailure::timed_out());
+                let why = Unplaced::NotHome(gate.timeout_failure());
                 (HoldState::Void(None), Err(why))
             }
             Err(why) => (HoldState::Void(None), Err(why)),

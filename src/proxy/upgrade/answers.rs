@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use homing_core::{Mono, UserHash};
-use homing_wire::home::HomeFailure;
 use homing_wire::takeover::{MailboxAnswer, MailboxQuestion, PlaceAnswer};
 
 use crate::placement::Placement;
@@ -69,7 +68,7 @@ impl OpenQuestion {
             Ok(tag) => tag,
             Err(Closed::Refused(failure)) => return Some(Err(failure)),
             Err(Closed::Pending) if now >= self.until => {
-                return Some(Err(HomeFailure::timed_out()));
+                return Some(Err(self.gate.timeout_failure()));
             }
             // The ring waits for the end of this very session, which is at the old tag.
             Err(Closed::Pending) if live.is_some_and(LiveSession::is_kicked) => {

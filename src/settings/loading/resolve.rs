@@ -147,9 +147,14 @@ fn warn_of_lonely_checks(s: &Config, sockets: &Sockets, problems: &mut Problems<
     let votes = s.listeners.iter().any(|it| it.kind == ListenerKind::Health);
     let is_ring = s.director_servers.len() > 1;
     let from_settings = *sockets == Sockets::FromSettings;
+    let has_standby = s.tags.iter().any(|tag| tag.standby.is_some());
     if is_ring && !s.health_checks.is_empty() && !votes && from_settings {
         let what = "There are checks, other directors, and no [[listener]] of type health to learn of \
                     their checks: failures are only reported. A majority of the directors needs one";
+        problems.warning(None, "health_check", what);
+    } else if is_ring && !votes && s.is_witness() && (s.director_fencing || has_standby) {
+        let what = "This witness has no [[listener]] of type health, and so no vote: nothing fails over while a proxy \
+                    is down. Add one";
         problems.warning(None, "health_check", what);
     }
 }

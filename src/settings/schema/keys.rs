@@ -269,6 +269,17 @@ pub static TAG_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
             "It gets users only when all other backends of the tag are down, and keeps them until homing failback. It needs \
              state_path, and must be the same on all directors.",
         ),
+        key(
+            "failover",
+            "automatic or manual",
+            "manual: the standby takes over only by homing failover. It must be the same on all directors. Default automatic.",
+        ),
+        key(
+            "promote_command",
+            "an absolute path",
+            "Program that promotes DRBD or ZFS at each failover and failback, before the first new session. Its arguments \
+             are the new and the old backend. It needs director_fencing, and is killed after health_fence_timeout.",
+        ),
     ];
     let about = "For the backends of this tag. Default: the global setting.";
     let settings = TABLE.iter().filter(|it| it.is_per_tag);

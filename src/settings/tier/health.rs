@@ -20,6 +20,7 @@ use crate::proxy::mail::{is_tls_port, port_key};
 use crate::schema::keys::{self, HEALTH_KEYS, string, string_or_number};
 use crate::schema::value::InvalidValue;
 use crate::{BackendTls, CheckTls, Config, HealthCheck, ListenerKind, TagSettings};
+use crate::{Clients, Listener};
 
 /// Most checks. A backend has a few services.
 const MAX_CHECKS: usize = 16;
@@ -76,6 +77,8 @@ pub(crate) fn read(
 
 /// Adds the default checks. A file without checks gets one for each service at which clients log in.
 ///
+/// A witness knows no proxy's listeners, and checks IMAP.
+///
 /// LMTP gets one unless the file checks its port. That one only raises an alert: a flood of mail can exhaust the port
 /// of a backend that serves IMAP well, and moving its users would carry the flood to the next.
 ///
@@ -117,6 +120,7 @@ fn with_usual(written: Vec<HealthCheck>, config: &Config, has_names: bool) -> Ve
     };
     let mut checks = match config.has_usual_checks {
         true => served(config)
+            .chain(config.is_voting_witness().then_some(MailProtocol::Imap))
             .filter_map(|it| usual(it.name(), config.backend_port(it)))
             .collect(),
         false => written,
@@ -191,6 +195,25 @@ fn new(protocol: Protocol, port: u16) -> HealthCheck {
     }
 }
 
+impl Config {
+    /// Whether all its listeners are for directors and operators. Dovecot's master passes its listeners, so settings
+    /// without any are not those of a witness.
+    pub fn is_witness(&self) -> bool {
+        let is_inner = |listener: &Listener| {
+            matches!(
+                listener.kind.clients(),
+                Clients::Directors | Clients::Operators
+            )
+        };
+        !self.listeners.is_empty() && self.listeners.iter().all(is_inner)
+    }
+
+    fn is_voting_witness(&self) -> bool {
+        let mut kinds = self.listeners.iter().map(|listener| listener.kind);
+        self.is_witness() && kinds.any(|kind| kind == ListenerKind::Health)
+    }
+}
+
 /// The protocols whose clients log in at the backends of the director.
 pub(crate) fn served(config: &Config) -> impl Iterator<Item = MailProtocol> {
     MailProtocol::ALL.into_iter().filter(|it| {
@@ -203,7 +226,9 @@ pub(crate) fn served(config: &Config) -> impl Iterator<Item = MailProtocol> {
 
 /// A port at which logins or deliveries begin with a PROXY header expects the same of checks.
 fn follow_logins(checks: &mut [HealthCheck], s: &Config) {
-    let logins = served(s).filter(|protocol| s.probes_with_haproxy(*protocol, None));
+    let logins = served(s)
+        .chain(s.is_voting_witness().then_some(MailProtocol::Imap))
+        .filter(|protocol| s.probes_with_haproxy(*protocol, None));
     let logins = logins.map(|protocol| s.backend_port(protocol));
     let deliveries = lmtp_port(s).filter(|_| s.mail_backend_haproxy);
     let ports: Vec<u16> = logins.chain(deliveries).collect();

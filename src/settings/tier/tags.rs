@@ -1,10 +1,12 @@
 //! The `[[tag]]` tables: what holds for one group of backends.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use toml::de::{DeTable, DeValue};
 
 use super::health::{one_backend, word};
+use crate::grammar::kinds;
 use crate::loading::document::Document;
 use crate::loading::problem::Problems;
 use crate::loading::unknown::nearest;
@@ -23,6 +25,10 @@ pub struct TagSettings {
     pub name: String,
     /// The backend that gets users only when all others of the tag are down.
     pub standby: Option<BackendId>,
+    /// `failover = "manual"`.
+    pub is_manual: bool,
+    /// The program that promotes the storage of the side that is to serve.
+    pub promote_command: Option<PathBuf>,
     /// The items of each global setting for which the table has a value.
     own: BTreeMap<&'static str, Vec<String>>,
 }
@@ -31,6 +37,22 @@ impl TagSettings {
     /// Whether its backends are reached in another way than the global settings say.
     pub fn has_own_settings(&self) -> bool {
         !self.own.is_empty()
+    }
+
+    /// The keys about its standby, with their values. A default is empty.
+    pub(crate) fn pair_values(&self) -> [(&'static str, String); 3] {
+        let standby = self.standby.map(|standby| standby.to_string());
+        let failover = self.is_manual.then(|| "manual".to_owned());
+        let program = self
+            .promote_command
+            .as_ref()
+            .map(|path| path.display().to_string());
+        let values = [
+            ("standby", standby),
+            ("failover", failover),
+            ("promote_command", program),
+        ];
+        values.map(|(key, value)| (key, value.unwrap_or_default()))
     }
 
     /// Whether the table has a value for this global setting.
@@ -85,6 +107,8 @@ pub(crate) struct WrittenTag {
     settings: TagSettings,
     name_at: Option<usize>,
     standby_at: Option<usize>,
+    failover_at: Option<usize>,
+    promote_at: Option<usize>,
     /// The standby as it was written.
     standby_text: String,
     /// Its values for global settings.
@@ -124,6 +148,19 @@ fn read_table(table: &DeTable<'_>, at: usize, problems: &mut Problems<'_>) -> Op
                 string(value)?.clone_into(&mut tag.standby_text);
                 tag.standby_at = Some(at);
             }
+            "failover" => {
+                tag.settings.is_manual = match string(value)? {
+                    "automatic" => false,
+                    "manual" => true,
+                    other => return Err(format!("'{other}' is not a kind of failover").into()),
+                };
+                tag.failover_at = Some(at);
+            }
+            "promote_command" => {
+                kinds::absolute(string(value)?)?;
+                tag.settings.promote_command = Some(string(value)?.into());
+                tag.promote_at = Some(at);
+            }
             // A global setting: see below.
             _ => {}
         }
@@ -155,6 +192,7 @@ pub(crate) fn check(tags: &[WrittenTag], config: &Config, problems: &mut Problem
         for tag in tags {
             check_name(tag, config, problems);
             check_standby(tag, config, problems);
+            check_switching(tag, config, problems);
         }
     }
 }
@@ -204,5 +242,38 @@ fn check_standby(tag: &WrittenTag, config: &Config, problems: &mut Problems<'_>)
         let what = "state_path is not set: after a restart a failover would be forgotten";
         let accepted = "state_path = \"/var/lib/homing/state\" above the first table";
         error(what.to_owned(), accepted);
+    }
+}
+
+/// `failover` and `promote_command`.
+fn check_switching(tag: &WrittenTag, config: &Config, problems: &mut Problems<'_>) {
+    let name = &tag.settings.name;
+    let keys = [
+        ("tag.failover", tag.failover_at),
+        ("tag.promote_command", tag.promote_at),
+    ];
+    for (key, at) in keys.into_iter().filter(|(_, at)| at.is_some()) {
+        if tag.settings.standby.is_none() {
+            let what = format!("The tag '{name}' has no standby");
+            problems.error(at, key, what, "standby = \"ADDRESS\" in this table");
+        }
+    }
+    if tag.promote_at.is_none() {
+        return;
+    }
+    let mut error = |what: String, accepted: &str| {
+        problems.error(tag.promote_at, "tag.promote_command", what, accepted);
+    };
+    if !config.director_fencing {
+        let what =
+            "director_fencing is off: a proxy that is cut off would go on using the old side";
+        error(
+            what.to_owned(),
+            "director_fencing = true above the first table",
+        );
+    }
+    if config.backend_tags().filter(|other| other == name).count() > 2 {
+        let what = format!("The tag '{name}' has several primaries, and only one can be promoted");
+        error(what, "one primary and one standby");
     }
 }

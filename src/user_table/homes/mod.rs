@@ -4,12 +4,15 @@
 //! |---|---|
 //! | `search` | the way of one login, delivery or lookup through the gate |
 //! | `questions` | what searches ask the ring, and what other directors have asked lately |
+//! | `waiting` | searches that wait for the next snapshot |
 
 mod questions;
 mod search;
 #[cfg(test)]
 mod tests;
+mod waiting;
 
+use std::borrow::Cow;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -17,12 +20,15 @@ use std::sync::{Arc, OnceLock};
 use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
 
-use homing_core::homes::MapAgreement;
+use homing_core::home_records::HomeRecord;
+use homing_core::homes::{MapAgreement, NO_RECORDS};
 use homing_core::records::RecordKind;
 use homing_core::snapshot::Snapshot;
+use homing_mail::name::home_key;
 use homing_wire::home::MapLine;
 use questions::Questions;
-pub use search::{HomeRefusal, HomeSearch, HomeStatus, suspension};
+pub use search::{HomeRefusal, HomeSearch, HomeStatus, MIGRATION_WAIT, suspension};
+use waiting::SnapshotWaiters;
 
 /// Tells a thread that it has work. Any thread may call it.
 pub type Wake = Arc<dyn Fn() + Send + Sync>;
@@ -57,6 +63,64 @@ pub trait UserMap: Send + Sync {
     fn ask(&self, mailbox: &[u8], done: Box<dyn FnOnce(MapResult) + Send>) {
         done(self.look_up(mailbox).unwrap_or(Ok(None)));
     }
+
+    /// The key of a mailbox among the home records. All names that this map treats as one have the same.
+    fn key<'a>(&self, mailbox: &'a [u8]) -> Cow<'a, [u8]> {
+        home_key(mailbox)
+    }
+
+    /// Whether it declares that it is wrong without the home records.
+    fn requires_records(&self) -> bool {
+        false
+    }
+
+    /// A checksum for each group of its lines. Empty: it has no lines.
+    fn sums(&self) -> &[u64] {
+        &[]
+    }
+
+    /// The groups whose lines decide about a mailbox.
+    fn groups_of(&self, _mailbox: &[u8]) -> Vec<usize> {
+        Vec::new()
+    }
+}
+
+impl dyn UserMap + '_ {
+    /// The home record of a mailbox, which wins over this map.
+    pub fn record<'s>(&self, mailbox: &[u8], snapshot: &'s Snapshot) -> Option<HomeRecord<'s>> {
+        let records = &snapshot.home_records;
+        if records.count() == 0 {
+            return None;
+        }
+        records.get(&self.key(mailbox))
+    }
+
+    /// Whether a director that has gone may have given a mailbox another home.
+    pub fn is_in_open_dispute(&self, mailbox: &[u8], snapshot: &Snapshot) -> bool {
+        snapshot.homes.open_dispute.is_some_and(|dispute| {
+            let mut groups = self.groups_of(mailbox).into_iter();
+            groups.any(|group| dispute.concerns(group)) && self.record(mailbox, snapshot).is_none()
+        })
+    }
+
+    /// Whether it requires home records, and this director has none.
+    pub fn lacks_records(&self, snapshot: &Snapshot) -> bool {
+        self.requires_records() && !snapshot.home_records.is_initialised()
+    }
+
+    /// What the home records say of a mailbox. `None`: this map decides.
+    pub fn recorded_home(&self, mailbox: &[u8], snapshot: &Snapshot) -> Option<MapResult> {
+        if self.lacks_records(snapshot) {
+            return Some(Err(MapFailure(NO_RECORDS.into())));
+        }
+        Some(Ok(Some(self.record(mailbox, snapshot)?.tag.into())))
+    }
+
+    /// A mailbox's home, by its record or else by this map. `None`: only [`UserMap::ask`] can tell.
+    pub fn home(&self, mailbox: &[u8], snapshot: &Snapshot) -> Option<MapResult> {
+        self.recorded_home(mailbox, snapshot)
+            .or_else(|| self.look_up(mailbox))
+    }
 }
 
 /// What all threads share about homes. Suspensions and the state of the ring are in the snapshot.
@@ -68,6 +132,9 @@ pub struct Homes {
     questions: Mutex<Questions>,
     /// Counts the tags that directors have announced, so that most searches need not take the lock.
     announcements: AtomicU64,
+    /// See [`Homes::confirm_map`].
+    confirmations: AtomicU64,
+    waiters: SnapshotWaiters,
     /// The ring thread's.
     wake_ring: OnceLock<Wake>,
     /// That of the thread that writes the records.
@@ -82,6 +149,17 @@ impl Homes {
         self.has_map.store(has_map, Ordering::SeqCst);
         self.generation.fetch_add(1, Ordering::SeqCst);
         self.wake_ring.get().inspect(|wake| wake());
+    }
+
+    /// An operator says that the map in force is right, whatever a missing director had.
+    pub fn confirm_map(&self) {
+        self.confirmations.fetch_add(1, Ordering::SeqCst);
+        self.wake_ring.get().inspect(|wake| wake());
+    }
+
+    /// Counts the calls of [`Homes::confirm_map`].
+    pub fn confirmations(&self) -> u64 {
+        self.confirmations.load(Ordering::SeqCst)
     }
 
     /// The map in force.
@@ -112,8 +190,10 @@ impl Homes {
         let _ = self.wake_writer.set(wake);
     }
 
+    /// Call it when `snapshot` is the one that lookups get.
     pub(crate) fn published(&self, snapshot: &Snapshot) {
-        if snapshot.records.has_unsaved() {
+        self.waiters.wake_all();
+        if snapshot.records.has_unsaved() || snapshot.home_records.has_unsaved() {
             self.wake_writer.get().inspect(|wake| wake());
         }
     }

@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 use super::{Homes, Wake};
 use homing_core::Mono;
 use homing_core::homes::HomeVerdict;
+use homing_core::snapshot::Snapshot;
 use homing_wire::ring::HomeQuestion;
 
 /// Most questions that wait for the ring. A round takes milliseconds, so more wait only while the ring is broken.
@@ -99,12 +100,24 @@ impl Homes {
 
     /// For the ring: whether this director's map gives another answer. If not, searches that have found another tag
     /// begin again. The caller looks for sessions afterwards, so either it sees a login or the login sees this.
-    pub fn disputes(&self, question: &HomeQuestion, places_users: bool) -> bool {
+    pub fn disputes(
+        &self,
+        question: &HomeQuestion,
+        places_users: bool,
+        snapshot: &Snapshot,
+    ) -> bool {
         let own = match self.map() {
-            Some(map) => map.look_up(&question.mailbox).and_then(Result::ok),
+            // It serves nobody yet, and its answer may be outdated.
+            Some(_) if snapshot.homes.awaits_records => None,
+            Some(map) => map.home(&question.mailbox, snapshot).and_then(Result::ok),
             None => places_users.then(|| Some(Box::default())),
         };
         if question.is_from_map && own.is_some_and(|it| it.as_deref() != question.tag.as_deref()) {
+            return true;
+        }
+        let is_open =
+            |map: Arc<dyn super::UserMap>| map.is_in_open_dispute(&question.mailbox, snapshot);
+        if question.is_from_map && self.map().is_some_and(is_open) {
             return true;
         }
         let (Some(tag), mut questions) = (&question.tag, self.questions.lock()) else {

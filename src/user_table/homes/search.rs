@@ -10,11 +10,16 @@ use crate::UserTable;
 use homing_core::homes::{HomeVerdict, MapAgreement, NO_MAP, Unsupported};
 use homing_core::records::{Record, RecordKind};
 use homing_core::snapshot::Snapshot;
+use homing_core::suspension::is_brief;
 use homing_core::users::shard_of;
 use homing_core::{Mono, UserHash};
+use homing_mail::name::other_spellings;
 use homing_net::clock;
 use homing_wire::home::{HomeFailure, HomeFault};
 use homing_wire::ring::{HomeQuestion, Objection};
+
+/// How long a search waits for the end of a migration's suspension, in nanoseconds. Mail clients give up after a minute.
+pub const MIGRATION_WAIT: u64 = 30 * Mono::SECOND;
 
 /// How far a search is.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,10 +78,16 @@ impl From<HomeRefusal> for HomeFailure {
 }
 
 /// The suspension of a mailbox. An auth service may name it with capitals, which the operator's name has lost.
+/// Its domain may have another spelling.
 pub fn suspension<'s>(mailbox: &[u8], snapshot: &'s Snapshot) -> Option<&'s Record> {
+    if snapshot.records.count(RecordKind::Suspension) == 0 {
+        return None;
+    }
     let get = |name: &[u8]| snapshot.records.get(RecordKind::Suspension, name);
     let has_capitals = mailbox.iter().any(u8::is_ascii_uppercase);
-    get(mailbox).or_else(|| has_capitals.then(|| get(&mailbox.to_ascii_lowercase()))?)
+    get(mailbox)
+        .or_else(|| has_capitals.then(|| get(&mailbox.to_ascii_lowercase()))?)
+        .or_else(|| other_spellings(mailbox).iter().find_map(|name| get(name)))
 }
 
 enum SearchStep {
@@ -102,8 +113,12 @@ pub struct HomeSearch {
     tag: Option<Box<[u8]>>,
     is_from_map: bool,
     step: SearchStep,
-    /// The generation of the map and the version of the records that the tag was found with.
+    /// The generation of the map, and the sum of the versions of all records, that the tag was found with.
     found_with: (u64, u64),
+    /// Since when it waits for the end of a migration's suspension.
+    suspended_since: Option<Mono>,
+    /// For the list of those that wait for a snapshot.
+    kept_in: Option<u64>,
     announcements_seen: u64,
     wake: Wake,
 }
@@ -118,6 +133,8 @@ impl HomeSearch {
             is_from_map: given.is_empty(),
             step: SearchStep::Begin,
             found_with: (0, 0),
+            suspended_since: None,
+            kept_in: None,
             announcements_seen: 0,
             wake,
         }
@@ -126,6 +143,19 @@ impl HomeSearch {
     /// The last tag that was found; empty before.
     pub fn tag(&self) -> &[u8] {
         self.tag.as_deref().unwrap_or_default()
+    }
+
+    /// Whether it is pending because a migration has suspended the user.
+    pub fn waits_for_migration(&self) -> bool {
+        self.suspended_since.is_some()
+    }
+
+    /// Why the user gets no session if the caller gives up a pending search.
+    pub fn timeout_failure(&self) -> HomeFailure {
+        match self.waits_for_migration() {
+            true => HomeRefusal::Suspended.into(),
+            false => HomeFailure::timed_out(),
+        }
     }
 
     /// Goes on as far as it can. After [`HomeStatus::Refused`] the next call begins again.
@@ -148,12 +178,31 @@ impl HomeSearch {
         now: Mono,
     ) -> Result<bool, HomeRefusal> {
         let (homes, records) = (&table.homes, &snapshot.records);
-        if suspension(&self.mailbox, snapshot).is_some() {
-            return Err(HomeRefusal::Suspended);
+        if let Some(record) = suspension(&self.mailbox, snapshot) {
+            let waited = now.since(*self.suspended_since.get_or_insert(now));
+            let waits = is_brief(record, clock::wall()) && waited < MIGRATION_WAIT;
+            return match waits && self.await_snapshot(table, snapshot) {
+                true => Ok(false),
+                false => Err(HomeRefusal::Suspended),
+            };
+        }
+        self.suspended_since = None;
+        if self.is_from_map && snapshot.homes.awaits_records {
+            let why = "this proxy has not received the home records yet";
+            return match self.await_snapshot(table, snapshot) {
+                true => Ok(false),
+                false => Err(HomeRefusal::MapFailed(MapFailure(why.into()))),
+            };
         }
         // A whole migration may lie between two polls, so a change of the records counts too.
-        let versions = (homes.generation(), records.version());
+        let versions = (
+            homes.generation(),
+            records.version() + snapshot.home_records.version(),
+        );
         let map = homes.map();
+        if self.is_in_open_dispute(map.as_deref(), snapshot) {
+            return Err(HomeRefusal::Disputed);
+        }
         let needs_ring =
             |search: &HomeSearch| search.needs_ring(map.as_deref(), table, snapshot, now);
         let tag = self.tag.as_deref().unwrap_or_default();
@@ -174,7 +223,7 @@ impl HomeSearch {
         if is_outdated || is_superseded || matches!(self.step, SearchStep::Begin) {
             self.found_with = versions;
             self.announcements_seen = homes.announcements.load(Ordering::SeqCst);
-            self.step = self.ask_map(map.as_deref())?;
+            self.step = self.ask_map(map.as_deref(), snapshot)?;
         }
         if let SearchStep::AskingMap(slot) = &self.step {
             let Some(result) = slot.get() else {
@@ -192,7 +241,26 @@ impl HomeSearch {
         self.follow_ring(table, now)
     }
 
-    fn ask_map(&mut self, map: Option<&dyn UserMap>) -> Result<SearchStep, HomeRefusal> {
+    /// Has the next snapshot wake the search, which then begins again. False: too many wait.
+    fn await_snapshot(&mut self, table: &UserTable, snapshot: &Snapshot) -> bool {
+        self.step = SearchStep::Begin;
+        let has_room = table.homes.waiters.add(&self.wake, &mut self.kept_in);
+        if table.snapshot().generation != snapshot.generation {
+            (self.wake)();
+        }
+        has_room
+    }
+
+    /// Whether a director that has gone may have given the user another home.
+    fn is_in_open_dispute(&self, map: Option<&dyn UserMap>, snapshot: &Snapshot) -> bool {
+        self.is_from_map && map.is_some_and(|map| map.is_in_open_dispute(&self.mailbox, snapshot))
+    }
+
+    fn ask_map(
+        &mut self,
+        map: Option<&dyn UserMap>,
+        snapshot: &Snapshot,
+    ) -> Result<SearchStep, HomeRefusal> {
         if !self.is_from_map {
             return Ok(SearchStep::Found);
         }
@@ -200,7 +268,7 @@ impl HomeSearch {
             self.tag = Some(Box::default());
             return Ok(SearchStep::Found);
         };
-        if let Some(result) = map.look_up(&self.mailbox) {
+        if let Some(result) = map.home(&self.mailbox, snapshot) {
             self.tag = result.map_err(HomeRefusal::MapFailed)?;
             return Ok(SearchStep::Found);
         }

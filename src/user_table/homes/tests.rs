@@ -63,7 +63,7 @@ impl Proxy {
             homes: HomesState {
                 maps: self.maps,
                 digest: 1,
-                unsupported: None,
+                ..HomesState::default()
             },
             ..self.builder.snapshot(RingState::alone())
         };
@@ -83,7 +83,12 @@ impl Proxy {
         let [(number, question)] = &self.table.homes.take_questions()[..] else {
             panic!("there is not one question");
         };
-        assert!(!self.table.homes.disputes(question, true));
+        assert!(
+            !self
+                .table
+                .homes
+                .disputes(question, true, &self.table.snapshot())
+        );
         self.table.homes.decide(*number, verdict);
         question
             .tag
@@ -136,7 +141,12 @@ fn a_slow_login_does_not_begin_at_the_old_tag() {
             is_from_map: true,
             objection: Objection::None,
         };
-        assert!(!proxy.table.homes.disputes(&question, true));
+        assert!(
+            !proxy
+                .table
+                .homes
+                .disputes(&question, true, &proxy.table.snapshot())
+        );
     };
     let migrate = |proxy: &mut Proxy| {
         [Some("why"), None]
@@ -191,4 +201,41 @@ fn a_suspension_is_by_the_full_name_and_also_stops_a_tag_from_auth() {
         Refused(HomeRefusal::Suspended)
     );
     assert_eq!(proxy.poll(&mut search("same hash", "")), At(b"old"));
+}
+
+#[test]
+fn a_login_waits_through_the_suspension_of_a_migration_and_finds_the_recorded_home() {
+    let (mut proxy, mut ann) = (Proxy::new(), search("ann", ""));
+    proxy.suspend(Some("migration from old to new"));
+    assert_eq!(proxy.poll(&mut ann), Pending);
+    let records = proxy.builder.change_home_records();
+    records.take(
+        &records
+            .line_of(b"ann", Some(b"new"), clock::wall())
+            .unwrap(),
+    );
+    assert_eq!(proxy.poll(&mut ann), Pending);
+    proxy.suspend(None);
+    assert_eq!(proxy.poll(&mut ann), At(b"new"));
+    assert_eq!(proxy.poll(&mut search("ANN", "")), At(b"new"));
+    assert_eq!(proxy.poll(&mut search("ann", "old")), At(b"old"));
+}
+
+#[test]
+fn the_wait_for_a_migration_has_a_limit() {
+    let (mut proxy, mut ann) = (Proxy::new(), search("ann", ""));
+    proxy.suspend(Some("migration from old to new"));
+    assert_eq!(proxy.poll(&mut ann), Pending);
+    let snapshot = proxy.builder.snapshot(RingState::alone());
+    let late = ann.poll(
+        &proxy.table,
+        &snapshot,
+        Mono(1).after(super::MIGRATION_WAIT),
+    );
+    assert_eq!(late, Refused(HomeRefusal::Suspended));
+    proxy.suspend(Some("failed migration from old to new"));
+    assert_eq!(
+        proxy.poll(&mut search("ann", "")),
+        Refused(HomeRefusal::Suspended)
+    );
 }

@@ -16,6 +16,7 @@ pub use crate::identity::MemberId;
 mod dense;
 mod error;
 mod fields;
+mod home_records;
 mod homes;
 mod locate;
 mod login_news;
@@ -32,6 +33,7 @@ mod write;
 
 pub use dense::{HandUsers, MAX_AGE};
 pub use error::{RingError, Verdict};
+pub use home_records::{HomeLine, HomeSums, MAX_HOME_TAG, SUMS_PER_LINE, SumsOf};
 pub use homes::{
     HomeQuestion, HomesRound, MAX_RECORD_KEY, Objection, ROOM_FOR_QUESTIONS, RecordLine,
 };
@@ -64,7 +66,7 @@ pub const MAX_LINE: usize = 1023;
 /// its hash ring at once; its administrators can set 1000.
 pub const MAX_VHOSTS: u32 = 1_000_000;
 /// Extensions of Homing that this codec knows.
-pub const HOMING: u32 = 11;
+pub const HOMING: u32 = 12;
 /// Level from which on [`Command::Users`] is understood.
 pub const HOMING_USERS: u32 = 2;
 /// Level from which on HOST lines have [`Stamps`], and [`Command::HostGone`], [`Command::Settings`],
@@ -89,6 +91,8 @@ pub const HOMING_QUIET_IF: u32 = 9;
 pub const HOMING_REMARKS: u32 = 10;
 /// Level from which on directors and backends may be known by their names.
 pub const HOMING_NAMES: u32 = 11;
+/// Level from which on [`Command::Home`], [`Command::HomeSums`] and records of promotions are understood.
+pub const HOMING_HOME_RECORDS: u32 = 12;
 /// Most users of a [`Command::Quiet`]: with the longest address and hashes the line still fits.
 pub const MAX_QUIET: usize = 80;
 /// What a dialler writes in place of VERSION when the other side has offered TLS. It is answered with
@@ -250,6 +254,10 @@ pub enum Command<'a> {
     Record(RecordLine),
     /// `HOMES`: do all directors have the same user map, and may these users begin at their tags?
     Homes(HomesRound),
+    /// `HOME`: a user's home record is set or removed.
+    Home(HomeLine),
+    /// `HOME-SUMS`: checksums of the sender's home records, or of its map.
+    HomeSums(HomeSums),
     /// `LOGIN`: a password was wrong, or an account has logged in from an address.
     Login(LoginLine),
     /// `LOCATE`: which address does DNS give a named backend at each director?

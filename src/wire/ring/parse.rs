@@ -304,6 +304,8 @@ fn between_homing<'a>(word: &[u8], rest: Option<&'a [u8]>) -> Result<Command<'a>
         b"MAY-MOVE" => Command::MayMove(MayMove::read(Fields::new("MAY-MOVE", rest))?),
         b"RECORD" => Command::Record(RecordLine::read(Fields::new("RECORD", rest))?),
         b"HOMES" => Command::Homes(HomesRound::read(Fields::new("HOMES", rest))?),
+        b"HOME" => Command::Home(super::HomeLine::read(Fields::new("HOME", rest))?),
+        b"HOME-SUMS" => Command::HomeSums(super::HomeSums::read(Fields::new("HOME-SUMS", rest))?),
         b"LOGIN" => Command::Login(super::LoginLine::read(Fields::new("LOGIN", rest))?),
         b"LOCATE" => Command::Locate(super::LocatePoll::read(Fields::new("LOCATE", rest))?),
         b"NOT-ASKED" => {

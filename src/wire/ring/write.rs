@@ -66,6 +66,7 @@ impl Command<'_> {
             Command::Record(_) | Command::Homes(_) => super::HOMING_HOMES,
             Command::Login(_) => super::HOMING_LOGINS,
             Command::Locate(_) => super::HOMING_NAMES,
+            Command::Home(_) | Command::HomeSums(_) => super::HOMING_HOME_RECORDS,
             _ => 0,
         }
     }
@@ -156,6 +157,8 @@ impl Command<'_> {
             Command::MayMove(question) => question.push(out),
             Command::Record(line) => line.push(out),
             Command::Homes(round) => round.push(out),
+            Command::Home(line) => line.push(out),
+            Command::HomeSums(sums) => sums.push(out),
             Command::Login(line) => line.push(out),
             Command::Locate(poll) => poll.push(out),
             Command::DirectorRemove(id) => named(b"DIRECTOR-REMOVE", *id, out),

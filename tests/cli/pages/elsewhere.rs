@@ -9,6 +9,8 @@ use super::shown::{commands, variants};
 
 const PACKAGES: &str = "tests/packages/run.sh";
 const FENCING_STEPS: &str = "tests/mail/fencing_steps.rs";
+const HOME_RECORDS: &str = "tests/mail/home_records.rs";
+const PAIRS: &str = "tests/mail/pairs.rs";
 const ON_CALL: &str = "tests/http/on_call/mod.rs";
 const CERTIFICATE_FILES: &str = "tests/mail/certificate_files.rs";
 
@@ -60,7 +62,7 @@ const ELSEWHERE: [(&str, &str); 21] = [
 ];
 
 /// The same for commands whose words stand one by one in a test: what is there.
-const WORD_BY_WORD: [(&str, &str, &str); 19] = [
+const WORD_BY_WORD: [(&str, &str, &str); 25] = [
     (
         "homing user trace ann",
         "tests/mail/trace.rs",
@@ -95,9 +97,35 @@ const WORD_BY_WORD: [(&str, &str, &str); 19] = [
         r#"["check", "--security", "#,
     ),
     (
-        "homing user migrate ann '' --run COMMAND",
+        "homing user migrate ann --to ''",
+        "tests/e2e/migration/refusals.rs",
+        "user migrate ann@example.org --to new",
+    ),
+    (
+        "homing user home ann",
+        HOME_RECORDS,
+        r#"["user", "home", "cleo@x"]"#,
+    ),
+    (
+        "homing user home ann ''",
+        HOME_RECORDS,
+        r#"["user", "home", "ann@x", "new"]"#,
+    ),
+    (
+        "homing user home --init",
         "tests/mail/migration.rs",
-        r#"["migrate", "ann@x", "new", "--run", GOOD]"#,
+        r#"["user", "home", "--init"]"#,
+    ),
+    (
+        "homing user home --prune",
+        HOME_RECORDS,
+        r#"["user", "home", "--prune"]"#,
+    ),
+    ("homing failover ''", PAIRS, r#"["failover", "pair"]"#),
+    (
+        "homing failover '' --force",
+        PAIRS,
+        r#"["failover", "pair", "--force"]"#,
     ),
     (
         "homing failback ''",

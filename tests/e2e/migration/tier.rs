@@ -1,34 +1,39 @@
-//! Two proxies with a map file each, before a Dovecot 2.3 and two of 2.4. Each Dovecot has its own disk.
+//! Three proxies with a map file each, before a Dovecot 2.3 and two of 2.4. Each Dovecot has its own disk.
 
 use std::fs::{self, File, Permissions};
 use std::net::SocketAddr;
-use std::os::unix::fs::{PermissionsExt, chown};
-use std::path::PathBuf;
+use std::os::unix::fs::{PermissionsExt, chown, lchown, symlink};
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
+use std::time::Duration;
 
-use homing_kit::manual::block;
+use homing_kit::manual::{block, dovecot_block};
 use homing_kit::standalone::{self, Homing, homing::end_with_us};
 
+use crate::rig::clock::wait_for;
 use crate::rig::config::{Ports, login_mode, render};
-use crate::rig::{
-    Dovecot, HOMING, LoginMode, PATIENCE, PostfixInstance, Site, Version, make_mail_dir, wait_until,
-};
+use crate::rig::{Dovecot, HOMING, LoginMode, PATIENCE, Site, Version, make_mail_dir, wait_until};
 
 pub const OLD: u8 = 11;
-/// The recipe must copy to the one at which the user then logs in.
+/// The copy must go to the one at which the user then logs in.
 pub const NEW: [u8; 2] = [21, 22];
-const PORTS: Ports = Ports {
-    doveadm: 24245,
+const PROXIES: [u8; 3] = [1, 2, 3];
+/// The manual's settings bring the doveadm port.
+pub const PORTS: Ports = Ports {
+    doveadm: 0,
     ..Ports::at(10_000)
 };
-/// The UIDs of each user's first messages. A copy that renumbered them would show.
+/// The UIDs of the first messages in each folder. A copy that renumbered them would show.
 pub const SEEDS: [u32; 2] = [5, 9];
+pub const SCRIPT: &str = "if size :over 90M { discard; }\n";
+/// For a whole run, on a busy machine.
+pub const RUN_LIMIT: Duration = Duration::from_secs(400);
 
 pub struct Tier {
     // Fields are dropped from first to last, the site when all processes are gone.
-    pub postfix: PostfixInstance,
-    pub proxies: [Homing; 2],
-    _backends: Vec<Dovecot>,
+    pub proxies: [Homing; 3],
+    /// The old one first.
+    pub backends: [Dovecot; 3],
     pub site: Site,
 }
 
@@ -38,18 +43,32 @@ pub fn uid_validity(number: usize) -> u32 {
 }
 
 fn start_backend(site: &Site, host: u8) -> Dovecot {
-    let (version, template) = match host {
+    let users = site.path().join(format!("users-{host}"));
+    let users = users.display();
+    let (version, template, own) = match host {
         OLD => (
             Version::V23,
             include_str!("../../kit/e2e/conf/backend-2.3.conf"),
+            format!(
+                "userdb {{\ndriver = passwd-file\nargs = {users}\n}}\nplugin {{\nsieve = file:~/sieve;active=~/active.sieve\n}}\n"
+            ),
         ),
         _ => (
             Version::V24,
             include_str!("../../kit/e2e/conf/backend-2.4.conf"),
+            format!(
+                "userdb passwd-file {{\npasswd_file_path = {users}\n}}\n\
+                 sieve_script personal {{\ndriver = file\npath = ~/sieve\nactive_path = ~/active.sieve\n}}\n"
+            ),
         ),
     };
+    let template = template
+        .split_once("\nuserdb")
+        .expect("a userdb at the end")
+        .0;
+    let recipe = dovecot_block("docs/migrating-users.md", version, "doveadm_password")
+        .replace("SECRET", &site.password);
     let mail = site.path().join(format!("mail-{host}"));
-    make_mail_dir(&mail);
     Dovecot::start(site, &format!("dovecot-{host}"), version, |dovecot| {
         let mut values = dovecot.values();
         values.extend(PORTS.values());
@@ -59,54 +78,95 @@ fn start_backend(site: &Site, host: u8) -> Dovecot {
             ("TRUSTED", "127.0.0.0/8".to_owned()),
             ("HAPROXY", "no".to_owned()),
             ("PASSWORD", site.password.clone()),
-            ("DOVEADM_PASSWORD", site.password.clone()),
+            ("DOVEADM_PASSWORD", String::new()),
             ("RELAY_HOST", "127.0.0.1".to_owned()),
             ("RELAY_PORT", "1".to_owned()),
             ("LOGIN_MODE", login_mode(version, LoginMode::ManyPerProcess)),
         ]);
-        render(template, &values)
+        format!("{}\n{own}{recipe}", render(template, &values))
     })
 }
 
-fn seed(site: &Site, number: usize, user: &str) {
-    let maildir = site.path().join(format!("mail-{OLD}/{user}"));
+fn write_as_nobody(path: &Path, text: &str) {
+    fs::write(path, text).expect("a file");
+    chown(path, Some(65534), Some(65534)).expect("chown");
+}
+
+/// Makes a folder on a disk, with a seen message for each UID.
+pub fn seed_folder(maildir: &Path, validity: u32, uids: &[u32]) {
     for part in ["", "cur", "new", "tmp"] {
         make_mail_dir(&maildir.join(part));
     }
-    let write = |name: &str, text: &str| {
-        fs::write(maildir.join(name), text).expect("a file");
-        chown(maildir.join(name), Some(65534), Some(65534)).expect("chown");
-    };
-    let mut list = format!("3 V{} N12\n", uid_validity(number));
-    for uid in SEEDS {
-        write(
-            &format!("cur/{uid}.seed:2,S"),
+    let mut list = format!(
+        "3 V{validity} N{}\n",
+        uids.last().map_or(1, |last| last + 3)
+    );
+    for uid in uids {
+        let name = format!("{uid}.seed{validity}");
+        write_as_nobody(
+            &maildir.join(format!("cur/{name}:2,S")),
             &format!("Subject: seed-{uid}\n\nHello.\n"),
         );
-        list += &format!("{uid} :{uid}.seed\n");
+        list += &format!("{uid} Puidl-{uid} :{name}\n");
     }
-    write("dovecot-uidlist", &list);
+    write_as_nobody(&maildir.join("dovecot-uidlist"), &list);
+}
+
+/// INBOX, the subscribed folder Work, the folder Old, and an active Sieve script.
+fn seed(site: &Site, number: usize, user: &str) {
+    let maildir = site.path().join(format!("mail-{OLD}/{user}"));
+    for (folder, later) in [("", 0), (".Work", 1000), (".Old", 2000)] {
+        seed_folder(&maildir.join(folder), uid_validity(number) + later, &SEEDS);
+    }
+    write_as_nobody(&maildir.join("subscriptions"), "V\t2\n\nWork\n");
+    let home = site.path().join(format!("mail-{OLD}/{user}.home"));
+    make_mail_dir(&home);
+    make_mail_dir(&home.join("sieve"));
+    write_as_nobody(&home.join("sieve/main.sieve"), SCRIPT);
+    symlink("sieve/main.sieve", home.join("active.sieve")).expect("a link");
+    lchown(home.join("active.sieve"), Some(65534), Some(65534)).expect("chown");
+}
+
+/// Gives all backends these accounts.
+pub fn write_accounts(site: &Site, users: &[String]) {
+    for host in [OLD, NEW[0], NEW[1]] {
+        let mail = site.path().join(format!("mail-{host}"));
+        make_mail_dir(&mail);
+        let line = |user: &String| format!("{user}::65534:65534::{}/{user}.home\n", mail.display());
+        let text = String::from_iter(users.iter().map(line));
+        fs::write(site.path().join(format!("users-{host}")), text).expect("a file");
+    }
 }
 
 fn start_proxy(site: &Site, host: u8) -> Homing {
-    let map = site.path().join(format!("proxy-{host}/users"));
-    fs::create_dir(map.parent().expect("a directory")).expect("a directory");
-    fs::write(&map, "@example.org old\n").expect("a map");
-    let own = standalone::Site::new().alone();
+    let mut own = standalone::Site::new().alone();
     fs::set_permissions(own.path(""), Permissions::from_mode(0o777)).expect("chmod");
-    let [me, one, two, old, first, last] =
-        [host, 1, 2, OLD, NEW[0], NEW[1]].map(|it| site.address(it));
-    let (admin, state) = (own.path("admin"), own.path("state"));
+    fs::write(own.path("users"), "* old\n").expect("a map");
+    write_as_nobody(&own.path("doveadm-password"), &site.password);
+    let [me, old, first, last] = [host, OLD, NEW[0], NEW[1]].map(|host| site.address(host));
+    let directory = own.path("").display().to_string();
+    let recipe = block("docs/migrating-users.md", "toml", "doveadm_backend_port")
+        .replace("10.2.0.11", &old.to_string())
+        .replace("10.2.0.21", &format!("{first}-{last}"))
+        .replace("/etc/homing/", &directory)
+        .replace("/var/lib/homing/", &directory);
+    for line in recipe.lines() {
+        let (key, value) = line.split_once(" = ").expect("a setting");
+        own.change(
+            if key == "backends" {
+                "director_mail_servers"
+            } else {
+                key
+            },
+            value,
+        );
+    }
+    let members = PROXIES.map(|host| format!("{}:19190", site.address(host)));
+    let admin = own.path("admin");
     own.set("cores", "2")
         .set("user", "\"nobody\"")
         .set("log_level", "\"info\"")
-        .set("director_servers", &format!("\"{one}:19190 {two}:19190\""))
-        .set(
-            "director_mail_servers",
-            &format!("\"{old}@old {first}-{last}@new\""),
-        )
-        .set("state_path", &format!("{state:?}"))
-        .set("user_map", &format!("{map:?}"))
+        .set("director_servers", &format!("{:?}", members.join(" ")))
         .set("imap_backend_port", &PORTS.imap.to_string())
         .set("lmtp_backend_port", &PORTS.lmtp.to_string())
         .append(&format!(
@@ -118,54 +178,43 @@ fn start_proxy(site: &Site, host: u8) -> Homing {
         .start()
 }
 
-/// The script and the configuration of the recipe (docs/homes.md). They get this site's paths and password.
-fn install_recipe(site: &Site) {
-    let root = site.path().display();
-    let script = block("docs/homes.md", "bash", "#!/bin/sh")
-        .replace("10.1.0.3:/etc/homing/", &format!("{root}/proxy-2/"))
-        .replace("/etc/homing/", &format!("{root}/proxy-1/"));
-    let path = site.path().join("copy-mailbox");
-    fs::write(&path, script).expect("a script");
-    fs::set_permissions(path, Permissions::from_mode(0o755)).expect("chmod");
-    let settings =
-        block("docs/homes.md", "conf", "doveadm_password").replace("SECRET", &site.password);
-    fs::write(site.path().join("proxy-1/doveadm.conf"), settings).expect("a file");
+/// A command that runs, and the file with all that it prints.
+pub struct Running {
+    pub child: Child,
+    log: PathBuf,
 }
 
-/// The arguments of the manual's `homing migrate` that has this word.
-fn published_command(word: &str) -> String {
-    let commands = block("docs/homes.md", "bash", "homing migrate");
-    let line = commands.lines().find(|line| line.contains(word));
-    let arguments = line.and_then(|line| line.strip_prefix("homing "));
-    arguments.expect("a command").to_owned()
+impl Running {
+    /// Its exit status, and what it has printed.
+    pub fn finish(mut self) -> (i32, String) {
+        let status = wait_for("the command ends", RUN_LIMIT, || {
+            self.child.try_wait().expect("a child")
+        });
+        (
+            status.code().unwrap_or(-1),
+            fs::read_to_string(self.log).expect("its log"),
+        )
+    }
 }
 
 impl Tier {
     /// All `users` have their mail at the old backend.
     pub fn start(users: &[String]) -> Tier {
         let site = Site::new();
+        write_accounts(&site, users);
         let backends = [OLD, NEW[0], NEW[1]].map(|host| start_backend(&site, host));
         for (number, user) in users.iter().enumerate() {
             seed(&site, number, user);
         }
-        let proxies = [1, 2].map(|host| start_proxy(&site, host));
+        let proxies = PROXIES.map(|host| start_proxy(&site, host));
         wait_until("the ring is whole", PATIENCE, || {
-            let is_synced = |it: &Homing| it.state().concat().contains("synced=true alone=false");
+            let is_synced =
+                |proxy: &Homing| proxy.state().concat().contains("synced=true alone=false");
             proxies.iter().all(is_synced)
         });
-        install_recipe(&site);
-        let settings = format!(
-            "virtual_mailbox_domains = example.org\nvirtual_transport = lmtp:inet:[{}]:1024, [{}]:1024\n\
-             mynetworks = 127.0.0.0/8\nminimal_backoff_time = 1s\nmaximal_backoff_time = 2s\nqueue_run_delay = 1s\n\
-             in_flow_delay = 0\n",
-            site.address(1),
-            site.address(2)
-        );
-        let smtpd = (site.address(41), 2525).into();
         Tier {
-            postfix: PostfixInstance::start(&site, "postfix", &settings, &[(smtpd, "")]),
             proxies,
-            _backends: backends.into(),
+            backends,
             site,
         }
     }
@@ -174,41 +223,52 @@ impl Tier {
         self.site.path().join(name)
     }
 
-    pub fn imap(&self) -> [SocketAddr; 2] {
-        [1, 2].map(|host| (self.site.address(host), 1143).into())
+    pub fn imap(&self) -> [SocketAddr; 3] {
+        PROXIES.map(|host| (self.site.address(host), 1143).into())
     }
 
-    pub fn smtp(&self) -> SocketAddr {
-        (self.site.address(41), 2525).into()
-    }
-
-    /// Starts the manual's command for all users of the file `users.csv`.
-    pub fn migrate(&self, name: &str) -> Child {
-        self.start_migration(name, &published_command("--from"))
-    }
-
-    /// Starts the manual's command for one user.
-    pub fn migrate_one(&self, name: &str, user: &str) -> Child {
-        let line = published_command("ann@example.org").replace("ann@example.org", user);
-        self.start_migration(name, &line)
-    }
-
-    /// Starts `homing migrate` at the first proxy. It writes to `NAME.log`, and each command adds its user to `runs`.
-    fn start_migration(&self, name: &str, arguments: &str) -> Child {
-        let log = File::create(self.path(&format!("{name}.log"))).expect("a log");
+    /// Starts `homing` at a proxy, in the site's directory.
+    pub fn begin_at(&self, proxy: usize, arguments: &str) -> Running {
+        let mut names = (0..10_000).map(|number| self.path(&format!("command-{number}.txt")));
+        let log = names.find(|name| !name.exists()).expect("a free name");
+        let file = File::create(&log).expect("a log");
         let mut command = Command::new(HOMING);
         command
-            .args(arguments.split(' ').map(|word| match word {
-                "/usr/local/sbin/copy-mailbox" => "echo \"$HOMING_USER\" >> runs && ./copy-mailbox",
-                _ => word,
-            }))
+            .args(arguments.split(' '))
             .arg("-a")
-            .arg(self.proxies[0].site.path("admin"))
+            .arg(self.proxies[proxy].site.path("admin"))
             .current_dir(self.site.path())
-            .stdout(log.try_clone().expect("a descriptor"))
-            .stderr(log);
+            .stdout(file.try_clone().expect("a descriptor"))
+            .stderr(file);
         end_with_us(&mut command);
-        command.spawn().expect("it starts")
+        let child = command.spawn().expect("it starts");
+        Running { child, log }
+    }
+
+    /// A command at the first proxy ends with this status, and says this. All that it says.
+    #[track_caller]
+    pub fn expect(&self, arguments: &str, status: i32, text: &str) -> String {
+        let (found, said) = self.begin_at(0, arguments).finish();
+        assert!(
+            found == status && said.contains(text),
+            "{arguments}: {found}: {said}"
+        );
+        said
+    }
+
+    /// Gives all proxies this map.
+    pub fn set_maps(&self, text: &str) {
+        for (number, proxy) in self.proxies.iter().enumerate() {
+            fs::write(proxy.site.path("users"), text).expect("a map");
+            let (status, said) = self.begin_at(number, "user-map --reload").finish();
+            assert_eq!(status, 0, "{said}");
+        }
+    }
+
+    /// Takes the manual's steps before the first migration.
+    pub fn require_records(&self) {
+        self.expect("user home --init", 0, "");
+        self.set_maps(&block("docs/migrating-users.md", "user-map", "require"));
     }
 
     /// The subjects in a user's INBOX on the disk of a backend, sorted.
@@ -220,7 +280,7 @@ impl Tier {
             .flatten()
             .flatten()
             .flatten();
-        let texts = files.filter_map(|it| fs::read_to_string(it.path()).ok());
+        let texts = files.filter_map(|file| fs::read_to_string(file.path()).ok());
         let subject =
             |text: String| Some(text.split_once("Subject: ")?.1.lines().next()?.to_owned());
         let mut subjects: Vec<String> = texts.filter_map(subject).collect();

@@ -11,6 +11,7 @@ use crate::operator::options::args::{KickArgs, MoveArgs, SessionsArgs};
 use crate::operator::options::values;
 use crate::operator::proxy::mail;
 use crate::operator::tier::TierOptions;
+use crate::operator::users::home_records::{self, HomeArgs};
 use crate::operator::users::migrate::{self, MigrateArgs};
 use crate::operator::users::suspensions::{self, ResumeArgs, SuspendArgs};
 use crate::operator::users::trace::{self, TraceArgs};
@@ -33,11 +34,11 @@ pub(crate) enum UserCommand {
     Suspend(SuspendArgs),
     /// Lift a user's suspension.
     Resume(ResumeArgs),
-    /// Move users to another tag. Each is suspended while a command copies the mail and changes the user map.
-    #[command(
-        override_usage = "homing user migrate [OPTIONS] --run <COMMAND> <USER> <TAG>\n       \
-        homing user migrate [OPTIONS] --run <COMMAND> --from <FILE> [TAG]"
-    )]
+    /// Show, set or remove a user's home record; or export the records.
+    #[command(override_usage = home_records::USAGE)]
+    Home(HomeArgs),
+    /// Move users to another tag, with their mail.
+    #[command(override_usage = migrate::usage("homing user migrate"))]
     Migrate(MigrateArgs),
 }
 
@@ -107,6 +108,7 @@ impl UserCommand {
             UserCommand::Move(args) => move_user(args),
             UserCommand::Suspend(args) => suspensions::suspend(&args),
             UserCommand::Resume(args) => suspensions::resume(&args),
+            UserCommand::Home(args) => home_records::run(&args),
             UserCommand::Migrate(args) => migrate::run(&args),
         }
     }

@@ -51,12 +51,9 @@ pub(crate) enum OperatorCommand {
     /// Lift a user's suspension.
     #[command(hide = true)]
     Resume(ResumeArgs),
-    /// Move users to another tag. Each is suspended while a command copies the mail and changes the user map.
+    /// Move users to another tag, with their mail.
     #[command(hide = true)]
-    #[command(
-        override_usage = "homing migrate [OPTIONS] --run <COMMAND> <USER> <TAG>\n       \
-    homing migrate [OPTIONS] --run <COMMAND> --from <FILE> [TAG]"
-    )]
+    #[command(override_usage = crate::operator::users::migrate::usage("homing migrate"))]
     Migrate(MigrateArgs),
     /// Move the users of a backend to where the hash ring places them.
     #[command(hide = true)]

@@ -13,7 +13,7 @@ use crate::operator::failure::{Failure, Outcome};
 use crate::operator::options::values;
 use crate::operator::{Done, connect};
 use homing_api::requests::{
-    AddBan, ApiError, EndBan, Failback, Join, Leave, ListBans, TypedRequest,
+    AddBan, ApiError, EndBan, Failback, Failover, Join, Leave, ListBans, TypedRequest,
 };
 use homing_net::clock;
 use homing_wire::admin::{Command, MailSessionRow, Network};
@@ -36,6 +36,9 @@ pub(crate) enum RequestCommand {
     /// Give a tag that has failed over back to its primaries. Their copy of the mail must be current.
     #[command(hide = true)]
     Failback(FailbackArgs),
+    /// Let the standby of a tag take over.
+    #[command(hide = true)]
+    Failover(FailoverArgs),
 }
 
 #[derive(Args, Debug)]
@@ -78,10 +81,22 @@ pub(crate) struct FailbackArgs {
     tag: String,
 }
 
+#[derive(Args, Debug)]
+pub(crate) struct FailoverArgs {
+    #[command(flatten)]
+    common: AdminOptions,
+    /// Also if the standby is down or behind. Users then miss the mail that only the primary has.
+    #[arg(long)]
+    force: bool,
+    /// The tag. All its sessions at the primaries end before one begins at the standby.
+    tag: String,
+}
+
 pub(crate) fn run(command: &RequestCommand) -> Done {
     match command {
         RequestCommand::Ban(args) => ban(args),
         RequestCommand::Failback(args) => failback(args),
+        RequestCommand::Failover(args) => failover(args),
         RequestCommand::Leave(args) => leave(&args.common, args.gentle.map(u32::from), args.wait),
         RequestCommand::Join(common) => join(common),
     }?;
@@ -175,6 +190,21 @@ fn failback(args: &FailbackArgs) -> Result<(), Failure> {
         true => output::json(&done),
         false => output::print(&format!(
             "tag {}: its primaries serve again. Their copy must be current: Homing does not copy mail from the standby\n",
+            output::safe(&args.tag)
+        )),
+    }
+}
+
+fn failover(args: &FailoverArgs) -> Result<(), Failure> {
+    let request = Failover {
+        tag: args.tag.clone(),
+        force: args.force,
+    };
+    let done = connect(&args.common)?.call(request)??;
+    match args.common.json {
+        true => output::json(&done),
+        false => output::print(&format!(
+            "tag {}: its standby serves until `homing failback`\n",
             output::safe(&args.tag)
         )),
     }

@@ -9,8 +9,10 @@
 //! | `why` | why a user is where it is |
 //! | `user_map` | the user map in force, and its reload |
 //! | `suspensions` | `suspend` and `resume` |
+//! | `home_records` | `home`: the homes that Homing has changed |
 //! | `migrate` | users go to another tag |
 
+pub(super) mod home_records;
 pub(super) mod migrate;
 pub(super) mod placement;
 pub(super) mod show;

@@ -96,7 +96,7 @@ pub(crate) fn resume(args: &ResumeArgs) -> Done {
     Ok(Outcome::default())
 }
 
-fn refusal(error: ApiError) -> Failure {
+pub(super) fn refusal(error: ApiError) -> Failure {
     match error {
         ApiError::Invalid(text) => Failure::usage(safe(&text)),
         ApiError::NotFound(text) => Failure::not_found(safe(&text)),

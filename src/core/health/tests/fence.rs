@@ -346,6 +346,7 @@ fn a_primary_is_fenced_before_its_failover_and_an_idle_standby_is_not() {
     world.run(2 * SOON);
     assert_eq!((world.down(0), world.runners()), (vec![2], vec![]));
     world.mend(2);
+    world.run(2 * SOON);
     world.fail(1);
     world.run(2 * SOON);
     assert_eq!((world.down(0), world.runners()), (vec![], vec![0]));

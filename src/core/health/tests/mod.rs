@@ -106,6 +106,7 @@ impl World {
         let list: BTreeMap<BackendId, Backend> = (1..=backends)
             .map(|n| {
                 let backend = Backend {
+                    is_dormant: false,
                     tag: Vec::new(),
                     vhosts: 100,
                     down: false,

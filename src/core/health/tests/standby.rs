@@ -46,9 +46,13 @@ fn a_primary_stays_while_its_standby_fails_too() {
     world.fail(2);
     world.run(2 * SOON);
     assert_eq!(world.down(0), [2]);
+    // It is behind until the primary is back.
     world.mend(2);
     world.run(2 * SOON);
-    assert_eq!(world.down(0), [1]);
+    assert_eq!(world.down(0), [2]);
+    world.mend(1);
+    world.run(2 * SOON);
+    assert_eq!(world.down(0), [0; 0]);
 }
 
 #[test]

@@ -10,6 +10,7 @@ use crate::ring::driver::{
     Asker, Change, Event, Kick, Order, OrderError, Request, RequestError, Table, Ticket,
 };
 use crate::ring::moves::UserMoves;
+use crate::ring::records::home_sync;
 use crate::ring::tier::questions::SingleMove;
 use crate::{Mono, UserHash};
 use homing_wire::identity::BackendId;
@@ -73,6 +74,10 @@ impl Ring {
                 let result = self.records.change(change, &mut self.tier);
                 return self.answer(ticket, result.map_err(RequestError::Record));
             }
+            Request::Homes(change) => {
+                let result = home_sync::change(change, &mut self.tier, table);
+                return self.answer(ticket, result.map_err(RequestError::HomeRecord));
+            }
             Request::Resolved(resolved) => {
                 self.locators.resolved(resolved, self.tier.now().mono);
                 return self.answer(ticket, Ok(()));
@@ -83,6 +88,12 @@ impl Ring {
                 self.failovers
                     .fail_back(ticket, tag, &mut self.records, &mut self.tier)
             }
+            Request::Failover(request) => self.failovers.fail_over_by_command(
+                ticket,
+                request,
+                &mut self.records,
+                &mut self.tier,
+            ),
             Request::Confirmations => self.receipts.add(ticket, &mut self.tier),
         };
         self.answer_if_failed(ticket, begun);

@@ -10,6 +10,7 @@ use crate::ring::mesh::PeerVersion;
 use crate::ring::mesh::clocks::{host_by_our_clock, ours};
 use crate::ring::mesh::flood::{IDLE_LINE, price_of_order, senders_share};
 use crate::ring::moves::MoveLine;
+use crate::ring::records::home_sync;
 use crate::ring::tier::settings;
 use crate::ring::users::{LineContext, UserLines, WeakLine};
 use crate::{UserHash, Wall};
@@ -196,6 +197,8 @@ impl Ring {
             Command::Answer(part) => self.queries.answer_received(id, &part, &mut tier.mesh),
             Command::Record(line) => self.records.take(&line, tier.mesh.member_at(id), tier),
             Command::Homes(round) => self.homes.received(&round, tier, table),
+            Command::Home(line) => home_sync::take(&line, tier.mesh.member_at(id), tier, table),
+            Command::HomeSums(sums) => self.homes.sums_received(id, &sums, tier),
             Command::Locate(poll) => self.locators.poll_received(poll, tier),
             Command::Login(line) => self.login_news.received(id, &line, &mut tier.mesh, table),
 

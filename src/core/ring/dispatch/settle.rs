@@ -5,6 +5,7 @@ use crate::ring::Ring;
 use crate::ring::commands::Mover;
 use crate::ring::drains;
 use crate::ring::driver::{RequestError, Table};
+use crate::ring::records::home_sync;
 use crate::ring::standbys::switching;
 use homing_wire::ring::MAX_LINE;
 
@@ -102,6 +103,7 @@ impl Ring {
             self.failovers.fail_over(&mut self.records, &mut self.tier);
         }
         switching::advance(&mut self.moves, &mut self.tier, table);
+        self.promotions.advance(&mut self.records, &mut self.tier);
         self.failovers.answer(&mut self.tier);
         let is_list_current = !self.backend_lines.has_saved() && !self.carried.is_upgrading();
         self.locators.advance(
@@ -132,6 +134,7 @@ impl Ring {
     fn write_and_publish<T: Table>(&mut self, table: &mut T) {
         self.tier.mesh.write_news();
         self.queries.write_answers(&mut self.tier.mesh);
+        home_sync::write_transfers(&mut self.tier);
         self.tier.mesh.write_tunnels();
         self.tier.refresh(table);
     }
@@ -170,6 +173,7 @@ impl Ring {
             graceful,
             task_waits,
             backend_lines: _,
+            promotions: _,
             locators: _,
             feed: _,
             ballots: _,
@@ -214,6 +218,7 @@ impl Ring {
             || self.users.awaits_confirmation(tier.now().mono)
             || is_moving
             || asks_for_homes
+            || tier.builder.homes().awaits_records
             || tier.switches.awaits_roll_call()
             || tier.locators.awaits_roll_call()
     }

@@ -470,7 +470,9 @@ fn milliseconds(nanos: u64) -> u64 {
 impl HomesEvent {
     fn level(&self) -> Level {
         match self {
-            HomesEvent::MapsDiffer(_) | HomesEvent::Unsupported(_) => Level::Warning,
+            HomesEvent::MapsDiffer(_)
+            | HomesEvent::DisputeIsOpen(_)
+            | HomesEvent::Unsupported(_) => Level::Warning,
             _ => Level::Info,
         }
     }
@@ -479,9 +481,9 @@ impl HomesEvent {
 impl TagEvent {
     fn level(&self) -> Level {
         match self {
-            TagEvent::PrimariesServe | TagEvent::Switched => Level::Info,
+            TagEvent::PrimariesServe | TagEvent::Switched | TagEvent::Promoting(_) => Level::Info,
             TagEvent::FailedOver(_) => Level::Warning,
-            TagEvent::CannotFailOver(_) => Level::Error,
+            TagEvent::CannotFailOver(_) | TagEvent::PromotionFailed(_) => Level::Error,
         }
     }
 }

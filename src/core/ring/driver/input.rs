@@ -64,6 +64,8 @@ pub enum Input<'a> {
     KickOver,
     /// The flush script of a move has ended ([`crate::ring::Output::Flush`]).
     Flushed(UserKey, FlushResult),
+    /// The command of [`crate::ring::Output::Promote`] for this tag has ended. The error says why it has failed.
+    Promoted(&'a [u8], Result<(), &'a str>),
     /// An operator asks for something; [`crate::ring::Output::Answer`] will be the answer.
     Request(Ticket, &'a Request),
     /// The same for several: lookups see what they change, and the others are told about it, in one go. The hash rings
@@ -81,6 +83,8 @@ pub enum Input<'a> {
     QuietInquiries,
     /// The records of this [`crate::records::Records::version`] are on disk.
     RecordsSaved(u64),
+    /// The home records of this [`crate::home_records::HomeRecords::version`] are on disk.
+    HomesSaved(u64),
     /// The [`crate::ring::Output::SaveVotes`] with this serial is carried out.
     VotesSaved(u64),
     /// This director's proxy refuses mail clients after `homing leave`, or accepts them again.

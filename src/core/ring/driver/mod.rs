@@ -34,9 +34,11 @@ pub use limits::{Limits, Tls};
 pub use locator_events::LocatorEvent;
 pub use notice::{Notice, VoteObstacle};
 pub use order::{Order, OrderError, Staying};
-pub use output::Output;
+pub use output::{Output, Promote};
 pub use query::{QueryEvent, QueryInput};
 pub use record_events::{HomesEvent, TagEvent};
 pub(crate) use request::SYNC_LIMIT;
-pub use request::{Answer, FailbackError, Gently, Request, RequestError, Resolved, Ticket};
+pub use request::{
+    Answer, FailbackError, FailoverRequest, Gently, Request, RequestError, Resolved, Ticket,
+};
 pub use table::{LocalTask, Table};

@@ -7,7 +7,8 @@ use super::ending::{Flush, Kick};
 use super::event::Event;
 use super::query::QueryEvent;
 use super::request::{Answer, Ticket};
-use crate::UserKey;
+use crate::{Mono, UserKey};
+use homing_wire::identity::BackendId;
 use homing_wire::ring::{MemberId, SavedVotes};
 
 /// What the driver must do.
@@ -29,6 +30,8 @@ pub enum Output {
     Flush(Flush),
     /// Its result is no longer waited for.
     AbortFlush(UserKey),
+    /// Run a tag's `promote_command`. [`crate::ring::Input::Promoted`] is the answer.
+    Promote(Box<Promote>),
     /// Lookups of this user that wait must be tried again. After a new snapshot all are anyway.
     Wake(UserKey),
     /// For who asked ([`crate::ring::Input::Request`]).
@@ -40,4 +43,17 @@ pub enum Output {
     SaveVotes(u64, Box<SavedVotes>),
     /// For the log.
     Event(Event),
+}
+
+/// One run of a tag's `promote_command`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Promote {
+    /// The tag.
+    pub tag: Box<[u8]>,
+    /// The backend that is to serve.
+    pub new: BackendId,
+    /// The backend that has served.
+    pub old: BackendId,
+    /// When the command is killed.
+    pub until: Mono,
 }

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use crate::homes::{DirectorName, Unsupported};
+use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
 
 /// What the log says of suspensions and user maps.
@@ -16,6 +17,15 @@ pub enum HomesEvent {
     MapsDiffer(MemberId),
     /// All directors have the same map again.
     MapsAgree,
+    /// This director had another map than ours, and has gone.
+    DisputeIsOpen(MemberId),
+    /// A home record is set.
+    Recorded {
+        /// The key of the mailbox.
+        user: String,
+        /// The user's home.
+        tag: String,
+    },
     /// Homes cannot change.
     Unsupported(Unsupported),
 }
@@ -32,6 +42,17 @@ impl fmt::Display for HomesEvent {
                 f,
                 "{} has another user_map: users whose home differs fail temporarily until all have the same",
                 DirectorName(*id)
+            ),
+            HomesEvent::DisputeIsOpen(id) => write!(
+                f,
+                "{} had another user_map, and has gone: users whose home may differ still fail temporarily",
+                DirectorName(*id)
+            ),
+            HomesEvent::Recorded { user, tag } => write!(
+                f,
+                "the home of user {} is recorded as tag '{}'",
+                plain(user),
+                plain(tag)
             ),
             HomesEvent::MapsAgree => f.write_str("all directors have the same user_map"),
             HomesEvent::Unsupported(why) => {
@@ -55,6 +76,10 @@ pub enum TagEvent {
     Switched,
     /// It should fail over, but for this reason.
     CannotFailOver(String),
+    /// This director runs its `promote_command` for this backend.
+    Promoting(BackendId),
+    /// That has failed in these words.
+    PromotionFailed(String),
 }
 
 impl fmt::Display for TagEvent {
@@ -64,6 +89,10 @@ impl fmt::Display for TagEvent {
                 f,
                 "failed over: {text}. Its primaries get no users until `homing failback`"
             ),
+            TagEvent::Promoting(backend) => write!(f, "promote_command runs for backend {backend}"),
+            TagEvent::PromotionFailed(why) => {
+                write!(f, "promote_command has failed, so nobody is let in: {why}")
+            }
             TagEvent::PrimariesServe => f.write_str("its primaries serve"),
             TagEvent::Switched => f.write_str("the switch is over, and logins go on"),
             TagEvent::CannotFailOver(why) => {

@@ -8,6 +8,7 @@ use thiserror::Error;
 use super::event::Asker;
 use super::order::{Order, OrderError};
 use crate::UserHash;
+use crate::home_records::{HomeChange, HomeRecordError};
 use crate::homes::Unsupported;
 use crate::records::{RecordChange, RecordError};
 use homing_wire::identity::BackendId;
@@ -61,10 +62,23 @@ pub enum Request {
     Confirmations,
     /// Sets or lifts a record. It is answered at once, before the disk and the other directors have it.
     Record(RecordChange),
+    /// Sets or removes home records. It is answered as [`Request::Record`] is.
+    Homes(HomeChange),
     /// Gives a tag that has failed over back to its primaries. It is answered when they serve.
     Failback(Vec<u8>),
+    /// Gives a tag to its standby. It is answered when that serves.
+    Failover(FailoverRequest),
     /// DNS has answered at this director. It is answered at once, whether or not the locator changes.
     Resolved(Resolved),
+}
+
+/// An operator's failover.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FailoverRequest {
+    /// The tag.
+    pub tag: Vec<u8>,
+    /// Also if its standby is down, and so behind.
+    pub force: bool,
 }
 
 /// What DNS says of a named backend. Each answer is reported, also an unchanged one: it is this director's vote.
@@ -120,12 +134,15 @@ pub enum RequestError {
     /// The record was not set.
     #[error(transparent)]
     Record(#[from] RecordError),
-    /// The tag's primaries do not serve.
+    /// The home was not recorded.
+    #[error(transparent)]
+    HomeRecord(#[from] HomeRecordError),
+    /// The tag has not changed sides.
     #[error(transparent)]
     Failback(#[from] FailbackError),
 }
 
-/// Why a failback is not done.
+/// Why a failback, or an operator's failover, is not done.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum FailbackError {
     /// There is nothing to lift.
@@ -143,9 +160,32 @@ pub enum FailbackError {
     /// The record was set again before the switch was over.
     #[error("it has failed over again, because its primaries went down")]
     FailedOverAgain,
-    /// The record is lifted here.
+    /// There is nothing to set.
+    #[error("it has failed over already")]
+    HasFailedOver,
+    /// The settings name none, or it is no backend.
+    #[error("it has no standby: `homing status` shows the role of each backend")]
+    NoStandby,
+    /// It may lack mail.
     #[error(
-        "the failback has begun, but not all directors have confirmed it. The tag's logins wait until they have: check \
+        "its standby is down or has no weight, and lacks the mail since then. Repair the primary if you can. With \
+         --force the standby serves all the same"
+    )]
+    StandbyIsDown,
+    /// The record was lifted again before the switch was over.
+    #[error("an operator has given it back to its primaries meanwhile")]
+    FailedBack,
+    /// The tag stays closed, and the command is repeated.
+    #[error(
+        "promote_command has failed, so nobody is let in. It is repeated until it succeeds: {0}"
+    )]
+    PromotionFailed(String),
+    /// The command takes longer than the answer may.
+    #[error("promote_command is still running. The tag's logins wait for it: see `homing status`")]
+    Promoting,
+    /// The record is changed here.
+    #[error(
+        "the switch has begun, but not all directors have confirmed it. The tag's logins wait until they have: check \
          `homing ring status`"
     )]
     Unconfirmed,
@@ -162,9 +202,10 @@ impl Request {
             Request::Order(order) | Request::KickNoWait(order) => {
                 !order.is_kick() && !order.removes_director() && !matches!(order, Order::Move(..))
             }
-            Request::ForgetAll | Request::Failback(_) => true,
+            Request::ForgetAll | Request::Failback(_) | Request::Failover(_) => true,
             Request::ResetUsers { .. }
             | Request::Confirmations
+            | Request::Homes(_)
             | Request::Record(_)
             | Request::Resolved(_) => false,
             Request::Gently(order) => order.request.needs_sync(),
@@ -179,7 +220,9 @@ impl Request {
             | Request::Gently(_)
             | Request::Confirmations
             | Request::Failback(_)
+            | Request::Failover(_)
             | Request::Resolved(_)
+            | Request::Homes(_)
             | Request::Record(_) => None,
         }
     }
@@ -198,7 +241,9 @@ impl Request {
             | Request::Gently(_)
             | Request::Confirmations
             | Request::Failback(_)
+            | Request::Failover(_)
             | Request::Resolved(_)
+            | Request::Homes(_)
             | Request::Record(_) => false,
         }
     }

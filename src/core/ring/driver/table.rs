@@ -96,6 +96,11 @@ pub trait Table {
         LocalHomes::default()
     }
 
+    /// The checksum of each group of names in this director's map file. Empty without one.
+    fn map_sums(&self) -> Vec<u64> {
+        Vec::new()
+    }
+
     /// The new questions of logins. Each gets one [`Table::home_decided`] with its number.
     fn take_home_questions(&mut self) -> Vec<(u64, HomeQuestion)> {
         Vec::new()

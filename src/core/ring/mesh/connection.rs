@@ -62,6 +62,15 @@ pub(crate) struct PeerVersion {
     pub is_joining: bool,
 }
 
+/// The home records that a peer has asked for.
+#[derive(Debug, Default)]
+pub(crate) struct HomeTransfer {
+    /// The lowest is sent first, so the mark of an initialised set comes last.
+    pub groups: BTreeSet<usize>,
+    /// The group that is sent in part, and its last name.
+    pub position: Option<(usize, Vec<u8>)>,
+}
+
 /// What the parts above the mesh have exchanged over a connection. It ends with the connection.
 #[derive(Debug, Default)]
 pub(crate) struct Exchange {
@@ -81,6 +90,10 @@ pub(crate) struct Exchange {
     pub next_shard: Option<usize>,
     /// The peer is sent our users once more, after DONE. SYNCs wait for the last of them.
     pub repeats_users: bool,
+    /// The home records that the peer has asked for.
+    pub homes: HomeTransfer,
+    /// The digest of the map whose checksums the peer was sent.
+    pub map_digest: Option<u64>,
 }
 
 /// One connection. Only the mesh changes it.

@@ -18,7 +18,7 @@ const MOST: u64 = 10 * PER_SECOND;
 pub(crate) const IDLE_LINE: u64 = 5;
 /// A user in USERS of whom nothing new is said.
 pub(crate) const IDLE_USER: u64 = 1;
-/// ASK, which a joining director says for each login that it has.
+/// ASK, which a joining director says for each login that it has; and HOME, of which it may be sent millions.
 const QUESTION: u64 = 1;
 /// A command about a backend that its own director sends. 10,000 a second go on all the time, and 100,000 at once:
 /// more than all backends that a ring can have, taken down together.
@@ -70,7 +70,7 @@ impl Meter {
 pub(super) fn price_of_line(command: &Command<'_>) -> u64 {
     match command {
         Command::HandUser(_) => 0,
-        Command::Ask { .. } => QUESTION,
+        Command::Ask { .. } | Command::Home(_) => QUESTION,
         Command::Ordered { .. }
         | Command::Drain(_)
         | Command::Quiet { .. }

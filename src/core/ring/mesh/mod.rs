@@ -52,7 +52,7 @@ mod timeouts;
 mod tunnel;
 
 pub(crate) use announcements::News;
-pub(crate) use connection::{Exchange, PeerConnection, PeerVersion};
+pub(crate) use connection::{Exchange, HomeTransfer, PeerConnection, PeerVersion};
 use connections::Connections;
 use processes::Processes;
 pub(crate) use standing::Standing;

@@ -7,15 +7,18 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use super::home_sync::{self, RecordComparison};
+use super::map_disputes::MapDisputes;
 use crate::Mono;
 use crate::homes::{HomeVerdict, HomesState, LocalHomes, MapAgreement, NO_MAP, Unsupported};
-use crate::ring::driver::{Event, HomesEvent, Kick, Table};
+use crate::ring::driver::{ConnId, Event, HomesEvent, Kick, Table};
 use crate::ring::tier::TierState;
 use crate::ring::tier::questions::HomesSubject;
 use crate::ring::timers::Timer;
 use crate::users::{Entry, shard_of};
 use homing_wire::ring::{
-    Command, HOMING_HOMES, HomeQuestion, HomesRound, MemberId, Objection, ROOM_FOR_QUESTIONS,
+    Command, HOMING_HOME_RECORDS, HOMING_HOMES, HomeQuestion, HomeSums, HomesRound, MemberId,
+    Objection, ROOM_FOR_QUESTIONS, SumsOf,
 };
 
 /// How often the maps are compared. That also finds directors that have come or gone.
@@ -62,6 +65,8 @@ pub(crate) struct HomeRounds {
     paused: VecDeque<PausedLogin>,
     /// By mailbox.
     kicked: BTreeMap<Vec<u8>, HomeKick>,
+    records: RecordComparison,
+    disputes: MapDisputes,
 }
 
 impl HomeRounds {
@@ -77,6 +82,13 @@ impl HomeRounds {
             self.doubt_maps(MapAgreement::Unknown, tier);
             let now = tier.now().mono;
             tier.mesh.timers_mut().set(Timer::CompareMaps, now);
+            self.disputes.set_own(table.map_sums());
+        }
+        if self.local.has_map() != before.has_map() {
+            set_awaits_records(self.local.has_map(), tier);
+        }
+        if self.local.confirmations != before.confirmations {
+            self.disputes.settle();
         }
         let mut line = LoginQuestions::default();
         for (login, question) in table.take_home_questions() {
@@ -119,12 +131,13 @@ impl HomeRounds {
         for login in self.paused.drain(..due) {
             table.home_decided(login.number, HomeVerdict::AskAgain);
         }
+        self.follow_neighbours(tier);
         if !tier.mesh.timers_mut().take_due(Timer::CompareMaps, now) {
             return;
         }
         if self.local.is_used || tier.builder.homes().maps != MapAgreement::Agree {
             // Logins wait for the first result.
-            let interval = if tier.is_handshaked() {
+            let interval = if tier.is_handshaked() && !tier.builder.homes().awaits_records {
                 COMPARE_INTERVAL
             } else {
                 BUSY_PAUSE
@@ -135,6 +148,40 @@ impl HomeRounds {
         }
         if tier.is_handshaked() {
             self.begin_round(LoginQuestions::default(), tier, table);
+        }
+    }
+
+    /// A director that rejoins may have missed home records, and one that goes may leave a dispute behind.
+    fn follow_neighbours(&mut self, tier: &mut TierState) {
+        let state = tier.builder.homes();
+        if self.local.has_map() && !tier.is_handshaked() && !state.awaits_records {
+            set_awaits_records(true, tier);
+            let now = tier.now().mono;
+            tier.mesh.timers_mut().set(Timer::CompareMaps, now);
+        }
+        self.disputes
+            .tell_neighbours(self.local.digest.unwrap_or(NO_MAP), tier);
+        let open_dispute = self.disputes.open_dispute(tier);
+        if open_dispute == state.open_dispute {
+            return;
+        }
+        if let Some(dispute) = open_dispute.filter(|_| state.open_dispute.is_none()) {
+            let event = HomesEvent::DisputeIsOpen(dispute.director);
+            tier.mesh.log(Event::Homes(event));
+        }
+        let state = HomesState {
+            open_dispute,
+            ..tier.builder.homes()
+        };
+        set_state(state, tier);
+    }
+
+    /// HOME-SUMS.
+    pub fn sums_received(&mut self, id: ConnId, sums: &HomeSums, tier: &mut TierState) {
+        match (sums.subject, tier.mesh.member_at(id)) {
+            (SumsOf::Records, _) => home_sync::sums_received(id, sums, tier),
+            (SumsOf::Map, Some(sender)) => self.disputes.sums_received(sender, sums),
+            (SumsOf::Map, None) => {}
         }
     }
 
@@ -179,16 +226,22 @@ impl HomeRounds {
         if !self.local.has_state_path {
             round.lacks_state.get_or_insert(me);
         }
+        // Directors that were no neighbours of the missing one must go on asking.
+        if let Some(dispute) = tier.builder.homes().open_dispute {
+            round.differs.get_or_insert(dispute.director);
+        }
+        let level = needed_level(tier);
         let old = tier
             .mesh
             .neighbours()
-            .filter(|peer| peer.version.homing < HOMING_HOMES)
+            .filter(|peer| peer.version.homing < level)
             .last();
         round.is_old = round.is_old.or(old.and_then(|peer| peer.member));
         for question in &mut round.questions {
             let objection = self.object_to(question, round.ends_sessions, tier, table);
             question.objection = question.objection.max(objection);
         }
+        self.records.compare(&mut round, tier);
         round.hops += 1;
         match tier
             .mesh
@@ -266,6 +319,14 @@ impl HomeRounds {
         let unsupported = old.or(round.lacks_state.map(Unsupported::NoStatePath));
         if tier.is_handshaked() {
             self.take_comparison(round.differs, unsupported, own.subject.doubts, tier);
+            if own.subject.logins.is_empty() && self.records.conclude(round, tier) {
+                set_awaits_records(false, tier);
+            }
+            let has_passed_all =
+                round.turns == 0 && round.hops as usize >= tier.mesh.listed().count();
+            if has_passed_all && tier.builder.homes().maps == MapAgreement::Agree {
+                self.forget_disputes(tier);
+            }
         }
         for (at, number) in own.subject.logins.into_iter().enumerate() {
             let objection = round.questions.get(at).map(|question| question.objection);
@@ -280,6 +341,19 @@ impl HomeRounds {
                 }
             };
             table.home_decided(number, verdict);
+        }
+    }
+
+    /// All directors have the same map. The next difference is reported again.
+    fn forget_disputes(&mut self, tier: &mut TierState) {
+        self.disputes.settle();
+        for id in tier
+            .mesh
+            .connection_ids(|peer| peer.exchange.map_digest.is_some())
+        {
+            if let Some(exchange) = tier.mesh.exchange_mut(id) {
+                exchange.map_digest = None;
+            }
         }
     }
 
@@ -310,6 +384,24 @@ impl HomeRounds {
         }
         set_state(state, tier);
     }
+}
+
+/// The level that every director needs for what this one has in use.
+fn needed_level(tier: &TierState) -> u32 {
+    let mut standbys = tier.builder.standbys().values();
+    let has_rules = standbys.any(|standby| standby.is_manual || standby.promote_limit.is_some());
+    match has_rules || tier.builder.home_records().count() > 0 {
+        true => HOMING_HOME_RECORDS,
+        false => HOMING_HOMES,
+    }
+}
+
+fn set_awaits_records(awaits_records: bool, tier: &mut TierState) {
+    let state = HomesState {
+        awaits_records,
+        ..tier.builder.homes()
+    };
+    set_state(state, tier);
 }
 
 fn set_state(state: HomesState, tier: &mut TierState) {

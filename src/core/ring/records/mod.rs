@@ -3,6 +3,8 @@
 //! | module | what it is about |
 //! |---|---|
 //! | `homes` | the comparison of user maps |
+//! | `home_sync` | the home records |
+//! | `map_disputes` | maps that differed from that of a director which has gone |
 //! | `login_news` | wrong passwords at other proxies |
 
 use std::collections::VecDeque;
@@ -15,8 +17,10 @@ use crate::Mono;
 use crate::records::{RecordChange, RecordError, RecordKind};
 use homing_wire::ring::{Command, MemberId, RecordLine};
 
+pub(crate) mod home_sync;
 mod homes;
 mod login_news;
+mod map_disputes;
 
 pub(crate) use homes::HomeRounds;
 pub(crate) use login_news::LoginNewsRelay;

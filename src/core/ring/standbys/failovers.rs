@@ -9,9 +9,12 @@ use super::switches::{backends_of, log_tag};
 use crate::Mono;
 use crate::backends::Backend;
 use crate::homes::MapAgreement;
-use crate::pairs::failover_text;
+use crate::pairs::{FailoverCause, failover_text};
+use crate::promotion::Promotion;
 use crate::records::{RecordChange, RecordKind};
-use crate::ring::driver::{Answer, FailbackError, Output, RequestError, TagEvent, Ticket};
+use crate::ring::driver::{
+    Answer, FailbackError, FailoverRequest, Output, RequestError, TagEvent, Ticket,
+};
 use crate::ring::mesh::Mesh;
 use crate::ring::records::RecordKeeper;
 use crate::ring::tier::{TierState, takes_users};
@@ -21,15 +24,36 @@ use homing_wire::identity::BackendId;
 /// the 70 s that operators' tools wait.
 const FAILBACK_LIMIT: Duration = Duration::from_secs(35);
 
-/// A failback that is not answered yet.
+/// An operator's failback or failover that is not answered yet.
 #[derive(Debug)]
-struct PendingFailback {
+struct PendingSwitch {
     ticket: Ticket,
     tag: Box<[u8]>,
+    is_failover: bool,
+    /// The stamp of the tag's promotion when it began. A failure with that one is not its own.
+    promotion: u64,
     until: Mono,
 }
 
-impl PendingFailback {
+impl PendingSwitch {
+    /// `None`: it is not over.
+    fn result(&self, tier: &TierState) -> Option<Result<(), FailbackError>> {
+        let records = tier.builder.records();
+        let is_new = records.stamp(RecordKind::Promotion, &self.tag) != self.promotion;
+        let is_late = self.until <= tier.now().mono;
+        Some(Err(match Promotion::of(&self.tag, records) {
+            _ if has_failed_over(&self.tag, tier) != self.is_failover => match self.is_failover {
+                true => FailbackError::FailedBack,
+                false => FailbackError::FailedOverAgain,
+            },
+            _ if !tier.switches.by_tag.contains_key(&self.tag) => return Some(Ok(())),
+            Promotion::Failed(why) if is_new => FailbackError::PromotionFailed(why.to_owned()),
+            Promotion::Running(_) if is_late => FailbackError::Promoting,
+            _ if is_late => FailbackError::Unconfirmed,
+            _ => return None,
+        }))
+    }
+
     fn answer(self, result: Result<(), FailbackError>, mesh: &mut Mesh) {
         let answer = Answer::from(result.map_err(RequestError::from));
         mesh.emit(Output::Answer(self.ticket, answer));
@@ -39,15 +63,15 @@ impl PendingFailback {
 /// Sets and lifts the records of failovers.
 #[derive(Debug, Default)]
 pub(crate) struct Failovers {
-    /// Each has lifted a record, so there are no more than failovers within [`FAILBACK_LIMIT`].
-    failbacks: Vec<PendingFailback>,
+    /// Each has changed a record, so there are no more than switches within [`FAILBACK_LIMIT`].
+    pending: Vec<PendingSwitch>,
     /// Tags that cannot fail over, and the reason that the log has.
     blocked: BTreeMap<Box<[u8]>, String>,
 }
 
 impl Failovers {
     pub fn next_deadline(&self) -> Option<Mono> {
-        self.failbacks.first().map(|failback| failback.until)
+        self.pending.first().map(|switch| switch.until)
     }
 
     /// Fails over the tags whose primaries are down. Any director may write the record: those of two say the same.
@@ -59,13 +83,16 @@ impl Failovers {
         if standbys.is_empty() || !is_agreed || !is_compared || tier.require_majority().is_err() {
             return;
         }
-        let due = standbys
-            .iter()
-            .filter(|(tag, standby)| should_fail_over(tag, **standby, tier));
-        let due: Vec<_> = due.map(|(tag, standby)| (tag.clone(), *standby)).collect();
+        let due = standbys.iter().filter(|(tag, standby)| {
+            !standby.is_manual && should_fail_over(tag, standby.backend, tier)
+        });
+        let due: Vec<_> = due
+            .map(|(tag, standby)| (tag.clone(), standby.backend))
+            .collect();
         let logged = std::mem::take(&mut self.blocked);
         for (tag, standby) in due {
-            let Err(error) = set_record(&tag, Some(failover_text(standby)), records, tier) else {
+            let text = failover_text(standby, FailoverCause::PrimariesDown);
+            let Err(error) = set_record(&tag, Some(text), records, tier) else {
                 continue;
             };
             let why = error.to_string();
@@ -88,41 +115,70 @@ impl Failovers {
         if !has_failed_over(tag, tier) {
             return Err(FailbackError::NotFailedOver.into());
         }
-        let standby = tier.builder.standbys().get(tag).copied();
+        let standby = tier
+            .builder
+            .standbys()
+            .get(tag)
+            .map(|standby| standby.backend);
         let is_ready = |backend: &Backend| Some(backend.ip) != standby && takes_users(backend);
         if !backends_of(tag, tier.backends()).any(is_ready) {
             return Err(FailbackError::NoPrimary.into());
         }
         set_record(tag, None, records, tier)?;
-        self.failbacks.push(PendingFailback {
-            ticket,
-            tag: tag.into(),
-            until: tier.now().mono + FAILBACK_LIMIT,
-        });
+        self.await_switch(ticket, tag, tier);
         Ok(())
     }
 
-    /// This director leaves the ring before the others have confirmed the failbacks.
+    /// Sets a tag's record for an operator. The answer comes when the switch is over.
+    pub fn fail_over_by_command(
+        &mut self,
+        ticket: Ticket,
+        request: &FailoverRequest,
+        records: &mut RecordKeeper,
+        tier: &mut TierState,
+    ) -> Result<(), RequestError> {
+        let tag = &request.tag[..];
+        tier.require_majority()?;
+        if has_failed_over(tag, tier) {
+            return Err(FailbackError::HasFailedOver.into());
+        }
+        let settings = tier.builder.standbys().get(tag);
+        let standby = settings.and_then(|standby| tier.backends().find(standby.backend));
+        let standby = standby.ok_or(FailbackError::NoStandby)?;
+        let cause = match (takes_users(standby), request.force) {
+            (true, _) => FailoverCause::Command,
+            (false, true) => FailoverCause::Forced,
+            (false, false) => return Err(FailbackError::StandbyIsDown.into()),
+        };
+        set_record(tag, Some(failover_text(standby.ip, cause)), records, tier)?;
+        self.await_switch(ticket, tag, tier);
+        Ok(())
+    }
+
+    fn await_switch(&mut self, ticket: Ticket, tag: &[u8], tier: &TierState) {
+        self.pending.push(PendingSwitch {
+            ticket,
+            tag: tag.into(),
+            is_failover: has_failed_over(tag, tier),
+            promotion: tier.builder.records().stamp(RecordKind::Promotion, tag),
+            until: tier.now().mono + FAILBACK_LIMIT,
+        });
+    }
+
+    /// This director leaves the ring before the others have confirmed the switches.
     pub fn give_up(&mut self, mesh: &mut Mesh) {
-        for failback in self.failbacks.drain(..) {
-            failback.answer(Err(FailbackError::Unconfirmed), mesh);
+        for switch in self.pending.drain(..) {
+            switch.answer(Err(FailbackError::Unconfirmed), mesh);
         }
     }
 
-    /// Answers the failbacks that are over, or have waited too long.
+    /// Answers the switches that are over, or have waited too long.
     pub fn answer(&mut self, tier: &mut TierState) {
-        for failback in std::mem::take(&mut self.failbacks) {
-            let result = if has_failed_over(&failback.tag, tier) {
-                Err(FailbackError::FailedOverAgain)
-            } else if !tier.switches.by_tag.contains_key(&failback.tag) {
-                Ok(())
-            } else if failback.until <= tier.now().mono {
-                Err(FailbackError::Unconfirmed)
-            } else {
-                self.failbacks.push(failback);
-                continue;
-            };
-            failback.answer(result, &mut tier.mesh);
+        for switch in std::mem::take(&mut self.pending) {
+            match switch.result(tier) {
+                Some(result) => switch.answer(result, &mut tier.mesh),
+                None => self.pending.push(switch),
+            }
         }
     }
 }

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::backends::{Backend, Backends};
+use crate::promotion::Promotion;
 use crate::records::RecordKind;
 use crate::ring::driver::{Event, Table, TagEvent};
 use crate::ring::leases::{Confirmation, Renewal, RollOutcome};
@@ -24,6 +25,8 @@ pub(super) struct Switch {
     pub confirmation: Confirmation,
     /// Sessions at the other side must still be ended, from this time on.
     pub end_sessions: Option<Mono>,
+    /// All old sessions have ended, at all directors. Only a promotion may still be waited for.
+    pub is_ready: bool,
 }
 
 impl Switch {
@@ -31,6 +34,7 @@ impl Switch {
         Switch {
             confirmation: Confirmation::new(is_known, first_roll_call, now),
             end_sessions: is_known.then_some(now),
+            is_ready: false,
         }
     }
 }
@@ -116,7 +120,17 @@ impl Switches {
         builder: &mut SnapshotBuilder,
         mesh: &mut Mesh,
     ) -> bool {
-        let changed = builder.update_pairs();
+        let mut changed = builder.update_pairs();
+        // As after a reload that adds a `promote_command`.
+        for (tag, standby) in builder.standbys() {
+            let is_open = !self.by_tag.contains_key(tag) && !changed.contains(tag);
+            if is_open
+                && standby.promote_limit.is_some()
+                && !Promotion::is_complete(tag, builder.records())
+            {
+                changed.insert(tag.clone());
+            }
+        }
         if changed.is_empty() {
             return false;
         }

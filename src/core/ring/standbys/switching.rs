@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::promotions;
 use super::switches::{backends_of, log_tag};
 use crate::ring::driver::{Kick, NOWHERE, Table, TagEvent};
 use crate::ring::leases::{LOOK, Situation};
@@ -73,7 +74,12 @@ fn open_tag<T: Table>(tag: &[u8], moves: &UserMoves, tier: &mut TierState, table
         }
         return;
     }
-    if switch.confirmation.is_known {
+    switch.is_ready = true;
+    let is_known = switch.confirmation.is_known;
+    if promotions::is_awaited(tag, tier) {
+        return;
+    }
+    if is_known {
         log_tag(tag, TagEvent::Switched, &mut tier.mesh);
         // Sessions that an upgrade has handed over meanwhile.
         table.displaced(None);

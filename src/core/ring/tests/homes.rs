@@ -24,6 +24,7 @@ fn set_map(world: &mut World, node: usize, tag: &'static str) {
         is_used: true,
         digest: Some(crc32fast::hash(tag.as_bytes()).into()),
         has_state_path: true,
+        confirmations: 0,
     };
     if world.nodes[node].up {
         world.input(node, Input::Homes);

@@ -380,6 +380,7 @@ impl World {
                 Output::AbortKick(_)
                 | Output::AbortFlush(_)
                 | Output::Flush(_)
+                | Output::Promote(_)
                 | Output::SaveVotes(..)
                 | Output::Query(_) => {}
             }
@@ -436,10 +437,10 @@ impl World {
             };
             let mut text = String::from_utf8(bytes).unwrap();
             if self.plain {
-                text = text.replace("\thoming=11", "");
+                text = text.replace("\thoming=12", "");
             }
             if self.older == Some(node) || self.older == Some(other) {
-                text = text.replace("\thoming=11", "\thoming=3");
+                text = text.replace("\thoming=12", "\thoming=3");
             }
             if let Some((held, words)) = self.held_back
                 && (held == other || held == node)

@@ -205,6 +205,7 @@ impl Scripted {
             Output::SaveVotes(..) => {}
             Output::Query(event) => self.queries.push(*event),
             Output::Secure(_) => panic!("TLS is off"),
+            Output::Promote(_) => panic!("no tag has a promote command"),
         }
     }
 

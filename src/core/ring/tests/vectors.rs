@@ -275,7 +275,7 @@ fn recorded() -> Scripted {
 }
 
 /// A Homing director says one field more.
-const OWN_VERSION: &str = "VERSION\tdirector\t1\t9\thoming=11\tjoining";
+const OWN_VERSION: &str = "VERSION\tdirector\t1\t9\thoming=12\tjoining";
 
 /// The block of hosts, as both directors write it.
 const BLOCK: [&str; 5] = [

@@ -53,6 +53,7 @@ fn ring() -> Snapshot {
         })
     };
     Snapshot {
+        home_records: Default::default(),
         locators: Locators::default(),
         generation: 1,
         handshaked: true,

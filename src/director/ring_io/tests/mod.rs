@@ -140,6 +140,8 @@ impl Machine for Script {
             | Input::Homes
             | Input::LoginNews
             | Input::RecordsSaved(_)
+            | Input::HomesSaved(_)
+            | Input::Promoted(..)
             | Input::QuietInquiries
             | Input::VotesSaved(_)
             | Input::Ordered(_) => Recorded::Other,

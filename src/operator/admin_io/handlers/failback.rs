@@ -1,18 +1,40 @@
-//! A tag that has failed over returns to its primaries.
+//! A tag goes to its standby, or returns to its primaries.
 
 use super::Handlers;
 use homing_api::outcome::{Outcome, RingChange};
-use homing_api::requests::{ApiError, Completed, Failback, Handle, Handled};
+use homing_api::requests::{ApiError, Completed, Failback, Failover, Handle, Handled};
+use homing_core::ring::FailoverRequest;
 
 impl Handle<Failback> for Handlers<'_> {
     fn handle(&self, request: Failback) -> Handled<Completed> {
-        let tag = request.tag;
-        let snapshot = self.setup.daemon.user_table.snapshot();
-        if snapshot.lacks_tag(tag.as_bytes()) {
-            return Err(ApiError::NotFound(format!(
+        self.check_tag(&request.tag)?;
+        Ok(Outcome::Change(RingChange::Failback { tag: request.tag }))
+    }
+}
+
+impl Handle<Failover> for Handlers<'_> {
+    fn handle(&self, request: Failover) -> Handled<Completed> {
+        self.check_tag(&request.tag)?;
+        Ok(Outcome::Change(RingChange::Failover(FailoverRequest {
+            tag: request.tag.into_bytes(),
+            force: request.force,
+        })))
+    }
+}
+
+impl Handlers<'_> {
+    pub(super) fn check_tag(&self, tag: &str) -> Result<(), ApiError> {
+        match self
+            .setup
+            .daemon
+            .user_table
+            .snapshot()
+            .lacks_tag(tag.as_bytes())
+        {
+            true => Err(ApiError::NotFound(format!(
                 "no backend has the tag '{tag}': `homing status` shows the tags"
-            )));
+            ))),
+            false => Ok(()),
         }
-        Ok(Outcome::Change(RingChange::Failback { tag }))
     }
 }

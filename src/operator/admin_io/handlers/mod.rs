@@ -3,9 +3,11 @@
 //! | module | requests |
 //! |---|---|
 //! | `brute_force` | accounts under attack, and bans |
+//! | `copies` | the steps of a migration at the backends |
 //! | `directors` | the name of a director that is added |
-//! | `failback` | a tag returns to its primaries |
+//! | `failback` | a tag goes to its standby, or returns to its primaries |
 //! | `fence_command` | an operator overrules the fence command |
+//! | `home_records` | the homes that Homing has changed |
 //! | `process` | this process leaves or joins its tier; reloads and upgrades; its sandbox |
 //! | `queries` | those that all directors answer |
 //! | `suspensions` | suspended users |
@@ -13,9 +15,11 @@
 //! | `user_map` | the user map in force, and a user's tag |
 
 mod brute_force;
+mod copies;
 mod directors;
 mod failback;
 mod fence_command;
+mod home_records;
 mod process;
 mod queries;
 mod suspensions;

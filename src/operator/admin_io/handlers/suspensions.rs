@@ -64,26 +64,32 @@ impl Handle<ChangeSuspension> for Handlers<'_> {
     }
 }
 
-/// Rejects a name that is not one mailbox, and a reason that no record can hold.
-fn check_form(change: &ChangeSuspension) -> Result<(), ApiError> {
+/// Rejects a name that is not one mailbox.
+pub(super) fn check_name(user: &str) -> Result<(), ApiError> {
     let invalid = |text: &str| Err(ApiError::Invalid(text.to_owned()));
-    if change.user.trim().is_empty() || change.user.contains(char::is_control) {
+    if user.trim().is_empty() || user.contains(char::is_control) {
         return invalid("the user's name is empty, or has a control character");
     }
-    if change.user.starts_with(['@', '*']) {
-        return invalid("a suspension is for one mailbox, not for a domain or a pattern");
-    }
-    if let Some(why) = &change.why
-        && !(1..=MAX_WHY).contains(&why.len())
-    {
-        return invalid(&format!("the reason must have 1 to {MAX_WHY} bytes"));
+    if user.starts_with(['@', '*']) {
+        return invalid("this is for one mailbox, not for a domain or a pattern");
     }
     Ok(())
 }
 
+/// Also rejects a reason that no record can hold.
+fn check_form(change: &ChangeSuspension) -> Result<(), ApiError> {
+    check_name(&change.user)?;
+    match &change.why {
+        Some(why) if !(1..=MAX_WHY).contains(&why.len()) => Err(ApiError::Invalid(format!(
+            "the reason must have 1 to {MAX_WHY} bytes"
+        ))),
+        _ => Ok(()),
+    }
+}
+
 impl Handlers<'_> {
-    /// Rejects a new suspension if the ring cannot enforce it, or this director cannot save it.
-    fn check_support(&self, snapshot: &Snapshot) -> Result<(), ApiError> {
+    /// Rejects a new suspension or home if the ring cannot enforce it, or this director cannot save it.
+    pub(super) fn check_support(&self, snapshot: &Snapshot) -> Result<(), ApiError> {
         if let Some(unsupported) = snapshot.homes.unsupported {
             return Err(ApiError::Refused(unsupported.to_string()));
         }

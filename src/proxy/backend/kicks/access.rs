@@ -27,7 +27,7 @@ pub(crate) struct DoveadmAccess {
 }
 
 /// All that a connection to one backend needs.
-pub(super) struct DoveadmDial<'a> {
+pub(in crate::backend) struct DoveadmDial<'a> {
     pub client: DoveadmClient,
     pub dialer: Dialer<'a>,
     pub plan: DialPlan,
@@ -69,11 +69,20 @@ impl DoveadmAccess {
         self.link_and_port(tag).is_some()
     }
 
+    /// Whether the backends of two tags have the same password.
+    pub(in crate::backend) fn have_same_password(&self, one: &[u8], other: &[u8]) -> bool {
+        let [one, other] = [one, other].map(|tag| {
+            let link = self.link.of_tag(str::from_utf8(tag).ok());
+            self.passwords.of_backend(link.tag())
+        });
+        one[..] == other[..]
+    }
+
     /// Prepares a connection. `snapshot` has the backend's locator and host name.
     ///
     /// # Errors
     /// The tag has no port or no password.
-    pub(super) fn dial<'a>(
+    pub(in crate::backend) fn dial<'a>(
         &'a self,
         backend: BackendId,
         tag: &[u8],

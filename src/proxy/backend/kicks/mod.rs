@@ -33,6 +33,7 @@ use homing_wire::identity::BackendId;
 use crate::registry::{LiveSession, Registry};
 pub(crate) use access::DoveadmAccess;
 use returns::ReturnGuard;
+pub(super) use returns::tag_of;
 
 /// What the thread is asked to do.
 enum KickRequest {
@@ -51,6 +52,11 @@ pub(crate) struct BackendKicks {
 }
 
 impl BackendKicks {
+    /// `None`: no backend has a doveadm port, or another process has taken over.
+    pub(super) fn access(&self) -> Option<Arc<DoveadmAccess>> {
+        self.access.load_full()
+    }
+
     /// Where requests for a backend of this tag go. `None`: its doveadm port or password is not configured.
     fn requests_for(&self, tag: &[u8]) -> Option<&Mailbox<KickRequest>> {
         let access = self.access.load();

@@ -132,10 +132,10 @@ impl Places<'_> {
         self.registry.sessions.count(hash, goes_on) > 0
     }
 
-    /// The map decides. Where it has no answer, an entry under another tag does.
+    /// The record or the map decides. Where it has no answer, an entry under another tag does.
     fn has_other_tag(&self, mailbox: &[u8], hash: UserHash) -> bool {
         let map = self.user_table.homes.map();
-        if let Some(Ok(Some(tag))) = map.and_then(|map| map.look_up(mailbox)) {
+        if let Some(Ok(Some(tag))) = map.and_then(|map| map.home(mailbox, &self.snapshot)) {
             return *tag != *self.tag;
         }
         let own = self.key(hash);

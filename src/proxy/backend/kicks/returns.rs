@@ -59,7 +59,7 @@ impl Registry {
 }
 
 /// The name of a backend's tag. `None`: the backend is not in the list.
-pub(super) fn tag_of(backend: BackendId, snapshot: &Snapshot) -> Option<&[u8]> {
+pub(in crate::backend) fn tag_of(backend: BackendId, snapshot: &Snapshot) -> Option<&[u8]> {
     let mut backends = snapshot.backends.iter().flatten();
     let id = backends.find(|view| view.ip == backend)?.shown.tag;
     let named = snapshot.tags.iter().find(|tag| *tag.1 == id);

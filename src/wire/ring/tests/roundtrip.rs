@@ -355,7 +355,33 @@ fn a_line_about_homes() -> BoxedStrategy<Command<'static>> {
             })
         },
     );
-    prop_oneof![record, round, a_login_line()].boxed()
+    prop_oneof![record, round, a_login_line(), a_home_line()].boxed()
+}
+
+fn a_home_line() -> BoxedStrategy<Command<'static>> {
+    use crate::ring::{HomeLine, HomeSums, MAX_HOME_TAG, MAX_RECORD_KEY, SUMS_PER_LINE, SumsOf};
+    let text = |most| prop::collection::vec(1..=u8::MAX, 0..=most);
+    let tag = prop::option::of(text(MAX_HOME_TAG));
+    let fields = (text(MAX_RECORD_KEY), any::<u64>(), tag, any::<bool>());
+    let home = fields.prop_map(|(name, stamp, tag, is_change)| {
+        Command::Home(HomeLine {
+            name,
+            stamp,
+            tag,
+            is_change,
+        })
+    });
+    let subject = prop_oneof![Just(SumsOf::Records), Just(SumsOf::Map)];
+    let sums = prop::collection::vec(any::<u64>(), 1..=SUMS_PER_LINE);
+    let fields = (subject, 0..=crate::home::GROUPS - SUMS_PER_LINE, sums);
+    let sums = fields.prop_map(|(subject, first, sums)| {
+        Command::HomeSums(HomeSums {
+            subject,
+            first,
+            sums,
+        })
+    });
+    prop_oneof![home, sums].boxed()
 }
 
 fn a_login_line() -> BoxedStrategy<Command<'static>> {

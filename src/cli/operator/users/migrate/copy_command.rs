@@ -4,8 +4,8 @@ use std::io::{self, Write};
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, ExitStatus, Stdio};
 
-use nix::sys::signal::SigSet;
-use nix::unistd::setsid;
+use nix::sys::signal::{SigSet, Signal, killpg};
+use nix::unistd::{Pid, setsid};
 
 use homing_net::known_names;
 use homing_wire::admin::Host;
@@ -76,6 +76,12 @@ impl CopyCommand {
             // If the shell was killed, its exit status says so.
             let _ = gate.write_all(b"\n");
         }
+    }
+
+    /// Kills it with its children. [`CopyCommand::status`] shows the end.
+    pub(super) fn kill(&self) {
+        // It may have ended just now.
+        let _ = killpg(Pid::from_raw(self.session()), Signal::SIGKILL);
     }
 
     /// `None`: it still runs.

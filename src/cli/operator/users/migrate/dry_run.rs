@@ -2,13 +2,11 @@
 
 use serde::Serialize;
 
-use super::user_list::Wanted;
+use super::preflight::Plan;
 use crate::operator::Done;
-use crate::operator::connection::client::Client;
 use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{self, Table};
 use crate::operator::failure::Outcome;
-use homing_api::user_tag::FindTag;
 
 #[derive(Serialize)]
 struct PlannedMigration<'w> {
@@ -20,19 +18,19 @@ struct PlannedMigration<'w> {
     action: String,
 }
 
-pub(super) fn show(client: &mut Client, users: &[Wanted], common: &AdminOptions) -> Done {
+pub(super) fn show(plan: &Plan, common: &AdminOptions) -> Done {
     let mut rows = Vec::new();
-    for Wanted { user, tag } in users {
-        let home = client.call(FindTag { user: user.clone() })??;
-        let action = match home.problem() {
+    for planned in &plan.users {
+        let (wanted, home) = (&planned.wanted, &planned.home);
+        let action = match home.problem().or_else(|| planned.refusal()) {
             Some(problem) => format!("fails: {problem}"),
-            None if home.gives(tag.as_bytes()) => "stays".to_owned(),
+            None if home.gives(wanted.tag.as_bytes()) => "stays".to_owned(),
             None => "migrates".to_owned(),
         };
         rows.push(PlannedMigration {
-            user,
-            from: home.tag,
-            to: tag,
+            user: &wanted.user,
+            from: home.tag.clone(),
+            to: &wanted.tag,
             action,
         });
     }

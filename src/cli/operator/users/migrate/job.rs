@@ -1,44 +1,85 @@
-//! One user's migration, step by step (docs/homes.md, migrating users).
+//! One user's migration, step by step (docs/migrating-users.md).
 //!
 //! Each step is decided by a report of all directors that was asked for after the step before. A job may be killed at
 //! any point: the user then stays suspended, and the [`Note`] tells the next run what to do.
 
 use std::collections::BTreeSet;
 
+use super::MigrateArgs;
+use super::copier::{CopyEnd, ProxyCopy, RunningCopy};
 use super::copy_command::{CopyCommand, Route};
 use super::link::{LinkError, ReconnectingClient};
 use super::note::{Note, Owner, session_member};
+use super::preflight::Plan;
 use super::progress::{Ending, Verdict};
+use homing_api::home_records::ChangeHomes;
 use homing_api::homes::{HomesReport, Obstacle, Placement};
+use homing_api::requests::ApiError;
 use homing_core::Mono;
+use homing_mail::name::home_key;
+use homing_mail::user_map::REQUIRE_RECORDS;
+use homing_net::clock;
+use homing_wire::copy::{CopyStep, StartCopy};
 
 const BY_HAND: &str = "check the copy and the map, then run `homing resume`";
+/// The last copy by dsync takes at most this many seconds, since the user is suspended meanwhile.
+const LAST_COPY_LIMIT: u32 = 900;
+/// How often a copy begins again because the proxy has restarted.
+const MAX_REPETITIONS: u32 = 3;
 
 /// What all jobs of a run share.
 pub(super) struct Shared<'a> {
     pub(super) link: ReconnectingClient<'a>,
-    /// The text of `--run`.
-    pub(super) command: &'a str,
-    /// The mailboxes that have had a job. Two names of the list may be one mailbox.
-    pub(super) seen: BTreeSet<String>,
-    /// Another user may be suspended now.
+    args: &'a MigrateArgs,
+    /// The new homes become records. Otherwise the command of `--run` must change the map.
+    uses_records: bool,
+    /// The step at the proxy before a user is suspended.
+    preparation: Option<CopyStep>,
+    /// The keys of the mailboxes that have had a job. Two names of the list may be one mailbox.
+    seen: BTreeSet<Vec<u8>>,
+    /// Another user may begin now.
     pub(super) has_room: bool,
+}
+
+impl<'a> Shared<'a> {
+    pub(super) fn new(
+        args: &'a MigrateArgs,
+        link: ReconnectingClient<'a>,
+        uses_records: bool,
+        plan: &Plan,
+    ) -> Shared<'a> {
+        Shared {
+            link,
+            args,
+            uses_records,
+            preparation: match args.run {
+                None => Some(CopyStep::First),
+                Some(_) => (uses_records && plan.auth_may_override()).then_some(CopyStep::Auth),
+            },
+            seen: BTreeSet::new(),
+            has_room: false,
+        }
+    }
 }
 
 enum Stage {
     /// Nothing is known, or it is asked again.
     Checking,
-    /// It needs the command, and waits for room.
+    /// It needs a copy, and waits for room.
     Queued,
     /// The command of an earlier run has this session, and still runs.
     Orphan(i32),
-    /// The suspension is sent, and the command waits for its confirmation.
-    Suspending(CopyCommand, Route),
-    Running(CopyCommand, Route),
-    /// The command has succeeded.
+    /// The proxy makes the first copy, while the user works.
+    Preparing(ProxyCopy),
+    /// That has succeeded, and the job keeps its room.
+    Prepared,
+    /// The suspension is sent, and the copy waits for its confirmation. `None`: the proxy copies.
+    Suspending(Option<CopyCommand>, Route),
+    Running(RunningCopy, Route),
+    /// The copy has succeeded.
     Copied(Route),
     /// It has failed, in these words.
-    NotCopied(String),
+    NotCopied(Ending),
     /// The copy is in doubt for this reason, which the note must say before the job ends.
     Doubtful(String),
     /// The job ends so when all directors have resumed the user.
@@ -68,6 +109,16 @@ pub(super) struct Job {
     note: Option<Note>,
     /// An earlier run had left the user suspended.
     is_inherited: bool,
+    /// The step before the suspension has succeeded.
+    is_prepared: bool,
+    repetitions: u32,
+    /// What that step has said of the new backend.
+    target_state: Option<String>,
+    /// Those of the last copy by dsync.
+    messages: Option<u64>,
+    /// When this job has suspended the user, and when it has lifted that.
+    suspended: Option<Mono>,
+    resumed: Option<Mono>,
 }
 
 impl From<Obstacle> for Step {
@@ -97,6 +148,12 @@ impl Job {
             is_known: false,
             note: None,
             is_inherited: false,
+            is_prepared: false,
+            repetitions: 0,
+            target_state: None,
+            messages: None,
+            suspended: None,
+            resumed: None,
         }
     }
 
@@ -111,7 +168,10 @@ impl Job {
 
     /// Whether its next step needs a report.
     pub(super) fn needs_report(&self) -> bool {
-        !matches!(self.stage, Stage::Orphan(_) | Stage::Running(..))
+        !matches!(
+            self.stage,
+            Stage::Orphan(_) | Stage::Preparing(_) | Stage::Running(..)
+        )
     }
 
     /// Whether this run has changed nothing for the user.
@@ -132,25 +192,58 @@ impl Job {
         Step::Advanced
     }
 
-    /// Looks at the command; true: it has ended.
-    pub(super) fn poll(&mut self) -> bool {
-        let next = match &mut self.stage {
-            Stage::Orphan(session) if session_member(*session).is_none() => Stage::Checking,
-            Stage::Running(command, route) => match command.status() {
-                None => return false,
-                Some(Ok(status)) if status.success() => Stage::Copied(route.clone()),
-                Some(Ok(status)) => Stage::NotCopied(format!("the command has failed ({status})")),
-                Some(Err(error)) => Stage::Doubtful(format!("the command is lost ({error})")),
-            },
-            _ => return false,
-        };
-        self.enter(next);
-        true
+    /// Adds what the report has of this job.
+    pub(super) fn with_figures(&self, mut ending: Ending) -> Ending {
+        let times = self.suspended.zip(self.resumed);
+        ending.suspended_ms = times.map(|(from, to)| to.since(from) / 1_000_000);
+        ending.messages = self
+            .messages
+            .filter(|_| ending.verdict == Verdict::Migrated);
+        ending
     }
 
-    /// The run ends: a command that has not begun never does.
+    /// Looks at the copy. `None`: there is none, or it still runs.
+    pub(super) fn poll(&mut self, shared: &mut Shared<'_>) -> Option<Step> {
+        let next = match &mut self.stage {
+            Stage::Orphan(session) if session_member(*session).is_none() => Stage::Checking,
+            Stage::Preparing(copy) => match copy.poll(&mut shared.link)? {
+                CopyEnd::Done(status) => {
+                    self.is_prepared = true;
+                    self.target_state = status.target_state;
+                    Stage::Prepared
+                }
+                CopyEnd::Refused(why) => return Some(over(Verdict::Refused, why)),
+                CopyEnd::Forgotten(_) if self.repetitions < MAX_REPETITIONS => self.repeat(),
+                CopyEnd::Failed(why) | CopyEnd::Forgotten(why) | CopyEnd::Lost(why) => {
+                    return Some(over(Verdict::Failed, why));
+                }
+            },
+            Stage::Running(copy, route) => match copy.poll(&mut shared.link)? {
+                CopyEnd::Done(status) => {
+                    self.messages = shared.args.run.is_none().then_some(status.messages);
+                    Stage::Copied(route.clone())
+                }
+                CopyEnd::Refused(why) => Stage::NotCopied(Ending::new(Verdict::Refused, why)),
+                CopyEnd::Forgotten(_) if self.repetitions < MAX_REPETITIONS => self.repeat(),
+                CopyEnd::Failed(why) | CopyEnd::Forgotten(why) => {
+                    Stage::NotCopied(Ending::new(Verdict::Failed, why))
+                }
+                CopyEnd::Lost(why) => Stage::Doubtful(why),
+            },
+            _ => return None,
+        };
+        Some(self.enter(next))
+    }
+
+    /// The next check begins the step again.
+    fn repeat(&mut self) -> Stage {
+        self.repetitions += 1;
+        Stage::Prepared
+    }
+
+    /// The run ends: a command that has not begun never does. A last copy by dsync is short, and still runs.
     pub(super) fn cancel(&mut self) -> Option<Step> {
-        matches!(self.stage, Stage::Suspending(..))
+        matches!(self.stage, Stage::Suspending(Some(_), _))
             .then(|| self.undo(Ending::new(Verdict::NotStarted, "")))
     }
 
@@ -166,11 +259,12 @@ impl Job {
     pub(super) fn give_up(&mut self, why: &str) -> Step {
         match &self.stage {
             Stage::Suspending(..) => self.undo(Ending::new(Verdict::Failed, why)),
-            Stage::NotCopied(first) | Stage::Doubtful(first) => {
-                over(Verdict::Suspended, format!("{first}, and {why}"))
+            Stage::NotCopied(first) => {
+                over(Verdict::Suspended, format!("{}, and {why}", first.or("")))
             }
+            Stage::Doubtful(first) => over(Verdict::Suspended, format!("{first}, and {why}")),
             Stage::Copied(_) => {
-                let text = format!("the command has succeeded, but {why}");
+                let text = format!("the copy has succeeded, but {why}");
                 over(Verdict::Suspended, text)
             }
             Stage::Resuming(_) => {
@@ -178,6 +272,7 @@ impl Job {
                 over(Verdict::Suspended, text)
             }
             _ if self.is_inherited => over(Verdict::Suspended, why),
+            _ if self.note.is_some() => self.undo(Ending::new(Verdict::Failed, why)),
             _ => over(Verdict::Failed, why),
         }
     }
@@ -190,16 +285,16 @@ impl Job {
         shared: &mut Shared<'_>,
     ) -> Step {
         let step = match &self.stage {
-            Stage::Checking | Stage::Queued => self.check(report, index, shared),
-            Stage::Suspending(..) => self.confirm(report, index),
-            Stage::Copied(route) => self.verify_copy(report, index, &route.clone()),
-            Stage::NotCopied(why) => self.verify_failure(report, index, why.clone(), shared),
+            Stage::Checking | Stage::Queued | Stage::Prepared => self.check(report, index, shared),
+            Stage::Suspending(..) => self.confirm(report, index, shared),
+            Stage::Copied(route) => self.verify_copy(report, index, &route.clone(), shared),
+            Stage::NotCopied(ending) => self.verify_failure(report, index, &ending.clone(), shared),
             Stage::Doubtful(why) => {
                 let ending = over(Verdict::Suspended, format!("{why}: {BY_HAND}"));
                 self.mark_failed(shared).map(|()| ending)
             }
             Stage::Resuming(ending) => self.resume(report, index, ending.clone(), shared),
-            Stage::Orphan(_) | Stage::Running(..) => Ok(Step::Advanced),
+            Stage::Orphan(_) | Stage::Preparing(_) | Stage::Running(..) => Ok(Step::Advanced),
         };
         step.unwrap_or_else(|early| early)
     }
@@ -223,14 +318,19 @@ impl Job {
     ) -> Result<Step, Step> {
         if let Some((_, home)) = report.user(index).next().filter(|_| !self.is_known) {
             (self.user, self.is_known) = (home.user.clone(), true);
-            if !shared.seen.insert(self.user.clone()) {
+            if !shared
+                .seen
+                .insert(home_key(self.user.as_bytes()).into_owned())
+            {
                 return Ok(over(Verdict::Skipped, "listed twice"));
             }
         }
         let why = report.user(index).find_map(|it| it.1.suspension.as_deref());
-        self.note = why.and_then(Note::parse);
-        self.is_inherited = self.note.is_some();
+        let note = why.and_then(Note::parse);
+        self.is_inherited = note.is_some() && (self.is_inherited || note != self.note);
+        self.note = note;
         self.exclude_earlier_run()?;
+        let has_room = shared.has_room || matches!(self.stage, Stage::Prepared);
         let placement = report.placement(index)?;
         let Some(tag) = placement.tag else {
             return Ok(over(Verdict::Refused, "the user_map names no home"));
@@ -241,6 +341,14 @@ impl Job {
                 Ok(over(Verdict::Suspended, text))
             }
             (Some(_), _) if tag == self.tag => {
+                let record = report
+                    .user(index)
+                    .find_map(|(_, home)| home.record.as_deref());
+                if let Some(obstacle) =
+                    record.and_then(|tag| report.unconfirmed_record(index, Some(tag)))
+                {
+                    return Err(obstacle.into());
+                }
                 let text = format!("at {tag}, where an earlier run had left the user suspended");
                 Ok(self.enter(Stage::Resuming(Ending::new(Verdict::Migrated, text))))
             }
@@ -249,19 +357,33 @@ impl Job {
                 let text = format!("suspended by an operator ({why}): run `homing resume` first");
                 Ok(over(Verdict::Refused, text))
             }
-            _ if shared.has_room => self.suspend(tag, placement, shared),
-            _ => Ok(self.enter(Stage::Queued)),
+            _ if !has_room => Ok(self.enter(Stage::Queued)),
+            _ => {
+                let route = self.route(tag, placement)?;
+                match shared
+                    .preparation
+                    .filter(|_| !self.is_prepared && !self.is_inherited)
+                {
+                    Some(step) => {
+                        let copy = self.start_at_proxy(step, &route, shared)?;
+                        Ok(self.enter(Stage::Preparing(copy)))
+                    }
+                    None => self.suspend(route, shared),
+                }
+            }
         }
     }
 
     /// No two commands run for one user.
     fn exclude_earlier_run(&mut self) -> Result<(), Step> {
-        let Some(note) = &self.note else {
+        let Some(note) = self.note.as_ref().filter(|_| self.is_inherited) else {
             return Ok(());
         };
         let text = match note.owner() {
             Owner::Gone => return Ok(()),
-            Owner::Command(_) => return Err(self.enter(Stage::Orphan(note.session))),
+            Owner::Command(pid) => {
+                return Err(self.enter(Stage::Orphan(note.session.unwrap_or(pid))));
+            }
             Owner::Running(pid) => format!("another `homing migrate` has this user: process {pid}"),
             Owner::Unknown => format!(
                 "{note}, which is another machine: repeat it there, or run `homing resume` when its command has ended"
@@ -270,29 +392,72 @@ impl Job {
         Err(over(Verdict::Refused, text))
     }
 
-    fn suspend(
-        &mut self,
-        tag: &str,
-        placement: Placement<'_>,
-        shared: &mut Shared<'_>,
-    ) -> Result<Step, Step> {
+    fn route(&mut self, tag: &str, placement: Placement<'_>) -> Result<Route, Step> {
         let mut backend = |ip: Option<_>, of: Option<&str>| {
             let tag = of.map_or_else(|| self.tag.clone(), str::to_owned);
             ip.ok_or_else(|| self.give_up(&format!("tag {tag} has no backend in service")))
         };
-        let route = Route {
+        Ok(Route {
             old_tag: tag.to_owned(),
             old_backend: backend(placement.backend, Some(tag))?,
             new_backend: backend(placement.target, None)?,
+        })
+    }
+
+    /// While the copy of a killed run goes on at the proxy, the job waits.
+    fn start_at_proxy(
+        &self,
+        step: CopyStep,
+        route: &Route,
+        shared: &mut Shared<'_>,
+    ) -> Result<ProxyCopy, LinkError> {
+        let args = shared.args;
+        let request = StartCopy {
+            user: self.user.clone(),
+            step,
+            from: route.old_backend,
+            to: route.new_backend,
+            seconds: match step {
+                CopyStep::Last => args.copy_timeout.get().min(LAST_COPY_LIMIT),
+                _ => args.copy_timeout.get(),
+            },
+            overwrite: args.overwrite,
+            exclude: args.exclude.clone(),
+            target_state: self.target_state.clone(),
         };
+        ProxyCopy::start(
+            request,
+            u64::from(args.timeout.get()) * Mono::SECOND,
+            &mut shared.link,
+        )
+    }
+
+    fn prepare_command(
+        &mut self,
+        text: &str,
+        route: &Route,
+        shared: &mut Shared<'_>,
+    ) -> Result<CopyCommand, Step> {
         let hosts = match route.old_backend.is_named() || route.new_backend.is_named() {
             true => shared.link.hosts()?,
             false => Vec::new(),
         };
-        let command = CopyCommand::prepare(shared.command, &self.user, &self.tag, &route, &hosts)
-            .map_err(|error| self.give_up(&format!("sh cannot be started: {error}")))?;
-        let note = Note::new(tag, &self.tag, command.session());
+        CopyCommand::prepare(text, &self.user, &self.tag, route, &hosts)
+            .map_err(|error| self.give_up(&format!("sh cannot be started: {error}")))
+    }
+
+    fn suspend(&mut self, route: Route, shared: &mut Shared<'_>) -> Result<Step, Step> {
+        let command = match &shared.args.run {
+            Some(text) => Some(self.prepare_command(text, &route, shared)?),
+            None => None,
+        };
+        let note = Note::new(
+            &route.old_tag,
+            &self.tag,
+            command.as_ref().map(CopyCommand::session),
+        );
         let change = (self.own_reason(), Some(note.to_string()));
+        self.suspended.get_or_insert_with(clock::mono);
         match shared.link.change(&self.user, change) {
             Err(LinkError::Refused(error)) => Err(self.give_up(&error.to_string())),
             // It may have arrived: the next report tells.
@@ -303,31 +468,45 @@ impl Job {
         }
     }
 
-    /// Runs the command when the mailbox is closed everywhere, and the map still says what the command is told.
-    fn confirm(&mut self, report: &HomesReport, index: usize) -> Result<Step, Step> {
+    /// Begins the copy when the mailbox is closed everywhere, and the user's places are still those of the route.
+    fn confirm(
+        &mut self,
+        report: &HomesReport,
+        index: usize,
+        shared: &mut Shared<'_>,
+    ) -> Result<Step, Step> {
         let own = self.own_reason();
         let has_own = self.has_own_suspension(report, index);
         // The director was killed before it had passed the suspension on, or another run was faster.
         if !has_own && report.unanswered.is_empty() {
-            return Ok(self.enter(Stage::Checking));
+            return Ok(self.enter(Stage::Prepared));
         }
         let unconfirmed = report.unconfirmed(index, Some(&own));
         if let Some(obstacle) = unconfirmed.into_iter().next() {
             return Err(obstacle.into());
         }
         let now = report.placement(index)?;
-        match std::mem::replace(&mut self.stage, Stage::Checking) {
-            Stage::Suspending(mut command, route)
-                if now.tag == Some(&route.old_tag)
-                    && now.backend == Some(route.old_backend)
-                    && now.target == Some(route.new_backend) =>
-            {
-                command.release();
-                Ok(self.enter(Stage::Running(command, route)))
-            }
+        let Stage::Suspending(command, route) = &mut self.stage else {
+            return Ok(Step::Advanced);
+        };
+        if now.tag != Some(&route.old_tag)
+            || now.backend != Some(route.old_backend)
+            || now.target != Some(route.new_backend)
+        {
             // The next check finds this job's own note.
-            _ => Ok(self.enter(Stage::Checking)),
+            return Ok(self.enter(Stage::Prepared));
         }
+        let route = route.clone();
+        let copy = match command.take() {
+            Some(mut command) => {
+                command.release();
+                let limit = u64::from(shared.args.copy_timeout.get()) * Mono::SECOND;
+                let deadline = clock::mono().after(limit);
+                RunningCopy::Command { command, deadline }
+            }
+            None => RunningCopy::AtProxy(self.start_at_proxy(CopyStep::Last, &route, shared)?),
+        };
+        Ok(self.enter(Stage::Running(copy, route)))
     }
 
     /// The copy counts only if the user was suspended all the time.
@@ -343,10 +522,55 @@ impl Job {
                 ),
                 None => over(
                     Verdict::Failed,
-                    "an operator has resumed the user while the command ran: the copy may lack new mail",
+                    "an operator has resumed the user during the copy: it may lack new mail",
                 ),
             },
         )
+    }
+
+    /// Records the new home, and waits until it is on all disks.
+    fn record_home(
+        &mut self,
+        report: &HomesReport,
+        index: usize,
+        route: &Route,
+        shared: &mut Shared<'_>,
+    ) -> Result<(), Step> {
+        let has_record = |tag: &str| {
+            report
+                .user(index)
+                .any(|(_, home)| home.record.as_deref() == Some(tag))
+        };
+        if !has_record(&self.tag) {
+            if let Some(obstacle) = report.unfit_for_records() {
+                return Err(obstacle.into());
+            }
+            if report.placement(index)?.target != Some(route.new_backend) {
+                let text = format!(
+                    "the mail was copied to {}, which is no longer the user's backend",
+                    route.new_backend
+                );
+                return Err(self.enter(Stage::NotCopied(Ending::new(Verdict::Failed, text))));
+            }
+            let change = ChangeHomes {
+                users: vec![self.user.clone()],
+                tag: Some(self.tag.clone()),
+                copied: shared.args.run.is_none(),
+            };
+            return Err(match shared.link.call(change) {
+                Ok(_) => Step::Advanced,
+                Err(LinkError::Refused(error @ (ApiError::Refused(_) | ApiError::NotFound(_)))) => {
+                    self.enter(Stage::NotCopied(Ending::new(
+                        Verdict::Failed,
+                        error.to_string(),
+                    )))
+                }
+                Err(error) => error.into(),
+            });
+        }
+        report
+            .unconfirmed_record(index, Some(&self.tag))
+            .map_or(Ok(()), |obstacle| Err(obstacle.into()))
     }
 
     fn verify_copy(
@@ -354,13 +578,19 @@ impl Job {
         report: &HomesReport,
         index: usize,
         route: &Route,
+        shared: &mut Shared<'_>,
     ) -> Result<Step, Step> {
         self.expect_own_suspension(report, index)?;
+        // A record that the user has would win over a changed map.
+        if shared.uses_records || report.user(index).any(|(_, home)| home.record.is_some()) {
+            self.record_home(report, index, route, shared)?;
+        }
         let now = report.placement(index)?;
         if now.tag != Some(&self.tag) {
             let (is, tag) = (now.words(false), &self.tag);
             return Err(Step::Waits(format!(
-                "the map says {is}: the command must change it to {tag} at all proxies"
+                "the map says {is}: the command must change it to {tag} at all proxies, unless it has the line \
+                 '{REQUIRE_RECORDS}'"
             )));
         }
         let Route {
@@ -386,10 +616,16 @@ impl Job {
         &mut self,
         report: &HomesReport,
         index: usize,
-        why: String,
+        ending: &Ending,
         shared: &mut Shared<'_>,
     ) -> Result<Step, Step> {
-        if self.note.as_ref().is_some_and(|it| !it.has_failed) {
+        let why = ending.or("");
+        // Only a command can have changed the map. Logins do not wait for a suspension that is marked so.
+        if self
+            .note
+            .as_ref()
+            .is_some_and(|note| !note.has_failed && note.session.is_some())
+        {
             self.expect_own_suspension(report, index)?;
             self.mark_failed(shared)?;
         }
@@ -398,7 +634,7 @@ impl Job {
         Ok(match now.tag == Some(old) {
             true => {
                 let text = format!("{why}; the user is still at {old}");
-                self.enter(Stage::Resuming(Ending::new(Verdict::Failed, text)))
+                self.enter(Stage::Resuming(Ending::new(ending.verdict, text)))
             }
             false => {
                 let text = format!("{why}, but the map says {}: {BY_HAND}", now.words(false));
@@ -434,6 +670,7 @@ impl Job {
         let has_own = self.has_own_suspension(report, index);
         // Again after a restart of the director. It refuses if the suspension is lifted already, or is another one.
         if has_own && shared.link.change(&self.user, (own, None)).is_ok() {
+            self.resumed = Some(clock::mono());
             return Ok(Step::Advanced);
         }
         Err(obstacle.into())

@@ -29,7 +29,7 @@ impl<'a> ReconnectingClient<'a> {
         ReconnectingClient { common, client }
     }
 
-    fn call<R: TypedRequest>(&mut self, request: R) -> Result<R::Reply, LinkError> {
+    pub(super) fn call<R: TypedRequest>(&mut self, request: R) -> Result<R::Reply, LinkError> {
         self.ask(|client| client.call(request))?
             .map_err(LinkError::Refused)
     }

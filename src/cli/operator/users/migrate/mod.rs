@@ -1,41 +1,51 @@
-//! `migrate`: users go to another tag, while a command of the operator's copies their mail (docs/homes.md).
+//! `migrate`: users go to another tag, with their mail (docs/migrating-users.md).
 //!
 //! | module | what it is about |
 //! |---|---|
 //! | `user_list` | the users of `--from` |
+//! | `selection` | the users of `--domain` and `--all-of` |
+//! | `preflight` | what is checked before the first user |
 //! | `dry_run` | what a migration would do |
 //! | `run` | which users are migrated when |
+//! | `interruption` | the signals that stop a run |
 //! | `job` | the steps for one user |
 //! | `note` | what a suspension says about its migration |
+//! | `copier` | who copies the mail: the proxy, or the operator's command |
 //! | `copy_command` | the operator's command |
 //! | `link` | the connection to the director |
-//! | `progress` | what is printed |
+//! | `progress`, `report` | what is printed, and what is written to a file |
 
+mod copier;
 mod copy_command;
 mod dry_run;
+mod interruption;
 mod job;
 mod link;
 mod note;
+mod preflight;
 mod progress;
+mod report;
 mod run;
+mod selection;
 mod user_list;
 
-use std::collections::BTreeSet;
 use std::num::NonZeroU32;
 use std::path::PathBuf;
 
 use clap::{Args, value_parser};
 
-use super::suspensions;
-use crate::operator::connection::client::Client;
 use crate::operator::connection::source::AdminOptions;
-use crate::operator::display::output::safe;
 use crate::operator::failure::Failure;
 use crate::operator::options::values;
 use crate::operator::{Done, connect};
-use homing_api::homes::RingHomes;
+use homing_core::Mono;
 use homing_mail::user_map::KnownTags;
+use homing_net::clock;
+use link::ReconnectingClient;
 use note::{Note, Owner};
+use progress::Progress;
+use report::Report;
+use selection::Selection;
 use user_list::Wanted;
 
 /// Most users at a time. More would wait for each other's questions to the ring.
@@ -45,85 +55,137 @@ const MAX_PARALLEL: i64 = 256;
 pub(crate) struct MigrateArgs {
     #[command(flatten)]
     common: AdminOptions,
-    /// Shell command that copies one user's mail, and then changes the map. Its environment has HOMING_USER,
-    /// HOMING_OLD_TAG, HOMING_NEW_TAG, HOMING_OLD_BACKEND and HOMING_NEW_BACKEND. Named backends also give
-    /// HOMING_OLD_BACKEND_NAME and HOMING_NEW_BACKEND_NAME.
-    #[arg(long, value_name = "COMMAND")]
-    run: String,
+    /// The new tag.
+    #[arg(long, value_name = "TAG")]
+    to: Option<String>,
+    /// Migrate the users of this domain. The old backends list them.
+    #[arg(long, value_name = "DOMAIN", conflicts_with_all = ["from", "user"], requires = "to")]
+    domain: Option<String>,
+    /// Migrate the users whose home is this tag. Its backends list them.
+    #[arg(long, value_name = "TAG", conflicts_with_all = ["from", "user"], requires = "to")]
+    all_of: Option<String>,
     /// Migrate the users of this file, one on each line; - is standard input. A second column overrides TAG.
     #[arg(long, value_name = "FILE")]
     from: Option<PathBuf>,
+    /// Copy by this shell command, and not by dsync. Its environment has HOMING_USER, HOMING_OLD_TAG, HOMING_NEW_TAG,
+    /// HOMING_OLD_BACKEND and HOMING_NEW_BACKEND. Named backends also give HOMING_OLD_BACKEND_NAME and
+    /// HOMING_NEW_BACKEND_NAME.
+    #[arg(long, value_name = "COMMAND")]
+    run: Option<String>,
     /// Users that are migrated at the same time.
     #[arg(long, value_name = "N", default_value_t = 4, value_parser = value_parser!(u32).range(1..=MAX_PARALLEL))]
     parallel: u32,
+    /// Begin no more users after this local time.
+    #[arg(long, value_name = "HH:MM", value_parser = moment)]
+    until: Option<Mono>,
     /// Stop after this many failures in a row.
     #[arg(long, value_name = "N", default_value_t = 10, value_parser = value_parser!(u32).range(1..))]
     max_failures: u32,
-    /// How long each step waits for the proxies, such as "5 min" or 300. COMMAND has no limit.
+    /// How long each step waits for the proxies, such as "5 min" or 300.
     #[arg(long, value_name = "TIME", default_value = "60", value_parser = values::seconds)]
     timeout: NonZeroU32,
+    /// How long one user's copy may take.
+    #[arg(long, value_name = "TIME", default_value = "6h", value_parser = values::seconds)]
+    copy_timeout: NonZeroU32,
+    /// Neither copy nor compare the folders that fit this pattern, such as 'shared/*'. May be repeated.
+    #[arg(long, value_name = "PATTERN", conflicts_with = "run")]
+    exclude: Vec<String>,
+    /// Delete mail at the new backend that the old one never had.
+    #[arg(long, conflicts_with = "run")]
+    overwrite: bool,
+    /// Append a line of JSON for each user to this file. With --domain and --all-of: migration-TIME.jsonl.
+    #[arg(long, value_name = "FILE")]
+    report: Option<PathBuf>,
+    /// Answer the questions before the run with yes.
+    #[arg(long)]
+    yes: bool,
     /// Only show which users would go from which tag to which.
     #[arg(long)]
     dry_run: bool,
-    /// Login name. With --from it is left out.
-    #[arg(required_unless_present = "from")]
+    /// Login name.
+    #[arg(required_unless_present_any = ["from", "domain", "all_of"])]
     user: Option<String>,
-    /// The new tag.
-    #[arg(required_unless_present = "from")]
+    /// The new tag, in place of --to.
+    #[arg(conflicts_with = "to")]
     tag: Option<String>,
 }
 
+/// The next moment at which the clock shows this time.
+fn moment(text: &str) -> Result<Mono, values::TimeOfDayError> {
+    Ok(clock::mono().after(values::seconds_until(text)? * Mono::SECOND))
+}
+
+/// The forms of the command with this name, for its help.
+pub(crate) fn usage(name: &str) -> String {
+    format!(
+        "{name} [OPTIONS] <USER> <TAG>\n       \
+         {name} [OPTIONS] --to <TAG> <USER> | --domain <DOMAIN> | --all-of <TAG> | --from <FILE>"
+    )
+}
+
 pub(crate) fn run(args: &MigrateArgs) -> Done {
-    if args.run.trim().is_empty() {
+    if args
+        .run
+        .as_ref()
+        .is_some_and(|command| command.trim().is_empty())
+    {
         return Err(Failure::usage("--run: the command is empty"));
     }
     let mut client = connect(&args.common)?;
-    check_ring(&mut client)?;
+    let ring = preflight::check_ring(&mut client)?;
     let hosts = client.hosts()?;
-    let users = wanted(args, &hosts.iter().map(|it| &it.tag[..]).collect())?;
-    if args.dry_run {
-        return dry_run::show(&mut client, &users, &args.common);
-    }
-    let shared = job::Shared {
-        link: link::ReconnectingClient::new(&args.common, client),
-        command: &args.run,
-        seen: BTreeSet::new(),
-        has_room: false,
+    let known = hosts.iter().map(|host| &host.tag[..]).collect();
+    let mut selection = Selection::of(args, &hosts, &known)?;
+    let users = match &mut selection {
+        Some(selection) => selection.new_users(&mut client)?,
+        None => wanted(args, &known)?,
     };
-    run::Run::new(args, shared, users).complete().finish()
+    let plan = preflight::Plan::of(&mut client, users)?;
+    if args.dry_run {
+        plan.tell_renamed();
+        return dry_run::show(&plan, &args.common);
+    }
+    let uses_records = preflight::check_records(&mut client, &ring, args)?;
+    plan.confirm(args, uses_records)?;
+    if args.run.is_none() {
+        plan.check_backends(&mut client, &hosts, args)?;
+    }
+    let report = Report::open(args, selection.is_some())?;
+    let mut progress = Progress::new(&args.common, plan.users.len(), report);
+    let shared = job::Shared::new(
+        args,
+        ReconnectingClient::new(&args.common, client),
+        uses_records,
+        &plan,
+    );
+    let users = plan.into_users(&mut progress);
+    run::Run::new(args, shared, &mut progress, users).complete();
+    if let Some(selection) = &mut selection {
+        selection.name_latecomers(&args.common, &mut progress);
+    }
+    progress.finish()
 }
 
 /// The process on this machine that still works on the migration which gave this reason for a suspension.
 pub(crate) fn running_here(why: &str) -> Option<i32> {
     let note = Note::parse(why)?;
-    match note.owner() {
-        Owner::Running(_) => note::session_member(note.session),
-        Owner::Command(pid) => Some(pid),
-        Owner::Unknown | Owner::Gone => None,
+    match (note.owner(), note.session) {
+        (Owner::Running(_), Some(session)) => note::session_member(session),
+        (Owner::Running(pid) | Owner::Command(pid), _) => Some(pid),
+        (Owner::Unknown | Owner::Gone, _) => None,
     }
 }
 
 fn wanted(args: &MigrateArgs, known: &KnownTags) -> Result<Vec<Wanted>, Failure> {
-    match (&args.from, args.user.as_deref(), args.tag.as_deref()) {
+    let (user, tag) = (args.user.as_deref(), args.tag.as_deref());
+    match (&args.from, user, tag.or(args.to.as_deref())) {
         // The only word is the tag.
-        (Some(file), tag, None) => user_list::read(file, tag, known),
+        (Some(file), word, None) => user_list::read(file, word, known),
+        (Some(file), None, tag) => user_list::read(file, tag, known),
         (None, Some(user), Some(tag)) => {
             let wanted = Wanted::new(user, tag, known);
-            Ok(vec![wanted.map_err(|it| it.failure(""))?])
+            Ok(vec![wanted.map_err(|fault| fault.failure(""))?])
         }
         _ => Err(Failure::usage("give USER TAG, or --from FILE [TAG]")),
-    }
-}
-
-/// Refuses what would fail for every user, before anybody is suspended.
-fn check_ring(client: &mut Client) -> Result<(), Failure> {
-    suspensions::list(client, Some(""))?;
-    let question = RingHomes {
-        reread: true,
-        ..RingHomes::default()
-    };
-    match client.call(question)??.unfit_for_migration() {
-        Some(obstacle) => Err(Failure::temporary(safe(&obstacle.to_string()))),
-        None => Ok(()),
     }
 }

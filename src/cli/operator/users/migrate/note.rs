@@ -6,6 +6,8 @@ use nix::errno::Errno;
 use nix::sys::signal::kill;
 use nix::unistd::{Pid, gethostname};
 
+use homing_core::suspension::MIGRATION;
+
 /// Bytes of the host name in a note, which has 160 in all.
 const HOST_BYTES: usize = 40;
 
@@ -18,8 +20,8 @@ pub(super) struct Note {
     pub(super) has_failed: bool,
     /// The process of `homing migrate`.
     pub(super) pid: i32,
-    /// The session, as in `setsid`, of the operator's command.
-    pub(super) session: i32,
+    /// The session, as in `setsid`, of the operator's command. `None`: the proxy copies.
+    pub(super) session: Option<i32>,
     pub(super) host: String,
 }
 
@@ -38,17 +40,21 @@ pub(super) enum Owner {
 impl fmt::Display for Note {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let failed = if self.has_failed { "failed " } else { "" };
+        let session = self
+            .session
+            .map(|session| format!("/{session}"))
+            .unwrap_or_default();
         write!(
             f,
-            "{failed}migration from {} to {}, process {}/{} on {}",
-            self.from, self.to, self.pid, self.session, self.host
+            "{failed}{MIGRATION}{} to {}, process {}{session} on {}",
+            self.from, self.to, self.pid, self.host
         )
     }
 }
 
 impl Note {
     /// That of this process, whose command has this session.
-    pub(super) fn new(from: &str, to: &str, session: i32) -> Note {
+    pub(super) fn new(from: &str, to: &str, session: Option<i32>) -> Note {
         Note {
             from: from.to_owned(),
             to: to.to_owned(),
@@ -62,17 +68,20 @@ impl Note {
     /// `None`: an operator has given this reason.
     pub(super) fn parse(why: &str) -> Option<Note> {
         let failed = why.strip_prefix("failed ");
-        let rest = failed.unwrap_or(why).strip_prefix("migration from ")?;
+        let rest = failed.unwrap_or(why).strip_prefix(MIGRATION)?;
         let (tags, rest) = rest.rsplit_once(", process ")?;
         let ((from, to), (ids, host)) = (tags.split_once(" to ")?, rest.split_once(" on ")?);
-        let (pid, session) = ids.split_once('/')?;
         let id = |text: &str| text.parse().ok().filter(|&it: &i32| it > 0);
+        let (pid, session) = match ids.split_once('/') {
+            Some((pid, session)) => (pid, Some(id(session)?)),
+            None => (ids, None),
+        };
         Some(Note {
             from: from.to_owned(),
             to: to.to_owned(),
             has_failed: failed.is_some(),
             pid: id(pid)?,
-            session: id(session)?,
+            session,
             host: host.to_owned(),
         })
     }
@@ -85,7 +94,9 @@ impl Note {
         if self.pid != Pid::this().as_raw() && is_alive(self.pid) {
             return Owner::Running(self.pid);
         }
-        session_member(self.session).map_or(Owner::Gone, Owner::Command)
+        self.session
+            .and_then(session_member)
+            .map_or(Owner::Gone, Owner::Command)
     }
 }
 
@@ -127,9 +138,10 @@ mod tests {
 
     #[test]
     fn a_note_is_read_as_it_was_written_and_other_reasons_are_none() {
-        let mut note = Note::new("old", "new, process 2", 7);
+        let mut note = Note::new("old", "new, process 2", None);
         for has_failed in [false, true] {
             note.has_failed = has_failed;
+            note.session = has_failed.then_some(7);
             assert_eq!(Note::parse(&note.to_string()).as_ref(), Some(&note));
         }
         for why in [

@@ -3,10 +3,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use nix::sys::signal::{SigSet, Signal};
-use nix::sys::signalfd::{SfdFlags, SignalFd};
-
 use super::MigrateArgs;
+use super::interruption::Interruption;
 use super::job::{Job, Shared, Step};
 use super::link::LinkError;
 use super::progress::{Ending, Progress, Verdict};
@@ -17,7 +15,7 @@ use homing_core::Mono;
 use homing_net::clock;
 
 /// The pause between two turns, in nanoseconds. A turn asks one question, and the whole ring carries 50 a second.
-const TURN: u64 = Mono::SECOND / 20;
+const TURN: u64 = Mono::SECOND / 40;
 /// The pause between questions grows to this while no answer changes anything.
 const LONGEST_PAUSE: u64 = Mono::SECOND / 2;
 /// Users that are checked before there is room for them. So a second run soon passes those that are done.
@@ -25,10 +23,10 @@ const LOOKAHEAD: usize = 32;
 /// Bytes for the names of one question. It has 860 in all, with its tag.
 const NAME_BYTES: usize = 700;
 
-pub(super) struct Run<'a> {
+pub(super) struct Run<'a, 'p> {
     args: &'a MigrateArgs,
     shared: Shared<'a>,
-    progress: Progress<'a>,
+    progress: &'p mut Progress<'a>,
     waiting: VecDeque<Wanted>,
     jobs: Vec<Job>,
     /// Less than [`NAME_BYTES`] where the director makes names longer, as by a default domain.
@@ -38,32 +36,17 @@ pub(super) struct Run<'a> {
     is_stopping: bool,
 }
 
-/// SIGINT and SIGTERM, until the first one has come. A second one ends the process.
-struct Interruption(Option<(SignalFd, SigSet)>);
-
-impl Interruption {
-    /// Without a descriptor the first signal ends the process, from which a run recovers as well.
-    fn watch() -> Interruption {
-        let set = SigSet::from_iter([Signal::SIGINT, Signal::SIGTERM]);
-        let fd = SignalFd::with_flags(&set, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC);
-        let fd = fd.and_then(|fd| set.thread_block().map(|()| fd));
-        Interruption(fd.ok().map(|fd| (fd, set)))
-    }
-
-    fn has_come(&mut self) -> bool {
-        let come = self
-            .0
-            .take_if(|it| matches!(it.0.read_signal(), Ok(Some(_))));
-        come.map(|(_, set)| set.thread_unblock()).is_some()
-    }
-}
-
-impl<'a> Run<'a> {
-    pub(super) fn new(args: &'a MigrateArgs, shared: Shared<'a>, users: Vec<Wanted>) -> Run<'a> {
+impl<'a, 'p> Run<'a, 'p> {
+    pub(super) fn new(
+        args: &'a MigrateArgs,
+        shared: Shared<'a>,
+        progress: &'p mut Progress<'a>,
+        users: Vec<Wanted>,
+    ) -> Run<'a, 'p> {
         Run {
             args,
             shared,
-            progress: Progress::new(&args.common, users.len()),
+            progress,
             waiting: users.into(),
             jobs: Vec::new(),
             name_bytes: NAME_BYTES,
@@ -72,19 +55,23 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Only the operator's commands may take any time: all other steps end at `--timeout`.
-    pub(super) fn complete(mut self) -> Progress<'a> {
+    /// Copies end at `--copy-timeout`, and all other steps at `--timeout`.
+    pub(super) fn complete(mut self) {
+        let end = self.args.until;
         let mut interruption = Interruption::watch();
         let (mut pause, mut asked) = (TURN, Mono(0));
         loop {
             if interruption.has_come() {
                 self.stop("interrupted; a second signal leaves their users suspended");
             }
+            if end.is_some_and(|end| clock::mono() >= end) {
+                self.stop("the time of --until has come");
+            }
             self.take_users();
             if self.jobs.is_empty() {
-                return self.progress;
+                return;
             }
-            let ended = self.jobs.iter_mut().map(Job::poll).filter(|&it| it).count();
+            let ended = self.poll_copies();
             if ended > 0 || clock::mono().since(asked) >= pause {
                 asked = clock::mono();
                 pause = match self.ask() || ended > 0 {
@@ -95,6 +82,20 @@ impl<'a> Run<'a> {
             self.progress.tick();
             std::thread::sleep(Duration::from_nanos(TURN));
         }
+    }
+
+    /// Returns how many copies have ended.
+    fn poll_copies(&mut self) -> usize {
+        let (mut count, mut endings) = (0, Vec::new());
+        for (at, job) in self.jobs.iter_mut().enumerate() {
+            let step = job.poll(&mut self.shared);
+            count += usize::from(step.is_some());
+            if let Some(Step::Over(ending)) = step {
+                endings.push((at, ending));
+            }
+        }
+        self.end_jobs(endings);
+        count
     }
 
     fn stop(&mut self, why: &str) {
@@ -210,6 +211,7 @@ impl<'a> Run<'a> {
                 Verdict::Failed | Verdict::Suspended => self.failures_in_a_row += 1,
                 _ => {}
             }
+            let ending = job.with_figures(ending);
             self.progress.note(job.user, job.tag, ending);
             let has_more = !self.jobs.is_empty() || !self.waiting.is_empty();
             if self.failures_in_a_row >= self.args.max_failures && has_more {

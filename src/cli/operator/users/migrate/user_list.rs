@@ -17,6 +17,8 @@ const MAX_NAME: usize = 255;
 pub(super) struct Wanted {
     pub(super) user: String,
     pub(super) tag: String,
+    /// A backend has listed the name, so it has mail of its own there.
+    pub(super) is_account: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -53,7 +55,11 @@ impl Wanted {
             return Err(ListFault::NoUser(user.to_owned()));
         }
         let (user, tag) = (user.to_owned(), lossy(known.find(tag.as_bytes())?));
-        Ok(Wanted { user, tag })
+        Ok(Wanted {
+            user,
+            tag,
+            is_account: false,
+        })
     }
 }
 

@@ -1,0 +1,241 @@
+//! What would fail for every user, or surprise the operator, is found before anybody is suspended.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::IsTerminal;
+
+use super::MigrateArgs;
+use super::copier::finish_at_proxy;
+use super::progress::{Ending, Progress, Verdict};
+use super::selection::is_in_service;
+use super::user_list::Wanted;
+use crate::operator::connection::client::Client;
+use crate::operator::display::output::safe;
+use crate::operator::failure::{Code, Failure};
+use crate::operator::users::{home_records, suspensions};
+use homing_api::homes::{HomesReport, RingHomes};
+use homing_api::user_tag::{FindTag, UserTag};
+use homing_mail::name::home_key;
+use homing_wire::admin::Host;
+use homing_wire::copy::{CopyState, CopyStep, StartCopy};
+use homing_wire::words::counted;
+
+/// Most changed names that are shown.
+const NAMED: usize = 20;
+
+/// Returns what the directors have said.
+pub(super) fn check_ring(client: &mut Client) -> Result<HomesReport, Failure> {
+    suspensions::list(client, Some(""))?;
+    let question = RingHomes {
+        reread: true,
+        ..RingHomes::default()
+    };
+    let report = client.call(question)??;
+    match report.unfit_for_migration() {
+        Some(obstacle) => Err(Failure::temporary(safe(&obstacle.to_string()))),
+        None => Ok(report),
+    }
+}
+
+/// Whether the new homes become records. Only a command of `--run` can do without them, since it may change the map.
+pub(super) fn check_records(
+    client: &mut Client,
+    ring: &HomesReport,
+    args: &MigrateArgs,
+) -> Result<bool, Failure> {
+    if args.run.is_some() && !ring.requires_records() {
+        return Ok(false);
+    }
+    let ring = home_records::initialise(client, false, args.timeout)?;
+    match ring.requires_records() {
+        true => Ok(true),
+        false => Err(Failure::new(
+            Code::Settings,
+            format!(
+                "nobody was migrated yet. {} Then repeat the command",
+                home_records::advice(&ring)
+            ),
+        )),
+    }
+}
+
+/// A user of the run, and what the proxy knows of the name.
+pub(super) struct PlannedUser {
+    pub wanted: Wanted,
+    pub home: UserTag,
+    /// Another account of the old backend that Homing takes for the same mailbox.
+    twin: Option<String>,
+}
+
+impl PlannedUser {
+    /// Why the user is not migrated.
+    pub(super) fn refusal(&self) -> Option<String> {
+        let (twin, mailbox) = (self.twin.as_ref()?, &self.home.user);
+        Some(format!(
+            "the backend also has the account {twin}, and both are the mailbox {mailbox} for Homing, so one would lose \
+             its mail: correct recipient_delimiter or the aliases"
+        ))
+    }
+
+    fn is_renamed(&self) -> bool {
+        self.home.user.to_lowercase() != self.wanted.user.trim().to_lowercase()
+    }
+
+    fn must_move(&self) -> bool {
+        self.home
+            .tag
+            .as_ref()
+            .is_some_and(|tag| *tag != self.wanted.tag)
+    }
+}
+
+/// The users of a run.
+pub(super) struct Plan {
+    pub users: Vec<PlannedUser>,
+}
+
+impl Plan {
+    pub(super) fn of(client: &mut Client, users: Vec<Wanted>) -> Result<Plan, Failure> {
+        let mut planned: Vec<PlannedUser> = Vec::new();
+        let mut accounts = BTreeMap::new();
+        for wanted in users {
+            let home = client.call(FindTag {
+                user: wanted.user.clone(),
+            })??;
+            if let Some(problem) = home.problem().filter(|_| home.map_error.is_some()) {
+                return Err(Failure::temporary(safe(&problem)));
+            }
+            let mut twin = None;
+            if wanted.is_account {
+                let key = home_key(home.user.as_bytes()).into_owned();
+                if let Some(earlier) = accounts.insert(key, planned.len()) {
+                    planned[earlier].twin = Some(wanted.user.clone());
+                    twin = Some(planned[earlier].wanted.user.clone());
+                }
+            }
+            planned.push(PlannedUser { wanted, home, twin });
+        }
+        Ok(Plan { users: planned })
+    }
+
+    /// Whether Dovecot's auth may name the tag or the backend of a user.
+    pub(super) fn auth_may_override(&self) -> bool {
+        self.users.iter().any(|user| user.home.auth_may_override)
+    }
+
+    /// Names the users whose mailbox has another name than the one that was given. Returns whether there are any.
+    pub(super) fn tell_renamed(&self) -> bool {
+        let is_meant =
+            |user: &&PlannedUser| user.is_renamed() && user.twin.is_none() && user.must_move();
+        let renamed = Vec::from_iter(self.users.iter().filter(is_meant));
+        for user in renamed.iter().take(NAMED) {
+            let text = format!(
+                "{} is a name of the mailbox {}",
+                user.wanted.user, user.home.user
+            );
+            eprintln!("homing: {}", safe(&text));
+        }
+        if let more @ 1.. = renamed.len().saturating_sub(NAMED) {
+            eprintln!("homing: and {}", counted(more, "more name"));
+        }
+        !renamed.is_empty()
+    }
+
+    /// Asks the operator what Homing cannot know.
+    pub(super) fn confirm(&self, args: &MigrateArgs, uses_records: bool) -> Result<(), Failure> {
+        if self.tell_renamed() {
+            ask(
+                "Migrate these mailboxes, and not accounts with the names as given",
+                args,
+            )?;
+        }
+        if uses_records && self.users.iter().any(|user| user.home.has_auth_server) {
+            eprintln!(
+                "homing: a backend that the auth server names wins over a home record, and Homing cannot ask it"
+            );
+            ask("Does the auth server name no backend for these users", args)?;
+        }
+        Ok(())
+    }
+
+    /// Tries each backend of the tags that users leave or go to, with the name of one such user.
+    pub(super) fn check_backends(
+        &self,
+        client: &mut Client,
+        hosts: &[Host],
+        args: &MigrateArgs,
+    ) -> Result<(), Failure> {
+        let of_tag = |tag: &str| {
+            let hosts = hosts
+                .iter()
+                .filter(|host| host.tag == tag.as_bytes() && is_in_service(host));
+            Vec::from_iter(hosts.map(|host| host.ip))
+        };
+        let mut checked = BTreeSet::new();
+        for user in self.users.iter().filter(|user| user.must_move()) {
+            let tags = [
+                user.home.tag.as_deref().unwrap_or_default(),
+                &user.wanted.tag,
+            ];
+            if !checked.insert(tags) {
+                continue;
+            }
+            let [old, new] = tags.map(of_tag);
+            let pairs = old.iter().cycle().zip(new.iter().cycle());
+            for (&from, &to) in pairs.take(old.len().max(new.len())) {
+                let check = StartCopy {
+                    user: user.home.user.clone(),
+                    step: CopyStep::Check,
+                    from,
+                    to,
+                    seconds: args.timeout.get(),
+                    overwrite: false,
+                    exclude: Vec::new(),
+                    target_state: None,
+                };
+                // A refusal concerns that user alone, and is reported in its turn.
+                let status = finish_at_proxy(client, check)?;
+                if status.state == CopyState::Failed {
+                    return Err(Failure::temporary(safe(&format!(
+                        "nobody was migrated: {}",
+                        status.detail
+                    ))));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The users who get a job. The others are reported.
+    pub(super) fn into_users(self, progress: &mut Progress<'_>) -> Vec<Wanted> {
+        let mut users = Vec::new();
+        for user in self.users {
+            match user.refusal() {
+                Some(why) => progress.note(
+                    user.wanted.user,
+                    user.wanted.tag,
+                    Ending::new(Verdict::Refused, why),
+                ),
+                None => users.push(user.wanted),
+            }
+        }
+        users
+    }
+}
+
+fn ask(question: &str, args: &MigrateArgs) -> Result<(), Failure> {
+    if args.yes {
+        return Ok(());
+    }
+    let mut answer = String::new();
+    if std::io::stdin().is_terminal() {
+        eprintln!("{question}? [y/N]");
+        // No answer is no.
+        let _ = std::io::stdin().read_line(&mut answer);
+    }
+    match answer.trim().to_lowercase().as_str() {
+        "y" | "yes" => Ok(()),
+        _ => Err(Failure::usage(format!(
+            "nobody was migrated. {question}? Then repeat the command with --yes"
+        ))),
+    }
+}

@@ -1,0 +1,62 @@
+//! Which side of a pair its storage is promoted at, as the record of the tag says (docs/pairs.md, DRBD and ZFS).
+//!
+//! Without a record the primary is promoted. A tag with a `promote_command` lets nobody in while the record does not
+//! fit the side that is to serve. So no order of the two records, and no lost one, opens it too early.
+
+use crate::records::{RecordKind, Records};
+use homing_wire::ring::MemberId;
+
+const PROMOTED: &str = "the standby is promoted";
+const RUNNING: &str = "running at ";
+const FAILED: &str = "failed: ";
+
+/// The state of a tag's storage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Promotion<'a> {
+    /// The command has succeeded for the primary, or has never run.
+    Primary,
+    /// It has succeeded for the standby.
+    Standby,
+    /// This director runs it, or is about to.
+    Running(&'a str),
+    /// It has failed in these words. Neither side is known to be promoted.
+    Failed(&'a str),
+}
+
+impl<'a> Promotion<'a> {
+    /// What the records say of a tag.
+    pub fn of(tag: &[u8], records: &'a Records) -> Promotion<'a> {
+        let Some(record) = records.get(RecordKind::Promotion, tag) else {
+            return Promotion::Primary;
+        };
+        match (&*record.text, record.text.strip_prefix(RUNNING)) {
+            (PROMOTED, _) => Promotion::Standby,
+            (_, Some(director)) => Promotion::Running(director),
+            (text, None) => Promotion::Failed(text.strip_prefix(FAILED).unwrap_or(text)),
+        }
+    }
+
+    /// Whether the side that is to serve is promoted.
+    pub fn is_complete(tag: &[u8], records: &Records) -> bool {
+        let wanted = match records.get(RecordKind::Failover, tag) {
+            Some(_) => Promotion::Standby,
+            None => Promotion::Primary,
+        };
+        Promotion::of(tag, records) == wanted
+    }
+
+    /// The text of its record. `None`: there is no record.
+    pub fn text(self) -> Option<String> {
+        match self {
+            Promotion::Primary => None,
+            Promotion::Standby => Some(PROMOTED.to_owned()),
+            Promotion::Running(director) => Some(format!("{RUNNING}{director}")),
+            Promotion::Failed(why) => Some(format!("{FAILED}{why}")),
+        }
+    }
+}
+
+/// A director in [`Promotion::Running`].
+pub fn director_text(director: MemberId) -> String {
+    director.released_form().to_string()
+}

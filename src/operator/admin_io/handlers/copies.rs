@@ -1,0 +1,46 @@
+//! The steps of a migration at the backends.
+
+use super::Handlers;
+use super::suspensions::check_name;
+use homing_api::outcome::Outcome;
+use homing_api::requests::{ApiError, Handle, Handled};
+use homing_proxy::registry::CopyError;
+use homing_wire::copy::{CopyStarted, CopyStatus, ShowCopy, StartCopy, StartListing};
+
+fn started(id: Result<String, CopyError>) -> Handled<CopyStarted> {
+    let id = id.map_err(|error| ApiError::TryAgain(error.to_string()))?;
+    Ok(Outcome::Reply(CopyStarted { id }))
+}
+
+impl Handle<StartCopy> for Handlers<'_> {
+    fn handle(&self, mut request: StartCopy) -> Handled<CopyStarted> {
+        check_name(&request.user)?;
+        request.user = self.setup.mailbox(&request.user);
+        let daemon = &self.setup.daemon;
+        started(daemon.mail.start_copy(&daemon.user_table, request))
+    }
+}
+
+impl Handle<StartListing> for Handlers<'_> {
+    fn handle(&self, request: StartListing) -> Handled<CopyStarted> {
+        let daemon = &self.setup.daemon;
+        started(
+            daemon
+                .mail
+                .start_listing(&daemon.user_table, request.address),
+        )
+    }
+}
+
+impl Handle<ShowCopy> for Handlers<'_> {
+    fn handle(&self, request: ShowCopy) -> Handled<CopyStatus> {
+        let invalid = |_| ApiError::Invalid("the cursor is not that of this list".to_owned());
+        let first = request
+            .cursor
+            .map_or(Ok(0), |text| text.parse().map_err(invalid))?;
+        let status = self.setup.daemon.mail.copies.status(&request.id, first);
+        let unknown =
+            || ApiError::NotFound("the proxy knows no such copy: it may have restarted".to_owned());
+        status.map(Outcome::Reply).ok_or_else(unknown)
+    }
+}

@@ -1,0 +1,108 @@
+//! Keeps a user's place at a backend while dsync works there.
+//!
+//! The hold is a task in the registry, as a doveadm command is: a planned move waits for it, and any other ends it. It
+//! does not have the mailbox's name, since a suspension and a login at the other tag must not end it.
+
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+use homing_core::users::Verdict;
+use homing_core::{Mono, UserKey, Via};
+use homing_mail::routed::RoutedProtocol;
+use homing_net::clock;
+use homing_shared::backend::FENCED;
+
+use super::backends::CopyBackend;
+use super::{CopyError, Tier};
+use crate::placement::moved::has_left;
+use crate::registry::{Extras, SessionGuard, SessionInfo, SessionOwner};
+
+/// How long a move, or a ring that is not synced, is waited for.
+const PATIENCE: u64 = 10 * Mono::SECOND;
+const PAUSE: Duration = Duration::from_millis(20);
+
+pub(super) struct PlaceHold {
+    session: SessionGuard,
+    key: UserKey,
+}
+
+impl PlaceHold {
+    /// Enters the user at a backend, unless the ring places the user elsewhere.
+    pub fn take(tier: &Tier, mailbox: &str, backend: &CopyBackend) -> Result<PlaceHold, CopyError> {
+        let deadline = clock::mono().after(PATIENCE);
+        while clock::mono() < deadline {
+            if let Some(hold) = PlaceHold::try_take(tier, mailbox, backend)? {
+                return Ok(hold);
+            }
+            std::thread::sleep(PAUSE);
+        }
+        let text = "the user is being moved, or the ring is not synced";
+        Err(CopyError::Failed(text.to_owned()))
+    }
+
+    /// `None`: it may succeed in a moment.
+    fn try_take(
+        tier: &Tier,
+        mailbox: &str,
+        backend: &CopyBackend,
+    ) -> Result<Option<PlaceHold>, CopyError> {
+        let elsewhere =
+            || CopyError::Failed(format!("{backend} is not the user's backend any more"));
+        let snapshot = tier.user_table.snapshot();
+        let key = UserKey {
+            tag: snapshot.tag(&backend.tag).ok_or_else(elsewhere)?,
+            hash: snapshot
+                .username_hash
+                .hash(mailbox.as_bytes(), &mut Vec::new()),
+        };
+        let about = SessionInfo {
+            protocol: RoutedProtocol::Doveadm.into(),
+            hash: key.hash,
+            tag: Some(backend.tag.clone()),
+            is_relayed: false,
+            user: mailbox.as_bytes().into(),
+            follows_rules: false,
+            client: Ipv4Addr::LOCALHOST.into(),
+            backend: backend.id,
+            port: backend.port,
+            tls: false,
+        };
+        let name = format!("copy of {mailbox}");
+        let extras = Extras {
+            command: Some("migrate"),
+            mailbox: Some(name.as_bytes()),
+        };
+        let now = clock::mono();
+        // First the registry, then the table: either a move finds the task, or this sees the move.
+        let Some(session) =
+            tier.registry
+                .enter_task(SessionOwner::Copy, about, extras, "migrate", now)
+        else {
+            return Ok(None);
+        };
+        let login = tier
+            .user_table
+            .login(Via::Proxy, key, clock::wall(), now, &snapshot);
+        match login.map(|login| Verdict::of(login.decision, backend.id, &snapshot)) {
+            Some(Verdict::Granted) => Ok(Some(PlaceHold { session, key })),
+            None | Some(Verdict::Moving | Verdict::Later(_)) => Ok(None),
+            Some(Verdict::Elsewhere(_) | Verdict::Refused) => Err(elsewhere()),
+        }
+    }
+
+    /// Refreshes the user's entry. It fails if the place is lost.
+    pub fn renew(&self, tier: &Tier) -> Result<(), CopyError> {
+        let (table, backend) = (&tier.user_table, self.session.backend());
+        let snapshot = table.snapshot();
+        if tier.user_table.permit.lapse().is_some() {
+            return Err(CopyError::Failed(FENCED.to_owned()));
+        }
+        if self.session.is_kicked() || has_left(table, &snapshot, self.key, backend) {
+            return Err(CopyError::Failed(format!(
+                "the user has left backend {backend} during the copy"
+            )));
+        }
+        table.keep_identity_alive(Via::Proxy, self.key, clock::wall(), &snapshot);
+        Ok(())
+    }
+}

@@ -1,0 +1,195 @@
+//! Has a backend pull a user's mail from another one by dsync, for `homing user migrate` (docs/migrating-users.md).
+//!
+//! The command line decides when each step runs. A step has a thread of its own, which waits for the backends.
+//!
+//! | module | what it does |
+//! |---|---|
+//! | `auth` | whether an auth service places the user |
+//! | `backends` | commands at the doveadm ports |
+//! | `hold` | keeps the user's place at both backends |
+//! | `steps` | what each step does |
+
+mod auth;
+mod backends;
+mod hold;
+mod steps;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use homing_core::Mono;
+use homing_mail::name::home_key;
+use homing_net::sandbox::{self, Files};
+use homing_net::wiping_allocator::wipe_freed_memory;
+use homing_net::{clock, random};
+use homing_user_table::UserTable;
+use homing_wire::copy::{CopyState, CopyStatus, CopyStep, StartCopy};
+use homing_wire::identity::BackendId;
+use parking_lot::Mutex;
+
+use crate::registry::Registry;
+
+/// Most steps at a time: twice the highest `--parallel`.
+const MAX_RUNNING: usize = 512;
+/// A result is kept for this long after its step has ended, or after it was last read.
+const RESULT_LIFETIME: u64 = 60 * Mono::SECOND;
+/// Users in one part of a listing.
+const PART: usize = 5000;
+
+/// Why a step has not succeeded.
+#[derive(Debug, thiserror::Error)]
+pub enum CopyError {
+    /// This user must not be copied. Nothing was changed.
+    #[error("{0}")]
+    Refused(String),
+    /// Another attempt may succeed.
+    #[error("{0}")]
+    Failed(String),
+}
+
+struct CopyJob {
+    /// The key of the mailbox that is being copied.
+    mailbox: Option<Vec<u8>>,
+    status: CopyStatus,
+    /// When it has ended, or was last read.
+    touched: Mono,
+}
+
+/// The steps that run, and those that have ended lately.
+#[derive(Default)]
+pub struct Copies(Mutex<BTreeMap<String, CopyJob>>);
+
+impl Copies {
+    /// How many copies of a mailbox run. Each counts as a session for a suspension, so that no migration goes on beside
+    /// the copy of another.
+    pub fn running(&self, mailbox: &[u8]) -> usize {
+        let key = home_key(mailbox);
+        let jobs = self.0.lock();
+        jobs.values()
+            .filter(|job| job.mailbox.as_deref() == Some(&key))
+            .count()
+    }
+
+    /// The state of a step, with the listed users from `first` on. `None`: there is no such step.
+    pub fn status(&self, id: &str, first: usize) -> Option<CopyStatus> {
+        let mut jobs = self.0.lock();
+        let job = jobs.get_mut(id)?;
+        job.touched = clock::mono();
+        let status = &job.status;
+        let end = first.saturating_add(PART).min(status.users.len());
+        Some(CopyStatus {
+            state: status.state,
+            detail: status.detail.clone(),
+            messages: status.messages,
+            target_state: status.target_state.clone(),
+            users: status.users.get(first..end).unwrap_or_default().to_vec(),
+            next: (end < status.users.len()).then(|| end.to_string()),
+        })
+    }
+
+    fn add(&self, mailbox: Option<Vec<u8>>) -> Result<String, CopyError> {
+        let now = clock::mono();
+        let is_running = |job: &CopyJob| job.status.state == CopyState::Running;
+        let mut jobs = self.0.lock();
+        jobs.retain(|_, job| is_running(job) || now.since(job.touched) < RESULT_LIFETIME);
+        if jobs.values().filter(|job| is_running(job)).count() >= MAX_RUNNING {
+            let text = format!("{MAX_RUNNING} copies are in progress at this proxy");
+            return Err(CopyError::Failed(text));
+        }
+        if mailbox.is_some() && jobs.values().any(|job| job.mailbox == mailbox) {
+            let text = "another copy of this user is in progress";
+            return Err(CopyError::Failed(text.to_owned()));
+        }
+        let id = format!("{:016x}", random::seed());
+        let job = CopyJob {
+            mailbox,
+            status: CopyStatus::default(),
+            touched: now,
+        };
+        jobs.insert(id.clone(), job);
+        Ok(id)
+    }
+
+    fn end(&self, id: &str, result: Result<CopyStatus, CopyError>) {
+        let ended = |state, detail| CopyStatus {
+            state,
+            detail,
+            ..CopyStatus::default()
+        };
+        let status = match result {
+            Ok(status) => CopyStatus {
+                state: CopyState::Done,
+                ..status
+            },
+            Err(CopyError::Refused(why)) => ended(CopyState::Refused, why),
+            Err(CopyError::Failed(why)) => ended(CopyState::Failed, why),
+        };
+        let job = CopyJob {
+            mailbox: None,
+            status,
+            touched: clock::mono(),
+        };
+        self.0.lock().insert(id.to_owned(), job);
+    }
+}
+
+/// What a step works with.
+struct Tier {
+    registry: Arc<Registry>,
+    user_table: Arc<UserTable>,
+}
+
+impl Registry {
+    /// Begins a step of a migration, and returns its id. `request.user` must be the name of the mailbox.
+    ///
+    /// # Errors
+    /// Too many steps run, or one for this user does.
+    pub fn start_copy(
+        self: &Arc<Self>,
+        user_table: &Arc<UserTable>,
+        request: StartCopy,
+    ) -> Result<String, CopyError> {
+        let copies = matches!(request.step, CopyStep::First | CopyStep::Last);
+        let mailbox = copies.then(|| home_key(request.user.as_bytes()).into_owned());
+        self.start_job(user_table, mailbox, move |tier| steps::run(tier, &request))
+    }
+
+    /// Begins to list the users of a backend, and returns the id of that.
+    ///
+    /// # Errors
+    /// Too many steps run.
+    pub fn start_listing(
+        self: &Arc<Self>,
+        user_table: &Arc<UserTable>,
+        backend: BackendId,
+    ) -> Result<String, CopyError> {
+        self.start_job(user_table, None, move |tier| {
+            steps::list_users(tier, backend)
+        })
+    }
+
+    fn start_job(
+        self: &Arc<Self>,
+        user_table: &Arc<UserTable>,
+        mailbox: Option<Vec<u8>>,
+        work: impl FnOnce(&Tier) -> Result<CopyStatus, CopyError> + Send + 'static,
+    ) -> Result<String, CopyError> {
+        let id = self.copies.add(mailbox)?;
+        let tier = Tier {
+            registry: Arc::clone(self),
+            user_table: Arc::clone(user_table),
+        };
+        let own_id = id.clone();
+        let spawned = sandbox::spawn_unconfined("copy", move || {
+            wipe_freed_memory();
+            sandbox::confine(Files::None, None);
+            let result = work(&tier);
+            tier.registry.copies.end(&own_id, result);
+        });
+        if let Err(error) = spawned {
+            let failure = CopyError::Failed(format!("cannot start a thread: {error}"));
+            self.copies.end(&id, Err(failure));
+        }
+        Ok(id)
+    }
+}
