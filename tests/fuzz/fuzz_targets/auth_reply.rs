@@ -17,6 +17,7 @@ use homing::wire::auth::{Reply, parse_about, parse_reply};
 use libfuzzer_sys::fuzz_target;
 
 static SNAPSHOT: LazyLock<Snapshot> = LazyLock::new(|| Snapshot {
+    home_records: Default::default(),
     generation: 1,
     handshaked: true,
     synced: true,

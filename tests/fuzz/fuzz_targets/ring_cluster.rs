@@ -259,6 +259,7 @@ impl World {
         let any = !outputs.is_empty();
         for output in outputs {
             match output {
+                Output::Promote(_) => unreachable!("no tag has a promote command"),
                 Output::Dial(conn, to, _) => self.dialling.push((node, conn, to)),
                 Output::Secure(conn) => self.secure(node, conn),
                 Output::Close(conn, rest) => self.close(node, conn, &rest),

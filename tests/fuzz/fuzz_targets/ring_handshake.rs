@@ -136,6 +136,7 @@ impl World<'_> {
     fn outputs(&mut self) {
         for output in self.machine.outputs() {
             match output {
+                Output::Promote(_) => unreachable!("no tag has a promote command"),
                 Output::Dial(conn, ..) => self.dialling.push(conn),
                 Output::Secure(conn) => self.securing.push((conn, Role::Acceptor)),
                 Output::Close(conn, _) => {
