@@ -261,7 +261,7 @@ fn a_suspension_ends_sessions_survives_the_death_of_all_proxies_and_is_shown() {
 
 #[test]
 fn without_state_path_or_map_nobody_is_suspended_or_migrated() {
-    let tier = Tier::with(|number, site| match number {
+    let mut tier = Tier::with(|number, site| match number {
         1 => site.set("state_path", "\"\""),
         _ => site,
     });
@@ -271,6 +271,17 @@ fn without_state_path_or_map_nobody_is_suspended_or_migrated() {
     assert_eq!((tier.suspended(), tier.home("ann@x")), (vec![], Some(OLD)));
     tier.wait_metric("homing_homes_unsupported 1.0");
     tier.expect(&["status"], 0, "state_path");
+
+    // Nor does a changed home come in by a restart.
+    fs::write(tier.path("map0"), "@x old\nann@x new\n").unwrap();
+    tier.expect(&["user-map", "--reload"], 75, &reason);
+    tier.proxies[0].kill();
+    let site = &tier.proxies[0].site;
+    let (status, _, error) = run(site.command(), &site.path(""));
+    assert!(
+        status == 78 && error.contains("a reload has refused this map"),
+        "{error}"
+    );
 
     let tier = Tier::with(|_, site| site.set("user_map", "\"\""));
     tier.expect(

@@ -344,15 +344,12 @@ impl UserMapLoader {
             return Err(UserMapError::new(path.display(), RefusalCause::NoRecords));
         }
         if let Some((old, _)) = &old {
-            // The size first, so that a truncated export is noted whatever else is wrong.
             let judged = self.judge_size(old, &new, same.is_none());
             let judged = judged.and_then(|()| self.judge_support(old, &new, config));
             match (&judged, RefusedMap::of(config)) {
                 (Ok(()), Some(refused)) => refused.forget(new.digest()),
-                (Err(RefusalCause::Unconfirmed { digest, .. }), Some(refused)) => {
-                    refused.note(*digest)
-                }
-                _ => {}
+                (Err(_), Some(refused)) => refused.note(new.digest()),
+                (_, None) => {}
             }
             judged.map_err(|cause| UserMapError::new(path.display(), cause))?;
         }

@@ -67,7 +67,7 @@ enum RefusalCause {
         needs_reload: bool,
     },
     #[error(
-        "a reload has refused this map as a possibly truncated export. Repair it, or remove {} if it is intended",
+        "a reload has refused this map, for a reason that the log has. Repair it, or remove {} if it is intended",
         .0.display()
     )]
     RefusedBefore(std::path::PathBuf),

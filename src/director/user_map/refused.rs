@@ -1,4 +1,4 @@
-//! The digest of a map that a reload has refused as too large a change. A start has no old map to compare with, so it
+//! The digest of a map that a reload has refused. A start has no old map to compare with, so it
 //! looks here.
 
 use std::path::PathBuf;
