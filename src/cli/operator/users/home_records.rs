@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::{ArgGroup, Args};
 
 use super::suspensions::refusal;
+use super::{NAME_BYTES, question_bytes};
 use crate::operator::connection::client::{Client, now};
 use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{self, lossy, safe};
@@ -25,8 +26,6 @@ use homing_wire::words::counted;
 
 /// Between two questions to the ring, which carries 50 a second.
 const PAUSE: Duration = Duration::from_millis(40);
-/// Bytes for the names of one question.
-const NAME_BYTES: usize = 700;
 
 /// The forms of the command, for its help.
 pub(crate) const USAGE: &str = "homing user home [OPTIONS] <USER> [TAG | --forget]\n       \
@@ -273,7 +272,7 @@ fn prune(client: &mut Client, args: &HomeArgs) -> Result<(), Failure> {
     while !rest.is_empty() {
         let mut bytes = 0;
         let fitting = rest.iter().take_while(|record| {
-            bytes += serde_json::json!(record.user).to_string().len() + 1;
+            bytes += question_bytes(&record.user);
             bytes <= NAME_BYTES
         });
         let (part, more) = rest.split_at(fitting.count().clamp(1, ChangeHomes::MAX_USERS));

@@ -1,7 +1,7 @@
 //! The steps of a migration at the backends.
 
-use super::Handlers;
 use super::suspensions::check_name;
+use super::{Handlers, position};
 use homing_api::outcome::Outcome;
 use homing_api::requests::{ApiError, Handle, Handled};
 use homing_proxy::registry::CopyError;
@@ -34,10 +34,7 @@ impl Handle<StartListing> for Handlers<'_> {
 
 impl Handle<ShowCopy> for Handlers<'_> {
     fn handle(&self, request: ShowCopy) -> Handled<CopyStatus> {
-        let invalid = |_| ApiError::Invalid("the cursor is not that of this list".to_owned());
-        let first = request
-            .cursor
-            .map_or(Ok(0), |text| text.parse().map_err(invalid))?;
+        let first = position(request.cursor.as_deref())?;
         let status = self.setup.daemon.mail.copies.status(&request.id, first);
         let unknown =
             || ApiError::NotFound("the proxy knows no such copy: it may have restarted".to_owned());

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use super::Handlers;
 use super::suspensions::check_name;
+use super::{Handlers, position};
 use homing_api::documents::lossy;
 use homing_api::home_records::{ChangeHomes, HomeList, InitHomes, ListHomes, RecordedHome};
 use homing_api::outcome::{Outcome, RingChange};
@@ -24,10 +24,7 @@ impl Handle<ListHomes> for Handlers<'_> {
         if self.setup.daemon.user_table.homes.map().is_some() {
             self.map_with_records(&snapshot)?;
         }
-        let invalid = |_| ApiError::Invalid("the cursor is not that of this list".to_owned());
-        let mut group: usize = request
-            .cursor
-            .map_or(Ok(0), |text| text.parse().map_err(invalid))?;
+        let mut group = position(request.cursor.as_deref())?;
         let mut items = Vec::new();
         while group < GROUPS && items.len() < PART {
             let records = snapshot.home_records.of_group(group);

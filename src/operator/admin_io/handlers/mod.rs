@@ -27,6 +27,7 @@ mod traces;
 mod user_map;
 
 use super::setup::Setup;
+use homing_api::requests::ApiError;
 
 /// What a handler can reach.
 pub(super) struct Handlers<'a> {
@@ -51,4 +52,10 @@ fn page<Row, Cursor>(
     let items: Vec<Row> = rows.by_ref().take(limit.unwrap_or(usize::MAX)).collect();
     let next = rows.next().and(items.last()).map(cursor);
     (items, next)
+}
+
+/// Where a part of a list begins whose cursor is a number.
+fn position(cursor: Option<&str>) -> Result<usize, ApiError> {
+    let invalid = |_| ApiError::Invalid("the cursor is not that of this list".to_owned());
+    cursor.map_or(Ok(0), |text| text.parse().map_err(invalid))
 }

@@ -58,6 +58,16 @@ pub(super) fn check_records(
     }
 }
 
+/// What the proxy knows of a name. It fails while the map does not answer, since the user might be left out.
+pub(super) fn find_home(client: &mut Client, name: &str) -> Result<UserTag, Failure> {
+    let user = name.to_owned();
+    let home = client.call(FindTag { user })??;
+    match home.problem().filter(|_| home.map_error.is_some()) {
+        Some(problem) => Err(Failure::temporary(safe(&problem))),
+        None => Ok(home),
+    }
+}
+
 /// A user of the run, and what the proxy knows of the name.
 pub(super) struct PlannedUser {
     pub wanted: Wanted,
@@ -98,12 +108,7 @@ impl Plan {
         let mut planned: Vec<PlannedUser> = Vec::new();
         let mut accounts = BTreeMap::new();
         for wanted in users {
-            let home = client.call(FindTag {
-                user: wanted.user.clone(),
-            })??;
-            if let Some(problem) = home.problem().filter(|_| home.map_error.is_some()) {
-                return Err(Failure::temporary(safe(&problem)));
-            }
+            let home = find_home(client, &wanted.user)?;
             let mut twin = None;
             if wanted.is_account {
                 let key = home_key(home.user.as_bytes()).into_owned();

@@ -9,6 +9,7 @@ use super::job::{Job, Shared, Step};
 use super::link::LinkError;
 use super::progress::{Ending, Progress, Verdict};
 use super::user_list::Wanted;
+use crate::operator::users::{NAME_BYTES, question_bytes};
 use homing_api::homes::HomesReport;
 use homing_api::requests::ApiError;
 use homing_core::Mono;
@@ -20,8 +21,6 @@ const TURN: u64 = Mono::SECOND / 40;
 const LONGEST_PAUSE: u64 = Mono::SECOND / 2;
 /// Users that are checked before there is room for them. So a second run soon passes those that are done.
 const LOOKAHEAD: usize = 32;
-/// Bytes for the names of one question. It has 860 in all, with its tag.
-const NAME_BYTES: usize = 700;
 
 pub(super) struct Run<'a, 'p> {
     args: &'a MigrateArgs,
@@ -143,7 +142,7 @@ impl<'a, 'p> Run<'a, 'p> {
         let mut bytes = 0;
         let fits = |it: &&(usize, &Job)| {
             let is_first = bytes == 0;
-            bytes += serde_json::json!(it.1.user).to_string().len() + 1;
+            bytes += question_bytes(&it.1.user);
             is_first || bytes <= self.name_bytes
         };
         let of_tag = due.iter().filter(|it| Some(&it.1.tag) == tag);

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::MigrateArgs;
 use super::copier::finish_at_proxy;
 use super::note::Note;
+use super::preflight::find_home;
 use super::progress::{Ending, Progress, Verdict};
 use super::user_list::Wanted;
 use crate::operator::connect;
@@ -12,7 +13,7 @@ use crate::operator::connection::client::Client;
 use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{lossy, safe};
 use crate::operator::failure::{Code, Failure};
-use homing_api::user_tag::{FindTag, TagSource};
+use homing_api::user_tag::TagSource;
 use homing_mail::name::home_key;
 use homing_mail::user_map::KnownTags;
 use homing_wire::admin::{Host, PairRole};
@@ -95,10 +96,7 @@ impl Selection {
                 if !may_fit || !self.seen.insert((tag.clone(), name.clone())) {
                     continue;
                 }
-                let home = client.call(FindTag { user: name.clone() })??;
-                if let Some(error) = home.problem().filter(|_| home.map_error.is_some()) {
-                    return Err(Failure::temporary(safe(&error)));
-                }
+                let home = find_home(client, &name)?;
                 // A killed run may have recorded the new home, and left the user suspended.
                 let note = home.suspension.as_deref().and_then(Note::parse);
                 let is_unfinished =
