@@ -22,8 +22,8 @@ pub fn user_map(input: &[u8]) -> bool {
         let mut table = parser.finish()?;
         table.bind_tags(&known).map(|()| table)
     };
-    // Every table has 8 KiB of checksums, one for each group of names.
-    let first = within(12_500 + 64 * whole.len(), || read(vec![&whole]));
+    // Every table has a checksum of 8 bytes for each of 1025 groups of names.
+    let first = within(4096 + 8 * 1025 + 64 * whole.len(), || read(vec![&whole]));
     match (first, read(pieces().collect())) {
         (Ok(first), Ok(second)) => {
             assert_eq!(first.digest(), second.digest());
