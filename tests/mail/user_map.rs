@@ -273,12 +273,18 @@ fn a_large_map_takes_60_bytes_a_user_and_logins_go_on_while_it_is_read() {
         while_loading += u32::from(was_loading && status(&homing.site)["names"] == 1);
         std::thread::sleep(Duration::from_millis(count / 20_000));
     }
-    let bytes = (homing.anonymous_memory() - before) * 1024 / count;
+    // The allocator may keep this much of what the logins and the reload have freed, whatever the map's size.
+    let kept_kib = 2048;
+    let growth = homing.anonymous_memory() - before;
+    let bytes = growth * 1024 / count;
     let took = clock::now() - begin;
     println!(
         "{count} users: {bytes} bytes each, read in {took:?}; {while_loading} logins, the slowest {slowest:?}"
     );
-    assert!(bytes <= 60, "{bytes} bytes a user");
+    assert!(
+        growth <= 60 * count / 1024 + kept_kib,
+        "{bytes} bytes a user"
+    );
     assert!(while_loading > 0);
     heartbeat.in_time("a login", slowest, Duration::from_secs(2));
     assert_eq!(
