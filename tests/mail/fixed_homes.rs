@@ -21,7 +21,7 @@ use crate::stage::{http, order};
 const OLD: usize = 0;
 const NEW: usize = 1;
 /// Two names with one user hash.
-const TWINS: [&str; 2] = ["u52297@x", "u116635@x"];
+pub const TWINS: [&str; 2] = ["u52297@x", "u116635@x"];
 const WRONG: &str = "a NO [AUTHENTICATIONFAILED] Authentication failed.";
 const LEAST_DELAY: Duration = Duration::from_secs(2);
 

@@ -198,6 +198,25 @@ impl Tier {
             .collect()
     }
 
+    /// The user alone is suspended. Logins at both proxies reach no backend, while a later one of another user does.
+    #[track_caller]
+    fn assert_kept_out(&self, name: &str) {
+        assert_eq!(self.suspended(), [name]);
+        let logins = || {
+            self.backends
+                .each_ref()
+                .map(|backend| backend.count_read(name))
+        };
+        let before = logins();
+        let _waiting = [0, 1].map(|proxy| {
+            let mut client = Client::connect(self.imap(proxy)).0;
+            client.send(format!("a LOGIN {name} secret\r\n").as_bytes());
+            client
+        });
+        assert_eq!(self.home("other@x"), Some(OLD));
+        assert_eq!(logins(), before, "{name}");
+    }
+
     pub fn wait_metric(&self, line: &str) {
         wait_until(line, || {
             http(&self.proxies[0].site, "/metrics").contains(&format!("\n{line}\n"))
@@ -328,7 +347,7 @@ fn a_user_is_resumed_only_where_the_command_and_all_maps_agree() {
     );
     assert_eq!(tier.home("ann@x"), Some(OLD));
     migrate("ann@x", "true", 70, "says tag old");
-    assert_eq!(tier.suspended(), ["ann@x"]);
+    tier.assert_kept_out("ann@x");
     migrate(
         "Ann@x",
         &format!("env | grep ^HOMING_[UON] | sort > env; {GOOD}"),
@@ -359,7 +378,7 @@ fn a_user_is_resumed_only_where_the_command_and_all_maps_agree() {
         said.contains(&format!("disagree: {} says tag new", tier.director(0))),
         "{said}"
     );
-    assert_eq!(tier.suspended(), ["cleo@x"]);
+    tier.assert_kept_out("cleo@x");
     tier.wait_metric("homing_user_maps_differ 1.0");
     tier.expect(
         &["status"],
@@ -476,7 +495,7 @@ fn an_interrupted_run_finishes_its_users_and_a_killed_one_is_taken_over() {
     killed.wait().unwrap();
     let mut last = tier.begin(&words);
     hear("ben@x: waiting for the command of an earlier run");
-    assert_eq!(tier.suspended(), ["ben@x"]);
+    tier.assert_kept_out("ben@x");
     fs::write(tier.path("go"), "").unwrap();
     assert_eq!(wait_end(&mut last).code(), Some(0), "{}", tier.read("said"));
     assert_eq!(
@@ -619,15 +638,29 @@ fn no_user_begins_after_the_time_of_until() {
 }
 
 #[test]
+fn a_user_with_the_same_hash_keeps_session_and_home() {
+    let ([leaves, stays], tier) = (crate::fixed_homes::TWINS, Tier::start());
+    tier.require_records("@x old\n");
+    let mut session = Client::log_in(tier.imap(1), stays);
+    tier.expect(
+        &["user", "migrate", leaves, "--to", "new", "--run", "true"],
+        0,
+        "",
+    );
+    assert_eq!(
+        [tier.home(leaves), tier.home(stays)],
+        [Some(NEW), Some(OLD)]
+    );
+    assert!(session.ask("b NOOP").starts_with("b OK"));
+}
+
+#[test]
 fn a_socketmap_is_asked_again_after_the_command() {
     let server = SocketmapServer::start(&[("*", "old")]);
     let tier = Tier::with(|_, site| site.set("user_map", &format!("{:?}", server.table())));
     let mut migrate = tier.begin(&["migrate", "ann@x", "new", "--run", SLOW]);
     wait_until("the command", || tier.path("begun").exists());
-    assert_eq!(
-        (tier.suspended(), tier.home("ben@x")),
-        (vec!["ann@x".to_owned()], Some(OLD))
-    );
+    tier.assert_kept_out("ann@x");
     server.set("ann@x", "new");
     fs::write(tier.path("go"), "").unwrap();
     assert_eq!(

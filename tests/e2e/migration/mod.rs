@@ -17,6 +17,9 @@ use crate::rig::{PostfixInstance, wait_until};
 use tier::{NEW, OLD, PORTS, RUN_LIMIT, Running, SCRIPT, Tier};
 use traffic::{Ender, Traffic};
 
+/// Two names with one user hash.
+const TWINS: [&str; 2] = ["twin109333@example.org", "twin44400@example.org"];
+
 fn start_postfix(tier: &Tier) -> PostfixInstance {
     let site = &tier.site;
     let settings = format!(
@@ -199,8 +202,11 @@ fn users_migrate_to_dovecot_24_and_back_under_load_and_lose_nothing() {
         Some(_) => 200,
         None => 16,
     };
-    let users = Vec::from_iter((0..count).map(|number| format!("user{number:03}@example.org")));
+    let others = (TWINS.len()..count).map(|number| format!("user{number:03}@example.org"));
+    let users = Vec::from_iter(TWINS.map(str::to_owned).into_iter().chain(others));
     let mut tier = Tier::start(&users);
+    let hashes = TWINS.map(|user| tier.expect(&format!("map -u {user}"), 0, ""));
+    assert_eq!(hashes[0], hashes[1]);
     let postfix = start_postfix(&tier);
     let traffic = &Traffic::new(users, &tier);
     let smtp = (tier.site.address(41), 2525).into();
@@ -224,6 +230,13 @@ fn users_migrate_to_dovecot_24_and_back_under_load_and_lose_nothing() {
         };
         let before = failures();
         let mut back = tier.begin_at(1, &published_command("old"));
+        wait_until("a client meets a suspended user", RUN_LIMIT, || {
+            let (_, suspensions) = tier.begin_at(2, "user suspend --json").finish();
+            traffic.visit_suspended(&suspensions)
+                || back.child.try_wait().expect("a child").is_some()
+        });
+        let is_running = back.child.try_wait().expect("a child").is_none();
+        assert!(is_running, "a login has waited through a suspension");
         follow(&tier, traffic, &mut back, |left| count - left, usize::MAX);
         let (status, said) = back.finish();
         assert!(

@@ -112,6 +112,12 @@ impl Traffic {
         Ok(inbox)
     }
 
+    /// Visits the first user of a list of suspensions. Returns whether there is one, and the visit has succeeded.
+    pub fn visit_suspended(&self, list: &str) -> bool {
+        let number = self.users.iter().position(|user| list.contains(user));
+        number.is_some_and(|number| self.visit(2, number).is_ok())
+    }
+
     pub fn read(&self, proxy: usize) {
         for turn in (0..).take_while(|_| !self.is_over.load(Relaxed)) {
             // What is seen is judged there.
