@@ -60,7 +60,7 @@ pub struct BackendState {
     pub role: Option<PairRole>,
     /// Its tag changes between primaries and standby, or its locator is not confirmed: all logins wait.
     pub is_switching: bool,
-    /// Its tag has a `promote_command`, which has not succeeded for it. It runs no mail server, and is not checked.
+    /// Its tag has a `promote_command`, which has not succeeded for it. It runs no mail server.
     pub is_dormant: bool,
 }
 

@@ -41,6 +41,7 @@ pub use tier::{health, network, user_map};
 pub use config::{Config, key};
 pub use diff::{Change, diff};
 pub use grammar::written::place_text;
+pub use homing_wire::health::CheckTls;
 pub use import::import_dovecot;
 pub use in_force::{InForce, in_force};
 pub use listening::listener::MAX_LISTENERS;
@@ -119,17 +120,6 @@ value::choice! {
         /// Never.
         None = "none",
     }
-}
-
-/// How a check uses TLS.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CheckTls {
-    /// Not.
-    No,
-    /// From the first byte on.
-    Yes,
-    /// After STARTTLS, or STLS.
-    StartTls,
 }
 
 /// How backends are checked.

@@ -1,15 +1,17 @@
-//! A standby that is behind, manual failover, and a command that promotes the storage.
+//! A standby that is behind, manual failover, a command that promotes the storage, and the checks of a witness.
 
 use std::fs::{self, Permissions};
+use std::net::{SocketAddr, TcpStream};
 use std::os::unix::fs::PermissionsExt;
 
 use homing_kit::manual::block;
+use socket2::{Domain, Socket, Type};
 
 use crate::backend::{Backend, OFFER};
 use crate::client::Client;
 use crate::networks::Network;
 use crate::rig::{Homing, Site, wait_until};
-use crate::stage::{begin_order, give, list, open_to_all, order, ring_member, start_ring};
+use crate::stage::{begin_order, give, list, lone, open_to_all, order, ring_member, start_ring};
 
 const PRIMARY: usize = 0;
 const STANDBY: usize = 1;
@@ -69,6 +71,18 @@ impl Pair {
 
     fn fail(&mut self, backend: usize) {
         self.backends[backend].take().unwrap().close_port();
+    }
+
+    /// Its host drops connection attempts until the result is dropped, since a listener's queue is full.
+    fn silence(&self, backend: usize) -> (Socket, Option<TcpStream>) {
+        let address = SocketAddr::from((self.network.address(11 + backend as u8), 10_143));
+        let listener = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+        listener.set_reuse_address(true).unwrap();
+        listener.bind(&address.into()).unwrap();
+        listener.listen(0).unwrap();
+        // A probe may have filled the queue first.
+        let queued = TcpStream::connect_timeout(&address, std::time::Duration::from_secs(1));
+        (listener, queued.ok())
     }
 
     /// Writes a script, which runs in the directory of the test.
@@ -211,6 +225,7 @@ fn the_promote_command_runs_between_the_old_sessions_and_the_first_new_one() {
         [0, 1]
     );
 
+    pair.refuses(&["failback", "pair"], "no primary is up");
     give(&pair.proxies[0], &["up", "--release", &primary]);
     fs::write(pair.files.path("hold"), "").unwrap();
     let before = pair.read("commands");
@@ -231,4 +246,72 @@ fn the_promote_command_runs_between_the_old_sessions_and_the_first_new_one() {
         [promotions(&pair, &primary), promotions(&pair, &standby)],
         [1, 1]
     );
+}
+
+#[test]
+fn a_standby_without_a_mail_server_is_behind_if_its_host_was_down() {
+    let mut pair = Pair::start("promote_command = \"FILES/promote\"", &[PRIMARY]);
+    pair.install("promote", "echo \"$1\" >> promoted");
+    pair.log_in_at(PRIMARY);
+    let silence = pair.silence(STANDBY);
+    pair.wait_for_state(STANDBY, "down");
+    pair.fail(PRIMARY);
+    let failure = format!("backend {} fails check", pair.address(PRIMARY));
+    for proxy in &mut pair.proxies {
+        proxy.wait_log(&failure);
+    }
+    drop(silence);
+    pair.wait_for_status("its standby was down when the primary failed");
+    pair.refuses(&["failover", "pair"], "--force");
+    assert_eq!(pair.read("promoted"), "");
+    give(&pair.proxies[0], &["failover", "pair", "--force"]);
+    pair.run(STANDBY);
+    pair.log_in_at(STANDBY);
+    assert_eq!(pair.read("promoted").trim(), pair.address(STANDBY));
+}
+
+#[test]
+fn a_witness_makes_the_default_checks_of_the_proxies() {
+    let network = Network::claim();
+    let [proxy, witness, backend] = [1, 2, 11].map(|last| network.address(last));
+    let member = |own, more: &str| {
+        let site = lone(Site::new())
+            .set(
+                "director_servers",
+                &format!("\"{proxy}:19190 {witness}:19190\""),
+            )
+            .set(
+                "director_mail_servers",
+                &format!("\"{backend} {}@far\"", network.address(12)),
+            );
+        site.append(&format!(
+            "[[listener]]\ntype = \"ring\"\naddress = \"{own}:19190\"\n\
+             [[listener]]\ntype = \"health\"\naddress = \"{own}:19192\"\n{more}"
+        ))
+    };
+    let only_pop3 = format!(
+        "[[listener]]\ntype = \"pop3\"\naddress = \"{proxy}:1110\"\n\
+         [[tag]]\nname = \"far\"\npop3_backend_port = 995\n"
+    );
+    let server = std::net::TcpListener::bind((backend, 10_110)).unwrap();
+    std::thread::spawn(move || {
+        for mut probe in server.incoming().flatten() {
+            let _ = std::io::Write::write_all(&mut probe, b"+OK ready\r\n+OK bye\r\n");
+            let _ = std::io::copy(&mut probe, &mut std::io::sink());
+        }
+    });
+    let mut ring = start_ring(vec![
+        member(proxy, &only_pop3).set("pop3_backend_port", "10110"),
+        member(witness, ""),
+    ]);
+    ring[1].wait_log("the checks of this witness are now pop3-10110, pop3-995@far");
+    ring[1].wait_log(&format!("backend {backend} passes check pop3-10110"));
+    let checks = |member| {
+        Vec::from_iter(
+            list(member, &["health"])
+                .iter()
+                .map(|row| row["check"].clone()),
+        )
+    };
+    assert_eq!(checks(&ring[1]), ["pop3-10110", "pop3-995@far"]);
 }

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use super::{Health, Verdict};
 use crate::Wall;
-use homing_wire::health::{FenceLock, FenceResult, KNOWS_ACTS, KNOWS_FENCE, Line, MINOR};
+use homing_wire::health::{
+    DefaultCheck, FenceLock, FenceResult, KNOWS_ACTS, KNOWS_CHECKS, KNOWS_FENCE, Line, MINOR,
+};
 use homing_wire::identity::BackendId;
 
 /// One connection to another director.
@@ -19,6 +21,7 @@ pub struct AlreadySent {
     has_fence_command: Option<bool>,
     fence_lock: Option<FenceLock>,
     fence_results: Vec<FenceResult>,
+    default_checks: Option<Vec<DefaultCheck>>,
     ring: Option<Line>,
     beat: u64,
 }
@@ -77,6 +80,9 @@ impl AlreadySent {
             Line::Acts(acts).write(out);
             self.acts = Some(acts);
         }
+        if self.minor >= KNOWS_CHECKS {
+            self.say_default_checks(&health.policy().default_checks, out);
+        }
         let mut neighbours = view.neighbours.clone();
         if self.minor >= KNOWS_FENCE {
             self.say_of_fence(health, out);
@@ -95,6 +101,17 @@ impl AlreadySent {
         }
         self.beat += 1;
         Line::Beat(self.beat).write(out);
+    }
+
+    fn say_default_checks(&mut self, checks: &[DefaultCheck], out: &mut Vec<u8>) {
+        if self.default_checks.as_deref() == Some(checks) {
+            return;
+        }
+        Line::Checks.write(out);
+        for check in checks {
+            Line::Check(check.clone()).write(out);
+        }
+        self.default_checks = Some(checks.to_vec());
     }
 
     /// Results go before the lock: a director that sees the lock free must know how the last attempt has ended.

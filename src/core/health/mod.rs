@@ -26,8 +26,8 @@ use std::time::Duration;
 use super::pairs::PairRole;
 use super::ring::{Level, Order, Request};
 use super::{Mono, Wall};
+use homing_wire::health::{DefaultCheck, Line, MarkLine, STEPS};
 pub use homing_wire::health::{Kind, Mark, Verdict};
-use homing_wire::health::{Line, MarkLine, STEPS};
 use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
 
@@ -78,6 +78,8 @@ pub struct Plan {
 pub struct Policy {
     /// All checks; a backend is good if all are that concern it.
     pub checks: Vec<Plan>,
+    /// What a witness is to check. Empty unless this is a proxy without written checks.
+    pub default_checks: Vec<DefaultCheck>,
     /// This many directors must agree; 0: the majority of all.
     pub quorum: u32,
     /// This many of a hundred of a tag's backends stay in service, whatever their health.
@@ -109,7 +111,7 @@ pub struct Backend {
     pub role: Option<PairRole>,
     /// It is a named backend that has left DNS. While it also fails a check it does not count for the floor.
     pub is_missing_from_dns: bool,
-    /// It runs no mail server until it is promoted, so no check concerns it.
+    /// It runs no mail server until it is promoted: see [`Health::probes_host_only`].
     pub is_dormant: bool,
 }
 
@@ -250,9 +252,24 @@ impl Health {
         self.view.as_ref()
     }
 
-    /// Whether a check concerns a backend. A dormant one runs no mail server, so a check must name it.
+    /// Whether a probe only asks if the backend's host answers, so that a refused connection is a success. A dormant
+    /// standby runs no mail server, but falls behind while its host is down. A check that names it applies in full.
+    pub fn probes_host_only(&self, probe: Probe) -> bool {
+        let backend = self
+            .view
+            .as_ref()
+            .and_then(|view| view.backends.get(&probe.ip));
+        let plan = self.policy.checks.get(probe.check);
+        backend.is_some_and(|backend| backend.is_dormant)
+            && plan.is_some_and(|plan| plan.backends.is_empty())
+    }
+
+    /// Of dormant backends only a waiting standby is checked unnamed. A host that answers says nothing of a failed
+    /// primary's repair.
     fn concerns(plan: &Plan, ip: BackendId, backend: &Backend) -> bool {
-        (!backend.is_dormant || !plan.backends.is_empty())
+        (!backend.is_dormant
+            || backend.role == Some(PairRole::Standby)
+            || !plan.backends.is_empty())
             && plan.tag.as_ref().is_none_or(|tag| *tag == backend.tag)
             && !plan.except_tags.contains(&backend.tag)
             && (plan.backends.is_empty() || plan.backends.contains(&ip))

@@ -4,13 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{MAX_BACKENDS, Verdict};
 use crate::Mono;
-use homing_wire::health::{KNOWS_FENCE, Line};
+use homing_wire::health::{DefaultCheck, KNOWS_FENCE, Line};
 use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
 
 /// Directors say something every second ([`Line::Beat`]). After this silence a director does not count any more: its
 /// votes may be old, and it may have lost its network.
 pub const FRESH: u64 = 5 * Mono::SECOND;
+
+/// Most default checks that are kept of one director: one for each protocol, in a thousand tags.
+const MAX_DEFAULT_CHECKS: usize = 4096;
 
 /// Another director.
 #[derive(Clone, Debug, Default)]
@@ -26,6 +29,8 @@ struct Peer {
     acts: Option<bool>,
     /// What it has said last, on whichever connection.
     has_fence_command: bool,
+    /// Its default checks, until the beat that completes them.
+    arriving_checks: Option<Vec<DefaultCheck>>,
 }
 
 /// A director whose votes count.
@@ -56,6 +61,8 @@ impl Peer {
 #[derive(Clone, Debug, Default)]
 pub struct Votes {
     peers: BTreeMap<MemberId, Peer>,
+    /// What each has said last, on whichever connection.
+    default_checks: BTreeMap<MemberId, Vec<DefaultCheck>>,
 }
 
 /// How many directors say what.
@@ -91,7 +98,19 @@ impl Votes {
             }
             Line::Acts(acts) => peer.acts = Some(*acts),
             Line::HasFenceCommand(has_command) => peer.has_fence_command = *has_command,
-            Line::Beat(_) => peer.beat = Some(now),
+            Line::Checks => peer.arriving_checks = Some(Vec::new()),
+            Line::Check(check) => {
+                let checks = peer.arriving_checks.as_mut();
+                if let Some(checks) = checks.filter(|checks| checks.len() < MAX_DEFAULT_CHECKS) {
+                    checks.push(check.clone());
+                }
+            }
+            Line::Beat(_) => {
+                peer.beat = Some(now);
+                if let Some(checks) = peer.arriving_checks.take() {
+                    self.default_checks.insert(from, checks);
+                }
+            }
             Line::Mark(_) | Line::FenceLock(_) | Line::FenceResult(_) | Line::Heard(_) => {}
         }
     }
@@ -109,6 +128,18 @@ impl Votes {
     /// Directors that have been removed from the ring do not count any more.
     pub fn forget_strangers(&mut self, directors: &BTreeSet<MemberId>) {
         self.peers.retain(|id, _| directors.contains(id));
+        self.default_checks.retain(|id, _| directors.contains(id));
+    }
+
+    /// The default checks of the lowest director that has any, if possible of one that is heard. They outlast its
+    /// connection: a witness is needed most while a proxy is down.
+    pub fn default_checks(&self, now: Mono) -> &[DefaultCheck] {
+        let heard = self
+            .fresh(now)
+            .filter_map(|(id, _)| self.default_checks.get(&id));
+        let mut all = heard.chain(self.default_checks.values());
+        all.find(|checks| !checks.is_empty())
+            .map_or(&[], Vec::as_slice)
     }
 
     fn fresh(&self, now: Mono) -> impl Iterator<Item = (MemberId, &Peer)> {
@@ -224,6 +255,42 @@ mod tests {
         assert!(votes.has_voted(director(1)));
         votes.forget_strangers(&BTreeSet::new());
         assert!(!votes.has_voted(director(1)));
+    }
+
+    #[test]
+    fn default_checks_count_when_they_are_complete_and_outlast_their_director() {
+        let check = |port| DefaultCheck {
+            protocol: "pop3".to_owned(),
+            port,
+            tls: homing_wire::health::CheckTls::No,
+            haproxy: false,
+            tag: None,
+        };
+        let mut votes = Votes::default();
+        let mut hear = |from, lines: &[Line]| {
+            for line in lines {
+                votes.heard(director(from), line, Mono(0));
+            }
+            Vec::from_iter(votes.default_checks(Mono(0)).iter().map(|check| check.port))
+        };
+        assert!(hear(2, &[Line::Checks, Line::Check(check(110))]).is_empty());
+        assert_eq!(
+            hear(2, &[Line::Check(check(995)), Line::Beat(1)]),
+            [110, 995]
+        );
+        assert_eq!(hear(1, &[Line::Checks, Line::Beat(1)]), [110, 995]);
+        assert_eq!(
+            hear(2, &[Line::Checks, Line::Check(check(1)), Line::Beat(2)]),
+            [1]
+        );
+        assert_eq!(
+            hear(3, &[Line::Checks, Line::Check(check(3)), Line::Beat(1)]),
+            [1]
+        );
+        votes.lost(director(2));
+        assert_eq!(votes.default_checks(Mono(0)), [check(3)]);
+        votes.lost(director(3));
+        assert_eq!(votes.default_checks(Mono(0)), [check(1)]);
     }
 
     #[test]

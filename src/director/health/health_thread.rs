@@ -116,7 +116,7 @@ impl Service for HealthThread {
 }
 
 /// The configuration in the units of [`Health`], which cannot read [`Config`] itself.
-fn policy(config: &Config) -> Policy {
+fn policy(config: &Config, checks: &[HealthCheck]) -> Policy {
     let nanos = clock::nanos;
     let plan = |check: &HealthCheck| Plan {
         name: check.name.clone(),
@@ -134,7 +134,8 @@ fn policy(config: &Config) -> Policy {
     };
     let has_fence_command = config.health_fence_command.is_some();
     Policy {
-        checks: config.health_checks.iter().map(plan).collect(),
+        checks: checks.iter().map(plan).collect(),
+        default_checks: config.default_checks(),
         quorum: config.health_quorum,
         floor: config.health_floor,
         slow_start: nanos(config.health_slow_start),
@@ -150,7 +151,10 @@ impl Worker {
         let now = clock::mono();
         let config = setup.user_table.config().current();
         let mut worker = Worker {
-            health: Health::new(policy(&config)).recalling(std::mem::take(&mut setup.marks)),
+            health: Health::new(policy(&config, &config.health_checks))
+                .recalling(std::mem::take(&mut setup.marks)),
+            checks: config.health_checks.clone(),
+            told_checks: Vec::new(),
             config,
             setup,
             targets: Vec::new(),
@@ -192,8 +196,8 @@ impl Worker {
             let load = move || Target::load(&check).map(Arc::new);
             sandbox::run_unconfined(load).map_err(SetupError::NoThread)?
         };
-        self.targets = self.config.health_checks.iter().map(load).collect();
-        for (check, target) in self.config.health_checks.iter().zip(&self.targets) {
+        self.targets = self.checks.iter().map(load).collect();
+        for (check, target) in self.checks.iter().zip(&self.targets) {
             if let Err(why) = target {
                 tracing::error!("health check {}: {why}: it is not made", check.name);
             }
@@ -242,9 +246,7 @@ impl Worker {
 
     /// There is nothing to check, nobody to tell, and no backend that health has taken down before.
     fn is_idle(&self) -> bool {
-        self.config.health_checks.is_empty()
-            && self.setup.port.is_none()
-            && !self.health.has_taken_down()
+        self.checks.is_empty() && self.setup.port.is_none() && !self.health.has_taken_down()
     }
 
     fn handle_event(&mut self, token: u32, event: Event) {
@@ -293,7 +295,35 @@ impl Worker {
     }
 
     fn reloaded(&mut self, config: Arc<Config>, certificates: Option<Arc<Certificates>>) {
-        if config.health_checks != self.config.health_checks {
+        (self.config, self.setup.certificates) = (config, certificates);
+        // Also for equal checks: files may be others under the same names.
+        self.apply_checks(self.config.checks_after(&self.told_checks));
+        if self.is_idle() {
+            self.setup.handle.rows.store(Arc::default());
+            self.show_quorum();
+        }
+    }
+
+    /// A witness follows the default checks of the proxies.
+    fn follow_proxies(&mut self) {
+        let told = self.health.votes().default_checks(self.now);
+        if told == self.told_checks {
+            return;
+        }
+        self.told_checks = told.to_vec();
+        let checks = self.config.checks_after(&self.told_checks);
+        if checks != self.checks {
+            let names = Vec::from_iter(checks.iter().map(|check| check.name.as_str()));
+            tracing::info!(
+                "health: the checks of this witness are now {}",
+                names.join(", ")
+            );
+            self.apply_checks(checks);
+        }
+    }
+
+    fn apply_checks(&mut self, checks: Vec<HealthCheck>) {
+        if checks != self.checks {
             // Their numbers may mean others.
             for (_, probing) in std::mem::take(&mut self.probing) {
                 self.io.close(probing.running.upstream.sock);
@@ -301,19 +331,15 @@ impl Worker {
                 self.health.not_probed(probing.probe, why);
             }
         }
-        self.health.set_policy(policy(&config));
-        (self.config, self.setup.certificates) = (config, certificates);
-        // Files may be others under the same names.
+        self.health.set_policy(policy(&self.config, &checks));
+        self.checks = checks;
         self.load_targets();
-        if self.is_idle() {
-            self.setup.handle.rows.store(Arc::default());
-            self.show_quorum();
-        }
     }
 
     /// Decides, begins probes, and tells the others.
     fn tick(&mut self) {
         self.refresh_ring_view();
+        self.follow_proxies();
         let Some(view) = self.view() else {
             return;
         };
@@ -457,9 +483,18 @@ impl Worker {
                 };
                 self.probing.insert(token, probing);
             }
-            // Of ours, not of the backend.
-            Err(error) if is_our_own(&error) => self.not_begun(probe, &error),
-            Err(error) => self.failed(probe, without_errno(&error)),
+            Err(error) => self.not_connected(probe, &error),
+        }
+    }
+
+    fn not_connected(&mut self, probe: Probe, error: &io::Error) {
+        let is_refused = error.kind() == io::ErrorKind::ConnectionRefused;
+        if is_our_own(error) {
+            self.not_begun(probe, error);
+        } else if is_refused && self.health.probes_host_only(probe) {
+            self.passed(probe);
+        } else {
+            self.failed(probe, without_errno(error));
         }
     }
 
@@ -473,19 +508,25 @@ impl Worker {
         let Some(probing) = self.probing.get_mut(&token) else {
             return;
         };
-        let Some(result) = probing.running.handle(event, &mut *self.io) else {
+        let probe = probing.probe;
+        let result = match event {
+            Event::Connected(_) if self.health.probes_host_only(probe) => Some(Ok(())),
+            event => probing.running.handle(event, &mut *self.io),
+        };
+        let Some(result) = result else {
             return;
         };
-        let probe = probing.probe;
         let result = result.map_err(|error| (probing.explain(&error), error));
         self.end_probe(token);
         match result {
-            Err((_, UpstreamError::Connect(error))) if is_our_own(&error) => {
-                self.not_begun(probe, &error)
-            }
+            Err((_, UpstreamError::Connect(error))) => self.not_connected(probe, &error),
             Err((why, _)) => self.failed(probe, why),
-            Ok(()) => self.health.probed(probe, Ok(()), self.now, clock::wall()),
+            Ok(()) => self.passed(probe),
         }
+    }
+
+    fn passed(&mut self, probe: Probe) {
+        self.health.probed(probe, Ok(()), self.now, clock::wall());
     }
 
     fn end_probe(&mut self, token: u32) {

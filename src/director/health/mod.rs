@@ -38,8 +38,9 @@ use homing_core::health::Health;
 use homing_core::log_limit::LogLimit;
 use homing_core::ring::{RingView, Ticket};
 use homing_net::driver;
-use homing_settings::Config;
+use homing_settings::{Config, HealthCheck};
 use homing_shared::files::SetupError;
+use homing_wire::health::DefaultCheck;
 use homing_wire::identity::BackendId;
 use links::Links;
 use probe::Probing;
@@ -53,6 +54,10 @@ pub use health_thread::{HealthThread, Setup};
 struct Worker {
     /// The version that `targets` and `health` were made from.
     config: Arc<Config>,
+    /// Those of `config`, or those that a proxy has told this witness.
+    checks: Vec<HealthCheck>,
+    /// What `checks` were made from.
+    told_checks: Vec<DefaultCheck>,
     setup: Setup,
     /// By the numbers of the policy's checks; errors: why one cannot be made.
     targets: Vec<Result<Arc<Target>, SetupError>>,

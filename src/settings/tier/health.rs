@@ -77,7 +77,7 @@ pub(crate) fn read(
 
 /// Adds the default checks. A file without checks gets one for each service at which clients log in.
 ///
-/// A witness knows no proxy's listeners, and checks IMAP.
+/// A witness checks IMAP until a proxy has told it its checks ([`Config::checks_after`]).
 ///
 /// LMTP gets one unless the file checks its port. That one only raises an alert: a flood of mail can exhaust the port
 /// of a backend that serves IMAP well, and moving its users would carry the flood to the next.
@@ -167,7 +167,7 @@ fn lmtp_port(config: &Config) -> Option<u16> {
 }
 
 /// A check with all defaults.
-fn new(protocol: Protocol, port: u16) -> HealthCheck {
+pub(super) fn new(protocol: Protocol, port: u16) -> HealthCheck {
     HealthCheck {
         name: format!("{}-{port}", protocol.name()),
         protocol,
@@ -208,7 +208,7 @@ impl Config {
         !self.listeners.is_empty() && self.listeners.iter().all(is_inner)
     }
 
-    fn is_voting_witness(&self) -> bool {
+    pub(super) fn is_voting_witness(&self) -> bool {
         let mut kinds = self.listeners.iter().map(|listener| listener.kind);
         self.is_witness() && kinds.any(|kind| kind == ListenerKind::Health)
     }
@@ -433,19 +433,16 @@ fn begin_with_tls(check: &mut HealthCheck, config: &Config, says_how: bool) {
     }
 }
 
-fn protocol(text: &str) -> Result<Protocol, InvalidValue> {
+pub(super) fn protocol(text: &str) -> Result<Protocol, InvalidValue> {
     let mut all = Protocol::ALL.iter().copied();
     let found = all.find(|it| it.name().eq_ignore_ascii_case(text));
     Ok(found.ok_or_else(|| format!("Unknown protocol '{text}'"))?)
 }
 
 fn tls(text: &str) -> Result<CheckTls, InvalidValue> {
-    match text.to_ascii_lowercase().as_str() {
-        "no" => Ok(CheckTls::No),
-        "yes" => Ok(CheckTls::Yes),
-        "starttls" => Ok(CheckTls::StartTls),
-        _ => Err(format!("Unknown kind of TLS '{text}'").into()),
-    }
+    let mut all = CheckTls::ALL.into_iter();
+    let found = all.find(|it| it.word().eq_ignore_ascii_case(text));
+    Ok(found.ok_or_else(|| format!("Unknown kind of TLS '{text}'"))?)
 }
 
 fn mechanism(text: &str) -> Result<Mechanism, InvalidValue> {

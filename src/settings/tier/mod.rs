@@ -8,6 +8,7 @@
 //! | `network` | what settings need to know of this machine and its network |
 //! | `fencing` | what `director_fencing` needs of the other settings |
 //! | `health` | the `[[health_check]]` tables |
+//! | `witness_checks` | the default checks that a witness takes from the proxies |
 //! | `named_backends` | `name:` and `srv:` among the backends |
 //! | `tags` | the `[[tag]]` tables |
 //! | `user_map` | where the homes of users are written |
@@ -21,3 +22,4 @@ pub mod network;
 pub(crate) mod servers;
 pub(crate) mod tags;
 pub mod user_map;
+mod witness_checks;

@@ -5,8 +5,10 @@
 //!
 //! | module | what it is about |
 //! |---|---|
+//! | `default_check` | the checks that a witness takes from a proxy |
 //! | `fence` | the lines of the fence command |
 
+mod default_check;
 mod fence;
 #[cfg(test)]
 mod tests;
@@ -18,16 +20,19 @@ use super::line::{escape_into, fields, number, push_number, unescape};
 use super::ring::MemberId;
 use crate::identity::BackendId;
 
+pub use default_check::{CheckTls, DefaultCheck};
 pub use fence::{FenceLock, FenceOutcome, FenceResult};
 
 /// Major version; another one is refused.
 pub const MAJOR: u32 = 1;
 /// Minor version; another one is understood.
-pub const MINOR: u32 = 2;
+pub const MINOR: u32 = 3;
 /// Minor version from which on a director understands [`Line::Acts`].
 pub const KNOWS_ACTS: u32 = 1;
 /// Minor version from which on a director knows the fence command and its lines.
 pub const KNOWS_FENCE: u32 = 2;
+/// Minor version from which on a director knows [`Line::Checks`] and [`Line::Check`].
+pub const KNOWS_CHECKS: u32 = 3;
 /// Most bytes of a line, LF included.
 pub const MAX_LINE: usize = 1024;
 /// Most bytes of an error's text; the rest is cut off.
@@ -142,6 +147,10 @@ pub enum Line {
     FenceLock(FenceLock),
     /// How the latest attempt to fence a backend has ended.
     FenceResult(FenceResult),
+    /// The sender's default checks follow, up to the next beat. They replace those that it has told before.
+    Checks,
+    /// One of them.
+    Check(DefaultCheck),
     /// Everything that the sender has to say was said; to be answered by [`Line::Heard`].
     Beat(u64),
     /// The beat of this number has come.
@@ -222,6 +231,8 @@ impl Line {
             }
             Line::FenceLock(lock) => lock.write(out),
             Line::FenceResult(result) => result.write(out),
+            Line::Checks => out.extend_from_slice(b"CHECKS"),
+            Line::Check(check) => check.write(out),
             Line::Beat(number) => {
                 out.extend_from_slice(b"BEAT");
                 push(*number, out);
@@ -266,6 +277,8 @@ impl Line {
             "FENCE-COMMAND" => Line::HasFenceCommand(fields.flag()?),
             "FENCE-LOCK" => Line::FenceLock(FenceLock::read(&mut fields)?),
             "FENCE-RESULT" => Line::FenceResult(FenceResult::read(&mut fields)?),
+            "CHECKS" => Line::Checks,
+            "CHECK" => Line::Check(DefaultCheck::read(&mut fields)?),
             "BEAT" => Line::Beat(fields.number()?),
             _ => Line::Heard(fields.number()?),
         }))
@@ -284,7 +297,7 @@ impl Line {
     }
 }
 
-const WORDS: [&str; 11] = [
+const WORDS: [&str; 13] = [
     "HOMING-HEALTH",
     "VOTE",
     "GONE",
@@ -294,6 +307,8 @@ const WORDS: [&str; 11] = [
     "FENCE-COMMAND",
     "FENCE-LOCK",
     "FENCE-RESULT",
+    "CHECKS",
+    "CHECK",
     "BEAT",
     "HEARD",
 ];

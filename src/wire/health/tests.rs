@@ -38,6 +38,24 @@ fn any_fence_line() -> impl Strategy<Value = Line> {
     ]
 }
 
+fn any_check_line() -> impl Strategy<Value = Line> {
+    let tls = prop::sample::select(CheckTls::ALL.to_vec());
+    let tag = prop::option::of("[ -~]{0,255}");
+    let check = ("[a-z3]{1,12}", 1..=u16::MAX, tls, any::<bool>(), tag);
+    prop_oneof![
+        Just(Line::Checks),
+        check.prop_map(|(protocol, port, tls, haproxy, tag)| {
+            Line::Check(DefaultCheck {
+                protocol,
+                port,
+                tls,
+                haproxy,
+                tag,
+            })
+        }),
+    ]
+}
+
 fn any_line() -> impl Strategy<Value = Line> {
     let verdict = prop::sample::select(vec![Verdict::Unknown, Verdict::Good, Verdict::Failed]);
     let kind = prop_oneof![
@@ -79,6 +97,7 @@ fn any_line() -> impl Strategy<Value = Line> {
             .prop_map(|(joined, neighbours)| Line::Ring { joined, neighbours }),
         any::<bool>().prop_map(Line::Acts),
         any_fence_line(),
+        any_check_line(),
         any::<u64>().prop_map(Line::Beat),
         any::<u64>().prop_map(Line::Heard),
     ]
@@ -111,7 +130,7 @@ fn the_lines_of_the_page() {
     };
     let me = MemberId::new([10, 1, 0, 2].into(), 9090);
     let hello = Line::Hello { minor: MINOR, me };
-    assert_eq!(bytes(&hello), "HOMING-HEALTH\t1\t2\t10.1.0.2\t9090\n");
+    assert_eq!(bytes(&hello), "HOMING-HEALTH\t1\t3\t10.1.0.2\t9090\n");
     assert_eq!(bytes(&Line::Acts(true)), "ACTS\t1\n");
     let mark = MarkLine {
         ip: [10, 2, 0, 11].into(),

@@ -16,6 +16,7 @@ use libfuzzer_sys::fuzz_target;
 fuzz_target!(|data: &[u8]| {
     let mut health = Health::new(Policy {
         checks: Vec::new(),
+        default_checks: Vec::new(),
         quorum: 0,
         floor: 50,
         slow_start: 0,

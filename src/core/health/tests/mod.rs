@@ -46,6 +46,7 @@ fn policy() -> Policy {
             backends: BTreeSet::new(),
             failover: true,
         }],
+        default_checks: Vec::new(),
         quorum: 0,
         floor: 50,
         slow_start: 0,
