@@ -12,9 +12,10 @@ export HOMING_ADMIN_SOCKET :=
 TESTS ?= default
 # Suites that run whole processes of Homing.
 PROCESSES = abuse admin chaos cli dovecot_service e2e health http keeper mail names native released ring ring_io takeover
-# Those of the mail proxy run a second time, by epoll, unless they are about maps and pairs.
+# `make test` repeats by epoll what depends on the driver: the relay, its limits, and the handover of sockets.
 # The proxy's tests with real Dovecots name both drivers themselves.
-PROXY_SUITES = (binary(mail) - test(/^(home_records|map_exports|map_safety|pairs)::/)) | test(proxies::moves::) | test(proxies::dead_connections::)
+BY_DRIVER = abuse|after_login|backend_queue|balancers|carry_over|crowded|doveadm|fatal_alerts|half_close|handover|limits|listeners|lmtp|lmtp_volume|memory|orderly_close|protocols|routed_tls|sandbox|sessions|storms|threads|tls_records|upgrade
+PROXY_SUITES = binary(mail) & test(/^($(BY_DRIVER))::/) | test(proxies::moves::) | test(proxies::dead_connections::)
 # Seconds for each fuzz target.
 SECONDS ?= 60
 # Inputs for each property test.

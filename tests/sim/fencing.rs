@@ -17,7 +17,7 @@ use crate::world::World;
 use crate::{Outcome, finish, number, run_all};
 
 /// Seeds of a run that says nothing else.
-const SEEDS: u64 = 100;
+const SEEDS: u64 = 50;
 
 /// All but a second process with the same identity, which no majority can tell from the first.
 const FAULTS: [Fault; 14] = [

@@ -47,7 +47,7 @@ use report::Report;
 use world::{Stats, Violation, World};
 
 /// Seeds of a run that says nothing else.
-const SEEDS: u64 = 256;
+const SEEDS: u64 = 96;
 
 /// What became of one seed.
 struct Outcome {

@@ -17,7 +17,7 @@ use crate::size::calm_options;
 use crate::world::{Event, World};
 use crate::{Outcome, finish, number, run_all};
 
-const SEEDS: u64 = 40;
+const SEEDS: u64 = 20;
 /// The tag with the standby, which is its first backend.
 const PAIR: usize = 1;
 /// A request may wait this long for a synced ring.

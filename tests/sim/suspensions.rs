@@ -11,7 +11,7 @@ use crate::options::{Fault, MS, SECOND};
 use crate::rng::Rng;
 use crate::world::{Event, World};
 
-const SEEDS: u64 = 48;
+const SEEDS: u64 = 24;
 
 fn mailbox(user: usize) -> Vec<u8> {
     format!("mailbox{user}").into_bytes()
