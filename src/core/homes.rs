@@ -3,15 +3,45 @@
 use std::fmt;
 use std::net::SocketAddr;
 
+use thiserror::Error;
+
+use crate::home_records::HomeRecords;
 use homing_wire::home::GROUPS;
 use homing_wire::ring::MemberId;
 
 /// The digest of a director that places users and has no `user_map`.
 pub const NO_MAP: u64 = 0;
 
-/// What is said while a map requires home records that no director has.
-pub const NO_RECORDS: &str = "user_map requires home records, and no proxy has them. Start a proxy that has them, or \
-    restore their file. If this site never had any, run `homing user home --init`";
+/// What is said while [`HomesState::has_uncompared_records`].
+pub const UNCOMPARED_RECORDS: &str = "home records may be outdated: this proxy has not reached all others since its \
+    start, and they may have later ones. Start the missing proxies, or remove them from the ring";
+
+/// Why a map that requires home records serves nobody.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum MissingRecords {
+    /// No director has any.
+    #[error(
+        "user_map requires home records, and no proxy has them. Start a proxy that has them, or restore their file. \
+         If this site never had any, run `homing user home --init`"
+    )]
+    Lost,
+    /// There are only those of a backup.
+    #[error(
+        "the home records are from a backup, and may lack later changes. Start a proxy that has the current ones. Or \
+         suspend the users whose home has changed since, run `homing user home --init`, and set their homes again"
+    )]
+    Restored,
+}
+
+impl MissingRecords {
+    /// The reason, for records that are not initialised.
+    pub fn of(records: &HomeRecords) -> MissingRecords {
+        match records.digest() {
+            0 => MissingRecords::Lost,
+            _ => MissingRecords::Restored,
+        }
+    }
+}
 
 /// The result of the last comparison.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -24,6 +54,8 @@ pub struct HomesState {
     pub unsupported: Option<Unsupported>,
     /// This director has a map, and may lack home records that others have. Logins wait.
     pub awaits_records: bool,
+    /// This director serves by records that it has not compared with those of all others since its start.
+    pub has_uncompared_records: bool,
     /// A director with another map has gone, and cannot be asked any more.
     pub open_dispute: Option<OpenDispute>,
 }

@@ -9,10 +9,13 @@ use homing::core::home_records::HomeRecords;
 use homing_kit::manual::block;
 use homing_kit::socketmap::SocketmapServer;
 
+use crate::backend::{Backend, OFFER};
 use crate::client::Client;
+use crate::line::Line;
 use crate::migration::{NEW, OLD, Tier};
+use crate::networks::Network;
 use crate::rig::{Homing, wait_until};
-use crate::stage::order;
+use crate::stage::{open_to_all, order, ring_member};
 
 /// For a million records, between unoptimised programs on a busy machine.
 const TRANSFER_LIMIT: Duration = Duration::from_secs(600);
@@ -104,6 +107,7 @@ fn lost_records_stop_logins_until_a_backup_is_restored() {
         "bash",
         "cp -p /var/lib/homing/state.homes",
     ));
+    tier.expect(&["user", "home", "cleo@x", "new"], 0, "");
 
     restart(&mut tier, |tier| fs::remove_file(file(tier, 0)).unwrap());
     assert_eq!(tier.home("ann@x"), Some(NEW));
@@ -133,14 +137,21 @@ fn lost_records_stop_logins_until_a_backup_is_restored() {
         "cp -p /var/backups/state.homes",
     ));
     tier.proxies[0].start_again();
-    wait_until("both proxies have the record", || {
-        order(&tier.proxies[1].site, &["user", "home", "ann@x"])
-            .1
-            .contains("tag new")
+    wait_until("both proxies have the backup", || {
+        let status = |proxy: &Homing| order(&proxy.site, &["status"]).1;
+        tier.proxies
+            .iter()
+            .all(|proxy| status(proxy).contains("the home records are from a backup"))
     });
+    assert_eq!(tier.home("cleo@x"), None, "the backup lacks this record");
+    restart(&mut tier, |_| {});
+    assert_eq!(tier.home("cleo@x"), None);
+    let recipe = block("docs/homes.md", "bash", "homing user home --init");
+    tier.run_recipe(&recipe.replace("cleo@example.org", "cleo@x"));
+    restart(&mut tier, |_| {});
     assert_eq!(
-        [tier.home("ann@x"), tier.home("ben@x")],
-        [Some(NEW), Some(OLD)]
+        ["ann@x", "ben@x", "cleo@x"].map(|user| tier.home(user)),
+        [Some(NEW), Some(OLD), Some(NEW)]
     );
 
     tier.proxies[0].kill();
@@ -151,6 +162,72 @@ fn lost_records_stop_logins_until_a_backup_is_restored() {
     assert!(
         status == 78 && error.contains("state.homes: it is damaged or truncated"),
         "{status}: {error}"
+    );
+}
+
+#[test]
+fn a_copy_of_the_state_directory_needs_another_proxy_and_a_lone_proxy_warns() {
+    let mut tier = Tier::start();
+    tier.require_records("@x old\n");
+    tier.expect(&["user", "home", "ann@x", "new"], 0, "");
+    restart(&mut tier, |tier| {
+        let stamp = tier.proxies[0].site.path("state.homes-stamp");
+        let script = "cp -p \"$0\" \"$0.copy\" && mv \"$0.copy\" \"$0\"";
+        let copied = std::process::Command::new("sh")
+            .args(["-c", script])
+            .arg(stamp)
+            .status();
+        assert!(copied.unwrap().success());
+    });
+    tier.proxies[0].wait_log("state.homes is a backup or a copy");
+    assert_eq!(tier.home("ann@x"), Some(NEW));
+    tier.expect(&["user", "home", "--init"], 0, "");
+
+    let warning = "home records may be outdated";
+    let is_warned = |tier: &Tier| {
+        order(&tier.proxies[0].site, &["status"])
+            .1
+            .contains(warning)
+    };
+    assert!(!is_warned(&tier));
+    tier.proxies.iter_mut().for_each(Homing::kill);
+    tier.proxies[0].start_again();
+    wait_until("the lone proxy warns", || is_warned(&tier));
+    tier.proxies[0].wait_log(warning);
+    let answer = Client::connect(tier.imap(0)).0.ask("a LOGIN ann@x secret");
+    assert!(answer.ends_with("Logged in at 1"), "{answer}");
+    tier.proxies[1].start_again();
+    wait_until("the records are compared", || !is_warned(&tier));
+}
+
+#[test]
+fn a_single_proxy_trusts_its_own_records_after_an_upgrade() {
+    let network = Network::claim();
+    let _backend = Backend::start((network.address(12), 10_143).into(), OFFER, NEW);
+    let site = ring_member(&network, 0, 1);
+    open_to_all(&site);
+    fs::write(site.path("users"), "* old\nrequire home records\n").unwrap();
+    let [map, state] = ["users", "state"].map(|name| format!("{:?}", site.path(name)));
+    let servers = format!(
+        "\"{}@old {}@new\"",
+        network.address(11),
+        network.address(12)
+    );
+    let site = site.set("director_mail_servers", &servers);
+    let mut proxy = Line::start(site.set("user_map", &map).set("state_path", &state));
+    for words in [
+        &["user", "home", "--init"][..],
+        &["user", "home", "ann@x", "new"],
+    ] {
+        let (status, said) = order(&proxy.site, words);
+        assert_eq!(status, 0, "{said}");
+    }
+    proxy.upgrade();
+    Client::log_in((network.address(1), 1143).into(), "ann@x");
+    let said = order(&proxy.site, &["status"]).1 + &proxy.log();
+    assert!(
+        !said.contains("outdated") && !said.contains("backup"),
+        "{said}"
     );
 }
 

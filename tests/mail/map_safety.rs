@@ -128,3 +128,19 @@ fn the_last_answers_of_a_socketmap_serve_through_its_outage_and_the_status_shows
         !status_says(&tier, "homes are unknown")
     });
 }
+
+#[test]
+fn the_status_shows_an_unknown_tag_of_a_socketmap_until_that_user_has_a_home() {
+    let server = SocketmapServer::start(&[("*", "old"), ("ann@x", "nwe")]);
+    let tier = Tier::with(|_, site| site.set("user_map", &format!("{:?}", server.table())));
+    assert_eq!([tier.home("ann@x"), tier.home("ben@x")], [None, Some(OLD)]);
+    for _ in 0..2 {
+        let said = tier.expect(&["status"], 0, "no backend has the tag 'nwe'");
+        assert!(said.contains("ann@x"), "{said}");
+    }
+    tier.wait_metric("homing_user_map_failures_total 1.0");
+    server.set("ann@x", "new");
+    wait_until("the status sees the correction", || {
+        !status_says(&tier, "homes are unknown")
+    });
+}

@@ -2,7 +2,7 @@
 
 use super::{CanLogIn, NAMED, Objection, RING};
 use crate::Wall;
-use crate::homes::{DirectorName, HomesState, MapAgreement, NO_RECORDS};
+use crate::homes::{DirectorName, HomesState, MapAgreement, MissingRecords, UNCOMPARED_RECORDS};
 use crate::records::RecordKind;
 use crate::snapshot::Snapshot;
 use crate::suspension::reason_and_operator;
@@ -32,8 +32,8 @@ pub struct HomesFacts {
 /// Why a map that is in force gives no homes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MapOutage {
-    /// It requires home records, and there are none.
-    NoRecords,
+    /// It requires home records, and they are missing for this reason.
+    NoRecords(MissingRecords),
     /// The same, but another director may have them.
     AwaitsRecords,
     /// The socketmap has failed its last lookup.
@@ -42,6 +42,13 @@ pub enum MapOutage {
         why: String,
         /// Earlier answers are used meanwhile.
         has_cache: bool,
+    },
+    /// The socketmap has answered with a tag that no backend has.
+    UnknownTag {
+        /// The last user for whom it did.
+        user: String,
+        /// The server, and the tag.
+        why: String,
     },
 }
 
@@ -72,7 +79,7 @@ impl HomesFacts {
 
     /// Whether an objection with this text and command is one of these.
     pub fn is_subject_of(text: &str, look: &str) -> bool {
-        let subjects = [UNSUPPORTED, DIFFER, UNKNOWN];
+        let subjects = [UNSUPPORTED, DIFFER, UNKNOWN, UNCOMPARED_RECORDS];
         look == SUSPENSIONS || subjects.iter().any(|subject| text.starts_with(subject))
     }
 
@@ -107,7 +114,7 @@ impl HomesFacts {
         }
         match &self.map_fault {
             Some(MapOutage::AwaitsRecords) => {}
-            Some(MapOutage::NoRecords) => add(CanLogIn::No, format!("{UNKNOWN}{NO_RECORDS}"), MAPS),
+            Some(MapOutage::NoRecords(why)) => add(CanLogIn::No, format!("{UNKNOWN}{why}"), MAPS),
             Some(MapOutage::Socketmap { why, has_cache }) => {
                 let effect = match has_cache {
                     true => "users without a cached answer fail temporarily",
@@ -115,7 +122,16 @@ impl HomesFacts {
                 };
                 add(CanLogIn::Partly, format!("{UNKNOWN}{why}: {effect}"), MAPS);
             }
+            Some(MapOutage::UnknownTag { user, why }) => {
+                let text = format!(
+                    "{UNKNOWN}{why}. Users with that tag, such as {user}, fail temporarily: correct the server's data"
+                );
+                add(CanLogIn::Partly, text, MAPS);
+            }
             None => {}
+        }
+        if self.state.has_uncompared_records {
+            add(CanLogIn::Yes, UNCOMPARED_RECORDS.to_owned(), RING);
         }
         if let Some(why) = self.state.unsupported {
             add(CanLogIn::Yes, format!("{UNSUPPORTED}{why}"), RING);

@@ -77,6 +77,17 @@ impl FileHead {
         self.length.saturating_add(FileHead::SIZE as u64)
     }
 
+    /// The lines of the file that has this head.
+    ///
+    /// # Errors
+    /// They are cut off, or do not match the checksum.
+    pub fn lines_of(self, file: &[u8]) -> Result<&[u8], RecordFileError> {
+        let end = usize::try_from(self.file_size()).map_err(|_| RecordFileError::Damaged)?;
+        file.get(FileHead::SIZE..end)
+            .filter(|lines| crc32fast::hash(lines) == self.crc)
+            .ok_or(RecordFileError::Damaged)
+    }
+
     fn to_bytes(self) -> Vec<u8> {
         let FileHead {
             length,
@@ -129,11 +140,7 @@ impl HomeRecords {
     /// See [`RecordFileError`].
     pub fn from_file(bytes: &[u8]) -> Result<HomeRecords, RecordFileError> {
         let head = FileHead::parse(bytes)?;
-        let end = usize::try_from(head.file_size()).map_err(|_| RecordFileError::Damaged)?;
-        let lines = bytes
-            .get(FileHead::SIZE..end)
-            .filter(|lines| crc32fast::hash(lines) == head.crc)
-            .ok_or(RecordFileError::Damaged)?;
+        let lines = head.lines_of(bytes)?;
         let context = Context {
             stage: Stage::Established,
             role: Role::Acceptor,

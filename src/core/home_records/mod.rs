@@ -9,9 +9,11 @@
 //! |---|---|
 //! | `group` | one group in memory |
 //! | `file` | the records in bytes |
+//! | `stamp` | tells a restored file from the director's own |
 
 mod file;
 mod group;
+mod stamp;
 #[cfg(test)]
 mod tests;
 
@@ -27,6 +29,7 @@ pub use file::{FileHead, FileUpdate};
 use group::{Entry, Group};
 use homing_wire::home::GROUPS;
 use homing_wire::ring::{HomeLine, MAX_HOME_TAG, MAX_RECORD_KEY};
+pub use stamp::StampFile;
 
 /// Most names, those of removed records included: 4 GB of memory.
 pub const MAX_HOMES: usize = 100_000_000;

@@ -154,3 +154,31 @@ proptest! {
         prop_assert_eq!(forward.to_file(), backward.to_file());
     }
 }
+
+#[test]
+fn a_stamp_file_vouches_for_no_older_records_and_a_copy_of_it_for_none() {
+    let file = include_bytes!("../../../tests/golden/state/home-records-1");
+    let backup = HomeRecords::from_file(file).unwrap();
+    let first = StampFile::parse(include_bytes!("../../../tests/golden/state/home-stamp-1"));
+    assert!(first.unwrap().vouches_for(&backup, 0x18f5_a3c4_1d2e_6000));
+
+    let mut current = backup.clone();
+    current.take(&current.line_of(b"dan", Some(b"new"), Wall(1)).unwrap());
+    let stamp = StampFile::parse(&StampFile::of(&current, 7).to_bytes()).unwrap();
+    assert!(stamp.vouches_for(&current, 7));
+    assert!(!stamp.vouches_for(&backup, 7));
+    assert!(!stamp.vouches_for(&current, 8));
+    assert!(stamp.vouches_for(&current, 0), "the time is not known");
+}
+
+#[test]
+fn restored_records_keep_their_homes_and_are_written_without_the_mark() {
+    let mut file = include_bytes!("../../../tests/golden/state/home-records-1").to_vec();
+    let mut records = HomeRecords::from_file(&file).unwrap();
+    records.treat_as_restored();
+    let update = records.file_update(FileHead::parse(&file).ok(), None);
+    update.unwrap().apply_to(&mut file);
+    let read = HomeRecords::from_file(&file).unwrap();
+    assert_eq!(tag(&read, "ann@example.org"), Some("new"));
+    assert!(!read.is_initialised() && read.digest() == records.digest());
+}

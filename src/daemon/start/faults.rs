@@ -251,7 +251,7 @@ fn files(subject: &Subject<'_>, warnings: &mut Vec<String>) -> Vec<Fault> {
         .map(Refused::config);
     let state_path = settings.state_path.as_deref().filter(|_| subject.begins);
     let records = state_path.and_then(|path| {
-        let of_homes = || state::read_home_records(path).err();
+        let of_homes = || state::check_home_records(path).err();
         state::read_records(path).err().or_else(of_homes)
     });
     let records = records

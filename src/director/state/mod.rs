@@ -27,7 +27,7 @@ mod votes;
 mod write;
 
 pub use disk::StateDisk;
-pub use homes::read_home_records;
+pub use homes::{check_home_records, read_home_records};
 pub use place::{look, prepare};
 pub use read::{LIMIT, Unread, at_start, read};
 pub use records::{UnreadRecords, read_records};

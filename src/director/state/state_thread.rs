@@ -225,7 +225,9 @@ impl Writer {
             Err(error) => {
                 if let Some(more) = self.limit.allow(clock::mono()) {
                     let (path, more) = (path.display(), left_out(more));
-                    tracing::error!("state: {path}.homes cannot be written: {error}{more}");
+                    tracing::error!(
+                        "state: {path}.homes or its stamp file cannot be written: {error}{more}"
+                    );
                 }
             }
         }

@@ -12,6 +12,7 @@ use super::{RefusalCause, UserMapError, known_tags};
 use homing_api::requests::UserMapStatus;
 use homing_core::Mono;
 use homing_core::availability::MapOutage;
+use homing_core::homes::MissingRecords;
 use homing_core::records::RecordKind;
 use homing_mail::name::Rules;
 use homing_mail::shown;
@@ -224,7 +225,7 @@ impl UserMapLoader {
         if map.shared().lacks_records(&snapshot) {
             return Some(match snapshot.homes.awaits_records {
                 true => MapOutage::AwaitsRecords,
-                false => MapOutage::NoRecords,
+                false => MapOutage::NoRecords(MissingRecords::of(&snapshot.home_records)),
             });
         }
         match map {
@@ -299,9 +300,8 @@ impl UserMapLoader {
         {
             return Ok(LoadedMap::Socketmap(Arc::clone(client)));
         }
-        if self.would_stop_logins(options.requires_records) {
-            return Err(UserMapError::new(&server.text, RefusalCause::NoRecords));
-        }
+        self.judge_records(options.requires_records)
+            .map_err(|cause| UserMapError::new(&server.text, cause))?;
         let client =
             SocketmapClient::start(server.clone(), options, super::tag_finder(&self.user_table));
         let client =
@@ -309,13 +309,15 @@ impl UserMapLoader {
         Ok(LoadedMap::Socketmap(Arc::new(client)))
     }
 
-    /// Whether a map would stop all logins that the one in force serves, since it requires records that are missing.
-    fn would_stop_logins(&self, requires_records: bool) -> bool {
-        let snapshot = self.user_table.snapshot();
+    /// Refuses a map that would stop all logins that the one in force serves, since it requires records that are missing.
+    fn judge_records(&self, requires_records: bool) -> Result<(), RefusalCause> {
+        let records = &self.user_table.snapshot().home_records;
         let in_force = self.user_table.homes.map();
-        requires_records
-            && !snapshot.home_records.is_initialised()
-            && in_force.is_some_and(|map| !map.requires_records())
+        let is_new_demand = requires_records && in_force.is_some_and(|map| !map.requires_records());
+        match is_new_demand && !records.is_initialised() {
+            true => Err(RefusalCause::NoRecords(MissingRecords::of(records))),
+            false => Ok(()),
+        }
     }
 
     fn load_file(
@@ -340,9 +342,8 @@ impl UserMapLoader {
         if let Some((old, _)) = same.filter(|(old, _)| old.digest() == new.digest()) {
             return Ok(LoadedMap::File(Arc::clone(old), stamp));
         }
-        if self.would_stop_logins(new.requires_records()) {
-            return Err(UserMapError::new(path.display(), RefusalCause::NoRecords));
-        }
+        self.judge_records(new.requires_records())
+            .map_err(|cause| UserMapError::new(path.display(), cause))?;
         if let Some((old, _)) = &old {
             let judged = self.judge_size(old, &new, same.is_none());
             let judged = judged.and_then(|()| self.judge_support(old, &new, config));

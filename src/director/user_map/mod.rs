@@ -6,10 +6,12 @@
 //! | `file` | reads a map file |
 //! | `refused` | lets a start refuse the map that a reload has refused |
 //! | `outage_cache` | the last answers of a socketmap |
+//! | `last_failure` | the last failed lookup of a socketmap |
 //! | `socketmap`, `connection` | asks a socketmap server; one connection to it |
 
 mod connection;
 mod file;
+mod last_failure;
 mod loader;
 mod outage_cache;
 mod refused;
@@ -24,7 +26,7 @@ pub use file::MapFile;
 pub use loader::{PreparedMap, UserMapLoader};
 
 use connection::SocketmapConnection;
-use homing_core::homes::{NO_RECORDS, Unsupported};
+use homing_core::homes::{MissingRecords, Unsupported};
 use homing_core::snapshot::Snapshot;
 use homing_mail::user_map::{KnownTags, MapChanges, MapFault, MovedUser};
 use homing_settings::Config;
@@ -71,8 +73,8 @@ enum RefusalCause {
         .0.display()
     )]
     RefusedBefore(std::path::PathBuf),
-    #[error("{NO_RECORDS}")]
-    NoRecords,
+    #[error(transparent)]
+    NoRecords(MissingRecords),
     #[error("{0}, which needs state_path: set it at all directors, and restart them")]
     NoStatePath(MovedUser),
     #[error("{0}, but {1}")]

@@ -10,10 +10,12 @@ use crossbeam::channel::{Receiver, RecvTimeoutError, Sender, bounded};
 use parking_lot::Mutex;
 
 use super::connection::{SocketmapConnection, SocketmapError, deadline};
+use super::last_failure::LastFailure;
 use super::outage_cache::OutageCache;
 use homing_core::Mono;
 use homing_core::availability::MapOutage;
 use homing_mail::name::home_key;
+use homing_mail::shown;
 use homing_mail::user_map::{TagFault, socketmap};
 use homing_net::clock;
 use homing_net::metrics::Counter;
@@ -24,7 +26,7 @@ use homing_user_table::homes::{MapFailure, MapResult, UserMap};
 
 /// The protocol has one request at a time. At a millisecond for each, these make 16,000 a second.
 const CONNECTIONS: usize = 16;
-/// What the status asks for during an outage. Its failures are those of no user, and are not counted.
+/// What the status asks for during an outage.
 const PROBE: &[u8] = b"*";
 /// More lookups would not be answered before their deadline.
 const MAX_WAITING: usize = 16_384;
@@ -53,7 +55,8 @@ struct Lookup {
     deadline: Mono,
     /// [`Shared::replies`] when it was asked.
     replies_before: u64,
-    done: Box<dyn FnOnce(MapResult) + Send>,
+    /// `None`: the status asks. Such a failure is that of no user, and is not counted.
+    done: Option<Box<dyn FnOnce(MapResult) + Send>>,
 }
 
 struct Shared {
@@ -61,8 +64,10 @@ struct Shared {
     options: SocketmapOptions,
     find_tag: FindTag,
     cache: Option<Mutex<OutageCache>>,
-    /// Why the last lookup has failed. `None`: it has not.
-    failure: Mutex<Option<MapFailure>>,
+    /// Lasts until the server answers any lookup.
+    outage: LastFailure,
+    /// An answer with a tag that no backend has. It lasts until that mailbox gets a usable one.
+    unknown_tag: LastFailure,
     /// Counts the lookups that the server has answered.
     replies: AtomicU64,
     /// Lookups in the queue and at the server.
@@ -90,7 +95,8 @@ impl SocketmapClient {
             options,
             find_tag,
             cache: (lifetime > 0).then(|| Mutex::new(OutageCache::new(lifetime, clock::mono()))),
-            failure: Mutex::default(),
+            outage: LastFailure::default(),
+            unknown_tag: LastFailure::default(),
             replies: AtomicU64::new(0),
             pending: AtomicUsize::new(0),
             is_down: AtomicBool::new(false),
@@ -110,15 +116,38 @@ impl SocketmapClient {
         self.shared.options
     }
 
-    /// `None`: the last lookup has succeeded. Otherwise the server is asked again, so that the next call sees a recovery
-    /// also while nobody logs in.
+    /// Why lookups fail; `None`: they do not. The server is asked again, so that the next call sees a recovery also while
+    /// nobody logs in.
     pub(super) fn outage(&self) -> Option<MapOutage> {
-        let failure = self.shared.failure.lock().clone()?;
-        self.ask(PROBE, Box::new(drop));
-        Some(MapOutage::Socketmap {
-            why: failure.to_string(),
-            has_cache: self.shared.cache.is_some(),
+        if let Some(failed) = self.shared.outage.get() {
+            self.enqueue(PROBE, None);
+            return Some(MapOutage::Socketmap {
+                why: failed.failure.to_string(),
+                has_cache: self.shared.cache.is_some(),
+            });
+        }
+        let failed = self.shared.unknown_tag.get()?;
+        self.enqueue(&failed.mailbox, None);
+        Some(MapOutage::UnknownTag {
+            user: shown(&failed.mailbox).to_string(),
+            why: failed.failure.to_string(),
         })
+    }
+
+    fn enqueue(&self, mailbox: &[u8], done: Option<Box<dyn FnOnce(MapResult) + Send>>) {
+        let shared = &*self.shared;
+        let lookup = Lookup {
+            mailbox: mailbox.to_vec(),
+            deadline: deadline(),
+            replies_before: shared.replies.load(Relaxed),
+            done,
+        };
+        if shared.pending.fetch_add(1, Relaxed) > 0 && shared.is_down.load(Relaxed) {
+            return shared.finish(lookup, Err(SocketmapError::TimedOut));
+        }
+        if let Err(refused) = self.queue.try_send(lookup) {
+            shared.finish(refused.into_inner(), Err(SocketmapError::Overloaded));
+        }
     }
 }
 
@@ -136,19 +165,7 @@ impl UserMap for SocketmapClient {
     }
 
     fn ask(&self, mailbox: &[u8], done: Box<dyn FnOnce(MapResult) + Send>) {
-        let shared = &*self.shared;
-        if shared.pending.fetch_add(1, Relaxed) > 0 && shared.is_down.load(Relaxed) {
-            return done(shared.finish(mailbox, Err(SocketmapError::TimedOut)));
-        }
-        let lookup = Lookup {
-            mailbox: mailbox.to_vec(),
-            deadline: deadline(),
-            replies_before: shared.replies.load(Relaxed),
-            done,
-        };
-        if let Err(refused) = self.queue.try_send(lookup) {
-            (refused.into_inner().done)(shared.finish(mailbox, Err(SocketmapError::Overloaded)));
-        }
+        self.enqueue(mailbox, Some(done));
     }
 }
 
@@ -164,9 +181,8 @@ impl Shared {
             };
             match next {
                 Ok(lookup) => {
-                    let found =
-                        self.finish(&lookup.mailbox, self.look_up(&mut connection, &lookup));
-                    (lookup.done)(found);
+                    let found = self.look_up(&mut connection, &lookup);
+                    self.finish(lookup, found);
                 }
                 Err(RecvTimeoutError::Timeout) => connection.close(),
                 Err(RecvTimeoutError::Disconnected) => return,
@@ -196,31 +212,39 @@ impl Shared {
         Ok(None)
     }
 
-    fn finish(
-        &self,
-        mailbox: &[u8],
-        found: Result<Option<Box<[u8]>>, SocketmapError>,
-    ) -> MapResult {
+    fn finish(&self, lookup: Lookup, found: Result<Option<Box<[u8]>>, SocketmapError>) {
         self.pending.fetch_sub(1, Relaxed);
-        let cause = match found {
+        FAILURES.add(u64::from(found.is_err() && lookup.done.is_some()));
+        let result = match found {
             Ok(tag) => {
-                *self.failure.lock() = None;
-                if let Some(cache) = &self.cache {
-                    cache
-                        .lock()
-                        .note(&home_key(mailbox), tag.as_deref(), clock::mono());
-                }
-                return Ok(tag);
+                self.note_answer(&lookup.mailbox, tag.as_deref());
+                Ok(tag)
             }
-            Err(cause) => cause,
+            Err(cause) => self.fall_back(&lookup.mailbox, &cause),
         };
-        FAILURES.add(u64::from(mailbox != PROBE));
+        if let Some(done) = lookup.done {
+            done(result);
+        }
+    }
+
+    fn note_answer(&self, mailbox: &[u8], tag: Option<&[u8]>) {
+        self.outage.clear_if(|_| true);
+        self.unknown_tag.clear_if(|failed| failed == mailbox);
+        if let Some(cache) = &self.cache {
+            cache.lock().note(&home_key(mailbox), tag, clock::mono());
+        }
+    }
+
+    /// Notes a failure, and returns the cached answer if that may stand in.
+    fn fall_back(&self, mailbox: &[u8], cause: &SocketmapError) -> MapResult {
         let failure = MapFailure(format!("{}: {cause}", self.server.text).into());
         // The server has answered, and the home is not the cached one any more.
         if matches!(cause, SocketmapError::Tag(_)) {
+            self.outage.clear_if(|_| true);
+            self.unknown_tag.set(mailbox, &failure);
             return Err(failure);
         }
-        *self.failure.lock() = Some(failure.clone());
+        self.outage.set(mailbox, &failure);
         let cache = self.cache.as_ref();
         let cached = cache.and_then(|cache| cache.lock().get(&home_key(mailbox), clock::mono()));
         cached.map(Some).ok_or(failure)

@@ -21,7 +21,7 @@ use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
 
 use homing_core::home_records::HomeRecord;
-use homing_core::homes::{MapAgreement, NO_RECORDS};
+use homing_core::homes::{MapAgreement, MissingRecords};
 use homing_core::records::RecordKind;
 use homing_core::snapshot::Snapshot;
 use homing_mail::name::home_key;
@@ -111,7 +111,8 @@ impl dyn UserMap + '_ {
     /// What the home records say of a mailbox. `None`: this map decides.
     pub fn recorded_home(&self, mailbox: &[u8], snapshot: &Snapshot) -> Option<MapResult> {
         if self.lacks_records(snapshot) {
-            return Some(Err(MapFailure(NO_RECORDS.into())));
+            let why = MissingRecords::of(&snapshot.home_records);
+            return Some(Err(MapFailure(why.to_string().into())));
         }
         Some(Ok(Some(self.record(mailbox, snapshot)?.tag.into())))
     }

@@ -45,7 +45,7 @@ pub(crate) struct HomeArgs {
     /// Remove the records that the maps of all proxies repeat.
     #[arg(long)]
     prune: bool,
-    /// Declare that this site has no other records than those of the running proxies.
+    /// Declare that this site has no other records than those of the running proxies, at first or after a restore.
     #[arg(long)]
     init: bool,
     /// How long to wait for the proxies and for the user's sessions to end, such as "5 min" or 300.

@@ -19,6 +19,8 @@ pub enum HomesEvent {
     MapsAgree,
     /// This director had another map than ours, and has gone.
     DisputeIsOpen(MemberId),
+    /// This director begins to serve by records that it has not compared with those of all others.
+    RecordsAreUncompared,
     /// A home record is set.
     Recorded {
         /// The key of the mailbox.
@@ -54,6 +56,7 @@ impl fmt::Display for HomesEvent {
                 plain(user),
                 plain(tag)
             ),
+            HomesEvent::RecordsAreUncompared => f.write_str(crate::homes::UNCOMPARED_RECORDS),
             HomesEvent::MapsAgree => f.write_str("all directors have the same user_map"),
             HomesEvent::Unsupported(why) => {
                 write!(

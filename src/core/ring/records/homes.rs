@@ -66,6 +66,8 @@ pub(crate) struct HomeRounds {
     /// By mailbox.
     kicked: BTreeMap<Vec<u8>, HomeKick>,
     records: RecordComparison,
+    /// Since the start, a round has found the same records at all directors, or there is no other.
+    has_compared_records: bool,
     disputes: MapDisputes,
 }
 
@@ -319,11 +321,12 @@ impl HomeRounds {
         let unsupported = old.or(round.lacks_state.map(Unsupported::NoStatePath));
         if tier.is_handshaked() {
             self.take_comparison(round.differs, unsupported, own.subject.doubts, tier);
-            if own.subject.logins.is_empty() && self.records.conclude(round, tier) {
-                set_awaits_records(false, tier);
-            }
             let has_passed_all =
                 round.turns == 0 && round.hops as usize >= tier.mesh.listed().count();
+            if own.subject.logins.is_empty() && self.records.conclude(round, tier) {
+                self.has_compared_records |= has_passed_all || tier.mesh.listed().count() <= 1;
+                self.begin_to_serve_records(tier);
+            }
             if has_passed_all && tier.builder.homes().maps == MapAgreement::Agree {
                 self.forget_disputes(tier);
             }
@@ -342,6 +345,22 @@ impl HomeRounds {
             };
             table.home_decided(number, verdict);
         }
+    }
+
+    /// All directors that a round has passed have this one's records.
+    fn begin_to_serve_records(&self, tier: &mut TierState) {
+        let has_records = self.local.has_map() && tier.builder.home_records().digest() != 0;
+        let before = tier.builder.homes();
+        let state = HomesState {
+            awaits_records: false,
+            has_uncompared_records: has_records && !self.has_compared_records,
+            ..before
+        };
+        if state.has_uncompared_records && !before.has_uncompared_records {
+            tier.mesh
+                .log(Event::Homes(HomesEvent::RecordsAreUncompared));
+        }
+        set_state(state, tier);
     }
 
     /// All directors have the same map. The next difference is reported again.

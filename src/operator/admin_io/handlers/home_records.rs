@@ -9,7 +9,7 @@ use homing_api::home_records::{ChangeHomes, HomeList, InitHomes, ListHomes, Reco
 use homing_api::outcome::{Outcome, RingChange};
 use homing_api::requests::{ApiError, Completed, Handle, Handled};
 use homing_core::home_records::HomeChange;
-use homing_core::homes::NO_RECORDS;
+use homing_core::homes::MissingRecords;
 use homing_core::snapshot::Snapshot;
 use homing_user_table::homes::{UserMap, suspension};
 use homing_wire::home::GROUPS;
@@ -117,7 +117,9 @@ impl Handlers<'_> {
             return Err(ApiError::TryAgain(text.to_owned()));
         }
         match map.lacks_records(snapshot) {
-            true => Err(ApiError::Refused(NO_RECORDS.to_owned())),
+            true => Err(ApiError::Refused(
+                MissingRecords::of(&snapshot.home_records).to_string(),
+            )),
             false => Ok(map),
         }
     }
