@@ -92,7 +92,7 @@ impl Standing {
         self.needs_majority = true;
     }
 
-    pub(super) fn needs_majority(&self) -> bool {
+    pub fn needs_majority(&self) -> bool {
         self.needs_majority
     }
 

@@ -33,6 +33,15 @@ fn is_comparison(question: &HomeQuestion) -> bool {
     question.tag.is_none() && !question.is_from_map
 }
 
+/// Whether a round has passed nobody else, at a director that never serves alone. It would get its lease from the next
+/// neighbour before it has that one's records. A neighbour that is too old for the round has none.
+fn is_cut_off(round: &HomesRound, tier: &TierState) -> bool {
+    round.hops <= 1
+        && tier.mesh.standing().needs_majority()
+        && tier.mesh.listed().count() > 1
+        && !tier.mesh.neighbours().any(PeerConnection::is_established)
+}
+
 impl RecordComparison {
     /// Compares this director's records with the asker's, in a round without logins. The round has the asker's digest in
     /// place of a question, and none while no director on its way has records.
@@ -59,14 +68,14 @@ impl RecordComparison {
         }
     }
 
-    /// Whether all directors that a round without logins has passed had this director's records.
+    /// Whether all directors that a round without logins has passed had this director's records, and that counts.
     pub fn conclude(&mut self, round: &HomesRound, tier: &mut TierState) -> bool {
         let differs = |question: &HomeQuestion| question.objection == Objection::Disputed;
         let are_equal = !round.questions.iter().any(differs);
         if !are_equal {
             self.request(tier);
         }
-        are_equal
+        are_equal && !is_cut_off(round, tier)
     }
 
     fn request(&mut self, tier: &mut TierState) {
