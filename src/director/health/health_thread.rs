@@ -295,7 +295,8 @@ impl Worker {
     }
 
     fn reloaded(&mut self, config: Arc<Config>, certificates: Option<Arc<Certificates>>) {
-        (self.config, self.setup.certificates) = (config, certificates);
+        self.config = config;
+        self.setup.certificates = certificates;
         // Also for equal checks: files may be others under the same names.
         self.apply_checks(self.config.checks_after(&self.told_checks));
         if self.is_idle() {
