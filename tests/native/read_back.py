@@ -36,7 +36,7 @@ def main(counts, distribution):
         if not 0 < int(below) <= total:
             sys.exit(f"at {quantile}: {below} of {total}")
     last = rows[-1]
-    if [float(last[0]) * MICROS, float(last[1]), int(last[2])] != [whole.get_max_value(), 1, total]:
+    if [round(float(last[0]) * MICROS), float(last[1]), int(last[2])] != [whole.get_max_value(), 1, total]:
         sys.exit(f"it ends with {last}")
     mean = float(re.search(r"#\[Mean +=  *([0-9.]+)", text)[1]) * MICROS
     if abs(mean - whole.get_mean_value()) > mean / 100:
