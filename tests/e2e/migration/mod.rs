@@ -15,17 +15,26 @@ use homing_kit::manual::block;
 use crate::plain_client::PlainClient;
 use crate::rig::{PostfixInstance, wait_until};
 use tier::{NEW, OLD, PORTS, RUN_LIMIT, Running, SCRIPT, Tier};
-use traffic::{Ender, Traffic};
+use traffic::{Ender, Mail, Traffic};
 
 /// Two names with one user hash.
 const TWINS: [&str; 2] = ["twin109333@example.org", "twin44400@example.org"];
+
+/// When a proxy and a backend are killed.
+#[derive(Clone, Copy, PartialEq)]
+enum Kills {
+    /// When Postfix has the response to each mail, and before the next one. No mail may arrive twice.
+    BetweenDeliveries,
+    /// Also after the end of a message and before the response. Postfix must then send it again (RFC 1047).
+    AtAnyTime,
+}
 
 fn start_postfix(tier: &Tier) -> PostfixInstance {
     let site = &tier.site;
     let settings = format!(
         "virtual_mailbox_domains = example.org\nvirtual_transport = lmtp:inet:[{}]:1024, [{}]:1024\n\
          mynetworks = 127.0.0.0/8\nminimal_backoff_time = 1s\nmaximal_backoff_time = 2s\nqueue_run_delay = 1s\n\
-         in_flow_delay = 0\n",
+         in_flow_delay = 0\nenable_long_queue_ids = yes\n",
         site.address(1),
         site.address(2)
     );
@@ -72,7 +81,13 @@ fn follow(
 }
 
 /// `migrate`, a proxy and the old backend are killed, and an old export replaces the map.
-fn migrate_with_faults(tier: &mut Tier, traffic: &Traffic) {
+fn migrate_with_faults(
+    tier: &mut Tier,
+    traffic: &Traffic,
+    postfix: &PostfixInstance,
+    kills: Kills,
+) {
+    let pause_sender = || (kills == Kills::BetweenDeliveries).then(|| traffic.delivered(postfix));
     let (count, command) = (traffic.users.len(), published_command("new"));
     tier.expect(&command, 78, "add the line 'require home records'");
     tier.set_maps(&block("docs/migrating-users.md", "user-map", "require"));
@@ -84,10 +99,15 @@ fn migrate_with_faults(tier: &mut Tier, traffic: &Traffic) {
 
     let mut run = tier.begin_at(0, &command);
     follow(tier, traffic, &mut run, |count| count, count * 3 / 8);
+    let pause = pause_sender();
     // The one that makes the copies, and that Postfix prefers.
+    tier.proxies[0].kill();
+    drop(pause);
     tier.proxies[0].start_again();
     follow(tier, traffic, &mut run, |count| count, count * 5 / 8);
+    let pause = pause_sender();
     tier.backends[0].kill();
+    drop(pause);
     tier.backends[0].run();
     let export = traffic.users.iter().map(|user| format!("{user} old\n"));
     tier.set_maps(&String::from_iter(export));
@@ -160,15 +180,23 @@ fn delete_some(tier: &Tier, traffic: &Traffic) {
     }
 }
 
-/// Every mail is in its user's INBOX at the old backend. Only a delivery that a kill has cut may have come twice.
-fn judge_mail(tier: &Tier, traffic: &Traffic, postfix: &PostfixInstance) {
-    let sent = traffic.sent.lock().clone();
-    wait_until("Postfix has delivered all", RUN_LIMIT, || {
-        postfix.log().matches("status=sent").count() >= sent.len()
-    });
+/// How often Postfix has sent all of a mail without getting the backend's response.
+fn cut_deliveries(log: &str, mail: &Mail) -> usize {
+    let is_cut = |line: &&str| {
+        line.contains("may be sent more than once") || line.contains("in reply to end of DATA")
+    };
+    let queue_id = format!(" {}: ", mail.queue_id);
+    let lines = log.lines().filter(|line| line.contains(&queue_id));
+    lines.filter(is_cut).count()
+}
+
+/// Every mail is in its user's INBOX at the old backend: once, and at most once more for each of its own deliveries
+/// that a kill has cut.
+fn judge_mail(tier: &Tier, traffic: &Traffic, postfix: &PostfixInstance, kills: Kills) {
+    let sent = traffic.delivered(postfix).clone();
     let log = postfix.log();
     assert!(!log.contains("status=bounced"));
-    let mut doubled = 0;
+    let (mut cut, mut doubled) = (0, 0);
     for (number, user) in traffic.users.iter().enumerate() {
         let inbox = traffic.visit(number % 3, number);
         let mut read = Vec::from_iter(
@@ -178,22 +206,30 @@ fn judge_mail(tier: &Tier, traffic: &Traffic, postfix: &PostfixInstance) {
         );
         read.sort();
         assert_eq!(tier.on_disk(OLD, user), read, "{user}");
-        for (_, subject) in sent.iter().filter(|(recipient, _)| *recipient == number) {
-            assert!(read.contains(subject), "{user} has lost {subject}");
+        let mut expected = tier::SEEDS.len();
+        for mail in sent.iter().filter(|mail| mail.recipient == number) {
+            let copies = read.iter().filter(|it| **it == mail.subject).count();
+            let cuts = cut_deliveries(&log, mail);
+            assert!(
+                (1..=1 + cuts).contains(&copies),
+                "{user} has {} {copies} times, and {cuts} deliveries of {} were cut",
+                mail.subject,
+                mail.queue_id
+            );
+            expected += copies;
+            cut += cuts;
+            doubled += copies - 1;
         }
-        doubled += read.windows(2).filter(|pair| pair[0] == pair[1]).count();
+        assert_eq!(read.len(), expected, "{user} has other mail: {read:?}");
     }
-    let cut = log.matches("may be sent more than once").count()
-        + log.matches("in reply to end of DATA").count();
     println!(
         "{} users, {} mails, {cut} deliveries cut by kills, {doubled} doubled",
         traffic.users.len(),
         sent.len()
     );
-    assert!(
-        doubled <= cut,
-        "{doubled} mails came twice, and {cut} deliveries were cut"
-    );
+    if kills == Kills::BetweenDeliveries {
+        assert_eq!(doubled, 0);
+    }
 }
 
 #[test]
@@ -202,6 +238,15 @@ fn users_migrate_to_dovecot_24_and_back_under_load_and_lose_nothing() {
         Some(_) => 200,
         None => 16,
     };
+    migrate_and_return(count, Kills::BetweenDeliveries);
+}
+
+#[test]
+fn kills_during_deliveries_double_only_mail_that_postfix_sends_again() {
+    migrate_and_return(16, Kills::AtAnyTime);
+}
+
+fn migrate_and_return(count: usize, kills: Kills) {
     let others = (TWINS.len()..count).map(|number| format!("user{number:03}@example.org"));
     let users = Vec::from_iter(TWINS.map(str::to_owned).into_iter().chain(others));
     let mut tier = Tier::start(&users);
@@ -216,7 +261,7 @@ fn users_migrate_to_dovecot_24_and_back_under_load_and_lose_nothing() {
             scope.spawn(move || traffic.read(proxy));
         }
         scope.spawn(move || traffic.deliver(smtp));
-        migrate_with_faults(&mut tier, traffic);
+        migrate_with_faults(&mut tier, traffic, &postfix, kills);
         for user in &traffic.users {
             judge_account(&tier, new_backend(&tier, user), user, &tier::SEEDS);
         }
@@ -249,7 +294,7 @@ fn users_migrate_to_dovecot_24_and_back_under_load_and_lose_nothing() {
             "without kills no login and no delivery fails"
         );
     });
-    judge_mail(&tier, traffic, &postfix);
+    judge_mail(&tier, traffic, &postfix, kills);
     for user in &traffic.users {
         judge_account(&tier, OLD, user, &tier::SEEDS[1..]);
     }

@@ -7,17 +7,26 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::thread;
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
-use super::tier::{SEEDS, Tier, uid_validity};
+use super::tier::{RUN_LIMIT, SEEDS, Tier, uid_validity};
 use crate::plain_client::PlainClient;
-use crate::rig::PATIENCE;
+use crate::rig::{PATIENCE, PostfixInstance, wait_until};
 
 /// Between two visits of one client, and between two mails.
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// Subjects by UID.
 pub type Inbox = BTreeMap<u32, String>;
+
+/// A mail that Postfix has accepted.
+#[derive(Clone)]
+pub struct Mail {
+    /// The number of the user.
+    pub recipient: usize,
+    pub subject: String,
+    pub queue_id: String,
+}
 
 /// The users, and what has happened to them.
 pub struct Traffic {
@@ -28,8 +37,8 @@ pub struct Traffic {
     pub turn: AtomicUsize,
     /// By user: all that any client has seen.
     seen: Vec<Mutex<Inbox>>,
-    /// The user and the subject of each mail that Postfix has accepted.
-    pub sent: Mutex<Vec<(usize, String)>>,
+    /// The sender holds the lock while it submits a mail.
+    sent: Mutex<Vec<Mail>>,
     pub refused_logins: AtomicUsize,
     is_over: AtomicBool,
 }
@@ -130,18 +139,35 @@ impl Traffic {
         let mut smtp = PlainClient::connect(postfix);
         smtp.ask("HELO client.example.org\r\n", "250");
         for turn in (0..).take_while(|_| !self.is_over.load(Relaxed)) {
-            let (number, subject) = (self.busy_user(turn * 3), format!("mail-{turn}"));
+            let (recipient, subject) = (self.busy_user(turn * 3), format!("mail-{turn}"));
+            let mut sent = self.sent.lock();
+            let mut said = String::new();
             for (line, code) in [
                 ("MAIL FROM:<sender@example.org>".to_owned(), "250"),
-                (format!("RCPT TO:<{}>", self.users[number]), "250"),
+                (format!("RCPT TO:<{}>", self.users[recipient]), "250"),
                 ("DATA".to_owned(), "354"),
                 (format!("Subject: {subject}\r\n\r\nHello.\r\n."), "250"),
             ] {
-                let said = smtp.ask(&format!("{line}\r\n"), "");
+                said = smtp.ask(&format!("{line}\r\n"), "");
                 assert!(said.starts_with(code), "{line}: {said}");
             }
-            self.sent.lock().push((number, subject));
+            let (_, queue_id) = said.split_once("queued as ").expect("a queue id");
+            sent.push(Mail {
+                recipient,
+                subject,
+                queue_id: queue_id.trim().to_owned(),
+            });
+            drop(sent);
             thread::sleep(PAUSE);
         }
+    }
+
+    /// Waits until Postfix has delivered all mails, and returns them. The sender waits until the result is dropped.
+    pub fn delivered(&self, postfix: &PostfixInstance) -> MutexGuard<'_, Vec<Mail>> {
+        let sent = self.sent.lock();
+        wait_until("Postfix has delivered all", RUN_LIMIT, || {
+            postfix.log().matches("status=sent").count() >= sent.len()
+        });
+        sent
     }
 }
