@@ -400,11 +400,13 @@ fn a_certificate_admits_only_the_name_that_it_has() {
     let stream = TcpStream::connect((address(11), HEALTH_PORT)).unwrap();
     converse(stream, RingTransport::Tls(tls, certificates(3)), &hello);
     first.wait_log("and proves another name");
-    assert!(
-        !first.log().contains("Replacing with new"),
-        "{}",
-        first.log()
-    );
+    // Members replace connections while the ring forms. The real proxy 2 is the right neighbour by then, and stays.
+    let log = first.log();
+    let (_, since) = log.split_once("is not in the list of directors").unwrap();
+    for change in [" is our left", ": closed"] {
+        let line = format!("director {}:{RING_PORT}{change}", name(2));
+        assert!(!since.contains(&line), "{log}");
+    }
 
     // DNS leads the members to a stranger that calls itself proxy 3.
     let listener = TcpListener::bind((address(2), RING_PORT)).unwrap();

@@ -106,7 +106,7 @@ fn migrate_with_faults(
     tier.proxies[0].start_again();
     follow(tier, traffic, &mut run, |count| count, count * 5 / 8);
     let pause = pause_sender();
-    tier.backends[0].kill();
+    tier.kill_old_backend();
     drop(pause);
     tier.backends[0].run();
     let export = traffic.users.iter().map(|user| format!("{user} old\n"));

@@ -271,6 +271,15 @@ impl Tier {
         self.set_maps(&block("docs/migrating-users.md", "user-map", "require"));
     }
 
+    /// Kills the old Dovecot, and removes the lock files that it leaves. Its successor would wait two minutes for each.
+    pub fn kill_old_backend(&mut self) {
+        self.backends[0].kill();
+        let mut find = Command::new("find");
+        find.arg(self.path(&format!("mail-{OLD}")));
+        let removed = find.args(["-name", "*.lock", "-delete"]).status();
+        assert!(removed.expect("find runs").success());
+    }
+
     /// The subjects in a user's INBOX on the disk of a backend, sorted.
     pub fn on_disk(&self, host: u8, user: &str) -> Vec<String> {
         let folder = |part| fs::read_dir(self.path(&format!("mail-{host}/{user}/{part}")));
