@@ -291,7 +291,11 @@ fn migrate_and_return(count: usize, kills: Kills) {
         assert_eq!(
             failures(),
             before,
-            "without kills no login and no delivery fails"
+            "without kills no login and no delivery fails; the last deferral: {:?}",
+            postfix
+                .log()
+                .lines()
+                .rfind(|line| line.contains(" said: 4"))
         );
     });
     judge_mail(&tier, traffic, &postfix, kills);
