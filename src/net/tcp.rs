@@ -91,6 +91,11 @@ pub fn set_send_limit(fd: BorrowedFd<'_>, limit: Duration) {
     let _ = SockRef::from(&fd).set_tcp_user_timeout(Some(limit));
 }
 
+/// What [`set_send_limit`] has set.
+pub fn send_limit(fd: BorrowedFd<'_>) -> Option<Duration> {
+    SockRef::from(&fd).tcp_user_timeout().ok()?
+}
+
 /// What the kernel knows of a peer for which data waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Delivery {

@@ -243,8 +243,8 @@ impl MailThreads {
     /// Connections have what their listener has: that saves these calls for each.
     fn prepare(&self, fd: &OwnedFd) -> io::Result<&Listeners> {
         if !SockRef::from(fd).local_addr()?.is_unix() {
-            backend::link::keep_alive(fd);
-            tcp::set_send_limit(fd.as_fd(), backend::link::SEND_LIMIT);
+            connection::keepalive::keep_alive(fd.as_fd());
+            tcp::set_send_limit(fd.as_fd(), connection::keepalive::SEND_LIMIT);
             tcp::bound_unsent(fd.as_fd());
             SockRef::from(fd).set_tcp_nodelay(true)?;
         }

@@ -8,6 +8,7 @@ mod buffers;
 mod epoll;
 mod outbox;
 mod pipe;
+mod send_limits;
 mod slot;
 #[cfg(test)]
 mod tests;
@@ -29,6 +30,7 @@ use crate::clock;
 use crate::wake::Wake;
 use homing_wire::time::Mono;
 
+pub use send_limits::IdleLimit;
 pub use windowed::WindowedDriver;
 
 /// Pause after the kernel refused a connection for want of memory or descriptors: it would refuse the next one too.

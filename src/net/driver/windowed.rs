@@ -4,16 +4,18 @@
 //! whenever the window opens. So it would end the session of a slow backend, and feed a very slow one after the lease.
 //! Bytes that wait here do neither. The kernel reports no window updates, so a closed window is polled.
 
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::{BorrowedFd, OwnedFd, RawFd};
 use std::time::Duration;
 
+use ahash::AHashMap;
 use homing_wire::time::Mono;
 use homing_wire::wiping::{Secret, append};
 
 use super::outbox::Outbox;
+use super::send_limits::{IdleLimit, SendLimits};
 use super::{Any, Detached, Driver, Event, Sock};
 use crate::{clock, tcp};
 
@@ -54,21 +56,23 @@ struct Held {
 /// Wraps a driver. Its owner must bound what waits for a socket, by [`Driver::has_room`].
 pub struct WindowedDriver {
     inner: Any,
-    windows: HashMap<Sock, Window>,
+    windows: AHashMap<Sock, Window>,
     /// Sockets with held bytes, by the time of their next poll.
     polls: BTreeSet<(Mono, u32)>,
     /// Sockets that are owed an [`Event::Sent`].
     drained: VecDeque<Sock>,
+    limits: SendLimits,
 }
 
 impl WindowedDriver {
     /// `inner` must have no dialled socket yet.
-    pub fn new(inner: Any) -> WindowedDriver {
+    pub fn new(inner: Any, idle: IdleLimit) -> WindowedDriver {
         WindowedDriver {
             inner,
-            windows: HashMap::new(),
+            windows: AHashMap::new(),
             polls: BTreeSet::new(),
             drained: VecDeque::new(),
+            limits: SendLimits::new(idle),
         }
     }
 
@@ -77,6 +81,7 @@ impl WindowedDriver {
     }
 
     fn forget(&mut self, sock: Sock) -> Option<Box<Held>> {
+        self.limits.forget(sock, &*self.inner);
         let held = self.windows.remove(&sock)?.held?;
         self.polls.remove(&(held.next_poll, sock.0));
         Some(held)
@@ -87,6 +92,7 @@ impl WindowedDriver {
         let Some(window) = self.windows.get_mut(&sock) else {
             return true;
         };
+        self.limits.before_send(sock, &*self.inner);
         let wanted = window.given + count as u64;
         if window.held.is_none() && wanted > window.end {
             window.end = tcp::window_end(self.inner.fd(sock));
@@ -141,6 +147,7 @@ impl Driver for WindowedDriver {
     fn dial(&mut self, fd: OwnedFd, to: SocketAddr, until: Mono, owner: u32) -> io::Result<Sock> {
         let sock = self.inner.dial(fd, to, until, owner)?;
         self.windows.insert(sock, Window::new(owner, 0));
+        self.limits.watch(sock);
         Ok(sock)
     }
 
@@ -208,6 +215,7 @@ impl Driver for WindowedDriver {
         if is_dialled {
             let given = tcp::bytes_written(self.inner.fd(sock));
             self.windows.insert(sock, Window::new(owner, given));
+            self.limits.watch(sock);
         }
         self.send(sock, unsent);
         Ok(sock)
@@ -239,6 +247,10 @@ impl Driver for WindowedDriver {
                 self.polls.pop_first();
                 self.poll(Sock(sock), now);
             }
+        }
+        let is_held = |sock| self.windows.get(&sock).is_some_and(|it| it.held.is_some());
+        if let Some(next) = self.limits.check(&*self.inner, is_held) {
+            longest = longest.min(next);
         }
         match self.drained.is_empty() {
             true => self.inner.wait(longest),

@@ -3,14 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
-use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use rustls::ClientConfig;
 use rustls::pki_types::CertificateDer;
-use socket2::{SockRef, TcpKeepalive};
 
 use homing_core::locators::Locators;
 use homing_core::snapshot::Snapshot;
@@ -35,14 +32,6 @@ const MAX_FILES: usize = 10_000;
 
 /// Where systems have the authorities of public servers.
 const PUBLIC: &str = "/etc/ssl/certs";
-
-/// After so long without a sign of life the kernel asks whether a client or backend is still there.
-const KEEPALIVE: Duration = Duration::from_secs(300);
-/// It asks again after this time, and this often in all. An end that has vanished is noticed after seven minutes.
-const PROBE_INTERVAL: Duration = Duration::from_secs(30);
-const PROBES: u32 = 4;
-/// The same seven minutes while data waits for that end, when the kernel sends no keepalive.
-pub(crate) const SEND_LIMIT: Duration = Duration::from_mins(7);
 
 /// For whom a backend is dialled.
 #[derive(Clone, Copy)]
@@ -282,26 +271,6 @@ pub(crate) fn public(config: &Config) -> Result<Arc<ClientConfig>, SetupError> {
     client_of(config, Some(roots(None, Some(PUBLIC.as_ref()))?))
 }
 
-/// Has the kernel notice an end that is gone. Clients' connections have it from their listener. Those to backends get it
-/// some seconds after the login, which has a time limit of its own.
-pub(crate) fn keep_alive(fd: &impl AsFd) {
-    let keepalive = TcpKeepalive::new()
-        .with_time(KEEPALIVE)
-        .with_interval(PROBE_INTERVAL)
-        .with_retries(PROBES);
-    // A phone that is gone keeps its user's place a little longer without it.
-    let _ = SockRef::from(fd).set_tcp_keepalive(&keepalive);
-}
-
-/// Probes a backend every second, until [`keep_alive`]. With fencing the kernel has no bytes for a closed window, so it
-/// sends no window probes. These take their place: they find a lost window update and a backend that is gone.
-pub(crate) fn probe_window(fd: &impl AsFd) {
-    let second = Duration::from_secs(1);
-    let keepalive = TcpKeepalive::new().with_time(second).with_interval(second);
-    // The usual keepalive finds both, later.
-    let _ = SockRef::from(fd).set_tcp_keepalive(&keepalive);
-}
-
 fn marks<'c>(configs: impl Iterator<Item = &'c Config>) -> Vec<Mark> {
     let files = |(file, dir): Authorities<'_>| {
         let files = dir.map(files_in).and_then(Result::ok).unwrap_or_default();
@@ -397,20 +366,6 @@ mod tests {
         let file = dir.join(name);
         fs::write(&file, made.cert.pem()).unwrap();
         file
-    }
-
-    #[test]
-    fn connections_have_what_their_listener_has() {
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        keep_alive(&listener);
-        let _client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-        let accepted = listener.accept().unwrap().0;
-        let accepted = SockRef::from(&accepted);
-        assert!(accepted.keepalive().unwrap());
-        assert_eq!(accepted.tcp_keepalive_time().unwrap(), KEEPALIVE);
-        let interval = accepted.tcp_keepalive_interval().unwrap();
-        let probes = accepted.tcp_keepalive_retries().unwrap();
-        assert_eq!((interval, probes), (PROBE_INTERVAL, PROBES));
     }
 
     #[test]

@@ -8,6 +8,7 @@ use homing_net::Stream;
 use homing_net::driver::Driver;
 
 use super::buffers::Buffers;
+use crate::backend::unreachable::is_silence;
 use crate::config::Service;
 use crate::worker::context::SessionContext;
 use crate::worker::timers::Timer;
@@ -26,6 +27,7 @@ pub(crate) struct ClientEnd {
     key: u32,
     has_finished: bool,
     is_gone: bool,
+    has_timed_out: bool,
 }
 
 impl ClientEnd {
@@ -39,6 +41,7 @@ impl ClientEnd {
             key: key as u32,
             has_finished: false,
             is_gone: false,
+            has_timed_out: false,
         }
     }
 
@@ -62,12 +65,18 @@ impl ClientEnd {
         self.is_gone || io.is_write_closed(self.stream.sock)
     }
 
+    /// Whether the kernel has ended the connection, since the client did not answer.
+    pub fn has_timed_out(&self) -> bool {
+        self.has_timed_out
+    }
+
     /// The client has closed its sending side, or its connection has failed with `error`. Returns whether it may still
     /// read.
     pub fn note_end(&mut self, error: Option<&io::Error>, io: &dyn Driver) -> bool {
         let may_read = error.is_none() && !io.is_write_closed(self.stream.sock);
         self.has_finished = true;
         self.is_gone |= !may_read;
+        self.has_timed_out |= error.is_some_and(is_silence);
         may_read
     }
 

@@ -12,6 +12,7 @@ use homing_mail::routed::RoutedProtocol;
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::backend::closing::write_reset_metrics;
+use crate::connection::buffers::Side;
 use crate::metrics::login_times::LoginTimer;
 use crate::registry::Registry;
 use homing_core::ip_text::ip_text;
@@ -87,6 +88,8 @@ struct Counters {
     /// By protocol and kind.
     secured: BTreeMap<(&'static str, &'static str), u64>,
     turned_away: [u64; TURNED_AWAY.len()],
+    /// Sessions whose peer has not answered, by `side` in metrics.
+    timeouts: BTreeMap<&'static str, u64>,
 }
 
 /// The counters of all mail threads, and what the probes have found.
@@ -233,6 +236,15 @@ impl Counts {
         self.counters().turned_away[reason as usize] += 1;
     }
 
+    /// A session has ended because this side has answered no packet.
+    pub(crate) fn time_out(&self, side: Side) {
+        let side = match side {
+            Side::Client => "client",
+            Side::Backend => "backend",
+        };
+        *self.counters().timeouts.entry(side).or_default() += 1;
+    }
+
     /// A thread says how busy it is.
     pub fn set_load(&self, thread: usize, load: ThreadLoad) {
         self.loads.lock().insert(thread, load);
@@ -304,6 +316,7 @@ impl Registry {
         self.counts.write_logins(out);
         self.counts.write_load(out);
         self.counts.write_backends(out);
+        self.counts.write_timeouts(out);
         write_reset_metrics(out);
         let known = self.counts.trust().into_keys().map(|ip| (ip, 0));
         let waiting: BTreeMap<_, _> = known.chain(self.backend_turns.waiting()).collect();
@@ -397,6 +410,14 @@ impl Counts {
             let counts = self.stripes.iter().map(|it| it.lock().turned_away[at]);
             out.sample(&[("reason", reason)], counts.sum::<u64>());
         }
+    }
+
+    fn write_timeouts(&self, out: &mut Exposition) {
+        let help = "Sessions that ended because the client or the backend answered no packet.";
+        out.family("homing_mail_session_timeouts", Kind::Counter, help);
+        let counts = self.sum(|it| &it.timeouts);
+        let sample = |side| (side, counts.get(side).copied().unwrap_or(0));
+        out.samples("side", ["client", "backend"].map(sample));
     }
 
     fn write_backends(&self, out: &mut Exposition) {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use homing_net::clock::nanos;
 use homing_net::{Stream, tcp};
 
-use crate::backend::link::{SEND_LIMIT, keep_alive, probe_window};
+use crate::connection::keepalive::{SEND_LIMIT, keep_alive, probe_window};
 use crate::connection::lingering::untaken;
 use crate::registry::LiveSession;
 use crate::worker::context::SessionContext;
@@ -36,6 +36,27 @@ impl DeliveryWatch {
         self.is_kept_alive
     }
 
+    /// Has the kernel watch both peers, once the session `live` has lasted for [`LASTING`].
+    pub fn keep_alive_if_lasting(
+        &mut self,
+        client: &Stream,
+        backend: &Stream,
+        live: &LiveSession,
+        context: &SessionContext<'_>,
+    ) {
+        if self.is_kept_alive || context.now.since(live.since) < nanos(LASTING) {
+            return;
+        }
+        self.is_kept_alive = true;
+        keep_alive(context.io.fd(client.sock));
+        let socket = context.io.fd(backend.sock);
+        keep_alive(socket);
+        // With fencing the socket has a shorter limit from its start, which only the driver may lift.
+        if !context.placement.permit().is_lease() {
+            tcp::set_send_limit(socket, SEND_LIMIT);
+        }
+    }
+
     /// Whether the backend may not have acknowledged all that it was sent.
     pub fn is_awaited(&self, backend: &Stream) -> bool {
         self.rounds > 0 || self.confirmed != backend.sent as u16
@@ -50,15 +71,7 @@ impl DeliveryWatch {
         context: &SessionContext<'_>,
     ) -> bool {
         let socket = context.io.fd(backend.sock);
-        // With fencing the socket has a shorter limit from its start, which must never be moved.
         let is_fenced = context.placement.permit().is_lease();
-        if !self.is_kept_alive && context.now.since(live.since) >= nanos(LASTING) {
-            self.is_kept_alive = true;
-            keep_alive(&socket);
-            if !is_fenced {
-                tcp::set_send_limit(socket, SEND_LIMIT);
-            }
-        }
         if !self.is_awaited(backend) {
             return false;
         }
@@ -72,7 +85,7 @@ impl DeliveryWatch {
         }
         if untaken(backend, context.io) == 0 {
             match self.is_stalled {
-                true if is_fenced => keep_alive(&socket),
+                true if is_fenced => keep_alive(socket),
                 true => tcp::set_send_limit(socket, SEND_LIMIT),
                 false => {}
             }
@@ -88,7 +101,7 @@ impl DeliveryWatch {
         if !delivery.is_unanswered {
             self.is_stalled = true;
             match is_fenced {
-                true => probe_window(&socket),
+                true => probe_window(socket),
                 false => tcp::set_send_limit(socket, SEND_LIMIT + delivery.stalled),
             }
         } else if silence >= SILENCE_LIMIT {

@@ -14,12 +14,15 @@ use homing_net::{Stream, tcp};
 
 use super::session::{BackendClose, ClientFlow, Relay, RelayEnd};
 use crate::backend::closing::{EndedConnection, ResetReason, reset};
+use crate::backend::unreachable::is_silence;
 use crate::connection::buffers::Side;
 use crate::connection::client_end::ClientEnd;
 use crate::connection::lingering::{LINGER_TIMEOUT, close_at_once, untaken};
 use crate::worker::context::SessionContext;
 
 const BY_CLIENT: &str = "Disconnected by client";
+const CLIENT_TIMEOUT: &str = "Disconnected by proxy: Connection to the client timed out";
+const BACKEND_TIMEOUT: &str = "Disconnected by proxy: Connection to the backend timed out";
 /// Scripts match these words, whatever the cause.
 const KICKED: &str = "Disconnected by proxy: Kicked by admin";
 
@@ -41,6 +44,10 @@ impl Relay {
             return self.pass_half_close(context);
         }
         let how = match self.client.has_finished() {
+            _ if error.is_some_and(is_silence) => {
+                context.link.registry.counts.time_out(Side::Backend);
+                BACKEND_TIMEOUT
+            }
             true => BY_CLIENT,
             false => "Disconnected by server",
         };
@@ -82,7 +89,7 @@ impl Relay {
             || outstanding == Outstanding::Idle
             || self.client.is_gone(context.io) && is_delivered()
         {
-            return self.end(BY_CLIENT, context);
+            return self.end_for_client(context);
         }
         if self.client_flow == ClientFlow::Open && outstanding != Outstanding::Response {
             self.client_flow = ClientFlow::Finishing;
@@ -94,9 +101,18 @@ impl Relay {
             self.entered
                 .touch(context.now, self.backend.sent, self.client.stream.sent);
         } else if context.now.since(self.entered.live().active()) >= nanos(LINGER_TIMEOUT) {
-            return self.end(BY_CLIENT, context);
+            return self.end_for_client(context);
         }
         Continue(())
+    }
+
+    /// The client has closed, or has vanished.
+    fn end_for_client(&self, context: &SessionContext<'_>) -> ControlFlow<RelayEnd> {
+        if !self.client.has_timed_out() {
+            return self.end(BY_CLIENT, context);
+        }
+        context.link.registry.counts.time_out(Side::Client);
+        self.end(CLIENT_TIMEOUT, context)
     }
 
     /// An operator or the ring ends it.
@@ -139,11 +155,8 @@ impl Relay {
         &mut self,
         context: &mut SessionContext<'_>,
     ) -> ControlFlow<RelayEnd> {
-        self.abort(
-            "Disconnected by proxy: Connection to the backend timed out",
-            ResetReason::Timeout,
-            context,
-        )
+        context.link.registry.counts.time_out(Side::Backend);
+        self.abort(BACKEND_TIMEOUT, ResetReason::Timeout, context)
     }
 
     /// A side has broken the framing. The client learns why, unless that would land within a response.

@@ -15,9 +15,9 @@ use homing_net::clock::{self, nanos};
 use homing_net::driver::Driver;
 
 use super::delivery::{DeliveryWatch, LASTING};
-use crate::backend::link::SEND_LIMIT;
 use crate::connection::buffers::Sockets;
 use crate::connection::client_end::{BUSY_CHECK_INTERVAL, ClientEnd};
+use crate::connection::keepalive::SEND_LIMIT;
 use crate::limits::budget::Budget;
 use crate::registry::SessionGuard;
 use crate::trace::SessionTrace;
@@ -206,10 +206,10 @@ impl Relay {
                 context,
             );
         }
-        if self
-            .delivery
-            .has_timed_out(&self.backend, self.entered.live(), context)
-        {
+        let live = self.entered.live();
+        self.delivery
+            .keep_alive_if_lasting(&self.client.stream, &self.backend, live, context);
+        if self.delivery.has_timed_out(&self.backend, live, context) {
             return self.end_for_silent_backend(context);
         }
         self.pass_half_close(context)?;

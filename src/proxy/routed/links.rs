@@ -18,14 +18,15 @@ use super::context::RoutedContext;
 use super::hold::Hold;
 use super::link::RoutedLink;
 use crate::backend::closing::EndedConnection;
-use crate::backend::link::{Caller, keep_alive};
+use crate::backend::link::Caller;
 use crate::backend::unreachable::is_silence;
+use crate::connection::keepalive::keep_alive;
 use crate::connection::lingering::close_at_once;
 use crate::worker::token::Token;
 
 /// Sets the socket options for a doveadm command, which may be silent for hours. Other requests have timeouts.
 fn prepare_for_command(socket: BorrowedFd<'_>) {
-    keep_alive(&socket);
+    keep_alive(socket);
     tcp::bound_unsent(socket);
 }
 

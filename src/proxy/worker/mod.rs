@@ -68,6 +68,7 @@ use crate::backend::closing::ClosingBackends;
 use crate::config::Served;
 use crate::connection::Connection;
 use crate::connection::buffers::Side;
+use crate::connection::keepalive::FENCED_IDLE_LIMIT;
 use crate::limits::budget::Budget;
 use crate::listen::proxy_headers::Arrivals;
 use crate::login::{Login, LoginEnd};
@@ -134,7 +135,7 @@ impl Worker {
             link.registry.sessions.naming().version,
         );
         if placement.permit().is_lease() {
-            io = Box::new(WindowedDriver::new(io));
+            io = Box::new(WindowedDriver::new(io, FENCED_IDLE_LIMIT));
         }
         Worker {
             thread: ThreadResources {

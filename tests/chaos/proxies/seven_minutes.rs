@@ -38,6 +38,34 @@ fn sessions_with_a_vanished_client_or_backend_end() {
         });
     });
     assert_eq!(rig.wait_closed(&login), ["FETCH"]);
+    let timeouts = |rig: &Rig, side| {
+        let line = format!("Disconnected by proxy: Connection to the {side} timed out");
+        rig.log(0).matches(&line).count()
+    };
+    assert_eq!(
+        [timeouts(&rig, "client"), timeouts(&other, "backend")],
+        [2, 1]
+    );
+}
+
+#[test]
+fn idle_sessions_survive_the_loss_of_their_first_probes_with_and_without_fencing() {
+    // The cut covers each socket's first probe, and ends before the limit.
+    let (cut, healed) = (Duration::from_secs(170), Duration::from_secs(345));
+    let rigs = [Spec::LONE, Spec::FENCED].map(Rig::start);
+    let mut clients = rigs.each_ref().map(|rig| rig.log_in(0, "ann").0);
+    sleep(cut);
+    for rig in &rigs {
+        rig.cut(0, &[BACKENDS.as_slice(), &[CLIENTS]].concat());
+    }
+    sleep(healed - cut);
+    for rig in &rigs {
+        rig.heal();
+    }
+    sleep(LIMIT + SLACK - healed);
+    for client in &mut clients {
+        client.ask("NOOP").unwrap();
+    }
 }
 
 #[test]

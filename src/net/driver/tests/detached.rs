@@ -71,7 +71,7 @@ fn a_detached_socket_loses_and_repeats_no_byte_and_the_others_go_on() {
 #[test]
 fn bytes_beyond_the_window_go_with_the_socket() {
     both(|mut rig| {
-        rig.io = Box::new(WindowedDriver::new(rig.io));
+        rig.io = Box::new(WindowedDriver::new(rig.io, super::windowed::IDLE));
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let socket = Socket::new(Domain::IPV4, Type::STREAM.nonblocking(), None).unwrap();
         let (to, until) = (

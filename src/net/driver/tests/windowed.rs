@@ -10,10 +10,14 @@ const OWNER: u32 = 7;
 /// Far more than the window of a peer that does not read.
 const LARGE: usize = 4 << 20;
 const SEND_LIMIT: Duration = Duration::from_millis(500);
+pub(super) const IDLE: IdleLimit = IdleLimit {
+    interval: Duration::from_millis(50),
+    limit: Duration::from_mins(7),
+};
 
-/// A dialled socket with a short limit, which has filled the window of a peer that does not read.
-fn stalled(rig: Rig) -> (Rig, Sock, TcpStream, Vec<u8>) {
-    let io = Box::new(WindowedDriver::new(rig.io));
+/// A dialled socket with a short limit, and its peer.
+fn dialled(rig: Rig) -> (Rig, Sock, TcpStream) {
+    let io = Box::new(WindowedDriver::new(rig.io, IDLE));
     let mut rig = Rig { io, ..rig };
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let socket = Socket::new(Domain::IPV4, Type::STREAM.nonblocking(), None).unwrap();
@@ -28,6 +32,12 @@ fn stalled(rig: Rig) -> (Rig, Sock, TcpStream, Vec<u8>) {
     );
     let sock = rig.io.dial(socket.into(), to, until, OWNER).unwrap();
     assert!(matches!(rig.next(), Event::Connected(OWNER)));
+    (rig, sock, listener.accept().unwrap().0)
+}
+
+/// A dialled socket that has filled the window of a peer that does not read.
+fn stalled(rig: Rig) -> (Rig, Sock, TcpStream, Vec<u8>) {
+    let (mut rig, sock, peer) = dialled(rig);
     let bytes: Vec<u8> = (0..LARGE).map(|at| (at % 251) as u8).collect();
     for piece in bytes.chunks(50_000) {
         rig.io.send(sock, secret(piece));
@@ -37,7 +47,38 @@ fn stalled(rig: Rig) -> (Rig, Sock, TcpStream, Vec<u8>) {
         rig.io.wait(Duration::from_millis(100)).unwrap();
         while rig.io.next().is_some() {}
     }
-    (rig, sock, listener.accept().unwrap().0, bytes)
+    (rig, sock, peer, bytes)
+}
+
+fn wait_for_idle_limit(rig: &mut Rig, sock: Sock) {
+    let end = clock::mono().after(PATIENCE);
+    while tcp::send_limit(rig.io.fd(sock)) != Some(IDLE.limit) {
+        assert!(clock::mono() < end, "{}", rig.name);
+        rig.io.wait(IDLE.interval).unwrap();
+        while rig.io.next().is_some() {}
+    }
+}
+
+#[test]
+fn the_short_limit_applies_from_a_send_until_the_socket_is_idle_and_when_it_leaves() {
+    both(|rig| {
+        let (mut rig, sock, _peer) = dialled(rig);
+        wait_for_idle_limit(&mut rig, sock);
+        rig.io.send(sock, secret(b"a NOOP\r\n"));
+        assert_eq!(tcp::send_limit(rig.io.fd(sock)), Some(SEND_LIMIT));
+        wait_for_idle_limit(&mut rig, sock);
+        let socket = rig.io.fd(sock).try_clone_to_owned().unwrap();
+        rig.io.detach(sock);
+        assert_eq!(tcp::send_limit(socket.as_fd()), Some(SEND_LIMIT));
+    });
+}
+
+#[test]
+fn a_socket_with_waiting_bytes_keeps_the_short_limit() {
+    both(|rig| {
+        let (rig, sock, _peer, _) = stalled(rig);
+        assert_eq!(tcp::send_limit(rig.io.fd(sock)), Some(SEND_LIMIT));
+    });
 }
 
 #[test]
