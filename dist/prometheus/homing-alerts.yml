@@ -278,6 +278,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no room for new clients: {{ $labels.reason }}"
           description: "limit: too many connections; memory: the buffer budget is used up; wait: the CPU is overloaded."
+      - alert: HomingLimitNearlyReached
+        expr: homing_mail_limit_usage_ratio >= 0.8
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has nearly reached a limit: {{ $labels.limit }}"
+          description: "homing status names the remedy. homing check --clients prints the lines to change."
       - alert: HomingAccountUnderAttack
         expr: max by (job) (homing_mail_accounts_under_attack) > 0
         for: 15m

@@ -7,6 +7,7 @@ use clap::Args;
 
 use super::ConfigArgs;
 use super::audit::{Finding, audit};
+use super::capacity;
 use super::operator::trust_remarks;
 use super::print::counted;
 use homing_core::user_hash::Template;
@@ -22,6 +23,9 @@ use homing_settings::{self as settings, Config, Listener, Loaded, Problem, Socke
 
 const NO_DECISION_ON_DOMAINS: &str = "deliveries to ann@example.org and logins of ann get different backends. Set \
     auth_default_domain if users log in without a domain, or else distinct_domainless_names = true";
+
+/// Far more than one host can serve.
+const MAX_CLIENTS: u64 = 100_000_000;
 
 /// `homing check`.
 #[derive(Args)]
@@ -40,6 +44,9 @@ pub(super) struct CheckArgs {
     /// Also list what a security audit would object to, and fail if there is anything.
     #[arg(long, conflicts_with = "can_start")]
     security: bool,
+    /// Also compare this host's limits with this many clients at a time, and fail if one is too low.
+    #[arg(long, value_name = "COUNT", conflicts_with = "can_start", value_parser = clap::value_parser!(u64).range(1..=MAX_CLIENTS))]
+    clients: Option<u64>,
 }
 
 /// Says everything that is wrong.
@@ -110,7 +117,7 @@ pub(super) fn check(args: &CheckArgs) -> ExitCode {
         return refuse(&problems);
     }
     describe_backends(&settings, file, args.can_start);
-    conclude(&settings, file, args.security)
+    conclude(&settings, file, args)
 }
 
 /// Whether deliveries to `ann@example.org` and logins of `ann` would get different backends, and the file does not say
@@ -130,7 +137,7 @@ fn lacks_decision_on_domains(settings: &Config) -> bool {
 }
 
 /// The last lines for a valid configuration.
-fn conclude(settings: &Config, file: &Path, audits: bool) -> ExitCode {
+fn conclude(settings: &Config, file: &Path, args: &CheckArgs) -> ExitCode {
     let mut backends = counted(settings.director_mail_servers.len(), "backend");
     if let sets @ 1.. = settings.director_mail_services.len() {
         backends = format!(
@@ -140,19 +147,35 @@ fn conclude(settings: &Config, file: &Path, audits: bool) -> ExitCode {
     }
     let listeners = counted(settings.listeners.len(), "listener");
     println!("{}: valid, {backends}, {listeners}", file.display());
-    if !audits {
-        return ExitCode::SUCCESS;
+    let is_secure = !args.security || passes_audit(settings, file);
+    let has_room = args
+        .clients
+        .is_none_or(|clients| has_room(clients, settings));
+    match is_secure && has_room {
+        true => ExitCode::SUCCESS,
+        false => ExitCode::from(Exit::Config.code()),
     }
+}
+
+fn passes_audit(settings: &Config, file: &Path) -> bool {
     let findings = audit(settings, file);
     for Finding { what, fix } in &findings {
         println!("security: {what}\n  fix: {fix}");
     }
-    if findings.is_empty() {
-        println!("{}: no security findings", file.display());
-        return ExitCode::SUCCESS;
+    match findings.len() {
+        0 => println!("{}: no security findings", file.display()),
+        count => eprintln!("homing: {}", counted(count, "security finding")),
     }
-    eprintln!("homing: {}", counted(findings.len(), "security finding"));
-    ExitCode::from(Exit::Config.code())
+    findings.is_empty()
+}
+
+fn has_room(clients: u64, settings: &Config) -> bool {
+    let too_low = capacity::compare(clients, settings);
+    if too_low > 0 {
+        let limits = homing_core::words::counted(too_low, "limit");
+        eprintln!("homing: {limits} too low for {clients} clients");
+    }
+    too_low == 0
 }
 
 /// Not among the other faults, since a start reads the map itself, and only once.

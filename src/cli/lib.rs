@@ -2,7 +2,7 @@
 //!
 //! | module | what it is about |
 //! |---|---|
-//! | `check`, `audit` | `homing check`, and its `--security` |
+//! | `check`, `audit`, `capacity` | `homing check`, and its `--security` and `--clients` |
 //! | `config` | `homing config` |
 //! | `state` | `homing state` |
 //! | `operator` | the commands for operators |
@@ -15,6 +15,7 @@
 mod print;
 
 mod audit;
+mod capacity;
 mod check;
 mod config;
 mod demo;

@@ -16,6 +16,7 @@
 //! | [`tls`] | certificates and session tickets for clients |
 //! | `auth` | who checks passwords, and what a wrong one costs |
 //! | `limits` | how much one client, user or backend may take |
+//! | [`capacity`] | the limits of the host, and how much of them the clients take |
 //! | `metrics` | what has become of logins |
 //! | `traffic` | logins, deliveries and bytes by backend; the heaviest users and clients |
 //! | [`trace`] | the dialogues of one user, for an operator |
@@ -27,6 +28,7 @@
 
 mod auth;
 mod backend;
+pub mod capacity;
 pub mod config;
 mod connection;
 mod limits;
@@ -523,9 +525,9 @@ fn start_workers(
     limit.iter().for_each(SessionLimit::announce);
     let balance = Arc::new(Balance::new(last.thread, limit.unwrap_or_default())?);
     last.registry.counts.timer.prepare(last.thread);
-    last.registry
-        .counts
-        .set_connection_limit(balance.limit().most);
+    if let Some(limit) = limit {
+        last.registry.session_limit.get_or_init(|| limit);
+    }
     let (mut queues, mut threads) = (Vec::new(), Vec::new());
     for thread in 0..last.thread {
         let mut link = last.clone();

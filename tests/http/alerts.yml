@@ -1313,6 +1313,18 @@ tests:
         eval_time: 40m
         exp_samples:
           - {labels: '{alertname="HomingMailClientsTurnedAway"}', value: 1}
+  - name: HomingLimitNearlyReached
+    interval: 1m
+    input_series:
+      - {series: 'homing_mail_limit_usage_ratio{job="homing",instance="d1:8080",limit="conntrack"}', values: '0.79x20 0.8x40'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate='firing'})
+        eval_time: 25m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertstate='firing'})
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="HomingLimitNearlyReached"}', value: 1}
   - name: HomingAccountUnderAttack
     interval: 1m
     input_series:

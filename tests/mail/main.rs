@@ -12,6 +12,7 @@ mod backend_wait;
 mod balancers;
 mod bans;
 mod brute_force;
+mod capacity;
 mod carry_over;
 mod certificate_files;
 mod certificates;

@@ -78,6 +78,8 @@ pub struct ProxyReport {
     pub unreachable: Vec<(String, u64)>,
     /// Who has begun the drain of a backend.
     pub drain_operators: Vec<(BackendId, String)>,
+    /// Each limit of its host that is nearly reached, as the rest of a sentence that begins with the proxy's name.
+    pub limit_warnings: Vec<String>,
     /// Rows are missing, since an answer has no room for them.
     pub is_truncated: bool,
 }

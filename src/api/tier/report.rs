@@ -156,7 +156,7 @@ pub struct TierReport {
     pub failures: Vec<RingFailure>,
     /// The last deliveries, the newest first.
     pub deliveries: Vec<RingDelivery>,
-    /// What only the reports of several proxies together may show.
+    /// What only the reports of several proxies together may show, and limits that a proxy has nearly reached.
     pub warnings: Vec<String>,
 }
 
@@ -229,6 +229,9 @@ impl TierReport {
             director: proxy.clone(),
             row,
         }));
+        let limits = report.limit_warnings.iter();
+        self.warnings
+            .extend(limits.map(|warning| format!("proxy {proxy} {warning}")));
         self.truncated
             .extend(report.is_truncated.then(|| proxy.clone()));
         self.proxies.push(ProxySummary {

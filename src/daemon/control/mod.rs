@@ -97,7 +97,7 @@ use homing_wire::carry_over::WaitingCommand;
 use homing_wire::health::MarkLine;
 use homing_wire::words::counted;
 use listening::{Accepted, Which};
-use periodic::{report_status, sweep, watch_over};
+use periodic::{report_status, sweep, watch_kernel_limits, watch_over};
 use shared_handles::SharedHandles;
 use upgrade::Successor;
 
@@ -462,6 +462,9 @@ async fn look_after(
     begin(default_admin::make_later(Rc::clone(&shared), takes_over));
     begin(ready::end_start(Rc::clone(&shared)));
     begin(sweep(Rc::clone(&shared)));
+    if shared.own.connection_limit() > 0 {
+        begin(watch_kernel_limits(Rc::clone(&shared)));
+    }
     let keeper = Rc::clone(&shared);
     begin(async move { keeper.watch_keeper().await });
     begin(Rc::clone(&shared).watch_certificates());

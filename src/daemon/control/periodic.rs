@@ -11,10 +11,21 @@ use crate::watchdog::Watchdog;
 use homing_core::ring::Input;
 use homing_core::users::SHARDS;
 use homing_net::clock;
+use homing_proxy::capacity::KernelLimits;
 
 /// Every shard is swept once in this many rounds of [`SWEEP_PAUSE`].
 const SWEEP_ROUNDS: usize = 40;
 const SWEEP_PAUSE: Duration = Duration::from_millis(250);
+
+const KERNEL_LIMITS_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Reads the kernel's limits for the status and the metrics.
+pub(super) async fn watch_kernel_limits(shared: Rc<Shared>) {
+    while !shared.stop.get() {
+        shared.own.note_kernel_limits(KernelLimits::read());
+        sleep(KERNEL_LIMITS_INTERVAL).await;
+    }
+}
 
 /// Forgets users whose time is over, a few shards at a time. It also notices the first named backend.
 pub(super) async fn sweep(shared: Rc<Shared>) {

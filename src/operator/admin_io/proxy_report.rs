@@ -9,6 +9,7 @@ use homing_api::tier::{CertificateRow, LoginTime, ProxyReport, ProxyState};
 use homing_core::Wall;
 use homing_core::availability::Facts;
 use homing_net::clock;
+use homing_proxy::capacity::LimitUsage;
 use homing_settings::Config;
 use homing_settings::mail::serves_mail;
 
@@ -46,6 +47,11 @@ pub(super) fn make(daemon: &DaemonHandles) -> ProxyReport {
             .drains()
             .map(|(backend, operator)| (backend, operator.to_owned()))
             .collect(),
+        limit_warnings: mail
+            .limit_usage()
+            .iter()
+            .filter_map(LimitUsage::warning)
+            .collect(),
         is_truncated: false,
     };
     report.fit()
@@ -71,7 +77,7 @@ fn state(daemon: &DaemonHandles) -> ProxyState {
         state: state_word(&facts, connections).to_owned(),
         serves_mail: serves_mail(&config),
         connections: connections as u64,
-        connection_limit: daemon.mail.counts.connection_limit() as u64,
+        connection_limit: daemon.mail.connection_limit() as u64,
         summary: availability.to_string(),
         has_encrypted_ring: config.has_encrypted_ring(),
         certificates: certificates(daemon, &config, ring_expiry),

@@ -30,6 +30,10 @@ pub struct SessionLimit {
     pub most: usize,
     /// What allows no more, in the words of the log.
     pub set_by: &'static str,
+    /// As many as the descriptors alone would allow.
+    pub(crate) by_descriptors: u64,
+    /// The same for memory.
+    pub(crate) by_memory: u64,
     /// Bytes for sessions and buffers together. Idle sessions may take three quarters, or half under a cap.
     memory: u64,
     /// The memory is limited to less than the machine has.
@@ -41,6 +45,8 @@ impl SessionLimit {
     pub(crate) const NONE: SessionLimit = SessionLimit {
         most: usize::MAX,
         set_by: "a driver in memory",
+        by_descriptors: u64::MAX,
+        by_memory: u64::MAX,
         memory: u64::MAX / 4,
         is_strict: false,
     };
@@ -60,26 +66,66 @@ impl SessionLimit {
     }
 }
 
-/// How many mail readers fit beside `client_limit` connections of login processes, if any come: each needs a
-/// descriptor and another one to its backend. They must fit into memory too.
+/// What the system allows a process. `u64::MAX`: no limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ProcessLimits {
+    /// The hard limit, to which Homing raises its own.
+    pub descriptors: u64,
+    /// In bytes.
+    pub machine_memory: u64,
+    /// In bytes: that of a control group, or `LimitDATA=`.
+    pub memory_cap: u64,
+}
+
+impl ProcessLimits {
+    /// Those of this process.
+    pub fn own() -> ProcessLimits {
+        let data = getrlimit(Resource::RLIMIT_DATA).map_or(u64::MAX, |(soft, _)| soft);
+        ProcessLimits {
+            descriptors: getrlimit(Resource::RLIMIT_NOFILE).map_or(0, |(_, hard)| hard),
+            machine_memory: machine_memory(),
+            memory_cap: group_memory(Path::new("/")).min(data),
+        }
+    }
+}
+
+/// How many mail readers fit into the descriptors and the memory of this process.
 pub fn mail_sessions(settings: &Config) -> SessionLimit {
-    let login = match serves_only_mail(settings) {
+    let own = ProcessLimits::own();
+    let free = own.descriptors.saturating_sub(descriptors_for(0, settings));
+    session_limit(
+        free / DESCRIPTORS_PER_CONNECTION,
+        own.machine_memory,
+        own.memory_cap,
+    )
+}
+
+/// Descriptors for this many mail readers, beside `client_limit` connections of login processes, if any come. Each needs
+/// a descriptor and another one to its backend.
+pub(crate) fn descriptors_for(clients: u64, settings: &Config) -> u64 {
+    let logins = match serves_only_mail(settings) {
         true => 0,
-        false => DESCRIPTORS_PER_CONNECTION * u64::from(settings.client_limit),
+        false => u64::from(settings.client_limit),
     };
-    let all = getrlimit(Resource::RLIMIT_NOFILE).map_or(0, |(_, hard)| hard);
-    let free = all.saturating_sub(login + DESCRIPTOR_RESERVE);
-    let data = getrlimit(Resource::RLIMIT_DATA).map_or(u64::MAX, |(soft, _)| soft);
-    let cap = group_memory(Path::new("/")).min(data);
-    session_limit(free / DESCRIPTORS_PER_CONNECTION, machine_memory(), cap)
+    DESCRIPTORS_PER_CONNECTION * (clients + logins) + DESCRIPTOR_RESERVE
+}
+
+/// Bytes of a machine, or of a cap, that admit this many mail readers.
+pub(crate) fn memory_for(clients: u64, is_capped: bool) -> u64 {
+    let memory = (clients * SESSION_MEMORY).div_ceil(quarters_for_sessions(is_capped)) * 4;
+    ((memory + BASE_MEMORY) * 16).div_ceil(15)
+}
+
+/// Under a cap the kernel kills the process, so there is room for the narrow buffers of nearly all sessions at once.
+fn quarters_for_sessions(is_capped: bool) -> u64 {
+    if is_capped { 2 } else { 3 }
 }
 
 fn session_limit(by_descriptors: u64, machine: u64, cap: u64) -> SessionLimit {
     let all = machine.min(cap);
     let memory = all - (BASE_MEMORY + all / 16).min(all / 2);
-    // Under a cap the kernel kills the process, so there is room for the narrow buffers of nearly all sessions at once.
     let is_strict = cap < machine;
-    let by_memory = memory / 4 * if is_strict { 2 } else { 3 } / SESSION_MEMORY;
+    let by_memory = memory / 4 * quarters_for_sessions(is_strict) / SESSION_MEMORY;
     let set_by = match by_memory < by_descriptors {
         true => "memory",
         false => "LimitNOFILE=",
@@ -87,6 +133,8 @@ fn session_limit(by_descriptors: u64, machine: u64, cap: u64) -> SessionLimit {
     SessionLimit {
         most: usize::try_from(by_descriptors.min(by_memory)).unwrap_or(usize::MAX),
         set_by,
+        by_descriptors,
+        by_memory,
         memory,
         is_strict,
     }
@@ -151,6 +199,15 @@ mod tests {
         assert_eq!(small.buffers(0), 104 << 20);
         assert_eq!(small.buffers(small.most) >> 20, 52);
         assert!(session_limit(10_000, 24 << 30, 16 << 20).most > 100);
+    }
+
+    #[test]
+    fn the_memory_for_a_number_of_clients_admits_exactly_those() {
+        for clients in [2662, 196_000, 1_000_001] {
+            let machine = session_limit(u64::MAX, memory_for(clients, false), u64::MAX);
+            let capped = session_limit(u64::MAX, u64::MAX, memory_for(clients, true));
+            assert_eq!([machine.by_memory, capped.by_memory], [clients; 2]);
+        }
     }
 
     #[test]

@@ -99,7 +99,6 @@ pub struct Counts {
     pub timer: LoginTimer,
     stripes: [CachePadded<Mutex<Counters>>; STRIPES],
     loads: Mutex<BTreeMap<usize, ThreadLoad>>,
-    connection_limit: AtomicUsize,
     trust: Mutex<BTreeMap<BackendId, Trust>>,
     /// Our address, as backends see it.
     own: Mutex<BTreeMap<BackendId, IpAddr>>,
@@ -169,15 +168,6 @@ impl Counts {
     /// Client connections of all threads, with or without a login, some seconds ago at most.
     pub fn connections(&self) -> usize {
         self.loads.lock().values().map(|it| it.connections).sum()
-    }
-
-    /// How many client connections there may be. 0: no mail is served.
-    pub fn connection_limit(&self) -> usize {
-        self.connection_limit.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn set_connection_limit(&self, limit: usize) {
-        self.connection_limit.store(limit, Ordering::Relaxed);
     }
 
     /// A TLS handshake with a client has succeeded.
@@ -313,6 +303,7 @@ impl Registry {
         self.routed.write_metrics(out);
         self.write_attack_metrics(out);
         self.write_traffic_metrics(out);
+        self.write_limit_metrics(out);
         self.counts.write_logins(out);
         self.counts.write_load(out);
         self.counts.write_backends(out);

@@ -37,9 +37,11 @@ use crate::auth::penalties::{NewsOutbox, SharedPenalties};
 pub use crate::backend::copies::{Copies, CopyError};
 use crate::backend::kicks::BackendKicks;
 use crate::backend::unreachable::Unreachable;
+use crate::capacity::KernelLimits;
 use crate::limits::backend_turns::BackendTurns;
 use crate::limits::banned::Banned;
 use crate::limits::login_turns::LoginTurns;
+use crate::limits::session_limit::SessionLimit;
 use crate::listen::maintenance::Maintenance;
 use crate::metrics::counts::Counts;
 use crate::metrics::waiting_logins::WaitingLoginCounts;
@@ -94,6 +96,9 @@ pub struct Registry {
     pub(crate) backend_kicks: BackendKicks,
     /// The copies of migrations.
     pub copies: Copies,
+    /// Unset where no mail is served.
+    pub(crate) session_limit: OnceLock<SessionLimit>,
+    pub(crate) kernel_limits: Mutex<KernelLimits>,
     next_number: AtomicU64,
     /// By thread.
     threads: OnceLock<Vec<CommandQueue>>,
@@ -139,6 +144,11 @@ impl Registry {
             config,
             ..Registry::default()
         }
+    }
+
+    /// How many client connections there may be. 0: no mail is served.
+    pub fn connection_limit(&self) -> usize {
+        self.session_limit.get().map_or(0, |limit| limit.most)
     }
 
     pub(crate) fn config(&self) -> &homing_settings::SharedConfig {

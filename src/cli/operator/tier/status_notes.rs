@@ -9,6 +9,7 @@ use crate::operator::connection::client::Client;
 use crate::operator::display::output::{self, safe};
 use crate::operator::failure::Failure;
 use homing_api::tier::{ShowTier, TierReport};
+use homing_core::availability::TWO_SPELLINGS;
 use homing_wire::admin::{Host, REQUESTS};
 
 /// In a pipe, and on a terminal without a size, the table stands alone and the notes go to standard error. If that is no
@@ -31,11 +32,12 @@ pub(crate) fn tell(client: &mut Client, hosts: &[Host]) -> Result<(), Failure> {
         return Ok(());
     };
     // The answer above has this proxy's own warning.
-    if logins::ask(client)?.iter().any(|row| {
-        row.text
-            .starts_with(homing_core::availability::TWO_SPELLINGS)
-    }) {
-        tier.warnings.clear();
+    let is_about_spellings = |text: &str| text.starts_with(TWO_SPELLINGS);
+    if logins::ask(client)?
+        .iter()
+        .any(|row| is_about_spellings(&row.text))
+    {
+        tier.warnings.retain(|warning| !is_about_spellings(warning));
     }
     let notes = notes(&tier, &BackendRow::all(client, hosts, &tier)?);
     let text = String::from_iter(

@@ -1,0 +1,95 @@
+//! The kernel's limits, as `/proc` shows them.
+
+use std::fs;
+use std::path::Path;
+
+/// `None`: this host does not show that figure. A container has no `tcp_mem`, and conntrack may not be loaded.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct KernelLimits {
+    /// The size of `net.ipv4.ip_local_port_range`, which also applies to IPv6.
+    pub source_ports: Option<u64>,
+    /// `fs.nr_open`, above which no process can raise its limit of descriptors.
+    pub nr_open: Option<u64>,
+    /// `fs.file-max`, for all processes together.
+    pub file_max: Option<u64>,
+    /// `net.netfilter.nf_conntrack_max`.
+    pub conntrack_max: Option<u64>,
+    /// Entries in use.
+    pub conntrack_count: Option<u64>,
+    /// The last figure of `net.ipv4.tcp_mem`. Beyond it the kernel drops packets.
+    pub tcp_pages_max: Option<u64>,
+    /// Pages in use.
+    pub tcp_pages: Option<u64>,
+}
+
+impl KernelLimits {
+    /// Those of this host, now.
+    pub fn read() -> KernelLimits {
+        KernelLimits::read_below(Path::new("/proc"))
+    }
+
+    fn read_below(proc: &Path) -> KernelLimits {
+        let text = |file: &str| fs::read_to_string(proc.join(file)).unwrap_or_default();
+        let figure = |file, index| {
+            text(file)
+                .split_whitespace()
+                .nth(index)?
+                .parse::<u64>()
+                .ok()
+        };
+        let [first, last] = [0, 1].map(|end| figure("sys/net/ipv4/ip_local_port_range", end));
+        KernelLimits {
+            source_ports: first
+                .zip(last)
+                .map(|(first, last)| (last + 1).saturating_sub(first)),
+            nr_open: figure("sys/fs/nr_open", 0),
+            file_max: figure("sys/fs/file-max", 0),
+            // 0 is no limit.
+            conntrack_max: figure("sys/net/netfilter/nf_conntrack_max", 0).filter(|max| *max > 0),
+            conntrack_count: figure("sys/net/netfilter/nf_conntrack_count", 0),
+            tcp_pages_max: figure("sys/net/ipv4/tcp_mem", 2),
+            tcp_pages: tcp_pages(&text("net/sockstat")),
+        }
+    }
+}
+
+fn tcp_pages(sockstat: &str) -> Option<u64> {
+    let line = sockstat.lines().find(|line| line.starts_with("TCP:"))?;
+    let mut words = line.split_whitespace().skip_while(|word| *word != "mem");
+    words.nth(1)?.parse().ok()
+}
+
+#[test]
+fn the_files_of_proc_are_read_and_missing_ones_are_unknown() {
+    let proc = tempfile::tempdir().unwrap();
+    assert_eq!(
+        KernelLimits::read_below(proc.path()),
+        KernelLimits::default()
+    );
+    for (file, text) in [
+        ("sys/net/ipv4/ip_local_port_range", "32768\t60999\n"),
+        ("sys/net/ipv4/tcp_mem", "94500\t126000\t189000\n"),
+        ("sys/net/netfilter/nf_conntrack_max", "262144\n"),
+        ("sys/net/netfilter/nf_conntrack_count", "17\n"),
+        ("sys/fs/nr_open", "1048576\n"),
+        ("sys/fs/file-max", "9223372036854775807\n"),
+        (
+            "net/sockstat",
+            "sockets: used 9\nTCP: inuse 5 orphan 0 tw 2 alloc 7 mem 31\nUDP: inuse 0 mem 4\n",
+        ),
+    ] {
+        let file = proc.path().join(file);
+        fs::create_dir_all(file.parent().unwrap()).unwrap();
+        fs::write(file, text).unwrap();
+    }
+    let expected = KernelLimits {
+        source_ports: Some(28_232),
+        nr_open: Some(1_048_576),
+        file_max: Some(i64::MAX as u64),
+        conntrack_max: Some(262_144),
+        conntrack_count: Some(17),
+        tcp_pages_max: Some(189_000),
+        tcp_pages: Some(31),
+    };
+    assert_eq!(KernelLimits::read_below(proc.path()), expected);
+}
