@@ -21,6 +21,7 @@
 //! | `traffic` | logins, deliveries and bytes by backend; the heaviest users and clients |
 //! | [`trace`] | the dialogues of one user, for an operator |
 //! | `upgrade` | sessions, logins and state that go to the next process |
+//! | `shared_map` | a map that threads read without a lock |
 //! | `test_builds` | a guard that only test builds can switch off |
 //!
 //! Each serving core has one thread with a driver ([`homing_net::driver`]). All accept from the same listeners. A
@@ -39,6 +40,7 @@ mod placement;
 pub mod registry;
 mod relay;
 mod routed;
+mod shared_map;
 mod test_builds;
 pub mod tls;
 pub mod trace;

@@ -62,7 +62,8 @@ fn connect(from: Ipv4Addr, to: SocketAddr, pieces: &[&[u8]]) -> Client {
 #[test]
 fn one_that_hides_its_clients_is_named() {
     let stage = Stage::start(|site| site);
-    for number in 0..1000 {
+    // Each of the two cores counts its own thousand.
+    for number in 0..2000 {
         let (mut reader, _) = Client::connect(stage.imap);
         let answer = reader.ask(&format!("a LOGIN user{} secret", number % 150));
         assert!(answer.starts_with("a OK"), "{answer}");

@@ -4,6 +4,7 @@ use std::process::Command;
 
 use crate::backend::{Backend, OFFER};
 use crate::client::Client;
+use crate::crowded::start_small;
 use crate::rig::homing::{PROGRAM, run};
 use crate::stage::{Ground, http, lone, order};
 
@@ -14,19 +15,13 @@ fn ground() -> Ground {
 #[test]
 fn the_status_and_a_metric_show_a_limit_that_is_nearly_reached() {
     let ground = ground();
-    let site = lone(ground.site);
-    site.write();
-    let mut command = Command::new("prlimit");
-    // For ten clients.
-    command.args(["--nofile=532", PROGRAM, "run", "--config"]);
-    command.arg(site.path("homing.toml"));
-    let proxy = site.start_by(command);
+    let proxy = start_small(ground.site, 2);
     let log_in = |number| Client::log_in(ground.imap, &format!("user{number}"));
     let status = || order(&proxy.site, &["status"]).1;
-    let _seven = Vec::from_iter((0..7).map(log_in));
+    let _clients = Vec::from_iter((0..19).map(log_in));
     assert!(!status().contains("LimitNOFILE"), "{}", status());
-    let _eighth = log_in(7);
-    let warning = "has 8 of 10 clients that its descriptors allow (80 %): raise LimitNOFILE=";
+    let _last = log_in(19);
+    let warning = "has 20 of 24 clients that its descriptors allow (83 %): raise LimitNOFILE=";
     assert!(status().contains(warning), "{}", status());
     let metrics = http(&proxy.site, "/metrics");
     for sample in ["descriptors\"} 0.8", "source_ports\"} 0.0"] {

@@ -1,22 +1,26 @@
 //! Logins in progress at each backend, from all threads. At most `mail_backend_max_logins` are. The others wait in their
 //! order, and a login that ends hands its turn to the first of them. A backend that restarts gets fewer, as `outage` says.
+//!
+//! While nobody waits for a backend and it has not failed, a login only counts itself there, without a lock.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use crossbeam::utils::CachePadded;
 use homing_core::Mono;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::outage::Outage;
 use crate::auth::penalties::Waker;
+use crate::shared_map::SharedMap;
 use homing_wire::identity::BackendId;
 use homing_wire::identity::BackendService;
 
-/// Locks, so that logins at different backends seldom wait for each other.
-const SHARDS: usize = 32;
+/// From this many ports on, a new one removes those without a login. A passdb may name any number of backends.
+const MAX_PORTS: usize = 4096;
+/// In [`Port::running`]: only the holder of the lock may change the count.
+const QUEUED: usize = 1 << (usize::BITS - 1);
 
 #[derive(Default)]
 struct Queue {
@@ -31,6 +35,26 @@ struct Queue {
 type Rank = (u64, u64);
 
 impl Queue {
+    /// Counts a login, or queues it with the rank that is returned.
+    fn enter(
+        &mut self,
+        limit: usize,
+        since: u64,
+        now: Mono,
+        waker: impl FnOnce() -> Waker,
+    ) -> Option<Rank> {
+        if self.is_forgotten(now) {
+            self.outage = Outage::default();
+        }
+        if self.waiting.is_empty() && self.has_room(limit) {
+            self.running += 1;
+            return None;
+        }
+        self.last += 1;
+        self.waiting.insert((since, self.last), waker());
+        Some((since, self.last))
+    }
+
     fn admit(&mut self, limit: usize) {
         while self.has_room(limit) && !self.waiting.is_empty() {
             self.admit_first();
@@ -70,44 +94,102 @@ impl Queue {
     }
 }
 
-/// The queues of all backends that have a login. Each port has its own, so that one which hangs holds up no other.
+/// One port of a backend.
+#[derive(Default)]
+struct Port {
+    /// [`Queue::running`], and [`QUEUED`] while the queue is locked or has a say.
+    running: AtomicUsize,
+    queue: Mutex<Queue>,
+}
+
+impl Port {
+    /// Changes the count without the lock. False: the queue must decide, or `change` has refused.
+    fn try_count(&self, change: impl Fn(usize) -> Option<usize>) -> bool {
+        let change = |running| (running & QUEUED == 0).then(|| change(running))?;
+        self.running
+            .fetch_update(Ordering::AcqRel, Ordering::Acquire, change)
+            .is_ok()
+    }
+
+    fn lock(&self) -> LockedQueue<'_> {
+        let mut queue = self.queue.lock();
+        queue.running = self.running.fetch_or(QUEUED, Ordering::AcqRel) & !QUEUED;
+        LockedQueue {
+            queue,
+            running: &self.running,
+        }
+    }
+}
+
+/// A queue with the present count of its port, which it gives back when it is dropped.
+struct LockedQueue<'p> {
+    queue: MutexGuard<'p, Queue>,
+    running: &'p AtomicUsize,
+}
+
+impl Deref for LockedQueue<'_> {
+    type Target = Queue;
+
+    fn deref(&self) -> &Queue {
+        &self.queue
+    }
+}
+
+impl DerefMut for LockedQueue<'_> {
+    fn deref_mut(&mut self) -> &mut Queue {
+        &mut self.queue
+    }
+}
+
+impl Drop for LockedQueue<'_> {
+    fn drop(&mut self) {
+        let has_say = !self.waiting.is_empty() || !self.outage.is_over();
+        let flag = if has_say { QUEUED } else { 0 };
+        self.running
+            .store(self.queue.running | flag, Ordering::Release);
+    }
+}
+
+/// The queues of all backends. Each port has its own, so that one which hangs holds up no other.
 #[derive(Default)]
 pub(crate) struct BackendTurns {
     /// 0: there is none.
     limit: AtomicUsize,
-    shards: [CachePadded<Mutex<BTreeMap<BackendService, Queue>>>; SHARDS],
+    ports: SharedMap<BackendService, Port>,
 }
 
 impl BackendTurns {
     /// Puts a limit in force, also for the logins that wait.
     pub fn set_limit(&self, limit: usize) {
-        self.limit.store(limit, Ordering::Relaxed);
-        for shard in &self.shards {
-            shard.lock().values_mut().for_each(|it| it.admit(limit));
+        self.limit.store(limit, Ordering::SeqCst);
+        for port in self.ports.entries().values() {
+            port.lock().admit(limit);
         }
     }
 
     pub fn limit(&self) -> usize {
-        self.limit.load(Ordering::Relaxed)
+        self.limit.load(Ordering::SeqCst)
     }
 
     /// How many logins wait for each backend that has a login.
     pub fn waiting(&self) -> BTreeMap<BackendId, usize> {
         let mut all = BTreeMap::new();
-        for shard in &self.shards {
-            for (backend, queue) in shard.lock().iter() {
+        for (backend, port) in self.ports.entries().iter() {
+            let queue = port.lock();
+            if !queue.is_idle() {
                 *all.entry(backend.id()).or_default() += queue.waiting.len();
             }
         }
         all
     }
 
-    fn shard(&self, backend: BackendService) -> MutexGuard<'_, BTreeMap<BackendService, Queue>> {
-        let low = match backend.id().released_form() {
-            IpAddr::V4(ip) => ip.octets()[3],
-            IpAddr::V6(ip) => ip.octets()[15],
-        };
-        self.shards[usize::from(low) % SHARDS].lock()
+    fn port(&self, backend: BackendService, now: Mono) -> Arc<Port> {
+        self.ports.get(backend).unwrap_or_else(|| {
+            if self.ports.entries().len() >= MAX_PORTS {
+                self.ports.retain(|_, port| !port.lock().is_forgotten(now));
+            }
+            self.ports.get_or_default(backend)
+        })
     }
 }
 
@@ -134,7 +216,7 @@ pub(crate) enum Contact {
 /// One login that is counted at a backend, or waits for that, until this is dropped.
 pub(crate) struct BackendTurn {
     turns: Arc<BackendTurns>,
-    backend: BackendService,
+    port: Arc<Port>,
     /// `None`: it is known to have its turn.
     rank: Option<Rank>,
     contact: Option<Contact>,
@@ -150,25 +232,19 @@ impl BackendTurn {
         now: Mono,
         waker: impl FnOnce() -> Waker,
     ) -> BackendTurn {
-        let mut shard = turns.shard(backend);
-        let queue = shard.entry(backend).or_default();
-        if queue.is_forgotten(now) {
-            queue.outage = Outage::default();
-        }
-        // Read under the lock, or a reload's last look at this queue could miss this login.
-        let limit = turns.limit();
-        let is_free = queue.waiting.is_empty() && queue.has_room(limit);
-        let rank = if is_free {
-            queue.running += 1;
-            None
-        } else {
-            queue.last += 1;
-            queue.waiting.insert((since, queue.last), waker());
-            Some((since, queue.last))
+        let (port, limit) = (turns.port(backend, now), turns.limit());
+        let one_more = |running| (limit == 0 || running < limit).then_some(running + 1);
+        let rank = match port.try_count(one_more) {
+            true => None,
+            false => {
+                let mut queue = port.lock();
+                // Read under the lock, or a reload's last look at this queue could miss this login.
+                queue.enter(turns.limit(), since, now, waker)
+            }
         };
         BackendTurn {
             turns: Arc::clone(turns),
-            backend,
+            port,
             rank,
             contact: None,
         }
@@ -179,20 +255,18 @@ impl BackendTurn {
         let Some(rank) = self.rank else {
             return TurnState::Running;
         };
-        let mut shard = self.turns.shard(self.backend);
-        if let Some(queue) = shard.get_mut(&self.backend) {
-            queue.probe(self.turns.limit(), now);
-            match queue.waiting.contains_key(&rank) {
-                true if queue.outage.is_absent() => return TurnState::Parked,
-                true => return TurnState::Queued,
-                false => {}
-            }
+        let mut queue = self.port.lock();
+        queue.probe(self.turns.limit(), now);
+        match queue.waiting.contains_key(&rank) {
+            true if queue.outage.is_absent() => return TurnState::Parked,
+            true => return TurnState::Queued,
+            false => {}
         }
         self.rank = None;
         TurnState::Running
     }
 
-    /// The queue learns it when the turn ends, which saves each login a lock.
+    /// The queue learns it when the turn ends.
     pub fn note(&mut self, contact: Contact) {
         self.contact = Some(contact);
     }
@@ -200,10 +274,11 @@ impl BackendTurn {
 
 impl Drop for BackendTurn {
     fn drop(&mut self) {
-        let mut shard = self.turns.shard(self.backend);
-        let Some(queue) = shard.get_mut(&self.backend) else {
+        let is_plain = self.rank.is_none() && !matches!(self.contact, Some(Contact::Absent(_)));
+        if is_plain && self.port.try_count(|running| Some(running - 1)) {
             return;
-        };
+        }
+        let queue = &mut *self.port.lock();
         if self.rank.and_then(|it| queue.waiting.remove(&it)).is_none() {
             queue.running -= 1;
             match self.contact {
@@ -214,10 +289,7 @@ impl Drop for BackendTurn {
             queue.admit(self.turns.limit());
         }
         if queue.is_idle() && !queue.outage.has_failures() {
-            shard.remove(&self.backend);
-        } else if let Some(Contact::Absent(now)) = self.contact {
-            // Only failures leave idle queues behind, so this bounds them.
-            shard.retain(|_, queue| !queue.is_forgotten(now));
+            queue.outage = Outage::default();
         }
     }
 }
@@ -258,6 +330,50 @@ mod tests {
         turns.set_limit(0);
         assert_eq!(*woken.lock(), [2, 4, 5, 6]);
         drop((e, f));
+        assert!(turns.waiting().is_empty());
+    }
+
+    #[test]
+    fn a_login_below_the_limit_needs_no_lock() {
+        let turns = Arc::new(BackendTurns::default());
+        turns.set_limit(2);
+        let backend = BackendService::from(([10, 0, 0, 1], 143));
+        let take = || BackendTurn::take(&turns, backend, 0, Mono(0), || Box::new(|| {}));
+        let port = turns.port(backend, Mono(0));
+        // A queue that has come and gone leaves nothing behind.
+        drop([take(), take(), take()]);
+        let _held = port.queue.lock();
+        let mut turn = take();
+        turn.note(Contact::Greeted);
+        assert!(!is_waiting(&mut turn));
+        drop(turn);
+        assert_eq!(port.running.load(Ordering::Relaxed), 0);
+    }
+
+    #[test]
+    fn threads_together_keep_the_limit_and_each_gets_its_turn() {
+        let turns = Arc::new(BackendTurns::default());
+        turns.set_limit(2);
+        let backend = BackendService::from(([10, 0, 0, 1], 143));
+        let inside = AtomicUsize::new(0);
+        let log_in = || {
+            let (wake, woken) = std::sync::mpsc::channel();
+            let waker = || Box::new(move || wake.send(()).unwrap_or(())) as Waker;
+            let mut turn = BackendTurn::take(&turns, backend, 0, Mono(0), waker);
+            if is_waiting(&mut turn) {
+                woken
+                    .recv_timeout(std::time::Duration::from_mins(1))
+                    .unwrap();
+            }
+            assert!(inside.fetch_add(1, Ordering::SeqCst) < 2);
+            std::thread::yield_now();
+            inside.fetch_sub(1, Ordering::SeqCst);
+        };
+        std::thread::scope(|scope| {
+            for _ in 0..4 {
+                scope.spawn(|| (0..500).for_each(|_| log_in()));
+            }
+        });
         assert!(turns.waiting().is_empty());
     }
 

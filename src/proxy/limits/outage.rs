@@ -33,6 +33,11 @@ impl Outage {
         self.failures > 0
     }
 
+    /// Whether it restricts no login, and learns nothing from one that succeeds.
+    pub fn is_over(&self) -> bool {
+        self.failures == 0 && self.window.is_none()
+    }
+
     /// Whether the last failure is too old to say anything of the backend.
     pub fn is_stale(&self, now: Mono) -> bool {
         now.since(Mono(self.last_failure)) > MEMORY

@@ -264,7 +264,10 @@ impl Login {
     ) -> Option<Box<AcceptedLogin>> {
         self.password.accepted(context.time());
         let hash = self.user_hash(context.placement);
-        context.link.penalties.note_login(self.client_ip(), hash);
+        context
+            .link
+            .penalties
+            .note_login(context.link.thread, self.client_ip(), hash);
         let entered = self
             .entered
             .take()

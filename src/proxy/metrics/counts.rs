@@ -14,9 +14,11 @@ use parking_lot::{Mutex, MutexGuard};
 use crate::backend::closing::write_reset_metrics;
 use crate::connection::buffers::Side;
 use crate::metrics::login_times::LoginTimer;
+use crate::metrics::recent_times::RecentTimes;
 use crate::registry::Registry;
+use crate::shared_map::SharedMap;
 use homing_core::ip_text::ip_text;
-use homing_core::times::{Times, Took};
+use homing_core::times::Took;
 use homing_wire::admin::TrustRow;
 use homing_wire::identity::BackendId;
 use homing_wire::metrics::{BACKENDS_MAX, Exposition, Kind};
@@ -102,7 +104,7 @@ pub struct Counts {
     trust: Mutex<BTreeMap<BackendId, Trust>>,
     /// Our address, as backends see it.
     own: Mutex<BTreeMap<BackendId, IpAddr>>,
-    times: Mutex<BTreeMap<BackendId, Times>>,
+    times: SharedMap<BackendId, RecentTimes>,
 }
 
 impl Counts {
@@ -137,9 +139,7 @@ impl Counts {
             reconnects: 0,
         } = event
         {
-            let mut times = self.times.lock();
-            let times = times.entry(backend.id()).or_default();
-            times.add(u64::try_from(after.as_nanos()).unwrap_or(u64::MAX));
+            self.times.get_or_default(backend.id()).add(*after);
         }
         let result = match event {
             Event::Started { .. } => RESULTS[0],
@@ -211,14 +211,14 @@ impl Counts {
 
     /// How long logins at each backend take: from the password to its OK.
     pub fn times(&self) -> BTreeMap<BackendId, Took> {
-        let times = self.times.lock();
+        let times = self.times.entries();
         let took = times.iter().filter_map(|(ip, it)| Some((*ip, it.took()?)));
         took.collect()
     }
 
     /// Forgets backends that are no longer there.
     pub fn forget_times(&self, is_there: impl Fn(BackendId) -> bool) {
-        self.times.lock().retain(|ip, _| is_there(*ip));
+        self.times.retain(|ip, _| is_there(ip));
     }
 
     /// A client was refused or closed for lack of room.

@@ -20,6 +20,7 @@ mod turn;
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -91,7 +92,9 @@ pub(crate) struct SharedPenalties {
     /// Random. An upgrade carries it over with the hashes.
     key: [u64; 2],
     config: SharedConfig,
-    hidden: Mutex<ProxyDetector>,
+    /// By thread.
+    detectors: [CachePadded<Mutex<ProxyDetector>>; SHARDS],
+    has_found_proxy: AtomicBool,
 }
 
 impl Default for SharedPenalties {
@@ -118,7 +121,8 @@ impl SharedPenalties {
             mismatches: Mutex::new(LogLimit::rare()),
             key: [0, 1].map(|half| RandomState::new().hash_one(half)),
             config,
-            hidden: Mutex::default(),
+            detectors: Default::default(),
+            has_found_proxy: AtomicBool::new(false),
         }
     }
 
@@ -152,10 +156,15 @@ impl SharedPenalties {
         hash(self.key, parts)
     }
 
-    /// Somebody has logged in from there: warns if one address hides all clients.
-    pub fn note_login(&self, client: IpAddr, user: UserHash) {
+    /// Somebody has logged in from there at this thread: warns once if one address hides all clients.
+    pub fn note_login(&self, thread: usize, client: IpAddr, user: UserHash) {
         let client = client.to_canonical();
-        if !self.is_unlimited(client) && self.hidden.lock().is_found(client, user.0) {
+        if !self.is_unlimited(client)
+            && self.detectors[thread % SHARDS]
+                .lock()
+                .is_found(client, user.0)
+            && !self.has_found_proxy.swap(true, Ordering::Relaxed)
+        {
             tracing::warn!(
                 "practically all logins come from {client}: one brute force attack from there delays everybody. A load \
                  balancer must name its clients (haproxy = true at the listener, and haproxy_trusted_networks), and so \
