@@ -4,27 +4,24 @@
 //! that back as it is.
 
 use std::alloc::{GlobalAlloc, Layout, System};
-use std::cell::Cell;
 use std::hint::black_box;
 
+use homing_wire::wiping::ALLOCATOR_WIPES;
 use slab::Slab;
 
-thread_local! {
-    static WIPES: Cell<bool> = const { Cell::new(false) };
-}
-
-/// From now on everything that this thread frees is wiped.
+/// From now on everything that this thread frees is wiped. The process must have [`Wiping`] as its allocator, since
+/// secrets then leave their wiping to it.
 pub fn wipe_freed_memory() {
-    WIPES.set(true);
+    ALLOCATOR_WIPES.set(true);
 }
 
 /// Makes room for one more entry in a table of connections, whose entries only point to secrets. A table that is not
 /// wiped grows without a copy, which would stop a thread with a million sessions for a tenth of a second.
 pub fn make_slot<T>(table: &mut Slab<T>) {
     if table.len() == table.capacity() {
-        let wipes = WIPES.replace(false);
+        let wipes = ALLOCATOR_WIPES.replace(false);
         table.reserve(1);
-        WIPES.set(wipes);
+        ALLOCATOR_WIPES.set(wipes);
     }
 }
 
@@ -46,7 +43,7 @@ unsafe impl<A: GlobalAlloc> GlobalAlloc for Wiping<A> {
     }
 
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
-        if WIPES.get() {
+        if ALLOCATOR_WIPES.get() {
             // SAFETY: the caller owns the block of this size until the call below.
             unsafe { block.write_bytes(0, layout.size()) };
             // Else the compiler leaves out what nobody reads.
@@ -57,7 +54,7 @@ unsafe impl<A: GlobalAlloc> GlobalAlloc for Wiping<A> {
     }
 
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        if !WIPES.get() {
+        if !ALLOCATOR_WIPES.get() {
             // SAFETY: as for the caller.
             return unsafe { self.0.realloc(block, layout, size) };
         }

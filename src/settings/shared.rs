@@ -20,6 +20,8 @@ impl SharedConfig {
     }
 
     /// The configuration in force, for a short read. Takes no lock.
+    // This crate is built without optimisation, and each login calls this several times.
+    #[inline]
     pub fn load(&self) -> Guard<Arc<Config>> {
         self.0.load()
     }

@@ -3,9 +3,15 @@
 //! The crate `zeroize` writes each byte by itself, so that nothing can leave that out. Here memory is filled, and then shown
 //! to [`black_box`]: that is many times faster, and mail passes through these buffers.
 
+use std::cell::Cell;
 use std::fmt;
 use std::hint::black_box;
 use std::ops::{Deref, DerefMut};
+
+thread_local! {
+    /// Whether the allocator wipes all that this thread frees. Only that allocator's module may set it.
+    pub static ALLOCATOR_WIPES: Cell<bool> = const { Cell::new(false) };
+}
 
 /// Bytes that may hold a password. They are wiped when they are freed, and `Debug` does not show them.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -32,7 +38,9 @@ impl From<Vec<u8>> for Secret {
 
 impl Drop for Secret {
     fn drop(&mut self) {
-        wipe_all(&mut self.0);
+        if !ALLOCATOR_WIPES.get() {
+            wipe_all(&mut self.0);
+        }
     }
 }
 

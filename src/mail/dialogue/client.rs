@@ -193,6 +193,8 @@ impl ClientContext {
 
     /// Writes a line.
     pub fn say(&mut self, parts: &[&[u8]]) {
+        self.out
+            .reserve(parts.iter().map(|part| part.len()).sum::<usize>() + 2);
         for part in parts {
             self.out.extend_from_slice(part);
         }
