@@ -38,7 +38,7 @@ impl<K: Copy + Ord, V: Default> SharedMap<K, V> {
         self.0.load_full()
     }
 
-    /// Whoever holds a value that is removed keeps it.
+    /// A value that is removed stays valid for its holders.
     pub fn retain(&self, is_kept: impl Fn(K, &V) -> bool) {
         self.0.rcu(|old| {
             let mut new = BTreeMap::clone(old);

@@ -228,8 +228,6 @@ impl Forecast<'_> {
 
 #[cfg(test)]
 mod tests {
-    use std::net::IpAddr;
-
     use homing_settings::MailServer;
 
     use super::*;
@@ -252,7 +250,7 @@ mod tests {
 
     fn with_backends(backends: &[(&str, u32)]) -> Config {
         let backend = |(number, &(tag, vhosts)): (u8, &(&str, u32))| MailServer {
-            ip: IpAddr::from([10, 2, 0, number]).into(),
+            ip: [10, 2, 0, number].into(),
             name: None,
             tag: tag.to_owned(),
             vhosts,

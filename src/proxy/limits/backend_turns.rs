@@ -171,12 +171,12 @@ impl BackendTurns {
         self.limit.load(Ordering::SeqCst)
     }
 
-    /// How many logins wait for each backend that has a login.
+    /// How many logins wait for each backend that has a login, or has just failed.
     pub fn waiting(&self) -> BTreeMap<BackendId, usize> {
         let mut all = BTreeMap::new();
         for (backend, port) in self.ports.entries().iter() {
             let queue = port.lock();
-            if !queue.is_idle() {
+            if !queue.is_idle() || queue.outage.has_failures() {
                 *all.entry(backend.id()).or_default() += queue.waiting.len();
             }
         }

@@ -48,24 +48,27 @@ fn sessions_with_a_vanished_client_or_backend_end() {
     );
 }
 
-#[test]
-fn idle_sessions_survive_the_loss_of_their_first_probes_with_and_without_fencing() {
-    // The cut covers each socket's first probe, and ends before the limit.
+/// The cut covers the first probe of each socket, and ends before the limit.
+fn lose_the_first_probes(spec: Spec) {
     let (cut, healed) = (Duration::from_secs(170), Duration::from_secs(345));
-    let rigs = [Spec::LONE, Spec::FENCED].map(Rig::start);
-    let mut clients = rigs.each_ref().map(|rig| rig.log_in(0, "ann").0);
+    let rig = Rig::start(spec);
+    let (mut client, _) = rig.log_in(0, "ann");
     sleep(cut);
-    for rig in &rigs {
-        rig.cut(0, &[BACKENDS.as_slice(), &[CLIENTS]].concat());
-    }
+    rig.cut(0, &[BACKENDS.as_slice(), &[CLIENTS]].concat());
     sleep(healed - cut);
-    for rig in &rigs {
-        rig.heal();
-    }
+    rig.heal();
     sleep(LIMIT + SLACK - healed);
-    for client in &mut clients {
-        client.ask("NOOP").unwrap();
-    }
+    client.ask("NOOP").unwrap();
+}
+
+#[test]
+fn an_idle_session_survives_the_loss_of_its_first_probes() {
+    lose_the_first_probes(Spec::LONE);
+}
+
+#[test]
+fn with_fencing_an_idle_session_survives_the_loss_of_its_first_probes() {
+    lose_the_first_probes(Spec::FENCED);
 }
 
 #[test]
