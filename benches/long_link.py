@@ -90,26 +90,26 @@ class Host:
             raise OSError(ctypes.get_errno(), "setns")
 
 
-def carry(one: int, other: int, seconds: float) -> None:
+def carry(one: int, other: int, seconds: float, delay: float) -> None:
     """Delays the packets between two TUN devices, as netem would. It ends with its parent, or after this time."""
     parent, end = os.getppid(), time.monotonic() + seconds
     queue: collections.deque[tuple[float, int, bytes]] = collections.deque()
     while (now := time.monotonic()) < end and os.getppid() == parent:
         wait = max(0.0, queue[0][0] - now) if queue else 1.0
         for device in select.select([one, other], [], [], wait)[0]:
-            queue.append((time.monotonic() + DELAY, other if device == one else one, os.read(device, MTU)))
+            queue.append((time.monotonic() + delay, other if device == one else one, os.read(device, MTU)))
         while queue and queue[0][0] <= now:
             _, device, packet = queue.popleft()
             os.write(device, packet)
 
 
 @contextlib.contextmanager
-def link(seconds: float) -> Iterator[dict[str, Host]]:
+def link(seconds: float, delay: float = DELAY) -> Iterator[dict[str, Host]]:
     """Runs the link for at most this time, and gives its hosts by address."""
     hosts = {FAR: Host(FAR, NEAR), NEAR: Host(NEAR, FAR)}
     subprocess.run(["ip", "route", "add", "local", f"{PROXY_NET}.0/24", "dev", "lo"], check=True)
     process = multiprocessing.get_context("fork").Process(
-        target=carry, args=(hosts[NEAR].device, hosts[FAR].device, seconds))
+        target=carry, args=(hosts[NEAR].device, hosts[FAR].device, seconds, delay))
     process.start()
     try:
         yield hosts

@@ -6,7 +6,8 @@
 All stand before the same mock backends and get the same load in turns. What counts is its CPU time for each
 login, exchange and gigabyte, and its memory for each idle session. The case `cores` compares Homing on
 one CPU and on two, `deliver` compares its LMTP proxy with Dovecot's, and `upgrade` measures what sessions notice
-of one. Each of these three writes its section of benches/results.md. The other cases write theirs if all of them run.
+of one. `site` has TLS to the backends, uploads, fencing and a mixed day, and `delay` the time that a proxy adds to a
+login. Each of these five writes its section of benches/results.md. The other cases write theirs if all of them run.
 Needs root (ports 24, 143 and 993), two CPUs, and what `make bench-proxy` builds and installs before.
 """
 
@@ -16,19 +17,21 @@ import dataclasses
 import pathlib
 import re
 import statistics
-import subprocess
 import sys
 from typing import Self
 
 import figures
 import proxy_cores
+import proxy_delay
 import proxy_deliveries
 import proxy_rig
+import proxy_site
+import proxy_targets
 import proxy_upgrade
-from proxy_rig import DEBIAN, RELEASE, Clients, Running, Target, cpu, memory, turns
+from proxy_rig import RELEASE, Clients, Running, Target, cpu, memory, turns
+from proxy_targets import RELAY
 
 HEADING = "## Mail proxies"
-PACKAGES = ["nginx-light", "libnginx-mod-mail", "haproxy"]
 # Sessions between which the memory of one is the slope.
 FEW, MANY = 2000, 9500
 # Before that, traffic passes all buffers that sessions share: a page counts only from its first use, so the slope would
@@ -37,7 +40,7 @@ WARM_SESSIONS, WARM_EXCHANGES = 16, 20_000
 # No limit refers to these proxies, and they take most of the time. Their medians get this many rounds at most.
 BYSTANDERS, BYSTANDER_ROUNDS = ("haproxy", "dovecot"), 3
 # Cases with a section of their own.
-APART = ["cores", "deliver", "upgrade"]
+APART = ["cores", "delay", "deliver", "site", "upgrade"]
 
 
 @dataclasses.dataclass(frozen=True)
@@ -68,7 +71,9 @@ CASES = [
     Case("1 GB of bodies", "", "sessions 1", "bodies 10", 1e5, "s", 0.25),
     Case("1 GB of bodies, TLS", "tls", "sessions 1", "bodies 10", 1e5, "s", 0.5),
 ]
-RELAY = "bare relay"
+# Homing's share of the bare relay's CPU time, at most.
+RELAY_LIMITS = {"login": 1.25, "login, TLS 1.3": 1.10, "login, TLS 1.3 resumed": 1.10,
+                "login, TLS 1.3, X25519MLKEM768": 1.12, "exchange": 1.05}
 
 
 @dataclasses.dataclass(frozen=True)
@@ -88,105 +93,7 @@ IDLE = [
     Idle("idle session, TLS to the backend too", "tls", 1400, "imap_backend_port = 993"),
 ]
 
-NGINX = """
-daemon off;
-worker_processes 1;
-load_module /usr/lib/nginx/modules/ngx_mail_module.so;
-error_log {dir}/error.log info;
-pid {dir}/nginx.pid;
-events {{ worker_connections 20000; }}
-mail {{
-    auth_http {auth}:8143/;
-    ssl_certificate {dir}/cert.pem;
-    ssl_certificate_key {dir}/key.pem;
-    ssl_protocols TLSv1.2 TLSv1.3;
-    server {{ listen {address}:143 backlog=4096; protocol imap; }}
-    server {{ listen {address}:993 ssl backlog=4096; protocol imap; }}
-}}
-"""
-HAPROXY = """
-global
-    nbthread 1
-    maxconn 9900
-    log stdout format raw local0
-defaults
-    mode tcp
-    log global
-    option tcplog
-    timeout connect 5s
-    timeout client 1h
-    timeout server 1h
-frontend plain
-    bind {address}:143 backlog 4096
-    default_backend mail
-frontend tls
-    bind {address}:993 backlog 4096 ssl crt {dir}/both.pem
-    default_backend mail
-backend mail
-    balance roundrobin
-{servers}
-"""
-DOVECOT = """
-dovecot_config_version = 2.4.1
-dovecot_storage_version = 2.4.1
-base_dir = {dir}/run
-state_dir = {dir}/state
-log_path = {dir}/dovecot.log
-protocols = imap
-listen = {address}
-ssl = yes
-ssl_server_cert_file = {dir}/cert.pem
-ssl_server_key_file = {dir}/key.pem
-auth_allow_cleartext = yes
-auth_mechanisms = plain
-default_vsz_limit = 8G
-default_client_limit = 19900
-passdb static {{
-  fields {{
-    nopassword = y
-    proxy = y
-    host = {auth}
-    port = 143
-  }}
-}}
-service imap-login {{
-  restart_request_count = unlimited
-  process_min_avail = 1
-  process_limit = 1
-  client_limit = 19900
-  inet_listener imap {{
-    port = 143
-  }}
-  inet_listener imaps {{
-    port = 993
-    ssl = yes
-  }}
-}}
-"""
-
-
-OTHERS = [
-    Target("nginx", "nginx.conf", NGINX, ["nginx", "-c", "{file}", "-p", "{dir}/", "-e", "{dir}/error.log"]),
-    Target("haproxy", "haproxy.cfg", HAPROXY, ["haproxy", "-db", "-f", "{file}"]),
-    Target("dovecot", "dovecot.conf", DOVECOT, ["dovecot", "-F", "-c", "{file}"]),
-    # It knows no mail: what the kernel and TLS cost, which no proxy can avoid.
-    Target(RELAY, "none", "", [str(RELEASE / "examples/uring_relay"), "{address}:143", "{auth}:143", "7200",
-                                "{address}:993", "{dir}/cert.pem", "{dir}/key.pem"], False),
-]
-
-
-def install() -> None:
-    """The other proxies, where Dovecot 2.4 is already."""
-    if (DEBIAN / "usr/sbin/haproxy").exists() and (DEBIAN / "usr/lib/nginx/modules/ngx_mail_module.so").exists():
-        return
-    policy = DEBIAN / "usr/sbin/policy-rc.d"
-    policy.write_text("#!/bin/sh\nexit 101\n")
-    policy.chmod(0o755)
-    environment = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "DEBIAN_FRONTEND": "noninteractive", "LC_ALL": "C.UTF-8"}
-    for command in (["update"], ["install", "-y", "--no-install-recommends", *PACKAGES]):
-        apt = ["apt-get", "-q", "-o", "Acquire::Check-Valid-Until=false", *command]
-        subprocess.run(["chroot", str(DEBIAN), *apt], check=True, env=environment, stdout=sys.stderr)
-
+OTHERS = [*proxy_targets.with_plain_backends(), proxy_targets.relay()]
 
 Measured = dict[tuple[str, str], list[float]]
 
@@ -260,6 +167,14 @@ def measure(wanted: list[str], targets: list[Target], options: argparse.Namespac
     return found
 
 
+def beside_relay(case: Case, found: Measured) -> list[object]:
+    """The ratio, its limit and the verdict."""
+    if not {(case.name, "homing"), (case.name, RELAY)} <= found.keys():
+        return ["", "", ""]
+    ratios, limit = figures.ratios(found[case.name, "homing"], found[case.name, RELAY]), RELAY_LIMITS.get(case.name)
+    return [figures.spread(ratios), limit or "", figures.verdict(ratios, limit) if limit else ""]
+
+
 def tables(found: Measured, targets: list[Target]) -> str:
     names = [target.name for target in targets]
     other = [name for name in names if name == "other build" and "homing" in names]
@@ -276,9 +191,10 @@ def tables(found: Measured, targets: list[Target]) -> str:
         if "homing" in ratio:
             reached = figures.verdict(ratio["homing"], case.limit, ratio.get(RELAY))
         beside = [figures.spread(figures.ratios(found[case.name, "homing"], found[case.name, name])) for name in other]
-        rows.append([case.name, *cells, *beside, *spread, case.limit, reached])
+        rows.append([case.name, *cells, *beside, *spread, case.limit, reached, *beside_relay(case, found)])
     ratios = [*(f"Homing / {name}" for name in other), f"{RELAY} / nginx", "Homing / nginx"]
-    text = figures.table(["CPU time", *names, *ratios, "at most", "reached"], rows) + "\n" if rows else ""
+    head = ["CPU time", *names, *ratios, "at most", "reached", f"Homing / {RELAY}", "at most", "reached"]
+    text = figures.table(head, rows) + "\n" if rows else ""
     rows = []
     for idle in IDLE:
         values = {name: found[idle.name, name][0] for name in names if (idle.name, name) in found}
@@ -330,10 +246,10 @@ def main() -> None:
     builds = proxy_rig.builds(options)
     targets = [*builds, *OTHERS]
     if options.targets:
-        names = options.targets.split(",")
-        if unknown := set(names) - {target.name for target in targets}:
+        chosen = options.targets.split(",")
+        if unknown := set(chosen) - {target.name for target in targets}:
             parser.error(f"no such target: {', '.join(sorted(unknown))}")
-        targets = [target for target in targets if target.name in [*names, "other build"]]
+        targets = [target for target in targets if target.name in [*chosen, "other build"]]
     wanted = re.split(",(?! )", options.only) if options.only else [""]
     cases = [*(case.name for case in CASES), *(idle.name for idle in IDLE), *APART]
     if not all(any(case.startswith(word) for case in cases) for word in wanted):
@@ -348,14 +264,19 @@ def main() -> None:
             proxy_deliveries.write(text, options.rounds)
     if cases == ["deliver"]:
         return
-    if set(cases) - set(APART) and any(target.inside for target in targets):
-        install()
+    names = {target.name for target in targets}
+    if set(cases) - {"cores", "deliver", "upgrade"} and any(target.inside for target in targets):
+        proxy_targets.install()
     with proxy_rig.backends(options.program) as backends:
         if found := measure(wanted, targets, options):
             print(text := tables(found, targets))
             # Some rows alone would take the others out of the section.
             if writes and {case.name for case in CASES} | {idle.name for idle in IDLE} <= set(cases):
                 write(text, options.rounds, targets)
+        if has_homing and "site" in cases:
+            print(text := proxy_site.table(builds, names, options.rounds, options.program))
+            if writes:
+                proxy_site.write(text, options.rounds)
         if has_homing and "cores" in cases:
             print(text := proxy_cores.table(builds, options.rounds, options.program, backends))
             if writes:
@@ -365,6 +286,10 @@ def main() -> None:
             print(text := proxy_upgrade.table(builds, options.upgrades, options.loadgen, sessions))
             if writes:
                 proxy_upgrade.write(text, options.upgrades)
+    if has_homing and "delay" in cases:
+        print(text := proxy_delay.table(builds, names, options.rounds))
+        if writes:
+            proxy_delay.write(text, options.rounds)
 
 
 if __name__ == "__main__":

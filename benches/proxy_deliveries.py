@@ -153,6 +153,13 @@ class Client:
         self.socket.close()
 
 
+def message_of(size: int) -> bytes:
+    """As an attachment in base64, with the final dot. From now on the backends refuse shorter ones."""
+    message = b"Subject: bench\r\n\r\n" + (b"QUJD" * 19 + b"\r\n") * (size // 78)
+    Backend.least = len(message)
+    return message + b".\r\n"
+
+
 def cpu(proxy: Running) -> float:
     """Seconds of all its processes, including those that have ended."""
     fields = pathlib.Path(f"/proc/{proxy.process.pid}/stat").read_text().rsplit(")", 1)[1].split()
@@ -169,9 +176,7 @@ def one_round(proxy: Running, clients: list[Client], message: bytes, count: int)
 
 def measure(targets: list[Target], rounds: int, size: int, count: int) -> dict[str, list[float]]:
     """All proxies run all the time, and work in turns."""
-    # As an attachment in base64.
-    message = b"Subject: bench\r\n\r\n" + (b"QUJD" * 19 + b"\r\n") * (size // 78) + b".\r\n"
-    Backend.least = len(message) - len(b".\r\n")
+    message = message_of(size)
     found: dict[str, list[float]] = {target.name: [] for target in targets}
     with contextlib.ExitStack() as stack:
         pairs = {}

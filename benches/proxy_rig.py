@@ -151,8 +151,7 @@ class Running:
         (self.folder / "both.pem").write_text(both)
         seen = f"/tmp/{self.folder.name}" if target.inside else str(self.folder)
         values = {"dir": seen, "file": f"{seen}/{target.file}", "address": self.address, "auth": BACKENDS[0],
-                  "backends": " ".join(BACKENDS),
-                  "servers": "\n".join(f"    server b{at} {ip}:143" for at, ip in enumerate(BACKENDS))}
+                  "backends": " ".join(BACKENDS)}
         (self.folder / target.file).write_text(target.text.format(**values))
         words = [word.format(**values) for word in target.command]
         if target.inside:
@@ -242,8 +241,8 @@ def turns(targets: list[Target], rounds: int) -> Iterator[Target]:
 
 @contextlib.contextmanager
 def backends(program: pathlib.Path, login_seconds: int = 0) -> Iterator[int]:
-    """Runs the mock backends, with TLS at port 993, and gives their process ID."""
-    addresses = [f"{ip}:{port}" for port in (143, 993) for ip in BACKENDS]
+    """Runs the mock backends, with TLS at port 993 and STARTTLS at 2143, and gives their process ID."""
+    addresses = [f"{ip}:{port}" for port in (143, 993, 2143) for ip in BACKENDS]
     words = ["taskset", "-c", "0", str(program), "backends", str(login_seconds), *addresses]
     with subprocess.Popen(words, stdout=subprocess.PIPE, text=True) as process:
         try:

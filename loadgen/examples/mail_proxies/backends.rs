@@ -15,11 +15,13 @@ use socket2::SockRef;
 
 use super::wire::{FLAGS, body, is_later, wait};
 
-const GREETING: &str = "* OK [CAPABILITY IMAP4rev1 SASL-IR ID AUTH=PLAIN] ready\r\n";
+const CAPABILITIES: &str = "IMAP4rev1 SASL-IR ID LITERAL+ AUTH=PLAIN";
 /// Where nginx asks for a user's backend, at the first address.
 const AUTH_PORT: u16 = 8143;
 /// Here TLS begins with the first byte.
 const TLS_PORT: u16 = 993;
+/// Here STARTTLS is offered, as by a Dovecot with its default settings.
+const STARTTLS_PORT: u16 = 2143;
 /// A longer line is nobody's.
 const MAX_LINE: usize = 8192;
 /// Linux's default limit. With a short queue a storm would measure the kernel's retries at the backends.
@@ -28,11 +30,17 @@ const BACKLOG: i32 = 4096;
 struct Peer {
     stream: TcpStream,
     tls: Option<Box<ServerConnection>>,
+    /// STARTTLS is on offer.
+    starttls: Option<Arc<ServerConfig>>,
+    /// STARTTLS was accepted, and TLS begins behind the answer.
+    is_switching: bool,
     is_http: bool,
     line: Vec<u8>,
+    /// Bytes of an upload that are still to come.
+    upload: usize,
     /// The command that a literal or a response belongs to.
     open: Option<String>,
-    /// The tag of IDLE.
+    /// The tag of IDLE or APPEND, which the next line ends.
     idle: Option<String>,
     /// Texts and bodies that wait to be sent, and how much of the first has been.
     unsent: VecDeque<Cow<'static, [u8]>>,
@@ -45,12 +53,23 @@ struct Peer {
 }
 
 impl Peer {
-    fn new(stream: TcpStream, tls: Option<ServerConnection>, is_http: bool, is_slow: bool) -> Peer {
+    /// One that has connected to `port`.
+    fn new(
+        stream: TcpStream,
+        port: u16,
+        tls: &Arc<ServerConfig>,
+        is_slow: bool,
+    ) -> io::Result<Peer> {
         let mut peer = Peer {
             stream,
-            tls: tls.map(Box::new),
-            is_http,
+            tls: (port == TLS_PORT)
+                .then(|| begin_tls(Arc::clone(tls)))
+                .transpose()?,
+            starttls: (port == STARTTLS_PORT).then(|| Arc::clone(tls)),
+            is_switching: false,
+            is_http: port == AUTH_PORT,
             line: Vec::new(),
+            upload: 0,
             open: None,
             idle: None,
             unsent: VecDeque::new(),
@@ -59,10 +78,17 @@ impl Peer {
             is_slow,
             delayed: None,
         };
-        if !is_http {
-            peer.say(GREETING);
+        if !peer.is_http {
+            let starttls = if port == STARTTLS_PORT {
+                " STARTTLS"
+            } else {
+                ""
+            };
+            peer.say(&format!(
+                "* OK [CAPABILITY {CAPABILITIES}{starttls}] ready\r\n"
+            ));
         }
-        peer
+        Ok(peer)
     }
 
     fn say(&mut self, text: &str) {
@@ -92,6 +118,15 @@ impl Peer {
                 self.unsent.push_back(body().into());
                 self.say(&format!("{tag} OK done\r\n"));
             }
+            "APPEND" => {
+                let size = rest.rsplit('{').next().and_then(|it| it.strip_suffix("+}"));
+                self.upload = size.and_then(|size| size.parse().ok()).unwrap_or(0);
+                self.idle = Some(tag.to_owned());
+            }
+            "STARTTLS" if self.starttls.is_some() => {
+                self.is_switching = true;
+                self.say(&format!("{tag} OK done\r\n"));
+            }
             "IDLE" => {
                 self.idle = Some(tag.to_owned());
                 self.say("+ idling\r\n");
@@ -101,9 +136,7 @@ impl Peer {
                 self.say(&format!("* BYE Logging out\r\n{tag} OK done\r\n"));
             }
             "CAPABILITY" => {
-                self.say(&format!(
-                    "* CAPABILITY IMAP4rev1 SASL-IR ID\r\n{tag} OK done\r\n"
-                ));
+                self.say(&format!("* CAPABILITY {CAPABILITIES}\r\n{tag} OK done\r\n"));
             }
             "ID" => self.say(&format!("* ID NIL\r\n{tag} OK done\r\n")),
             "AUTHENTICATE" if !rest.contains(' ') => {
@@ -136,11 +169,17 @@ impl Peer {
             };
             match read {
                 Ok(0) => return Err(io::Error::other("gone")),
-                Ok(count) => self.line.extend_from_slice(&buffer[..count]),
-                Err(error) if is_later(&error) => break,
+                Ok(count) => self.take(&buffer[..count], backends)?,
+                Err(error) if is_later(&error) => return self.flush(),
                 Err(error) => return Err(error),
             }
         }
+    }
+
+    /// Answers the lines that these bytes complete.
+    fn take(&mut self, bytes: &[u8], backends: &[SocketAddr]) -> io::Result<()> {
+        self.line.extend_from_slice(bytes);
+        self.skip_upload();
         while let Some(end) = self.line.windows(2).position(|two| two == b"\r\n") {
             let line: Vec<u8> = self.line.drain(..end + 2).take(end).collect();
             let line = String::from_utf8_lossy(&line).into_owned();
@@ -148,11 +187,18 @@ impl Peer {
                 false => self.imap(&line),
                 true => self.http(&line, backends),
             }
+            self.skip_upload();
         }
         match self.line.len() < MAX_LINE {
-            true => self.flush(),
+            true => Ok(()),
             false => Err(io::Error::other("a line without end")),
         }
+    }
+
+    fn skip_upload(&mut self) {
+        let count = self.upload.min(self.line.len());
+        self.line.drain(..count);
+        self.upload -= count;
     }
 
     /// nginx sends one request on each connection. Its users are `user` and a number.
@@ -191,6 +237,9 @@ impl Peer {
                 tls.write_tls(&mut self.stream)?;
             }
             let Some(first) = self.unsent.front() else {
+                if let Some(config) = self.starttls.take_if(|_| self.is_switching) {
+                    self.tls = Some(begin_tls(config)?);
+                }
                 return Ok(());
             };
             self.sent += match &mut self.tls {
@@ -203,6 +252,12 @@ impl Peer {
             }
         }
     }
+}
+
+fn begin_tls(config: Arc<ServerConfig>) -> io::Result<Box<ServerConnection>> {
+    ServerConnection::new(config)
+        .map(Box::new)
+        .map_err(io::Error::other)
 }
 
 /// With a self-signed certificate.
@@ -229,7 +284,7 @@ pub fn serve(at: &[SocketAddr], login_time: Duration) -> io::Result<()> {
         listeners.push(listener);
     }
     let tls = tls_config().map_err(io::Error::other)?;
-    let has_tls = |at: &SocketAddr| at.port() == TLS_PORT;
+    let has_tls = |at: &SocketAddr| [TLS_PORT, STARTTLS_PORT].contains(&at.port());
     let for_nginx: Vec<_> = at.iter().copied().filter(|at| !has_tls(at)).collect();
     println!("ready");
     let (mut peers, mut next) = (HashMap::<usize, Peer>::new(), listeners.len());
@@ -265,10 +320,8 @@ pub fn serve(at: &[SocketAddr], login_time: Duration) -> io::Result<()> {
                 let interest = Interest::READABLE | Interest::WRITABLE;
                 poll.registry()
                     .register(&mut stream, Token(next), interest)?;
-                let secured = at.get(key).is_some_and(has_tls);
-                let secured = secured.then(|| ServerConnection::new(Arc::clone(&tls)));
-                let secured = secured.transpose().map_err(io::Error::other)?;
-                let peer = Peer::new(stream, secured, key == at.len(), !login_time.is_zero());
+                let port = at.get(key).map_or(AUTH_PORT, SocketAddr::port);
+                let peer = Peer::new(stream, port, &tls, !login_time.is_zero())?;
                 peers.insert(next, peer);
                 next += 1;
             }

@@ -9,10 +9,11 @@ use std::time::Duration;
 use mio::{Events, Interest, Poll, Token};
 use rustls::ClientConfig;
 
-use super::wire::{Connection, connect};
+use super::wire::{ANSWER, ASK, Connection, connect};
 
 /// Logins under way at a time.
 const TOGETHER: usize = 64;
+const EXCHANGES_OF_A_VISIT: usize = 3;
 /// Without an event for this long the proxy has failed.
 const SILENCE: Duration = Duration::from_secs(30);
 
@@ -88,6 +89,17 @@ impl Clients {
         Ok(())
     }
 
+    /// As a webmail: logs in, makes a few exchanges and hangs up, `count` times. It ends all other sessions too.
+    pub fn visits(&mut self, count: usize) -> io::Result<()> {
+        for begun in (0..count).step_by(TOGETHER) {
+            let visitors = TOGETHER.min(count - begun);
+            self.sessions(visitors)?;
+            self.ask(EXCHANGES_OF_A_VISIT * visitors, ASK, ANSWER)?;
+            self.sessions.clear();
+        }
+        Ok(())
+    }
+
     /// Asks `count` times in all, in each session once it has its answer.
     pub fn ask(&mut self, count: usize, question: &[u8], answer: usize) -> io::Result<()> {
         let mut left = count;
@@ -117,7 +129,12 @@ impl Clients {
         };
         // Each address has its own ports, and stays far below the 50 logins at a time that Homing allows it.
         let [one, net, ..] = to.octets();
-        let from = Ipv4Addr::new(one, net, 10, 1 + (user % 16) as u8);
+        let from = Ipv4Addr::new(
+            one,
+            net,
+            10 + (user / 100_000 % 50) as u8,
+            1 + (user % 16) as u8,
+        );
         let mut stream = connect(from, self.to)?;
         let interest = Interest::READABLE | Interest::WRITABLE;
         self.poll

@@ -3,15 +3,17 @@
 //!
 //! ```text
 //! mail_proxies backends SECONDS ADDRESS…    IMAP servers whose logins take that long, and nginx's auth server at the
-//!                                           first address, port 8143. Port 993 has TLS
+//!                                           first address, port 8143. Port 993 has TLS, and 2143 STARTTLS
 //! mail_proxies storm ADDRESS N              N clients log in at once; prints the outcome as JSON
 //! mail_proxies handshakes ADDRESS CONTROL N N handshakes at once, and NOOPs at both proxies; prints the outcome as JSON
 //! mail_proxies clients ADDRESS [TLS]        answers each line on standard input when it is done, with the number
 //!                                           of TLS sessions that were resumed. TLS: tls, resume or mlkem
 //!   sessions N     log in until there are N sessions
 //!   logins N       log in, and hang up
+//!   visits N       log in, make three exchanges, and hang up
 //!   exchanges N    a command of 30 bytes, an answer of 200; one at a time in each session
 //!   bodies N       an answer of 10 MB; one at a time in each session
+//!   uploads N      an APPEND of 10 MB; one at a time in each session
 //! ```
 
 #![expect(clippy::disallowed_methods, reason = "a bench reads the real clock")]
@@ -46,6 +48,8 @@ fn clients(to: SocketAddr, tls: Option<&str>) -> io::Result<()> {
         match what {
             "sessions" => clients.sessions(count)?,
             "logins" => clients.logins(count)?,
+            "visits" => clients.visits(count)?,
+            "uploads" => clients.ask(count, wire::append(), wire::DONE)?,
             "exchanges" => clients.ask(count, wire::ASK, wire::ANSWER)?,
             "bodies" => clients.ask(count, wire::FETCH, wire::fetched())?,
             other => return Err(io::Error::other(format!("no such order: {other}"))),

@@ -1,5 +1,6 @@
 //! What clients and backends say to each other, and a connection that may have TLS.
 
+use std::collections::VecDeque;
 use std::io::{self, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::{Arc, OnceLock};
@@ -20,7 +21,7 @@ pub const ASK: &[u8; 30] = b"a01 UID FETCH 123456 (FLAGS)\r\n";
 pub const FLAGS: &str = "* 1 FETCH (UID 123456 FLAGS (\\Seen \\Answered \\Flagged $Forwarded $MDNSent $NotJunk NonJunk \
                          $label1 $label2 $label3 $label4 $label5 $HasAttachment $IsNotification $Important invoices_o))\r\n";
 /// Bytes of the tagged line that ends an answer.
-const DONE: usize = "a01 OK done\r\n".len();
+pub const DONE: usize = "a01 OK done\r\n".len();
 /// Bytes of the answer to [`ASK`].
 pub const ANSWER: usize = FLAGS.len() + DONE;
 const _: () = assert!(ANSWER == 200);
@@ -37,6 +38,17 @@ pub fn body() -> &'static [u8] {
         response.resize(response.len() + BODY, b'x');
         response.extend_from_slice(b")\r\n");
         response
+    })
+}
+
+/// A command that uploads a body. Its answer has [`DONE`] bytes.
+pub fn append() -> &'static [u8] {
+    static COMMAND: OnceLock<Vec<u8>> = OnceLock::new();
+    COMMAND.get_or_init(|| {
+        let mut command = format!("a01 APPEND INBOX {{{BODY}+}}\r\n").into_bytes();
+        command.resize(command.len() + BODY, b'x');
+        command.extend_from_slice(b"\r\n");
+        command
     })
 }
 
@@ -84,7 +96,7 @@ pub struct Connection {
     pub stream: TcpStream,
     tls: Option<Box<ClientConnection>>,
     /// Bytes that the proxy has not taken yet.
-    unsent: Vec<u8>,
+    unsent: VecDeque<u8>,
 }
 
 impl Connection {
@@ -101,7 +113,7 @@ impl Connection {
         Ok(Connection {
             stream,
             tls: tls.map(Box::new),
-            unsent: Vec::new(),
+            unsent: VecDeque::new(),
         })
     }
 
@@ -119,8 +131,9 @@ impl Connection {
     /// Sends `bytes` behind what waits already, as far as there is room.
     pub fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
         match &mut self.tls {
-            None => self.unsent.extend_from_slice(bytes),
+            None => self.unsent.extend(bytes),
             Some(tls) => {
+                tls.set_buffer_limit(None);
                 tls.writer().write_all(bytes)?;
                 while tls.wants_write() {
                     tls.write_tls(&mut self.unsent)?;
@@ -128,7 +141,7 @@ impl Connection {
             }
         }
         while !self.unsent.is_empty() {
-            match self.stream.write(&self.unsent) {
+            match self.stream.write(self.unsent.as_slices().0) {
                 Ok(sent) => drop(self.unsent.drain(..sent)),
                 Err(error) if is_later(&error) => break,
                 Err(error) => return Err(error),

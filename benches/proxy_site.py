@@ -1,0 +1,160 @@
+"""The case `site` of `make bench-proxy`: the CPU time of what a real site does, beside the proxies that can do it."""
+
+import contextlib
+import dataclasses
+import imaplib
+import pathlib
+import statistics
+import sys
+import time
+from collections.abc import Callable
+
+import figures
+import proxy_deliveries
+import proxy_rig
+import proxy_targets
+from proxy_rig import NET, Clients, Running, Target
+
+HEADING = "## A real site"
+OTHERS = ["nginx", "haproxy", "dovecot"]
+LMTP_LISTENER = '\n[[listener]]\ntype = "lmtp"\naddress = "{address}:24"\nallow = ["127.0.0.0/8"]\n'
+RING_LISTENER = '\n[[listener]]\ntype = "ring"\naddress = "{address}:9090"\n'
+# The measured proxy is in the first.
+RING_NETS = [f"{NET}.1", f"{NET}.5", f"{NET}.6"]
+# Seconds until a new ring has its leases.
+LEASE_LIMIT = 90
+# One round of the mixed day: each phone asks once.
+PHONES, PHONE_LOGINS, WEBMAIL_VISITS, DOWNLOADS, DELIVERIES = 2000, 50, 300, 2, 200
+# Homing's share of each other proxy's CPU time in the mixed day, at most.
+DAY_LIMITS = {"nginx": 1.0, "haproxy": 1.0, "dovecot": 0.33}
+
+# Does one round at a proxy.
+Round = Callable[[], object]
+# Connects clients to a proxy, until the stack is closed.
+Load = Callable[[Running, pathlib.Path, contextlib.ExitStack], Round]
+
+
+def orders(tls: str, prepare: str, order: str) -> Load:
+    """Lines for the clients of `mail_proxies`."""
+
+    def load(proxy: Running, program: pathlib.Path, stack: contextlib.ExitStack) -> Round:
+        clients = Clients(program, proxy.address, tls)
+        stack.callback(clients.stop)
+        clients.do(prepare)
+        return lambda: clients.do(order)
+
+    return load
+
+
+def mixed_day(proxy: Running, program: pathlib.Path, stack: contextlib.ExitStack) -> Round:
+    parts = [orders("tls", f"sessions {PHONES}", f"exchanges {PHONES}")(proxy, program, stack),
+             orders("resume", "logins 256", f"logins {PHONE_LOGINS}")(proxy, program, stack),
+             orders("tls", "sessions 0", f"visits {WEBMAIL_VISITS}")(proxy, program, stack),
+             orders("tls", "sessions 1", f"bodies {DOWNLOADS}")(proxy, program, stack)]
+    mta = stack.enter_context(contextlib.closing(proxy_deliveries.Client(proxy.address, 0)))
+    message = proxy_deliveries.message_of(50_000)
+    parts.append(lambda: mta.deliver(message, DELIVERIES))
+    return lambda: [part() for part in parts]
+
+
+@dataclasses.dataclass(frozen=True)
+class Row:
+    """What is measured. A round's seconds times `scale` are in `unit`."""
+
+    name: str
+    load: Load
+    scale: float
+    unit: str
+    has_backend_tls: bool = False
+    has_fencing: bool = False
+
+
+ROWS = [
+    Row("login, TLS on both sides", orders("tls", "sessions 0", "logins 300"), 1e6 / 300, "µs", True),
+    Row("exchange, TLS on both sides", orders("tls", "sessions 1000", "exchanges 20000"), 1e6 / 20_000, "µs", True),
+    Row("1 GB of bodies, TLS on both sides", orders("tls", "sessions 1", "bodies 5"), 20, "s", True),
+    Row("1 GB of uploads", orders("", "sessions 1", "uploads 10"), 10, "s"),
+    Row("1 GB of uploads, TLS on both sides", orders("tls", "sessions 1", "uploads 5"), 20, "s", True),
+    Row("login, TLS on both sides, fencing", orders("tls", "sessions 0", "logins 300"), 1e6 / 300, "µs", True, True),
+    Row("exchange, fencing", orders("", "sessions 1000", "exchanges 20000"), 1e6 / 20_000, "µs", has_fencing=True),
+    Row("1 GB of uploads, fencing", orders("", "sessions 1", "uploads 10"), 10, "s", has_fencing=True),
+    DAY := Row("a round of the mixed day", mixed_day, 1000, "ms"),
+]
+
+
+def wait_for_lease(proxy: Running) -> None:
+    end = time.monotonic() + LEASE_LIMIT
+    while time.monotonic() < end:
+        with contextlib.suppress(imaplib.IMAP4.error), imaplib.IMAP4(proxy.address, timeout=LEASE_LIMIT) as imap:
+            imap.login("first", "secret")
+            return
+        time.sleep(1)
+    sys.exit(f"the ring serves no login:\n{proxy.log.read_text()[-2000:]}")
+
+
+def start_homing(build: Target, number: int, row: Row, stack: contextlib.ExitStack) -> Running:
+    """With fencing it has two more proxies in its ring, on the CPU of the load."""
+    settings = f"imap_backend_port = {proxy_targets.STARTTLS_PORT}\n" if row.has_backend_tls else ""
+    text = f"{settings}distinct_domainless_names = true\n{build.text}{LMTP_LISTENER}"
+    if not row.has_fencing:
+        return stack.enter_context(Running(dataclasses.replace(build, text=text), number))
+    members = " ".join(f"{net}.{number + 1}" for net in RING_NETS)
+    text = f'director_servers = "{members}"\ndirector_fencing = true\n{text}{RING_LISTENER}'
+    ring = [stack.enter_context(Running(dataclasses.replace(build, text=text, cpus=cpus), number, net))
+            for net, cpus in zip(RING_NETS, "100", strict=True)]
+    wait_for_lease(ring[0])
+    return ring[0]
+
+
+def measure(row: Row, builds: list[Target], names: set[str], rounds: int,
+            program: pathlib.Path) -> dict[str, list[float]]:
+    """All proxies run at the same time, and work in turns."""
+    others = proxy_targets.with_tls_backends() if row.has_backend_tls else proxy_targets.with_plain_backends()
+    targets = [*builds, *(target for target in others if target.name in names)]
+    found: dict[str, list[float]] = {target.name: [] for target in targets}
+    with contextlib.ExitStack() as stack:
+        pairs = {}
+        for number, target in enumerate(targets):
+            is_homing = target in builds
+            proxy = start_homing(target, number, row, stack) if is_homing else stack.enter_context(
+                Running(target, number))
+            one_round = row.load(proxy, program, stack)
+            one_round()
+            pairs[target.name] = proxy, one_round
+        for target in proxy_rig.turns(targets, rounds):
+            proxy, one_round = pairs[target.name]
+            before = proxy_deliveries.cpu(proxy)
+            one_round()
+            found[target.name].append((proxy_deliveries.cpu(proxy) - before) * row.scale)
+    for name, values in found.items():
+        print(f"{row.name}: {name} {statistics.median(values):.2f} {row.unit}", file=sys.stderr)
+    return found
+
+
+def cells(row: Row, found: dict[str, list[float]], others: list[str]) -> list[str]:
+    ratios = {name: figures.ratios(found["homing"], found[name]) for name in others if name in found}
+    limits = {name: limit for name, limit in DAY_LIMITS.items() if row is DAY and name in ratios}
+    own = f"{statistics.median(found['homing']):.{2 if row.unit == 's' else 1}f} {row.unit}"
+    return [row.name, own, *(figures.spread(ratios[name]) if name in ratios else "" for name in others),
+            ", ".join(f"{name}: {figures.verdict(ratios[name], limit)}" for name, limit in limits.items())]
+
+
+def table(builds: list[Target], names: set[str], rounds: int, program: pathlib.Path) -> str:
+    """Measures the builds beside the other proxies with these names."""
+    others = [name for name in ("other build", *OTHERS) if name in names]
+    with proxy_deliveries.backends():
+        rows = [cells(row, measure(row, builds, names, rounds, program), others) for row in ROWS]
+    return str(figures.table(["CPU time", "Homing", *(f"Homing / {name}" for name in others), "reached"], rows))
+
+
+def write(text: str, rounds: int) -> None:
+    proxy_rig.write(HEADING, [
+        (f"Written by `make bench-proxy ONLY=site`, {rounds} rounds in turns. {proxy_rig.about_medians(rounds)} "
+         "The method is that of [mail proxies](#mail-proxies). With TLS on both sides Homing and Dovecot reach the "
+         "backends by STARTTLS, and HAProxy at port 993. nginx has no TLS to mail backends. An upload is an APPEND of "
+         "10 MB. With fencing Homing is one of a ring of three, while the other proxies run as in the rows without."),
+        (f"A round of the mixed day has a command from each of {PHONES:,} idle phones, {PHONE_LOGINS} resumed logins, "
+         f"{WEBMAIL_VISITS} visits of a webmail with a full handshake and three commands, {DOWNLOADS} downloads of "
+         f"10 MB, and {DELIVERIES} deliveries of 50 KB. IMAP clients have TLS, and backends have none. nginx and "
+         "HAProxy relay LMTP as TCP, and HAProxy IMAP too, so there they keep no user on one backend."),
+    ], text)
