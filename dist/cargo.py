@@ -38,8 +38,9 @@ def compiler() -> dict[str, str]:
 
 
 def metadata() -> str:
-    """The JSON of `cargo metadata` for this machine's platform. It downloads missing crates."""
-    return output(*CARGO, "metadata", "--locked", "--format-version=1", "--filter-platform", compiler()["host"])
+    """The JSON of `cargo metadata` for the platform that is built. It downloads missing crates."""
+    platform = os.environ.get("CARGO_BUILD_TARGET") or compiler()["host"]
+    return output(*CARGO, "metadata", "--locked", "--format-version=1", "--filter-platform", platform)
 
 
 def renamed() -> dict[str, str]:
@@ -61,7 +62,7 @@ def provide_auditable() -> None:
     root = pathlib.Path(json.loads(metadata())["target_directory"], f"{AUDITABLE}-{AUDITABLE_VERSION}")
     if not (root / "bin" / AUDITABLE).exists():
         options = ["--quiet", "--locked", "--debug", f"--root={root}", f"--version={AUDITABLE_VERSION}"]
-        output(*CARGO, "install", *options, AUDITABLE)
+        output("env", "-u", "CARGO_BUILD_TARGET", *CARGO, "install", *options, AUDITABLE)
     os.environ["PATH"] += f"{os.pathsep}{root / 'bin'}"
 
 

@@ -3,6 +3,7 @@
 # DIRECTORY, target/packages without one, and its path is printed. Needs Python, and debhelper or rpm.
 #
 #   HOMING              the program; target/release/homing without it
+#   DEB_HOST_ARCH       with CARGO_BUILD_TARGET, as dist/for-arm64.sh sets them: a deb for that architecture
 #   SOURCE_DATE_EPOCH   the time of the package and its files; that of dist/debian/changelog without it
 set -eu
 umask 022
@@ -10,7 +11,8 @@ cd "$(dirname "$0")/.."
 
 kind=${1:-}
 out=${2:-target/packages}
-homing=${HOMING:-target/release/homing}
+homing=${HOMING:-target/${CARGO_BUILD_TARGET:+$CARGO_BUILD_TARGET/}release/homing}
+architecture=${DEB_HOST_ARCH:-}
 work=target/package-$kind
 
 fail() {
@@ -22,10 +24,16 @@ need() {
     command -v "$1" > /dev/null || fail "$1 is missing: apt-get install $2"
 }
 
+# The program writes its own manual pages. One for another architecture needs an emulator for that.
+run_homing() {
+    ${HOMING_EMULATOR:+"$HOMING_EMULATOR"} "$homing" "$@"
+}
+
+[ "$kind" = deb ] || [ -z "$architecture" ] || fail "only a deb can be built for another architecture"
 [ -x "$homing" ] || fail "no program in $homing: dist/cargo.py build --release"
 grep -qF .dep-v0 "$homing" ||
     echo "dist/package.sh: warning: $homing has no list of its crates: build it with dist/cargo.py build --release" >&2
-version=$("$homing" --version | cut -d' ' -f2)
+version=$(run_homing --version | cut -d' ' -f2)
 SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(date -d "$(sed -n '/^ -- /{s/.*>  //p;q}' dist/debian/changelog)" +%s)}
 export SOURCE_DATE_EPOCH
 
@@ -39,10 +47,10 @@ cp -r README.md SECURITY.md CHANGELOG.md tuning.md LICENSE-MIT LICENSE-APACHE do
 python3 dist/sbom.py > "$work/homing.cdx.json"
 # The modes of a checkout depend on a umask.
 chmod -R u=rwX,go=rX "$work"
-"$homing" man "$work/man"
-"$homing" completions bash > "$work/completions/homing"
-"$homing" completions zsh > "$work/completions/_homing"
-"$homing" completions fish > "$work/completions/homing.fish"
+run_homing man "$work/man"
+run_homing completions bash > "$work/completions/homing"
+run_homing completions zsh > "$work/completions/_homing"
+run_homing completions fish > "$work/completions/homing.fish"
 
 case $kind in
 deb)
@@ -53,9 +61,10 @@ deb)
     echo '3.0 (native)' > "$work/debian/source/format"
     # One place for the version: Cargo.toml. A package is native, so it has no revision.
     sed -i "1s/([^)]*)/($version)/" "$work/debian/changelog"
-    (cd "$work" && dpkg-buildpackage --build=binary --no-sign > ../package-deb.log 2>&1) ||
+    architecture=${architecture:-$(dpkg --print-architecture)}
+    (cd "$work" && dpkg-buildpackage --build=binary --no-sign --host-arch="$architecture" > ../package-deb.log 2>&1) ||
         fail "dpkg-buildpackage failed, see target/package-deb.log"
-    package=homing_${version}_$(dpkg --print-architecture).deb
+    package=homing_${version}_$architecture.deb
     mv "target/$package" "$out/"
     rm -f target/homing_"$version"_*.buildinfo target/homing_"$version"_*.changes
     ;;
