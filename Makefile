@@ -4,6 +4,8 @@
 CARGO ?= cargo
 # For the program of packages: it keeps the directories of this machine out.
 PACKAGE_CARGO = CARGO="$(CARGO)" python3 dist/cargo.py
+# Runs a command with the compilers for ARCH.
+FOR_ARCH = $(if $(filter arm64,$(ARCH)),sh dist/for-arm64.sh,$(if $(ARCH),$(error ARCH may only be arm64)))
 # Where tests/setup.sh puts cargo-nextest and cargo-deny, if the machine has none.
 export PATH := /var/cache/homing/tools/bin:$(PATH)
 # Proxies of tests and benches leave this machine's /run/homing/admin alone. For cargo, .cargo/config.toml does that.
@@ -33,7 +35,7 @@ MINUTES ?= 60
 ROUNDS ?= 10
 NICE ?= 0
 
-.PHONY: all test test-real-time test-all test-released test-newest test-other-servers test-deliveries test-migration test-upgrades test-user-map test-brute-force test-parsers test-imaptest test-thunderbird test-nfs test-kubernetes test-epoll test-properties unit lint lint-scripts deny advisories sim sim-digests sim-size chaos old-program fuzz bench bench-counts bench-proxy bench-storm bench-sessions bench-long-link bench-migration soak pictures demo screenshots deb rpm reproducible oci package-test image-test
+.PHONY: all test test-real-time test-all test-released test-newest test-other-servers test-deliveries test-migration test-upgrades test-user-map test-brute-force test-parsers test-imaptest test-thunderbird test-nfs test-kubernetes test-platforms test-epoll test-properties unit lint lint-scripts deny advisories sim sim-digests sim-size chaos old-program fuzz bench bench-counts bench-proxy bench-storm bench-sessions bench-scale bench-long-link bench-migration soak pictures demo screenshots deb rpm reproducible oci package-test image-test
 
 all:
 	$(CARGO) build --release --workspace
@@ -136,6 +138,15 @@ test-kubernetes:
 	$(if $(HOMING),,$(CARGO) build --workspace --bin homing)
 	HOMING=$(or $(HOMING),target/debug/homing) tests/kubernetes/run.py $(ONLY)
 
+# The proxy in guests with Linux 5.10, 6.1 and 6.12, on arm64, and with 16 CPUs. Needs root, and micromamba for arm64's Rust.
+# Some of them: make test-platforms ONLY="5.10 16-cpus"
+test-platforms:
+	sh tests/setup.sh
+	sh tests/guests/setup.sh bullseye-amd64 bookworm-amd64 trixie-amd64 bookworm-arm64
+	$(CARGO) build --workspace --bin homing
+	$(if $(filter arm64,$(or $(ONLY),arm64)),sh dist/for-arm64.sh cargo build --bin homing)
+	tests/guests/platforms.py $(ONLY)
+
 # Tests of whole processes with io_uring denied, as in a container: epoll serves. Needs root.
 test-epoll:
 	sh tests/setup.sh
@@ -227,6 +238,8 @@ bench-counts:
 # Mail proxies side by side, into benches/results.md: ten minutes, root, two CPUs with nothing else to do.
 # Homing on one CPU and on two alone, in two minutes: make bench-proxy ONLY=cores ROUNDS=20
 # LMTP beside Dovecot alone, in a minute: make bench-proxy ONLY=deliver
+# TLS to the backends, uploads, fencing and a mixed day: make bench-proxy ONLY=site
+# The time that a proxy adds to a login at a real Dovecot: make bench-proxy ONLY=delay
 # What 9,000 sessions notice of an upgrade, in two minutes: make bench-proxy ONLY=upgrade
 bench-proxy:
 	sh tests/setup.sh
@@ -246,6 +259,14 @@ bench-storm:
 bench-sessions:
 	$(CARGO) build --release --workspace --example homing_in_memory
 	python3 benches/sessions.py $(if $(ONLY),--only "$(ONLY)")
+
+# Real sessions in a guest, idle and through an upgrade, a drain and a stop, into benches/results.md: an hour, root, 8 GB.
+# On a larger machine: make bench-scale SESSIONS=1000000
+bench-scale:
+	sh tests/guests/setup.sh bookworm-amd64
+	$(CARGO) build --release --workspace
+	$(CARGO) build --release -p loadgen --example mail_proxies
+	python3 benches/scale.py $(if $(SESSIONS),--sessions $(SESSIONS))
 
 # One session over a link with a round trip of 50 ms, into benches/results.md: two minutes, root, two CPUs.
 # Beside another build, whose figures are only printed: make bench-long-link BESIDE=PROGRAM
@@ -272,9 +293,10 @@ screenshots:
 	HOMING_SCREENSHOTS=$(CURDIR)/docs/images $(CARGO) test --test http -- page:: proxies::
 
 # Packages, in target/packages. They need Python; `deb` debhelper, `rpm` rpm, `oci` one of podman, buildah and docker.
+# On amd64 for arm64, in target/packages too: make deb ARCH=arm64. That needs root, and micromamba for its Rust.
 deb rpm:
-	$(PACKAGE_CARGO) build --release --locked --bin homing
-	sh dist/package.sh $@
+	$(FOR_ARCH) env $(PACKAGE_CARGO) build --release --locked --bin homing
+	$(FOR_ARCH) sh dist/package.sh $@
 
 # The program and both packages, built twice in different directories, must have the same bytes: twelve minutes.
 reproducible:
