@@ -246,13 +246,15 @@ impl Health {
         view: &View,
         now: Mono,
     ) -> Decision {
-        match self.obstacle.clone() {
+        if matches!(
+            self.obstacle,
             None | Some(Obstacle::Other(_) | Obstacle::OnlyReports)
-                if consensus != Verdict::Failed
-                    && let Some(kept) = self.fails_together(ip, backend) =>
-            {
-                kept
-            }
+        ) && consensus != Verdict::Failed
+            && let Some(kept) = self.fails_together(ip, backend)
+        {
+            return kept;
+        }
+        match self.obstacle.clone() {
             Some(Obstacle::Other(_)) | None if consensus != Verdict::Failed => Decision::InService,
             Some(_) if !self.looks_bad(ip, consensus) => Decision::InService,
             Some(why) => Decision::Kept(why),
