@@ -36,6 +36,7 @@ fn provider(groups: &[Groups], policy: &TlsPolicy) -> Arc<CryptoProvider> {
         kx_groups: groups.concat(),
         ..default_provider()
     };
+    crate::key_schedule::install(&mut provider);
     let (groups, suites) = (&mut provider.kx_groups, &mut provider.cipher_suites);
     groups.retain(|it| !policy.excluded_groups.contains(&it.name().into()));
     suites.retain(|it| !policy.excluded_suites.contains(&it.suite().into()));

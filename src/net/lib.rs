@@ -17,7 +17,7 @@
 //! | `stream` | one connection of a driver |
 //! | `tls`, `tls_failure` | what TLS makes of bytes, and the words for its failures |
 //! | `tls_session`, `records` | the TLS of a stream; the record layer that takes over from rustls after the handshake |
-//! | [`key_exchange`], `p521` | which group and which library a TLS handshake uses |
+//! | [`key_exchange`], `p521`, `key_schedule` | which group and which library a TLS handshake uses; its HKDF |
 //! | [`trust`], `verifier`, `odd_keys` | whose certificates are right |
 //! | [`client_chain`], `client_identity` | whether a client's certificate is valid, and what it says |
 //! | [`pem`], [`chain`] | certificates and keys in files; a server's chain |
@@ -32,6 +32,7 @@ pub mod descriptors;
 pub mod driver;
 pub mod io;
 pub mod key_exchange;
+mod key_schedule;
 pub mod known_names;
 pub mod mailbox;
 pub mod metrics;

@@ -1,12 +1,13 @@
 //! The keys of one direction, and the protection of one record: RFC 8446 (5.2 to 5.4, 7.2, 7.3), RFC 5288 and RFC 7905.
 
 use aws_lc_rs::aead::{self, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
-use aws_lc_rs::hkdf::{self, KeyType, Prk};
 use homing_wire::wiping::wipe;
+use rustls::crypto::tls13::{Hkdf, HkdfExpander, OkmBlock};
 use rustls::{AlertDescription as Alert, Error, InvalidMessage, PeerMisbehaved};
 
 use super::rules::Fault;
 use super::{ALERT, DATA, HEADER, MAX_PLAIN};
+use crate::key_schedule::{HKDF_SHA256, HKDF_SHA384};
 
 /// What all records after a handshake have as their version, also in TLS 1.3.
 const VERSION: [u8; 2] = [3, 3];
@@ -43,10 +44,11 @@ impl Suite {
         }
     }
 
-    fn hkdf(self) -> hkdf::Algorithm {
+    /// With the length of its hash.
+    fn hkdf(self) -> (&'static dyn Hkdf, usize) {
         match self.cipher {
-            Cipher::Aes256Gcm => hkdf::HKDF_SHA384,
-            Cipher::Aes128Gcm | Cipher::ChaCha20Poly1305 => hkdf::HKDF_SHA256,
+            Cipher::Aes256Gcm => (HKDF_SHA384, 48),
+            Cipher::Aes128Gcm | Cipher::ChaCha20Poly1305 => (HKDF_SHA256, 32),
         }
     }
 
@@ -111,21 +113,22 @@ impl Keys {
         sequence: 0,
     };
 
-    fn prk(&self, suite: Suite) -> Prk {
-        Prk::new_less_safe(suite.hkdf(), &self.secret[..suite.hkdf().len()])
+    fn prk(&self, suite: Suite) -> Box<dyn HkdfExpander> {
+        let (hkdf, length) = suite.hkdf();
+        hkdf.expander_for_okm(&OkmBlock::new(&self.secret[..length]))
     }
 
     /// Derives key and IV from the secret.
     pub fn derive(&mut self, suite: Suite) {
         let prk = self.prk(suite);
-        expand_label(&prk, b"key", &mut self.key[..suite.aead().key_len()]);
-        expand_label(&prk, b"iv", &mut self.iv);
+        expand_label(&*prk, b"key", &mut self.key[..suite.aead().key_len()]);
+        expand_label(&*prk, b"iv", &mut self.iv);
     }
 
     /// Replaces all by the next generation, as a KeyUpdate does.
     pub fn update(&mut self, suite: Suite) {
         let prk = self.prk(suite);
-        expand_label(&prk, b"traffic upd", &mut self.secret[..suite.hkdf().len()]);
+        expand_label(&*prk, b"traffic upd", &mut self.secret[..prk.hash_len()]);
         self.derive(suite);
         self.sequence = 0;
     }
@@ -154,19 +157,11 @@ impl Keys {
 }
 
 /// HKDF-Expand-Label without a context.
-fn expand_label(prk: &Prk, label: &[u8], out: &mut [u8]) {
-    struct Length(usize);
-    impl KeyType for Length {
-        fn len(&self) -> usize {
-            self.0
-        }
-    }
+fn expand_label(prk: &dyn HkdfExpander, label: &[u8], out: &mut [u8]) {
     const PREFIX: &[u8] = b"tls13 ";
     let lengths = [0, out.len() as u8, (PREFIX.len() + label.len()) as u8];
     let info = [&lengths[..], PREFIX, label, &[0]];
-    let filled = prk
-        .expand(&info, Length(out.len()))
-        .and_then(|it| it.fill(out));
+    let filled = prk.expand_slice(&info, out);
     filled.expect("HKDF gives 255 times the length of its hash");
 }
 
