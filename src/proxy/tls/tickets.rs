@@ -5,11 +5,11 @@
 //! each period has a random secret, which is wiped when its tickets have expired.
 
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 use std::fmt;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use arc_swap::{ArcSwap, Guard};
 use aws_lc_rs::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce};
 use aws_lc_rs::hkdf::{HKDF_SHA256, Salt};
 use aws_lc_rs::rand;
@@ -20,7 +20,7 @@ use homing_settings::Config;
 use homing_settings::mail::serves_mail;
 use homing_wire::carry_over::{self, TicketSecret};
 use homing_wire::tls::TlsPolicy;
-use parking_lot::RwLock;
+use parking_lot::Mutex;
 use rustls::server::ProducesTickets;
 
 use crate::config::SetupError;
@@ -90,17 +90,43 @@ fn parse_secrets(text: &[u8]) -> Result<Vec<Secret>, SecretsError> {
     }
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Secrets {
     /// Those of the file. The first one seals.
     shared: Vec<Secret>,
     /// By period. They still open their tickets after a reload has named a file.
     random: BTreeMap<u64, Secret>,
+    /// The period in which a ticket was last sealed, and its key.
+    sealing: Option<(u64, Arc<LessSafeKey>)>,
 }
 
-/// Seals and opens the tickets of all mail threads.
+impl Secrets {
+    fn sealing_key(&self, period: u64) -> Option<&LessSafeKey> {
+        let (its_period, key) = self.sealing.as_ref()?;
+        (*its_period == period).then_some(key)
+    }
+
+    /// Derives the key that seals in this period. Without a file it draws the period's secret. If that fails, no key
+    /// seals.
+    fn begin(&mut self, period: u64) {
+        if self.shared.is_empty() && !self.random.contains_key(&period) {
+            let mut secret = Secret::new(vec![0; SECRET_LENGTH]);
+            if rand::fill(&mut secret).is_ok() {
+                self.random.insert(period, secret);
+            }
+        }
+        let secret = self.shared.first().or(self.random.get(&period));
+        let key = secret.and_then(|secret| key(secret, period));
+        self.sealing = key.map(|key| (period, Arc::new(key)));
+    }
+}
+
+/// Seals and opens the tickets of all mail threads. Only the first ticket of a period takes a lock.
 #[derive(Default)]
-pub(crate) struct TicketKeys(RwLock<Secrets>);
+pub(crate) struct TicketKeys {
+    secrets: ArcSwap<Secrets>,
+    changing: Mutex<()>,
+}
 
 impl fmt::Debug for TicketKeys {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -126,12 +152,29 @@ fn key(secret: &[u8], period: u64) -> Option<LessSafeKey> {
 impl TicketKeys {
     /// `shared`: from [`read_secrets`]. `random`: the secrets of the process before this one, by period.
     pub(crate) fn new(shared: Vec<Secret>, random: BTreeMap<u64, Secret>) -> TicketKeys {
-        TicketKeys(RwLock::new(Secrets { shared, random }))
+        TicketKeys {
+            secrets: ArcSwap::from_pointee(Secrets {
+                shared,
+                random,
+                sealing: None,
+            }),
+            changing: Mutex::default(),
+        }
+    }
+
+    /// Returns the secrets after the change.
+    fn change(&self, change: impl FnOnce(&mut Secrets)) -> Arc<Secrets> {
+        let _alone = self.changing.lock();
+        let mut secrets = Secrets::clone(&self.secrets.load());
+        change(&mut secrets);
+        let secrets = Arc::new(secrets);
+        self.secrets.store(Arc::clone(&secrets));
+        secrets
     }
 
     /// Follows a reload.
     pub(crate) fn set_shared(&self, shared: Vec<Secret>) {
-        self.0.write().shared = shared;
+        self.change(|it| (it.shared, it.sealing) = (shared, None));
     }
 
     /// Wipes the random secrets whose tickets have expired. To be called regularly, also while no client comes.
@@ -141,7 +184,7 @@ impl TicketKeys {
 
     /// Writes the random secrets. The next process reads the file itself.
     pub(crate) fn write_section(&self, payload: &mut Secret) {
-        let secrets = self.0.read();
+        let secrets = self.secrets.load();
         let random = secrets.random.iter();
         let random = random.map(|(&period, secret)| TicketSecret { period, secret });
         carry_over::write(&random.collect::<Vec<_>>(), payload);
@@ -149,27 +192,21 @@ impl TicketKeys {
 
     fn expire_at(&self, now: u64) {
         let accepted = accepted_periods(now);
-        self.0.write().random.retain(|it, _| accepted.contains(it));
-    }
-
-    fn sealing_key(&self, period: u64) -> Option<LessSafeKey> {
-        let secrets = self.0.read();
-        if let Some(secret) = secrets.shared.first().or(secrets.random.get(&period)) {
-            return key(secret, period);
-        }
-        drop(secrets);
-        match self.0.write().random.entry(period) {
-            Entry::Occupied(by_another_thread) => key(by_another_thread.get(), period),
-            Entry::Vacant(place) => {
-                let mut secret = Secret::new(vec![0; SECRET_LENGTH]);
-                rand::fill(&mut secret).ok()?;
-                key(place.insert(secret), period)
-            }
+        let has_expired = |period| !accepted.contains(period);
+        if self.secrets.load().random.keys().any(has_expired) {
+            self.change(|secrets| {
+                secrets.random.retain(|it, _| accepted.contains(it));
+                secrets.sealing = None;
+            });
         }
     }
 
     fn seal(&self, scope: &[u8], session: &[u8], period: u64) -> Option<Vec<u8>> {
-        let key = self.sealing_key(period)?;
+        let mut secrets = self.secrets.load();
+        if secrets.sealing_key(period).is_none() {
+            secrets = Guard::from_inner(self.change(|it| it.begin(period)));
+        }
+        let key = secrets.sealing_key(period)?;
         let mut nonce = [0; NONCE_LEN];
         rand::fill(&mut nonce).ok()?;
         let mut ticket = [&period.to_be_bytes()[..], &nonce, session].concat();
@@ -188,15 +225,17 @@ impl TicketKeys {
         if ticket.len() > MAX_TICKET || !accepted_periods(now).contains(&period) {
             return None;
         }
-        let secrets = self.0.read();
-        let mut candidates = secrets.shared.iter().chain(secrets.random.get(&period));
-        candidates.find_map(|secret| {
+        let open_with = |key: &LessSafeKey| {
             let (nonce, mut session) = (Nonce::assume_unique_for_key(*nonce), sealed.to_vec());
-            let opened = key(secret, period)?.open_in_place(nonce, Aad::from(scope), &mut session);
+            let opened = key.open_in_place(nonce, Aad::from(scope), &mut session);
             let length = opened.ok()?.len();
             session.truncate(length);
             Some(session)
-        })
+        };
+        let secrets = self.secrets.load();
+        let recent = secrets.sealing_key(period).and_then(open_with);
+        let mut candidates = secrets.shared.iter().chain(secrets.random.get(&period));
+        recent.or_else(|| candidates.find_map(|secret| open_with(&key(secret, period)?)))
     }
 }
 
@@ -293,6 +332,16 @@ mod tests {
         assert_eq!(opens(&old), [true, false, true]);
         assert_eq!(opens(&both), [false, true, true]);
         assert_eq!(opens(&TicketKeys::default()), [false; 3]);
+    }
+
+    #[test]
+    fn a_secret_that_a_reload_removes_neither_seals_nor_opens() {
+        let keys = shared(OLD);
+        let before = keys.seal(b"", b"session", NOW).unwrap();
+        keys.set_shared(parse_secrets(NEW.as_bytes()).unwrap());
+        assert_eq!(keys.open(b"", &before, NOW), None);
+        let after = keys.seal(b"", b"session", NOW).unwrap();
+        assert!(shared(NEW).open(b"", &after, NOW).is_some());
     }
 
     #[test]
