@@ -10,8 +10,8 @@ use homing_wire::identity::BackendService;
 use super::Refusal;
 use super::origin::Origin;
 use super::sasl::{Credentials, Mechanism};
-use super::text::Ip;
 pub use super::text::shown;
+use super::text::{push_ip, push_number, push_shown};
 
 /// Bytes that a line usually has at most.
 const USUAL: usize = 256;
@@ -183,43 +183,36 @@ impl Event {
         if let Event::TlsRequired { user } = self {
             client.user = user;
         }
+        let user = who.map(|who| who.user.as_slice()).unwrap_or_default();
         // A string takes everything.
-        let _ = write!(line, "{}: {client}", Words(self, who));
+        let _ = self.push_words(&mut line, user);
+        line.push_str(": ");
+        client.push_to(&mut line);
         line
     }
-}
 
-/// What a line says about an event, before it says whose.
-struct Words<'a>(&'a Event, Option<&'a Credentials>);
-
-impl fmt::Display for Words<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let proxy = |backend: &Option<BackendService>| Proxied {
-            user: self.1.map(|who| who.user.as_slice()).unwrap_or_default(),
-            backend: *backend,
-        };
-        match self.0 {
+    /// Appends what a line says about the event, before it says whose.
+    fn push_words(&self, line: &mut String, user: &[u8]) -> fmt::Result {
+        match self {
             Event::Aborted {
                 how,
                 failures,
                 exposures,
                 after,
-            } => f.write_str(&aborted(*how, (*failures, *exposures), *after)),
+            } => line.write_str(&aborted(*how, (*failures, *exposures), *after)),
             Event::Started {
                 backend,
                 after,
                 reconnects,
             } => {
-                let millis = (after.as_micros() + 500) / 1000;
+                let millis = (after.as_micros() as u64 + 500) / 1000;
                 let (seconds, millis) = (millis / 1000, millis % 1000);
-                proxy(backend).fmt(f)?;
-                write!(
-                    f,
-                    "Started proxying to remote host ({seconds}.{millis:03} secs"
-                )?;
+                push_proxied(line, user, *backend);
+                line.push_str("Started proxying to remote host (");
+                push_number(line, seconds);
                 match reconnects {
-                    0 => f.write_str(")"),
-                    _ => write!(f, ", {reconnects} reconnects)"),
+                    0 => write!(line, ".{millis:03} secs)"),
+                    _ => write!(line, ".{millis:03} secs, {reconnects} reconnects)"),
                 }
             }
             Event::Again {
@@ -228,46 +221,54 @@ impl fmt::Display for Words<'_> {
                 attempt,
                 ..
             } => {
-                let about = proxy(backend);
-                write!(f, "{about}{why} - reconnecting (attempt #{attempt})")
+                push_proxied(line, user, *backend);
+                write!(line, "{why} - reconnecting (attempt #{attempt})")
             }
-            Event::Failed { backend, why, .. } => write!(f, "{}{why}", proxy(backend)),
+            Event::Failed { backend, why, .. } => {
+                push_proxied(line, user, *backend);
+                line.write_str(why)
+            }
             Event::NotHome { failure, is_guess } => {
                 let code = if *is_guess { "[AUTH] " } else { "" };
-                write!(f, "{}Login failed: {code}{failure}", proxy(&None))
+                push_proxied(line, user, None);
+                write!(line, "Login failed: {code}{failure}")
             }
             Event::GivenUp { backend, after, .. } => {
-                let (about, seconds) = (proxy(backend), after.as_secs());
+                let seconds = after.as_secs();
+                push_proxied(line, user, *backend);
                 write!(
-                    f,
-                    "{about}Client disconnected after {seconds} secs without an answer"
+                    line,
+                    "Client disconnected after {seconds} secs without an answer"
                 )
             }
             // Without `proxy(` in front, no name can make this line match fail2ban's filter.
-            Event::TlsRequired { .. } => write!(f, "Login refused: {TLS_REQUIRED} (tls_required)"),
+            Event::TlsRequired { .. } => {
+                write!(line, "Login refused: {TLS_REQUIRED} (tls_required)")
+            }
             Event::Refused { backend, words, .. } => {
-                write!(f, "{}Login failed: {words}", proxy(backend))
+                push_proxied(line, user, *backend);
+                write!(line, "Login failed: {words}")
             }
         }
     }
 }
 
-/// Whose connection it is: `proxy(ann,10.0.0.9:143): `.
-struct Proxied<'a> {
-    user: &'a [u8],
-    backend: Option<BackendService>,
-}
-
-impl fmt::Display for Proxied<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("proxy(")?;
-        f.write_str(&shown(self.user))?;
-        match self.backend.map(BackendService::released_form) {
-            Some(SocketAddr::V4(it)) => write!(f, ",{}:{}): ", Ip((*it.ip()).into()), it.port()),
-            Some(backend) => write!(f, ",{backend}): "),
-            None => f.write_str("): "),
+/// Appends whose connection it is: `proxy(ann,10.0.0.9:143): `.
+fn push_proxied(line: &mut String, user: &[u8], backend: Option<BackendService>) {
+    line.push_str("proxy(");
+    push_shown(line, user);
+    match backend.map(BackendService::released_form) {
+        Some(SocketAddr::V4(backend)) => {
+            line.push(',');
+            push_ip(line, (*backend.ip()).into());
+            line.push(':');
+            push_number(line, backend.port());
         }
+        // A string takes everything.
+        Some(backend) => _ = write!(line, ",{backend}"),
+        None => {}
     }
+    line.push_str("): ");
 }
 
 /// What a backend or a service has said to somebody who does not prove to be the user. The code `[AUTH…]` is in front, also
@@ -311,31 +312,41 @@ impl<'a> Who<'a> {
 
     /// What has happened to a session: `proxy(ann,10.0.0.9:143): Disconnected by client: user=<ann>, …`.
     pub fn at(&self, backend: BackendService, event: fmt::Arguments<'_>) -> String {
-        let (user, backend) = (self.user, Some(backend));
         let mut line = String::with_capacity(USUAL);
-        // As above.
-        let _ = write!(line, "{}{event}: {self}", Proxied { user, backend });
+        push_proxied(&mut line, self.user, Some(backend));
+        // A string takes everything.
+        let _ = line.write_fmt(event);
+        line.push_str(": ");
+        self.push_to(&mut line);
         line
+    }
+
+    fn push_to(&self, line: &mut String) {
+        line.push_str("user=<");
+        push_shown(line, self.user);
+        line.push('>');
+        if let Some(mechanism) = self.mechanism {
+            line.push_str(", method=");
+            line.push_str(mechanism.name());
+        }
+        line.push_str(", rip=");
+        push_ip(line, self.client);
+        line.push_str(", lip=");
+        push_ip(line, self.local);
+        if self.tls {
+            line.push_str(", TLS");
+        }
+        line.push_str(", session=<");
+        line.push_str(self.session);
+        line.push('>');
     }
 }
 
 impl fmt::Display for Who<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("user=<")?;
-        f.write_str(&shown(self.user))?;
-        f.write_str(">")?;
-        if let Some(mechanism) = self.mechanism {
-            f.write_str(", method=")?;
-            f.write_str(mechanism.name())?;
-        }
-        write!(f, ", rip={}, lip={}", Ip(self.client), Ip(self.local))?;
-        f.write_str(if self.tls {
-            ", TLS, session=<"
-        } else {
-            ", session=<"
-        })?;
-        f.write_str(self.session)?;
-        f.write_str(">")
+        let mut text = String::with_capacity(USUAL);
+        self.push_to(&mut text);
+        f.write_str(&text)
     }
 }
 

@@ -1,32 +1,39 @@
 //! Text that servers and clients send: its parts, and how it goes on to others and to logs.
 
-use std::fmt;
+use std::fmt::Write as _;
 use std::net::IpAddr;
 
 use homing_wire::ip_text::Quad;
 
-/// An address in text. Each login writes eight of them.
-pub(crate) struct Ip(pub IpAddr);
-
-impl fmt::Display for Ip {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.0.to_canonical() {
-            IpAddr::V4(ip) => f.write_str(Quad::new(ip).as_str()),
-            ip => ip.fmt(f),
-        }
+/// Appends an address. Each login writes eight of them.
+pub(crate) fn push_ip(line: &mut String, ip: IpAddr) {
+    match ip.to_canonical() {
+        IpAddr::V4(ip) => line.push_str(Quad::new(ip).as_str()),
+        // A string takes everything.
+        ip => _ = write!(line, "{ip}"),
     }
+}
+
+/// Appends a number, at a third of the cost of `write!`.
+pub(crate) fn push_number(line: &mut String, number: impl itoa::Integer) {
+    line.push_str(itoa::Buffer::new().format(number));
 }
 
 #[test]
 fn addresses_are_written_as_always() {
+    let text = |ip| {
+        let mut line = String::new();
+        push_ip(&mut line, ip);
+        line
+    };
     let octets = [0, 1, 9, 10, 99, 100, 109, 110, 199, 200, 255];
     for octet in octets {
         let ip = std::net::Ipv4Addr::new(octet, 0, 255, octet);
-        assert_eq!(Ip(ip.into()).to_string(), ip.to_string());
-        assert_eq!(Ip(ip.to_ipv6_mapped().into()).to_string(), ip.to_string());
+        assert_eq!(text(ip.into()), ip.to_string());
+        assert_eq!(text(ip.to_ipv6_mapped().into()), ip.to_string());
     }
     let ip: IpAddr = "2001:db8::7".parse().unwrap();
-    assert_eq!(Ip(ip).to_string(), "2001:db8::7");
+    assert_eq!(text(ip), "2001:db8::7");
 }
 
 /// On one line: what stands behind a line end would be an answer of its own.
@@ -104,14 +111,20 @@ pub(crate) fn reason_and_text(words: &[u8]) -> (&[u8], &[u8]) {
 }
 
 /// For a line of the log: printable, and short.
-pub fn shown(line: &[u8]) -> String {
-    let line = &line[..line.len().min(200)];
-    let is_plain = |byte: &u8| matches!(byte, b' '..=b'~');
-    if line.iter().all(is_plain) {
-        return String::from_utf8_lossy(line).into_owned();
+pub fn shown(text: &[u8]) -> String {
+    let mut line = String::new();
+    push_shown(&mut line, text);
+    line
+}
+
+/// Appends what [`shown`] returns.
+pub(crate) fn push_shown(line: &mut String, text: &[u8]) {
+    let text = &text[..text.len().min(200)];
+    match str::from_utf8(text) {
+        Ok(plain) if text.iter().all(|byte| matches!(byte, b' '..=b'~')) => line.push_str(plain),
+        _ => {
+            let printable = |c: char| if c.is_control() { '?' } else { c };
+            line.extend(String::from_utf8_lossy(text).chars().map(printable));
+        }
     }
-    String::from_utf8_lossy(line)
-        .chars()
-        .map(|c| if c.is_control() { '?' } else { c })
-        .collect()
 }

@@ -379,6 +379,8 @@ impl Config {
     }
 
     /// `mail_backend_tls` for a backend at this port. [`BackendTls::Auto`] is left where the offer decides.
+    // Each login asks, and this crate is compiled without optimisation.
+    #[inline]
     pub fn backend_tls_at(&self, port: u16) -> BackendTls {
         match self.mail_backend_tls {
             BackendTls::Auto if mail::is_tls_port(port) => BackendTls::Implicit,

@@ -10,10 +10,10 @@ use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::FormatTime;
 use tracing_subscriber::layer::{Layered, SubscriberExt};
-use tracing_subscriber::reload;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, Registry, fmt};
 
+use super::log_filter::LogFilter;
 use crate::dovecot_log;
 use crate::journal;
 use crate::log_queue::{self, LogQueue};
@@ -26,14 +26,12 @@ const LAST_LINES: Duration = Duration::from_secs(1);
 static QUEUE: OnceLock<LogQueue> = OnceLock::new();
 
 /// Changes what is logged while the program runs.
-pub struct Level(reload::Handle<Targets, Registry>);
+pub struct Level(LogFilter);
 
 impl Level {
     /// Logs what `filter` says from now on.
     pub fn set(&self, filter: &str) {
-        if let Err(error) = self.0.reload(parse(filter)) {
-            tracing::error!("cannot change log_level: {error}");
-        }
+        self.0.set(parse(filter));
     }
 }
 
@@ -81,7 +79,7 @@ fn is_journal(stream: Option<&str>) -> bool {
 /// # Errors
 /// There is no thread to be had.
 pub fn start(filter: &str, format: LogFormat) -> io::Result<Level> {
-    let (filter, handle) = reload::Layer::new(parse(filter));
+    let filter = LogFilter::new(parse(filter));
     let to_journal = is_journal(std::env::var("JOURNAL_STREAM").ok().as_deref());
     let wanted = match format {
         LogFormat::Auto if to_journal => LogFormat::Journal,
@@ -90,16 +88,16 @@ pub fn start(filter: &str, format: LogFormat) -> io::Result<Level> {
     };
     let (lines, problem) = lines(wanted, to_journal)?;
     tracing_subscriber::registry()
-        .with(filter)
+        .with(filter.clone())
         .with(lines)
         .init();
     if let Some(error) = problem {
         tracing::warn!("systemd's journal cannot be reached, the log is text: {error}");
     }
-    Ok(Level(handle))
+    Ok(Level(filter))
 }
 
-type Lines = Box<dyn Layer<Layered<reload::Layer<Targets, Registry>, Registry>> + Send + Sync>;
+type Lines = Box<dyn Layer<Layered<LogFilter, Registry>> + Send + Sync>;
 
 /// What makes the lines, and why it is not what was wanted.
 fn lines(format: LogFormat, to_journal: bool) -> io::Result<(Lines, Option<io::Error>)> {
@@ -142,9 +140,13 @@ impl FormatTime for Utc {
         LAST.with_borrow_mut(|(second, text)| {
             if *second != now.as_second() {
                 *second = now.as_second();
-                *text = now.strftime("%FT%T").to_string();
+                *text = now.strftime("%FT%T.").to_string();
             }
-            write!(writer, "{text}.{:06}Z", now.subsec_nanosecond() / 1000)
+            // The leading 1 keeps the zeros behind it.
+            let mut digits = itoa::Buffer::new();
+            let micros = &digits.format(1_000_000 + now.subsec_microsecond())[1..];
+            let parts = [text, micros, "Z"];
+            parts.into_iter().try_for_each(|it| writer.write_str(it))
         })
     }
 }
@@ -154,17 +156,17 @@ impl FormatTime for Utc {
 /// # Errors
 /// There is no thread to be had.
 pub fn to_dovecot(filter: &str) -> io::Result<Level> {
-    let (filter, handle) = reload::Layer::new(parse(filter));
+    let filter = LogFilter::new(parse(filter));
     let pipe = dovecot_log::LogPipe::stderr();
     let queue = queue(0, move |line| {
         pipe.take(line);
         Ok(())
     })?;
     tracing_subscriber::registry()
-        .with(filter)
+        .with(filter.clone())
         .with(dovecot_log::layer(queue))
         .init();
-    Ok(Level(handle))
+    Ok(Level(filter))
 }
 
 #[cfg(test)]

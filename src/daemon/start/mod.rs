@@ -16,6 +16,7 @@ pub mod direct;
 pub mod faults;
 pub mod http;
 pub mod log;
+mod log_filter;
 pub mod ring;
 pub mod run;
 mod state;

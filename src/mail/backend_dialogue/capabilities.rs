@@ -86,7 +86,9 @@ impl Capabilities {
     pub fn mechanisms(&self, prefixes: &[&str]) -> Vec<Mechanism> {
         let (mut known, mut has_binding) = (Vec::new(), false);
         for name in self.mechanism_names(prefixes) {
-            has_binding |= name.to_ascii_uppercase().ends_with(b"-PLUS");
+            has_binding |= name
+                .last_chunk::<5>()
+                .is_some_and(|it| it.eq_ignore_ascii_case(b"-PLUS"));
             known.extend(Mechanism::of(name).filter(|it| !known.contains(it)));
         }
         // A backend that can bind logins to TLS takes a client that could too, but saw no such offer, for an attacked one.

@@ -69,8 +69,10 @@ impl BackendDialogue {
         let is_named = |it| quirks.names_mechanism && it == order[0] && it != LoginMethod::Command;
         let is_last_try = command.is_some_and(|it| (it.is_last_try)(list));
         let untried = order.iter().copied().filter(|it| !tried.contains(it));
-        let usable = untried.filter(|it| is_named(*it) || self.offers(*it));
-        usable.min_by_key(|it| is_last_try && *it == LoginMethod::Command)
+        let mut usable = untried.filter(|it| is_named(*it) || self.offers(*it));
+        let is_postponed = |it: &LoginMethod| is_last_try && *it == LoginMethod::Command;
+        let first = usable.clone().find(|it| !is_postponed(it));
+        first.or_else(|| usable.find(is_postponed))
     }
 
     /// For the log: why [`BackendDialogue::login_method`] has found none, and the remedy.

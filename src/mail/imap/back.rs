@@ -1,14 +1,12 @@
 //! The login at an IMAP backend.
 
-use std::fmt::Write as _;
-
 use super::command::quoted;
 use super::{login_lines, note_alert, note_untagged, one_line, strip_word};
 use crate::Refusal;
 use crate::backend_dialogue::{Capabilities, LoginMethod};
 use crate::dialogue::Welcome;
 use crate::dialogue::backend::{LoginContext, LoginDialogue, Outcome};
-use crate::text::{Ip, clean, code_and_text, split_word};
+use crate::text::{clean, code_and_text, push_ip, push_number, split_word};
 
 /// Bytes that ID usually takes at most.
 const USUAL_ID: usize = 320;
@@ -196,19 +194,21 @@ fn refused(rest: &[u8]) -> Outcome {
 fn identify(login: &mut LoginContext) {
     let origin = &login.origin;
     let mut line = String::with_capacity(USUAL_ID);
-    // A string takes everything.
-    let _ = write!(
-        line,
-        "I ID (\"x-session-id\" \"{}\" \"x-originating-ip\" \"{}\" \"x-originating-port\" \"{}\" \
-\"x-connected-ip\" \"{}\" \"x-connected-port\" \"{}\" \"x-proxy-ttl\" \"{}\" \"x-client-transport\" \"{}\"",
-        origin.session,
-        Ip(origin.client.ip()),
-        origin.client.port(),
-        Ip(origin.local.ip()),
-        origin.local.port(),
-        origin.ttl,
-        origin.transport(),
-    );
+    line.push_str(r#"I ID ("x-session-id" ""#);
+    line.push_str(&origin.session);
+    line.push_str(r#"" "x-originating-ip" ""#);
+    push_ip(&mut line, origin.client.ip());
+    line.push_str(r#"" "x-originating-port" ""#);
+    push_number(&mut line, origin.client.port());
+    line.push_str(r#"" "x-connected-ip" ""#);
+    push_ip(&mut line, origin.local.ip());
+    line.push_str(r#"" "x-connected-port" ""#);
+    push_number(&mut line, origin.local.port());
+    line.push_str(r#"" "x-proxy-ttl" ""#);
+    push_number(&mut line, origin.ttl);
+    line.push_str(r#"" "x-client-transport" ""#);
+    line.push_str(origin.transport());
+    line.push('"');
     let mut line = line.into_bytes();
     if let Some(name) = &origin.name {
         line.extend_from_slice(b" \"x-connected-name\" ");

@@ -17,6 +17,8 @@ const FIRST: [&str; 7] = [
     "SASL-IR",
     "LITERAL+",
 ];
+/// Bytes that the list of capabilities usually has at most.
+const USUAL_LIST: usize = 160;
 const EXPOSED: &[u8] =
     b"* BAD [ALERT] cleartext authentication not allowed without SSL/TLS, but your client did \
 it anyway. If anyone was listening, the password was exposed.";
@@ -201,8 +203,13 @@ fn capabilities(talk: &ClientContext) -> Vec<u8> {
         _ => features.has(name),
     };
     let others = features.names().filter(|name| !FIRST.contains(name));
-    let names: Vec<&str> = FIRST.into_iter().filter(is_offered).chain(others).collect();
-    let mut list = names.join(" ").into_bytes();
+    let mut list = Vec::with_capacity(USUAL_LIST);
+    for name in FIRST.into_iter().filter(is_offered).chain(others) {
+        if !list.is_empty() {
+            list.push(b' ');
+        }
+        list.extend_from_slice(name.as_bytes());
+    }
     if talk.can_start_tls() {
         list.extend_from_slice(b" STARTTLS");
     }

@@ -116,7 +116,9 @@ fn status_words(response: &[u8]) -> Option<&[u8]> {
 
 /// A response without control characters, fit for clients. A code with literals keeps only its name.
 fn one_line(response: &[u8]) -> Cow<'_, [u8]> {
-    if !response.iter().any(u8::is_ascii_control) {
+    // Without an early end the compiler looks at many bytes at once.
+    let has_controls = |any, byte: &u8| any | byte.is_ascii_control();
+    if !response.iter().fold(false, has_controls) {
         return Cow::Borrowed(response);
     }
     let words = status_words(split_word(response).1.unwrap_or_default());

@@ -98,6 +98,15 @@ impl LineScanner {
     /// Passes over the bytes before what `find` finds, and looks at the last of them only. Returns their number.
     fn skip(&mut self, bytes: &[u8], find: impl Fn(&[u8]) -> Option<usize>) -> usize {
         let skipped = &bytes[..find(bytes).unwrap_or(bytes.len())];
+        if let Some(last) = skipped.last_chunk::<RECENT>() {
+            let last = last.map(|byte| byte.max(b' ').to_ascii_uppercase());
+            // Without an early end the compiler looks at all pairs at once.
+            let pairs = last.iter().zip(&last[1..]);
+            if !pairs.fold(false, |any, (a, b)| any | (*a.max(b) == b' ')) {
+                self.recent = last;
+                return skipped.len();
+            }
+        }
         let mut last = [0; RECENT];
         let mut start = RECENT;
         for byte in skipped.iter().rev().map(|&byte| byte.max(b' ')) {

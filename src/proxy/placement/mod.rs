@@ -3,11 +3,13 @@
 pub(crate) mod confirm;
 pub(crate) mod home_gate;
 pub(crate) mod moved;
+mod user_hasher;
 
 use std::sync::Arc;
 
 use homing_mail::session::{Claim, Destination};
 
+use self::user_hasher::UserHasher;
 use crate::backend::link::BackendLink;
 use crate::backend::secured::Secured;
 use crate::registry::{LiveSession, Registry, SessionInfo};
@@ -33,7 +35,7 @@ pub(crate) const MOST_RENAMED: usize = 500;
 pub(super) struct Placement {
     user_table: Arc<UserTable>,
     snapshot: SnapshotCache,
-    scratch: Vec<u8>,
+    hasher: UserHasher,
     registry: Arc<Registry>,
     secured: Arc<Secured>,
     /// How many more sessions may be found renamed in this round.
@@ -96,7 +98,7 @@ impl Placement {
         Placement {
             snapshot: user_table.cache(),
             user_table: Arc::clone(user_table),
-            scratch: Vec::new(),
+            hasher: UserHasher::default(),
             registry: Arc::clone(&link.registry),
             secured: Arc::clone(&link.secured),
             renamed_left: MOST_RENAMED,
@@ -105,10 +107,10 @@ impl Placement {
 
     /// The user of a mailbox without a tag.
     pub fn key(&mut self, mailbox: &[u8]) -> UserKey {
-        let template = Arc::clone(&self.snapshot.load().username_hash);
+        let template = &self.snapshot.load().username_hash;
         UserKey {
             tag: TagId(0),
-            hash: template.hash(mailbox, &mut self.scratch),
+            hash: self.hasher.hash(template, mailbox),
         }
     }
 

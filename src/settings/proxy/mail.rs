@@ -50,6 +50,7 @@ pub fn asks_dovecot(settings: &Config) -> bool {
 }
 
 /// Whether this is a standard port of TLS from the first byte.
+#[inline]
 pub(crate) fn is_tls_port(port: u16) -> bool {
     Protocol::ALL.iter().any(|it| it.tls_port() == Some(port))
 }
