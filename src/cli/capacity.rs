@@ -106,6 +106,7 @@ fn the_limits_of_a_loaded_unit_replace_those_of_the_shell() {
         descriptors: 1024,
         machine_memory: 8 << 30,
         memory_cap: 1 << 30,
+        cpus: 2,
     };
     let shown = "MemoryMax=infinity\nLimitNOFILE=1048576\nLoadState=loaded\n";
     let expected = ProcessLimits {

@@ -12,8 +12,8 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
 use homing_net::driver::{try_io_uring, use_io_uring};
 use homing_net::io::PATH_LIMIT;
-use homing_proxy::session_limit::{DESCRIPTOR_RESERVE, DESCRIPTORS_PER_CONNECTION};
-use homing_settings::mail::{asks_dovecot, serves_only_mail};
+use homing_proxy::session_limit::{DESCRIPTOR_RESERVE, DESCRIPTORS_PER_CONNECTION, ProcessLimits};
+use homing_settings::mail::{asks_dovecot, serves_mail, serves_only_mail};
 use homing_settings::{Config, IoDriver};
 
 /// Exit status of a process that cannot run, as in sysexits.h.
@@ -122,6 +122,10 @@ pub fn check(settings: &Config) -> Result<Vec<String>, Refused> {
     let _ = raise(Resource::RLIMIT_MEMLOCK);
     let needs_all = !serves_only_mail(settings);
     descriptors(if needs_all { settings.client_limit } else { 0 })?;
+    if serves_mail(settings) {
+        let has_room = ProcessLimits::own().check_cores(settings);
+        has_room.map_err(Refused::environment)?;
+    }
     let needed = auth_sockets(settings);
     Ok(needed.filter_map(|(_, path)| auth_socket(path)).collect())
 }

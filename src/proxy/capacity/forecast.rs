@@ -117,6 +117,10 @@ impl Forecast<'_> {
             ..
         } = self.process;
         let is_capped = memory_cap < machine_memory;
+        let memory_for = |clients, is_capped| match is_capped {
+            true => memory_for(clients, true) + self.process.memory_of_cores(self.settings),
+            false => memory_for(clients, false),
+        };
         let [capped, whole] =
             [true, false].map(|is_capped| memory_for(with_reserve(self.clients), is_capped));
         let mut changes = Vec::new();
@@ -237,6 +241,7 @@ mod tests {
         descriptors: 1 << 20,
         machine_memory: 32 << 30,
         memory_cap: u64::MAX,
+        cpus: 2,
     };
     const KERNEL: KernelLimits = KernelLimits {
         source_ports: Some(28_232),

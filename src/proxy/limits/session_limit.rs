@@ -6,6 +6,7 @@ use std::path::Path;
 use nix::sys::resource::{Resource, getrlimit};
 use nix::unistd::{SysconfVar, sysconf};
 
+use homing_net::threads;
 use homing_settings::Config;
 use homing_settings::mail::serves_only_mail;
 
@@ -22,6 +23,10 @@ pub const DESCRIPTORS_PER_CONNECTION: u64 = 2;
 const SESSION_MEMORY: u64 = 20 * 1024;
 /// The program itself takes this much, and a sixteenth of the memory is left for the user table and all else.
 const BASE_MEMORY: u64 = 16 << 20;
+/// Serving cores that fit into [`BASE_MEMORY`].
+const BASE_CORES: u64 = 2;
+/// Each further core takes this much: 2 MiB of receive buffers, its queues in the kernel, and its stack.
+const CORE_MEMORY: u64 = 3 << 20;
 
 /// How many mail readers there may be at a time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -75,6 +80,24 @@ pub struct ProcessLimits {
     pub machine_memory: u64,
     /// In bytes: that of a control group, or `LimitDATA=`.
     pub memory_cap: u64,
+    /// CPUs that it can keep busy.
+    pub cpus: usize,
+}
+
+/// The serving cores would leave no memory for clients. The kernel would kill the process without a word.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "{cores} serving cores need {} MiB of memory, and the cap is {} MiB: set cores = {fitting}, or raise MemoryMax= in \
+     the systemd unit, or the container's memory limit",
+    .needed >> 20,
+    .cap >> 20
+)]
+pub struct TooManyCores {
+    cores: usize,
+    needed: u64,
+    cap: u64,
+    /// So many leave half of the cap.
+    fitting: u64,
 }
 
 impl ProcessLimits {
@@ -85,7 +108,31 @@ impl ProcessLimits {
             descriptors: getrlimit(Resource::RLIMIT_NOFILE).map_or(0, |(_, hard)| hard),
             machine_memory: machine_memory(),
             memory_cap: group_memory(Path::new("/")).min(data),
+            cpus: threads::usable(),
         }
+    }
+
+    /// Bytes of a cap that the serving cores take in addition to the program itself.
+    pub(crate) fn memory_of_cores(&self, settings: &Config) -> u64 {
+        let cores = settings.cores.unwrap_or(self.cpus) as u64;
+        cores.saturating_sub(BASE_CORES) * CORE_MEMORY
+    }
+
+    /// Whether the cap has room for the mail threads of all serving cores.
+    ///
+    /// # Errors
+    /// Names both remedies.
+    pub fn check_cores(&self, settings: &Config) -> Result<(), TooManyCores> {
+        let of_cores = self.memory_of_cores(settings);
+        if of_cores == 0 || of_cores + BASE_MEMORY <= self.memory_cap {
+            return Ok(());
+        }
+        Err(TooManyCores {
+            cores: settings.cores.unwrap_or(self.cpus),
+            needed: of_cores + BASE_MEMORY,
+            cap: self.memory_cap,
+            fitting: BASE_CORES + (self.memory_cap / 2).saturating_sub(BASE_MEMORY) / CORE_MEMORY,
+        })
     }
 }
 
@@ -93,11 +140,11 @@ impl ProcessLimits {
 pub fn mail_sessions(settings: &Config) -> SessionLimit {
     let own = ProcessLimits::own();
     let free = own.descriptors.saturating_sub(descriptors_for(0, settings));
-    session_limit(
-        free / DESCRIPTORS_PER_CONNECTION,
-        own.machine_memory,
-        own.memory_cap,
-    )
+    let cap = match own.memory_cap < own.machine_memory {
+        true => own.memory_cap.saturating_sub(own.memory_of_cores(settings)),
+        false => own.memory_cap,
+    };
+    session_limit(free / DESCRIPTORS_PER_CONNECTION, own.machine_memory, cap)
 }
 
 /// Descriptors for this many mail readers, beside `client_limit` connections of login processes, if any come. Each needs
@@ -208,6 +255,29 @@ mod tests {
             let capped = session_limit(u64::MAX, u64::MAX, memory_for(clients, true));
             assert_eq!([machine.by_memory, capped.by_memory], [clients; 2]);
         }
+    }
+
+    #[test]
+    fn many_cores_under_a_small_cap_are_told_the_remedy() {
+        let check = |cores, mebibytes: u64| {
+            let limits = ProcessLimits {
+                descriptors: u64::MAX,
+                machine_memory: u64::MAX,
+                memory_cap: mebibytes << 20,
+                cpus: 16,
+            };
+            let settings = Config {
+                cores,
+                ..Config::default()
+            };
+            limits.check_cores(&settings).map_err(|it| it.to_string())
+        };
+        let remedy = check(None, 57).unwrap_err();
+        let expected = "16 serving cores need 58 MiB of memory, and the cap is 57 MiB: set cores = 6, or raise MemoryMax=";
+        assert!(remedy.starts_with(expected), "{remedy}");
+        assert_eq!(check(Some(6), 57), Ok(()));
+        assert_eq!(check(None, 58), Ok(()));
+        assert_eq!(check(Some(2), 8), Ok(()));
     }
 
     #[test]
