@@ -3,19 +3,19 @@
 //! AWS-LC's own HKDF repeats the extraction and the padding of the key for each output. A handshake has about thirty
 //! outputs of twelve keys. So rustls's HKDF runs on AWS-LC's HMAC here, which hashes a third fewer blocks.
 
-use std::sync::LazyLock;
+use std::sync::{LazyLock, OnceLock};
 
 use aws_lc_rs::hmac;
 use homing_wire::wiping::Secret;
 use rustls::crypto::aws_lc_rs::ALL_CIPHER_SUITES;
 use rustls::crypto::hash::HashAlgorithm;
 use rustls::crypto::hmac::{Hmac, Key, Tag};
-use rustls::crypto::tls13::{Hkdf, HkdfUsingHmac};
+use rustls::crypto::tls13::{Hkdf, HkdfExpander, HkdfUsingHmac, OkmBlock};
 use rustls::crypto::{CipherSuiteCommon, CryptoProvider};
 use rustls::{SupportedCipherSuite, Tls13CipherSuite};
 
-pub(crate) static HKDF_SHA256: &dyn Hkdf = &HkdfUsingHmac(&AwsLcHmac(&hmac::HMAC_SHA256));
-pub(crate) static HKDF_SHA384: &dyn Hkdf = &HkdfUsingHmac(&AwsLcHmac(&hmac::HMAC_SHA384));
+pub(crate) static HKDF_SHA256: KeySchedule = KeySchedule::new(&AwsLcHmac(&hmac::HMAC_SHA256));
+pub(crate) static HKDF_SHA384: KeySchedule = KeySchedule::new(&AwsLcHmac(&hmac::HMAC_SHA384));
 
 /// Gives the provider's suites of TLS 1.3 this HKDF.
 pub(crate) fn install(provider: &mut CryptoProvider) {
@@ -31,8 +31,8 @@ pub(crate) fn install(provider: &mut CryptoProvider) {
 fn with_our_hkdf(suite: &SupportedCipherSuite) -> Option<Tls13CipherSuite> {
     let suite = suite.tls13()?;
     let hkdf_provider = match suite.common.hash_provider.algorithm() {
-        HashAlgorithm::SHA256 => HKDF_SHA256,
-        HashAlgorithm::SHA384 => HKDF_SHA384,
+        HashAlgorithm::SHA256 => &HKDF_SHA256,
+        HashAlgorithm::SHA384 => &HKDF_SHA384,
         _ => return None,
     };
     Some(Tls13CipherSuite {
@@ -40,6 +40,51 @@ fn with_our_hkdf(suite: &SupportedCipherSuite) -> Option<Tls13CipherSuite> {
         hkdf_provider,
         ..*suite
     })
+}
+
+/// HKDF with one hash.
+pub(crate) struct KeySchedule {
+    hkdf: HkdfUsingHmac<'static>,
+    /// The first secret of each handshake that resumes nothing. It is a constant (RFC 8446, 7.1).
+    early_secret: OnceLock<OkmBlock>,
+}
+
+impl KeySchedule {
+    const fn new(hmac: &'static dyn Hmac) -> KeySchedule {
+        KeySchedule {
+            hkdf: HkdfUsingHmac(hmac),
+            early_secret: OnceLock::new(),
+        }
+    }
+
+    /// The length of the hash, and so of each secret.
+    pub fn secret_length(&self) -> usize {
+        self.hkdf.0.hash_output_len()
+    }
+}
+
+impl Hkdf for KeySchedule {
+    fn extract_from_zero_ikm(&self, salt: Option<&[u8]>) -> Box<dyn HkdfExpander> {
+        if salt.is_some() {
+            return self.hkdf.extract_from_zero_ikm(salt);
+        }
+        self.expander_for_okm(self.early_secret.get_or_init(|| {
+            let zeros = OkmBlock::new(&[0; OkmBlock::MAX_LEN][..self.secret_length()]);
+            OkmBlock::new(self.hmac_sign(&zeros, zeros.as_ref()).as_ref())
+        }))
+    }
+
+    fn extract_from_secret(&self, salt: Option<&[u8]>, secret: &[u8]) -> Box<dyn HkdfExpander> {
+        self.hkdf.extract_from_secret(salt, secret)
+    }
+
+    fn expander_for_okm(&self, okm: &OkmBlock) -> Box<dyn HkdfExpander> {
+        self.hkdf.expander_for_okm(okm)
+    }
+
+    fn hmac_sign(&self, key: &OkmBlock, message: &[u8]) -> Tag {
+        self.hkdf.hmac_sign(key, message)
+    }
 }
 
 /// rustls keeps its own such type private.
@@ -83,11 +128,18 @@ fn each_suite_derives_what_aws_lc_derives() {
     let outputs = |suites: &[SupportedCipherSuite]| {
         let suites = suites.iter().filter_map(SupportedCipherSuite::tls13);
         Vec::from_iter(suites.map(|suite| {
-            // Longer than a hash, so that each block depends on the one before.
-            let mut output = [0; 100];
-            let keys = suite.hkdf_provider.extract_from_secret(None, b"secret");
-            keys.expand_slice(&[b"in", b"fo"], &mut output).unwrap();
-            (suite.common.suite, output)
+            let hkdf = suite.hkdf_provider;
+            let keys = [
+                hkdf.extract_from_secret(None, b"secret"),
+                hkdf.extract_from_zero_ikm(None),
+                hkdf.extract_from_zero_ikm(Some(b"salt")),
+            ];
+            keys.map(|key| {
+                // Longer than a hash, so that each block depends on the one before.
+                let mut output = [0; 100];
+                key.expand_slice(&[b"in", b"fo"], &mut output).unwrap();
+                output
+            })
         }))
     };
     assert_eq!(outputs(&theirs).len(), 3);

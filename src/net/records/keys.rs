@@ -7,7 +7,7 @@ use rustls::{AlertDescription as Alert, Error, InvalidMessage, PeerMisbehaved};
 
 use super::rules::Fault;
 use super::{ALERT, DATA, HEADER, MAX_PLAIN};
-use crate::key_schedule::{HKDF_SHA256, HKDF_SHA384};
+use crate::key_schedule::{HKDF_SHA256, HKDF_SHA384, KeySchedule};
 
 /// What all records after a handshake have as their version, also in TLS 1.3.
 const VERSION: [u8; 2] = [3, 3];
@@ -44,11 +44,10 @@ impl Suite {
         }
     }
 
-    /// With the length of its hash.
-    fn hkdf(self) -> (&'static dyn Hkdf, usize) {
+    pub fn hkdf(self) -> &'static KeySchedule {
         match self.cipher {
-            Cipher::Aes256Gcm => (HKDF_SHA384, 48),
-            Cipher::Aes128Gcm | Cipher::ChaCha20Poly1305 => (HKDF_SHA256, 32),
+            Cipher::Aes256Gcm => &HKDF_SHA384,
+            Cipher::Aes128Gcm | Cipher::ChaCha20Poly1305 => &HKDF_SHA256,
         }
     }
 
@@ -114,8 +113,8 @@ impl Keys {
     };
 
     fn prk(&self, suite: Suite) -> Box<dyn HkdfExpander> {
-        let (hkdf, length) = suite.hkdf();
-        hkdf.expander_for_okm(&OkmBlock::new(&self.secret[..length]))
+        let secret = &self.secret[..suite.hkdf().secret_length()];
+        suite.hkdf().expander_for_okm(&OkmBlock::new(secret))
     }
 
     /// Derives key and IV from the secret.

@@ -113,8 +113,13 @@ impl Switch {
         } else {
             [server, client]
         };
-        let (suite, ours) = keys(is_tls13, extracted.tx, ours)?;
-        let (_, theirs) = keys(is_tls13, extracted.rx, theirs)?;
+        let (suite, mut ours) = keys(is_tls13, extracted.tx, ours)?;
+        let (_, mut theirs) = keys(is_tls13, extracted.rx, theirs)?;
+        // A server switches before any update can come. There it only catches a mix-up, so only in debug builds.
+        if is_tls13 && (is_client || cfg!(debug_assertions)) {
+            catch_up(&mut ours, suite)?;
+            catch_up(&mut theirs, suite)?;
+        }
         Ok(Records {
             suite,
             ours,
@@ -130,13 +135,16 @@ impl Switch {
     }
 }
 
-/// One direction. In TLS 1.3 the secret must lead to the key and IV that rustls uses, which catches any mix-up.
+fn mismatch() -> Error {
+    Error::General("the keys of the handshake cannot be taken over".into())
+}
+
+/// One direction, with the first traffic secret in TLS 1.3.
 fn keys(
     is_tls13: bool,
     (sequence, extracted): (u64, ConnectionTrafficSecrets),
     secret: &[u8],
 ) -> Result<(Suite, Keys), Error> {
-    let mismatch = || Error::General("the keys of the handshake cannot be taken over".into());
     let (cipher, key, iv) = match &extracted {
         ConnectionTrafficSecrets::Aes128Gcm { key, iv } => (Cipher::Aes128Gcm, key, iv),
         ConnectionTrafficSecrets::Aes256Gcm { key, iv } => (Cipher::Aes256Gcm, key, iv),
@@ -148,17 +156,27 @@ fn keys(
     let (suite, key, iv) = (Suite { is_tls13, cipher }, key.as_ref(), iv.as_ref());
     let mut keys = Keys::EMPTY;
     if is_tls13 {
-        keys.secret[..secret.len()].copy_from_slice(secret);
-        keys.derive(suite);
-        let mut updates = 0..MAX_UPDATES;
-        while !bool::from(keys.key[..key.len()].ct_eq(key) & keys.iv[..].ct_eq(iv)) {
-            updates.next().ok_or_else(mismatch)?;
-            keys.update(suite);
+        if secret.len() != suite.hkdf().secret_length() {
+            return Err(mismatch());
         }
-    } else {
-        keys.key[..key.len()].copy_from_slice(key);
-        keys.iv.copy_from_slice(iv);
+        keys.secret[..secret.len()].copy_from_slice(secret);
     }
+    keys.key[..key.len()].copy_from_slice(key);
+    keys.iv.copy_from_slice(iv);
     keys.sequence = sequence;
     Ok((suite, keys))
+}
+
+/// Updates the secret until it leads to the key and IV that rustls uses.
+fn catch_up(keys: &mut Keys, suite: Suite) -> Result<(), Error> {
+    let mut derived = Keys::EMPTY;
+    derived.secret = keys.secret;
+    derived.derive(suite);
+    let mut updates = 0..MAX_UPDATES;
+    while !bool::from(derived.key[..].ct_eq(&keys.key) & derived.iv[..].ct_eq(&keys.iv)) {
+        updates.next().ok_or_else(mismatch)?;
+        derived.update(suite);
+    }
+    keys.secret = derived.secret;
+    Ok(())
 }
