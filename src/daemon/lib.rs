@@ -7,7 +7,7 @@
 //! | [`keeper`], [`sockets`] | listeners, and the process that makes them |
 //! | [`takeover`] | an upgrade |
 //! | [`systemd`], [`dovecot_master`] | service managers |
-//! | [`log_queue`], [`journal`], [`dovecot_log`], [`console`] | the log, and messages before it is open |
+//! | [`log_queue`], `text_log`, [`journal`], [`dovecot_log`], [`console`] | the log, and messages before it is open |
 //! | [`doveconf`] | what Dovecot itself makes of its configuration |
 
 // First, since its macro is for the others.
@@ -28,4 +28,5 @@ pub mod start;
 pub mod systemd;
 pub mod takeover;
 mod tasks;
+mod text_log;
 pub mod watchdog;

@@ -1,6 +1,7 @@
 //! The log on its way out. Anyone who logs never waits: a thread of its own writes, and lines that find no room are
 //! counted and told about.
 
+use std::borrow::Cow;
 use std::io;
 use std::os::fd::AsFd;
 use std::sync::Arc;
@@ -8,13 +9,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use crossbeam::channel::{Receiver, Sender, bounded};
+use crossbeam::queue::ArrayQueue;
 use nix::errno::Errno;
 use nix::poll::{PollFlags, PollTimeout};
 use nix::sys::signal::{SigSet, SigmaskHow};
 use tracing_subscriber::fmt::MakeWriter;
 
 use homing_net::io::wait;
-use homing_net::known_names::bytes_with_names;
+use homing_net::known_names::{bytes_with_names, with_names};
 use homing_net::threads::{self, Cpus};
 use homing_wire::log::harmless;
 use homing_wire::words::counted;
@@ -25,6 +27,10 @@ const ROOM: usize = 8192;
 const PAUSE: Duration = Duration::from_millis(5);
 /// This many bytes go into a pipe in one piece, no matter who else writes there (PIPE_BUF).
 pub const PIPE_ROOM: usize = 4096;
+/// Bytes that a line usually has at most.
+const USUAL_LINE: usize = 320;
+/// Written lines whose memory is kept for the next ones. An allocator is slow with what another thread has freed.
+const SPARE_LINES: usize = 512;
 
 enum Item {
     Line(Vec<u8>),
@@ -37,6 +43,7 @@ enum Item {
 pub struct LogQueue {
     sender: Sender<Item>,
     lost: Arc<AtomicU64>,
+    spares: Arc<ArrayQueue<String>>,
 }
 
 impl LogQueue {
@@ -51,15 +58,18 @@ impl LogQueue {
     ) -> io::Result<LogQueue> {
         let (sender, receiver) = bounded(ROOM);
         let lost = Arc::new(AtomicU64::new(0));
+        let spares = Arc::new(ArrayQueue::new(SPARE_LINES));
         let queue = LogQueue {
             sender,
             lost: Arc::clone(&lost),
+            spares: Arc::clone(&spares),
         };
         let output = Output {
             waiting: Vec::new(),
             count: 0,
             at_once,
             lost,
+            spares,
             write,
         };
         // Signals are for the threads that expect them. The new one has the mask of this one.
@@ -73,6 +83,23 @@ impl LogQueue {
     pub fn put(&self, line: Vec<u8>) {
         if self.sender.try_send(Item::Line(line)).is_err() {
             self.lost.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    /// Room for a line of [`LogQueue::put_text`].
+    pub fn blank_line(&self) -> String {
+        let spare = self.spares.pop();
+        spare.unwrap_or_else(|| String::with_capacity(USUAL_LINE))
+    }
+
+    /// As [`LogQueue::put`], with names in the place of ids and with control characters escaped. `line` ends with LF.
+    pub fn put_text(&self, line: String) {
+        let is_other = |any, byte: u8| any | !matches!(byte, b' '..=b'~');
+        let text = line.strip_suffix('\n').unwrap_or(&line);
+        let is_printable = !text.bytes().fold(false, is_other);
+        match with_names(&line) {
+            Cow::Borrowed(_) if is_printable => self.put(line.into_bytes()),
+            text => self.put(harmless(text.as_bytes())),
         }
     }
 
@@ -91,6 +118,7 @@ struct Output<W> {
     count: u64,
     at_once: usize,
     lost: Arc<AtomicU64>,
+    spares: Arc<ArrayQueue<String>>,
     write: W,
 }
 
@@ -126,12 +154,19 @@ impl<W: FnMut(&[u8]) -> io::Result<()>> Output<W> {
                 // Nobody waits any more.
                 let _ = sender.try_send(());
             }
-            Item::Line(line) => {
+            Item::Line(mut line) => {
                 if self.waiting.len() + line.len() > self.at_once {
                     self.write();
                 }
                 self.waiting.extend_from_slice(&line);
                 self.count += 1;
+                if line.capacity() == USUAL_LINE {
+                    line.clear();
+                    // Empty bytes are text. A spare that finds no room is freed.
+                    let _ = self
+                        .spares
+                        .push(String::from_utf8(line).unwrap_or_default());
+                }
                 if self.waiting.len() >= self.at_once {
                     self.write();
                 }

@@ -1,14 +1,10 @@
 //! Where the log goes: standard error, systemd's journal, or Dovecot's log process. None of them can hold up who logs.
 
-use std::cell::RefCell;
 use std::io;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use jiff::Timestamp;
 use tracing_subscriber::filter::{LevelFilter, Targets};
-use tracing_subscriber::fmt::format::Writer;
-use tracing_subscriber::fmt::time::FormatTime;
 use tracing_subscriber::layer::{Layered, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, Registry, fmt};
@@ -17,6 +13,7 @@ use super::log_filter::LogFilter;
 use crate::dovecot_log;
 use crate::journal;
 use crate::log_queue::{self, LogQueue};
+use crate::text_log::{TextLayer, Utc};
 use homing_director::executor;
 use homing_settings::{LogFormat, log_level};
 
@@ -110,45 +107,25 @@ fn lines(format: LogFormat, to_journal: bool) -> io::Result<(Lines, Option<io::E
         LogFormat::Auto | LogFormat::Plain | LogFormat::Json => None,
     };
     let write = |lines: &[u8]| log_queue::write_to(io::stderr(), lines);
-    let text = fmt::layer()
-        .with_writer(queue(log_queue::PIPE_ROOM, write)?)
-        // The queue does it, and faster.
-        .with_ansi_sanitization(false)
-        .with_ansi(false)
-        .with_timer(Utc)
-        .with_target(false);
+    let queue = queue(log_queue::PIPE_ROOM, write)?;
     let lines = match format {
-        LogFormat::Json => text.json().flatten_event(true).boxed(),
-        // systemd adds time stamps of its own.
-        _ if to_journal => text.without_time().boxed(),
-        _ => text.boxed(),
+        LogFormat::Json => fmt::layer()
+            .with_writer(queue)
+            // The queue does it, and faster.
+            .with_ansi_sanitization(false)
+            .with_ansi(false)
+            .with_timer(Utc)
+            .with_target(false)
+            .json()
+            .flatten_event(true)
+            .boxed(),
+        _ => {
+            // systemd adds time stamps of its own.
+            let has_time = !to_journal;
+            TextLayer { queue, has_time }.boxed()
+        }
     };
     Ok((lines, problem))
-}
-
-/// Time stamps such as `2026-02-01T03:04:05.000006Z`. Up to its second each is written once: a busy proxy logs
-/// thousands of lines in that time.
-struct Utc;
-
-thread_local! {
-    static LAST: RefCell<(i64, String)> = const { RefCell::new((i64::MIN, String::new())) };
-}
-
-impl FormatTime for Utc {
-    fn format_time(&self, writer: &mut Writer<'_>) -> std::fmt::Result {
-        let now = Timestamp::now();
-        LAST.with_borrow_mut(|(second, text)| {
-            if *second != now.as_second() {
-                *second = now.as_second();
-                *text = now.strftime("%FT%T.").to_string();
-            }
-            // The leading 1 keeps the zeros behind it.
-            let mut digits = itoa::Buffer::new();
-            let micros = &digits.format(1_000_000 + now.subsec_microsecond())[1..];
-            let parts = [text, micros, "Z"];
-            parts.into_iter().try_for_each(|it| writer.write_str(it))
-        })
-    }
 }
 
 /// Logs in the form that Dovecot's log process reads.
