@@ -210,9 +210,12 @@ impl Event {
                 push_proxied(line, user, *backend);
                 line.push_str("Started proxying to remote host (");
                 push_number(line, seconds);
+                line.push('.');
+                // The leading 1 keeps the zeros behind it.
+                line.push_str(&itoa::Buffer::new().format(1000 + millis)[1..]);
                 match reconnects {
-                    0 => write!(line, ".{millis:03} secs)"),
-                    _ => write!(line, ".{millis:03} secs, {reconnects} reconnects)"),
+                    0 => line.write_str(" secs)"),
+                    _ => write!(line, " secs, {reconnects} reconnects)"),
                 }
             }
             Event::Again {

@@ -106,6 +106,7 @@ impl LoginSlots {
     }
 
     /// How many slots are taken.
+    #[inline]
     pub fn taken(&self) -> usize {
         self.slots.len() - self.set_aside.len().min(MAX_SET_ASIDE)
     }

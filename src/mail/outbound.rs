@@ -21,7 +21,8 @@ impl Word {
     pub fn new(text: &[u8]) -> Option<Word> {
         let is_allowed = |byte: &u8| byte.is_ascii_graphic() && !b"\"\\<>".contains(byte);
         let is_word = (1..=MAX_WORD).contains(&text.len()) && text.iter().all(is_allowed);
-        is_word.then(|| Word(String::from_utf8_lossy(text).into_owned()))
+        let text = str::from_utf8(text).ok().filter(|_| is_word)?;
+        Some(Word(text.to_owned()))
     }
 
     /// A host name or an address literal, as in SNI and EHLO. `None`: `text` is neither.

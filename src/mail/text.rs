@@ -3,12 +3,21 @@
 use std::fmt::Write as _;
 use std::net::IpAddr;
 
-use homing_wire::ip_text::Quad;
-
 /// Appends an address. Each login writes eight of them.
 pub(crate) fn push_ip(line: &mut String, ip: IpAddr) {
     match ip.to_canonical() {
-        IpAddr::V4(ip) => line.push_str(Quad::new(ip).as_str()),
+        IpAddr::V4(ip) => {
+            for (at, octet) in ip.octets().into_iter().enumerate() {
+                if at > 0 {
+                    line.push('.');
+                }
+                for unit in [100, 10, 1] {
+                    if octet >= unit || unit == 1 {
+                        line.push(char::from(b'0' + octet / unit % 10));
+                    }
+                }
+            }
+        }
         // A string takes everything.
         ip => _ = write!(line, "{ip}"),
     }
@@ -78,7 +87,7 @@ pub(crate) fn is_one_of(word: &[u8], words: &[&str]) -> bool {
 
 /// Whether a server calls itself Dovecot in this line.
 pub(crate) fn names_dovecot(line: &[u8]) -> bool {
-    line.windows(7).any(|word| word == b"Dovecot")
+    memchr::memchr_iter(b'D', line).any(|at| line[at..].starts_with(b"Dovecot"))
 }
 
 /// `[CODE] text` in its parts. The code is empty where there is none.
@@ -120,8 +129,9 @@ pub fn shown(text: &[u8]) -> String {
 /// Appends what [`shown`] returns.
 pub(crate) fn push_shown(line: &mut String, text: &[u8]) {
     let text = &text[..text.len().min(200)];
+    let has_controls = |any, byte: &u8| any | !matches!(byte, b' '..=b'~');
     match str::from_utf8(text) {
-        Ok(plain) if text.iter().all(|byte| matches!(byte, b' '..=b'~')) => line.push_str(plain),
+        Ok(plain) if !text.iter().fold(false, has_controls) => line.push_str(plain),
         _ => {
             let printable = |c: char| if c.is_control() { '?' } else { c };
             line.extend(String::from_utf8_lossy(text).chars().map(printable));

@@ -1,25 +1,35 @@
 //! The only place where clocks are read. libc reads them, so that tests can give a process another time.
 
+use std::mem::MaybeUninit;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use nix::sys::time::TimeSpec;
-use nix::time::{ClockId, ClockNanosleepFlags, clock_gettime, clock_nanosleep};
+use nix::time::{ClockId, ClockNanosleepFlags, clock_nanosleep};
 
 pub use homing_wire::time::nanos;
 use homing_wire::time::{Mono, Wall};
 
+/// Seconds and nanoseconds. A turn of a mail thread reads four clocks, and nix's function would double their cost.
+#[inline]
 fn read(clock: ClockId) -> (u64, u64) {
-    let time = clock_gettime(clock).expect("every supported kernel has this clock");
-    (time.tv_sec().unsigned_abs(), time.tv_nsec().unsigned_abs())
+    let mut time = MaybeUninit::<libc::timespec>::uninit();
+    // SAFETY: the pointer is valid for one `timespec`.
+    let status = unsafe { libc::clock_gettime(clock.as_raw(), time.as_mut_ptr()) };
+    assert!(status == 0, "every supported kernel has this clock");
+    // SAFETY: the call has succeeded.
+    let time = unsafe { time.assume_init() };
+    (time.tv_sec.cast_unsigned(), time.tv_nsec.cast_unsigned())
 }
 
 /// Monotonic time, for timeouts and latencies.
+#[inline]
 pub fn mono() -> Mono {
     let (seconds, nanos) = read(ClockId::CLOCK_MONOTONIC);
     Mono(seconds * 1_000_000_000 + nanos)
 }
 
 /// Nanoseconds since the machine started. Unlike [`mono`] it goes on while the machine is suspended.
+#[inline]
 pub fn boot() -> u64 {
     nanos_of(read(ClockId::CLOCK_BOOTTIME)).cast_unsigned()
 }
@@ -59,6 +69,7 @@ const CATCH_UP: i64 = 8;
 
 static STEADY: Steady = Steady::new();
 
+#[inline]
 fn nanos_of((seconds, nanos): (u64, u64)) -> i64 {
     (seconds * 1_000_000_000 + nanos).cast_signed()
 }

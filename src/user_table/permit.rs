@@ -53,6 +53,7 @@ impl Permit {
     }
 
     /// What applies now; `None`: the permit is valid.
+    #[inline]
     pub fn lapse(&self) -> Option<Lapse> {
         let until = self.0.load(Ordering::Acquire);
         (until != FOREVER && clock::boot() >= until & !FENCE).then_some(match until & FENCE {

@@ -523,5 +523,10 @@ fn without_line_end(line: &[u8]) -> &[u8] {
 
 /// The tag of a command without arguments, with its blank, and the command's name. Only IMAP has tags.
 pub(crate) fn split_tag(command: &str) -> (&str, &str) {
-    command.split_at(command.find(' ').map_or(0, |blank| blank + 1))
+    command.split_at(
+        command
+            .bytes()
+            .position(|it| it == b' ')
+            .map_or(0, |blank| blank + 1),
+    )
 }

@@ -1,5 +1,7 @@
 //! Commands of IMAP clients: lines that may have literals in them (RFC 9051, RFC 7888).
 
+use homing_wire::wiping::make_room;
+
 use crate::Secret;
 use crate::dialogue::client::MAX_COMMAND;
 use crate::input::Input;
@@ -164,16 +166,23 @@ pub fn parse_text(line: &[u8]) -> Option<Secret> {
 
 /// `text` as a quoted string. It has no CR, LF and NUL.
 pub fn quoted(text: &[u8]) -> Secret {
-    let mut out = Secret::new(Vec::with_capacity(text.len() * 2 + 2));
-    out.push(b'"');
-    for &byte in text {
-        if matches!(byte, b'"' | b'\\') {
-            out.push(b'\\');
-        }
-        out.push(byte);
-    }
-    out.push(b'"');
+    let mut out = Secret::default();
+    push_quoted(&mut out, text);
     out
+}
+
+/// Appends what [`quoted`] returns.
+pub(super) fn push_quoted(out: &mut Vec<u8>, text: &[u8]) {
+    make_room(out, text.len() * 2 + 2);
+    out.push(b'"');
+    let mut rest = text;
+    while let Some(at) = memchr::memchr2(b'"', b'\\', rest) {
+        out.extend_from_slice(&rest[..at]);
+        out.extend_from_slice(&[b'\\', rest[at]]);
+        rest = &rest[at + 1..];
+    }
+    out.extend_from_slice(rest);
+    out.push(b'"');
 }
 
 fn parse_arguments(mut rest: &[u8]) -> Result<Vec<Argument>, SyntaxError> {

@@ -195,16 +195,25 @@ impl Dialogue for Imap {
 
 fn capabilities(talk: &ClientContext) -> Vec<u8> {
     let features = &talk.offer.features;
-    let is_offered = |name: &&str| match *name {
-        "IMAP4rev1" => features.has(name) || !features.has("IMAP4rev2"),
+    // One pass over the features, since each greeting needs this list.
+    let mut is_listed = [false; FIRST.len()];
+    let mut others = Vec::new();
+    for name in features.names() {
+        match FIRST.iter().position(|first| *first == name) {
+            Some(at) => is_listed[at] = true,
+            None => others.push(name),
+        }
+    }
+    let is_offered = |&(name, is_listed): &(&str, bool)| match name {
+        "IMAP4rev1" => is_listed || !others.contains(&"IMAP4rev2"),
         "SASL-IR" => true,
         // Another proxy names its client by it.
         "ID" if talk.protection.is_trusted => true,
-        _ => features.has(name),
+        _ => is_listed,
     };
-    let others = features.names().filter(|name| !FIRST.contains(name));
+    let first = FIRST.into_iter().zip(is_listed).filter(is_offered);
     let mut list = Vec::with_capacity(USUAL_LIST);
-    for name in FIRST.into_iter().filter(is_offered).chain(others) {
+    for name in first.map(|it| it.0).chain(others.iter().copied()) {
         if !list.is_empty() {
             list.push(b' ');
         }

@@ -7,7 +7,9 @@ pub mod front;
 use std::borrow::Cow;
 use std::time::Duration;
 
-use self::command::{announced_literal, quoted};
+use homing_wire::wiping::{append, make_room};
+
+use self::command::{announced_literal, push_quoted};
 use crate::backend_dialogue::{
     Awaited, BackendSyntax, Capabilities, CapabilitySource, CheckCommand, LoginCommand,
     LoginMethod, Response, sasl_lines, sasl_messages,
@@ -24,6 +26,8 @@ use crate::{Protocol, Secret};
 
 /// Longest command that Dovecot takes before the login, with its line end. SASL messages may be longer.
 const MAX_LOGIN_LINE: usize = 1024;
+/// Bytes that the command `LOGIN` usually has at most.
+const USUAL_LOGIN: usize = 128;
 /// What Dovecot 2.4 offers before the login, in its order.
 const USUAL: [(&str, &str); 6] = [
     ("IMAP4rev1", ""),
@@ -249,10 +253,13 @@ fn check(login: Option<(&Credentials, LoginMethod)>) -> Vec<CheckCommand> {
 
 /// LOGIN as lines, of which the backend asks for each but the first. What quotes cannot hold is a literal.
 fn login_lines(command: &str, user: &[u8], password: &[u8]) -> Vec<Secret> {
-    let (mut lines, mut line) = (Vec::new(), Secret::new(command.into()));
+    let (mut lines, mut line) = (Vec::with_capacity(1), Secret::default());
+    make_room(&mut line, USUAL_LOGIN);
+    append(&mut line, command.as_bytes());
     for text in [user, password] {
         if text.is_ascii() && text.len() <= MAX_LOGIN_LINE {
-            line = Secret::new([&line[..], b" ", &quoted(text)].concat());
+            append(&mut line, b" ");
+            push_quoted(&mut line, text);
         } else {
             let size = format!(" {{{}}}", text.len());
             lines.push(Secret::new([&line[..], size.as_bytes()].concat()));

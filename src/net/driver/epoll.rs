@@ -251,7 +251,9 @@ impl EpollDriver {
     /// Its owner has asked, and there may be bytes.
     fn read_slot(&mut self, sock: Sock) -> Option<Event> {
         let slot = &mut self.slots[sock.at()];
-        if let Some(mut unread) = self.unread.remove(&sock.0) {
+        if !self.unread.is_empty()
+            && let Some(mut unread) = self.unread.remove(&sock.0)
+        {
             self.filled = unread.len().min(self.buffer.len());
             self.buffer[..self.filled].copy_from_slice(&unread[..self.filled]);
             unread.drain(..self.filled);
@@ -544,7 +546,7 @@ impl Driver for EpollDriver {
             false => Duration::ZERO,
         };
         // Rounded up, or a wait of less than a millisecond would be none.
-        let millis = EpollTimeout::try_from(longest.as_micros().div_ceil(1000));
+        let millis = EpollTimeout::try_from(clock::nanos(longest).div_ceil(1_000_000));
         let millis = millis.unwrap_or(EpollTimeout::MAX);
         let count = match self.epoll.wait(&mut self.events, millis) {
             // A signal ends the wait.
@@ -567,8 +569,10 @@ impl Driver for EpollDriver {
     }
 
     fn next(&mut self) -> Option<Event> {
-        wipe(&mut self.buffer[..self.filled]);
-        self.filled = 0;
+        if self.filled > 0 {
+            wipe(&mut self.buffer[..self.filled]);
+            self.filled = 0;
+        }
         if let Some(event) = self.pending.pop_front() {
             return Some(event);
         }

@@ -362,6 +362,7 @@ impl Dials {
     }
 
     /// Those that have taken too long.
+    #[inline]
     fn take_late(&mut self) -> Vec<Sock> {
         if self.0.is_empty() {
             return Vec::new();

@@ -10,6 +10,7 @@ use homing_wire::identity::BackendId;
 use super::Registry;
 use super::owner::SessionOwner;
 use super::session::{Extras, LiveSession, SessionInfo};
+use crate::worker::token::Token;
 
 /// A session as its thread holds it. Dropping it ends the session in the registry.
 pub(crate) struct SessionGuard {
@@ -97,9 +98,18 @@ impl Registry {
         if about.protocol.is_task() {
             self.has_had_task.store(true, Ordering::Relaxed);
         }
+        // Only these are sure to have the hash of their mailbox by today's `director_username_hash`.
+        let is_login = matches!(
+            owner,
+            SessionOwner::Thread {
+                client: Token::Client(_),
+                ..
+            }
+        );
+        let hashed = extras.mailbox.filter(|_| is_login);
         let live = LiveSession::new(owner, about, id, number, since);
         let live = Arc::new(live.with_extras(extras));
-        self.sessions.insert(&live);
+        self.sessions.insert(&live, hashed);
         let registry = Arc::clone(self);
         SessionGuard { live, registry }
     }

@@ -144,8 +144,14 @@ pub(crate) struct Naming {
 impl Naming {
     /// A name that is not UTF-8 counts as lists show it, which is how an operator will type it.
     pub(crate) fn hash(&self, name: &[u8]) -> UserHash {
-        let mailbox = self.rules.mailbox(String::from_utf8_lossy(name).as_bytes());
-        self.hash_of_mailbox(&mailbox)
+        self.hash_of_mailbox(&self.mailbox(name))
+    }
+
+    fn mailbox(&self, name: &[u8]) -> Vec<u8> {
+        match name.is_ascii() {
+            true => self.rules.mailbox(name),
+            false => self.rules.mailbox(String::from_utf8_lossy(name).as_bytes()),
+        }
     }
 
     pub(crate) fn hash_of_mailbox(&self, mailbox: &[u8]) -> UserHash {
@@ -169,9 +175,14 @@ impl SessionIndex {
         self.shards[user.0 as usize % SHARDS].lock()
     }
 
-    pub(super) fn insert(&self, live: &Arc<LiveSession>) {
+    /// `hashed`: the mailbox of which the session has its user hash, if the caller knows it.
+    pub(super) fn insert(&self, live: &Arc<LiveSession>, hashed: Option<&[u8]>) {
         let (about, naming) = (&live.about, self.naming());
-        let name = naming.hash(&about.user);
+        let mailbox = naming.mailbox(&about.user);
+        let name = match hashed == Some(&mailbox) {
+            true => about.hash,
+            false => naming.hash_of_mailbox(&mailbox),
+        };
         let mut shard = self.shard(about.hash);
         shard.by_user.insert(about.hash, live);
         shard.by_protocol[about.protocol.index()] += 1;

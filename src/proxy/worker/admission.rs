@@ -203,8 +203,9 @@ impl Worker {
     }
 
     /// The queue whose first client is greeted next. `None`: nobody waits, or there is no room.
+    #[inline]
     pub(super) fn next_queue(&self) -> Option<ClientClass> {
-        if self.thread.budget.is_full_of_logins() {
+        if self.newcomers.is_empty() || self.thread.budget.is_full_of_logins() {
             return None;
         }
         let has_slot = self.login_slots.taken() < MAX_PREAUTH_CONNECTIONS;

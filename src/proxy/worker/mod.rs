@@ -202,12 +202,9 @@ impl Worker {
         let start = clock::mono();
         let has_work = !self.thread.handshakes.is_empty()
             || !self.woken.is_empty()
-            || !self.kicks.is_empty()
             || !self.portions.is_empty()
             || self.state.has_work()
-            || self.has_checks()
-            || self.thread.timers.is_due(start)
-            || self.routed.has_work()
+            || self.has_chores(start)
             || self.next_queue().is_some();
         let longest = match self.connections() == 0 && self.arrivals.is_empty() {
             _ if has_work => Duration::ZERO,
@@ -226,6 +223,20 @@ impl Worker {
         self.adopt(now);
         self.depart(now);
         self.do_chores(now);
+        if !self.woken.is_empty() {
+            self.drive_woken(now);
+        }
+        while let Some((ticket, verdict)) = self.thread.checks.next_verdict() {
+            self.with_login(ticket.conn, now, |login, context| {
+                login.handle_verdict(ticket, verdict, context)
+            });
+        }
+        self.admit();
+        self.count();
+        Ok(())
+    }
+
+    fn drive_woken(&mut self, now: Mono) {
         for client in take(&mut self.woken) {
             match client {
                 Token::Client(key) => self.with_login(key, now, Login::drive),
@@ -236,14 +247,6 @@ impl Worker {
                 other => unreachable!("{other:?} waits for no turn"),
             }
         }
-        while let Some((ticket, verdict)) = self.thread.checks.next_verdict() {
-            self.with_login(ticket.conn, now, |login, context| {
-                login.handle_verdict(ticket, verdict, context)
-            });
-        }
-        self.admit();
-        self.count();
-        Ok(())
     }
 
     /// Waits for events and handles them. Returns when the wait has ended, and whether there was any.
@@ -278,7 +281,11 @@ impl Worker {
     /// Its connections, and its share of the sessions that an upgrade still brings.
     fn load(&self) -> usize {
         let coming = self.thread.link.registry.predecessor.coming();
-        self.connections() + coming.div_ceil(self.balance.threads())
+        match coming {
+            // A division is slow, and each turn asks.
+            0 => self.connections(),
+            _ => self.connections() + coming.div_ceil(self.balance.threads()),
+        }
     }
 
     fn resize_budget(&mut self) {
@@ -326,8 +333,20 @@ impl Worker {
         });
     }
 
+    /// Whether kicks, timers, checks of places or routed clients wait. Most turns have none of them.
+    #[inline]
+    fn has_chores(&self, now: Mono) -> bool {
+        !self.kicks.is_empty()
+            || self.has_checks()
+            || self.thread.timers.is_due(now)
+            || self.routed.has_work()
+    }
+
     /// Kicks, timers, checks of places and the end of service take turns, so that none starves in a storm.
     fn do_chores(&mut self, mut now: Mono) {
+        if self.state.is_open() && !self.has_chores(now) {
+            return;
+        }
         let end = now.after(nanos(HOUSEKEEPING_BUDGET));
         while self.kick_next(Relay::kick, now)
             | self.expire_next(now)

@@ -48,6 +48,10 @@ impl Newcomers {
         self.queues.iter().map(VecDeque::len).sum()
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.queues.iter().all(VecDeque::is_empty)
+    }
+
     pub fn push(&mut self, class: ClientClass, newcomer: Newcomer) {
         self.queues[class as usize].push_back(newcomer);
     }

@@ -18,7 +18,15 @@ const STALL: u64 = 3 * Mono::SECOND / 2;
 impl Worker {
     /// Call it before anything that may write to a backend. It returns when all sessions that are left may do so. No
     /// connection begins meanwhile, so an event that was taken before still means the same one, or none.
+    #[inline]
     pub(super) fn heed_permit(&mut self) {
+        if self.is_fenced || self.thread.placement.permit().lapse().is_some() {
+            self.heed_lapse();
+        }
+    }
+
+    #[cold]
+    fn heed_lapse(&mut self) {
         let mut lapse = self.thread.placement.permit().lapse();
         if lapse == Some(Lapse::Pause) {
             // The driver is not asked: io_uring would send what it was given before the pause.

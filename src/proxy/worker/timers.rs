@@ -57,7 +57,7 @@ impl TimerQueue {
     /// Whether [`TimerQueue::pop`] has something.
     pub fn is_due(&self, now: Mono) -> bool {
         let first = self.heap.peek();
-        first.is_some_and(|Reverse((tick, _))| u64::from(*tick) <= now.since(self.start) / TICK)
+        first.is_some_and(|Reverse((tick, _))| u64::from(*tick) * TICK <= now.since(self.start))
     }
 
     /// The next expired entry: its owner, and the timer that it must still have.

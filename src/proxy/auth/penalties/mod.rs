@@ -185,7 +185,7 @@ fn octets(network: IpAddr) -> [u8; 16] {
 fn hash(key: [u64; 2], parts: &[&[u8]]) -> u64 {
     let mut hasher = SipHasher13::new_with_keys(key[0], key[1]);
     for part in parts {
-        hasher.write(&(part.len() as u64).to_le_bytes());
+        hasher.write_u64(part.len() as u64);
         hasher.write(part);
     }
     hasher.finish()
