@@ -7,11 +7,11 @@ use std::time::Duration;
 use homing_wire::home::HomeFailure;
 use homing_wire::identity::BackendService;
 
-use super::Refusal;
 use super::origin::Origin;
 use super::sasl::{Credentials, Mechanism};
 pub use super::text::shown;
 use super::text::{push_ip, push_number, push_shown};
+use super::{Protocol, Refusal};
 
 /// Bytes that a line usually has at most.
 const USUAL: usize = 256;
@@ -254,6 +254,13 @@ impl Event {
             }
         }
     }
+}
+
+/// A line behind the name of Dovecot's login process: `imap-login: …`. As a whole message it needs no formatting.
+pub fn named(protocol: Protocol, mut line: String) -> String {
+    line.insert_str(0, ": ");
+    line.insert_str(0, protocol.process_name());
+    line
 }
 
 /// Appends whose connection it is: `proxy(ann,10.0.0.9:143): `.

@@ -19,7 +19,8 @@ pub struct Word(String);
 impl Word {
     /// `None`: `text` is empty, longer than a name in the DNS, or has a character that a word must not have.
     pub fn new(text: &[u8]) -> Option<Word> {
-        let is_allowed = |byte: &u8| byte.is_ascii_graphic() && !b"\"\\<>".contains(byte);
+        let is_allowed =
+            |byte: &u8| matches!(byte, b'!'..=b'~') && !matches!(byte, b'"' | b'\\' | b'<' | b'>');
         let is_word = (1..=MAX_WORD).contains(&text.len()) && text.iter().all(is_allowed);
         let text = str::from_utf8(text).ok().filter(|_| is_word)?;
         Some(Word(text.to_owned()))

@@ -2,21 +2,19 @@
 
 use std::fmt::Write as _;
 use std::net::IpAddr;
+use std::sync::LazyLock;
 
 /// Appends an address. Each login writes eight of them.
 pub(crate) fn push_ip(line: &mut String, ip: IpAddr) {
     match ip.to_canonical() {
         IpAddr::V4(ip) => {
-            for (at, octet) in ip.octets().into_iter().enumerate() {
-                if at > 0 {
-                    line.push('.');
-                }
-                for unit in [100, 10, 1] {
-                    if octet >= unit || unit == 1 {
-                        line.push(char::from(b'0' + octet / unit % 10));
-                    }
-                }
+            static DOTTED: LazyLock<[String; 256]> =
+                LazyLock::new(|| std::array::from_fn(|octet| format!("{octet}.")));
+            let dotted = &*DOTTED;
+            for octet in ip.octets() {
+                line.push_str(&dotted[usize::from(octet)]);
             }
+            line.pop();
         }
         // A string takes everything.
         ip => _ = write!(line, "{ip}"),

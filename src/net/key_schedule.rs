@@ -10,7 +10,7 @@ use homing_wire::wiping::Secret;
 use rustls::crypto::aws_lc_rs::ALL_CIPHER_SUITES;
 use rustls::crypto::hash::HashAlgorithm;
 use rustls::crypto::hmac::{Hmac, Key, Tag};
-use rustls::crypto::tls13::{Hkdf, HkdfExpander, HkdfUsingHmac, OkmBlock};
+use rustls::crypto::tls13::{Hkdf, HkdfExpander, HkdfUsingHmac, OkmBlock, OutputLengthError};
 use rustls::crypto::{CipherSuiteCommon, CryptoProvider};
 use rustls::{SupportedCipherSuite, Tls13CipherSuite};
 
@@ -46,7 +46,7 @@ fn with_our_hkdf(suite: &SupportedCipherSuite) -> Option<Tls13CipherSuite> {
 pub(crate) struct KeySchedule {
     hkdf: HkdfUsingHmac<'static>,
     /// The first secret of each handshake that resumes nothing. It is a constant (RFC 8446, 7.1).
-    early_secret: OnceLock<OkmBlock>,
+    early_secret: OnceLock<&'static dyn HkdfExpander>,
 }
 
 impl KeySchedule {
@@ -68,10 +68,8 @@ impl Hkdf for KeySchedule {
         if salt.is_some() {
             return self.hkdf.extract_from_zero_ikm(salt);
         }
-        self.expander_for_okm(self.early_secret.get_or_init(|| {
-            let zeros = OkmBlock::new(&[0; OkmBlock::MAX_LEN][..self.secret_length()]);
-            OkmBlock::new(self.hmac_sign(&zeros, zeros.as_ref()).as_ref())
-        }))
+        let extract = || &*Box::leak(self.hkdf.extract_from_zero_ikm(None));
+        Box::new(SharedKey(*self.early_secret.get_or_init(extract)))
     }
 
     fn extract_from_secret(&self, salt: Option<&[u8]>, secret: &[u8]) -> Box<dyn HkdfExpander> {
@@ -84,6 +82,23 @@ impl Hkdf for KeySchedule {
 
     fn hmac_sign(&self, key: &OkmBlock, message: &[u8]) -> Tag {
         self.hkdf.hmac_sign(key, message)
+    }
+}
+
+/// A key that all handshakes use.
+struct SharedKey(&'static dyn HkdfExpander);
+
+impl HkdfExpander for SharedKey {
+    fn expand_slice(&self, info: &[&[u8]], output: &mut [u8]) -> Result<(), OutputLengthError> {
+        self.0.expand_slice(info, output)
+    }
+
+    fn expand_block(&self, info: &[&[u8]]) -> OkmBlock {
+        self.0.expand_block(info)
+    }
+
+    fn hash_len(&self) -> usize {
+        self.0.hash_len()
     }
 }
 

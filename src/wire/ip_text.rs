@@ -36,7 +36,7 @@ pub fn ip_text(ip: impl AddressShaped) -> String {
     ip.to_string()
 }
 
-/// The text of an IPv4 address, in no memory of its own. Lines of the ring and of logins have several.
+/// The text of an IPv4 address, in no memory of its own. Lines of the ring have several.
 pub struct Quad {
     text: [u8; 15],
     length: usize,

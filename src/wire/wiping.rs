@@ -37,6 +37,7 @@ impl From<Vec<u8>> for Secret {
 }
 
 impl Drop for Secret {
+    #[inline]
     fn drop(&mut self) {
         if !ALLOCATOR_WIPES.get() {
             wipe_all(&mut self.0);

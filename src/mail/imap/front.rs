@@ -17,8 +17,8 @@ const FIRST: [&str; 7] = [
     "SASL-IR",
     "LITERAL+",
 ];
-/// Bytes that the list of capabilities usually has at most.
-const USUAL_LIST: usize = 160;
+/// Bytes that the list of capabilities usually has at most, with the words of the greeting.
+const USUAL_LIST: usize = 200;
 const EXPOSED: &[u8] =
     b"* BAD [ALERT] cleartext authentication not allowed without SSL/TLS, but your client did \
 it anyway. If anyone was listening, the password was exposed.";
@@ -38,9 +38,10 @@ pub struct Imap {
 impl Imap {
     /// Says hello.
     pub fn greet(talk: &mut ClientContext) -> Imap {
-        let list = capabilities(talk);
-        let greeting = talk.offer.greeting.clone();
-        talk.say(&[b"* OK [CAPABILITY ", &list, b"] ", greeting.as_bytes()]);
+        let mut words = capabilities(talk);
+        words.extend_from_slice(b"] ");
+        words.extend_from_slice(talk.offer.greeting.as_bytes());
+        talk.say(&[b"* OK [CAPABILITY ", &words]);
         Imap::default()
     }
 

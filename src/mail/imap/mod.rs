@@ -156,8 +156,10 @@ fn note_alert(response: &[u8], capabilities: &mut Capabilities) {
 
 /// Notes an alert, a list or Dovecot's name in a response without its tag. Returns whether it had a list.
 fn note_untagged(response: &[u8], capabilities: &mut Capabilities) -> bool {
-    note_alert(response, capabilities);
     let code = status_words(response).map(|words| code_and_text(words).0);
+    if code.is_some_and(|code| is_one_of(code, &["ALERT"])) {
+        note_alert(response, capabilities);
+    }
     capabilities.greets_as_dovecot |= strip_word(response, b"ID").is_some_and(names_dovecot);
     let list = strip_word(code.unwrap_or(response), b"CAPABILITY");
     list.inspect(|list| capabilities.replace(list)).is_some()

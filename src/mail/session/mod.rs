@@ -410,6 +410,11 @@ impl Session {
         std::mem::take(&mut self.events)
     }
 
+    /// Whether [`Session::take_events`] has any.
+    pub fn has_events(&self) -> bool {
+        !self.events.is_empty()
+    }
+
     /// Bytes for the reader.
     pub fn client_out(&mut self) -> &mut Vec<u8> {
         self.front.out()

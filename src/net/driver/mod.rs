@@ -358,16 +358,21 @@ impl Dials {
     }
 
     fn end(&mut self, sock: Sock) {
-        self.0.remove(&sock);
+        if !self.0.is_empty() {
+            self.0.remove(&sock);
+        }
     }
 
     /// Those that have taken too long.
     #[inline]
     fn take_late(&mut self) -> Vec<Sock> {
-        if self.0.is_empty() {
-            return Vec::new();
+        match self.0.is_empty() {
+            true => Vec::new(),
+            false => self.take_until(clock::mono()),
         }
-        let now = clock::mono();
+    }
+
+    fn take_until(&mut self, now: Mono) -> Vec<Sock> {
         self.0
             .extract_if(|_, until| *until <= now)
             .map(|(sock, _)| sock)
@@ -375,6 +380,7 @@ impl Dials {
     }
 
     /// At most this long, or until the first is late, or until then.
+    #[inline]
     fn shorten(&self, longest: Duration, then: Option<Mono>) -> Duration {
         let Some(first) = self.0.values().copied().chain(then).min() else {
             return longest;

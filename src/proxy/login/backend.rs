@@ -12,7 +12,7 @@ use homing_shared::backend::{
 };
 
 use super::backend_queue::BackendAdmission;
-use super::handshake::{Handshake, choose_records};
+use super::handshake::choose_records;
 use super::route;
 use super::state::{Login, LoginEnd};
 use crate::backend::link::Caller;
@@ -148,7 +148,7 @@ impl Login {
             self.backend_lost(error.to_string(), BackendFailureKind::Other, context);
         } else if let Some(backend) = &mut self.backend {
             choose_records(backend, &self.client.service.config);
-            self.handshakes[Side::Backend as usize] = Some(Handshake::default());
+            self.handshakes[Side::Backend as usize] = Some(Box::default());
         }
     }
 

@@ -123,7 +123,7 @@ impl Login {
         if handshake.is_some() && self.offered_tls.is_some() {
             self.report_handshake_failure(&HandshakeFailure::Closed, context);
         }
-        match handshake.as_ref().is_some_and(Handshake::awaits_hello) {
+        match handshake.as_deref().is_some_and(Handshake::awaits_hello) {
             true => self.end_before_tls(context),
             false => Continue(()),
         }
@@ -180,7 +180,7 @@ impl Login {
             }
             self.session
                 .client_secured(server_name, suite, context.time());
-        } else if handshake.as_ref().is_some_and(Handshake::is_too_long) {
+        } else if handshake.as_deref().is_some_and(Handshake::is_too_long) {
             return self.refuse_handshake(&HandshakeFailure::TooLong, context);
         }
         self.read_client(opened, context)

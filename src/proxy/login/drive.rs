@@ -187,7 +187,7 @@ impl Login {
         loop {
             // Counted before the answer is sent: a client that has the answer finds it in the counters.
             self.report_events(context);
-            let handshake = self.handshakes[Side::Client as usize].as_ref();
+            let handshake = self.handshakes[Side::Client as usize].as_deref();
             if !handshake.is_some_and(Handshake::awaits_hello) {
                 if let Some(trace) = &mut self.trace {
                     trace.proxy_sent(
@@ -229,7 +229,7 @@ impl Login {
                 return Break(LoginEnd::Drop);
             }
             Action::ClientTls(_) => {
-                self.handshakes[Side::Client as usize] = Some(Handshake::of_client())
+                self.handshakes[Side::Client as usize] = Some(Box::new(Handshake::of_client()))
             }
             Action::Authenticate(request) => {
                 self.password

@@ -3,7 +3,7 @@
 use homing_core::availability::LONG_WAIT;
 use homing_core::failures::{Failure, Reason, Trouble};
 use homing_core::{DelayReason, Via};
-use homing_mail::log::{BackendFailureKind, Event, Level, TLS_REQUIRED};
+use homing_mail::log::{BackendFailureKind, Event, Level, TLS_REQUIRED, named};
 use homing_wire::trace::{TraceSource, TraceStep};
 use homing_wire::traffic::TrafficCounts;
 
@@ -18,8 +18,10 @@ use crate::worker::context::SessionContext;
 impl Login {
     /// Logs and counts what has happened in the dialogue since the last call.
     pub(super) fn report_events(&mut self, context: &mut SessionContext<'_>) {
+        if !self.session.has_events() {
+            return;
+        }
         let protocol = self.client.service.policy.protocol;
-        let name = protocol.process_name();
         for event in self.session.take_events() {
             let service = &self.client.service;
             let link = context.link;
@@ -39,10 +41,11 @@ impl Login {
                 continue;
             }
             let line = event.line(self.session.credentials(), self.session.origin());
+            let line = named(protocol, line);
             match event.level() {
-                Level::Error => tracing::error!("{name}: {line}"),
-                Level::Warning => tracing::warn!("{name}: {line}"),
-                Level::Info => tracing::info!("{name}: {line}"),
+                Level::Error => tracing::error!(message = line),
+                Level::Warning => tracing::warn!(message = line),
+                Level::Info => tracing::info!(message = line),
             }
             let failure = self.failure(&event, service, context.placement);
             if link.registry.traces.is_any_active(context.now) {

@@ -66,7 +66,7 @@ pub(crate) struct Login {
     pub(super) session: Session,
     pub(super) backend: Option<Upstream>,
     /// TLS that is being made, by [`Side`].
-    pub(super) handshakes: [Option<Handshake>; 2],
+    pub(super) handshakes: [Option<Box<Handshake>>; 2],
     /// The newest version of TLS that the client knows.
     pub(super) offered_tls: Option<&'static str>,
     /// Bytes that have come from the client.
@@ -114,7 +114,7 @@ impl Login {
             client: ClientEnd::new(service, key, stream, Buffers::new(width, 0)),
             session: Session::new(policy, origin, protection, timestamp, context.time()),
             backend: None,
-            handshakes: [has_tls.then(Handshake::of_client), None],
+            handshakes: [has_tls.then(|| Box::new(Handshake::of_client())), None],
             offered_tls: None,
             received: 0,
             password: PasswordState::default(),
@@ -160,7 +160,7 @@ impl Login {
     /// Whether this side has bytes of a handshake that wait for the CPU.
     pub fn is_queued(&self, side: Side) -> bool {
         self.handshakes[side as usize]
-            .as_ref()
+            .as_deref()
             .is_some_and(Handshake::is_queued)
     }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use homing_core::Mono;
 use homing_mail::Secret;
+use homing_mail::log::named;
 use homing_mail::scanner::{Activity, Outstanding, Violation};
 use homing_net::clock::nanos;
 use homing_net::{Stream, tcp};
@@ -235,12 +236,12 @@ impl Relay {
     /// Logs the end of the session. The cause stands behind the numbers, since scripts match the line up to there.
     pub(super) fn log_end(&self, how: &str, cause: Option<&dyn Display>, now: Mono) {
         let cause = cause.map_or_else(String::new, |cause| format!(" (cause: {cause})"));
-        let name = self.client.service.policy.protocol.process_name();
+        let protocol = self.client.service.policy.protocol;
         let idle = now.since(self.entered.live().active()) / Mono::SECOND;
         let sent = self.backend.sent;
         let out = self.client.stream.sent;
         let event = format_args!("{how} ({idle}s idle, in={sent}, out={out}){cause}");
-        tracing::info!("{name}: {}", self.log_line(event));
+        tracing::info!(message = named(protocol, self.log_line(event)));
         if let Some(trace) = &self.trace {
             trace.note(&format!("{how}{cause}"), now);
         }

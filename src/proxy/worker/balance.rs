@@ -60,9 +60,12 @@ impl Balance {
     pub fn count(&self, thread: usize, connections: usize, logins: usize) {
         let member = &self.members[thread];
         member.load.set(connections);
-        member
-            .logins
-            .store(logins + member.given.len(), Ordering::Relaxed);
+        // To count them costs far more than to see that there are none.
+        let given = match member.given.is_empty() {
+            true => 0,
+            false => member.given.len(),
+        };
+        member.logins.store(logins + given, Ordering::Relaxed);
     }
 
     /// The limit of connections, if it is reached.

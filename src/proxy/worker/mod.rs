@@ -222,7 +222,9 @@ impl Worker {
         }
         self.adopt(now);
         self.depart(now);
-        self.do_chores(now);
+        if !self.state.is_open() || self.has_chores(now) {
+            self.do_chores(now);
+        }
         if !self.woken.is_empty() {
             self.drive_woken(now);
         }
@@ -267,6 +269,7 @@ impl Worker {
     }
 
     /// With the clients that wait for their greeting. Two closing backends have as many descriptors as one client.
+    #[inline]
     fn connections(&self) -> usize {
         let closing = self.thread.closing.len().div_ceil(2);
         self.conns.len() + self.newcomers.len() + self.routed.connections() + closing
@@ -344,9 +347,6 @@ impl Worker {
 
     /// Kicks, timers, checks of places and the end of service take turns, so that none starves in a storm.
     fn do_chores(&mut self, mut now: Mono) {
-        if self.state.is_open() && !self.has_chores(now) {
-            return;
-        }
         let end = now.after(nanos(HOUSEKEEPING_BUDGET));
         while self.kick_next(Relay::kick, now)
             | self.expire_next(now)

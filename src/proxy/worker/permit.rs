@@ -47,6 +47,7 @@ impl Worker {
     }
 
     /// As [`Worker::heed_permit`]. It also sees a stall of this thread that the ring thread has already caught up with.
+    #[inline]
     pub(super) fn heed_stall(&mut self) {
         self.heed_permit();
         let now = clock::boot();
@@ -62,6 +63,7 @@ impl Worker {
     }
 
     /// Carries out the kicks that wait, and ends each connection to a backend whose user lives elsewhere by now.
+    #[cold]
     fn end_misplaced(&mut self) {
         self.kick_all();
         self.routed
