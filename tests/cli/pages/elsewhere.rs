@@ -92,6 +92,11 @@ const WORD_BY_WORD: [(&str, &str, &str); 25] = [
         r#"command(&["health", "overrule", "#,
     ),
     (
+        "homing check --clients 1000000",
+        "tests/mail/capacity.rs",
+        "check --clients 2000",
+    ),
+    (
         "homing check --security",
         "tests/cli/audit.rs",
         r#"["check", "--security", "#,
