@@ -12,6 +12,7 @@ use homing_wire::wiping::ALLOCATOR_WIPES;
 use slab::Slab;
 
 use self::spares::Class;
+pub use self::spares::keep_spare_blocks;
 
 /// From now on everything that this thread frees is wiped. The process must have [`Wiping`] as its allocator, since
 /// secrets then leave their wiping to it.
@@ -111,8 +112,17 @@ mod tests {
     }
 
     #[test]
+    fn a_thread_that_only_wipes_keeps_nothing() {
+        wipe_freed_memory();
+        // SAFETY: the block has this layout.
+        unsafe { ALLOCATOR.dealloc(ALLOCATOR.alloc(layout(100)), layout(100)) };
+        assert_eq!(Class::of(layout(100)).unwrap().take(), None);
+    }
+
+    #[test]
     fn freed_blocks_come_back_wiped_and_only_some_are_kept() {
         wipe_freed_memory();
+        keep_spare_blocks();
         // SAFETY: each block is used within its size, and not after it is freed.
         unsafe {
             let blocks = [(); 20].map(|()| ALLOCATOR.alloc(layout(1000)));
@@ -131,6 +141,7 @@ mod tests {
 
     #[test]
     fn a_block_keeps_its_bytes_when_it_grows_and_shrinks() {
+        keep_spare_blocks();
         for wipes in [false, true] {
             ALLOCATOR_WIPES.set(wipes);
             let sizes = [3, 20, 25, 4104, 4105, 100_000, 4105, 4104, 30, 3];

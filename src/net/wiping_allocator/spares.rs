@@ -19,14 +19,26 @@ const BYTES_OF_A_CLASS: usize = 8 * 1024;
 /// The first word of each block points to the next one.
 struct List {
     first: Cell<*mut u8>,
-    bytes: Cell<usize>,
+    /// How many more blocks it takes.
+    room: Cell<usize>,
 }
 
 thread_local! {
-    // Without a destructor, which an allocator could not use. Only threads that last as long as the process keep blocks.
+    // Without a destructor, which an allocator could not use.
     static LISTS: [List; CLASSES] = const {
-        [const { List { first: Cell::new(null_mut()), bytes: Cell::new(0) } }; CLASSES]
+        [const { List { first: Cell::new(null_mut()), room: Cell::new(0) } }; CLASSES]
     };
+}
+
+/// From now on this thread keeps blocks that it has wiped. They are lost when it ends, so it must last as long as the
+/// process. Call it once.
+pub fn keep_spare_blocks() {
+    LISTS.with(|lists| {
+        for (number, list) in lists.iter().enumerate() {
+            let size = Class(number).layout().size();
+            list.room.set(BYTES_OF_A_CLASS.div_ceil(size));
+        }
+    });
 }
 
 /// One size of blocks.
@@ -57,8 +69,7 @@ impl Class {
             // SAFETY: the list owns the block, and `keep` has written its first word.
             let next = unsafe { block.cast::<*mut u8>().replace(null_mut()) };
             list.first.set(next);
-            list.bytes
-                .set(list.bytes.get().wrapping_sub(self.layout().size()));
+            list.room.set(list.room.get().wrapping_add(1));
             Some(block.as_ptr())
         })
     }
@@ -71,16 +82,15 @@ impl Class {
     pub unsafe fn keep(self, block: *mut u8) -> bool {
         LISTS.with(|lists| {
             let list = &lists[self.0];
-            let has_room = list.bytes.get() < BYTES_OF_A_CLASS;
-            if has_room {
-                #[expect(clippy::cast_ptr_alignment, reason = "the layout aligns it")]
-                let link = block.cast::<*mut u8>();
-                // SAFETY: the smallest block has room for a pointer.
-                unsafe { link.write(list.first.replace(block)) };
-                list.bytes
-                    .set(list.bytes.get().wrapping_add(self.layout().size()));
-            }
-            has_room
+            let Some(room) = list.room.get().checked_sub(1) else {
+                return false;
+            };
+            list.room.set(room);
+            #[expect(clippy::cast_ptr_alignment, reason = "the layout aligns it")]
+            let link = block.cast::<*mut u8>();
+            // SAFETY: the smallest block has room for a pointer.
+            unsafe { link.write(list.first.replace(block)) };
+            true
         })
     }
 }

@@ -50,7 +50,7 @@ use homing_mail::login_slots::{LoginSlots, WaitsFor};
 use homing_net::clock::{self, nanos};
 use homing_net::driver::{self, Event, WindowedDriver};
 use homing_net::sandbox::{self, Files};
-use homing_net::wiping_allocator::wipe_freed_memory;
+use homing_net::wiping_allocator::{keep_spare_blocks, wipe_freed_memory};
 use slab::Slab;
 
 use self::accepting::ThreadListeners;
@@ -175,6 +175,7 @@ impl Worker {
 
     pub fn work(mut self) {
         wipe_freed_memory();
+        keep_spare_blocks();
         sandbox::confine(Files::None, self.thread.io.ring());
         self.resize_budget();
         while !self.state.is_stopped() {
