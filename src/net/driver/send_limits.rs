@@ -51,7 +51,15 @@ impl SendLimits {
 
     /// Begins to watch a socket that has its own limit, or none.
     pub fn watch(&mut self, sock: Sock) {
-        let due = clock::mono().after(clock::nanos(self.idle.interval));
+        self.plan_check(sock, clock::mono().after(clock::nanos(self.idle.interval)));
+    }
+
+    /// The same for a socket of another driver. It may have been idle for long, so its next probe may come at any time.
+    pub fn adopt(&mut self, sock: Sock) {
+        self.plan_check(sock, Mono::default());
+    }
+
+    fn plan_check(&mut self, sock: Sock, due: Mono) {
         self.states.insert(sock, State::Sending(due));
         self.checks.insert((due, sock.0));
     }

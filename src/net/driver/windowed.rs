@@ -215,7 +215,7 @@ impl Driver for WindowedDriver {
         if is_dialled {
             let given = tcp::bytes_written(self.inner.fd(sock));
             self.windows.insert(sock, Window::new(owner, given));
-            self.limits.watch(sock);
+            self.limits.adopt(sock);
         }
         self.send(sock, unsent);
         Ok(sock)

@@ -74,6 +74,26 @@ fn the_short_limit_applies_from_a_send_until_the_socket_is_idle_and_when_it_leav
 }
 
 #[test]
+fn an_idle_socket_of_another_process_gets_the_idle_limit_at_once() {
+    both(|rig| {
+        let interval = Duration::from_hours(1);
+        let mut io = WindowedDriver::new(rig.io, IdleLimit { interval, ..IDLE });
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let socket = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        tcp::set_send_limit(socket.as_fd(), SEND_LIMIT);
+        let detached = Detached {
+            fd: socket.into(),
+            unread: Secret::default(),
+            unsent: Secret::default(),
+            is_broken: false,
+        };
+        let sock = io.attach(detached, OWNER, true).unwrap();
+        io.wait(Duration::ZERO).unwrap();
+        assert_eq!(tcp::send_limit(io.fd(sock)), Some(IDLE.limit));
+    });
+}
+
+#[test]
 fn a_socket_with_waiting_bytes_keeps_the_short_limit() {
     both(|rig| {
         let (rig, sock, _peer, _) = stalled(rig);
