@@ -4,7 +4,9 @@
 //! a message may depend on whether a name is in it.
 
 use std::borrow::Cow;
+use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -32,13 +34,22 @@ pub fn learn(name: &DnsName) {
     HAS_NAMES.store(true, Ordering::Release);
 }
 
-/// The name that an id stands for. An address takes no lock.
+/// The name that an id stands for. An address takes no lock, and a known name only once in each thread.
 pub fn name_of(id: impl AddressShaped) -> Option<DnsName> {
     let id = id.shape();
     if !BackendId::new(id).is_named() {
         return None;
     }
-    NAMES.read().get(&id).cloned()
+    thread_local! {
+        static SEEN: RefCell<BTreeMap<IpAddr, DnsName>> = const { RefCell::new(BTreeMap::new()) };
+    }
+    let look_up = || NAMES.read().get(&id).cloned();
+    let seen = SEEN.try_with(|seen| match seen.borrow_mut().entry(id) {
+        Entry::Occupied(known) => Some(known.get().clone()),
+        Entry::Vacant(place) => Some(place.insert(look_up()?).clone()),
+    });
+    // A thread that ends may still log.
+    seen.unwrap_or_else(|_| look_up())
 }
 
 /// Whether a host name is the identity of a proxy or a backend.

@@ -29,22 +29,15 @@ impl LogFilter {
         // Libraries such as rustls log through the crate `log`, which has a level of its own.
         tracing_log::log::set_max_level(LevelFilter::current().as_log());
     }
-
-    fn allows(&self, event: &Metadata<'_>) -> bool {
-        self.0.load().would_enable(event.target(), event.level())
-    }
 }
 
 impl<S: Subscriber> Layer<S> for LogFilter {
     fn register_callsite(&self, event: &'static Metadata<'static>) -> Interest {
-        match self.allows(event) {
-            true => Interest::always(),
-            false => Interest::never(),
-        }
+        Layer::<S>::register_callsite(&**self.0.load(), event)
     }
 
-    fn enabled(&self, event: &Metadata<'_>, _: Context<'_, S>) -> bool {
-        self.allows(event)
+    fn enabled(&self, event: &Metadata<'_>, context: Context<'_, S>) -> bool {
+        Layer::<S>::enabled(&**self.0.load(), event, context)
     }
 
     fn max_level_hint(&self) -> Option<LevelFilter> {
