@@ -122,12 +122,21 @@ pub fn check(settings: &Config) -> Result<Vec<String>, Refused> {
     let _ = raise(Resource::RLIMIT_MEMLOCK);
     let needs_all = !serves_only_mail(settings);
     descriptors(if needs_all { settings.client_limit } else { 0 })?;
-    if serves_mail(settings) {
-        let has_room = ProcessLimits::own().check_cores(settings);
-        has_room.map_err(Refused::environment)?;
-    }
+    cores(settings)?;
     let needed = auth_sockets(settings);
     Ok(needed.filter_map(|(_, path)| auth_socket(path)).collect())
+}
+
+/// Whether a memory cap has room for the mail threads of all serving cores.
+///
+/// # Errors
+/// Says how many cores fit.
+pub fn cores(settings: &Config) -> Result<(), Refused> {
+    match serves_mail(settings) {
+        true => ProcessLimits::own().check_cores(settings),
+        false => Ok(()),
+    }
+    .map_err(Refused::environment)
 }
 
 /// The sockets of Dovecot's auth that this configuration uses, each with its setting.

@@ -51,3 +51,17 @@ fn check_prints_the_line_that_makes_a_limit_suffice() {
     let (status, out, error) = check(out.lines().last().unwrap());
     assert_eq!(status, 0, "{out}{error}");
 }
+
+#[test]
+fn cores_that_exceed_a_memory_cap_fail_the_check_and_the_start() {
+    let site = lone(ground().site).set("cores", "64");
+    site.write();
+    for words in [&["check", "--can-start"][..], &["run"]] {
+        let mut command = Command::new("prlimit");
+        command.args(["--data=134217728", PROGRAM]).args(words);
+        command.arg("-c").arg(site.path("homing.toml"));
+        let (status, out, error) = run(command, &site.path(""));
+        let remedy = "64 serving cores need 202 MiB of memory, and the cap is 128 MiB: set cores = 18, or raise MemoryMax=";
+        assert!(status != 0 && error.contains(remedy), "{out}{error}");
+    }
+}

@@ -145,7 +145,13 @@ pub fn find(subject: &Subject<'_>) -> (Vec<Fault>, Vec<String>) {
     }
     let ring = ring::build(subject.settings, ring::SavedRing::default()).err();
     let descriptors = preflight::reachable(subject.settings.client_limit).err();
-    faults.extend(ring.into_iter().chain(descriptors).map(Fault::ending));
+    let cores = preflight::cores(subject.settings).err();
+    faults.extend(
+        [ring, descriptors, cores]
+            .into_iter()
+            .flatten()
+            .map(Fault::ending),
+    );
     let mut as_user = || files(subject, &mut warnings);
     let found = match subject.who {
         None => Ok(as_user()),
