@@ -62,7 +62,7 @@ const ELSEWHERE: [(&str, &str); 21] = [
 ];
 
 /// The same for commands whose words stand one by one in a test: what is there.
-const WORD_BY_WORD: [(&str, &str, &str); 25] = [
+const WORD_BY_WORD: [(&str, &str, &str); 26] = [
     (
         "homing user trace ann",
         "tests/mail/trace.rs",
