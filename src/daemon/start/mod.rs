@@ -7,7 +7,7 @@
 //! | [`ring`], `admin`, [`http`] | what the ring, admin and HTTP listeners need of the configuration |
 //! | `adopted` | descriptors that systemd hands over |
 //! | `state` | the state on disk |
-//! | [`log`] | where the log goes |
+//! | [`log`], `log_filter` | where the log goes |
 //! | [`faults`] | what is wrong beyond the text of the configuration |
 
 pub(crate) mod admin;

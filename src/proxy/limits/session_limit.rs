@@ -96,7 +96,7 @@ pub struct TooManyCores {
     cores: usize,
     needed: u64,
     cap: u64,
-    /// So many leave half of the cap.
+    /// The number of cores that leaves half of the cap.
     fitting: u64,
 }
 
