@@ -99,11 +99,24 @@ def do_all(groups: list[Clients], order: str) -> None:
         clients.do(order)
 
 
+def evidence(guest: Guest) -> str:
+    """Why sessions have ended, and what the kernel has dropped. Both are gone with the guest."""
+    reasons = f"grep -v 'Started proxying' {LOG} | cut -d' ' -f2- | sed 's/user=<.*//; s/[0-9][0-9]*/N/g'"
+    names, values = (line.split() for line in guest.run("grep ^TcpExt /proc/net/netstat").splitlines())
+    counters = [f"{name}={value}" for name, value in zip(names, values, strict=True)
+                if value != "0" and re.search("Abort|Drop|Timeout|Memory|Prune", name)]
+    return (guest.run(f"{reasons} | sort | uniq -c | sort -rn | head -n 10") + " ".join(counters)
+            + f"\n{dropped_packets(guest):,} packets were dropped by the loopback queue")
+
+
 def check_sessions(guest: Guest, groups: list[Clients], when: str) -> None:
     """Each client asks its backend."""
     if ended := ended_sessions(guest):
-        sys.exit(f"{ended:,} sessions were lost {when}, and {dropped_packets(guest):,} packets dropped")
-    do_all(groups, "exchanges")
+        sys.exit(f"{ended:,} sessions were lost {when}\n{evidence(guest)}")
+    try:
+        do_all(groups, "exchanges")
+    except GuestError as error:
+        sys.exit(f"a session has not answered; it may have been lost {when}: {error}\n{evidence(guest)}")
 
 
 def start_backends(guest: Guest, count: int) -> list[str]:

@@ -1,6 +1,6 @@
 //! Mail readers: log in, ask, and hang up.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -13,6 +13,8 @@ use super::wire::{ANSWER, ASK, Connection, connect};
 
 /// Logins under way at a time.
 const TOGETHER: usize = 64;
+/// Commands under way at a time. Each unread one takes a page of the kernel's TCP memory, which ends at some 100,000.
+const MAX_COMMANDS: usize = 2000;
 const EXCHANGES_OF_A_VISIT: usize = 3;
 /// Without an event for this long the proxy has failed.
 const SILENCE: Duration = Duration::from_secs(30);
@@ -103,11 +105,14 @@ impl Clients {
     /// Asks `count` times in all, in each session once it has its answer.
     pub fn ask(&mut self, count: usize, question: &[u8], answer: usize) -> io::Result<()> {
         let mut left = count;
-        let mut ready: Vec<usize> = self.sessions.keys().copied().collect();
+        let mut ready: VecDeque<usize> = self.sessions.keys().copied().collect();
         let mut under_way = 0;
         while left > 0 || under_way > 0 {
-            for key in ready {
-                let Some(session) = self.sessions.get_mut(&key).filter(|_| left > 0) else {
+            while left > 0
+                && under_way < MAX_COMMANDS
+                && let Some(key) = ready.pop_front()
+            {
+                let Some(session) = self.sessions.get_mut(&key) else {
                     continue;
                 };
                 session.stage = Stage::Asked(answer);
@@ -115,8 +120,9 @@ impl Clients {
                 left -= 1;
                 under_way += 1;
             }
-            ready = self.turn()?;
-            under_way -= ready.len();
+            let answered = self.turn()?;
+            under_way -= answered.len();
+            ready.extend(answered);
         }
         Ok(())
     }
