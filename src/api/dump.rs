@@ -59,7 +59,7 @@ pub enum DumpError {
 pub struct Dump {
     format: u32,
     backends: Vec<Backend>,
-    /// Backends of the director's settings that an administrator has removed.
+    /// Backends of the proxy's settings that an administrator has removed.
     #[serde(default)]
     removed: Vec<String>,
 }
@@ -401,7 +401,7 @@ impl fmt::Display for Step {
             Step::OtherTag { from, to, .. } => write!(
                 f,
                 "{ip} has the tag '{from}' and should have '{to}': a tag cannot be changed; \
-                 `homing remove {ip}`, then restore again"
+                 `homing backend remove {ip}`, then restore again"
             ),
         }
     }

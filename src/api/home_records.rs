@@ -31,7 +31,7 @@ pub struct RecordedHome {
     pub since: u64,
 }
 
-/// Sets or removes home records, without waiting for disks and other directors. A user whose home changes by that must
+/// Sets or removes home records, without waiting for disks and other proxies. A user whose home changes by that must
 /// be suspended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -59,7 +59,7 @@ pub struct InitHomes {
     pub force: bool,
 }
 
-/// The home records of one director.
+/// The home records of one proxy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RecordsState {
     /// They are initialised, also on its disk.

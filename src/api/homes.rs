@@ -45,7 +45,7 @@ pub struct Suspension {
     pub by: String,
 }
 
-/// Suspends or resumes a user, without waiting for disks and other directors.
+/// Suspends or resumes a user, without waiting for disks and other proxies.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ChangeSuspension {
@@ -53,11 +53,11 @@ pub struct ChangeSuspension {
     pub user: String,
     /// The reason of the suspension; null: the user is resumed.
     pub why: Option<String>,
-    /// The change is refused unless the present reason is this one. Empty: unless the user is not suspended.
+    /// The change is rejected unless the present reason is this one. Empty: unless the user is not suspended.
     pub expected: Option<String>,
 }
 
-/// Asks all directors about some users. Names and tag together may have about 800 bytes.
+/// Asks all proxies about some users. Names and tag together may have about 800 bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RingHomes {
@@ -65,21 +65,21 @@ pub struct RingHomes {
     pub users: Vec<String>,
     /// Also name each user's backend under this tag.
     pub tag: Option<String>,
-    /// Each director begins to read its map file again, if that has changed.
+    /// Each proxy begins to read its map file again, if that has changed.
     #[serde(default)]
     pub reread: bool,
 }
 
-/// The answers to [`RingHomes`].
+/// The responses to [`RingHomes`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct HomesReport {
-    /// The directors that have answered.
+    /// The proxies that have responded.
     pub directors: Vec<DirectorHomes>,
     /// The others.
     pub unanswered: Vec<Unanswered>,
 }
 
-/// The answer of one director.
+/// The response of one proxy.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DirectorHomes {
     /// Its ring address and port.
@@ -97,12 +97,12 @@ pub struct DirectorHomes {
     pub users: Vec<UserHome>,
 }
 
-/// A director's `user_map`.
+/// A proxy's `user_map`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MapState {
-    /// The same at directors whose maps have the same entries. All socketmaps have one digest.
+    /// The same at proxies whose maps have the same entries. All socketmaps have one digest.
     pub digest: String,
-    /// With `reread`: the file has changed and is being read. The tags of this answer are those of before.
+    /// With `reread`: the file has changed and is being read. The tags of this response are those of before.
     pub is_loading: bool,
     /// With `reread`: why the file as it is now was not loaded.
     pub refusal: Option<String>,
@@ -111,12 +111,12 @@ pub struct MapState {
     pub requires_records: bool,
 }
 
-/// What one director knows about a user.
+/// What one proxy knows about a user.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UserHome {
     /// The mailbox.
     pub user: String,
-    /// By the user's home record, else by this director's map; null: neither names one.
+    /// By the user's home record, else by this proxy's map; null: neither names one.
     pub tag: Option<String>,
     /// By the map alone.
     #[serde(default)]
@@ -124,10 +124,10 @@ pub struct UserHome {
     /// By the home record alone.
     #[serde(default)]
     pub record: Option<String>,
-    /// The home record, or its removal, is on this director's disk.
+    /// The home record, or its removal, is on this proxy's disk.
     #[serde(default)]
     pub is_record_saved: bool,
-    /// Why the map has not answered.
+    /// Why the map has not responded.
     pub map_error: Option<String>,
     /// Where a login would go under that tag; null: nowhere.
     pub backend: Option<BackendId>,
@@ -137,9 +137,9 @@ pub struct UserHome {
     pub is_undecided: bool,
     /// The reason of the suspension; null: there is none.
     pub suspension: Option<String>,
-    /// The suspension, or its end, is on this director's disk.
+    /// The suspension, or its end, is on this proxy's disk.
     pub is_saved: bool,
-    /// Sessions, deliveries and doveadm commands at this director's own proxy, and one while Dovecot's are kicked.
+    /// Sessions, deliveries and doveadm commands at this proxy itself, and one while Dovecot's are kicked.
     pub sessions: usize,
 }
 
@@ -159,45 +159,46 @@ pub struct Placement<'a> {
 pub enum Obstacle {
     /// It cannot keep suspensions.
     #[error(
-        "director {0} is Dovecot's or an older Homing, and knows no suspensions: upgrade it, or remove it from the ring"
+        "proxy {0} is Dovecot's director or an older Homing, and knows no suspensions: upgrade it, or remove it from \
+         the ring"
     )]
     OldDirector(String),
     /// It cannot keep home records.
-    #[error("director {0} is an older Homing, and knows no home records: upgrade it")]
+    #[error("proxy {0} is an older Homing, and knows no home records: upgrade it")]
     NoRecords(String),
     /// It has just started.
-    #[error("director {0} is still receiving the home records")]
+    #[error("proxy {0} is still receiving the home records")]
     AwaitsRecords(String),
     /// It would forget them.
-    #[error("director {0} has no state_path, and would forget a suspension: set it, and restart")]
+    #[error("proxy {0} has no state_path, and would forget a suspension: set it, and restart")]
     NoStatePath(String),
     /// It may serve the user.
-    #[error("director {0} does not answer: start it, or remove it with `homing ring remove`")]
+    #[error("proxy {0} does not respond: start it, or remove it with `homing proxy remove`")]
     Silent(String),
     /// It has another state of the suspension.
-    #[error("director {0} has not received the change: see `homing ring status`")]
+    #[error("proxy {0} has not received the change: see `homing ring status`")]
     NotTold(String),
     /// Its disk is slow or full.
-    #[error("director {0} has not saved the change: see its log, and the disk of its state_path")]
+    #[error("proxy {0} has not saved the change: see its log, and the disk of its state_path")]
     NotSaved(String),
     /// The number of sessions that have not ended.
-    #[error("director {} still has {} of the user: see `homing sessions --ring`", .0, counted(.1, "session"))]
+    #[error("proxy {} still has {} of the user: see `homing user sessions`", .0, counted(.1, "session"))]
     Sessions(String, usize),
     /// It serves users without a map.
-    #[error("director {0} has no user_map: set it at all proxies")]
+    #[error("proxy {0} has no user_map: set it at all proxies")]
     NoMap(String),
     /// Its tags are about to change.
-    #[error("director {0} is still reading its user_map")]
+    #[error("proxy {0} is still reading its user_map")]
     MapLoading(String),
     /// Its file and its tags differ.
-    #[error("director {0} keeps its old user_map: {1}")]
+    #[error("proxy {0} keeps its old user_map: {1}")]
     MapRefused(String, String),
     /// Its socketmap has failed.
-    #[error("the user_map of director {0} does not answer: {1}")]
+    #[error("the user_map of proxy {0} does not respond: {1}")]
     MapFailed(String, String),
     /// It knows no backend for the user now.
     #[error(
-        "director {0} cannot place the user now: a move is in progress, or the ring is not synced"
+        "proxy {0} cannot place the user now: a move is in progress, or the ring is not synced"
     )]
     Undecided(String),
     /// What the first one says, another director, and what that one says.

@@ -107,13 +107,13 @@ requests! {
     ShowSandbox -> Sandbox: Get "/api/v1/sandbox",
         "The layers of the sandbox that are in force in this process, and why the others are not.";
     ListNames -> Names: Get "/api/v1/names",
-        "The DNS names of the named backends and proxies that this director has seen.";
+        "The DNS names of the named backends and proxies that this proxy has seen.";
     ShowUserMap -> UserMapStatus: Get "/api/v1/user-map",
-        "The user map that is in force at this director, and why a newer one was refused.";
+        "The user map that is in force at this proxy, and why a newer one was rejected.";
     ReloadUserMap -> UserMapStatus: Post "/api/v1/user-map/reload",
         "Reads the file of user_map again if it has changed. It does not wait: ask until is_loading is false.";
     FindTag -> UserTag: Get "/api/v1/users/{user}/tag",
-        "The tag that this director's user_map gives a user, and whether the user is suspended.";
+        "The tag that this proxy's user_map gives a user, and whether the user is suspended.";
     Failback -> Completed: Post "/api/v1/tags/{tag}/failback",
         "Gives a tag that has failed over back to its primaries. Their copy of the mail must be current.";
     Failover -> Completed: Post "/api/v1/tags/{tag}/failover",
@@ -121,15 +121,15 @@ requests! {
     OverruleFence -> Completed: Post "/api/v1/backends/{address}/overrule",
         "Lets health move the users of a failed backend without the fence command. The backend must be unable to write.";
     RingSessions -> RingReport: Get "/api/v1/ring/sessions" ? [USER, BACKEND, LIMIT_EACH],
-        "Sessions of mail clients at all proxies of the ring. Names the directors that have not answered within 3 s.";
+        "Sessions of mail clients at all proxies of the ring. Names the proxies that have not responded within 3 s.";
     RingWhy -> RingReport: Get "/api/v1/ring/why" ? [USER, LOCAL],
-        "The last failed logins at all directors of the ring; with a user, also the user's sessions and deliveries.";
+        "The last failed logins at all proxies of the ring; with a user, also the user's sessions and deliveries.";
     ListSuspensions -> Suspensions: Get "/api/v1/suspensions" ? [USER, LIMIT, CURSOR],
         "The users that are suspended.";
     ChangeSuspension -> Completed: Patch "/api/v1/suspensions/{user}",
         "Suspends or resumes a user, if the present reason is the expected one. Waits for no confirmation.";
     RingHomes -> HomesReport: Post "/api/v1/ring/homes",
-        "The tag, backend, suspension and sessions of some users, as each director of the ring sees them.";
+        "The tag, backend, suspension and sessions of some users, as each proxy of the ring sees them.";
     ListHomes -> HomeList: Get "/api/v1/homes" ? [CURSOR],
         "The home records, which win over user_map.";
     ChangeHomes -> Completed: Post "/api/v1/homes",
@@ -143,7 +143,7 @@ requests! {
     ShowCopy -> CopyStatus: Get "/api/v1/copies/{id}" ? [CURSOR],
         "The state and the result of a step or a listing. A result is kept for a minute.";
     NameDirector -> Completed: Post "/api/v1/ring/names",
-        "Tells the ring the DNS name behind a director's id, for DIRECTOR-ADD. Adding name:HOST does that by itself.";
+        "Tells the ring the DNS name behind a proxy's id, for DIRECTOR-ADD. Adding name:HOST does that by itself.";
     ShowTier -> TierReport: Get "/api/v1/tier" ? [LOCAL],
         "All proxies, the traffic of each backend, the heaviest users and clients, and the last failures and deliveries.";
     ListTierEvents -> TierEvents: Get "/api/v1/tier/events" ? [LOCAL],
@@ -190,11 +190,11 @@ pub struct RingSessions {
     pub user: Option<String>,
     /// Only those at this backend.
     pub backend: Option<BackendId>,
-    /// Most sessions of each proxy; without it, as many as an answer holds.
+    /// Most sessions of each proxy; without it, as many as a response holds.
     pub limit: Option<usize>,
 }
 
-/// Lists the last failed logins of all directors.
+/// Lists the last failed logins of all proxies.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RingWhy {
@@ -271,7 +271,7 @@ pub struct ShowUserMap {}
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ReloadUserMap {
-    /// The digest from a refusal. The map with this digest may drop or change over 1 % of the lines.
+    /// The digest from a rejection. The map with this digest may drop or change over 1 % of the lines.
     pub confirm: Option<String>,
 }
 
@@ -284,12 +284,12 @@ impl ReloadUserMap {
         let number = u64::from_str_radix(text, 16)
             .ok()
             .filter(|_| text.len() == 16);
-        let what = "a digest has 16 hexadecimal digits: take it from the refusal";
+        let what = "a digest has 16 hexadecimal digits: take it from the rejection";
         number.ok_or_else(|| ApiError::Invalid(what.to_owned()))
     }
 }
 
-/// The user map of one director.
+/// The user map of one proxy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UserMapStatus {
     /// The file or socketmap in force; null: there is none.
@@ -300,7 +300,7 @@ pub struct UserMapStatus {
     pub digest: Option<String>,
     /// A file is being read. The other fields may be about to change.
     pub is_loading: bool,
-    /// Why the last map was refused; null: it is in force.
+    /// Why the last map was rejected; null: it is in force.
     pub refusal: Option<String>,
 }
 
@@ -331,7 +331,7 @@ pub struct OverruleFence {
     pub address: BackendId,
 }
 
-/// Makes the name of a director known. It adds no director.
+/// Makes the name of a proxy known. It adds no proxy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NameDirector {

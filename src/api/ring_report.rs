@@ -22,19 +22,19 @@ const MAX_REPORT_BYTES: usize = MAX_ROW_BYTES + 1024;
 /// The name of a director without a ring.
 const ALONE: &str = "localhost";
 
-/// Sessions and failed logins at the directors of a ring. Each director is named by its ring address and port.
+/// Sessions and failed logins at the proxies of a ring. Each proxy is named by its ring address and port.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RingReport {
-    /// By director; of each the oldest first.
+    /// By proxy; of each the oldest first.
     pub sessions: Vec<RingSession>,
-    /// By director; of each the faults of the tier first, then refused users.
+    /// By proxy; of each the faults of the tier first, then rejected users.
     pub failures: Vec<RingFailure>,
-    /// The last deliveries to the user, if one was named. By director; of each the newest first.
+    /// The last deliveries to the user, if one was named. By proxy; of each the newest first.
     #[serde(default)]
     pub deliveries: Vec<RingDelivery>,
-    /// The directors that have answered.
+    /// The proxies that have responded.
     pub answered: Vec<String>,
-    /// Those among them that have more rows than their answers hold.
+    /// Those among them that have more rows than their responses hold.
     pub truncated: Vec<String>,
     /// The others.
     pub unanswered: Vec<Unanswered>,
@@ -50,10 +50,10 @@ pub struct RingSession {
     pub row: MailSessionRow,
 }
 
-/// A failed login at some director.
+/// A failed login at some proxy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RingFailure {
-    /// The director that has seen it.
+    /// The proxy that has seen it.
     pub director: String,
     /// The login.
     #[serde(flatten)]
@@ -70,7 +70,7 @@ pub struct RingDelivery {
     pub row: DeliveryRow,
 }
 
-/// A director whose answer is missing.
+/// A proxy whose response is missing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Unanswered {
     /// Its ring address and port.
@@ -79,15 +79,15 @@ pub struct Unanswered {
     pub reason: NoAnswer,
 }
 
-/// Why a director has not answered.
+/// Why a proxy has not responded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum NoAnswer {
     /// It is Dovecot's director or an older Homing. Only its neighbours know that.
     Unsupported,
-    /// Its answer has not come in time.
+    /// Its response has not come in time.
     Timeout,
-    /// Parts of its answer are lost, or it cannot be read.
+    /// Parts of its response are lost, or it cannot be read.
     Invalid,
 }
 
@@ -323,7 +323,7 @@ mod tests {
         assert!(
             obstacle
                 .to_string()
-                .contains("10.0.0.2:9090 is Dovecot's or an older Homing")
+                .contains("10.0.0.2:9090 is Dovecot's director or an older Homing")
         );
     }
 

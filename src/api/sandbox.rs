@@ -20,7 +20,7 @@ pub struct Sandbox {
 pub struct SandboxLayer {
     /// `no_new_privs`, `landlock`, `seccomp` or `io_uring`.
     pub layer: String,
-    /// It holds for all confined threads.
+    /// It applies to all confined threads.
     pub in_force: bool,
     /// Why it does not; null: it is in force.
     pub why: Option<String>,

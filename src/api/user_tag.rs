@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Asks this director's `user_map` for a user.
+/// Asks this proxy's `user_map` for a user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct FindTag {
@@ -53,7 +53,7 @@ impl TagSource {
     }
 }
 
-/// What this director's `user_map` and suspensions say of a user.
+/// What this proxy's `user_map` and suspensions say of a user.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UserTag {
     /// The name of the mailbox.
@@ -66,7 +66,7 @@ pub struct UserTag {
     pub tag: Option<String>,
     /// Which part of the map gives it.
     pub tag_from: TagSource,
-    /// Why the socketmap has not answered.
+    /// Why the socketmap has not responded.
     pub map_error: Option<String>,
     /// Dovecot's auth is in use, whose `director_tag` wins over the map.
     pub auth_may_override: bool,
@@ -110,7 +110,7 @@ impl UserTag {
         let home = name(self.tag.as_deref().unwrap_or_default());
         self.problem().or(Some(format!(
             "the home of {user} is the tag {home}, and this backend has the tag {other}. A move copies no mail: use \
-             `homing migrate {user} {other}`"
+             `homing user migrate {user} {other}`"
         )))
     }
 }
@@ -125,7 +125,7 @@ fn only_an_auth_service_puts_a_user_under_another_tag() {
     };
     assert_eq!(ann.refuses_move(b"old", false), None);
     let refusal = ann.refuses_move(b"", true).unwrap();
-    assert!(refusal.contains("`homing migrate ann -`"), "{refusal}");
+    assert!(refusal.contains("`homing user migrate ann -`"), "{refusal}");
     ann.auth_may_override = true;
     assert_eq!(ann.refuses_move(b"new", true), None);
     ann.tag = None;

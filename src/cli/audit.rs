@@ -108,12 +108,13 @@ fn of_ring(config: &Config, findings: &mut Findings) {
     let has_tls = config.has_ring_tls();
     findings.add(
         is_ring && !has_tls,
-        "the ring has no TLS: anyone who can forge a director's address can add a backend and collect passwords",
-        "director_ring_tls_ca = \"/etc/homing/ring/ca.pem\", with _cert and _key  (`homing ring certificates` makes them)",
+        "the ring has no TLS: anyone who can forge a proxy's address can add a backend and collect passwords",
+        "director_ring_tls_ca = \"/etc/homing/ring/ca.pem\", with _cert and _key  (`homing proxy certificates DIR` \
+         makes them)",
     );
     findings.add(
         is_ring && has_tls && !config.requires_ring_tls(),
-        "the ring accepts directors without TLS: a man in the middle can prevent TLS",
+        "the ring accepts proxies without TLS: a man in the middle can prevent TLS",
         "director_ring_tls_required = true",
     );
 }
@@ -151,7 +152,7 @@ fn of_listener(listener: &Listener, config: &Config, findings: &mut Findings) {
             "path = \"/run/homing/admin\", in place of address",
         ),
         ListenerKind::Http if config.http_tls().is_none() => (
-            "takes tokens in clear text",
+            "accepts tokens in clear text",
             "http_tls_cert = \"/etc/homing/http.pem\"",
         ),
         ListenerKind::Login | ListenerKind::Userdb | ListenerKind::Authreply => (
@@ -159,7 +160,7 @@ fn of_listener(listener: &Listener, config: &Config, findings: &mut Findings) {
             "path = \"/run/homing/NAME\", in place of address",
         ),
         _ if kind.name() == "doveadm" && listener.ssl != Some(true) => {
-            ("takes the doveadm password in clear text", "ssl = true")
+            ("accepts the doveadm password in clear text", "ssl = true")
         }
         _ => return,
     };

@@ -65,7 +65,7 @@ const FILES: [(&str, &str, &str); 14] = [
     ),
     (
         "fail2ban-filter.conf",
-        "refused passwords, for /etc/fail2ban/filter.d/homing.conf",
+        "rejected passwords, for /etc/fail2ban/filter.d/homing.conf",
         include_str!("../../dist/fail2ban/filter.d/homing.conf"),
     ),
     (

@@ -81,7 +81,7 @@ enum Command {
     /// Print the reference of all settings, as Markdown.
     #[command(hide = true)]
     Settings,
-    /// Show the state file that a director has saved for its next start.
+    /// Show the state file that a proxy has saved for its next start.
     #[command(hide = true)]
     State(state::StateArgs),
     /// Print a shell completion script.
@@ -99,13 +99,13 @@ enum Command {
     /// Print an example file: configuration, Dovecot include, systemd unit, alerts, Grafana dashboard.
     #[command(hide = true)]
     Example(example::ExampleArgs),
-    /// Remove sockets and FIFO that a killed director left behind.
+    /// Remove sockets and FIFO that a killed Homing left behind.
     #[command(hide = true)]
     Clean(ConfigArgs),
     /// The process that keeps sockets in their places; started by `run`.
     #[command(hide = true)]
     Keeper,
-    /// Has systemd keep the sockets of a director that was started before its unit did; run by `ExecStop=`.
+    /// Has systemd keep the sockets of a proxy that was started before its unit did; run by `ExecStop=`.
     #[command(hide = true)]
     KeepSockets,
 }
@@ -124,7 +124,7 @@ struct RunArgs {
     /// Cores that serve logins, instead of the setting.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1024))]
     cores: Option<u16>,
-    /// Take over from the director at the standard input, which started this one.
+    /// Take over from the proxy at the standard input, which started this one.
     #[arg(long, hide = true)]
     take_over: bool,
 }

@@ -110,10 +110,10 @@ pub struct DirectorName(pub MemberId);
 impl fmt::Display for DirectorName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0.released_form().port() {
-            0 => f.write_str("this director"),
+            0 => f.write_str("this proxy"),
             port => write!(
                 f,
-                "director {}",
+                "proxy {}",
                 SocketAddr::new(self.0.released_form().ip(), port)
             ),
         }

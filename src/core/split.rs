@@ -64,7 +64,7 @@ impl Split {
     fn log_line(&self) -> String {
         let reached = self.directors.saturating_sub(self.unreached.len());
         let mut line = format!(
-            "split ring: this director reaches {reached} of {} directors",
+            "split ring: this proxy reaches {reached} of {} proxies",
             self.directors
         );
         if !self.unreached.is_empty() {
@@ -140,7 +140,7 @@ mod tests {
             let found = watch.look(state, Mono(second * Mono::SECOND));
             news.extend(found.map(|found| (second, found)));
         }
-        let line = "split ring: this director reaches 2 of 3 directors, not 10.1.0.3:9090";
+        let line = "split ring: this proxy reaches 2 of 3 proxies, not 10.1.0.3:9090";
         let line = || SplitNews::Split(line.to_owned());
         assert_eq!(
             news,

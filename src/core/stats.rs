@@ -88,7 +88,7 @@ impl Counted {
         let help = "Connections that a core has given to another one.";
         out.family("homing_core_connections_handed_over", Kind::Counter, help);
         out.samples("core", each(|it| it.handed_over));
-        let help = "Lookups that a core has answered with a backend.";
+        let help = "Lookups for which a core has returned a backend.";
         out.family("homing_core_lookups", Kind::Counter, help);
         out.samples("core", each(|it| it.answered.iter().sum()));
         self.sum.write_metrics(out);
@@ -152,7 +152,7 @@ impl Stats {
         let help = "Lookups of new users that failed temporarily at once.";
         out.family("homing_lookups_refused", Kind::Counter, help);
         out.samples("reason", refusals.iter().zip(self.refused));
-        let help = "Lookups that failed because of the passdb's answer.";
+        let help = "Lookups that failed because of the passdb's response.";
         out.counter("homing_lookups_misconfigured", help, self.misconfigured);
         let help = "Users that a lookup has placed.";
         out.counter("homing_users_created", help, self.created);
@@ -166,8 +166,7 @@ impl Stats {
         out.counter("homing_auth_connections_lost", help, self.auth_lost);
         let help = "Lookups that are waiting.";
         out.gauge("homing_lookups_waiting", help, self.parked);
-        let help =
-            "From reading auth's reply to having written the answer, of lookups that did not wait.";
+        let help = "From reading auth's reply to having written the response, of lookups that did not wait.";
         out.family("homing_lookup_latency_seconds", Kind::Histogram, help);
         for (socket, nanos) in sockets.iter().zip(&self.latency) {
             out.durations(&[("socket", socket)], nanos, &LATENCY_BOUNDS);

@@ -46,7 +46,7 @@ impl Watchdog {
                 }
                 Some(_) if stopped() => {}
                 Some(who) => tracing::error!(
-                    "{who} does not answer; if that goes on, systemd ends this process after \
+                    "{who} does not respond; if that goes on, systemd ends this process after \
                      {} s of it (WatchdogSec=)",
                     waits.as_secs()
                 ),
@@ -66,7 +66,7 @@ impl Watchdog {
         self.ring.send(ring::Message::Summary(sender));
         match receiver.recv_timeout(limit) {
             Ok(_) => None,
-            Err(_) => Some("the thread of the director ring".to_owned()),
+            Err(_) => Some("the thread of the ring".to_owned()),
         }
     }
 }

@@ -29,7 +29,7 @@ pub enum StartError {
     #[error("cannot start the serving cores: {0}")]
     Io(#[from] io::Error),
     /// It was to take over from a process that goes on.
-    #[error("the director that was to be taken over goes on itself: {0}")]
+    #[error("the proxy that was to be taken over goes on itself: {0}")]
     NotWanted(String),
     /// The process that had taken over has died, and no other one has taken its place.
     #[error("the upgrade has failed, and nobody serves: {0}; start Homing again")]

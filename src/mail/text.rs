@@ -101,7 +101,7 @@ pub(crate) fn code_and_text(words: &[u8]) -> (&[u8], &[u8]) {
 
 /// What the log has in the place of words that repeat a password. A code stays: it says why.
 pub(crate) fn without_password(words: &[u8]) -> String {
-    let left_out = "an answer that repeats the password";
+    let left_out = "a response that repeats the password";
     match reason_and_text(words) {
         (b"", _) => left_out.to_owned(),
         (code, _) => format!("[{}] {left_out}", String::from_utf8_lossy(code)),

@@ -27,7 +27,7 @@ const POLL: Duration = Duration::from_secs(1);
 #[derive(Debug, thiserror::Error)]
 pub enum ChannelError {
     /// It is too slow.
-    #[error("the other process did not answer in time")]
+    #[error("the other process did not respond in time")]
     TooLate,
     /// It has ended, or hung up.
     #[error("the other process has ended")]

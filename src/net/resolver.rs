@@ -36,7 +36,7 @@ unsafe extern "C" {
 #[derive(Debug, thiserror::Error)]
 pub enum LookupError {
     /// The query has timed out, or was refused.
-    #[error("no name server has answered")]
+    #[error("no name server has responded")]
     NoAnswer,
     /// Another failure, in the words of the C library.
     #[error("{0}")]

@@ -123,7 +123,7 @@ impl TlsPeer {
             TlsPeer::Client => "the client",
             TlsPeer::Backend | TlsPeer::CheckedBackend => "the backend",
             TlsPeer::AuthServer => "the auth server",
-            TlsPeer::Director => "the director",
+            TlsPeer::Director => "the proxy",
             TlsPeer::LoadTarget => "the server",
             TlsPeer::Established => "the peer",
         }
@@ -147,7 +147,7 @@ impl TlsPeer {
                 "check that the port fits the check's tls, or mail_backend_tls"
             }
             TlsPeer::AuthServer => "check the port and https:// in mail_auth",
-            TlsPeer::Director => "set director_ring_tls_cert on all directors",
+            TlsPeer::Director => "set director_ring_tls_cert on all proxies",
             TlsPeer::LoadTarget => "check the port and the scheme in --target",
             TlsPeer::Established => NETWORK,
         }
@@ -215,7 +215,7 @@ impl TlsPeer {
                 ("considers Homing's certificate revoked", "get a new one")
             }
             Alert::BadCertificate | Alert::CertificateUnknown | Alert::UnsupportedCertificate => (
-                "refuses Homing's certificate",
+                "rejects Homing's certificate",
                 "check its names, its dates and its intermediate certificates",
             ),
             Alert::CertificateRequired => (
@@ -257,7 +257,7 @@ impl TlsPeer {
             }
             TlsPeer::CheckedBackend => "tls_name",
             TlsPeer::AuthServer => "mail_auth",
-            TlsPeer::Director => "director_servers",
+            TlsPeer::Director => "the setting proxies",
             TlsPeer::LoadTarget => "--tls-name",
             _ => "mail_backend_tls_name",
         };
@@ -292,7 +292,7 @@ impl TlsPeer {
                  the same name"
             ),
             (_, Some(webpki::Error::CaUsedAsEndEntity | webpki::Error::UnsupportedCertVersion)) if self == TlsPeer::Director => {
-                "it is a CA's own, or of X.509 version 1; make one with `homing ring certificates`".into()
+                "it is a CA's own, or of X.509 version 1; make one with `homing proxy certificates DIR`".into()
             }
             (_, Some(webpki::Error::CaUsedAsEndEntity)) => format!(
                 "it is self-signed or a CA's own, and not trusted; add this certificate itself to {authorities}"

@@ -126,7 +126,7 @@ impl Context {
     pub(super) fn note_refused(&mut self, refused: &Refused<'_>, client: Client) {
         let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
         let why = match (refused.code, &*refused.reason) {
-            (b"", b"") => "refused by auth".to_owned(),
+            (b"", b"") => "rejected by auth".to_owned(),
             (code, b"") => text(code),
             (_, reason) => text(reason),
         };
@@ -269,7 +269,7 @@ impl Context {
             tracing::warn!(
                 session = session(),
                 "User {}… was turned away: a name of {} bytes would keep Dovecot's anvil from ending any session; \
-                 auth_username_chars or a passdb can refuse it sooner{}",
+                 auth_username_chars or a passdb can reject it sooner{}",
                 printable(begin),
                 user.len(),
                 left_out(more)

@@ -56,18 +56,18 @@ declare_settings! {
         shown_by(|config, _| named_backends::show(config));
 
     /// How often host names of backends, and named proxies, are looked up again; 0: never. A named
-    /// director is also looked up when a connection to it fails. It does not apply to named backends.
+    /// proxy is also looked up when a connection to it fails. It does not apply to named backends.
     resolve_interval: Duration = "60 s", Live, range(0, 86_400);
 
-    /// How long a user stays on its backend after its last activity. Must be the same on all directors.
+    /// How long a user stays on its backend after its last activity. Must be the same on all proxies.
     director_user_expire: u32 = "15 min", Restart, kind(Kind::Time), at_least(10);
 
-    /// A director serves only under a lease from a majority of the directors, so that a partition cannot put a user on
-    /// two backends. Needs three directors, and must be the same on all. See docs/fencing.md.
+    /// A proxy serves only under a lease from a majority of the proxies, so that a partition cannot put a user on
+    /// two backends. Needs three proxies, and must be the same on all. See docs/fencing.md.
     director_fencing: bool = "no", Restart;
 
     /// The part of the user name that is hashed: %u whole name, %n local part, %d domain; L before the letter
-    /// converts to lower case. Must be the same on all directors, login processes and doveadm.
+    /// converts to lower case. Must be the same on all proxies, login processes and doveadm.
     director_username_hash: String = "%Lu", Restart;
 
     /// User names are cut before this character for the choice of a backend. Leave it empty in a ring with Dovecot
@@ -85,11 +85,11 @@ declare_settings! {
     /// director_flush_socket.
     director_flush_command: Option<PathBuf> = "", Live;
 
-    /// A ring neighbour that sends nothing for this long after a PING is disconnected; a Homing director, or one whose
-    /// host does not answer, after 6 s at most.
+    /// A ring neighbour that sends nothing for this long after a PING is disconnected; a Homing, or one whose
+    /// host does not respond, after 6 s at most.
     director_ping_idle_timeout: Duration = "30 s", Live, at_least(1);
 
-    /// A ring neighbour that answers no PING for this long is disconnected, whatever else it sends.
+    /// A ring neighbour that responds to no PING for this long is disconnected, whatever else it sends.
     director_ping_max_timeout: Duration = "60 s", Live, at_least(1);
 
     /// Pause after the kicks of a move, before the user may log in again.
@@ -99,11 +99,11 @@ declare_settings! {
     /// sockets in base_dir; auto: whichever is there. none: sessions are not ended.
     kick_service: KickService = "auto", Live;
 
-    /// How long an answer of kick_service may take; then its connection is closed and the kick counts as failed.
+    /// How long a response from kick_service may take; then its connection is closed and the kick counts as failed.
     kick_timeout: Duration = "10 s", Live, range(1, 3600);
 
     /// How long a move may take, flush script included and director_user_kick_delay not: then the user may log
-    /// in, even if old sessions are left. The same at all directors of a ring; Dovecot's have 30 s.
+    /// in, even if old sessions are left. The same at all proxies of a ring; Dovecot's directors have 30 s.
     move_timeout: Duration = "30 s", Live, range(5, 3600);
 
     /// Users moved at a time by one flush, unless the command says otherwise.
@@ -115,25 +115,25 @@ declare_settings! {
     /// Bytes that may wait for one ring neighbour. One more ends the connection.
     director_output_buffer_size: u64 = "10 M", Live, kind(Kind::Size), range(64 << 10, 16 << 30);
 
-    /// File with our certificate and its chain, for TLS between Homing directors. Its subjectAltName must have this
-    /// director's address, or its name if it is named. It needs director_ring_tls_ca. The files are read again at every reload.
+    /// File with our certificate and its chain, for TLS between proxies. Its subjectAltName must have this proxy's
+    /// address, or its name if it is named. It needs director_ring_tls_ca. The files are read again at every reload.
     director_ring_tls_cert: Option<PathBuf> = "", Live;
 
     /// File with the private key of director_ring_tls_cert, without passphrase. None: that file holds it. The user of
     /// the process must be able to read it.
     director_ring_tls_key: Option<PathBuf> = "", Live;
 
-    /// PEM file with the CAs that must have signed the other directors' certificates.
+    /// PEM file with the CAs that must have signed the other proxies' certificates.
     director_ring_tls_ca: Option<PathBuf> = "", Live;
 
-    /// File with a secret that all directors share, in place of certificates: it authenticates them and encrypts the
-    /// ring. A secret is a line of at least 32 random characters. Further lines are accepted from others, for a rotation.
-    /// The file is read again at every reload.
+    /// File with a secret that all proxies share, in place of certificates: it authenticates them and encrypts the
+    /// ring. A secret is a line of at least 32 random characters. Further lines are accepted from others, for a
+    /// rotation. The file is read again at every reload.
     director_ring_secret_file: Option<PathBuf> = "", Live;
 
-    /// With certificates or a secret: directors without TLS are refused. no: TLS where the other side offers it, e.g. while Dovecot
-    /// directors are in the ring, or certificates are being rolled out; a man in the middle can then prevent
-    /// TLS.
+    /// With certificates or a secret: proxies without TLS are rejected. no: TLS where the other side offers it, e.g.
+    /// while Dovecot directors are in the ring, or certificates are being rolled out; a man in the middle can then
+    /// prevent TLS.
     director_ring_tls_required: bool = "yes", Live;
 
     /// File with the bearer tokens of the HTTP interface, a line for each: a name, read or admin, and the token or
@@ -173,10 +173,10 @@ declare_settings! {
     /// Changed files are used within seconds.
     ssl_server_ca_file: Option<PathBuf> = "", Live;
 
-    /// File with CRLs of these CAs, in PEM or DER. While a CRL is expired, all certificates of its CA are refused.
+    /// File with CRLs of these CAs, in PEM or DER. While a CRL is expired, all certificates of its CA are rejected.
     ssl_server_crl_file: Option<PathBuf> = "", Live;
 
-    /// Each CA in the chain of a client's certificate must have a CRL. no: only the CRLs that are there count.
+    /// Each CA in the chain of a client's certificate must have a CRL. no: only the CRLs that are there apply.
     ssl_server_require_crl: bool = "yes", Live;
 
     /// The field in the subject of a client's certificate that Dovecot's auth gets as the user name.
@@ -233,7 +233,7 @@ declare_settings! {
     /// proxy. It is read again at every reload.
     mail_auth_header_file: Option<PathBuf> = "", Live;
 
-    /// Whether Auth-Server and Auth-Port in the auth server's answers are ignored, so that Homing places every user.
+    /// Whether Auth-Server and Auth-Port in the auth server's responses are ignored, so that Homing places every user.
     mail_auth_ignore_server: bool = "no", Live;
 
     /// Whether clients are offered XOAUTH2 and OAUTHBEARER with an auth server. It gets the token in Auth-Pass, as from
@@ -270,12 +270,12 @@ declare_settings! {
     /// stopped completing deliveries.
     lmtp_backend_max_connections: usize = "0", Live, range(0, 100_000);
 
-    /// How long a backend may take for the envelope of a delivery, and for taking the message. Then its recipients get
-    /// 451. If set, it also applies to all answers to the message together, and a slower backend saves duplicates. If not,
-    /// each answer may take 570 s. The passdb's proxy_timeout comes first.
+    /// How long a backend may take for the envelope of a delivery, and for accepting the message. Then its recipients
+    /// get 451. If set, it also applies to all responses to the message together, and a slower backend saves
+    /// duplicates. If not, each response may take 570 s. The passdb's proxy_timeout comes first.
     lmtp_backend_timeout: Duration = "125 s", Live, range(1, 3600);
 
-    /// Largest message that LMTP takes, announced as SIZE. A larger one is refused with 552.
+    /// Largest message that LMTP accepts, announced as SIZE. A larger one is rejected with 552.
     lmtp_max_message_size: u64 = "256 M", Live, kind(Kind::Size), range(1 << 10, 1 << 40);
 
     /// Maximum number of recipients of one message in LMTP. Further ones get 452, and the MTA sends them in another transaction.
@@ -318,8 +318,8 @@ declare_settings! {
     mail_unlimited_networks: Vec<IpNet> = "", Live;
 
     /// What the proxy does about an account with 10 different wrong passwords in 10 minutes, at all proxies together.
-    /// report: the log, the metrics and `homing why` show the attack. slow: logins from addresses that the account has
-    /// not lately used also wait, so that the tier checks 4 of their wrong passwords a minute.
+    /// report: the log, the metrics and `homing user show` show the attack. slow: logins from addresses that the
+    /// account has not lately used also wait, so that the tier checks 4 of their wrong passwords a minute.
     brute_force: BruteForce = "report", Live;
 
     /// Maximum number of sessions of a user from one address, at this proxy. Those in mail_unlimited_networks may have
@@ -334,8 +334,8 @@ declare_settings! {
     /// follows a failover or a move meanwhile. 0: it gets three more tries, a second apart.
     mail_backend_wait: Duration = "30 s", Live, range(0, 120);
 
-    /// Whether the connection of a mail client is closed without an answer if no backend can log it in now. For clients
-    /// that ask for a new password after any answer.
+    /// Whether the connection of a mail client is closed without a response if no backend can log it in now. For
+    /// clients that ask for a new password after any response.
     mail_close_on_failure: bool = "no", Live;
 
     /// Whether a client of the proxy may log in with an authorization name that differs from its user name.
@@ -390,7 +390,7 @@ declare_settings! {
     /// Empty: users have no fixed home. See docs/user-map.md.
     user_map: Option<UserMapSource> = "" by resolve, Live, accepting(user_map::ACCEPTED);
 
-    /// While the socketmap of user_map fails, a user's last answer is used if it is younger than this. 0: logins and
+    /// While the socketmap of user_map fails, a user's last response is used if it is younger than this. 0: logins and
     /// deliveries fail temporarily during an outage.
     user_map_outage_cache: Duration = "0 s", Live, range(0, 2_592_000);
 
@@ -398,7 +398,7 @@ declare_settings! {
     /// file declares that by the line "require home records".
     user_map_requires_records: bool = "no", Live;
 
-    /// This many directors must agree that a backend has failed, or has recovered. 0: the majority of all directors of
+    /// This many proxies must agree that a backend has failed, or has recovered. 0: the majority of all proxies of
     /// the ring, reachable or not.
     health_quorum: u32 = "0", Live, range(0, 1024);
 
@@ -414,7 +414,7 @@ declare_settings! {
     health_relapse_wait: Duration = "10 min", Live, range(0, 86_400);
 
     /// Whether backends that fail their checks are taken down. no: failures are only reported, in the log and by homing
-    /// health.
+    /// backend health.
     health_act: bool = "yes", Live;
 
     /// Program that stops a failed backend from writing, for example by switching it off. Its argument is the backend's
@@ -447,7 +447,7 @@ declare_settings! {
     /// Maximum number of new users per second, over all cores; beyond it new users fail temporarily. 0: no limit.
     new_user_rate: u32 = "0", Live;
 
-    /// File in which backends and users are kept for the next start: a director that finds no running ring begins with
+    /// File in which backends and users are kept for the next start: a proxy that finds no running ring begins with
     /// them instead of the configured ones. Its directory must belong to user; one that is not there is made. Empty:
     /// none.
     state_path: Option<PathBuf> = "", Restart;

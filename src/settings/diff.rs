@@ -23,7 +23,7 @@ impl fmt::Display for Change {
         let effect = match self.reload {
             Reload::Live => "changed",
             Reload::Restart => "needs a restart",
-            Reload::RingDecides => "not changed in a running director",
+            Reload::RingDecides => "not changed in a running proxy",
         };
         write!(f, "{}: {}: {effect}", self.key, self.text)?;
         f.write_str(consequence(self.key))
@@ -35,9 +35,9 @@ fn consequence(name: &str) -> &'static str {
     let is_one_of = |keys: &[&Spec]| keys.iter().any(|key| key.name == name);
     if is_one_of(&[key::director_username_hash, key::auth_master_user_separator]) {
         ", after which users have other hashes: those with sessions may log in to another backend. Restart \
-         all directors together (docs/operations.md, settings of the whole ring)"
+         all proxies together (docs/operations.md, settings of the whole ring)"
     } else if is_one_of(&[key::director_user_expire]) {
-        ", of all directors together: one that forgets users sooner than others sends them elsewhere \
+        ", of all proxies together: one that forgets users sooner than others sends them elsewhere \
          (docs/operations.md, settings of the whole ring)"
     } else if is_one_of(&[
         key::auth_default_domain,

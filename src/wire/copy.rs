@@ -89,7 +89,7 @@ pub enum CopyState {
 pub struct CopyStatus {
     /// How far it is.
     pub state: CopyState,
-    /// Why it was refused or has failed.
+    /// Why it was rejected or has failed.
     pub detail: String,
     /// The messages at the new backend after a copy.
     pub messages: u64,

@@ -17,7 +17,7 @@ const POINTER: u8 = 0xc0;
 
 /// The message ends within a record, or has a name that cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the name server's answer is malformed")]
+#[error("the name server's response is malformed")]
 pub struct MalformedAnswer;
 
 /// The targets of the SRV records among the answers. A target that is no host name is left out, such as the `.` that

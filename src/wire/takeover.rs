@@ -151,7 +151,7 @@ pub enum Fault {
     /// Of another version.
     #[error(
         "the other process uses takeover format {0}, and this program format {VERSION}: restart \
-         the director instead"
+         the proxy instead"
     )]
     Version(u32),
     /// A frame's content is not what its kind says.

@@ -5,8 +5,11 @@ use std::fmt::{self, Display};
 /// A count and what is counted: `1 host`, `2 hosts`. `one` is a word that gets an s.
 pub fn counted(count: impl Display, one: &str) -> String {
     let count = count.to_string();
-    let plural = if count == "1" { "" } else { "s" };
-    format!("{count} {one}{plural}")
+    match (count.as_str(), one) {
+        ("1", _) => format!("{count} {one}"),
+        (_, "proxy") => format!("{count} proxies"),
+        _ => format!("{count} {one}s"),
+    }
 }
 
 /// An age in one unit: `90 s`, `15 min`, `3 hours`.
@@ -63,6 +66,8 @@ mod tests {
     fn one_is_not_many() {
         let said = [0u64, 1, 2].map(|count| counted(count, "host"));
         assert_eq!(said, ["0 hosts", "1 host", "2 hosts"]);
+        let said = [1u64, 2].map(|count| counted(count, "proxy"));
+        assert_eq!(said, ["1 proxy", "2 proxies"]);
     }
 
     #[test]

@@ -136,7 +136,7 @@ fn of_two_tags_the_last_one_counts_where_nobody_is_left_without_backend() {
         "\"10.2.0.1@a 10.2.0.1@b 10.2.0.2@a\"",
     );
     site.write();
-    let fault = "10.2.0.1 is listed with the tags 'a' and 'b': 'b', the last one, counts";
+    let fault = "10.2.0.1 is listed with the tags 'a' and 'b': 'b', the last one, applies";
     let (status, _, err) = check(&site, &[]);
     assert!(status == 78 && err.contains(fault), "{status}: {err}");
     let (status, out, _) = check(&site, &["--can-start"]);

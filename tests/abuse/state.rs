@@ -315,8 +315,8 @@ fn a_flush_that_a_restart_interrupts_is_named_by_the_next_start() {
         let left = homing.count("users:", &format!("backend {BACKEND}"));
         assert!(left > 0, "{end}: nobody is left");
         let said = format!(
-            "backend {BACKEND} was being flushed when the director ended, with {left} users left there: \
-             homing flush {BACKEND} goes on with them"
+            "backend {BACKEND} was being flushed when the proxy ended, with {left} users left there: \
+             homing backend rebalance --now {BACKEND} goes on with them"
         );
         homing.wait_said(&said);
     }

@@ -76,9 +76,9 @@ fn a_thread_that_hangs_is_noticed() {
         .env_remove("WATCHDOG_PID");
     let homing = Homing::start(site, command);
     for (name, said) in [
-        ("serve-0", "core 0 does not answer"),
-        ("mail-1", "the thread mail-1 does not answer"),
-        ("ring", "the thread of the director ring does not answer"),
+        ("serve-0", "core 0 does not respond"),
+        ("mail-1", "the thread mail-1 does not respond"),
+        ("ring", "the thread of the ring does not respond"),
     ] {
         assert!(hears(&socket, 60), "{}", homing.log());
         let thread = thread(homing.pid(), name);

@@ -64,7 +64,7 @@ fn nobody_there_or_somebody_else() {
     let site = Site::new();
     let at = |name: &str| text(&site.path().join(name));
     let said = homing(&["status", "-a", &at("missing")], "").failed(75);
-    assert!(said.contains("does the director run?"), "{said}");
+    assert!(said.contains("does the proxy run?"), "{said}");
     for wrong in ["localhost", "localhost:0", "::1:1"] {
         let said = homing(&["status", "-a", wrong], "").failed(64);
         assert!(said.contains("host:port"), "{said}");
@@ -130,7 +130,7 @@ fn nobody_there_or_somebody_else() {
     // A director whose socket exists, and who does not accept: nothing must hang for ever.
     let _listener = UnixListener::bind(at("mute")).expect("a socket");
     let said = homing(&["status", "-a", &at("mute")], "").failed(75);
-    assert!(said.contains("does not answer"), "{said}");
+    assert!(said.contains("does not respond"), "{said}");
 }
 
 #[test]

@@ -79,7 +79,7 @@ fn all_readers_take_files_as_editors_save_them() {
             "homing",
             &restore,
             75,
-            "does the director run?",
+            "does the proxy run?",
         ),
         (
             &result,

@@ -41,7 +41,7 @@ fn directors_are_shown_added_and_removed(kind: DirectorKind) {
     let said = stand
         .homing(&["ring", "remove", &stand.backend(78)])
         .failed(68);
-    assert!(said.contains("no such director"), "{said}");
+    assert!(said.contains("no such proxy"), "{said}");
     for wrong in [
         &["ring", "add", "localhost"][..],
         &["ring", "add", &other, "0"],
@@ -77,7 +77,7 @@ fn a_ring_that_is_not_synced_is_said(kind: DirectorKind) {
         DirectorKind::Dovecot23 => {
             let said = said.failed(75);
             assert!(
-                said.contains("Ring sync timed out: the directors did not agree"),
+                said.contains("Ring sync timed out: the proxies did not agree"),
                 "{said}"
             );
             "up"

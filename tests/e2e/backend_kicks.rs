@@ -285,7 +285,7 @@ fn a_backend_returns_though_its_doveadm_is_silent_and_the_kicks_follow() {
 
     tier.signal_first_master(Signal::SIGSTOP);
     tier.recover_first();
-    tier.mixed.wait_log(&["returns unchecked", "no answer"]);
+    tier.mixed.wait_log(&["returns unchecked", "no response"]);
     tier.mixed.wait_log(&["health orders up"]);
     assert!(is_alive(&mut old));
     tier.signal_first_master(Signal::SIGCONT);
@@ -316,7 +316,7 @@ fn a_director_without_mail_listeners_kicks_once_a_reload_brings_the_password() {
     let _old = tier.log_in(BACKENDS[0], ANN);
     mixed.give(&["down", &mixed.backend(0)]);
     mixed.give(&["up", &mixed.backend(0)]);
-    mixed.wait_log(&["returns unchecked", "it refuses the password"]);
+    mixed.wait_log(&["returns unchecked", "it rejects the password"]);
     tier.assert_who(&[ANN]);
 
     reload_with(&mixed.site.password);

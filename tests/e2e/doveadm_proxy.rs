@@ -343,7 +343,7 @@ fn passwords(tier: &MixedBackends) {
         ask(&mut client, &format!("|{}|purge\n", RESIDENTS[1])),
         " -TEMPFAIL"
     );
-    tier.wait_log(&["doveadm", "it refuses the password"]);
+    tier.wait_log(&["doveadm", "it rejects the password"]);
 }
 
 /// A `save` that lacks its final dot, and so lasts.

@@ -63,7 +63,7 @@ fn files_are_read_as_doveconf_reads_them() {
         let refused = asked
             .notes
             .iter()
-            .find(|note| note.text.contains("doveconf refuses"));
+            .find(|note| note.text.contains("doveconf rejects"));
         assert_eq!(refused, None, "{text}");
         let read = import_dovecot(&file).expect(text);
         assert_eq!(settings(&read.toml), settings(&asked.toml), "{text}");

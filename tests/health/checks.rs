@@ -179,7 +179,7 @@ fn refuses(version: Version) {
         let what = format!("{check} says why");
         wait_until(&what, PATIENCE, || {
             let error = homing.health(second, check).error;
-            error.starts_with("it refuses the login: ") == is_login
+            error.starts_with("it rejects the login: ") == is_login
         });
         homing.wait_state(site.address(11), check, "up");
     }
@@ -222,7 +222,10 @@ fn one_that_is_wedged_after_its_greeting_is_found_out() {
     mock.be(Mood::Wedged);
     homing.wait_state(second, "imap", "down");
     let health = homing.health(second, "imap");
-    assert_eq!(health.error, "a greeting, and no answer to NOOP within 1 s");
+    assert_eq!(
+        health.error,
+        "a greeting, and no response to NOOP within 1 s"
+    );
     assert_eq!(homing.health(second, "tcp").state, "up");
     homing.wait_down(second, true);
     mock.be(Mood::Good);

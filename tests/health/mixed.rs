@@ -69,7 +69,7 @@ fn with_a_dovecot_in_the_ring_it_is_only_told() {
         wait_until("it is told", PATIENCE, || {
             let health = homing.health(first, "imap");
             health.failed == 2
-                && health.reason == format!("should be down: director {stranger}:9090 has no vote")
+                && health.reason == format!("should be down: proxy {stranger}:9090 has no vote")
         });
     }
     sleep(A_WHILE);

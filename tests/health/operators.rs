@@ -34,7 +34,7 @@ fn states_that_were_set_by_hand_stay_until_they_are_released() {
     homing.wait_state(first, "imap", "down");
     sleep(A_WHILE);
     assert!(homing.down().is_empty());
-    assert_eq!(homing.health(first, "imap").reason, "held by hand");
+    assert_eq!(homing.health(first, "imap").reason, "manual override");
     homing.command(&["health", "release", &first.to_string()]);
     homing.wait_down(first, true);
     // Down by poolmon while health has it down already: its state is poolmon's from then on.

@@ -159,7 +159,11 @@ fn settings_and_orders_that_would_leave_a_backend_out() {
     };
     tier.reload("health_act = false\n", quick());
     tier.mocks[0].be(Mood::Good);
-    name(&tier, "imap", "health_act is off, homing up brings it back");
+    name(
+        &tier,
+        "imap",
+        "health_act is off, homing backend enable brings it back",
+    );
     tier.reload("", String::new());
     name(&tier, "", "no check concerns it any more");
     tier.reload("", format!("{}backends = \"{second}\"\n", quick()));

@@ -116,7 +116,7 @@ fn a_director_that_is_cut_off_empties_nothing() {
     let alone = three.homings[0].health(three.backend(0), "imap");
     assert_eq!(
         alone.reason,
-        "should be down: only 1 director heard, 2 must agree"
+        "should be down: only 1 proxy heard, 2 must agree"
     );
     // The others go on without it.
     three.mocks[2].be(Mood::Wedged);
@@ -245,7 +245,7 @@ fn marks_and_slow_starts_outlive_the_director_that_decides() {
     for (at, homing) in three.homings.iter().enumerate() {
         wait_until("each director says who has done it", PATIENCE, || {
             let health = homing.health(held, "imap");
-            let is_elsewhere = health.ordered_by.starts_with("at director ");
+            let is_elsewhere = health.ordered_by.starts_with("at proxy ");
             health.order == format!("HOMING-HEALTH-HOLD {held}")
                 && health
                     .ordered_by

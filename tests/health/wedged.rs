@@ -90,11 +90,11 @@ fn wedged(version: Version) {
     for check in CHECKS.into_iter().filter(|check| *check != "tcp") {
         homing.wait_state(second, check, "down");
         let what = match check {
-            "imap" | "pop3" => "a greeting, and no answer to NOOP",
-            "lmtp" | "lmtp_tls" => "no answer to LHLO",
+            "imap" | "pop3" => "a greeting, and no response to NOOP",
+            "lmtp" | "lmtp_tls" => "no response to LHLO",
             "imaps" => "TLS does not begin",
-            "imap_tls" | "pop3_tls" => "no answer to STARTTLS",
-            _ => "no answer to the login",
+            "imap_tls" | "pop3_tls" => "no response to STARTTLS",
+            _ => "no response to the login",
         };
         let error = homing.health(second, check).error;
         assert_eq!(error, format!("{what} within 4 s"), "{check}");

@@ -198,7 +198,7 @@ fn neighbour_that_hangs(stage: &Stage, neighbour: &Director) {
     let took = scrape(stage, 1)["homing_ring_sync_duration_seconds"];
     // On a busy machine the neighbour may hang for so long that it joins the ring again, in a new round.
     let log = std::fs::read_to_string(neighbour.log()).expect("its log");
-    assert!(took > 1.9 || log.contains("stood still"), "{took}");
+    assert!(took > 1.9 || log.contains("process stalled"), "{took}");
 }
 
 /// What a director says of its connection to another one.

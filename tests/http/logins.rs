@@ -175,7 +175,7 @@ fn the_page_of_a_director_that_hangs_says_so() {
     browser.wait_text("#everybody", "yes");
     hang(&stage.director);
     browser.wait_text("#everybody", "unknown");
-    browser.wait_text("#reasons", "does not answer; the figures below are of ");
+    browser.wait_text("#reasons", "does not respond; the figures below are of ");
     let is_grey = "return getComputedStyle(document.querySelector('.figures')).opacity < 1";
     assert_eq!(browser.script(is_grey), true);
     stage.director.signal(libc::SIGCONT);

@@ -242,7 +242,7 @@ fn it_is_usable_on_a_phone_by_day_and_by_night() {
     browser.wait_text("#top-users", "user");
     browser.wait_text("#backends", "draining");
     browser.wait_text("#backends tr:nth-child(1)", "down by health");
-    browser.wait_text("#backends tr:nth-child(2)", "held by hand");
+    browser.wait_text("#backends tr:nth-child(2)", "manual override");
     let ground = || browser.script("return getComputedStyle(document.body).backgroundColor");
     let mut grounds = Vec::new();
     for (name, size, dark) in [

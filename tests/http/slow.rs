@@ -113,7 +113,7 @@ fn whoever_does_not_read_is_given_up_and_one_peer_takes_not_all_connections() {
         .send(&stage.path())
         .expect(200);
     stage.log_in(10);
-    stage.director.wait_log("refused: it has 32 already");
+    stage.director.wait_log("rejected: it has 32 already");
     // Given up at last, though they are still there.
     crate::e2e::wait_until("the peer is served again", PATIENCE, || {
         let mut stream = connect(&stage);

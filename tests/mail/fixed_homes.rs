@@ -299,7 +299,7 @@ fn commands_take_the_tag_of_the_map() {
         format!("\t0\t{old}\t{old}")
     );
     let mut session = homes.log_in("ann@x", NEW);
-    let remedy = "`homing migrate ann@x old`";
+    let remedy = "`homing user migrate ann@x old`";
     homes.expect(&["move", "ann@x", &old], 75, &["is the tag new", remedy]);
     assert!(
         homes

@@ -90,7 +90,7 @@ fn a_record_wins_over_the_map_in_every_spelling_until_it_is_removed() {
     tier.expect(
         &["user", "home", "cleo@x", "new", "--timeout", "1"],
         75,
-        "does not answer",
+        "does not respond",
     );
     tier.expect(&["user", "home", "cleo@x"], 0, "tag old");
 }

@@ -41,7 +41,7 @@ fn a_start_refuses_the_map_that_a_reload_has_refused_and_a_reload_names_changed_
     let site = &tier.proxies[0].site;
     let (status, _, error) = run(site.command(), &site.path(""));
     assert!(
-        status == 78 && error.contains("a reload has refused this map"),
+        status == 78 && error.contains("a reload has rejected this map"),
         "{status}: {error}"
     );
     fs::write(tier.path("map0"), map(300)).unwrap();
@@ -121,7 +121,7 @@ fn the_last_answers_of_a_socketmap_serve_through_its_outage_and_the_status_shows
     tier.expect(
         &["status"],
         0,
-        "no database: users without a cached answer fail temporarily",
+        "no database: users without a cached response fail temporarily",
     );
     server.behave(Behaviour::Answers);
     wait_until("the status sees the recovery", || {

@@ -259,7 +259,7 @@ fn a_suspension_ends_sessions_survives_the_death_of_all_proxies_and_is_shown() {
     );
 
     tier.proxies[1].kill();
-    let silent = format!("director {} does not answer", tier.director(1));
+    let silent = format!("proxy {} does not respond", tier.director(1));
     tier.expect(&["resume", "ann@x"], 0, &silent);
     let said = tier.expect(&["suspend", "cleo@x"], 75, &silent);
     assert!(said.contains("cleo@x stays suspended"), "{said}");
@@ -284,7 +284,7 @@ fn without_state_path_or_map_nobody_is_suspended_or_migrated() {
         1 => site.set("state_path", "\"\""),
         _ => site,
     });
-    let reason = format!("director {} has no state_path", tier.director(1));
+    let reason = format!("proxy {} has no state_path", tier.director(1));
     tier.expect(&["suspend", "ann@x"], 75, &reason);
     tier.expect(&["migrate", "ann@x", "new", "--run", GOOD], 75, &reason);
     assert_eq!((tier.suspended(), tier.home("ann@x")), (vec![], Some(OLD)));
@@ -298,7 +298,7 @@ fn without_state_path_or_map_nobody_is_suspended_or_migrated() {
     let site = &tier.proxies[0].site;
     let (status, _, error) = run(site.command(), &site.path(""));
     assert!(
-        status == 78 && error.contains("a reload has refused this map"),
+        status == 78 && error.contains("a reload has rejected this map"),
         "{error}"
     );
 
@@ -383,7 +383,7 @@ fn a_user_is_resumed_only_where_the_command_and_all_maps_agree() {
     tier.expect(
         &["status"],
         0,
-        &format!("director {} has another user_map", tier.director(1)),
+        &format!("proxy {} has another user_map", tier.director(1)),
     );
     fs::copy(tier.path("map0"), tier.path("map1")).unwrap();
     migrate(
@@ -480,7 +480,7 @@ fn an_interrupted_run_finishes_its_users_and_a_killed_one_is_taken_over() {
     let mut first = tier.begin(&words);
     has_begun();
     let second = ["migrate", "ann@x", "new", "--run", GOOD];
-    tier.expect(&second, 75, "another `homing migrate` has this user");
+    tier.expect(&second, 75, "another `homing user migrate` has this user");
     tier.expect(&["resume", "ann@x"], 75, "is being migrated");
     kill(Pid::from_raw(first.id().cast_signed()), Signal::SIGINT).unwrap();
     hear("stopping when the running commands have ended");

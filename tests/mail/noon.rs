@@ -529,7 +529,7 @@ fn counts_are_of_one_proxy(proxy: &Homing) {
         let (status, said) = order(&proxy.site, words);
         assert_eq!(status, 0, "{said}");
         let place = proxy.site.path("admin");
-        let whose = format!("at {} alone: the ring has 3 directors", place.display());
+        let whose = format!("at {} alone: the ring has 3 proxies", place.display());
         assert!(said.contains(&whose), "{words:?}: {said}");
     }
 }

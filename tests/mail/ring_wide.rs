@@ -180,11 +180,11 @@ fn any_proxy_lists_sessions_and_failed_logins_of_all_and_names_a_stopped_one() {
     assert_eq!(report["truncated"], json!([all[2]]));
     assert!((200..250).contains(&directors_of(&report["sessions"]).len()));
     assert!(
-        error.contains(&format!("no answer from {}", all[1])),
+        error.contains(&format!("no response from {}", all[1])),
         "{error}"
     );
     assert!(
-        error.contains(&format!("answer of {} is truncated", all[2])),
+        error.contains(&format!("response of {} is truncated", all[2])),
         "{error}"
     );
     assert_eq!(anns[2].say("b NOOP"), "b OK done NOOP");
@@ -205,7 +205,7 @@ fn the_log_of_another_proxy_names_the_cause_of_each_kick() {
     ]
     .map(|(backend, name)| tier.session_on(backend, name));
     let _local = Client::log_in(tier.imap(0), "ann");
-    let at = format!(" at director {}", tier.director(0));
+    let at = format!(" at proxy {}", tier.director(0));
     let has_cause = |tier: &Tier, name, what: &str, rest: &str| {
         let cause = tier.cause(2, name);
         let is_right =

@@ -77,9 +77,9 @@ fn only_notfound_leads_to_the_domain_and_the_star() {
         assert_eq!(server.take_asked(), asked);
     }
     for (reply, failure) in [
-        ("TEMP no database", "it answers TEMP no database"),
-        ("TIMEOUT ", "it answers TIMEOUT"),
-        ("PERM no\nmap", "it answers PERM no?map"),
+        ("TEMP no database", "it responds with TEMP no database"),
+        ("TIMEOUT ", "it responds with TIMEOUT"),
+        ("PERM no\nmap", "it responds with PERM no?map"),
         ("OK olt", "no backend has the tag 'olt'"),
         ("OK ", "no backend has the tag ''"),
     ] {
@@ -149,7 +149,7 @@ fn lookups_fail_at_once_while_a_server_hangs_and_succeed_when_it_is_back() {
         waiting[0]
             .recv_timeout(SOON)
             .unwrap()
-            .ends_with("no answer within 5 s")
+            .ends_with("no response within 5 s")
     );
     waiting[1..16_999]
         .iter()
@@ -162,7 +162,7 @@ fn lookups_fail_at_once_while_a_server_hangs_and_succeed_when_it_is_back() {
             .begin("cem")
             .try_recv()
             .unwrap()
-            .ends_with("no answer within 5 s")
+            .ends_with("no response within 5 s")
     );
     crate::rig::wait_until("one lookup tries", || {
         server.take_asked().contains(&"ben".to_owned())
@@ -199,11 +199,11 @@ fn a_proxy_asks_at_each_login_and_counts_failures() {
     let (site, ground) = tagged();
     let site = site.set("user_map", &format!("{:?}", server.table()));
     let (code, said) = check(&site, &[]);
-    assert!(code == 0 && said.contains("homes answers"), "{said}");
+    assert!(code == 0 && said.contains("homes responds"), "{said}");
     server.behave(Behaviour::Replies("PERM no such map"));
     let (code, said) = check(&site, &[]);
     assert!(
-        code == 78 && said.contains("it answers PERM no such map"),
+        code == 78 && said.contains("it responds with PERM no such map"),
         "{said}"
     );
     assert_eq!(check(&site, &["--can-start"]).0, 0);

@@ -143,10 +143,7 @@ fn a_proxy_serves_with_a_witness_and_is_fenced_without_a_majority() {
     let answer = Client::connect(proxy).0.ask("a LOGIN ann secret");
     assert!(answer.starts_with("a NO [UNAVAILABLE]"), "{answer}");
     let said = http(&line.site, "/api/v1/status");
-    assert!(
-        said.contains("this director is fenced, with 1 of 3"),
-        "{said}"
-    );
+    assert!(said.contains("the proxy is fenced, with 1 of 3"), "{said}");
     assert!(said.contains(r#""not_ready":"fenced""#), "{said}");
 
     witness.start_again();

@@ -165,7 +165,7 @@ fn proxy_of_all_protocols(world: &mut World) -> Proxy {
     let settings = world.with_all_protocols(settings, CURRENT);
     world.serve(&[(0, 11)]);
     let proxy = world.start(settings);
-    proxy.wait_log(&format!("takes logins at {}", world.site.address(11)));
+    proxy.wait_log(&format!("accepts logins at {}", world.site.address(11)));
     proxy
 }
 
@@ -206,7 +206,7 @@ fn a_delivery_and_a_command_at_the_former_address_fail_temporarily() {
             world.command(&proxy, "sessions").contains("bob")
         });
         world.serve(&[(0, 12)]);
-        proxy.wait_log(&format!("takes logins at {}", world.site.address(12)));
+        proxy.wait_log(&format!("accepts logins at {}", world.site.address(12)));
         command.join().unwrap()
     });
     assert_eq!(status, Some(EX_TEMPFAIL), "{output}");
@@ -285,7 +285,7 @@ fn login_processes_follow_a_backend(version: Version) {
     let move_to = |address| {
         set_address(&tier, address);
         tier.director
-            .wait_log(&format!("takes logins at {address}"));
+            .wait_log(&format!("accepts logins at {address}"));
     };
     move_to(addresses[0]);
     assert_eq!(tier.visit(&mut client, "imap", "ann"), BACKENDS[0]);

@@ -65,7 +65,7 @@ fn check(tier: &Tier, site: &Site, flags: &[&str]) -> (bool, String) {
 fn a_start_waits_for_its_name_and_can_be_probed_and_stopped_meanwhile() {
     let mut tier = Tier::new(&[1, 2, 3]);
     let [first, second, third] = [1, 2, 3].map(|number| tier.start(number, 10 + number));
-    first.wait_log("waiting for this director's name proxy-1.example.org in DNS");
+    first.wait_log("waiting for this proxy's name proxy-1.example.org in DNS");
     assert_eq!(first.http("GET", "/healthz"), 200);
     assert_eq!(first.http("GET", "/readyz"), 503);
     first.line.signal(Signal::SIGHUP);
@@ -75,7 +75,7 @@ fn a_start_waits_for_its_name_and_can_be_probed_and_stopped_meanwhile() {
 
     tier.dns.stop();
     let third = tier.start(3, 23);
-    third.wait_log("waiting for this director's name");
+    third.wait_log("waiting for this proxy's name");
     tier.dns.serve(&zone(&[(1, 11), (2, 12), (3, 23)]));
     wait_for_ring(&[&first, &second, &third]);
     wait_until("readiness", || first.http("GET", "/readyz") == 200);
@@ -100,7 +100,7 @@ fn a_proxy_at_a_new_address_has_its_place_and_its_health_vote_again() {
     tier.dns.serve(&zone(&[(1, 11), (2, 22), (3, 13)]));
     let second = tier.start_with(2, 22, with_check(2, tier.site(2)));
     wait_for_ring(&[&first, &second, &third]);
-    first.wait_log("director proxy-2.example.org is at 10.88.0.22");
+    first.wait_log("proxy proxy-2.example.org is at 10.88.0.22");
     wait_until("the votes of the others", || {
         [&first, &third]
             .iter()
@@ -217,7 +217,7 @@ fn empty_answers_leave_the_last_addresses_in_use() {
     let each_second = |_, site: Site| site.set("resolve_interval", "\"1 s\"");
     let [first, second, third] = ring_of_three(&mut tier, each_second);
     tier.dns.serve(&zone(&[]));
-    first.wait_log("director proxy-3.example.org has no address in DNS, keeping 10.88.0.13");
+    first.wait_log("proxy proxy-3.example.org has no address in DNS, keeping 10.88.0.13");
     assert!(first.is_in_ring());
     drop(third);
     let third = tier.start(3, 13);
@@ -302,7 +302,7 @@ fn a_proxy_with_another_secret_or_an_unlisted_name_stays_out() {
     let unlisted = tier.start_with(4, 14, own_backend(with_itself));
     impostor.wait_log("its secret is not in our director_ring_secret_file");
     first.wait_log("our secret is not in its director_ring_secret_file");
-    unlisted.wait_log("quits: the name that it proves is not in the list of directors");
+    unlisted.wait_log("quits: the name that it proves is not in the list of proxies");
     for outsider in [&impostor, &unlisted] {
         assert!(!outsider.is_in_ring());
         assert!(!outsider.json("status").to_string().contains("10.2.0.1"));
@@ -367,7 +367,7 @@ fn a_certificate_admits_only_the_name_that_it_has() {
     let of_another = with_files(2, tier.site(1)).set("director_name", "\"proxy-1\"");
     let (passes, said) = check(&tier, &of_another, &[]);
     assert!(
-        !passes && said.contains("lacks the director's name proxy-1.example.org"),
+        !passes && said.contains("lacks the proxy's name proxy-1.example.org"),
         "{said}"
     );
     let [first, second, third] = ring_of_three(&mut tier, with_files);
@@ -379,7 +379,7 @@ fn a_certificate_admits_only_the_name_that_it_has() {
     };
     // Both call themselves proxy 2.
     for (holder, why) in [
-        (9, "is not in the list of directors"),
+        (9, "is not in the list of proxies"),
         (3, "another name than it proves"),
     ] {
         let mut stream = TcpStream::connect((address(11), RING_PORT)).unwrap();
@@ -402,9 +402,9 @@ fn a_certificate_admits_only_the_name_that_it_has() {
     first.wait_log("and proves another name");
     // Members replace connections while the ring forms. The real proxy 2 is the right neighbour by then, and stays.
     let log = first.log();
-    let (_, since) = log.split_once("is not in the list of directors").unwrap();
+    let (_, since) = log.split_once("is not in the list of proxies").unwrap();
     for change in [" is our left", ": closed"] {
-        let line = format!("director {}:{RING_PORT}{change}", name(2));
+        let line = format!("proxy {}:{RING_PORT}{change}", name(2));
         assert!(!since.contains(&line), "{log}");
     }
 
@@ -417,7 +417,7 @@ fn a_certificate_admits_only_the_name_that_it_has() {
     let link = RingTransport::accepted(Some(&certificates(9)), from.ip());
     assert_eq!(converse(stream, link, greeting(3).as_bytes()), "");
     wait_until("the cause in a log", || {
-        (first.log() + &second.log()).contains("lacks the director's name proxy-3.example.org")
+        (first.log() + &second.log()).contains("lacks the proxy's name proxy-3.example.org")
     });
 }
 
@@ -444,7 +444,7 @@ fn the_log_names_programs_that_cannot_be_in_the_ring() {
     };
     let listing_us = by_address("\"10.88.0.11 10.88.0.12\"");
     for pod in [&named, &listing_us] {
-        pod.wait_log("one director_servers has name: entries, and the other one has addresses");
+        pod.wait_log("one list of proxies has name: entries, and the other one has addresses");
     }
     drop(listing_us);
     let not_listing_us = by_address("\"10.88.0.12\"");
@@ -473,7 +473,7 @@ fn an_added_proxy_is_remembered_over_a_restart_and_an_upgrade_until_it_is_remove
     );
     let script = block("docs/ring.md", "bash", "ring add");
     follow_manual(&script, &tier.path(""), &first.line.site.path("admin"));
-    second.wait_log("director proxy-4.example.org is at 10.88.0.14");
+    second.wait_log("proxy proxy-4.example.org is at 10.88.0.14");
     let saved = || fs::read_to_string(tier.path("volume-1/state.members")).unwrap();
     wait_until("the file", || {
         saved().contains("proxy-4.example.org:9090 10.88.0.14 added")
@@ -500,7 +500,7 @@ fn an_added_proxy_is_remembered_over_a_restart_and_an_upgrade_until_it_is_remove
 
     let script = block("docs/ring.md", "bash", "ring remove");
     follow_manual(&script, &tier.path(""), &first.line.site.path("admin"));
-    fourth.wait_log("is not in the list of directors");
+    fourth.wait_log("is not in the list of proxies");
     wait_for_ring(&[&first, &second]);
     wait_until("the file", || !saved().contains("proxy-4"));
     for method in ["PUT", "DELETE"] {

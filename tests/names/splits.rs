@@ -270,7 +270,7 @@ fn a_proxy_stops_serving_only_while_an_authenticated_majority_refuses_it() {
     for alone in [&third, &mutual, &unnamed] {
         wait_ready(alone);
         assert!(log_in(alone, "ann").is_some());
-        alone.wait_log("split ring: this director reaches 1 of 3 directors");
+        alone.wait_log("split ring: this proxy reaches 1 of 3 proxies");
         assert!(has_metric(alone, "homing_ring_directors_missing 2"));
         assert!(said(alone, "status").contains("this director is alone, 1 of 3"));
         let table = said(alone, "ring status");

@@ -35,7 +35,8 @@ fn a_drained_backend_is_back_with_its_weight_and_its_checks() {
     let said = stand.run(&["up", back]);
     assert_eq!(said.status, Some(0), "{said:?}");
     assert!(
-        said.err.contains("homing health release 127.99.0.1"),
+        said.err
+            .contains("homing backend health release 127.99.0.1"),
         "{said:?}"
     );
     assert_eq!(stand.backend(back).0, 100);

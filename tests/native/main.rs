@@ -177,7 +177,7 @@ fn a_drain_goes_on_without_its_client_and_can_be_changed_and_cancelled() {
     }
     let said = stand.failed(&["drain", "10.2.0.2", "--rate", "1"], 75);
     assert!(
-        said.contains("no other backend of its tag can take the users"),
+        said.contains("no other backend of its tag can accept the users"),
         "{said}"
     );
     stand.0.stop();

@@ -38,5 +38,5 @@ fn displaced(members: &'static str) {
         ring.start_member(2);
     }
     ring.agree();
-    ring.check_logs(&[&ALONE[..], &["this process stood still"]].concat());
+    ring.check_logs(&[&ALONE[..], &["this process stalled"]].concat());
 }

@@ -22,7 +22,7 @@ const REMOVED: [&str; 5] = [
     ALONE[0],
     ALONE[3],
     "Removing from ring",
-    "refused: it is not in the list",
+    "rejected: it is not in the list",
     "Server not listed in director_servers, dropping",
 ];
 const USERS: usize = 60;
@@ -73,7 +73,7 @@ fn removed_alive(members: &'static str) {
     ring.doveadm(&["ring", "add", &address.to_string(), PORT]);
     ring.start_member(2);
     ring.agree();
-    ring.check_logs(&[&REMOVED[..], &["this process stood still"]].concat());
+    ring.check_logs(&[&REMOVED[..], &["this process stalled"]].concat());
 }
 
 /// Waits until all that are up have a director in their lists, or none.

@@ -115,7 +115,7 @@ fn a_gentle_move_is_refused_beside_a_dovecot() {
     let (said, status) = ring.try_homing_at(0, &["move", "--gentle", "1 min", &name, &to]);
     assert_eq!(status, Some(75), "{said}");
     let dovecot = ring.addresses()[1];
-    let why = format!("director {dovecot}:9090 cannot say which sessions are quiet");
+    let why = format!("proxy {dovecot}:9090 cannot say which sessions are quiet");
     assert!(said.contains(&why), "{said}");
     // The user is where it was, for both.
     ring.agree();
@@ -132,16 +132,16 @@ fn a_query_of_the_ring_names_a_dovecot_and_leaves_it_alone() {
     let (said, status) = ring.try_homing_at(0, &["why", "--ring"]);
     assert_eq!(status, Some(75), "{said}");
     let dovecot = ring.addresses()[2];
-    let why = format!("no answer from {dovecot}:9090: it is Dovecot's director");
+    let why = format!("no response from {dovecot}:9090: it is Dovecot's director");
     assert!(said.contains(&why), "{said}");
-    assert_eq!(said.matches("no answer").count(), 1, "{said}");
+    assert_eq!(said.matches("no response").count(), 1, "{said}");
     for words in [
         &["suspend", "ann"][..],
         &["migrate", "ann", "new", "--run", "true"],
     ] {
         let (said, status) = ring.try_homing_at(0, words);
         assert_eq!(status, Some(75), "{said}");
-        let why = format!("director {dovecot}:9090 is Dovecot's or an older Homing");
+        let why = format!("proxy {dovecot}:9090 is Dovecot's director or an older Homing");
         assert!(said.contains(&why), "{said}");
     }
     ring.agree();

@@ -116,7 +116,7 @@ fn silent(members: &'static str) {
         // Users may be sent on meanwhile; new ones wait until the ring is closed without it.
         ring.agree();
         ring.resume(number);
-        ring.whole_again(&["this process stood still"]);
+        ring.whole_again(&["this process stalled"]);
     }
     ring.check_logs(&[]);
 }

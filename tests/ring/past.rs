@@ -10,7 +10,7 @@ use crate::rig::{Change, Ring, RingSpec, backend};
 const CLOCK: [&str; 2] = ["its clock differs by 3", "its timestamps are adjusted"];
 
 /// What one says that nobody answers.
-const ALONE: &str = "no other director can be reached: serving alone";
+const ALONE: &str = "no other proxy can be reached: serving alone";
 
 /// Directors count in seconds: only then is an order later than what one that has just ended knows.
 fn wait_for_the_next_second() {

@@ -18,7 +18,7 @@ pub(crate) const ALONE: [&str; 4] = [
     "we must be the only director left",
     "Delaying all requests until all directors have connected",
     "Directors have been connected, continuing delayed requests",
-    "no other director can be reached: serving alone",
+    "no other proxy can be reached: serving alone",
 ];
 const ORDERS: [[usize; 3]; 6] = [
     [0, 1, 2],

@@ -59,7 +59,7 @@ impl Trio {
     /// It is cut off at both sides, for this reason; anyone who asks the two that are left is answered, and they
     /// agree.
     fn must_be_cut_off(self, why: &str) {
-        let text = format!("director {}:{PORT}: closed: {why}", self.ring.other);
+        let text = format!("proxy {}:{PORT}: closed: {why}", self.ring.other);
         for homing in &self.homings {
             homing.wait_said(&text);
         }

@@ -116,7 +116,7 @@ fn three_directors_are_one_ring_and_a_renewed_certificate_is_taken() {
     );
     assert!(said.contains("director_ring_tls_cert: "), "{said}");
     assert!(
-        said.contains("its subjectAltName lacks the director's address"),
+        said.contains("its subjectAltName lacks the proxy's address"),
         "{said}"
     );
     is_one(&homings, "bob");
@@ -196,7 +196,7 @@ fn who_demands_tls_says_nothing_plain_but_its_name() {
     greeting(&mut stream);
     stream.write_all(plain.as_bytes()).unwrap();
     assert_eq!(said(&mut stream, |_| false), b"");
-    homing.wait_log(&format!("director {}: closed: no TLS", ring.other));
+    homing.wait_log(&format!("proxy {}: closed: no TLS", ring.other));
     assert_eq!(homing.users(), 0);
     homing.stop();
 }
@@ -264,9 +264,9 @@ fn an_expired_certificate_is_refused_until_it_is_renewed() {
         start(site(other, &[own], &authority.give(other), &ca)),
     ];
     homings[0].wait_log("cert.pem: it has expired");
-    homings[0].wait_log("it refuses our certificate: ");
+    homings[0].wait_log("it rejects our certificate: ");
     homings[1].wait_log(&format!(
-        "director {own}: its certificate is refused: it has expired"
+        "proxy {own}: its certificate is rejected: it has expired"
     ));
     for homing in &homings {
         wait_until("each is alone", || ring_line(homing).contains("alone=true"));

@@ -238,7 +238,7 @@ fn names_with_another_dash() {
         ("director_mail_servers = 'mx–1'", "Unknown mail host: mx–1"),
         (
             "director_mail_servers = '::1'\ndirector_servers = 'mx–1'",
-            "Unknown director host: mx–1",
+            "Unknown proxy host: mx–1",
         ),
     ] {
         let ring = "[[listener]]\ntype = 'ring'\naddress = '10.1.0.2:9090'\n";

@@ -364,7 +364,7 @@ fn backends() {
     );
     check_backends(
         "'10.2.0.1@b 10.2.0.1@a'",
-        "10.2.0.1 is listed with the tags 'b' and 'a': the last one counts, and 'b' has no other backend",
+        "10.2.0.1 is listed with the tags 'b' and 'a': the last one applies, and 'b' has no other backend",
     );
     let many: Vec<_> = (0..65)
         .map(|n| format!("10.0.{n}.0-10.0.{n}.255"))
@@ -406,7 +406,7 @@ fn directors() {
     check_directors(
         "10.1.0.2 nowhere",
         ring,
-        "Unknown director host: nowhere (no such name)",
+        "Unknown proxy host: nowhere (no such name)",
     );
     check_directors(
         "10.1.0.2 10.1.0.3-4",
@@ -416,7 +416,7 @@ fn directors() {
     check_directors(
         "10.1.0.2 10.1.0.3@t",
         ring,
-        "Unknown director host: 10.1.0.3@t",
+        "Unknown proxy host: 10.1.0.3@t",
     );
     for bad in [
         "10.1.0.3:0",
@@ -425,18 +425,18 @@ fn directors() {
         "[::1]x",
         "10.1.0.3:",
     ] {
-        let want = format!("Invalid director host:port in '{bad}'");
+        let want = format!("Invalid proxy host:port in '{bad}'");
         check_directors(&format!("10.1.0.2 {bad}"), ring, &want);
     }
     check_directors(
         "10.1.0.2 ::1",
         ring,
-        "IPv4 and IPv6 directors in one ring: 10.1.0.2:9090 and [::1]:9090",
+        "IPv4 and IPv6 proxies in one ring: 10.1.0.2:9090 and [::1]:9090",
     );
     check_directors(
         "10.1.0.2 10.1.9.2",
         "*:9090",
-        "10.1.9.2:9090 is this director too, which is listed as 10.1.0.2:9090",
+        "10.1.9.2:9090 is this proxy too, which is listed as 10.1.0.2:9090",
     );
     let none = "director_servers = '10.1.0.2'\ndirector_mail_servers = '::1'";
     assert_eq!(
@@ -448,7 +448,7 @@ fn directors() {
     let many: Vec<_> = (0..=1024)
         .map(|n| format!("10.1.0.2:{}", n + 8066))
         .collect();
-    check_directors(&many.join(" "), ring, "1025 directors are too many");
+    check_directors(&many.join(" "), ring, "1025 proxies are too many");
 }
 
 #[test]
@@ -480,7 +480,8 @@ fn listeners() {
     );
     check_listener(
         "type = 'login'\npath = '/run/dovecot/login/director'",
-        "4: listener.path: Dovecot's master tries every socket directly in its login directory when it starts, and refuses to start when one answers",
+        "4: listener.path: Dovecot's master tries every socket directly in its login directory when it starts, and \
+         refuses to start when one responds",
     );
     check_listener(
         "type = 'login'\npath = '/run/dovecot/auth-login'",

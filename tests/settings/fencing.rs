@@ -18,7 +18,7 @@ fn file(directors: &str, more: &str) -> String {
 fn one_director_is_too_few() {
     assert_eq!(
         errors(&file("10.1.0.2", "")),
-        ["t.toml:1: director_fencing: director_servers has 1 director"]
+        ["t.toml:1: director_fencing: director_servers has 1 member"]
     );
 }
 

@@ -370,7 +370,7 @@ fn every_warning() {
         ),
         (
             "director_mail_servers = '::1'\nlookup_timeout = '51 s'",
-            "t.toml:2: lookup_timeout: Mail clients give up after about 60 s: they would not see the answer",
+            "t.toml:2: lookup_timeout: Mail clients give up after about 60 s: they would not see the response",
         ),
         (
             "director_mail_servers = '::1'\nlog_level = 'verbose'",
@@ -419,10 +419,10 @@ fn reloading() {
     assert_eq!(
         changes,
         [
-            "director_mail_servers: would change 10.0.0.120@name2 to 10.0.0.120@name3: not changed in a running director",
-            "director_mail_servers: would add 10.3.0.9 (one.example.org): not changed in a running director",
-            "director_mail_servers: would remove 10.2.0.30: not changed in a running director",
-            "director_user_expire: 15 min -> 20 min: needs a restart, of all directors together: one that \
+            "director_mail_servers: would change 10.0.0.120@name2 to 10.0.0.120@name3: not changed in a running proxy",
+            "director_mail_servers: would add 10.3.0.9 (one.example.org): not changed in a running proxy",
+            "director_mail_servers: would remove 10.2.0.30: not changed in a running proxy",
+            "director_user_expire: 15 min -> 20 min: needs a restart, of all proxies together: one that \
              forgets users sooner than others sends them elsewhere (docs/operations.md, settings of the \
              whole ring)",
             "lookup_timeout: 45 s -> 9 s: changed",

@@ -70,8 +70,8 @@ fn a_machine_that_cannot_find_itself_says_why() {
             "this-host 10.1.0.3",
             "this-host is 127.0.1.1 here (take that line out of /etc/hosts",
         ),
-        ("dual 10.1.0.3", "IPv4 and IPv6 directors in one ring"),
-        ("unknown 10.1.0.2", "Unknown director host: unknown"),
+        ("dual 10.1.0.3", "IPv4 and IPv6 proxies in one ring"),
+        ("unknown 10.1.0.2", "Unknown proxy host: unknown"),
         (
             "",
             "listener: It has no address, and director_servers is empty",

@@ -213,9 +213,7 @@ fn an_older_neighbour_is_named_and_the_others_follow_a_change() {
     world.replace_first_pod();
     world.pass_with_lookups(10 * SECOND);
     for n in 0..2 {
-        assert!(
-            world.objections(n)[0].contains("director 192.0.2.3:9090 cannot dial named backends")
-        );
+        assert!(world.objections(n)[0].contains("proxy 192.0.2.3:9090 cannot dial named backends"));
         assert_eq!(world.dialled_address(n, backend(0)), Some(ELSEWHERE));
     }
 }

@@ -129,7 +129,7 @@ fn twenty_times_under_load_no_login_fails_and_no_user_moves() {
     assert_eq!(places(&line.login()), before);
     let log = line.stop();
     let told = |text: &str| log.lines().filter(|line| line.contains(text)).count();
-    assert_eq!(told("logins stood still for"), ROUNDS, "{log}");
+    assert_eq!(told("logins stalled for"), ROUNDS, "{log}");
     let still = log
         .lines()
         .filter_map(|line| line.split_once("has taken over "));

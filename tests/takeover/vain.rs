@@ -171,7 +171,7 @@ fn whoever_dies_or_hangs_in_the_midst_of_it_changes_nothing() {
         ("willing", "the new process has ended (exit status: 4)"),
         ("all", "the new process has ended (exit status: 0)"),
         ("refused", "I would rather not"),
-        ("silent", "did not answer in time"),
+        ("silent", "did not respond in time"),
         ("hung up", "the new process has hung up"),
     ];
     for (says, reason) in reasons {
@@ -216,5 +216,5 @@ fn the_option_is_refused_by_hand() {
         .arg(site.config());
     let (status, _, said) = crate::rig::homing::run(command, &site.path(""));
     assert_eq!(status, 64, "{said}");
-    assert!(said.contains("for a running director"), "{said}");
+    assert!(said.contains("for a running proxy"), "{said}");
 }

@@ -64,7 +64,8 @@ pub struct Backend {
     pub state_changed: Option<u64>,
     /// Users on it now.
     pub users: u64,
-    /// Users that its weight would give it, of those on the backends of its tag that take new ones; null: it takes none.
+    /// Users that its weight would give it, of those on the backends of its tag that accept new ones; null: it accepts
+    /// none.
     pub users_by_weight: Option<f64>,
     /// What it is in a tag with a standby; missing in other tags.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -167,7 +168,7 @@ impl Mapped {
 /// A session of a mail client at Homing itself.
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
 pub struct MailSession {
-    /// The proxy that was asked; missing over HTTP, where it is the one that answers.
+    /// The proxy that was asked; missing over HTTP, where it is the one that responds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub proxy: Option<String>,
     /// The session.
@@ -190,7 +191,7 @@ impl MailSession {
 pub struct Drain {
     /// The backend.
     pub address: String,
-    /// `draining`, `full`, `unsynced`, `nowhere`, `ending`, `done`, or `waiting` for the director that does it.
+    /// `draining`, `full`, `unsynced`, `nowhere`, `ending`, `done`, or `waiting` for the proxy that does it.
     #[schemars(with = "String")]
     pub state: Option<String>,
     /// Users a second.
@@ -206,7 +207,7 @@ pub struct Drain {
     /// When it was begun.
     #[schemars(with = "u64")]
     pub begun: Option<u64>,
-    /// The director that does it, with its port.
+    /// The proxy that does it, with its port.
     pub director: Option<String>,
     /// When about all users have left at this rate; `null`: they are not leaving.
     pub ends: Option<u64>,
@@ -262,13 +263,13 @@ pub struct Why {
     pub reason: &'static str,
     /// Pairs of name and value that only a Homing tells; empty from Dovecot.
     pub extra: Vec<(String, String)>,
-    /// Its last logins that have failed at this director, under whatever tag.
+    /// Its last logins that have failed at this proxy, under whatever tag.
     pub failures: Vec<FailureRow>,
     /// Where the tag comes from.
     pub tag_from: TagSource,
-    /// What `user_map` and the suspensions say of the user; null: the director has neither.
+    /// What `user_map` and the suspensions say of the user; null: the proxy has neither.
     pub home: Option<UserTag>,
-    /// A brute force attack on the account; null: this director knows of none.
+    /// A brute force attack on the account; null: this proxy knows of none.
     pub attack: Option<AttackRow>,
 }
 
@@ -350,10 +351,10 @@ impl Why {
             self.tag_from = TagSource::Asked;
         }
         if home.suspended_since.is_some() {
-            self.reason = "suspended: logins fail temporarily and deliveries are deferred until `homing resume`";
+            self.reason = "suspended: logins fail temporarily and deliveries are deferred until `homing user resume`";
         } else if has_no_tag && home.map_error.is_some() {
             self.reason =
-                "user_map does not answer: logins fail temporarily and deliveries are deferred";
+                "user_map does not respond: logins fail temporarily and deliveries are deferred";
         } else if has_no_tag {
             self.reason = "user_map has no home for it: logins fail like a wrong password and deliveries are deferred";
         } else if is_at_home && self.current.is_none() && self.hashed.is_some() {
@@ -373,8 +374,8 @@ fn host_of<'a>(row: &LookupRow, hosts: &'a [Host]) -> Option<&'a Host> {
 fn reason(row: &LookupRow, computed: Option<BackendId>, hosts: &[Host]) -> &'static str {
     let current = row.current.map(|it| it.0);
     if computed != row.hashed {
-        return "the hash ring of the backend list gives another backend than the director says: \
-                the list has just changed, or the director places users in another way";
+        return "the hash ring of the backend list gives another backend than the proxy says: \
+                the list has just changed, or the proxy places users in another way";
     }
     let is_active =
         |it: &Host| Some(it.ip) == row.hashed && it.role == Some(PairRole::ActiveStandby);
@@ -448,7 +449,7 @@ mod tests {
             assert!(said.contains(sentence), "{said}");
         }
         let other = reason(&row(Some(1), Some(1)), Some(ip(3)), &hosts);
-        assert!(other.contains("another backend than the director says"));
+        assert!(other.contains("another backend than the proxy says"));
     }
 
     #[test]

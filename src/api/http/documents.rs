@@ -13,7 +13,7 @@ use homing_core::lookup::Socket;
 use homing_core::stats::{LoginTimes, Stats};
 use homing_wire::admin::{FailureRow, HealthRow, Peer};
 
-/// How this director and its ring are.
+/// How this proxy and its ring are.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct Status {
     /// Whether everybody can log in.
@@ -26,11 +26,11 @@ pub struct Status {
     pub role: &'static str,
     /// The ring was complete at least once since the start.
     pub handshaked: bool,
-    /// All directors agree on the backends.
+    /// All proxies agree on the backends.
     pub synced: bool,
     /// When that last changed, seconds since 1970.
     pub sync_since: Option<u64>,
-    /// There is no other director to ask.
+    /// There is no other proxy to ask.
     pub alone: bool,
     /// Users that are known.
     pub users: u64,
@@ -46,7 +46,7 @@ pub struct Status {
     pub mail_connections: Option<usize>,
     /// Why `/readyz` fails: `starting`, `left`, `stopping`, `refused` or `fenced`; null: this process is ready.
     pub not_ready: Option<&'static str>,
-    /// Whether mail clients are accepted; false after `homing leave`; null: there is no listener for them.
+    /// Whether mail clients are accepted; false after `homing proxy drain`; null: there is no listener for them.
     pub mail_accepts: Option<bool>,
     /// The number of the last event; 0: there was none.
     pub last_event: u64,
@@ -75,8 +75,8 @@ paged_lists! {
     Users(Mapped): "In the order of tags and hashes.";
     /// Sessions of mail clients at this Homing.
     MailSessions(MailSession): "The oldest first.";
-    /// The directors of the ring.
-    Directors(Peer): "Each connection, and each director without one.";
+    /// The proxies of the ring.
+    Directors(Peer): "Each connection, and each proxy without one.";
     /// Backends that are being drained, or are drained.
     Drains(Drain): "In the order of addresses.";
 }
@@ -99,10 +99,10 @@ pub struct Whys {
     pub items: Vec<Why>,
 }
 
-/// Logins that have failed at this director.
+/// Logins that have failed at this proxy.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct Failures {
-    /// Faults of the tier first, then refused users; of both the newest first.
+    /// Faults of the tier first, then rejected users; of both the newest first.
     pub items: Vec<FailureRow>,
 }
 

@@ -10,7 +10,7 @@ use homing_core::homes::MapAgreement;
 use homing_core::ring::FencingStatus;
 use homing_wire::ring::MemberId;
 
-/// Whether everybody can log in, as this director sees it now.
+/// Whether everybody can log in, as this proxy sees it now.
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
 pub struct Logins {
     /// `yes`, `partly` or `no`.
@@ -23,17 +23,17 @@ pub struct Logins {
     pub at: u64,
     /// The backends by tag.
     pub tags: Vec<Tag>,
-    /// Directors that there should be, this one included.
+    /// Proxies that there should be, this one included.
     pub directors: u32,
     /// Those that are heard.
     pub directors_heard: u32,
     /// Those that are not.
     pub directors_missing: Vec<String>,
-    /// Those that answer, and reject this one or cannot be authenticated.
+    /// Those that respond, and reject this one or cannot be authenticated.
     pub directors_refusing: Vec<String>,
-    /// An authenticated majority refuses this named director, so it serves no clients.
+    /// An authenticated majority rejects this named proxy, so it serves no clients.
     pub excluded: bool,
-    /// Other directors whose proxies refuse clients after `homing leave`.
+    /// Other proxies that reject clients after `homing proxy drain`.
     pub proxies_left: Vec<String>,
     /// The answer is `partly` only because proxies have left.
     pub only_maintenance: bool,
@@ -45,9 +45,9 @@ pub struct Logins {
     pub suspended_users: usize,
     /// The age of the oldest suspension; 0 without one.
     pub oldest_suspension_seconds: u64,
-    /// Some director has another `user_map`. A reason names it.
+    /// Some proxy has another `user_map`. A reason names it.
     pub user_maps_differ: bool,
-    /// Some director has no `state_path`, or is too old for changes of homes. A reason names it.
+    /// Some proxy has no `state_path`, or is too old for changes of homes. A reason names it.
     pub homes_unsupported: bool,
     /// The files of `state_path` cannot be written. A reason has the error.
     pub state_unwritable: bool,
@@ -59,19 +59,19 @@ pub struct Logins {
     pub failures_seconds: u64,
 }
 
-/// The lease of this director.
+/// The lease of this proxy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 #[schemars(inline)]
 pub struct Fencing {
-    /// Seconds that it still lasts; 0: this director is fenced.
+    /// Seconds that it still lasts; 0: this proxy is fenced.
     pub lease_seconds: u64,
-    /// Directors in the ring with this one, itself included.
+    /// Proxies in the ring with this one, itself included.
     pub directors_present: usize,
-    /// Directors outside of the ring that may still hold a lease. Moves wait for them.
+    /// Proxies outside of the ring that may still hold a lease. Moves wait for them.
     pub directors_awaited: Vec<String>,
     /// Users whose moves wait.
     pub moves_held: usize,
-    /// Directors that serve without a lease: older ones, and those with fencing off. They make the promise void.
+    /// Proxies that serve without a lease: older ones, and those with fencing off. They make the promise void.
     pub directors_unfenced: Vec<String>,
 }
 
@@ -106,7 +106,7 @@ pub struct Tag {
     pub tag: String,
     /// Its backends.
     pub backends: u32,
-    /// Those that take new users.
+    /// Those that accept new users.
     pub taking_users: u32,
     /// Those among them that pass their health checks, or have none.
     pub passing: u32,

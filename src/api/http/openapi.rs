@@ -9,10 +9,10 @@ use super::problem::{MEDIA_TYPE, Problem};
 use super::routes::{Answers, Route};
 use super::tokens::Role;
 
-const DESCRIPTION: &str = "What the command line of Homing does, but for files and host names. Addresses \
-    are those of backends or directors, times are seconds since 1970. A path component is one user \
-    name, address or network, percent-encoded. Over TCP each request below /api/v1 needs a bearer token; over a unix socket the \
-    permissions of its path decide, and a token only narrows what may be done.";
+const DESCRIPTION: &str = "What the command line of Homing does, but for files and host names. Addresses are those of \
+    backends or proxies, times are seconds since 1970. A path component is one user name, address or network, \
+    percent-encoded. Over TCP each request below /api/v1 needs a bearer token; over a unix socket the permissions of \
+    its path decide, and a token only narrows what may be done.";
 
 /// The whole document.
 pub fn document(routes: impl Iterator<Item = &'static Route>) -> Value {

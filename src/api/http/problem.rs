@@ -17,9 +17,9 @@ pub enum Fault {
     Client,
     /// Something is as it cannot be changed now; another time it may work.
     State,
-    /// The directors do not agree, or one does not answer.
+    /// The proxies do not agree, or one does not respond.
     Ring,
-    /// This director.
+    /// This proxy.
     Director,
 }
 
@@ -31,7 +31,7 @@ pub struct Problem {
     kind: &'static str,
     /// The status in words.
     pub title: &'static str,
-    /// The status of the answer.
+    /// The status of the response.
     pub status: u16,
     /// What is wrong, and what would be right.
     pub detail: String,
@@ -81,7 +81,7 @@ impl Problem {
                 503,
                 Fault::Ring,
                 format!(
-                    "{what}: {text}: the directors did not agree for 30 s, and the change may have been \
+                    "{what}: {text}: the proxies did not agree for 30 s, and the change may have been \
                      made or not; /api/v1/backends and /api/v1/ring show it"
                 ),
             ),

@@ -37,7 +37,7 @@ impl Counts {
     pub fn write_metrics(&self, out: &mut Exposition) {
         let help = "Times that the ring lost synchronisation.";
         out.counter("homing_ring_desyncs", help, self.desyncs);
-        let help = "Users that two directors had placed differently.";
+        let help = "Users that two proxies had placed differently.";
         out.counter("homing_double_placements", help, self.double_placements);
         let help = "Users moved whose sessions were ended here.";
         out.counter("homing_moves", help, self.moves);

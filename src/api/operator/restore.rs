@@ -9,14 +9,14 @@ use crate::dump::{Dump, DumpError, Step, independent, with_operators_weights};
 use homing_core::ip_text::ip_text;
 use homing_wire::admin::{Command, HealthRow, Host, RemovedHost, Reply};
 
-/// One difference between a dump and a director.
+/// One difference between a dump and a proxy.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct Difference {
     /// The backend.
     pub address: String,
     /// What to do, in words.
     pub step: String,
-    /// The director's reply, `OK` or why not; null in a dry run, or when no command would help.
+    /// The proxy's reply, `OK` or why not; null in a dry run, or when no command would help.
     pub reply: Option<String>,
 }
 

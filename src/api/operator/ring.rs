@@ -12,7 +12,7 @@ use homing_core::ip_text::ip_text;
 use homing_wire::admin::Command;
 use homing_wire::named_member::NamedMember;
 
-/// What came of a command about a director of the ring.
+/// What came of a command about a proxy of the ring.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct ChangedDirector {
     /// Its address, or its name.
@@ -55,7 +55,7 @@ pub async fn change_named<C: Conversation>(
 ) -> Result<ChangedDirector, C::Fault> {
     let name = member.name.to_string();
     if is_new && let Err(error) = director.typed(NameDirector { name: name.clone() }).await? {
-        let what = format!("it knows no named directors, so upgrade it first: {error}");
+        let what = format!("it knows no named proxies, so upgrade it first: {error}");
         return Err(director.unexpected(&what));
     }
     let id = member.id(0).released_form().ip();

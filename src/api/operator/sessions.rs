@@ -28,7 +28,7 @@ const MAX_COUNTS: u32 = 12;
 pub struct Ended {
     /// `done`; `under way`: it goes on, and nothing more will be said of it; or `refused`.
     pub state: &'static str,
-    /// The director's words; null while the command is under way.
+    /// The proxy's words; null while the command is under way.
     #[serde(serialize_with = "reply_json")]
     #[schemars(with = "Option<String>")]
     pub reply: Response,
@@ -38,7 +38,7 @@ pub struct Ended {
     pub sessions_survived: Option<u64>,
     /// Those among them that should have ended: their users are elsewhere, and the log has the reason.
     pub sessions_astray: Option<u64>,
-    /// Directors that have not confirmed that the sessions are gone there, as address and port. Absent if nobody was
+    /// Proxies that have not confirmed that the sessions are gone there, as address and port. Absent if nobody was
     /// asked.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unconfirmed_directors: Option<Vec<String>>,

@@ -25,16 +25,16 @@ pub struct SuspendRequest {
     pub why: String,
 }
 
-/// A suspension was made or lifted at the director that was asked.
+/// A suspension was made or lifted at the proxy that was asked.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct SuspensionChanged {
     /// The mailbox.
     pub user: String,
-    /// Empty: every director has the change on disk, and a suspended user has no session.
+    /// Empty: every proxy has the change on disk, and a suspended user has no session.
     pub unconfirmed: Vec<UnconfirmedChange>,
 }
 
-/// A director that has not confirmed. It gets the change when it is reachable.
+/// A proxy that has not confirmed. It gets the change when it is reachable.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct UnconfirmedChange {
     /// Its ring address and port.

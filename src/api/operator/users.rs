@@ -41,10 +41,10 @@ pub async fn places<C: Conversation>(
         match director.ask(&question).await? {
             Response::Lookup(row, facts) => found.push((tag, row, facts)),
             Response::Status(Reply::TryAgain) => {
-                let what = "the director cannot hash the name (its director_username_hash)";
+                let what = "the proxy cannot hash the name (its director_username_hash)";
                 return Err(director.unexpected(&what));
             }
-            other => return Err(director.unexpected(&other.unexpected("answer to USER-LOOKUP"))),
+            other => return Err(director.unexpected(&other.unexpected("response to USER-LOOKUP"))),
         }
     }
     Ok(found)

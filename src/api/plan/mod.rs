@@ -247,7 +247,7 @@ pub struct Plan {
     /// Of those, how many a flush would move today, without the change.
     #[serde(rename = "flush_without_change")]
     pub flush_today: u64,
-    /// Active users that the change itself makes the director forget: those of a removed backend.
+    /// Active users that the change itself makes the proxy forget: those of a removed backend.
     /// They are not among `flush`; each goes where the ring sends it at its next login.
     pub forgotten: Vec<Flow>,
     /// Active users whose tag the change makes fail over. Their sessions end at once. They are not among `flush`.

@@ -199,7 +199,7 @@ fn every_answer_of_the_ring_has_its_line() {
         ),
         (
             failed(OrderError::TooManyDirectors),
-            "no room for another director",
+            "no room for another proxy",
         ),
     ] {
         let mut session = session();

@@ -66,7 +66,7 @@ impl TierEvent {
 pub struct TierEvents {
     /// The oldest first.
     pub items: Vec<TierEvent>,
-    /// The proxies that have answered.
+    /// The proxies that have responded.
     pub answered: Vec<String>,
     /// The others.
     pub unanswered: Vec<Unanswered>,

@@ -73,7 +73,7 @@ impl TrafficSummary {
     }
 }
 
-/// A proxy that has answered.
+/// A proxy that has responded.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ProxySummary {
     /// Its ring address and port.
@@ -87,7 +87,7 @@ pub struct ProxySummary {
     pub stop_obstacles: Option<Vec<String>>,
 }
 
-/// A proxy that has not answered.
+/// A proxy that has not responded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SilentProxy {
     /// Its ring address and port.
@@ -138,13 +138,13 @@ pub struct Consumer {
 pub struct TierReport {
     /// The proxy that was asked.
     pub asked: String,
-    /// The sum of the proxies that have answered.
+    /// The sum of the proxies that have responded.
     pub traffic: TrafficSummary,
     /// Those proxies.
     pub proxies: Vec<ProxySummary>,
     /// The others.
     pub unanswered: Vec<SilentProxy>,
-    /// The proxies whose answers had no room for all backends or certificates.
+    /// The proxies whose responses had no room for all backends or certificates.
     pub truncated: Vec<String>,
     /// The backends that have had traffic, or are being drained.
     pub backends: Vec<BackendSummary>,

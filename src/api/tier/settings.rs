@@ -50,7 +50,7 @@ pub struct TierSetting {
 pub struct TierSettings {
     /// In the order of the reference.
     pub items: Vec<TierSetting>,
-    /// The proxies that have not answered.
+    /// The proxies that have not responded.
     pub unanswered: Vec<Unanswered>,
 }
 

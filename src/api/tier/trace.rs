@@ -90,7 +90,7 @@ pub struct TraceReport {
     pub lost: u64,
     /// Why a proxy sends no lines, or no arguments.
     pub problems: Vec<String>,
-    /// The proxies that have not answered. Their lines may be missing.
+    /// The proxies that have not responded. Their lines may be missing.
     pub unanswered: Vec<Unanswered>,
 }
 

@@ -127,7 +127,7 @@ fn run(args: &DemoArgs, place: &Scratch) -> Result<bool, Refused> {
     )?;
     let login = listen(&lookups, &settings.listeners[0])?;
     println!(
-        "Homing with {} and {} backends; a stub auth server answers for any \
+        "Homing with {} and {} backends; a stub auth server responds for any \
          user; {} of {} through {}",
         counted(lookups.cores().count(), "serving core"),
         BACKENDS.len(),

@@ -27,7 +27,7 @@ pub enum CertificateDefect {
     },
     /// The file has a CRL for clients' certificates whose validity is over.
     #[error(
-        "the CRL of \"{issuer}\" expired on {on}, so clients of that CA are refused: install the current one"
+        "the CRL of \"{issuer}\" expired on {on}, so clients of that CA are rejected: install the current one"
     )]
     ExpiredCrl {
         /// When.
@@ -110,7 +110,7 @@ pub(super) fn of_ring() -> Objection {
     Objection {
         everybody: CanLogIn::Partly,
         text: format!(
-            "{SUBJECT}of the ring: it has expired, and other directors refuse new connections: renew it"
+            "{SUBJECT}of the ring: it has expired, and other proxies reject new connections: renew it"
         ),
         look: RING,
     }

@@ -48,7 +48,9 @@ impl FenceCommandFacts {
 fn of_backend(ip: BackendId, status: &FenceStatus) -> Objection {
     let backend = ip_text(ip);
     let remedy = match status.is_failure() {
-        true => format!(". Stop the backend by hand, then run `homing health overrule {backend}`"),
+        true => format!(
+            ". Stop the backend by hand, then run `homing backend health overrule {backend}`"
+        ),
         false => String::new(),
     };
     Objection {
@@ -64,7 +66,7 @@ fn of_directors(directors: &[MemberId]) -> Option<Objection> {
     (!all.is_empty()).then(|| Objection {
         everybody: CanLogIn::Yes,
         text: format!(
-            "{MISSING} {}: set it at all directors, and upgrade those that are too old for it",
+            "{MISSING} {}: set it at all proxies, and upgrade those that are too old for it",
             names(&all)
         ),
         look: HEALTH,

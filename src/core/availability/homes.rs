@@ -117,7 +117,7 @@ impl HomesFacts {
             Some(MapOutage::NoRecords(why)) => add(CanLogIn::No, format!("{UNKNOWN}{why}"), MAPS),
             Some(MapOutage::Socketmap { why, has_cache }) => {
                 let effect = match has_cache {
-                    true => "users without a cached answer fail temporarily",
+                    true => "users without a cached response fail temporarily",
                     false => "logins and deliveries fail temporarily",
                 };
                 add(CanLogIn::Partly, format!("{UNKNOWN}{why}: {effect}"), MAPS);

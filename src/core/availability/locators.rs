@@ -31,7 +31,7 @@ pub fn of_locators(snapshot: &Snapshot) -> Vec<Objection> {
         |backend: &BackendView| backend.locator.is_some() && locators.is_changing(backend.ip);
     let changing = names(snapshot, is_changing).map(|names| {
         let text =
-            format!("logins at {names} wait until all directors have confirmed the new address");
+            format!("logins at {names} wait until all proxies have confirmed the new address");
         objection(text, RING)
     });
     [older, lost, changing].into_iter().flatten().collect()

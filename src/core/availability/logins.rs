@@ -53,7 +53,7 @@ pub(super) fn of_overdue_moves(count: usize) -> Option<Objection> {
     let seconds = LONG_WAIT.as_secs();
     (count > 0).then(|| Objection {
         everybody: CanLogIn::Partly,
-        text: format!("{moves} held for more than {seconds} s: moved users cannot log in until all directors confirm"),
+        text: format!("{moves} held for more than {seconds} s: moved users cannot log in until all proxies confirm"),
         look: RING,
     })
 }
@@ -108,7 +108,7 @@ mod tests {
     fn stalled_moves_and_logins_count_in_a_ring_that_looks_healthy() {
         says(
             |facts| facts.ring.overdue_moves = 2,
-            "Partly: 2 moves held for more than 5 s: moved users cannot log in until all directors confirm",
+            "Partly: 2 moves held for more than 5 s: moved users cannot log in until all proxies confirm",
         );
         let waiting = WaitingLogins {
             reason: Reason::TimedOut(DelayReason::NotSynced),

@@ -230,25 +230,23 @@ pub fn judge(facts: &Facts) -> Availability {
 
 const RING: &str = "homing ring status";
 const BACKENDS: &str = "homing status";
-const HEALTH: &str = "homing health";
+const HEALTH: &str = "homing backend health";
 
 fn of_ring(ring: &Ring) -> Option<Objection> {
     let (everybody, text) = match ring {
         Ring { answers: false, .. } => (
             CanLogIn::Partly,
-            "this director's ring thread does not answer: new users may wait".to_owned(),
+            "the proxy's ring thread does not respond: new users may wait".to_owned(),
         ),
         Ring {
             handshaked: false, ..
         } => (
             CanLogIn::No,
-            "this director is not in its ring yet: logins wait".to_owned(),
+            "the proxy is not in its ring yet: logins wait".to_owned(),
         ),
         Ring { unsynced, .. } if *unsynced >= AGREED => (
             CanLogIn::Partly,
-            format!(
-                "the directors have not agreed on the backends for {unsynced} s: new users wait"
-            ),
+            format!("the proxies have not agreed on the backends for {unsynced} s: new users wait"),
         ),
         _ => return None,
     };
@@ -265,20 +263,20 @@ fn of_fencing(status: &FencingStatus) -> Option<Objection> {
         (0, _) => (
             CanLogIn::No,
             format!(
-                "this director is fenced, with {present} of {all} directors in its ring: logins are refused"
+                "the proxy is fenced, with {present} of {all} proxies in its ring: logins are rejected"
             ),
         ),
         (_, Some(id)) => (
             CanLogIn::Partly,
             format!(
-                "director {} may still hold a lease: moves wait for it, with {} users",
+                "proxy {} may still hold a lease: moves wait for it, with {} users",
                 id.released_form(),
                 status.held_moves
             ),
         ),
         (seconds, None) if 2 * present <= all => (
             CanLogIn::Partly,
-            format!("this director reaches no majority: it is fenced in {seconds} s"),
+            format!("the proxy reaches no majority: it is fenced in {seconds} s"),
         ),
         _ => return None,
     };
@@ -304,7 +302,7 @@ fn of_tunnel(neighbour: &str) -> Objection {
     Objection {
         everybody: CanLogIn::Partly,
         text: format!(
-            "the link to director {neighbour} is down: the ring goes through the other directors"
+            "the link to proxy {neighbour} is down: the ring goes through the other proxies"
         ),
         look: RING,
     }
@@ -370,16 +368,16 @@ fn of_tag(tag: &Tag, worst: CanLogIn) -> Option<Objection> {
         Tag { taking: 0, .. } => (
             worst,
             match all {
-                1 => format!("the only backend{of} takes no new users"),
-                _ => format!("none of {all} backends{of} takes new users"),
+                1 => format!("the only backend{of} accepts no new users"),
+                _ => format!("none of {all} backends{of} accepts new users"),
             },
             BACKENDS,
         ),
         Tag { passing: 0, .. } => (
             worst,
             match failing {
-                1 => format!("the only backend{of} that takes new users fails its checks"),
-                _ => format!("all {failing} backends{of} that take new users fail their checks"),
+                1 => format!("the only backend{of} that accepts new users fails its checks"),
+                _ => format!("all {failing} backends{of} that accept new users fail their checks"),
             },
             HEALTH,
         ),
@@ -458,15 +456,15 @@ mod tests {
         says(fenced(19, 2, &[]), "Yes");
         says(
             fenced(19, 2, &[third]),
-            "Partly: director 10.0.0.3:9090 may still hold a lease: moves wait for it, with 7 users",
+            "Partly: proxy 10.0.0.3:9090 may still hold a lease: moves wait for it, with 7 users",
         );
         says(
             fenced(9, 1, &[]),
-            "Partly: this director reaches no majority: it is fenced in 9 s",
+            "Partly: the proxy reaches no majority: it is fenced in 9 s",
         );
         says(
             fenced(0, 1, &[]),
-            "No: this director is fenced, with 1 of 3 directors in its ring: logins are refused",
+            "No: the proxy is fenced, with 1 of 3 proxies in its ring: logins are rejected",
         );
     }
 
@@ -487,19 +485,19 @@ mod tests {
         );
         says(
             |it| it.tags.push(tag("eu", [4, 0, 0], [0, 9])),
-            "Partly: none of 4 backends of tag eu takes new users",
+            "Partly: none of 4 backends of tag eu accepts new users",
         );
         says(
             |it| it.tags = vec![tag("", [4, 3, 0], [9, 9])],
-            "No: all 3 backends that take new users fail their checks",
+            "No: all 3 backends that accept new users fail their checks",
         );
         says(
             |it| it.tags = vec![tag("", [1, 1, 0], [0, 0])],
-            "No: the only backend that takes new users fails its checks",
+            "No: the only backend that accepts new users fails its checks",
         );
         says(
             |it| it.tags.push(tag("eu", [1, 0, 0], [0, 9])),
-            "Partly: the only backend of tag eu takes no new users",
+            "Partly: the only backend of tag eu accepts no new users",
         );
         says(
             |it| it.tags = vec![tag("", [8, 8, 7], [9, 99])],
@@ -511,19 +509,19 @@ mod tests {
         );
         says(
             |it| it.tags = vec![tag("", [2, 0, 0], [0, 0])],
-            "No: none of 2 backends takes new users",
+            "No: none of 2 backends accepts new users",
         );
         says(
             |it| it.ring.handshaked = false,
-            "No: this director is not in its ring yet: logins wait",
+            "No: the proxy is not in its ring yet: logins wait",
         );
         says(
             |it| it.ring.answers = false,
-            "Partly: this director's ring thread does not answer: new users may wait",
+            "Partly: the proxy's ring thread does not respond: new users may wait",
         );
         says(
             |it| it.ring.unsynced = 4,
-            "Partly: the directors have not agreed on the backends for 4 s: new users wait",
+            "Partly: the proxies have not agreed on the backends for 4 s: new users wait",
         );
         says(|it| it.ring.unsynced = 1, "Yes");
         let given_up = Tag {
@@ -536,12 +534,12 @@ mod tests {
     #[test]
     fn only_the_last_proxy_that_leaves_ends_all_logins() {
         let other = |last: u8| format!("10.0.0.{last}:9090");
-        let own = "this proxy has left the tier: it refuses clients until `homing join`";
+        let own = "this proxy has left the tier: it rejects clients until `homing proxy resume`";
         let partly = format!("Partly: {own}");
         says(|it| it.has_left = true, &partly);
         says(
             |it| it.ring.absent = vec![other(2)],
-            "Partly: proxy 10.0.0.2:9090 has left the tier: it refuses clients until `homing join`",
+            "Partly: proxy 10.0.0.2:9090 has left the tier: it rejects clients until `homing proxy resume`",
         );
         let leave = |missing, serves_lookups| {
             move |it: &mut Facts| {
@@ -565,7 +563,7 @@ mod tests {
         );
         says(
             |it| it.ring.has_expired_certificate = true,
-            "Partly: certificate of the ring: it has expired, and other directors refuse new connections: renew it",
+            "Partly: certificate of the ring: it has expired, and other proxies reject new connections: renew it",
         );
     }
 
@@ -585,10 +583,10 @@ mod tests {
         assert_eq!(
             texts,
             [
-                "all 2 backends that take new users fail their checks",
+                "all 2 backends that accept new users fail their checks",
                 "4 of 9 directors heard: 10.0.0.1:9090, 10.0.0.2:9090, 10.0.0.3:9090 and 2 more are silent",
             ]
         );
-        assert_eq!(availability.objections[0].look, "homing health");
+        assert_eq!(availability.objections[0].look, "homing backend health");
     }
 }

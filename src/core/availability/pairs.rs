@@ -36,7 +36,7 @@ pub fn of_standbys(snapshot: &Snapshot, view: Option<&RingView>, checks: &[Row])
     let differs = view.and_then(|it| it.other_standbys).map(|id| {
         let director = id.released_form();
         let text = format!(
-            "director {director} has other standby settings, so users may go to a standby: make the [[tag]] tables equal"
+            "proxy {director} has other standby settings, so users may go to a standby: make the [[tag]] tables equal"
         );
         objection(CanLogIn::Partly, &text, RING)
     });
@@ -61,7 +61,7 @@ fn of_tag(name: &[u8], id: TagId, snapshot: &Snapshot, checks: &[Row]) -> Option
             Promotion::Running(director) => {
                 format!("promote_command has succeeded at proxy {director}")
             }
-            _ if is_saved => "all directors have ended its old sessions".to_owned(),
+            _ if is_saved => "all proxies have ended its old sessions".to_owned(),
             _ => "the change is saved beside state_path".to_owned(),
         };
         let text = format!("tag {tag} is switching: logins wait until {awaited}");

@@ -41,7 +41,7 @@ pub(super) fn own_absence(facts: &Facts) -> Option<Objection> {
     Some(Objection {
         everybody,
         text: format!(
-            "this proxy has left the tier: it refuses clients until `homing join`{others}"
+            "this proxy has left the tier: it rejects clients until `homing proxy resume`{others}"
         ),
         look: RING,
     })
@@ -50,9 +50,11 @@ pub(super) fn own_absence(facts: &Facts) -> Option<Objection> {
 pub(super) fn absence_of_others(absent: &[String]) -> Option<Objection> {
     let text = match absent {
         [] => return None,
-        [one] => format!("proxy {one} has left the tier: it refuses clients until `homing join`"),
+        [one] => {
+            format!("proxy {one} has left the tier: it rejects clients until `homing proxy resume`")
+        }
         _ => format!(
-            "proxies {} have left the tier: they refuse clients until `homing join`",
+            "proxies {} have left the tier: they reject clients until `homing proxy resume`",
             names(absent)
         ),
     };

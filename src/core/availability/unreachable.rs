@@ -34,14 +34,14 @@ impl UnreachableBackend {
         };
         let elsewhere = match (passes, fails) {
             _ if others == 0 => String::new(),
-            (0, 0) => "; no other director reports a health check of it".to_owned(),
-            (0, _) => format!("; it fails the checks of {fails} of {others} other directors too"),
-            _ => format!("; it passes the checks of {passes} of {others} other directors"),
+            (0, 0) => "; no other proxy reports a health check of it".to_owned(),
+            (0, _) => format!("; it fails the checks of {fails} of {others} other proxies too"),
+            _ => format!("; it passes the checks of {passes} of {others} other proxies"),
         };
         Objection {
             everybody: CanLogIn::Partly,
             text: format!(
-                "{SUBJECT}{alone} cannot connect to backend {ip}, and refuses logins there{elsewhere}"
+                "{SUBJECT}{alone} cannot connect to backend {ip}, and rejects logins there{elsewhere}"
             ),
             look: HEALTH,
         }
@@ -59,25 +59,25 @@ fn only_the_checks_of_all_other_directors_show_that_this_proxy_is_alone() {
         let text = backend.objection(directors).text;
         assert!(UnreachableBackend::is_subject_of(&text));
         text.replace(
-            "cannot connect to backend 10.0.0.1, and refuses logins there",
+            "cannot connect to backend 10.0.0.1, and rejects logins there",
             "…",
         )
     };
     assert_eq!(text(1, 0, 0), "this proxy …");
     assert_eq!(
         text(3, 2, 0),
-        "this proxy alone …; it passes the checks of 2 of 2 other directors"
+        "this proxy alone …; it passes the checks of 2 of 2 other proxies"
     );
     assert_eq!(
         text(3, 1, 0),
-        "this proxy …; it passes the checks of 1 of 2 other directors"
+        "this proxy …; it passes the checks of 1 of 2 other proxies"
     );
     assert_eq!(
         text(3, 0, 2),
-        "this proxy …; it fails the checks of 2 of 2 other directors too"
+        "this proxy …; it fails the checks of 2 of 2 other proxies too"
     );
     assert_eq!(
         text(3, 0, 0),
-        "this proxy …; no other director reports a health check of it"
+        "this proxy …; no other proxy reports a health check of it"
     );
 }

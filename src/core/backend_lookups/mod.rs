@@ -225,7 +225,8 @@ impl BackendLookups {
             self.steps.push(Step::Say(level, line));
         };
         for target in removed.difference(&service.removed) {
-            let text = format!("{target} stays removed. To add it: homing add name:{target}");
+            let text =
+                format!("{target} stays removed. To add it: homing backend add name:{target}");
             say(Level::Info, text);
         }
         service.removed = removed;

@@ -297,7 +297,7 @@ impl Health {
             .extract_if(.., |(check, _), common| !common.is_now && !is_early(*check));
         for ((check, tag), _) in ended.filter(|(_, common)| common.logged) {
             let text = format!(
-                "health: check {} counts again: it does not fail at too many backends{} any more",
+                "health: check {} applies again: it does not fail at too many backends{} any more",
                 self.policy.checks[check].name,
                 of_tag(&tag)
             );

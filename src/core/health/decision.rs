@@ -74,15 +74,15 @@ impl fmt::Display for Obstacle {
             Obstacle::OnlyReports => f.write_str("health_act is off"),
             Obstacle::Unchecked => f.write_str("there are no checks"),
             Obstacle::NotJoined => f.write_str("the ring is not complete yet"),
-            Obstacle::Mixed(id) => write!(f, "director {} has no vote", name(id)),
+            Obstacle::Mixed(id) => write!(f, "proxy {} has no vote", name(id)),
             Obstacle::NoQuorum(have, need) => {
                 write!(
                     f,
                     "only {have} heard, {need} must agree",
-                    have = counted(have, "director")
+                    have = counted(have, "proxy")
                 )
             }
-            Obstacle::Other(id) => write!(f, "director {} decides", name(id)),
+            Obstacle::Other(id) => write!(f, "proxy {} decides", name(id)),
         }
     }
 }
@@ -108,10 +108,10 @@ impl fmt::Display for Decision {
             Decision::Falling => f.write_str("being taken down"),
             Decision::Down => f.write_str("down by health"),
             Decision::Stays(Obstacle::Unchecked) => f.write_str(
-                "down by health, and no check concerns it any more: homing up brings it back",
+                "down by health, and no check concerns it any more: homing backend enable brings it back",
             ),
             Decision::Stays(Obstacle::OnlyReports) => {
-                f.write_str("down by health, and good: health_act is off, homing up brings it back")
+                f.write_str("down by health, and good: health_act is off, homing backend enable brings it back")
             }
             Decision::Stays(why) => write!(f, "down by health, and good: {why}"),
             Decision::Waits(seconds) => write!(
@@ -122,8 +122,8 @@ impl fmt::Display for Decision {
                 "down by health, and good: this standby is behind, and comes back with a primary",
             ),
             Decision::Rising(percent) => write!(f, "slow start at {percent} %"),
-            Decision::Held => f.write_str("held by hand"),
-            Decision::DownByHand => f.write_str("down by hand"),
+            Decision::Held => f.write_str("manual override"),
+            Decision::DownByHand => f.write_str("down by manual override"),
         }
     }
 }

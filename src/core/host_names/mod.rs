@@ -299,7 +299,7 @@ impl HostNames {
         let ip = ip_text(whose.ip);
         let text = format!(
             "{ip} was missing from {MISSES} lookups: it gets weight 0, its users are moved a moment later, and it \
-             is removed; to keep it, give it a weight then: homing update {ip} {vhosts}"
+             is removed; to keep it, give it a weight then: homing backend weight {ip} {vhosts}"
         );
         self.say(whose, Level::Warning, &text);
         self.steps.push(Step::Ask(Order::UpdateBackend {

@@ -49,7 +49,7 @@ pub struct Members {
 
 /// [`MAX_MEMBERS`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[error("no room for another director: {MAX_MEMBERS} are known")]
+#[error("no room for another proxy: {MAX_MEMBERS} are known")]
 pub struct TooManyMembers;
 
 /// What the origin of a command says about it.
@@ -73,14 +73,14 @@ pub enum MeRefused {
     #[error("it announces another address than it connects from")]
     WrongSource,
     /// It is not in the list.
-    #[error("it is not in the list of directors")]
+    #[error("it is not in the list of proxies")]
     Unlisted,
     /// It sent garbage less than a minute ago.
     #[error("it sent garbage less than a minute ago")]
     BackOff,
     /// It has the secret or a certificate of the CA, but for no name of the list.
     #[error(
-        "the name that it proves is not in the list of directors: `homing ring add name:HOST` adds one"
+        "the name that it proves is not in the list of proxies: `homing proxy add name:HOST` adds one"
     )]
     UnlistedName,
     /// Its certificate is that of another director.
@@ -299,7 +299,7 @@ impl Members {
                 member.last_seq = member.last_seq.wrapping_add(1);
                 member.last_seq
             }
-            None => unreachable!("this director is in its own list"),
+            None => unreachable!("this proxy is in its own list"),
         }
     }
 

@@ -391,8 +391,8 @@ fn a_number_that_was_overtaken_is_taken_once() {
 #[test]
 fn the_texts_of_an_exclusion_stay_as_other_versions_send_them() {
     for text in [
-        "it is not in the list of directors",
-        "the name that it proves is not in the list of directors: `homing ring add name:HOST` adds one",
+        "it is not in the list of proxies",
+        "the name that it proves is not in the list of proxies: `homing proxy add name:HOST` adds one",
         "it announces another name than it proves",
         "another process of its name is in the ring",
     ] {

@@ -290,7 +290,7 @@ impl Anvil {
         let Some(count) = number(line) else {
             let text = String::from_utf8_lossy(line).escape_debug().to_string();
             self.doing = Doing::Kick(sent);
-            return Err(format!("anvil answers a kick with {text}"));
+            return Err(format!("anvil responds to a kick with {text}"));
         };
         if sent.aborted {
             return Ok(());

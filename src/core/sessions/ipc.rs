@@ -118,7 +118,7 @@ impl Ipc {
                 }
                 (Some(IpcRequest::List(_)), None) => {}
                 _ => {
-                    let text = "a kick was answered with a list".to_owned();
+                    let text = "the response to a kick was a list".to_owned();
                     common.log(Level::Warning, "kick row", text);
                 }
             }

@@ -328,7 +328,7 @@ impl Sessions {
 
     fn tick(&mut self, now: Mono) {
         if self.link_deadline().is_some_and(|at| at <= now) {
-            self.drop_link("no answer", now);
+            self.drop_link("no response", now);
         }
     }
 

@@ -230,7 +230,7 @@ fn another_time_for_answers_counts_for_what_is_sent_afterwards() {
 fn a_service_that_does_not_answer_is_given_up() {
     for service in [Service::Ipc, Service::Anvil] {
         let mut rig = Rig::of(service);
-        let why = "sessions of user hash 7 could not be ended: no answer";
+        let why = "sessions of user hash 7 could not be ended: no response";
         assert_eq!(rig.wait(), [Did::Close, log(why), Did::Over(1)]);
         assert_eq!(rig.machine.link_deadline(), None);
     }

@@ -229,7 +229,7 @@ impl Decoder {
         }
         while !payload.0.is_empty() {
             if self.backends.len() == MAX_BACKENDS {
-                return Err("there are more backends than a director can have");
+                return Err("there are more backends than a proxy can have");
             }
             let record = payload.text().ok_or("a backend is truncated")?;
             let backend = Payload(record).backend();
@@ -245,7 +245,7 @@ impl Decoder {
                 return Err("a removed backend is truncated");
             };
             if self.gone.len() == MAX_GONE {
-                return Err("there are more removed backends than a director remembers");
+                return Err("there are more removed backends than a proxy remembers");
             }
             self.gone.push((BackendId::new(ip), Wall(when)));
         }
@@ -256,7 +256,7 @@ impl Decoder {
         while !payload.0.is_empty() {
             let ip = payload.address().ok_or("a flushed backend is truncated")?;
             if self.flushing.len() == MAX_BACKENDS {
-                return Err("there are more flushed backends than a director can have");
+                return Err("there are more flushed backends than a proxy can have");
             }
             self.flushing.push(BackendId::new(ip));
         }
@@ -267,7 +267,7 @@ impl Decoder {
         while !payload.0.is_empty() {
             let record = payload.text().ok_or("a drain is truncated")?;
             if self.drains.len() == MAX_BACKENDS {
-                return Err("there are more drains than a director can have");
+                return Err("there are more drains than a proxy can have");
             }
             self.drains
                 .push(Payload(record).drain().ok_or("a drain is invalid")?);
@@ -284,7 +284,7 @@ impl Decoder {
             let record = payload.text().ok_or("a configured backend is truncated")?;
             let one = Payload(record).listed();
             if listed.len() == MAX_BACKENDS {
-                return Err("there are more configured backends than a director can have");
+                return Err("there are more configured backends than a proxy can have");
             }
             listed.push(one.ok_or("a configured backend is invalid")?);
         }

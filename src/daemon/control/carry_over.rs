@@ -33,7 +33,7 @@ impl Shared {
         match next.takes_carry_over() {
             true => self.ring.feed(Input::Upgrading(true)),
             false => tracing::info!(
-                "upgrade: the new program is older, and forgets bans, penalties and `homing leave`"
+                "upgrade: the new program is older, and forgets bans, penalties and `homing proxy drain`"
             ),
         }
     }

@@ -140,7 +140,8 @@ impl Shared {
         if !self.mail.is_idle() {
             let seconds = self.mail.shutdown_timeout().as_secs();
             tracing::info!(
-                "upgrade: mail clients may go on here for {seconds} s at most, and deliveries until they are answered"
+                "upgrade: mail clients may go on here for {seconds} s at most, and deliveries until they have a \
+                 response"
             );
         }
         let channel = &mut *next.channel().lock();

@@ -71,7 +71,7 @@ impl Shared {
         let map = map.map_err(|error| {
             [
                 vec![error.to_string()],
-                logged("reload: user_map is refused, nothing was changed".to_owned()),
+                logged("reload: user_map is rejected, nothing was changed".to_owned()),
             ]
             .concat()
         })?;

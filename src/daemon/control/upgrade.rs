@@ -48,7 +48,7 @@ pub(super) enum UpgradeError {
     #[error("it is the container's first process, so its exit would stop the container")]
     InitProcess,
     #[error(
-        "only a director that homing run has started can be taken over; Dovecot's master starts its own again when it \
+        "only a process that homing run has started can be taken over; Dovecot's master starts its own again when it \
          is reloaded"
     )]
     DovecotService,
@@ -66,9 +66,9 @@ pub(super) enum UpgradeError {
     SessionsMoving,
     #[error("the new process would lose the good certificate of {}: {why}", .file.display())]
     Certificate { file: PathBuf, why: String },
-    #[error("the new process would replace the user map in use by one that is refused: {0}")]
+    #[error("the new process would replace the user map in use by one that is rejected: {0}")]
     UserMap(homing_director::user_map::UserMapError),
-    #[error("the old program cannot take the mail clients with this configuration")]
+    #[error("the old program cannot accept the mail clients with this configuration")]
     NoFallback,
     #[error("cannot copy the socket of the keeper process: {0}")]
     KeeperSocket(std::io::Error),
@@ -167,7 +167,7 @@ impl Shared {
             ),
         };
         tracing::info!(
-            "upgrade: process {pid} has taken over {taken}; logins stood still for {millis} ms"
+            "upgrade: process {pid} has taken over {taken}; logins stalled for {millis} ms"
         );
         Ok(Successor {
             next,

@@ -126,7 +126,7 @@ pub fn find(subject: &Subject<'_>) -> (Vec<Fault>, Vec<String>) {
     let mut warnings = Vec::new();
     let mut faults = Vec::new();
     if subject.to_make.is_some() && subject.settings.listeners.is_empty() {
-        let what = "the configuration has no [[listener]]: nobody could reach the director";
+        let what = "the configuration has no [[listener]]: nobody could reach the proxy";
         faults.push(Fault::ending(Refused::config(what)));
     }
     faults.extend(subject.to_make.unwrap_or_default().iter().filter_map(place));

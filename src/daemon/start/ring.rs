@@ -142,7 +142,7 @@ pub(super) fn open_vote_file(
         Err(error) => {
             let path = path.display();
             tracing::warn!(
-                "state: {path}.votes cannot be kept, so a restart loses this director's vote: {error}"
+                "state: {path}.votes cannot be kept, so a restart loses this proxy's vote: {error}"
             );
             None
         }
@@ -198,7 +198,7 @@ pub fn certificates(
     }
     let Some(files) = &settings.ring_tls() else {
         if settings.has_named_directors() {
-            let what = "director_servers: the named directors stay until a restart, and need a secret or certificates";
+            let what = "director_servers: the named proxies stay until a restart, and need a secret or certificates";
             return Err(Refused::config(what));
         }
         return Ok((None, Vec::new()));

@@ -36,7 +36,7 @@ pub fn run(args: &RunOptions) -> ExitCode {
     let mut old = match args.take_over.then(OldProcess::at_stdin).transpose() {
         Ok(old) => old,
         Err(error) => {
-            eprintln!("homing: {OPTION} is for a running director to start another one: {error}");
+            eprintln!("homing: {OPTION} is for a running proxy to start another one: {error}");
             return ExitCode::from(super::USAGE);
         }
     };

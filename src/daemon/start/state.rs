@@ -102,8 +102,8 @@ fn tell_flushes(saved: &Saved) {
         if left > 0 {
             let ip = ip_text(*ip);
             tracing::warn!(
-                "state: backend {ip} was being flushed when the director ended, with {left} left \
-                 there: homing flush {ip} goes on with them",
+                "state: backend {ip} was being flushed when the proxy ended, with {left} left \
+                 there: homing backend rebalance --now {ip} goes on with them",
                 left = counted(left, "user")
             );
         }
@@ -217,14 +217,14 @@ pub(super) fn differences(
                     gone.push((server.ip, Wall(0)));
                 }
                 lines.push(format!(
-                    "{ip} had been removed (to add it: homing add {ip})"
+                    "{ip} had been removed (to add it: homing backend add {ip})"
                 ));
             }
             Some(it) if it.tag != server.tag.as_bytes() => {
                 let (old, new) = (String::from_utf8_lossy(&it.tag), &server.tag);
                 tracing::warn!(
-                    "state: {ip} has the tag '{old}', and '{new}' in director_mail_servers: users of that tag may \
-                     find no backend. To change it: homing remove {ip}, then homing add {ip} --tag '{new}'"
+                    "state: {ip} has the tag '{old}', and '{new}' in director_mail_servers: users of that tag may find \
+                     no backend. To change it: homing backend remove {ip}, then homing backend add {ip} --tag '{new}'"
                 );
             }
             Some(it) if it.down => lines.push(format!("{ip} is down")),

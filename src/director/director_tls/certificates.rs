@@ -205,11 +205,11 @@ impl Certificates {
     pub fn ends_soon(&self, now: Wall) -> Option<String> {
         let ends = self.ends?.0;
         let what = match ends.saturating_sub(now.0) {
-            0 => "it has expired, and the other directors refuse it".to_owned(),
+            0 => "it has expired, and the other proxies reject it".to_owned(),
             left if left < SOON => format!("it expires in {}", counted(left / DAY, "day")),
             _ => return None,
         };
-        let what = format!("{what}: `homing ring certificates` makes a new one");
+        let what = format!("{what}: `homing proxy certificates DIR` makes a new one");
         Some(unusable(CERT, &self.file, what).to_string())
     }
 

@@ -50,8 +50,8 @@ pub(super) fn secret_fault(error: &Error) -> Option<&'static str> {
 
 /// What it means that a dialler misses its subject in the certificate of a named director.
 pub(super) fn name_fault(error: &Error) -> Option<&'static str> {
-    let cause = "it expects another director here: its DNS answer is stale, or it lists addresses. An older Homing \
-                 does, and cannot be in a ring of named directors";
+    let cause = "it expects another proxy here: its DNS response is stale, or it lists addresses. An older Homing \
+                 does, and cannot be in a ring of named proxies";
     (*error == Error::AlertReceived(AlertDescription::BadCertificate)).then_some(cause)
 }
 
@@ -71,13 +71,13 @@ pub(super) fn certificate_fault(error: &Error) -> String {
             "it is not signed by a CA of director_ring_tls_ca".to_owned()
         }
         CertificateError::NotValidForName => {
-            "its subjectAltName lacks the director's address".to_owned()
+            "its subjectAltName lacks the proxy's address".to_owned()
         }
         CertificateError::NotValidForNameContext {
             expected,
             presented,
         } => format!(
-            "its subjectAltName lacks the director's {} {}, only [{}]",
+            "its subjectAltName lacks the proxy's {} {}, only [{}]",
             if matches!(expected, ServerName::DnsName(_)) {
                 "name"
             } else {
@@ -98,11 +98,11 @@ pub(super) fn certificate_fault(error: &Error) -> String {
 pub(super) fn fault(error: &Error) -> String {
     match error {
         Error::InvalidCertificate(_) => {
-            format!("its certificate is refused: {}", certificate_fault(error))
+            format!("its certificate is rejected: {}", certificate_fault(error))
         }
         Error::NoCertificatesPresented => "it has no certificate".to_owned(),
         Error::AlertReceived(alert) => match refusal(*alert) {
-            Some(why) => format!("it refuses our certificate: {why}"),
+            Some(why) => format!("it rejects our certificate: {why}"),
             None => TlsPeer::Director.explain(error),
         },
         other => format!("TLS has failed: {}", TlsPeer::Director.explain(other)),

@@ -207,8 +207,8 @@ fn a_certificate_that_has_expired_is_refused() {
         let loaded = load(&given, &authority.pem(), Some(ip(at))).unwrap();
         assert!(loaded.warnings[0].ends_with("cert.pem: it has expired"));
         let [bad, by] = refused(&loaded.certificates, &good[1 - end], end);
-        assert_eq!(by, "its certificate is refused: it has expired");
-        assert!(bad.starts_with("it refuses our certificate: "), "{bad}");
+        assert_eq!(by, "its certificate is rejected: it has expired");
+        assert!(bad.starts_with("it rejects our certificate: "), "{bad}");
     }
 }
 
@@ -221,7 +221,7 @@ fn a_certificate_of_another_authority_is_refused() {
         // Who believes both, and is believed by one.
         let believed = format!("{}{}", authority.pem(), other.pem());
         let [bad, by] = refused(&certificates(&given, &believed), &good[1 - end], end);
-        let says = "its certificate is refused: it is not signed by a CA of director_ring_tls_ca";
+        let says = "its certificate is rejected: it is not signed by a CA of director_ring_tls_ca";
         assert_eq!(by, says);
         assert!(bad.contains("does not know our CA"), "{bad}");
     }
@@ -235,7 +235,7 @@ fn a_certificate_of_another_director_is_refused() {
         let given = authority.give(ip("10.0.0.3"));
         let [bad, by] = refused(&certificates(&given, &authority.pem()), &good[1 - end], end);
         let at = ["10.0.0.1", "10.0.0.2"][end];
-        let says = format!("lacks the director's address {at}, only [");
+        let says = format!("lacks the proxy's address {at}, only [");
         assert!(by.contains(&says) && by.contains("10.0.0.3"), "{by}");
         assert!(bad.contains("does not name the address"), "{bad}");
     }
@@ -316,7 +316,7 @@ fn a_dialler_without_certificate_is_refused() {
     pair.wire[0] = opened.out.split_off(START_TLS.len());
     pair.run(1000);
     assert_eq!(pair.fault(1), "it has no certificate");
-    assert_eq!(pair.fault(0), "it refuses our certificate: we sent none");
+    assert_eq!(pair.fault(0), "it rejects our certificate: we sent none");
     assert!(!pair.ends[1].is_secure());
 }
 
@@ -359,7 +359,7 @@ fn files_that_do_not_belong_together_are_refused() {
         (
             says(&cert, &key, &ca, ip("10.0.0.9")),
             "tls_cert",
-            "lacks the director's address 10.0.0.9",
+            "lacks the proxy's address 10.0.0.9",
         ),
     ];
     for (result, setting, what) in cases {

@@ -223,7 +223,7 @@ impl Worker {
                 Event::Accepted(_, fd) => self.take(fd),
                 Event::Refused(error) if homing_net::acceptor::is_shut(&error) => {}
                 Event::Refused(error) => {
-                    self.warn(|| format!("health: cannot accept other directors: {error}"));
+                    self.warn(|| format!("health: cannot accept other proxies: {error}"));
                 }
                 Event::Connected(token)
                 | Event::Received(token)

@@ -91,17 +91,18 @@ impl Worker {
         if ring_view.me.is_named() {
             self.evict_unproven();
         } else if !locators.any(|locator| locator.ip() == peer) {
-            let text =
-                || format!("health: connection from {peer} refused: it is not in director_servers");
+            let text = || {
+                format!("health: connection from {peer} rejected: it is not in the setting proxies")
+            };
             return self.warn(text);
         } else if let Err(why) = LIMITS.admit(peer, open) {
-            return self.warn(|| format!("health: connection from {peer} refused: {why}"));
+            return self.warn(|| format!("health: connection from {peer} rejected: {why}"));
         }
         let secured = self.setup.certificates.as_ref();
         let secured = secured.map(|certificates| director_tls::server(certificates, peer));
         let secured = match secured.transpose() {
             Ok(secured) => secured,
-            Err(why) => return self.warn(|| format!("health: director {peer}: {why}")),
+            Err(why) => return self.warn(|| format!("health: proxy {peer}: {why}")),
         };
         // Only speed is lost without it.
         let _ = SockRef::from(&fd).set_tcp_nodelay(true);
@@ -185,7 +186,7 @@ impl Worker {
         }
         if !why.is_empty() {
             let peer = conn.peer;
-            self.warn(|| format!("health: director {peer}: {why}"));
+            self.warn(|| format!("health: proxy {peer}: {why}"));
         }
     }
 
@@ -242,7 +243,7 @@ impl Worker {
         };
         let name = id.released_form();
         if id == ring_view.me {
-            return Err(format!("it says that it is {name}, which is this director"));
+            return Err(format!("it says that it is {name}, which is this proxy"));
         }
         if let Some(listed) = ring_view.member_names.get(&id) {
             let subject = Subject::Name(listed.clone());
@@ -255,7 +256,7 @@ impl Worker {
         }
         if id.is_named() || ring_view.host_of(id) != Some(conn.peer) {
             return Err(format!(
-                "it says that it is {name}, which is not in director_servers"
+                "it says that it is {name}, which is not in the setting proxies"
             ));
         }
         Ok(())
@@ -308,7 +309,7 @@ impl Worker {
                 GREETING
             };
             if out.conn.is_some() && now.since(out.heard) >= limit {
-                self.give_up(id, "it does not answer");
+                self.give_up(id, "it does not respond");
             } else if out.conn.is_some() && out.host != ring_view.host_of(id) {
                 self.give_up(id, "its address has changed");
             } else if out.conn.is_none() && out.next <= now {
@@ -360,7 +361,7 @@ impl Worker {
         }
         if !std::mem::replace(&mut out.complained, true) {
             let name = SocketAddr::new(id.released_form().ip(), self.setup.port.unwrap_or(0));
-            self.warn(|| format!("health: director {name} does not get our votes: {why}"));
+            self.warn(|| format!("health: proxy {name} does not get our votes: {why}"));
         }
     }
 
@@ -395,7 +396,7 @@ impl Worker {
             name.map(Subject::Name)
                 .or(view.host_of(id).map(Subject::Address))
         });
-        let subject = subject.ok_or("it is not in director_servers")?;
+        let subject = subject.ok_or("it is not in the setting proxies")?;
         let conn = self.links.out.get_mut(&id).and_then(|it| it.conn.as_mut());
         if let (Some(certificates), Some((_, end))) = (&self.setup.certificates, conn) {
             end.begin_tls(director_tls::client(certificates, &subject)?, &mut *self.io);
@@ -419,7 +420,7 @@ impl Worker {
         if out.read_greeting(id, &plain)? {
             if std::mem::take(&mut out.complained) {
                 let name = id.released_form();
-                tracing::info!("health: director {name} gets our votes");
+                tracing::info!("health: proxy {name} gets our votes");
             }
             self.tell(id);
         }

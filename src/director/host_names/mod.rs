@@ -185,7 +185,7 @@ impl Worker {
         for (&at, (since, failed)) in &mut self.running {
             if !*failed && now.since(*since) >= LOOKUP_LIMIT {
                 *failed = true;
-                let why = format!("no answer within {} s", LOOKUP_LIMIT / Mono::SECOND);
+                let why = format!("no response within {} s", LOOKUP_LIMIT / Mono::SECOND);
                 self.setup.names.resolved(at, Err(why), now);
             }
         }

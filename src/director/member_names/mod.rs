@@ -65,7 +65,7 @@ pub fn start(handle: &Arc<MemberNames>, config: &SharedConfig, ring: Arc<Mailbox
     if let Err(error) = threads::spawn("members", Cpus::All, move || {
         worker.work(&requests, &answered)
     }) {
-        tracing::error!("the names of directors are not looked up: no thread: {error}");
+        tracing::error!("the names of proxies are not looked up: no thread: {error}");
     }
 }
 

@@ -118,7 +118,7 @@ impl Record {
         self.address = Some(addresses[chosen]);
         if std::mem::take(&mut self.is_missing) || addresses != self.all {
             let list = Vec::from_iter(addresses.iter().map(IpAddr::to_string)).join(", ");
-            tracing::info!("director {} is at {list}", self.name);
+            tracing::info!("proxy {} is at {list}", self.name);
         }
         self.all = addresses;
     }
@@ -130,12 +130,12 @@ impl Record {
         let name = &self.name;
         match self.address {
             Some(last) => {
-                tracing::warn!("director {name} has no address in DNS, keeping {last}: {cause}")
+                tracing::warn!("proxy {name} has no address in DNS, keeping {last}: {cause}")
             }
             None if self.is_own => {
-                tracing::warn!("waiting for this director's name {name} in DNS: {cause}")
+                tracing::warn!("waiting for this proxy's name {name} in DNS: {cause}")
             }
-            None => tracing::warn!("director {name} has no address in DNS yet: {cause}"),
+            None => tracing::warn!("proxy {name} has no address in DNS yet: {cause}"),
         }
     }
 }

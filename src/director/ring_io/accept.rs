@@ -40,7 +40,7 @@ impl<M: Machine> RingIo<M> {
         if is_shut(error) {
             return;
         }
-        let text = || refusal("another director", error);
+        let text = || refusal("another proxy", error);
         self.log
             .line(Level::Error, "not accepted", self.now.mono, text);
     }
@@ -66,7 +66,7 @@ impl<M: Machine> RingIo<M> {
         if self.own.is_none() {
             self.evict_unproven();
         } else if let Err(why) = LIMITS.admit(source, accepted.map(|conn| conn.peer)) {
-            let text = || format!("connection from {source} refused: {why}");
+            let text = || format!("connection from {source} rejected: {why}");
             return self.log.line(Level::Warning, "flood", self.now.mono, text);
         }
         let id = self.machine.next_conn();

@@ -386,7 +386,7 @@ impl Driver {
             return;
         };
         let operator = match elsewhere {
-            Some(_) => format!("{operator} at director {}", who(elsewhere)),
+            Some(_) => format!("{operator} at proxy {}", who(elsewhere)),
             None => operator.to_owned(),
         };
         let mail = &self.table.mail;

@@ -216,7 +216,7 @@ impl RingThread {
         self.mailbox.send(Message::Leave);
         let thread = self.thread.borrow_mut().take();
         if let Some(Err(_)) = thread.map(JoinHandle::join) {
-            tracing::error!("the thread of the director ring has panicked");
+            tracing::error!("the thread of the ring has panicked");
         }
     }
 }
@@ -235,7 +235,7 @@ impl Service for RingThread {
 fn serve(mut ring: RingIo<Driver>) {
     sandbox::confine(Files::None, ring.io.ring());
     let mut next_look = Mono(0);
-    take_turns("serve the director ring", || {
+    take_turns("serve the ring", || {
         ring.pause();
         let now = ring.now;
         if now.mono >= next_look {

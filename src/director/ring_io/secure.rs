@@ -61,7 +61,7 @@ impl<M: Machine> RingIo<M> {
             if !proven.is_empty() {
                 self.handle(Input::Proven(id, &Vec::from_iter(proven.into_keys())));
             }
-            let text = || format!("director {peer}: its certificate is valid, TLS 1.3 begins");
+            let text = || format!("proxy {peer}: its certificate is valid, TLS 1.3 begins");
             self.log.line(Level::Info, "tls", self.now.mono, text);
             self.handle(Input::Secured(id));
         }
@@ -94,8 +94,8 @@ impl<M: Machine> RingIo<M> {
     fn end_of_tls(&mut self, id: ConnId, peer: IpAddr, fault: &LinkFault) {
         let dialled = self.conns.get(&id).and_then(|conn| conn.dialled);
         let text = || match dialled.filter(|director| director.is_named()) {
-            Some(director) => format!("director {} at {peer}: {fault}", director.released_form()),
-            None => format!("director {peer}: {fault}"),
+            Some(director) => format!("proxy {} at {peer}: {fault}", director.released_form()),
+            None => format!("proxy {peer}: {fault}"),
         };
         self.log.line(Level::Error, "no tls", self.now.mono, text);
         // The machine may have closed it in the meantime.

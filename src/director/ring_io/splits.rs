@@ -22,7 +22,7 @@ impl<M: Machine> RingIo<M> {
         match self.splits.watch.look(self.machine.split(), now) {
             Some(SplitNews::Split(line)) => tracing::warn!("{line}"),
             Some(SplitNews::Whole) => {
-                tracing::info!("the split of the ring is over: all directors are reached");
+                tracing::info!("the split of the ring is over: all proxies are reached");
             }
             None => {}
         }

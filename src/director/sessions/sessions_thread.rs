@@ -395,7 +395,7 @@ impl Thread {
             }
         }
         for id in late {
-            self.answered(id, Err("its process does not answer".to_owned()));
+            self.answered(id, Err("its process does not respond".to_owned()));
         }
         self.perform();
     }

@@ -31,7 +31,7 @@ pub enum Unread {
     #[error("it is not a regular file")]
     NoFile,
     /// Somebody else could have written it.
-    #[error("it belongs to user {0}: chown it to the user of the director, or remove it")]
+    #[error("it belongs to user {0}: chown it to the user of the proxy, or remove it")]
     Foreign(u32),
     /// As above.
     #[error("others may write to it (mode {0:o}): chmod 600")]

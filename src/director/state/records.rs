@@ -13,7 +13,7 @@ use homing_shared::files::kept_file;
 #[derive(Debug, Error)]
 #[error(
     "{}: {cause}. It lists {content}. Restore it, or remove it and start this \
-     director while another one of its ring runs",
+     proxy while another one of its ring runs",
     path.display()
 )]
 pub struct UnreadRecords {

@@ -301,7 +301,7 @@ impl Writer {
                     };
                     tracing::error!(
                         "state: {path} cannot be written at the end: {error}. Changes made {since} are \
-                         lost, unless another director has them"
+                         lost, unless another proxy has them"
                     );
                 } else if let Some(more) = self.limit.allow(clock::mono()) {
                     let more = left_out(more);

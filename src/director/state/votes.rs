@@ -107,7 +107,7 @@ impl VoteFile {
             // Where this fails the disk is read-only, and the next process cannot claim the file either.
             let _ = std::fs::remove_file(&self.path);
             tracing::error!(
-                "state: {} cannot be written: {error}. After a restart the other directors must give this one its \
+                "state: {} cannot be written: {error}. After a restart the other proxies must give this one its \
                  vote again",
                 self.path.display()
             );

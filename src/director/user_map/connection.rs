@@ -31,11 +31,11 @@ pub(super) enum SocketmapError {
     Lost(io::Error),
     #[error("the server has closed the connection")]
     Closed,
-    #[error("no answer within {TIMEOUT_SECS} s")]
+    #[error("no response within {TIMEOUT_SECS} s")]
     TimedOut,
     #[error("too many lookups wait for it")]
     Overloaded,
-    #[error("it answers {0}")]
+    #[error("it responds with {0}")]
     Failed(String),
     #[error(transparent)]
     NoReply(#[from] NoReply),

@@ -239,7 +239,7 @@ impl UserMapLoader {
         let status = self.status();
         let help = "Mailboxes, domains and * in the file of user_map that is in force.";
         out.gauge("homing_user_map_names", help, status.names.unwrap_or(0));
-        let help = "1 if the last user_map was refused, so that the old one is in force.";
+        let help = "1 if the last user_map was rejected, so that the old one is in force.";
         out.gauge("homing_user_map_refused", help, status.refusal.is_some());
         let help = "Users whose home is a record, which wins over user_map.";
         out.gauge(

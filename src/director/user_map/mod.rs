@@ -69,13 +69,13 @@ enum RefusalCause {
         needs_reload: bool,
     },
     #[error(
-        "a reload has refused this map, for a reason that the log has. Repair it, or remove {} if it is intended",
+        "a reload has rejected this map, for a reason that the log has. Repair it, or remove {} if it is intended",
         .0.display()
     )]
     RefusedBefore(std::path::PathBuf),
     #[error(transparent)]
     NoRecords(MissingRecords),
-    #[error("{0}, which needs state_path: set it at all directors, and restart them")]
+    #[error("{0}, which needs state_path: set it at all proxies, and restart them")]
     NoStatePath(MovedUser),
     #[error("{0}, but {1}")]
     Unsupported(MovedUser, Unsupported),
@@ -120,7 +120,7 @@ pub fn check(config: &Config) -> Result<Option<String>, UserMapError> {
     if let Some(UserMapSource::Socketmap(server)) = &config.user_map {
         let reply = SocketmapConnection::new(server).ask(b"*", connection::deadline());
         reply.map_err(|cause| UserMapError::new(&server.text, cause))?;
-        return Ok(Some(format!("user_map: {} answers", server.text)));
+        return Ok(Some(format!("user_map: {} responds", server.text)));
     }
     let Some(mut file) = MapFile::of(config)? else {
         return Ok(None);

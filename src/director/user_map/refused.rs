@@ -33,7 +33,7 @@ impl RefusedMap {
         if let Err(error) = kept_file::write(&self.0, text(digest).as_bytes(), 0o600) {
             let path = self.0.display();
             tracing::error!(
-                "user_map: {path} cannot be written, so a restart would accept the refused map: {error}"
+                "user_map: {path} cannot be written, so a restart would accept the rejected map: {error}"
             );
         }
     }
@@ -45,7 +45,7 @@ impl RefusedMap {
         {
             let path = self.0.display();
             tracing::error!(
-                "user_map: {path} cannot be removed, so a restart would refuse the map: {error}"
+                "user_map: {path} cannot be removed, so a restart would reject the map: {error}"
             );
         }
     }

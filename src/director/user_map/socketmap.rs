@@ -35,7 +35,7 @@ const MAX_IDLE: Duration = Duration::from_secs(10);
 
 pub(super) static FAILURES: Counter = Counter::new(
     "homing_user_map_failures",
-    "Lookups for which the socketmap of user_map has given no usable answer.",
+    "Lookups for which the socketmap of user_map has given no usable response.",
 );
 
 /// Spells the value of a reply as the backends have the tag.

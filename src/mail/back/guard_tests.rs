@@ -92,7 +92,7 @@ fn passwords_that_a_backend_repeats_reach_no_log() {
             Outcome::Failed { why, .. } => why,
             other => panic!("{other:?}"),
         };
-        assert_eq!(words, "an answer that repeats the password", "{answer}");
+        assert_eq!(words, "a response that repeats the password", "{answer}");
     }
     let mut imap = back(Protocol::Imap, "ok", StartTls::Never);
     answer_all(&mut imap, "* OK [CAPABILITY IMAP4rev1] ready.\r\n");

@@ -167,7 +167,7 @@ impl BackendLogin {
         if let Outcome::NoMethod(_, why) = &mut outcome
             && !self.login.credentials.are_in(refusal)
         {
-            *why = format!("{why}. Its answer to the last try: {}", shown(refusal));
+            *why = format!("{why}. Its response to the last try: {}", shown(refusal));
         }
         Some(outcome)
     }
@@ -213,10 +213,10 @@ impl BackendLogin {
                 self.redact(outcome, line)
             }
             DialogueError::NoTls => Outcome::without_tls(error.to_string(), false),
-            DialogueError::ClearText => Outcome::failed("more than the answer to STARTTLS"),
+            DialogueError::ClearText => Outcome::failed("more than the response to STARTTLS"),
             DialogueError::LineTooLong(_) => Outcome::failed(error.to_string()),
             DialogueError::Flood => {
-                Outcome::failed(format!("{error} before the answer to the login"))
+                Outcome::failed(format!("{error} before the response to the login"))
             }
             DialogueError::UnsafeLine(_) | DialogueError::NoLoginMethod(_) => {
                 Outcome::broken(error.to_string())

@@ -260,7 +260,7 @@ fn a_backend_that_never_stops_is_left() {
         chatty.receive(line.as_bytes());
         chatty.next_outcome()
     });
-    let flood = Outcome::failed("more than 65536 bytes before the answer to the login");
+    let flood = Outcome::failed("more than 65536 bytes before the response to the login");
     assert_eq!(end, Some(flood));
 }
 

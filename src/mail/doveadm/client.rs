@@ -33,7 +33,7 @@ pub enum DoveadmError {
     #[error(transparent)]
     Login(#[from] BackendLoginError),
     /// The frames or the rows are not those of Dovecot.
-    #[error("its answer is not in doveadm's format")]
+    #[error("its response is not in doveadm's format")]
     Garbled,
     /// The answers exceed the limit.
     #[error("it sent more than {} MiB", .0 >> 20)]

@@ -36,10 +36,12 @@ pub(super) enum CommandRefusal {
     #[error("this command is for one machine: run it on a backend")]
     OneMachine,
     #[error(
-        "Homing has its own commands for this: use homing sessions, homing kick or homing status"
+        "Homing has its own commands for this: use homing user sessions, homing user kick or homing status"
     )]
     OwnCommand,
-    #[error("proxy kick takes names of users, and neither it nor proxy list takes options here")]
+    #[error(
+        "proxy kick accepts names of users, and neither it nor proxy list accepts options here"
+    )]
     ProxyArguments,
     #[error("this command needs a user in the second field of its line")]
     NoUser,

@@ -91,7 +91,7 @@ pub enum BackendLoginError {
     #[error("it does not speak doveadm's protocol; check doveadm_backend_port")]
     NoDoveadm,
     /// The password is wrong.
-    #[error("it refuses the password; compare its doveadm_password with Homing's password files")]
+    #[error("it rejects the password; compare its doveadm_password with Homing's password files")]
     Password,
     /// TLS is required, and its version has no STARTTLS.
     #[error("it is too old for STARTTLS, which mail_backend_tls requires")]

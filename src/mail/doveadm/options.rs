@@ -11,7 +11,7 @@ use super::command::MAX_FIELDS;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum OptionError {
     /// `--all-users`, `--user-file`, or an abbreviation.
-    #[error("long options that select users are refused: send one command for each user")]
+    #[error("long options that select users are rejected: send one command for each user")]
     LongSelector,
     /// `-S` or `--socket-path`.
     #[error("-S would make the backend pass the command on: remove it")]

@@ -362,7 +362,7 @@ fn too_long() -> Verdict {
     Verdict::Refused(Box::new(Denial {
         user: Vec::new(),
         refusal: Refusal::Credentials,
-        words: unproven("longer than Dovecot's auth takes".to_owned()),
+        words: unproven("longer than Dovecot's auth accepts".to_owned()),
         manner: RefusalPolicy::After(Duration::ZERO),
         last: None,
     }))

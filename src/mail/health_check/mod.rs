@@ -52,16 +52,16 @@ impl HealthDialogue {
         let missing = match (backend.awaited(), backend.syntax.capabilities) {
             (None, _) => "TLS does not begin",
             (Some(Awaited::Capabilities), CapabilitySource::Hello(hello)) => {
-                return format!("no answer to {hello}");
+                return format!("no response to {hello}");
             }
             (Some(Awaited::Greeting), _) => "no greeting",
-            (Some(Awaited::StartTls), _) => "no answer to STARTTLS",
-            (Some(Awaited::Noop), _) => "a greeting, and no answer to NOOP",
+            (Some(Awaited::StartTls), _) => "no response to STARTTLS",
+            (Some(Awaited::Noop), _) => "a greeting, and no response to NOOP",
             // A check asks for the list only as the first step of its login.
             (Some(Awaited::Capabilities | Awaited::Challenge | Awaited::Login), _) => {
-                "no answer to the login"
+                "no response to the login"
             }
-            (Some(Awaited::Inbox), _) => "a login, and no answer to EXAMINE INBOX",
+            (Some(Awaited::Inbox), _) => "a login, and no response to EXAMINE INBOX",
         };
         missing.to_owned()
     }
@@ -77,11 +77,11 @@ impl HealthDialogue {
                 let what = match (awaited, response) {
                     (Awaited::Greeting, _) => "it greets with",
                     (_, Response::Bye) => "it ends the session:",
-                    (_, Response::Premature) => "it answers out of turn:",
-                    (Awaited::StartTls, _) => "it refuses STARTTLS:",
-                    (Awaited::Challenge | Awaited::Login, _) => "it refuses the login:",
+                    (_, Response::Premature) => "it responds out of turn:",
+                    (Awaited::StartTls, _) => "it rejects STARTTLS:",
+                    (Awaited::Challenge | Awaited::Login, _) => "it rejects the login:",
                     (Awaited::Inbox, _) => "it does not open INBOX:",
-                    (Awaited::Capabilities | Awaited::Noop, _) => "it answers:",
+                    (Awaited::Capabilities | Awaited::Noop, _) => "it responds:",
                 };
                 let words: String = shown(line.trim_ascii())
                     .chars()

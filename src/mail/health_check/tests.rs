@@ -57,7 +57,7 @@ fn a_check_goes_on_after_preauth_and_stops_at_an_answer_out_of_turn() {
         let dialogue = Dialogue::new(protocol, false, login(Mechanism::Plain).as_ref());
         assert_eq!(
             fails(dialogue, &said),
-            format!("it answers out of turn: {}", said[1])
+            format!("it responds out of turn: {}", said[1])
         );
     }
 }
@@ -249,7 +249,7 @@ fn what_is_wrong_is_told_in_the_servers_words() {
             imap(login(Mechanism::Login)),
             &[GREETING, "h NO [AUTHENTICATIONFAILED] x"]
         ),
-        "it refuses the login: h NO [AUTHENTICATIONFAILED] x"
+        "it rejects the login: h NO [AUTHENTICATIONFAILED] x"
     );
     assert_eq!(
         fails(imap(login(Mechanism::Login)), &[GREETING, "h OK", "h NO x"]),
@@ -260,7 +260,7 @@ fn what_is_wrong_is_told_in_the_servers_words() {
             Dialogue::new(Protocol::Pop3, true, None),
             &["+OK", "-ERR no TLS"]
         ),
-        "it refuses STARTTLS: -ERR no TLS"
+        "it rejects STARTTLS: -ERR no TLS"
     );
     assert_eq!(
         fails(
@@ -343,7 +343,7 @@ fn what_is_missing_is_named() {
     let mut dialogue = Dialogue::new(Protocol::Imap, false, None);
     assert_eq!(dialogue.waits_for(), "no greeting");
     answer(&mut dialogue, b"* OK\r\n").unwrap();
-    assert_eq!(dialogue.waits_for(), "a greeting, and no answer to NOOP");
+    assert_eq!(dialogue.waits_for(), "a greeting, and no response to NOOP");
 }
 
 #[test]

@@ -13,11 +13,11 @@ pub(super) enum Failure {
     Upstream(#[from] UpstreamFailure),
     #[error("connection closed by the backend")]
     Closed,
-    #[error("no answer within {} s; see lmtp_backend_timeout", .0.as_secs())]
+    #[error("no response within {} s; see lmtp_backend_timeout", .0.as_secs())]
     Timeout(Duration),
     #[error("the backend offers no STARTTLS, which is required; see mail_backends_without_tls")]
     NoTls,
-    #[error("unexpected answer: {0}")]
+    #[error("unexpected response: {0}")]
     Protocol(String),
     #[error("the backend has no SMTPUTF8, which the address needs")]
     NoUtf8,

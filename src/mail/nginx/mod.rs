@@ -224,7 +224,7 @@ fn read_ignoring(
 ) -> Option<Verdict> {
     let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
     let mut response = httparse::Response::new(&mut headers);
-    let failed = |why: String| Verdict::Failed(format!("the auth server's answer {why}"));
+    let failed = |why: String| Verdict::Failed(format!("the auth server's response {why}"));
     match response.parse(&answer[..answer.len().min(MAX_HEAD)]) {
         Ok(httparse::Status::Complete(_)) => {}
         Ok(httparse::Status::Partial) if answer.len() < MAX_HEAD => return None,

@@ -141,7 +141,7 @@ impl QuotaStatusDialogue {
             Event::Tick if self.deadline <= context.now => {
                 self.dunno(
                     Outcome::Failed,
-                    &"the backend has not answered in time",
+                    &"the backend has not responded in time",
                     context,
                 );
             }
@@ -152,7 +152,8 @@ impl QuotaStatusDialogue {
 
     fn answered(&mut self, answer: &[u8], context: &mut Context) {
         let Some(action) = request::action(answer) else {
-            let why = "the answer has no action; check quota_status_backend_port, and the backend's quota_status_toolarge";
+            let why = "the response has no action; check quota_status_backend_port, and the backend's \
+                       quota_status_toolarge";
             return self.dunno(Outcome::Failed, &why, context);
         };
         let is_any = |starts: &[&str]| starts.iter().any(|start| begins(action, start));

@@ -80,7 +80,7 @@ mod tests {
     /// The code says why a login is refused, and a usual word repeats nothing.
     #[test]
     fn only_a_repeated_password_is_left_out() {
-        let left_out = "an answer that repeats the password";
+        let left_out = "a response that repeats the password";
         for (password, answer, expected) in [
             (
                 "hunter2",

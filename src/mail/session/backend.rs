@@ -194,7 +194,7 @@ impl Session {
             self.events.push(Event::Again {
                 backend: login.place.map(|place| place.address),
                 trouble: BackendFailureKind::Placement,
-                why: "no answer yet, and the user has another backend by now".to_owned(),
+                why: "no response yet, and the user has another backend by now".to_owned(),
                 attempt: login.detours,
             });
             self.hang_up();

@@ -126,7 +126,7 @@ impl LoginDialogue for Submission {
         if login.quirks.needs_no_login && !self.is_named {
             // It would take mail from anybody who comes from the proxy's address.
             return Some(Outcome::broken(
-                "it takes no LOGIN by XCLIENT, which proxy_noauth needs, as does mail_backend_smtp_auth = false. In \
+                "it accepts no LOGIN by XCLIENT, which proxy_noauth needs, as does mail_backend_smtp_auth = false. In \
                  Postfix add this proxy to smtpd_authorized_xclient_hosts",
             ));
         }

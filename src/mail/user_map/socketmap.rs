@@ -22,7 +22,7 @@ pub enum SocketmapReply {
 
 /// The server speaks another protocol, or has sent more than one reply. The connection is useless.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("its answer is not one socketmap reply: '{0}'")]
+#[error("its response is not one socketmap reply: '{0}'")]
 pub struct NoReply(String);
 
 /// The keys to ask for, until one is found. A name that no mailbox can have has none: a server might cut it at a NUL,

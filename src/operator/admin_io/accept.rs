@@ -85,7 +85,7 @@ impl AdminIo {
         if let Err(why) = self.admit(ip, at) {
             if let Some(more) = self.refused.allow(self.now) {
                 let more = left_out(more);
-                tracing::warn!("admin connection from {ip} refused: {why}{more}");
+                tracing::warn!("admin connection from {ip} rejected: {why}{more}");
             }
             return;
         }

@@ -184,13 +184,13 @@ fn take(
         && !gate.lets_in(ip)
     {
         return app.complain(|| {
-            format!("HTTP connection from {ip} refused: it is not in the listener's allow list")
+            format!("HTTP connection from {ip} rejected: it is not in the listener's allow list")
         });
     }
     if !app.conns.add(peer.ip) {
         let text = &peer.text;
         return app.complain(|| {
-            format!("HTTP connection of {text} refused: it has {CONNS_OF_PEER} already")
+            format!("HTTP connection of {text} rejected: it has {CONNS_OF_PEER} already")
         });
     }
     let counted = Counted(Arc::clone(app), peer.ip);

@@ -78,7 +78,7 @@ impl Conversation for AdminCalls {
 
     async fn reply(&mut self, command: &Command) -> Result<Response, Problem> {
         self.response_within(REPLY_LIMIT).await?.ok_or_else(|| {
-            let what = format!("{} was not answered in time", command.word());
+            let what = format!("{} got no response in time", command.word());
             Problem::new(504, Fault::Director, what)
         })
     }
@@ -158,7 +158,7 @@ impl AdminCalls {
         let Ok(received) = timeout(limit, pending).await else {
             return Ok(None);
         };
-        let ended = "the director closed the connection: it is stopping, or rejects the command; its log says why";
+        let ended = "the proxy closed the connection: it is stopping, or rejects the command; its log says why";
         let (response, watch) = received.map_err(|_| Problem::new(503, Fault::Director, ended))?;
         self.watch = watch;
         Ok(Some(response))

@@ -22,7 +22,7 @@ use homing_wire::admin::Command;
 /// Longest dump: 16,384 backends with long tags.
 const DUMP_MAX: usize = 4 * 1024 * 1024;
 const DONE: Answers = Json(schema::<Done>);
-const TAG: (&str, &str) = ("tag", "Only under this director tag; without: under all.");
+const TAG: (&str, &str) = ("tag", "Only under this proxy tag; without: under all.");
 const COUNT: (&str, &str) = (
     "count",
     "false: do not count the sessions that end, which takes Dovecot a list of all sessions.",
@@ -76,7 +76,7 @@ endpoints! {
         "This description.",
         .open();
     Healthz: Get "/healthz" -> Other("text/plain"), readiness::alive,
-        "Liveness: 200 as long as the process answers.",
+        "Liveness: 200 as long as the process responds.",
         .open();
     Readyz: Get "/readyz" -> Other("text/plain"), readiness::ready,
         "Readiness: 503 while this proxy is starting, has left, is stopping or is fenced. Otherwise 200.",
@@ -84,14 +84,14 @@ endpoints! {
     Metrics: Get "/metrics" -> Other("text/plain"), overview::metrics,
         "Metrics, as OpenMetrics or in Prometheus' older text format by Accept.";
     Status: Get "/api/v1/status" -> Json(schema::<doc::Status>), overview::status,
-        "The status of this director and its ring.";
+        "The status of this proxy and its ring.";
     Backends: Get "/api/v1/backends" -> Json(schema::<doc::Backends>), backends::list,
         "The backends.",
         .query(&[LIMIT, CURSOR]);
     Backend: Get "/api/v1/backends/{address}" -> Json(schema::<Backend>), backends::show,
         "One backend.";
     BackendAdd: Put "/api/v1/backends/{address}" -> DONE, backends::add,
-        "Adds a backend, or changes its weight. Answers when all directors know.",
+        "Adds a backend, or changes its weight. Responds when all proxies know.",
         .body(schema::<NewBackend>);
     BackendUpdate: Patch "/api/v1/backends/{address}" -> DONE, backends::update,
         "Changes the weight of a known backend.",
@@ -104,7 +104,7 @@ endpoints! {
         "The backend gets no new users; those that it has stay.";
     BackendFlush: Post "/api/v1/backends/{address}/flush" -> Json(schema::<Flushed>),
         |call| backends::flush(call, false),
-        "Moves the backend's users to where they belong and ends their sessions. Answers 202 while that takes \
+        "Moves the backend's users to where they belong and ends their sessions. Responds with 202 while that takes \
          long; it goes on.",
         .query(&[COUNT]).body(schema::<FlushRequest>);
     FlushAll: Post "/api/v1/flush" -> Json(schema::<Flushed>), |call| backends::flush(call, true),
@@ -167,19 +167,19 @@ endpoints! {
             CURSOR,
         ]);
     Ring: Get "/api/v1/ring" -> Json(schema::<doc::Directors>), ring::list,
-        "The directors of the ring.",
+        "The proxies of the ring.",
         .query(&[LIMIT, CURSOR]);
     RingAdd: Put "/api/v1/ring/{address}" -> Json(schema::<ChangedDirector>), |call| ring::change(call, true),
-        "Adds a director to the ring, by its address or as name:HOST.",
+        "Adds a proxy to the ring, by its address or as name:HOST.",
         .query(&[("port", "Its port; without: the same as ours.")]);
     RingRemove: Delete "/api/v1/ring/{address}" -> Json(schema::<ChangedDirector>), |call| ring::change(call, false),
-        "Removes a director from the ring, by its address or as name:HOST.",
+        "Removes a proxy from the ring, by its address or as name:HOST.",
         .query(&[("port", "Its port; without: the first with that address.")]);
     Suspend: Put "/api/v1/suspensions/{user}" -> Json(schema::<SuspensionChanged>), users::suspend,
-        "Suspends a user. 200: all directors have it on disk, and no session is left. 202: some have not confirmed.",
+        "Suspends a user. 200: all proxies have it on disk, and no session is left. 202: some have not confirmed.",
         .body(schema::<SuspendRequest>);
     Resume: Delete "/api/v1/suspensions/{user}" -> Json(schema::<SuspensionChanged>), users::resume,
-        "Lifts a suspension. 202: some directors have not confirmed.";
+        "Lifts a suspension. 202: some proxies have not confirmed.";
     Plan: Get "/api/v1/plan" -> Json(schema::<PlannedChange>), backends::plan,
         "What a change of backends would move. Changes nothing.",
         .query(&[
@@ -205,7 +205,7 @@ endpoints! {
     Settings: Get "/api/v1/settings" -> Json(schema::<doc::SettingsList>), overview::settings,
         "The active settings.";
     Failures: Get "/api/v1/failures" -> Json(schema::<doc::Failures>), users::failures,
-        "The last logins that have failed at this director, at most 512.",
+        "The last logins that have failed at this proxy, at most 512.",
         .query(&[("user", "Only those of this user, under whatever tag.")]);
     Events: Get "/api/v1/events" -> Json(schema::<doc::Happened>), overview::events,
         "The latest events, at most 256.",

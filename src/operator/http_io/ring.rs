@@ -34,9 +34,6 @@ pub(super) async fn change(call: Call, is_new: bool) -> Answer {
         let ip = call.address()?;
         ring::change(&mut call.director().await?, ip, port, is_new).await?
     };
-    judge(
-        &changed.ended.reply,
-        &format!("director {}", changed.address),
-    )?;
+    judge(&changed.ended.reply, &format!("proxy {}", changed.address))?;
     json(&changed)
 }

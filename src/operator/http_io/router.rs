@@ -35,7 +35,7 @@ static UNAUTHORIZED: Counter = Counter::new(
 );
 static OVER_RATE: Counter = Counter::new(
     "homing_http_over_rate",
-    "Requests refused by the rate limit.",
+    "Requests rejected by the rate limit.",
 );
 
 /// All routes of the table.
@@ -59,7 +59,7 @@ pub(super) fn router(app: Arc<App>) -> Router {
         ))
     };
     let otherwise = |State(app): State<Arc<App>>| async move {
-        let what = "the path does not take this method: /api/openapi.json has all";
+        let what = "the path does not accept this method: /api/openapi.json has all";
         app.refuse(&Problem::new(405, Fault::Client, what))
     };
     router
@@ -118,7 +118,7 @@ fn same_origin(headers: &HeaderMap) -> Result<(), Problem> {
     match origin.map(|it| it.1) == host {
         true => Ok(()),
         false => {
-            let what = "cross-origin request refused";
+            let what = "cross-origin request rejected";
             Err(Problem::new(403, Fault::Client, what))
         }
     }
@@ -153,7 +153,7 @@ async fn body(route: &Route, body: Body) -> Result<Bytes, Problem> {
     let most = route.body_max;
     let too_long = || {
         let what = match most {
-            0 => "this route takes no body".to_owned(),
+            0 => "this route accepts no body".to_owned(),
             most => format!("a body of more than {most} bytes"),
         };
         Problem::new(413, Fault::Client, what)

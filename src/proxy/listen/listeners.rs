@@ -380,7 +380,7 @@ impl Listeners {
         for _ in &self.mailboxes {
             let left = Duration::from_nanos(end.since(clock::mono()));
             if all.recv_timeout(left).is_err() {
-                return tracing::error!("a thread of the mail proxy does not answer");
+                return tracing::error!("a thread of the mail proxy does not respond");
             }
         }
     }
@@ -402,6 +402,6 @@ impl Listeners {
 /// Waits until the last sender is dropped. Nothing is ever sent.
 fn wait_for_threads(done: &Receiver<()>) {
     if done.recv_timeout(Duration::from_nanos(RETIRE_LIMIT)) == Err(RecvTimeoutError::Timeout) {
-        tracing::error!("a thread of the mail proxy does not answer");
+        tracing::error!("a thread of the mail proxy does not respond");
     }
 }

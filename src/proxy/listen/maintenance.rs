@@ -60,7 +60,9 @@ impl Maintenance {
             return;
         };
         match self.close(listeners, leave.until.map(Mono)) {
-            Ok(()) => tracing::info!("upgrade: mail clients are refused until `homing join`"),
+            Ok(()) => {
+                tracing::info!("upgrade: mail clients are rejected until `homing proxy resume`")
+            }
             Err(error) => tracing::error!("the mail proxy's listeners: {error}"),
         }
     }

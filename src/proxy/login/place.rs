@@ -61,9 +61,9 @@ impl Login {
         let snapshot = context.placement.snapshot();
         let why = match self.session.backend() {
             Some(backend) if snapshot.locators.is_changing(backend.id()) => {
-                "no answer yet, and the backend's address has changed"
+                "no response yet, and the backend's address has changed"
             }
-            _ => "no answer yet, and the user is being moved",
+            _ => "no response yet, and the user is being moved",
         };
         self.backend_lost(why.to_owned(), BackendFailureKind::Placement, context);
     }
@@ -137,8 +137,8 @@ impl Login {
             let name = self.client.service.policy.protocol.process_name();
             let who = elements(self.session.credentials(), self.session.origin());
             tracing::warn!(
-                "{name}: {count} logins of this user wait for a backend, and none is answered - the backend hangs, or \
-                 proxies appear to be looping?: {who}"
+                "{name}: {count} logins of this user wait for a backend, and none gets a response - the backend hangs, \
+                 or proxies appear to be looping?: {who}"
             );
         }
         progress == Progress::Begins

@@ -286,7 +286,7 @@ impl Registry {
     /// Writes the metrics of the mail proxy. The cost does not depend on the number of sessions.
     pub fn write_metrics(&self, out: &mut Exposition) {
         if let Some(accepts) = self.presence.is_open() {
-            let help = "1 if mail clients are accepted, 0 after `homing leave`.";
+            let help = "1 if mail clients are accepted, 0 after `homing proxy drain`.";
             out.gauge("homing_mail_accepts", help, accepts);
         }
         let end = self.certificates.load().expires.map(|end| end.0);
@@ -333,10 +333,10 @@ impl Counts {
                     out.sample(&[("protocol", protocol), (label, value)], count);
                 }
             };
-        let help = "Logins of mail clients: ok, refused by the backend, or failed because of a backend failure.";
+        let help = "Logins of mail clients: ok, rejected by the backend, or failed because of a backend failure.";
         let logins = self.sum(|it| &it.logins);
         by_protocol("homing_mail_logins", help, ("result", &RESULTS), logins);
-        let help = "Logins of mail clients that were refused: for their credentials, a limit, or another reason.";
+        let help = "Logins of mail clients that were rejected: for their credentials, a limit, or another reason.";
         let refusals = self.sum(|it| &it.refusals);
         by_protocol(
             "homing_mail_refusals",
@@ -395,7 +395,7 @@ impl Counts {
             help,
             sum(|it| it.buffer_limit),
         );
-        let help = "Clients that were refused or closed before their login because of overload.";
+        let help = "Clients that were rejected or closed before their login because of overload.";
         out.family("homing_mail_turned_away", Kind::Counter, help);
         for (at, reason) in TURNED_AWAY.into_iter().enumerate() {
             let counts = self.stripes.iter().map(|it| it.lock().turned_away[at]);
@@ -404,7 +404,7 @@ impl Counts {
     }
 
     fn write_timeouts(&self, out: &mut Exposition) {
-        let help = "Sessions that ended because the client or the backend answered no packet.";
+        let help = "Sessions that ended because the client or the backend responded to no packet.";
         out.family("homing_mail_session_timeouts", Kind::Counter, help);
         let counts = self.sum(|it| &it.timeouts);
         let sample = |side| (side, counts.get(side).copied().unwrap_or(0));

@@ -337,7 +337,7 @@ impl Client {
             }
             (Claimed::Now(Claim::Elsewhere(_)), _) => MOVED,
             (Claimed::Now(_), _) => {
-                "the user table takes no new user; see user_table_limit and new_user_rate"
+                "the user table accepts no new user; see user_table_limit and new_user_rate"
             }
             (Claimed::Later, TableEntry::Wanted(until)) if env.now >= until => {
                 "the ring is not synced"

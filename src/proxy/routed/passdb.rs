@@ -137,7 +137,7 @@ impl Passdb {
         }
         let oldest = self.open.values().next();
         if oldest.is_some_and(|lookup| now.since(lookup.since) >= nanos(TIMEOUT)) {
-            self.fail("it does not answer", io);
+            self.fail("it does not respond", io);
         }
     }
 

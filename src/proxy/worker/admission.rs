@@ -127,7 +127,7 @@ impl Worker {
             let name = service.spec.protocol.name();
             let more = left_out(more);
             tracing::warn!(
-                "{name}: a client at {client} was refused: it is not in allow of the listener {listener}{more}"
+                "{name}: a client at {client} was rejected: it is not in allow of the listener {listener}{more}"
             );
         }
         is_allowed
@@ -403,7 +403,7 @@ impl Worker {
     ) {
         self.thread.link.counts().turn_away(reason);
         if let Some(more) = self.log.allow(now) {
-            tracing::warn!("a mail client was refused: {why}{}", left_out(more));
+            tracing::warn!("a mail client was rejected: {why}{}", left_out(more));
         }
         say_full(fd, service);
     }

@@ -51,8 +51,8 @@ fn collect(import: &mut Import<'_>, sections: &[&Section], found: &mut Vec<(Stri
         let known = found.len();
         collect(import, &[sections, &[block]].concat(), found);
         if found.len() > known {
-            let text = "certificates in local_name, local and protocol blocks: Homing shows a client the one that has the \
-                        name of the server it asks for, else the first; the names of the blocks do not count";
+            let text = "certificates in local_name, local and protocol blocks: Homing shows a client the one that has \
+                        the name of the server it asks for, else the first; the names of the blocks do not apply";
             import.note(NoteKind::Notice, text);
         }
     }

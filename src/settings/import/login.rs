@@ -54,8 +54,8 @@ const NOTICES: [(&str, &[&str], &str); 6] = [
     ("ssl_verify_client_cert", &["yes"], CLIENT_CERTIFICATES),
 ];
 const CLIENT_CERTIFICATES: &str = "Homing asks clients for no certificate until you set ssl_server_ca_file, and client_certificate at the listeners";
-const CLEARTEXT: &str = "Homing refuses passwords without TLS, except from this machine. Clients without TLS cannot log in \
-                         any more";
+const CLEARTEXT: &str = "Homing rejects passwords without TLS, except from this machine. Clients without TLS cannot \
+                         log in any more";
 
 /// What has no counterpart, and why.
 const LEFT: [(&str, &str); 8] = [
@@ -165,7 +165,7 @@ fn passdb(import: &mut Import<'_>) {
         return import.note(NoteKind::Dropped, text);
     }
     let text = format!(
-        "passdb: {}: Homing asks Dovecot's auth, so that this goes on to count (mail_auth). Dovecot must run, with its \
+        "passdb: {}: Homing asks Dovecot's auth, so that this still applies (mail_auth). Dovecot must run, with its \
          passdb",
         placed_by.join(", ")
     );
@@ -254,13 +254,13 @@ pub(super) fn without_director(import: &mut Import<'_>) -> Found {
     if !import.is_of_24() {
         let mut off = DisabledService::default();
         off.named(&format!("unix_listener {socket}"), "mode");
-        let why = "homing status, sessions and other commands need this socket. Dovecot 2.3 listens there also where it is \
+        let why = "homing status and other commands need this socket. Dovecot 2.3 listens there also where it is \
                    no director";
         off.note(import, "director", why);
     }
     Found {
         kind: ListenerKind::Admin,
-        was: format!("unix_listener {socket}: for homing status, sessions and other commands"),
+        was: format!("unix_listener {socket}: for homing status and other commands"),
         keys: write::path_keys(&format!("{}/{socket}", import.base_dir), DEFAULT_MODE),
     }
 }

@@ -118,9 +118,9 @@ pub enum ImportError {
     },
     /// The same, where a setting says which version it is.
     #[error(
-        "{at}: director_doveadm_port is a setting of Dovecot 2.2, which has director_consistent_hashing = no unless it is \
-         set, and users would be placed differently here. Set it to yes on the Dovecot directors first. Later Dovecots \
-         refuse director_doveadm_port: delete the line if the file is theirs"
+        "{at}: director_doveadm_port is a setting of Dovecot 2.2, which has director_consistent_hashing = no unless it \
+         is set, and users would be placed differently here. Set it to yes on the Dovecot directors first. Later \
+         Dovecots reject director_doveadm_port: delete the line if the file is theirs"
     )]
     OfOldDirector {
         /// `file:line`.
@@ -185,7 +185,7 @@ pub enum DoveconfError {
     #[error("it prints more than {0} bytes")]
     TooLong(u64),
     /// It has not ended within this time.
-    #[error("no answer in {} s", .0.as_secs())]
+    #[error("no response in {} s", .0.as_secs())]
     TimedOut(std::time::Duration),
     /// It refuses the file, in these words of its own.
     #[error("{0}")]
@@ -382,7 +382,7 @@ fn import(name: &str, conf: &Conf, way: Way, source: Source<'_>) -> Result<Impor
     let (mut import, listeners) = translate(name, conf, way)?;
     if let Source::Refused(reason) = source {
         let kind = NoteKind::Notice;
-        let text = format!("{name}: doveconf refuses it, so Homing has read it without: {reason}");
+        let text = format!("{name}: doveconf rejects it, so Homing has read it without: {reason}");
         import.notes.insert(0, Note { kind, text });
     }
     // In the other ways Dovecot's login processes go on, with their settings.

@@ -145,10 +145,10 @@ fn listener(
     }
 }
 
-const HAPROXY: &str = "haproxy = yes: Dovecot counts every connection with a PROXY header as secured, and takes passwords \
-                       there without TLS. So does haproxy_secured = true. Take it out if the load balancer says who has \
-                       TLS (send-proxy-v2-ssl of HAProxy), or passes TLS on. Clients from other networks than \
-                       haproxy_trusted_networks are served without a header; Dovecot refuses them";
+const HAPROXY: &str = "haproxy = yes: Dovecot counts every connection with a PROXY header as secured, and accepts \
+                       passwords there without TLS. So does haproxy_secured = true. Take it out if the load balancer \
+                       says who has TLS (send-proxy-v2-ssl of HAProxy), or passes TLS on. Clients from other networks \
+                       than haproxy_trusted_networks are served without a header; Dovecot refuses them";
 
 /// A protocol's usual ports on all addresses are one listener without an address.
 fn usual(protocol: Protocol, mut found: Vec<Found>) -> Vec<Found> {

@@ -57,7 +57,7 @@ fn reason(name: &str, path: &[&Section]) -> &'static str {
     } else if exists_here && is_filtered {
         "Homing's setting of this name applies to all clients, so only a global value is imported"
     } else if exists_here && path.is_empty() {
-        "Homing's setting of this name keeps its default; see homing settings"
+        "Homing's setting of this name keeps its default; see homing config explain"
     } else {
         "it has no effect on Homing"
     }

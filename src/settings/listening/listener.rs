@@ -300,7 +300,7 @@ impl Table {
 
     fn haproxy(&self, kind: ListenerKind, problems: &mut Problems<'_>) -> Haproxy {
         if self.haproxy && kind.mail().is_none() {
-            let what = format!("A listener of type {} takes no PROXY header", kind.name());
+            let what = format!("A listener of type {} accepts no PROXY header", kind.name());
             self.refuse("haproxy", &what, ONLY_FOR_MAIL, problems);
         }
         if self.haproxy_secured && !self.haproxy {
@@ -486,7 +486,7 @@ fn check_path(
     let mut run_dirs = auth.iter().filter_map(|a| a.parent()).chain([base_dir]);
     if run_dirs.any(|dir| network.real_path(&dir.join("login").join(name)) == path) {
         let what = "Dovecot's master tries every socket directly in its login directory when it \
-                    starts, and refuses to start when one answers";
+                    starts, and refuses to start when one responds";
         let better = base_dir.join("login/director").join(name);
         problems.error(
             Some(at),

@@ -149,8 +149,8 @@ fn warn_of_lonely_checks(s: &Config, sockets: &Sockets, problems: &mut Problems<
     let from_settings = *sockets == Sockets::FromSettings;
     let has_standby = s.tags.iter().any(|tag| tag.standby.is_some());
     if is_ring && !s.health_checks.is_empty() && !votes && from_settings {
-        let what = "There are checks, other directors, and no [[listener]] of type health to learn of \
-                    their checks: failures are only reported. A majority of the directors needs one";
+        let what = "There are checks, other proxies, and no [[listener]] of type health to learn of \
+                    their checks: failures are only reported. A majority of the proxies needs one";
         problems.warning(None, "health_check", what);
     } else if is_ring && !votes && s.is_witness() && (s.director_fencing || has_standby) {
         let what = "This witness has no [[listener]] of type health, and so no vote: nothing fails over while a proxy \
@@ -229,7 +229,7 @@ impl Check<'_, '_> {
                 "one ASCII character",
             );
         } else if text.len() > 1 {
-            let what = format!("Only the first character counts: '{first}'");
+            let what = format!("Only the first character applies: '{first}'");
             self.warning(key, what);
         }
         Some(text.as_bytes()[0])
@@ -266,7 +266,7 @@ impl Check<'_, '_> {
             self.error(key, what, "director_ping_idle_timeout or more");
         }
         if s.lookup_timeout.as_secs() > CLIENT_TIMEOUT {
-            let what = "Mail clients give up after about 60 s: they would not see the answer";
+            let what = "Mail clients give up after about 60 s: they would not see the response";
             self.warning(key::lookup_timeout, what);
         }
     }

@@ -233,7 +233,7 @@ pub static HEALTH_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
         ),
         key(
             "tag",
-            "a director tag, or \"\" for none",
+            "a proxy tag, or \"\" for none",
             "Only backends of this tag. Default: all.",
         ),
         key(
@@ -266,13 +266,14 @@ pub static TAG_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
         key(
             "standby",
             "the address or name:HOST of a backend of this tag",
-            "It gets users only when all other backends of the tag are down, and keeps them until homing failback. It needs \
-             state_path, and must be the same on all directors.",
+            "It gets users only when all other backends of the tag are down, and keeps them until homing failback. It \
+             needs state_path, and must be the same on all proxies.",
         ),
         key(
             "failover",
             "automatic or manual",
-            "manual: the standby takes over only by homing failover. It must be the same on all directors. Default automatic.",
+            "manual: the standby takes over only by homing failover. It must be the same on all proxies. Default \
+             automatic.",
         ),
         key(
             "promote_command",

@@ -23,20 +23,21 @@ pub(crate) fn check(s: &Config, at: Option<usize>, has_dovecot: bool, problems: 
     };
     // Two directors are a step in the replacement of one of three, so a start must accept them.
     if directors == 2 {
-        let what = "director_servers has 2 directors: if one is down, the other is fenced; add a third one or a witness";
+        let what = "director_servers has 2 members: if one is down, the other is fenced; add a third one or a witness";
         problems.warning(at, KEY, what);
     } else if !(3..=most).contains(&directors) {
         let what = format!(
             "director_servers has {directors}",
-            directors = counted(directors, "director")
+            directors = counted(directors, "member")
         );
         let accepted = format!(
-            "3 to {most} directors; for two proxies add a witness, a director without listeners for clients"
+            "3 to {most} proxies; for two add a witness, a proxy without listeners for clients"
         );
         problems.error(at, KEY, what, accepted);
     }
     if s.has_named_directors() && s.state_path.is_none() {
-        let what = "named directors keep their votes beside state_path: without it each start waits up to 32 s for a lease";
+        let what = "named proxies keep their votes beside state_path: without it each start waits up to 32 s for a \
+                    lease";
         problems.warning(at, KEY, what);
     }
     let mut listeners = s.listeners.iter();
@@ -45,7 +46,8 @@ pub(crate) fn check(s: &Config, at: Option<usize>, has_dovecot: bool, problems: 
         problems.warning(at, KEY, what);
     }
     if s.director_user_expire < MIN_USER_EXPIRE {
-        let what = "director_user_expire is below 3 min: users may expire while a director that is cut off still serves them";
+        let what = "director_user_expire is below 3 min: users may expire while a proxy that is cut off still serves \
+                    them";
         problems.warning(at, KEY, what);
     }
 }

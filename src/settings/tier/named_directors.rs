@@ -75,7 +75,7 @@ fn written(id: MemberId, name: &DnsName) -> String {
 /// An address admits no named director, so something else must.
 fn check_proof(document: &Document, config: &Config, problems: &mut Problems<'_>) {
     if config.director_ring_tls_cert.is_none() && config.director_ring_secret_file.is_none() {
-        let what = "Named directors must prove who they are, and there is neither a secret nor a certificate";
+        let what = "Named proxies must prove who they are, and there is neither a secret nor a certificate";
         let accepted = "name: entries together with director_ring_secret_file, or with director_ring_tls_cert and _ca";
         problems.error(
             document.place(key::director_servers),
@@ -86,7 +86,7 @@ fn check_proof(document: &Document, config: &Config, problems: &mut Problems<'_>
     }
     if !config.director_ring_tls_required {
         let required = key::director_ring_tls_required;
-        let what = "It has no effect: named directors always require TLS";
+        let what = "It has no effect: named proxies always require TLS";
         problems.warning(document.place(required), required.name, what);
     }
 }
@@ -102,12 +102,12 @@ fn read(items: &[Item], usual_port: u16, problems: &mut Problems<'_>) -> Option<
             let what = format!(
                 "'{text}' has no name: in front, and other entries have: a ring cannot mix both kinds"
             );
-            refuse(what, "name:HOST[:PORT] for all directors, or for none");
+            refuse(what, "name:HOST[:PORT] for all proxies, or for none");
             continue;
         }
         match text.parse::<NamedMember>() {
             Err(cause) => refuse(
-                format!("Invalid director '{text}': {cause}"),
+                format!("Invalid proxy '{text}': {cause}"),
                 "name:HOST or name:HOST:PORT",
             ),
             Ok(member) => {
@@ -120,7 +120,7 @@ fn read(items: &[Item], usual_port: u16, problems: &mut Problems<'_>) -> Option<
         }
     }
     if names.len() > MAX_DIRECTORS {
-        let what = format!("{} directors are too many", names.len());
+        let what = format!("{} proxies are too many", names.len());
         problems.error(
             Some(items[0].at),
             DIRECTORS,
@@ -158,7 +158,7 @@ fn own_entry(
     };
     let what = format!("{how_many} {subject} '{text}'");
     let all = Vec::from_iter(names.iter().map(|(id, name)| written(*id, name))).join(", ");
-    let accepted = format!("director_name = this director's entry, one of {all}");
+    let accepted = format!("director_name = this proxy's entry, one of {all}");
     problems.error(document.place(setting), setting.name, what, accepted);
     None
 }

@@ -116,7 +116,7 @@ pub(crate) fn director_entries<'i>(
         }
     }
     if entries.len() > MAX_DIRECTORS {
-        let what = format!("{} directors are too many", entries.len());
+        let what = format!("{} proxies are too many", entries.len());
         problems.error(
             Some(items[0].at),
             DIRECTORS,
@@ -137,16 +137,16 @@ type Wrong = (String, String);
 
 fn director_item(item: &str, network: &dyn Network) -> Result<(Vec<IpAddr>, Option<u16>), Wrong> {
     let accepts = || key::director_servers.accepts();
-    let invalid = || (format!("Invalid director host:port in '{item}'"), accepts());
+    let invalid = || (format!("Invalid proxy host:port in '{item}'"), accepts());
     let (host, port) = split_host_port(item).ok_or_else(invalid)?;
     if let Some(what) = ranges::refusal(host) {
         return Err((what, accepts()));
     }
     let port = port.map(kinds::port).transpose().map_err(|_| invalid())?;
     let ips = addresses_of(host, network)
-        .map_err(|why| (format!("Unknown director host: {item}{why}"), accepts()))?;
+        .map_err(|why| (format!("Unknown proxy host: {item}{why}"), accepts()))?;
     if let Some(ip) = ips.iter().find(|ip| MemberId::new(**ip, 0).is_named()) {
-        let what = format!("{ip} is in 100::/64, which is reserved for the ids of named directors");
+        let what = format!("{ip} is in 100::/64, which is reserved for the ids of named proxies");
         return Err((what, accepts()));
     }
     Ok((ips, port))
@@ -237,14 +237,14 @@ pub(crate) fn one_family(entries: &[Entry<'_>], problems: &mut Problems<'_>) -> 
         .find(|e| e.address.is_ipv4() != entries[0].address.is_ipv4());
     if let Some(odd) = odd {
         let what = format!(
-            "IPv4 and IPv6 directors in one ring: {} and {}",
+            "IPv4 and IPv6 proxies in one ring: {} and {}",
             entries[0].address, odd.address
         );
         problems.error(
             Some(odd.at),
             DIRECTORS,
             what,
-            "addresses of one family for all directors",
+            "addresses of one family for all proxies",
         );
     }
     odd.is_none()
@@ -280,7 +280,7 @@ fn ourselves(
     if let Some((name, ip)) = hidden {
         what = format!("{what}: {}", by_hosts_file(name, ip));
     }
-    let accepted = "all directors, with the address and port of this one's ring listener";
+    let accepted = "all proxies, with the address and port of this one's ring listener";
     problems.error(entries.first().map(|e| e.at), DIRECTORS, what, accepted);
     None
 }
@@ -296,14 +296,14 @@ fn refuse_second_selves(
     for other in entries.iter().filter(|e| e.address != me) {
         if ring.iter().any(|own| network.reaches(other.address, *own)) {
             let what = format!(
-                "{} is this director too, which is listed as {me}",
+                "{} is this proxy too, which is listed as {me}",
                 other.address
             );
             problems.error(
                 Some(other.at),
                 DIRECTORS,
                 what,
-                "one address for each director",
+                "one address for each proxy",
             );
         }
     }
@@ -426,11 +426,12 @@ fn one_tag_each(
             "one tag for each backend; a server for several tags needs an address for each";
         match served.contains(tag) {
             true => {
-                let what = format!("{what}: '{last}', the last one, counts");
+                let what = format!("{what}: '{last}', the last one, applies");
                 problems.bearable(at, BACKENDS, what, accepted);
             }
             false => {
-                let what = format!("{what}: the last one counts, and '{tag}' has no other backend");
+                let what =
+                    format!("{what}: the last one applies, and '{tag}' has no other backend");
                 problems.error(at, BACKENDS, what, accepted);
             }
         }

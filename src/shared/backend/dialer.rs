@@ -19,7 +19,7 @@ use super::upstream::Upstream;
 /// How long a client's connection waits for a backend that does not answer at all: three of TCP's own tries.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Why a proxy with `director_fencing` serves nobody.
-pub const FENCED: &str = "this proxy is fenced: no majority of the directors grants its lease";
+pub const FENCED: &str = "this proxy is fenced: no majority of the proxies grants its lease";
 
 /// Why a named backend is not dialled. Its kind is that of a backend that is starting, so callers try again soon.
 fn not_located(why: &'static str) -> io::Error {

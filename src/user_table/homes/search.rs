@@ -54,7 +54,7 @@ impl fmt::Display for HomeRefusal {
             HomeRefusal::MapFailed(why) => write!(f, "the user's home is unknown: {why}"),
             HomeRefusal::Suspended => f.write_str("the user is suspended"),
             HomeRefusal::Disputed => f.write_str(
-                "the user_map of another director differs for this user: give all directors the same map",
+                "the user_map of another proxy differs for this user: give all proxies the same map",
             ),
             HomeRefusal::Unsupported(why) => {
                 write!(f, "the user has sessions at another tag, and {why}")

@@ -12,7 +12,7 @@ use crate::ip_text::ip_text;
 use crate::line::fields;
 use crate::ring::MemberId;
 
-/// A connection of the ring, or a director without one.
+/// A connection of the ring, or a proxy without one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Director")]
 pub struct Peer {
@@ -48,9 +48,9 @@ pub struct Peer {
     pub last_write: Option<u64>,
     /// Whether the connection is encrypted; null: there is none, or a Dovecot was asked.
     pub tls: Option<bool>,
-    /// Of this director: when the others will refuse its certificate.
+    /// Of this proxy: when the others will reject its certificate.
     pub certificate_ends: Option<u64>,
-    /// Its proxy refuses mail clients after `homing leave`.
+    /// It rejects mail clients after `homing proxy drain`.
     // The released row has no room for it.
     #[serde(default)]
     pub has_left: bool,

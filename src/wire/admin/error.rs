@@ -46,7 +46,7 @@ pub(super) fn shown(bytes: &[u8]) -> String {
 /// A line of a director that is not what the command's answer should be. The director is at fault, or
 /// it is none. Its words are cut short and escaped.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("invalid {what} from the director: {line}")]
+#[error("invalid {what} from the proxy: {line}")]
 pub struct Unexpected {
     /// What it should have been.
     pub what: &'static str,

@@ -111,7 +111,7 @@ fn lines_of_something_else_are_refused_with_their_words() {
     let error = Host::read(b"* OK IMAP ready").unwrap_err();
     assert_eq!(
         error.to_string(),
-        "invalid row of HOST-LIST from the director: \"* OK IMAP ready\""
+        "invalid row of HOST-LIST from the proxy: \"* OK IMAP ready\""
     );
     for line in [
         &b"10.0.0.1\t1\t0\t\tU"[..],

@@ -88,7 +88,7 @@ pub struct DrainRow {
 
 row_codec!(DrainRow, "HOMING-DRAIN-LIST": ip, rate, state, moved, vhosts, begun; director, until);
 
-/// A check of a backend, as the asked director sees it, and what was decided about the backend.
+/// A check of a backend, as the asked proxy sees it, and what was decided about the backend.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Health")]
 pub struct HealthRow {
@@ -103,11 +103,11 @@ pub struct HealthRow {
     pub state: String,
     /// Since when.
     pub since: u64,
-    /// Directors that say that the backend has failed, by all of their checks.
+    /// Proxies that say that the backend has failed, by all of their checks.
     pub votes_failed: u32,
-    /// Directors that say that it is good.
+    /// Proxies that say that it is good.
     pub votes_good: u32,
-    /// Directors that must agree.
+    /// Proxies that must agree.
     pub quorum: u32,
     /// `in-service`, `kept`, `floor`, `fence-pending`, `fence-failed`, `falling`, `down`, `rising`, `held` or `down-by-hand`.
     pub decision: String,
@@ -121,7 +121,7 @@ pub struct HealthRow {
     pub weight: u32,
     /// Why the last probe failed.
     pub error: Option<String>,
-    /// How long the last probe took, in microseconds; null: there was none, or an older director was asked.
+    /// How long the last probe took, in microseconds; null: there was none, or an older proxy was asked.
     pub took_us: Option<u64>,
     /// The 99th percentile.
     pub took_p99_us: Option<u64>,
@@ -130,7 +130,7 @@ pub struct HealthRow {
     /// The 99th percentile.
     pub login_p99_us: Option<u64>,
     /// The last change of the backend by an operator, as a line of the admin protocol; null: none since the asked
-    /// director's start.
+    /// proxy's start.
     pub order: Option<String>,
     /// Who sent that command.
     pub ordered_by: Option<String>,
@@ -210,7 +210,7 @@ pub struct LoginsRow {
 
 row_codec!(LoginsRow, "HOMING-LOGINS": everybody, text, look);
 
-/// A login that has failed at the asked director, once or several times for the same reason.
+/// A login that has failed at the asked proxy, once or several times for the same reason.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "FailedLogin")]
 pub struct FailureRow {

@@ -43,8 +43,8 @@ fn warns(health: Health, warning: &str) {
 fn the_health_checks_of_the_others_show_that_this_proxy_alone_has_lost_a_backend() {
     warns(
         Health::On,
-        "this proxy alone cannot connect to backend 10.77.0.4, and refuses logins there; \
-         it passes the checks of 2 of 2 other directors",
+        "this proxy alone cannot connect to backend 10.77.0.4, and rejects logins there; \
+         it passes the checks of 2 of 2 other proxies",
     );
 }
 
@@ -52,8 +52,8 @@ fn the_health_checks_of_the_others_show_that_this_proxy_alone_has_lost_a_backend
 fn without_their_checks_a_proxy_speaks_only_for_itself() {
     warns(
         Health::Off,
-        "this proxy cannot connect to backend 10.77.0.4, and refuses logins there; \
-         no other director reports a health check of it",
+        "this proxy cannot connect to backend 10.77.0.4, and rejects logins there; \
+         no other proxy reports a health check of it",
     );
 }
 

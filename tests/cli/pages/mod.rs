@@ -179,12 +179,10 @@ fn try_it(text: &str, is_named: bool) -> Result<(), String> {
         }
         let said = String::from_utf8_lossy(&output.stderr).into_owned();
         // An earlier page may have added this director, which does not run.
-        if said.lines().count() == 1 && said.starts_with("homing: no answer from 10.1.0.5:") {
+        if said.lines().count() == 1 && said.starts_with("homing: no response from 10.1.0.5:") {
             continue;
         }
-        if said.lines().count() == 2
-            && said.starts_with("homing: not confirmed: director 10.1.0.5:")
-        {
+        if said.lines().count() == 2 && said.starts_with("homing: not confirmed: proxy 10.1.0.5:") {
             continue;
         }
         let is_word = |word: &str| word.chars().all(|it| it.is_ascii_lowercase() || it == '-');

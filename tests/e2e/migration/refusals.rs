@@ -146,7 +146,7 @@ fn a_wrong_port_or_password_stops_the_run_before_its_first_user() {
     )
     .expect("a file");
     tier.backends[2].run();
-    tier.expect(command, 75, "it refuses the password");
+    tier.expect(command, 75, "it rejects the password");
     assert!(
         NEW.iter()
             .all(|host| tier.on_disk(*host, "ann@example.org").is_empty())

@@ -221,7 +221,7 @@ fn users_fail_temporarily_and_do_not_expire_until_an_operator_overrules() {
         assert!(proxy.command(&["health", "--wide"]).contains(reason));
         let status = proxy.errors_of(&["status"]);
         assert!(status.contains(reason), "{status}");
-        assert!(status.contains(&format!("homing health overrule {victim}")));
+        assert!(status.contains(&format!("homing backend health overrule {victim}")));
     }
     tier.victim.kill();
     drop(session);

@@ -18,7 +18,7 @@ const MARKS: [&str; 7] = [
 /// What is said in any test.
 const ALWAYS: [&str; 7] = [
     // About members that are cut off, or have not started yet. Whether the ring is closed in the end is checked apart.
-    "split ring: this director reaches ",
+    "split ring: this proxy reaches ",
     // The backends have no doveadm port.
     "returns unchecked, and old processes there",
     // A member that inserts itself has the two beside it let go of each other. Dovecot warns.
@@ -146,11 +146,10 @@ fn mentions(line: &str, address: Ipv4Addr) -> bool {
 fn only_what_a_test_has_caused_is_explained() {
     let [one, two, three] = [1, 2, 11].map(|host| Ipv4Addr::new(127, 0, 0, host));
     let lost = "director: Error: Director 127.0.0.11:9090/right disconnected: Connection closed (bytes in=9)";
-    let silent = "x WARN director 127.0.0.11:9090: closed: Ping timeout";
+    let silent = "x WARN proxy 127.0.0.11:9090: closed: Ping timeout";
     let twice =
         "director: Error: User hash 7 is being redirected to two hosts: 10.0.0.1 and 10.0.0.2";
-    let clock =
-        |seconds| format!("x WARN director 127.0.0.2:9090: its clock differs by {seconds} s");
+    let clock = |seconds| format!("x WARN proxy 127.0.0.2:9090: its clock differs by {seconds} s");
     let count =
         |line: &str, cut: &[Ipv4Addr]| find(line, two, &cut.iter().copied().collect(), &[]).len();
     assert_eq!(count(lost, &[]), 1);
@@ -163,7 +162,7 @@ fn only_what_a_test_has_caused_is_explained() {
     assert_eq!(count(twice, &[one, two, three]), 1);
     assert_eq!(count(&clock(3), &[]), 0);
     assert_eq!(count(&clock(300), &[]), 1);
-    let pong = |time| format!("x WARN director 127.0.0.11:9090: PONG took {time} ms");
+    let pong = |time| format!("x WARN proxy 127.0.0.11:9090: PONG took {time} ms");
     assert_eq!(count(&pong(7_000), &[]), 0);
     assert_eq!(count(&pong(21_000), &[]), 1);
     assert_eq!(count("director: Info: Connection closed", &[]), 0);

@@ -16,7 +16,7 @@ pub fn write_metrics(rows: &[HealthRow], out: &mut Exposition) {
 
 /// What this director's own checks say.
 fn checks(rows: &[HealthRow], out: &mut Exposition) {
-    let help = "1: the backend passes a check of this director, 0: it fails it. Absent while the state is unknown.";
+    let help = "1: the backend passes a check of this proxy, 0: it fails it. Absent while the state is unknown.";
     out.family("homing_backend_check_up", Gauge, help);
     let known = rows.iter().filter(|row| row.state != "unknown");
     for row in known.take(CHECKS_MAX) {
@@ -66,15 +66,15 @@ fn decisions(rows: &[HealthRow], out: &mut Exposition) {
             );
         }
     };
-    let help = "Directors that vote that the backend has failed.";
+    let help = "Proxies that vote that the backend has failed.";
     each("homing_backend_votes_failed", help, |it| it.votes_failed);
-    let help = "Directors that vote that the backend is healthy.";
+    let help = "Proxies that vote that the backend is healthy.";
     each("homing_backend_votes_good", help, |it| it.votes_good);
     let help = "1: health has taken the backend down, or is about to.";
     each("homing_backend_down_by_health", help, |it| {
         matches!(it.decision.as_str(), "falling" | "down").into()
     });
-    let help = "1: the backend should be down, but stays in service: the floor, no quorum, a director without a vote.";
+    let help = "1: the backend should be down, but stays in service: the floor, no quorum, a proxy without a vote.";
     each("homing_backend_kept", help, |it| {
         matches!(it.decision.as_str(), "kept" | "floor").into()
     });
@@ -90,7 +90,7 @@ fn decisions(rows: &[HealthRow], out: &mut Exposition) {
         "The weight that an operator has given the backend; less is in force during a slow start.";
     each("homing_backend_operator_vhosts", help, |it| it.weight);
     if let Some(row) = rows.first() {
-        let help = "Directors that must agree before a backend is taken down or up.";
+        let help = "Proxies that must agree before a backend is taken down or up.";
         out.gauge("homing_health_quorum", help, row.quorum);
     }
 }

@@ -7,7 +7,8 @@ use homing_wire::metrics::{BACKENDS_MAX, Exposition, Kind};
 
 /// Writes the answer, and the figures that it rests on.
 pub fn write_metrics(logins: &Logins, out: &mut Exposition) {
-    let help = "Whether everybody can log in, as this director sees it: 1 for the answer, 0 for the others.";
+    let help =
+        "Whether everybody can log in, as this proxy sees it: 1 for the answer, 0 for the others.";
     out.family("homing_everybody_can_log_in", Gauge, help);
     for answer in CanLogIn::ALL {
         let is_it = answer.word() == logins.everybody;
@@ -15,24 +16,24 @@ pub fn write_metrics(logins: &Logins, out: &mut Exposition) {
     }
     let help = "1 if the answer is partly only because proxies have left the tier.";
     out.gauge("homing_only_maintenance", help, logins.only_maintenance);
-    let help = "Backends of a tag that take new users and fail no health check.";
+    let help = "Backends of a tag that accept new users and fail no health check.";
     out.family("homing_tag_backends_passing", Gauge, help);
     // There are no more tags than backends.
     for tag in logins.tags.iter().take(BACKENDS_MAX) {
         out.sample(&[("tag", &tag.tag)], tag.passing);
     }
-    let help = "Directors in the list that are unreachable.";
+    let help = "Proxies in the list that are unreachable.";
     let missing = logins.directors_missing.len();
     out.gauge("homing_ring_directors_missing", help, missing);
-    let help = "Directors that answer, and reject this one or cannot be authenticated.";
+    let help = "Proxies that respond, and reject this one or cannot be authenticated.";
     let refusing = logins.directors_refusing.len();
     out.gauge("homing_ring_directors_refusing", help, refusing);
-    let help = "1: an authenticated majority refuses this named director, so it serves no clients.";
+    let help = "1: an authenticated majority rejects this named proxy, so it serves no clients.";
     out.gauge("homing_ring_excluded", help, logins.excluded);
     let help =
         "Votes that the quorum for a failover lacks. Above 0 a failed backend stays in service.";
     out.gauge("homing_health_votes_missing", help, logins.votes_missing);
-    let help = "Users whose logins and deliveries fail temporarily until `homing resume`.";
+    let help = "Users whose logins and deliveries fail temporarily until `homing user resume`.";
     out.gauge("homing_suspended_users", help, logins.suspended_users);
     let help = "Age of the oldest suspension; 0 without one.";
     out.gauge(
@@ -41,22 +42,23 @@ pub fn write_metrics(logins: &Logins, out: &mut Exposition) {
         logins.oldest_suspension_seconds,
     );
     let help =
-        "1: some director has another user_map, and users whose home has changed fail temporarily.";
+        "1: some proxy has another user_map, and users whose home has changed fail temporarily.";
     out.gauge("homing_user_maps_differ", help, logins.user_maps_differ);
-    let help = "1: a user_map or a standby is configured, but some director has no state_path or is too old.";
+    let help =
+        "1: a user_map or a standby is configured, but some proxy has no state_path or is too old.";
     out.gauge("homing_homes_unsupported", help, logins.homes_unsupported);
     let help = "1: the files of state_path cannot be written, as on a full or read-only disk.";
     out.gauge("homing_state_unwritable", help, logins.state_unwritable);
     let help = "Logins that have waited for their user's place for more than 5 s, and still wait.";
     out.gauge("homing_mail_logins_stalled", help, logins.stalled_logins);
     let fencing = logins.fencing.as_ref();
-    let help = "With director_fencing: how long the lease still lasts; 0: this director is fenced.";
+    let help = "With director_fencing: how long the lease still lasts; 0: this proxy is fenced.";
     let lease = fencing.map(|it| it.lease_seconds);
     out.gauge("homing_fencing_lease_seconds", help, lease);
-    let help = "With director_fencing: users whose moves wait until all directors have confirmed or are fenced.";
+    let help = "With director_fencing: users whose moves wait until all proxies have confirmed or are fenced.";
     let held = fencing.map(|it| it.moves_held);
     out.gauge("homing_fencing_moves_held", help, held);
-    let help = "With director_fencing: 1 for each director that serves without a lease, and so makes the promise void.";
+    let help = "With director_fencing: 1 for each proxy that serves without a lease, and so makes the promise void.";
     out.family("homing_fencing_director_unfenced", Gauge, help);
     for director in fencing
         .iter()

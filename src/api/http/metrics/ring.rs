@@ -14,9 +14,9 @@ const CONNECTIONS_MAX: usize = 200;
 pub fn write_metrics(snapshot: &Snapshot, peers: &[Peer], out: &mut Exposition) {
     let help = "1: the ring was complete at least once.";
     out.gauge("homing_ring_handshaked", help, snapshot.handshaked);
-    let help = "1: all directors agree on the backends.";
+    let help = "1: all proxies agree on the backends.";
     out.gauge("homing_ring_synced", help, snapshot.is_whole());
-    let help = "1: there is no other director to ask.";
+    let help = "1: there is no other proxy to ask.";
     out.gauge("homing_ring_alone", help, snapshot.alone);
     let own = peers.iter().find(|it| it.kind == "self");
     let sync = own.and_then(|it| it.ping_ms).unwrap_or(0) as f64 / 1000.0;
@@ -24,14 +24,14 @@ pub fn write_metrics(snapshot: &Snapshot, peers: &[Peer], out: &mut Exposition) 
     out.gauge("homing_ring_sync_duration_seconds", help, sync);
     let members = peers.iter().filter(|it| it.kind != "removed");
     let members: BTreeSet<_> = members.filter_map(|it| it.address.zip(it.port)).collect();
-    let help = "Directors in the list, this one included.";
+    let help = "Proxies in the list, this one included.";
     out.gauge("homing_ring_directors", help, members.len());
     let is_neighbour = |it: &&Peer| matches!(it.kind.as_str(), "left" | "right");
     let neighbours = peers.iter().filter(is_neighbour).count();
     let help = "Neighbours that are connected, 0 to 2.";
     out.gauge("homing_ring_neighbours", help, neighbours);
     let ends = peers.iter().find_map(|it| it.certificate_ends);
-    let help = "When this director's ring certificate expires, in seconds since 1970.";
+    let help = "When this proxy's ring certificate expires, in seconds since 1970.";
     out.gauge("homing_ring_certificate_expiry_seconds", help, ends);
     write_connections(peers, out);
 }

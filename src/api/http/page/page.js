@@ -103,7 +103,7 @@ async function draw(status) {
 }
 
 function complain(error) {
-  const why = error.status ? error.message : "this director does not answer";
+  const why = error.status ? error.message : "this proxy does not respond";
   pill("bad", why);
   return why;
 }
@@ -327,7 +327,7 @@ function showRing(items, status) {
   shapes.push(drawn("text", { x: 0, y: 9 }, status.alone ? "alone" : status.synced ? "synced" : "not synced"));
   settle(ring, ...shapes);
   const self = nodes[own];
-  say("me", self && !self.name.endsWith(":0") ? self.name : location.host || "this director");
+  say("me", self && !self.name.endsWith(":0") ? self.name : location.host || "this proxy");
   settle(byId("directors"), ...items.map(directorRow));
 }
 

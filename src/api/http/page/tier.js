@@ -94,7 +94,7 @@ function showTierNotes() {
   settle(byId("tier-notes"), ...[
     ...warnings,
     ...others.map((proxy) => `At proxy ${proxy.proxy}: ${proxy.summary}`),
-    ...tier.truncated.map((proxy) => `The answer of proxy ${proxy} has no room for all backends.`),
+    ...tier.truncated.map((proxy) => `The response of proxy ${proxy} has no room for all backends.`),
   ].map(note));
 }
 
@@ -115,7 +115,7 @@ function proxyRow(proxy) {
 
 function silentProxyRow(proxy) {
   const since = proxy.unreachable_since;
-  const state = since ? "unreachable" : proxy.reason === "unsupported" ? "older release" : "no answer";
+  const state = since ? "unreachable" : proxy.reason === "unsupported" ? "older release" : "no response";
   const row = element("tr", {},
     element("td", {}, proxy.proxy),
     element("td", {}, element("span", { className: `pill ${since ? "bad" : "warn"}`, textContent: state }),

@@ -5,7 +5,7 @@ async function search(name) {
   try {
     const user = await ask(`/api/v1/users/${encodeURIComponent(name)}/summary`);
     const missing = user.unanswered.map((it) =>
-      element("p", { className: "fault", textContent: `No answer from proxy ${it.director}.` }));
+      element("p", { className: "fault", textContent: `No response from proxy ${it.director}.` }));
     byId("why").replaceChildren(
       element("p", { className: "reason", textContent: user.answer }),
       ...missing,

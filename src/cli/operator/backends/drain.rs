@@ -27,7 +27,7 @@ use homing_wire::identity::BackendId;
 /// How often a drain is looked at: often enough for a bar, and nothing to a director.
 const LOOK_PAUSE: Duration = Duration::from_millis(300);
 /// There is nothing to be cancelled.
-const NO_DRAIN: &str = "it is not being drained: `homing drain --status` shows the drains";
+const NO_DRAIN: &str = "it is not being drained: `homing backend list` shows the drains";
 /// What the director says when no user is left (docs/protocol/admin.md, drains).
 const DONE: &str = "done";
 
@@ -56,7 +56,8 @@ pub(crate) fn run(args: &DrainArgs) -> Done {
     let mut client = connect(&args.common)?;
     client.must_be_homing(
         "can drain",
-        "; `homing update HOST 0` and `homing flush --max-parallel N HOST` do the same, but not gracefully",
+        "; `homing backend weight HOST 0` and `homing backend rebalance --now --max-parallel N HOST` do the same, but \
+         not gracefully",
     )?;
     if args.status {
         let (drains, hosts) = look(&mut client)?;

@@ -317,7 +317,7 @@ pub(crate) fn judge(ip: BackendId, answer: &Response, unknown: Code) -> Result<(
 }
 
 /// What "Ring sync timed out" may mean.
-pub(crate) const UNSYNCED: &str = "the directors did not agree for 30 s, and the change may have been made or not; \
+pub(crate) const UNSYNCED: &str = "the proxies did not agree for 30 s, and the change may have been made or not; \
      `homing status` and `homing ring status` show it";
 
 /// Moves the users of one backend or of all to where they belong.

@@ -93,12 +93,12 @@ mod tests {
     fn the_worst_reason_is_in_the_first_line_and_no_line_is_too_long() {
         let rows = [
             row("Partly: one two three four", ""),
-            row("one two three four", "homing health"),
-            row("five\u{1b} six", "homing health"),
+            row("one two three four", "homing backend health"),
+            row("five\u{1b} six", "homing backend health"),
         ];
         assert_eq!(
             text(&rows, 40),
-            "Can everybody log in? Partly: one two\n  three four\n  five\u{fffd} six\n  More: homing health\n\n"
+            "Can everybody log in? Partly: one two\n  three four\n  five\u{fffd} six\n  More: homing backend health\n\n"
         );
         assert_eq!(text(&[row("Yes", "")], 40), "Can everybody log in? Yes\n\n");
         assert_eq!(text(&[], 40), "");

@@ -36,7 +36,7 @@ pub(crate) fn run(command: &PlanCommand) -> Done {
 
 fn show(common: &AdminOptions, host: &str, change: &Change) -> Done {
     if let Some(vhosts) = change.vhosts().filter(|vhosts| *vhosts > MAX_VHOSTS) {
-        let what = format!("weight {vhosts} is too large: directors take at most {MAX_VHOSTS}");
+        let what = format!("weight {vhosts} is too large: proxies accept at most {MAX_VHOSTS}");
         return Err(Failure::temporary(what));
     }
     let mut client = connect(common)?;

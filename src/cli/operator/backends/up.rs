@@ -48,8 +48,8 @@ fn remarks(
         if done.contains(&host.ip) && host.vhosts == 0 {
             let ip = ip_text(host.ip);
             lines.push(format!(
-                "{ip}: up with weight 0: it gets no users before `homing update {ip} 100`, or the end of its drain \
-                 at the director that drains it"
+                "{ip}: up with weight 0: it gets no users before `homing backend weight {ip} 100`, or the end of its \
+                 drain at the proxy that drains it"
             ));
         }
     }
@@ -61,8 +61,8 @@ fn remarks(
         if checks.iter().any(|row| row.ip == ip) {
             let ip = ip_text(ip);
             lines.push(format!(
-                "{ip}: up and held: its health checks change nothing before `homing health release {ip}` (or \
-                 `homing up --release`)"
+                "{ip}: up and held: its health checks change nothing before `homing backend health release {ip}` (or \
+                 `homing backend enable`)"
             ));
         }
     }

@@ -67,7 +67,7 @@ impl Client {
         };
         if handshake(&line).is_err() {
             return Err(Failure::protocol(format!(
-                "{} is not the admin socket of a director: it says \"{}\"",
+                "{} is not the admin socket of a proxy: it says \"{}\"",
                 client.place,
                 line[..line.len().min(64)].escape_ascii()
             )));
@@ -215,7 +215,7 @@ impl Client {
             Ok(_) => Ok(None),
             Err(error) if error.kind() == io::ErrorKind::ConnectionReset => Ok(None),
             Err(error) if is_timeout(&error) => Err(Failure::temporary(format!(
-                "{} does not answer: is it the admin socket of a director, and does that run?",
+                "{} does not respond: is it the admin socket of a proxy, and does that run?",
                 self.place
             ))),
             Err(error) => Err(Failure::temporary(format!("{}: {error}", self.place))),
@@ -246,7 +246,7 @@ impl Conversation for Client {
         line.push(b'\n');
         if line.len() > MAX_LINE {
             return Err(Failure::usage(format!(
-                "{}: with its arguments {} bytes, and a director reads at most {MAX_LINE}",
+                "{}: with its arguments {} bytes, and a proxy reads at most {MAX_LINE}",
                 command.word(),
                 line.len()
             )));
@@ -262,7 +262,7 @@ impl Conversation for Client {
         let next_line = || {
             self.line(most)?.ok_or_else(|| {
                 Failure::temporary(format!(
-                    "{} hung up on {}: the director has stopped, or rejects the arguments; its log says why",
+                    "{} hung up on {}: the proxy has stopped, or rejects the arguments; its log says why",
                     self.place,
                     command.word()
                 ))
@@ -335,10 +335,10 @@ fn dial(place: &Place) -> io::Result<Socket> {
 fn cannot_connect(place: &Place, error: &io::Error) -> Failure {
     let hint = match error.kind() {
         io::ErrorKind::NotFound => {
-            "; does the director run? -a names another socket, -c the director's configuration file"
+            "; does the proxy run? -a names another socket, -c the proxy's configuration file"
         }
         io::ErrorKind::PermissionDenied => "; only the socket's owner may use it, usually root",
-        io::ErrorKind::ConnectionRefused => "; nobody listens there: does the director run?",
+        io::ErrorKind::ConnectionRefused => "; nobody listens there: does the proxy run?",
         _ => "",
     };
     Failure::temporary(format!("cannot connect to {place}: {error}{hint}"))

@@ -61,7 +61,7 @@ impl AdminOptions {
 #[derive(Args, Clone, Debug, Default)]
 pub(crate) struct HashArgs {
     /// How user names are hashed [default: director_username_hash of the configuration file, or %Lu]. It
-    /// must be the director's.
+    /// must be the proxy's.
     #[arg(long, value_name = "TEMPLATE")]
     username_hash: Option<String>,
 }

@@ -53,7 +53,7 @@ pub(crate) fn name_unconfirmed(directors: Option<&[String]>) {
 pub(crate) fn name_counted(client: &mut Client, ended: &Ended) {
     if let (Some(_), Some(count)) = (ended.sessions_ended, directors(client)) {
         let place = client.place();
-        eprintln!("sessions are counted at {place} alone: the ring has {count} directors");
+        eprintln!("sessions are counted at {place} alone: the ring has {count} proxies");
     }
 }
 

@@ -69,7 +69,7 @@ pub(crate) enum OperatorCommand {
     Sessions(SessionsArgs),
     #[command(flatten)]
     Request(RequestCommand),
-    /// Show the user map in force at this director; read its file again, or confirm a large change.
+    /// Show the user map in force at this proxy; read its file again, or confirm a large change.
     #[command(hide = true)]
     UserMap(crate::operator::users::user_map::UserMapArgs),
     /// Print all backends in a form that `restore` reads.
@@ -78,7 +78,7 @@ pub(crate) enum OperatorCommand {
     /// Restore the backends from the output of `dump`.
     #[command(hide = true)]
     Restore(RestoreArgs),
-    /// The directors of the ring.
+    /// The proxies of the ring.
     #[command(subcommand)]
     #[command(hide = true)]
     Ring(RingCommand),
@@ -107,7 +107,7 @@ pub(crate) struct StatusArgs {
     #[arg(short = 't', long = "tag", value_name = "TAG", requires = "user")]
     tag_option: Option<String>,
     /// Order of the backends, the largest numbers first [default: problems first on a terminal, elsewhere the
-    /// director's].
+    /// proxy's].
     #[arg(long, value_name = "BY")]
     pub(crate) sort: Option<SortBy>,
     /// Show which layers of the sandbox are in force, in place of the backends.
@@ -149,7 +149,7 @@ pub(crate) struct MapArgs {
     /// Print the names with this user hash.
     #[arg(short = 'h', long, value_name = "HASH", conflicts_with_all = ["user_map", "host"])]
     pub(crate) hash_map: Option<u32>,
-    /// Print the hash of this user. A director is asked only if -a names one.
+    /// Print the hash of this user. A proxy is asked only if -a names one.
     #[arg(short = 'u', long, value_name = "USER", conflicts_with = "host")]
     pub(crate) user_map: Option<String>,
     /// Take names from the sessions of all proxies of the ring, not only from those of this one.
@@ -295,7 +295,8 @@ pub(crate) struct HealthArgs {
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum HealthCommand {
-    /// Keep a backend as it is, up or down, whatever its health. `up` and `down` do so as well.
+    /// Keep a backend as it is, up or down, whatever its health. `backend disable` and `backend enable --hold` do so as
+    /// well.
     Hold(HostArgs),
     /// Return a backend to its health checks. One that is down comes back when they pass.
     Release(HostArgs),
@@ -374,13 +375,13 @@ pub(crate) struct RestoreArgs {
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum RingCommand {
-    /// Show the directors and the connections to them.
+    /// Show the proxies and the connections to them.
     Status(AdminOptions),
-    /// Add a director to the ring.
+    /// Add a proxy to the ring.
     Add(DirectorArgs),
-    /// Remove a director from the ring.
+    /// Remove a proxy from the ring.
     Remove(DirectorArgs),
-    /// Create or renew the TLS certificates of the ring. Needs no running director.
+    /// Create or renew the TLS certificates of the ring. Needs no running proxy.
     Certificates(CertificatesArgs),
 }
 
@@ -391,7 +392,8 @@ pub(crate) struct CertificatesArgs {
     pub(crate) days: u32,
     /// Directory of the CA and all certificates; created if missing. Keep it: renewals need it.
     pub(crate) dir: PathBuf,
-    /// Directors that get a new certificate, by address or as name:HOST [default: those of DIR whose certificates end within 30 days].
+    /// Proxies that get a new certificate, by address or as name:HOST [default: those of DIR whose certificates end
+    /// within 30 days].
     pub(crate) addresses: Vec<homing_director::director_tls::Subject>,
 }
 
@@ -399,9 +401,9 @@ pub(crate) struct CertificatesArgs {
 pub(crate) struct DirectorArgs {
     #[command(flatten)]
     pub(crate) common: AdminOptions,
-    /// Its address, or name:HOST[:PORT] in a ring of named directors.
+    /// Its address, or name:HOST[:PORT] in a ring of named proxies.
     pub(crate) ip: String,
-    /// Its ring port [default: to add, the same as that of the director that is asked; to remove, the
+    /// Its ring port [default: to add, the same as that of the proxy that is asked; to remove, the
     /// first that there is].
     #[arg(value_parser = clap::value_parser!(u16).range(1..))]
     pub(crate) port: Option<u16>,
@@ -432,7 +434,7 @@ pub(crate) struct WhyArgs {
     /// Only this tag; "" is no tag [default: all tags].
     #[arg(short, long, requires = "user")]
     pub(crate) tag: Option<String>,
-    /// Show the failed logins of all directors of the ring, and the user's sessions at all proxies.
+    /// Show the failed logins of all proxies of the ring, and the user's sessions at all proxies.
     #[arg(long)]
     pub(crate) ring: bool,
     /// List the accounts under a brute force attack, at any proxy of the ring.
@@ -453,7 +455,7 @@ pub(crate) struct HistogramArgs {
     /// Each serving core by itself.
     #[arg(long, conflicts_with_all = ["core", "hgrm"])]
     pub(crate) by_core: bool,
-    /// Only those that come within this many seconds [default: all since the director started].
+    /// Only those that come within this many seconds [default: all since the proxy started].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=86_400))]
     pub(crate) seconds: Option<u32>,
     /// Print one percentile distribution for HdrHistogram's plotter, in microseconds: of what NAME says

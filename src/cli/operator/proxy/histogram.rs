@@ -115,13 +115,13 @@ fn of_core(client: &mut Client, core: Option<u32>) -> Result<(u32, Vec<Counted>)
             total.saturating_sub(1)
         ))),
         Some(core) if counted == 0 => Err(Failure::temporary(format!(
-            "core {core} does not answer: it is stuck, or gets no CPU; see the director's log"
+            "core {core} does not respond: it is stuck, or gets no CPU; see the proxy's log"
         ))),
         _ => {
             if core.is_none() && counted < total {
                 let silent = total - counted;
                 eprintln!(
-                    "homing: {silent} of {total} did not answer, and the result is incomplete",
+                    "homing: {silent} of {total} did not respond, and the result is incomplete",
                     total = words::counted(total, "core")
                 );
             }

@@ -83,7 +83,8 @@ fn list(
         && let Some(count) = sessions::directors(&mut client)
     {
         eprintln!(
-            "these are the sessions at {place} alone: the ring has {count} directors, and -a may be given several times; --ring asks all"
+            "these are the sessions at {place} alone: the ring has {count} proxies, and -a may be given several times; \
+             --ring asks all"
         );
     }
     let rows = rows.into_iter();

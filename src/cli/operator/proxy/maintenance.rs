@@ -56,7 +56,7 @@ fn find<'t>(tier: &'t TierReport, name: &str) -> Result<&'t ProxySummary, Failur
     match Vec::from_iter(tier.proxies.iter().filter(is_meant))[..] {
         [only] => Ok(only),
         [] => Err(Failure::not_found(format!(
-            "{name}: no such proxy has answered: see `homing proxy list`"
+            "{name}: no such proxy has responded: see `homing proxy list`"
         ))),
         _ => Err(Failure::usage(format!(
             "{name}: several proxies have this address: add the port"

@@ -158,7 +158,7 @@ fn await_last_session(common: &AdminOptions, gentle: Duration) -> Result<(), Fai
         }
         if clock::mono() >= end {
             return Err(Failure::temporary(format!(
-                "{}: the time is over, and sessions are left: {left}. `homing sessions` lists them",
+                "{}: the time is over, and sessions are left: {left}. `homing user sessions --local` lists them",
                 client.place()
             )));
         }

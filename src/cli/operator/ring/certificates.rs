@@ -66,7 +66,7 @@ pub(crate) fn run(args: &CertificatesArgs) -> Done {
     }
     output::print(&table.render(output::terminal()))?;
     eprintln!(
-        "Each director gets its certificate, its key and ca.pem, named by director_ring_tls_cert, _key and _ca. \
+        "Each proxy gets its certificate, its key and ca.pem, named by director_ring_tls_cert, _key and _ca. \
          ca.key stays here."
     );
     Ok(Outcome::default())
@@ -87,7 +87,7 @@ fn known(dir: &Path) -> Result<Vec<Subject>, Failure> {
     all.sort_unstable();
     if all.is_empty() {
         let what = format!(
-            "{}: no director has a certificate there yet: name their addresses",
+            "{}: no proxy has a certificate there yet: name their addresses",
             dir.display()
         );
         return Err(Failure::usage(what));

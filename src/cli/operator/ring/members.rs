@@ -121,7 +121,7 @@ pub(crate) fn change(args: &DirectorArgs, add: bool) -> Done {
         let ip = parse_lenient(&args.ip)
             .filter(|_| !args.ip.bytes().all(|byte| byte.is_ascii_digit()))
             .ok_or_else(|| {
-                wrong(&"the address of a director is needed, not a name, or else name:HOST")
+                wrong(&"the address of a proxy is needed, not a name, or else name:HOST")
             })?;
         now(ring::change(
             &mut connect(&args.common)?,
@@ -145,7 +145,7 @@ pub(crate) fn change(args: &DirectorArgs, add: bool) -> Done {
             Ok(Outcome::default())
         }
         Response::Status(Reply::NotFound) => Err(Failure::not_found(format!(
-            "no such director: {name}; `homing ring status` shows them"
+            "no such proxy: {name}; `homing ring status` shows them"
         ))),
         Response::Status(Reply::SyncTimedOut) => {
             let said = Reply::SyncTimedOut.text();

@@ -15,7 +15,7 @@ pub(crate) fn ask(
     let report = client.call(request)??;
     for director in &report.truncated {
         eprintln!(
-            "the answer of {} is truncated: narrow the question, or ask that proxy without --ring",
+            "the response of {} is truncated: narrow the question, or ask that proxy without --ring",
             safe(director)
         );
     }
@@ -38,5 +38,5 @@ pub(crate) fn no_answer(proxy: &str, reason: NoAnswer) -> Failure {
         }
         NoAnswer::Invalid => "what came is incomplete or invalid; try again",
     };
-    Failure::temporary(format!("no answer from {}: {why}", safe(proxy)))
+    Failure::temporary(format!("no response from {}: {why}", safe(proxy)))
 }

@@ -61,14 +61,14 @@ pub(crate) fn call<R: TypedRequest>(client: &mut Client, request: R) -> Result<R
 pub(crate) fn name_silent(tier: &TierReport, outcome: &mut Outcome) {
     for proxy in &tier.truncated {
         eprintln!(
-            "homing: the answer of {} has no room for all backends",
+            "homing: the response of {} has no room for all backends",
             safe(proxy)
         );
     }
     for silent in &tier.unanswered {
         outcome.report(&match silent.unreachable_since {
             Some(_) => Failure::temporary(format!(
-                "no answer from {}: {}",
+                "no response from {}: {}",
                 safe(&silent.proxy),
                 silence_text(silent)
             )),
@@ -82,6 +82,6 @@ fn silence_text(silent: &SilentProxy) -> String {
     match (silent.unreachable_since, silent.reason) {
         (Some(since), _) => format!("unreachable since {}", output::time(since)),
         (None, NoAnswer::Unsupported) => "older release, no figures".to_owned(),
-        (None, _) => "no answer".to_owned(),
+        (None, _) => "no response".to_owned(),
     }
 }

@@ -76,7 +76,7 @@ pub(crate) fn suspend(args: &SuspendArgs) -> Done {
     match changed.unconfirmed.is_empty() {
         true => Ok(Outcome::default()),
         false => Err(Failure::temporary(format!(
-            "{} stays suspended, but the mailbox may still be in use: repeat the command, or run `homing resume`",
+            "{} stays suspended, but the mailbox may still be in use: repeat the command, or run `homing user resume`",
             safe(&changed.user)
         ))),
     }

@@ -38,7 +38,7 @@ fn failures(args: &WhyArgs) -> Done {
     let mut client = connect(&args.common)?;
     if !client.knows_logins()? {
         return Err(Failure::temporary(format!(
-            "{}: this director does not keep failed logins: only a Homing does, of this version or later",
+            "{}: this proxy does not keep failed logins: only a Homing does, of this version or later",
             client.place()
         )));
     }
@@ -142,13 +142,13 @@ fn print_with_ring(args: &WhyArgs, places: &[Why], report: &RingReport) -> Resul
         .collect();
     output::print(&texts.join("\n"))?;
     if report.sessions.is_empty() {
-        output::print("\nno sessions at the proxies that have answered\n")?;
+        output::print("\nno sessions at the proxies that have responded\n")?;
     } else {
         output::print("\nsessions:\n")?;
         mail::print_of_ring(&report.sessions, args.common.wide)?;
     }
     if report.failures.is_empty() {
-        output::print("\nno failed logins at the directors that have answered\n")?;
+        output::print("\nno failed logins at the proxies that have responded\n")?;
     }
     for same in report.failures.chunk_by(|a, b| a.director == b.director) {
         let lines: String = same.iter().map(|it| line(&it.row)).collect();
@@ -191,14 +191,14 @@ fn of_user(args: &WhyArgs, name: &str) -> Done {
             let text: Vec<_> = found.iter().map(|why| text(why, room)).collect();
             let mut text = text.join("\n");
             if let Some(why) = found.first().filter(|why| !why.failures.is_empty()) {
-                text.push_str("\nlast failed logins at this director:\n");
+                text.push_str("\nlast failed logins at this proxy:\n");
                 why.failures.iter().for_each(|it| text.push_str(&line(it)));
             }
             output::print(&text)?;
             let is_zero = |it: &(String, String)| it.0 == FAILED && it.1 == "0";
             if found.iter().any(|why| why.extra.iter().any(is_zero)) && room.is_some() {
                 eprintln!(
-                    "no failed login is known here; each director knows those of its own clients, and --ring asks all"
+                    "no failed login is known here; each proxy knows those of its own clients, and --ring asks all"
                 );
             }
         }

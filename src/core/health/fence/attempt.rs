@@ -59,7 +59,7 @@ impl Health {
         {
             // After a stall the backend may have rebooted, or another director may have taken over.
             let result = match after(until, KILLED_WITHIN) <= now {
-                true => Err("this director has stalled beyond the time limit".to_owned()),
+                true => Err("this proxy has stalled beyond the time limit".to_owned()),
                 false => result,
             };
             self.report_fence(attempt.backend, result, now);

@@ -51,9 +51,7 @@ impl fmt::Display for FenceStatus {
                 counted(attempts, "time"),
                 name(at)
             ),
-            FenceStatus::NoDirector => {
-                f.write_str("no director with health_fence_command is heard")
-            }
+            FenceStatus::NoDirector => f.write_str("no proxy with health_fence_command is heard"),
             FenceStatus::Blocked(obstacle) => write!(f, "the fence command cannot run: {obstacle}"),
         }
     }

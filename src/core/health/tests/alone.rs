@@ -131,7 +131,7 @@ fn what_was_set_by_hand_stays_until_it_is_released() {
     world.fail(1);
     world.run(4 * SOON);
     assert_eq!(world.orders(), 0);
-    assert_eq!(world.decision(0, 1), "held by hand");
+    assert_eq!(world.decision(0, 1), "manual override");
     world.nodes[0].health.release(ip(1));
     world.run(SOON);
     assert_eq!(world.down(0), [1]);
@@ -152,7 +152,7 @@ fn one_that_was_held_when_it_was_removed_is_left_to_health_when_it_comes_back() 
     world.nodes[0].health.hold(ip(1));
     world.nodes[0].list.get_mut(&ip(1)).unwrap().down = true;
     world.run(2);
-    assert_eq!(world.decision(0, 1), "held by hand");
+    assert_eq!(world.decision(0, 1), "manual override");
     // In one script: nobody sees that it is gone.
     world.nodes[0].health.hold(ip(1));
     let now = world.now;
@@ -173,7 +173,7 @@ fn one_that_was_found_down_is_not_touched_before_it_is_released() {
     world.nodes[0].list.get_mut(&ip(3)).unwrap().down = true;
     world.run(30);
     assert_eq!((world.orders(), world.down(0)), (0, vec![3]));
-    assert_eq!(world.decision(0, 3), "down by hand");
+    assert_eq!(world.decision(0, 3), "down by manual override");
     world.nodes[0].health.release(ip(3));
     world.run(SOON);
     assert_eq!(world.down(0), [0u8; 0]);
@@ -192,7 +192,7 @@ fn one_that_somebody_has_taken_up_while_it_is_bad_stays_up() {
     (backend.down, backend.changed) = (false, wall);
     world.run(60);
     assert_eq!(world.down(0), [0u8; 0]);
-    assert_eq!(world.decision(0, 1), "held by hand");
+    assert_eq!(world.decision(0, 1), "manual override");
 }
 
 /// Backend 1 was down, and is good again: its slow start is about to begin.
@@ -295,7 +295,7 @@ fn holding_a_backend_in_its_slow_start_gives_it_the_operators_weight() {
     world.nodes[0].health.hold(ip(1));
     world.run(5);
     assert_eq!(world.weight(1), 100);
-    assert_eq!(world.decision(0, 1), "held by hand");
+    assert_eq!(world.decision(0, 1), "manual override");
 }
 
 #[test]

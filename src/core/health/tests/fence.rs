@@ -388,7 +388,7 @@ fn directors_without_the_command_wait_for_one_that_has_it() {
     world.fail(1);
     world.run(60);
     assert_eq!(world.orders(), 0);
-    world.all_say(1, "not fenced: no director with health_fence_command");
+    world.all_say(1, "not fenced: no proxy with health_fence_command");
     world.start(2, 1);
     world.run(SOON);
     assert_eq!((world.runners(), world.down(0)), (vec![2], vec![1]));

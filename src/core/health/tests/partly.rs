@@ -59,7 +59,11 @@ fn when_all_fail_together_nobody_is_moved() {
             if seconds > 5 {
                 let said = told(&world, "6 of 6 backends fail at about the same time");
                 assert_eq!(said, directors, "once at each: {what}");
-                assert_eq!(told(&world, "check imap counts again"), directors, "{what}");
+                assert_eq!(
+                    told(&world, "check imap applies again"),
+                    directors,
+                    "{what}"
+                );
             }
         }
     }

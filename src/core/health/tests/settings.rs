@@ -55,7 +55,7 @@ fn the_reason_is_the_true_one() {
     world.kill(0);
     world.kill(1);
     world.run(SOON);
-    let reason = "should be down: only 1 director heard, 2 must agree";
+    let reason = "should be down: only 1 proxy heard, 2 must agree";
     assert_eq!(world.decision(2, 2), reason);
 }
 
@@ -64,7 +64,10 @@ fn what_health_took_down_it_names_until_it_brings_it_back() {
     let mut elsewhere = policy();
     elsewhere.checks[0].backends = [ip(2)].into();
     for (other, reason) in [
-        (only_tells(), "health_act is off, homing up brings it back"),
+        (
+            only_tells(),
+            "health_act is off, homing backend enable brings it back",
+        ),
         (without_checks(), "no check concerns it any more"),
         (elsewhere, "no check concerns it any more"),
     ] {

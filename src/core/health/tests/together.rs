@@ -65,7 +65,7 @@ fn a_director_that_is_cut_off_empties_nothing_and_the_others_go_on() {
     assert_eq!(world.orders(), 0);
     assert_eq!(
         world.decision(0, 1),
-        "should be down: only 1 director heard, 2 must agree"
+        "should be down: only 1 proxy heard, 2 must agree"
     );
     assert_eq!(world.decision(1, 1), "in service");
     world.fail(3);
@@ -200,7 +200,7 @@ fn one_that_starts_again_learns_the_marks() {
     world.start(0, 1);
     world.run(SOON);
     assert_eq!(world.decision(0, 1), "down by health");
-    assert_eq!(world.decision(0, 4), "held by hand");
+    assert_eq!(world.decision(0, 4), "manual override");
     world.mend(1);
     world.run(SOON);
     assert_eq!(world.down(0), [0u8; 0]);
@@ -231,8 +231,8 @@ fn after_a_power_cut_everybody_knows_who_has_set_what() {
             [6],
             "down by health is up again, by hand is not"
         );
-        assert_eq!(world.decision(at, 5), "held by hand");
-        assert_eq!(world.decision(at, 6), "held by hand");
+        assert_eq!(world.decision(at, 5), "manual override");
+        assert_eq!(world.decision(at, 6), "manual override");
     }
     // In the middle of a slow start the operator's weight is not forgotten.
     let is_rising = |world: &World| world.weight(1) < 100;
@@ -296,7 +296,7 @@ fn with_a_dovecot_in_the_ring_it_is_only_told() {
     assert_eq!(world.orders(), 0);
     assert_eq!(
         world.decision(1, 1),
-        "should be down: director 10.0.0.241:9090 has no vote"
+        "should be down: proxy 10.0.0.241:9090 has no vote"
     );
     world.dovecot = false;
     world.run(SOON);

@@ -249,9 +249,9 @@ impl Change {
 impl fmt::Display for Change {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
-            Change::Added(id) => write!(f, "an operator adds director {} to the ring", name(id)),
+            Change::Added(id) => write!(f, "an operator adds proxy {} to the ring", name(id)),
             Change::Removed(id) => {
-                write!(f, "an operator removes director {} from the ring", name(id))
+                write!(f, "an operator removes proxy {} from the ring", name(id))
             }
             Change::Vhosts { ip, from, to, by } => write!(
                 f,
@@ -401,10 +401,10 @@ fn whom(director: Option<MemberId>, address: IpAddr) -> String {
 /// `refuses`: who ends our connections at once.
 fn alone(refuses: Option<MemberId>) -> String {
     match refuses {
-        None => "no other director can be reached: serving alone".to_owned(),
+        None => "no other proxy can be reached: serving alone".to_owned(),
         Some(id) => format!(
-            "serving alone: director {} ends our connections at once. Is this director's address in its \
-             director_servers?",
+            "serving alone: proxy {} ends our connections at once. Is this proxy's address in its \
+             setting proxies?",
             name(id)
         ),
     }
@@ -442,7 +442,7 @@ fn drained(ip: BackendId, users: u64, seconds: Option<u64>) -> String {
 
 fn placed_twice(hash: UserHash, theirs: BackendId, winner: BackendId) -> String {
     format!(
-        "user hash {} was placed by two directors on different hosts: one said {}; it is now on {}",
+        "user hash {} was placed by two proxies on different hosts: one said {}; it is now on {}",
         hash.0,
         ip_text(theirs),
         ip_text(winner)
@@ -450,13 +450,13 @@ fn placed_twice(hash: UserHash, theirs: BackendId, winner: BackendId) -> String 
 }
 
 fn differs(id: MemberId, by: u64) -> String {
-    format!("director {}: its clock differs by {by} s", name(id))
+    format!("proxy {}: its clock differs by {by} s", name(id))
 }
 
 fn corrected(id: MemberId, ahead: i64) -> String {
     let side = if ahead > 0 { "ahead of" } else { "behind" };
     format!(
-        "director {}: its clock is {} s {side} ours; its timestamps are adjusted for that. Correct the \
+        "proxy {}: its clock is {} s {side} ours; its timestamps are adjusted for that. Correct the \
          wrong clock (chronyc makestep)",
         name(id),
         ahead.unsigned_abs()
@@ -491,24 +491,25 @@ impl TagEvent {
 impl fmt::Display for Event {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Event::Left(id) => write!(f, "director {} is our left", name(*id)),
-            Event::Right(id) => write!(f, "director {} is our right", name(*id)),
+            Event::Left(id) => write!(f, "proxy {} is our left", name(*id)),
+            Event::Right(id) => write!(f, "proxy {} is our right", name(*id)),
             Event::Closed {
                 director,
                 address,
                 why,
                 ..
-            } => write!(f, "director {}: closed: {why}", whom(*director, *address)),
+            } => write!(f, "proxy {}: closed: {why}", whom(*director, *address)),
             Event::Lost {
                 director, address, ..
-            } => write!(f, "director {}: connection lost", whom(*director, *address)),
-            Event::Quit(Some(id), text) => write!(f, "director {} quits: {text}", name(*id)),
-            Event::Quit(None, text) => write!(
-                f,
-                "a director quits before it has identified itself: {text}"
-            ),
-            Event::Unreachable(id) => write!(f, "director {}: cannot connect", name(*id)),
-            Event::Refused(ip, why) => write!(f, "connection from {} refused: {why}", ip_text(*ip)),
+            } => write!(f, "proxy {}: connection lost", whom(*director, *address)),
+            Event::Quit(Some(id), text) => write!(f, "proxy {} quits: {text}", name(*id)),
+            Event::Quit(None, text) => {
+                write!(f, "a proxy quits before it has identified itself: {text}")
+            }
+            Event::Unreachable(id) => write!(f, "proxy {}: cannot connect", name(*id)),
+            Event::Refused(ip, why) => {
+                write!(f, "connection from {} rejected: {why}", ip_text(*ip))
+            }
             Event::Synced(nanos) => write!(f, "ring is synced ({} ms)", milliseconds(*nanos)),
             Event::NotSynced => f.write_str("ring is not synced"),
             Event::Recalled(count) => write!(
@@ -523,18 +524,18 @@ impl fmt::Display for Event {
             } => f.write_str(&placed_twice(*hash, *theirs, *winner)),
             Event::Repair(id) => write!(
                 f,
-                "director {} has other backends: telling all of ours again",
+                "proxy {} has other backends: telling all of ours again",
                 name(*id)
             ),
-            Event::Member(id, true) => write!(f, "director {} added to the ring", name(*id)),
-            Event::Member(id, false) => write!(f, "director {} removed from the ring", name(*id)),
+            Event::Member(id, true) => write!(f, "proxy {} added to the ring", name(*id)),
+            Event::Member(id, false) => write!(f, "proxy {} removed from the ring", name(*id)),
             Event::Ordered(change) => change.fmt(f),
             Event::Notice(notice) => notice.fmt(f),
             Event::Homes(event) => event.fmt(f),
             Event::Tag(tag, event) => write!(f, "tag {tag}: {event}"),
             Event::Locator(event) => event.fmt(f),
             Event::OrderedAt(id, text) => {
-                write!(f, "at director {}: admin client {text}", name(*id))
+                write!(f, "at proxy {}: admin client {text}", name(*id))
             }
             Event::Ignored(what) => f.write_str(what),
             Event::MoveTimedOut(hash, state) => write!(
@@ -551,12 +552,12 @@ impl fmt::Display for Event {
             Event::Stays(who, true) => write!(f, "{who}; the drain tries again later"),
             Event::SlowPong(id, nanos) => write!(
                 f,
-                "director {}: PONG took {} ms",
+                "proxy {}: PONG took {} ms",
                 name(*id),
                 milliseconds(*nanos)
             ),
             Event::Clock(id, by) => f.write_str(&differs(*id, *by)),
-            Event::OtherSetting(id, setting) => write!(f, "director {}: {setting}", name(*id)),
+            Event::OtherSetting(id, setting) => write!(f, "proxy {}: {setting}", name(*id)),
             Event::Corrected(id, ahead) => f.write_str(&corrected(*id, *ahead)),
         }
     }

@@ -71,7 +71,7 @@ impl fmt::Display for LocatorEvent {
                 from.map_or(Ok(()), |from| write!(f, " now: its sessions at {from} end"))
             }
             LocatorEvent::Confirmed { backend, address } => {
-                write!(f, "backend {backend} takes logins at {address}")
+                write!(f, "backend {backend} accepts logins at {address}")
             }
             LocatorEvent::Rejected {
                 backend,
@@ -84,16 +84,16 @@ impl fmt::Display for LocatorEvent {
                 )?;
                 match owner {
                     Some(owner) => write!(f, "backend {owner} has it. Give each backend an address of its own"),
-                    None => f.write_str("the answer may be stale. Check that the name servers of all directors agree"),
+                    None => f.write_str("the response may be stale. Check that the name servers of all proxies agree"),
                 }
             }
             LocatorEvent::Unverified { backend, address } => write!(
                 f,
-                "backend {backend} is not dialled at its stored address {address} until DNS gives that at some director"
+                "backend {backend} is not dialled at its stored address {address} until DNS gives that at some proxy"
             ),
             LocatorEvent::OlderDirector(director) => write!(
                 f,
-                "director {} cannot dial named backends, because it is Dovecot or an older Homing: logins fail there. \
+                "proxy {} cannot dial named backends, because it is Dovecot or an older Homing: logins fail there. \
                  Upgrade it, or list the backends by address",
                 director.released_form()
             ),

@@ -50,14 +50,14 @@ impl fmt::Display for VoteObstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             VoteObstacle::NotFounded => f.write_str(
-                "this director knows no voters yet: the first start of a ring needs all of director_servers",
+                "this proxy knows no voters yet: the first start of a ring needs every member in the setting proxies",
             ),
             VoteObstacle::NoVoter => f.write_str(
-                "this director is no voter of the ring: stop it, or run `homing ring add` at a member",
+                "this proxy is no voter of the ring: stop it, or run `homing proxy add` at a member",
             ),
             VoteObstacle::NotSeated => f.write_str(
                 "this process does not hold the vote of its name: stop any other process of that name, and start \
-                 the directors that are missing",
+                 the proxies that are missing",
             ),
             VoteObstacle::Predecessor(seconds) => write!(
                 f,
@@ -72,40 +72,40 @@ impl fmt::Display for Notice {
         match self {
             Notice::Stalled(seconds) => write!(
                 f,
-                "this process stood still for {seconds} s: sessions and logins wait until it has joined the ring again"
+                "this process stalled for {seconds} s: sessions and logins wait until it has joined the ring again"
             ),
             Notice::CaughtUp => f.write_str("sessions and logins go on"),
             Notice::LeaseGranted => {
-                f.write_str("fencing: a majority of the directors has granted a lease")
+                f.write_str("fencing: a majority of the proxies has granted a lease")
             }
             Notice::LeaseExpired => f.write_str(
-                "fencing: the lease has expired, because no majority of the directors can be reached: sessions are \
-                 ended and logins refused",
+                "fencing: the lease has expired, because no majority of the proxies can be reached: sessions are \
+                 ended and logins rejected",
             ),
             Notice::CannotFence => f.write_str(
-                "fencing: no lease is possible, because a director of the ring is Dovecot or an older Homing: upgrade \
+                "fencing: no lease is possible, because a proxy of the ring is Dovecot or an older Homing: upgrade \
                  it, or set director_fencing = false",
             ),
             Notice::Unfenced => f.write_str(
-                "fencing: another director has director_fencing = false, and keeps serving when it is cut off",
+                "fencing: another proxy has director_fencing = false, and keeps serving when it is cut off",
             ),
             Notice::PromiseVoid(director) => write!(
                 f,
-                "fencing: the promise is void, because director {} serves unfenced: upgrade it and set \
+                "fencing: the promise is void, because proxy {} serves unfenced: upgrade it and set \
                  director_fencing = true, or remove it",
                 director.released_form()
             ),
             Notice::PromiseHolds => {
-                f.write_str("fencing: the promise holds again: no director serves unfenced")
+                f.write_str("fencing: the promise applies again: no proxy serves unfenced")
             }
             Notice::Excluded => f.write_str(
-                "a majority of the directors refuses this one: sessions are ended and logins refused",
+                "a majority of the proxies rejects this one: sessions are ended and logins rejected",
             ),
-            Notice::NotExcluded => f.write_str("no majority refuses this director any more"),
+            Notice::NotExcluded => f.write_str("no majority rejects this proxy any more"),
             Notice::NoVote(obstacle) => write!(f, "fencing: {obstacle}"),
             Notice::Tunnel(right) => write!(
                 f,
-                "director {} cannot be reached directly: the ring is closed through the other directors",
+                "proxy {} cannot be reached directly: the ring is closed through the other proxies",
                 right.released_form()
             ),
         }

@@ -143,26 +143,26 @@ pub enum OrderError {
     #[error("user is being moved: try again later")]
     Moving,
     /// There is no such director.
-    #[error("director is not in the ring")]
+    #[error("proxy is not in the ring")]
     UnknownDirector,
     /// [`crate::members::MAX_MEMBERS`].
-    #[error("no room for another director")]
+    #[error("no room for another proxy")]
     TooManyDirectors,
     /// An address cannot join a ring of named directors.
-    #[error("the directors of this ring are known by name: give name:HOST[:PORT]")]
+    #[error("the proxies of this ring are known by name: give name:HOST[:PORT]")]
     NeedsName,
     /// A named director cannot join a ring of addresses.
     #[error(
-        "the directors of this ring are known by address, and a ring cannot mix both kinds: give an address"
+        "the proxies of this ring are known by address, and a ring cannot mix both kinds: give an address"
     )]
     NeedsAddress,
     /// A backend cannot be drained.
-    #[error("no other backend of its tag can take the users of backend {}", ip_text(*.0))]
+    #[error("no other backend of its tag can accept the users of backend {}", ip_text(*.0))]
     NobodyElse(BackendId),
     /// A user cannot move to a standby.
     #[error(
-        "backend {} is a standby, and gets users only when all others of its tag are down: `homing down PRIMARY` \
-         switches the whole tag", ip_text(*.0)
+        "backend {} is a standby, and gets users only when all others of its tag are down: `homing backend disable \
+         PRIMARY` switches the whole tag", ip_text(*.0)
     )]
     IsStandby(BackendId),
     /// A user cannot move to a primary after a failover.
@@ -179,19 +179,20 @@ pub enum OrderError {
     TooManyDrains,
     /// A director of the ring does not know [`homing_wire::ring::Command::Quiet`].
     #[error(
-        "director {}:{} cannot say which sessions are quiet, since it is no Homing or an older one: upgrade it, or repeat \
-         the command without --gentle", ip_text(.0.released_form().ip()), .0.released_form().port()
+        "proxy {}:{} cannot say which sessions are quiet, since it is no Homing or an older one: upgrade it, or repeat \
+         the command with --now (an older command: without --gentle)",
+        ip_text(.0.released_form().ip()), .0.released_form().port()
     )]
     NotGentle(MemberId),
     /// The question about quiet sessions has not come round the ring in time.
     #[error(
-        "the other directors do not say which sessions are quiet: look at `homing ring status`, and try again"
+        "the other proxies do not say which sessions are quiet: look at `homing ring status`, and try again"
     )]
     Unanswered,
     /// A gentle order was not carried out, since a later one is about the same user.
     #[error(
-        "another command for this user came meanwhile: `homing status USER` shows where the user is; repeat this command if \
-         it is still wanted"
+        "another command for this user came meanwhile: `homing user show USER` shows where the user is; repeat this \
+         command if it is still wanted"
     )]
     Overtaken,
     /// A command has not failed, but its answer would come from a process that does not have the operator's connection.
@@ -212,18 +213,18 @@ pub enum OrderError {
     TasksUnknown,
     /// With fencing: this director is not in a ring with a majority, or does not know yet that it is.
     #[error(
-        "this director is not part of a majority (director_fencing), or does not know it yet: try again in 10 s, or give \
-         the command to a director whose `homing ring status` shows a majority"
+        "this proxy is not part of a majority (director_fencing), or does not know it yet: try again in 10 s, or give \
+         the command to a proxy whose `homing ring status` shows a majority"
     )]
     NoMajority,
     /// With fencing: the directors in the ring would be no majority of the changed list.
     #[error(
-        "the directors in the ring would be no majority afterwards (director_fencing): start or remove those that are \
+        "the proxies in the ring would be no majority afterwards (director_fencing): start or remove those that are \
          missing first, and keep at least two"
     )]
     LosesMajority,
     /// In a fenced ring of names: another command to add or remove a director waits here.
-    #[error("another director is being added or removed: wait until that command has returned")]
+    #[error("another proxy is being added or removed: wait until that command has returned")]
     VotersChanging,
     /// In a fenced ring of names: the ballot has not ended in time. It may still succeed.
     #[error(
@@ -232,7 +233,7 @@ pub enum OrderError {
     VotersUndecided,
     /// [`homing_wire::ring::MAX_VOTERS`].
     #[error(
-        "a ring of names with director_fencing has {} directors at most: remove one first",
+        "a ring of names with director_fencing has {} proxies at most: remove one first",
         homing_wire::ring::MAX_VOTERS
     )]
     TooManyVoters,

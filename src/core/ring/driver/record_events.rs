@@ -57,7 +57,7 @@ impl fmt::Display for HomesEvent {
                 plain(tag)
             ),
             HomesEvent::RecordsAreUncompared => f.write_str(crate::homes::UNCOMPARED_RECORDS),
-            HomesEvent::MapsAgree => f.write_str("all directors have the same user_map"),
+            HomesEvent::MapsAgree => f.write_str("all proxies have the same user_map"),
             HomesEvent::Unsupported(why) => {
                 write!(
                     f,

@@ -150,8 +150,8 @@ pub enum FailbackError {
     NotFailedOver,
     /// It would fail over again at once, or have no backend.
     #[error(
-        "no primary is up with a weight: repair one, and wait until `homing status` shows it as up. After `homing down` \
-         run `homing up --release`"
+        "no primary is up with a weight: repair one, and wait until `homing status` shows it as up. After `homing \
+         backend disable` run `homing backend enable`"
     )]
     NoPrimary,
     /// Not all directors could keep the change.
@@ -185,7 +185,7 @@ pub enum FailbackError {
     Promoting,
     /// The record is changed here.
     #[error(
-        "the switch has begun, but not all directors have confirmed it. The tag's logins wait until they have: check \
+        "the switch has begun, but not all proxies have confirmed it. The tag's logins wait until they have: check \
          `homing ring status`"
     )]
     Unconfirmed,

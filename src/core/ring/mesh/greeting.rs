@@ -24,7 +24,7 @@ impl Mesh {
             .values()
             .filter(|peer| !peer.is_introduced());
         if !self.members.admits(source) {
-            Some("it is not in the list of directors")
+            Some("it is not in the list of proxies")
         } else if strangers.count() >= MAX_STRANGERS {
             Some("too many connections have not said who they are")
         } else {

@@ -13,16 +13,16 @@ use crate::ring::driver::{ConnId, Level, OrderError, Output, Tls};
 use homing_wire::dns_name::DnsName;
 use homing_wire::ring::{Command, HOMING_NAMES, MemberId, Stage};
 
-const DOVECOT: &str = "it is Dovecot's director, which cannot be in a ring of named directors: replace it by Homing, or \
-                       list addresses in director_servers";
-const OLDER: &str = "it is an older Homing, which cannot be in a ring of named directors: upgrade it, or list addresses \
-                     in director_servers";
+const DOVECOT: &str = "it is Dovecot's director, which cannot be in a ring of named proxies: replace it by Homing, or \
+                       list addresses in the setting proxies";
+const OLDER: &str = "it is an older Homing, which cannot be in a ring of named proxies: upgrade it, or list addresses \
+                     in the setting proxies";
 /// For a peer of this version whose ring is of the other kind.
-pub(super) const MIXED: &str = "one director_servers has name: entries, and the other one has addresses: all directors \
+pub(super) const MIXED: &str = "one list of proxies has name: entries, and the other one has addresses: all proxies \
                                 need the same list";
 /// For a connection that was closed before its first line.
 pub(super) const SILENT: &str = "it has closed the connection without a greeting. It is stopping, or it is Dovecot's \
-                                 director or a Homing that lists addresses, which cannot be in a ring of named directors";
+                                 director or a Homing that lists addresses, which cannot be in a ring of named proxies";
 
 impl Mesh {
     /// The names of the members that are not removed, this one included.

@@ -134,7 +134,7 @@ fn who_has_ordered_what_is_in_the_logs_of_all() {
         events.filter(of).map(Event::to_string).collect::<Vec<_>>()
     };
     let line = format!(
-        "at director {}:9090: admin client {text}",
+        "at proxy {}:9090: admin client {text}",
         id(1).default_locator().ip()
     );
     for node in [0, 2, 3] {

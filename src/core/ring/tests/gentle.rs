@@ -215,7 +215,7 @@ fn a_later_order_counts() {
     world.request(0, 2, &to(old));
     let overtaken = Answer::Failed(OrderError::Overtaken.into());
     let advice = OrderError::Overtaken.to_string();
-    assert!(advice.contains("`homing status USER`"), "{advice}");
+    assert!(advice.contains("`homing user show USER`"), "{advice}");
     assert_eq!(answers(&mut world, 0), [overtaken, Answer::Done]);
     busy(&mut world, 1, false);
     world.pass(700);

@@ -214,10 +214,8 @@ fn an_added_director_is_not_waited_for_and_a_removed_one_is() {
     s.round(left, right);
     assert_eq!(s.answered_to(), [(2, Answer::Done), (3, Answer::Done)]);
     let ordered: Vec<String> = s.events.iter().map(Event::to_string).collect();
-    assert!(ordered.contains(&"an operator adds director 127.77.0.40:17790 to the ring".into()));
-    assert!(
-        ordered.contains(&"an operator removes director 127.77.0.40:17790 from the ring".into())
-    );
+    assert!(ordered.contains(&"an operator adds proxy 127.77.0.40:17790 to the ring".into()));
+    assert!(ordered.contains(&"an operator removes proxy 127.77.0.40:17790 from the ring".into()));
 }
 
 #[test]

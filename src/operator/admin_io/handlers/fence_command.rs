@@ -23,7 +23,7 @@ impl Handle<OverruleFence> for Handlers<'_> {
         let check = checks.iter().find(|row| row.ip == address);
         if !check.is_some_and(|row| matches!(row.decision, Decision::Unfenced(_))) {
             return Err(ApiError::Refused(format!(
-                "{name}: it does not wait for the fence command: `homing health` shows its state"
+                "{name}: it does not wait for the fence command: `homing backend health` shows its state"
             )));
         }
         daemon.health.send(Message::OverruleFence(address));

@@ -95,7 +95,7 @@ impl Handlers<'_> {
         }
         let config = self.setup.daemon.user_table.config().load();
         if config.state_path.is_none() {
-            let text = "this director has no state_path: set it, and restart Homing";
+            let text = "this proxy has no state_path: set it, and restart Homing";
             return Err(ApiError::Refused(text.to_owned()));
         }
         Ok(())

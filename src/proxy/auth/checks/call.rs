@@ -128,7 +128,7 @@ impl Call {
     pub fn tick(&mut self, io: &mut dyn Driver, now: Mono) {
         self.delayed_until.take_if(|until| now >= *until);
         if self.verdict.is_none() && self.until.is_some_and(|until| now >= until) {
-            self.fail("it does not answer", io);
+            self.fail("it does not respond", io);
         }
     }
 

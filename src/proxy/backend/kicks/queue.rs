@@ -128,7 +128,7 @@ impl KickQueue {
         for (mailbox, user) in self.leaving.extract_if(.., |_, user| now >= user.until) {
             let why = match user.was_kicked {
                 true => "they have not ended after doveadm kick",
-                false => "doveadm has not answered in time",
+                false => "doveadm has not responded in time",
             };
             self.report.user_failed(&mailbox, &why);
             self.sweep.get_or_insert_default();

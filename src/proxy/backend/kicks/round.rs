@@ -25,7 +25,7 @@ const KICK_TIME: Duration = Duration::from_secs(1);
 pub(super) enum RoundError {
     #[error("cannot connect: {0}")]
     Connect(#[from] io::Error),
-    #[error("no answer within {} s", LIST_TIMEOUT.as_secs())]
+    #[error("no response within {} s", LIST_TIMEOUT.as_secs())]
     Silent,
     #[error("it has closed the connection; doveadm_allowed_commands must allow who and kick")]
     Closed,

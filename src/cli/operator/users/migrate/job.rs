@@ -21,7 +21,7 @@ use homing_mail::user_map::REQUIRE_RECORDS;
 use homing_net::clock;
 use homing_wire::copy::{CopyStep, StartCopy};
 
-const BY_HAND: &str = "check the copy and the map, then run `homing resume`";
+const BY_HAND: &str = "check the copy and the map, then run `homing user resume`";
 /// The last copy by dsync takes at most this many seconds, since the user is suspended meanwhile.
 const LAST_COPY_LIMIT: u32 = 900;
 /// How often a copy begins again because the proxy has restarted.
@@ -354,7 +354,8 @@ impl Job {
             }
             (None, _) if tag == self.tag => Ok(over(Verdict::Skipped, format!("already at {tag}"))),
             (None, Some(why)) => {
-                let text = format!("suspended by an operator ({why}): run `homing resume` first");
+                let text =
+                    format!("suspended by an operator ({why}): run `homing user resume` first");
                 Ok(over(Verdict::Refused, text))
             }
             _ if !has_room => Ok(self.enter(Stage::Queued)),
@@ -384,9 +385,12 @@ impl Job {
             Owner::Command(pid) => {
                 return Err(self.enter(Stage::Orphan(note.session.unwrap_or(pid))));
             }
-            Owner::Running(pid) => format!("another `homing migrate` has this user: process {pid}"),
+            Owner::Running(pid) => {
+                format!("another `homing user migrate` has this user: process {pid}")
+            }
             Owner::Unknown => format!(
-                "{note}, which is another machine: repeat it there, or run `homing resume` when its command has ended"
+                "{note}, which is another machine: repeat it there, or run `homing user resume` when its command has \
+                 ended"
             ),
         };
         Err(over(Verdict::Refused, text))

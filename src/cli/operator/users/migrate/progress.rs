@@ -235,7 +235,7 @@ impl<'a> Progress<'a> {
             outcome.failed(Code::Temporary);
         }
         if count(Verdict::Suspended) > 0 {
-            eprintln!("homing: users are left suspended: `homing suspend` lists them");
+            eprintln!("homing: users are left suspended: `homing user suspend` lists them");
             outcome.failed(Code::Astray);
         }
         Ok(outcome)

@@ -277,7 +277,7 @@ fn who_is_alone_because_nobody_knows_it_says_so() {
     }
     let alone = s.events.iter().find(|it| matches!(it, Event::Alone(_)));
     let text = alone.expect("it serves alone").to_string();
-    assert!(text.contains("in its director_servers?"), "{text}");
+    assert!(text.contains("in its setting proxies?"), "{text}");
 }
 
 /// Alone since its grace is over.
