@@ -8,8 +8,8 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "Director {{ $labels.instance }} does not answer"
-          description: "Its metrics could not be read for a minute. Its proxy serves no clients, and login processes beside it get no answers."
+          summary: "Proxy {{ $labels.instance }} does not respond"
+          description: "Its metrics could not be read for a minute. It serves no clients, and login processes beside it get no responses."
       - alert: HomingNobodyCanLogIn
         expr: homing_everybody_can_log_in{answer="no"} == 1
         for: 1m
@@ -29,81 +29,81 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A user has been suspended for {{ $value | humanizeDuration }}"
-          description: "The user cannot log in, and mail bounces when the MTA gives up. homing suspend lists the suspensions with their reasons, and homing resume lifts one."
+          description: "The user cannot log in, and mail bounces when the MTA gives up. homing user suspend lists the suspensions with their reasons, and homing user resume lifts one."
       - alert: HomingUserMapsDiffer
         expr: homing_user_maps_differ == 1
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: the proxies have different user maps"
-          description: "Users whose home has changed fail temporarily. homing status names the director: give all the same file, and reload them."
+          description: "Users whose home has changed fail temporarily. homing status names the proxy: give all the same file, and reload them."
       - alert: HomingHomesUnsupported
         expr: homing_homes_unsupported == 1
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: the ring cannot change the home of a user"
-          description: "A director has no state_path, or is Dovecot's or an older Homing. Suspensions, migrations and standbys do not work. homing status names the director."
+          description: "A proxy has no state_path, or is Dovecot's director or an older Homing. Suspensions, migrations and standbys do not work. homing status names the proxy."
       - alert: HomingStateUnwritable
         expr: homing_state_unwritable == 1
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot save its state"
-          description: "The disk of state_path is full or read-only: homing status has the error. Suspensions and failovers cannot complete, and a restart of all directors loses changes."
+          description: "The disk of state_path is full or read-only: homing status has the error. Suspensions and failovers cannot complete, and a restart of all proxies loses changes."
       - alert: HomingRestarted
         expr: changes(process_start_time_seconds{job="homing"}[15m]) > 2
         labels: {severity: warning}
         annotations:
-          summary: "Director {{ $labels.instance }} was started {{ $value }} times in 15 minutes"
+          summary: "Proxy {{ $labels.instance }} was started {{ $value }} times in 15 minutes"
           description: "Its log says why it ended."
       - alert: HomingNotHandshaked
         expr: homing_ring_handshaked == 0
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "Director {{ $labels.instance }} has not joined the ring"
-          description: "All logins there wait and fail. Can it reach the directors of director_servers?"
+          summary: "Proxy {{ $labels.instance }} has not joined the ring"
+          description: "All logins there wait and fail. Can it reach the other proxies of its configuration?"
       - alert: HomingRingNotSynced
         expr: homing_ring_synced == 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "Director {{ $labels.instance }}: the ring is not synced"
-          description: "New users wait until the directors agree. /api/v1/ring shows which connection stands still."
+          summary: "Proxy {{ $labels.instance }}: the ring is not synced"
+          description: "New users wait until the proxies agree. /api/v1/ring shows which connection is stalled."
       - alert: HomingAlone
         expr: homing_ring_alone == 1 and homing_ring_directors > 1
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "Director {{ $labels.instance }} reaches none of the others"
+          summary: "Proxy {{ $labels.instance }} reaches none of the others"
           description: "Users that log in on both sides may get sessions on two backends."
       - alert: HomingRingSplit
         expr: homing_ring_directors_missing > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Director {{ $labels.instance }} does not reach {{ $value }} directors of its list"
+          summary: "Proxy {{ $labels.instance }} does not reach {{ $value }} proxies of its list"
           description: "They are down, or serve in a ring of their own. homing status names them."
       - alert: HomingRingRefused
         expr: homing_ring_directors_refusing > 0
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "Director {{ $labels.instance }} and {{ $value }} others refuse each other"
-          description: "homing status names them. Check the ring's secret or certificates, and the list of directors."
+          summary: "Proxy {{ $labels.instance }} and {{ $value }} others reject each other"
+          description: "homing status names them. Check the ring's secret or certificates, and the list of proxies."
       - alert: HomingDoublePlacement
         expr: increase(homing_double_placements_total[10m]) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} users were on two backends ({{ $labels.instance }})"
-          description: "Two directors had placed them differently, and one side was kicked: after a partition, or with clocks that differ."
+          description: "Two proxies had placed them differently, and one side was kicked: after a partition, or with clocks that differ."
       - alert: HomingNeighbourSlow
         expr: homing_ring_connection_ping_seconds{side=~"left|right"} > 1
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: director {{ $labels.director }} answers after {{ $value }} s"
+          summary: "{{ $labels.instance }}: proxy {{ $labels.director }} responds after {{ $value }} s"
           description: "Changes and new users go round the ring that much later."
       - alert: HomingLookupsTimeOut
         expr: sum by (instance, reason) (rate(homing_lookups_timed_out_total[5m])) > 0.05
@@ -117,14 +117,14 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "New users are refused at {{ $labels.instance }}: {{ $labels.reason }}"
+          summary: "New users are rejected at {{ $labels.instance }}: {{ $labels.reason }}"
           description: "table_full: user_table_limit; too_many_new_users: new_user_rate; no_such_tag: the log names the tag that no backend has."
       - alert: HomingLookupsMisconfigured
         expr: rate(homing_lookups_misconfigured_total[5m]) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The passdb gives {{ $labels.instance }} answers that it cannot use"
+          summary: "The passdb gives {{ $labels.instance }} responses that it cannot use"
           description: "The log says which user and why."
       - alert: HomingLookupsSlow
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(homing_lookup_latency_seconds_bucket[5m]))) > 0.05
@@ -146,41 +146,41 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} knows {{ $value | humanizePercentage }} of the users that it may"
-          description: "Beyond user_table_limit new users are refused."
+          description: "Beyond user_table_limit new users are rejected."
       - alert: HomingRingCertificateEnds
         expr: homing_ring_certificate_expiry_seconds - time() < 21 * 86400
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "The ring certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          description: "Then the other directors refuse it. homing ring certificates makes a new one, and a reload reads it."
+          description: "Then the other proxies reject it. homing proxy certificates DIR makes a new one, and a reload reads it."
       - alert: HomingMailCertificateEnds
         expr: homing_mail_certificate_expiry_seconds - time() < 14 * 86400
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "A certificate for mail clients at {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          description: "Then clients refuse it. Does certbot renew it? Homing reads changed files by itself."
+          description: "Then clients reject it. Does certbot renew it? Homing reads changed files by itself."
       - alert: HomingCrlExpires
         expr: homing_mail_crl_expiry_seconds - time() < 12 * 3600
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "A CRL for client certificates at {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          description: "Then Homing refuses all certificates of its CA. Install the current CRL; Homing reads changed files by itself."
+          description: "Then Homing rejects all certificates of its CA. Install the current CRL; Homing reads changed files by itself."
       - alert: HomingBackendDown
         expr: max by (backend, tag) (homing_backend_up == bool 0) == 1
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "Backend {{ $labels.backend }} has been down for 15 minutes"
-          description: "It gets no new users. homing up {{ $labels.backend }} ends that."
+          description: "It gets no new users. homing backend enable {{ $labels.backend }} ends that."
       - alert: HomingNoBackend
         expr: sum by (instance, tag) (homing_backend_up * homing_backend_vhosts) == 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }}: no backend of the tag '{{ $labels.tag }}' takes users"
+          summary: "{{ $labels.instance }}: no backend of the tag '{{ $labels.tag }}' accepts users"
           description: "All are down or have no weight: new users of that tag wait and fail."
       - alert: HomingTagFailedOver
         expr: max by (tag) (homing_tag_failed_over) == 1
@@ -195,7 +195,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Backend {{ $labels.backend }} fails check {{ $labels.check }}"
-          description: "All directors that check it say so. homing health has the error, and what was decided."
+          description: "All proxies that check it say so. homing backend health has the error, and what was decided."
       - alert: HomingBackendDownByHealth
         expr: max by (backend, tag) (homing_backend_down_by_health) == 1
         for: 2m
@@ -209,35 +209,35 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Backend {{ $labels.backend }} fails, and stays in service"
-          description: "Too few others of its tag would be left, or too few directors agree: homing health has the reason."
+          description: "Too few others of its tag would be left, or too few proxies agree: homing backend health has the reason."
       - alert: HomingFenceCommandFails
         expr: max by (backend, tag) (homing_backend_fence_failed) == 1
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "Backend {{ $labels.backend }} has failed, and the fence command does not succeed"
-          description: "Its users fail temporarily. homing health has the reason. Stop the backend by hand, then run homing health overrule {{ $labels.backend }}."
+          description: "Its users fail temporarily. homing backend health has the reason. Stop the backend by hand, then run homing backend health overrule {{ $labels.backend }}."
       - alert: HomingBackendSeenDifferently
         expr: max by (backend, tag, check) (homing_backend_check_up) > min by (backend, tag, check) (homing_backend_check_up)
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "Backend {{ $labels.backend }} passes check {{ $labels.check }} at some directors only"
-          description: "Does a director not reach it, or is its certificate or password another one?"
+          summary: "Backend {{ $labels.backend }} passes check {{ $labels.check }} at some proxies only"
+          description: "Does a proxy not reach it, or is its certificate or password another one?"
       - alert: HomingCheckNotMade
         expr: homing_backend_checks_unknown > 0
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: {{ $value }} health checks say nothing"
-          description: "They cannot be made: a password file that cannot be read, no descriptors. homing health has the reason."
+          description: "They cannot be made: a password file that cannot be read, no descriptors. homing backend health has the reason."
       - alert: HomingFenced
         expr: homing_fencing_lease_seconds == 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} is fenced, and refuses all logins"
-          description: "It reaches no majority of the directors. homing ring status shows which are missing."
+          summary: "{{ $labels.instance }} is fenced, and rejects all logins"
+          description: "It reaches no majority of the proxies. homing ring status shows which are missing."
       - alert: HomingFencingVoid
         expr: max by (director) (homing_fencing_director_unfenced) == 1
         for: 5m
@@ -263,14 +263,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Mail clients cannot log in at {{ $labels.instance }} ({{ $labels.protocol }})"
-          description: "{{ $value }} logins a second fail though nobody has refused the password. The log names the backend."
+          description: "{{ $value }} logins a second fail though nobody has rejected the password. The log names the backend."
       - alert: HomingMailLoginsSlow
         expr: histogram_quantile(0.9, sum by (instance, protocol, le) (rate(homing_mail_login_duration_seconds_bucket[5m]))) > 2.5
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "One of 10 logins at {{ $labels.instance }} ({{ $labels.protocol }}) takes {{ $value }} s"
-          description: "From the password to the backend's OK. homing health shows the login times of each backend."
+          description: "From the password to the backend's OK. homing backend health shows the login times of each backend."
       - alert: HomingMailClientsTurnedAway
         expr: sum by (instance, reason) (rate(homing_mail_turned_away_total{reason!="evicted"}[5m])) > 0
         for: 10m
@@ -303,15 +303,15 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "Proxy {{ $labels.instance }} has refused all clients for 30 minutes"
-          description: "It has left the tier by homing leave. Run homing join there when the maintenance is over."
+          summary: "Proxy {{ $labels.instance }} has rejected all clients for 30 minutes"
+          description: "It has left the tier by homing proxy drain. Run homing proxy resume there when the maintenance is over."
       - alert: HomingNoFailoverQuorum
         expr: homing_health_votes_missing > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has no quorum for failover"
-          description: "A failed backend would stay in service. Check the other directors, their health listeners and health_quorum."
+          description: "A failed backend would stay in service. Check the other proxies, their health listeners and health_quorum."
       - alert: HomingDeliveriesFail
         expr: sum by (instance) (rate(homing_mail_requests_total{protocol="lmtp",result=~"failed|in_doubt"}[5m])) > 0.05
         for: 10m
@@ -330,7 +330,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has refused a new user map"
+          summary: "{{ $labels.instance }} has rejected a new user map"
           description: "The old map is in force, so new users may have no home. homing user-map says why, and what to do."
       - alert: HomingUserMapFails
         expr: rate(homing_user_map_failures_total[2m]) > 0

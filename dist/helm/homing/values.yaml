@@ -22,7 +22,7 @@ backends:
   namespace: ""
   # The name of one of the Service's ports. Its SRV records list the backends.
   portName: imap
-  # Further entries of director_mail_servers, such as "name:imap-1.example.org" or "10.2.0.11".
+  # Further entries of the setting backends, such as "name:imap-1.example.org" or "10.2.0.11".
   servers: []
   tls:
     # With a CA, a backend gets no password without TLS and a valid certificate. false: TLS is used where a backend
