@@ -9,5 +9,6 @@ use homing::net::wiping_allocator::Wiping;
 static ALLOCATOR: Wiping = Wiping(System);
 
 fn main() -> ExitCode {
+    homing::net::release::set_commit(env!("HOMING_BUILT_COMMIT"));
     homing::cli::main()
 }

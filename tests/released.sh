@@ -24,7 +24,7 @@ say() {
 sh tests/build_release.sh "$name"
 programs=${RELEASED:-$place/target/debug}
 said=$("$programs/homing" --version)
-[ "$said" = "homing $version" ] || {
+[ "${said%% (*}" = "homing $version" ] || {
     say "the program in $programs says it is $said"
     exit 1
 }

@@ -1,4 +1,4 @@
-//! Accounts under a brute force attack (docs/brute-force.md).
+//! Accounts under a brute force attack (docs/guides/brute-force.md).
 
 use std::net::IpAddr;
 

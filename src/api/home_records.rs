@@ -1,4 +1,4 @@
-//! Requests about the homes that Homing has changed (docs/homes.md, home records).
+//! Requests about the homes that Homing has changed (docs/rules/homes.md, home records).
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! Suspensions, and what each director says about the homes of some users (docs/homes.md).
+//! Suspensions, and what each director says about the homes of some users (docs/rules/homes.md).
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

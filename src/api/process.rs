@@ -25,6 +25,9 @@ pub struct ProcessStatus {
     pub pid: u32,
     /// The version of its program.
     pub version: String,
+    /// The commit from which that was built.
+    #[serde(default)]
+    pub commit: String,
     /// When it began, seconds since 1970.
     pub started: u64,
     /// Reloads that it has begun.

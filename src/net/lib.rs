@@ -7,6 +7,7 @@
 //! | [`threads`], [`spread`] | starts threads on their CPUs; spreads connections over them |
 //! | [`sandbox`] | confines threads |
 //! | [`container`] | the mounts of a container |
+//! | [`release`] | version and commit of the program |
 //! | [`random`], [`wiping_allocator`], `say` | single calls of the system, and the log |
 //! | [`io`], [`tcp`] | single calls on descriptors; the kernel's side of a TCP connection |
 //! | [`driver`] | tells a state machine what happens to its sockets, by io_uring or epoll |
@@ -42,6 +43,7 @@ pub mod pem;
 pub mod process_channel;
 pub mod random;
 mod records;
+pub mod release;
 pub mod resolver;
 pub mod sandbox;
 pub mod spread;

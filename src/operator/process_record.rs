@@ -1,7 +1,7 @@
 //! What has come of this process's reloads and upgrades. Control writes it, and operators read it.
 
 use homing_api::process::{ProcessStatus, ReloadResult};
-use homing_net::clock;
+use homing_net::{clock, release};
 use parking_lot::Mutex;
 
 /// The results of reloads and upgrades.
@@ -12,7 +12,8 @@ impl Default for ProcessRecord {
     fn default() -> ProcessRecord {
         ProcessRecord(Mutex::new(ProcessStatus {
             pid: std::process::id(),
-            version: env!("CARGO_PKG_VERSION").to_owned(),
+            version: release::VERSION.to_owned(),
+            commit: release::commit().to_owned(),
             started: clock::real().0,
             ..ProcessStatus::default()
         }))

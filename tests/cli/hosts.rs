@@ -221,4 +221,6 @@ fn no_line_wraps_on_a_terminal(kind: DirectorKind) {
     );
     let has_sandbox = rows.any(|line| line.starts_with("Sandbox: no_new_privs"));
     assert_eq!(has_sandbox, is_homing, "{wide}");
+    let has_version = rows.any(|line| line.starts_with("Version: 1."));
+    assert_eq!(has_version, is_homing, "{wide}");
 }

@@ -1,10 +1,12 @@
 //! The HTTP interface of a running director, on an address and on a path. They need root and what `tests/setup.sh`
-//! installs (promtool, chromium, chromedriver); without it they fail. `make screenshots` makes the pictures of docs/http.md.
+//! installs (promtool, chromium, chromedriver); without it they fail. `make screenshots` makes the pictures of
+//! docs/operate/monitoring.md.
 //!
 //! | module | what it does |
 //! |---|---|
 //! | `routes` | takes its routes from `/api/openapi.json`. Each is asked without a token, with a wrong one, with one that may only read, and with five megabytes of body. Every answer must fit its schema |
 //! | `requests` | bans, `leave` and `join`, beside the same requests on the admin socket |
+//! | `release` | version and commit, in each place that names them |
 //! | `slow` | clients that send a byte now and then, on every route, or read nothing |
 //! | `live` | moves those metrics in a ring that stay at zero while all is well |
 //! | `metrics` | gives metrics, the dashboard's queries and alert rules to promtool. `alerts.yml` has a tier that is well, and for each alert the trouble that sets it off |
@@ -25,6 +27,7 @@ mod on_call;
 mod orders;
 mod page;
 mod proxies;
+mod release;
 mod requests;
 mod routes;
 mod schema;

@@ -20,6 +20,8 @@ pub struct Status {
     pub logins: Logins,
     /// Of the program.
     pub version: &'static str,
+    /// The commit from which the program was built.
+    pub commit: &'static str,
     /// When the process began to serve, seconds since 1970.
     pub started: u64,
     /// What the caller may do: `read` or `admin`.

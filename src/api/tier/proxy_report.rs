@@ -13,6 +13,9 @@ use homing_wire::traffic::{DeliveryRow, NameSpellings, ProxyTraffic};
 pub struct ProxyState {
     /// The version of its program.
     pub version: String,
+    /// The commit from which that was built.
+    #[serde(default)]
+    pub commit: String,
     /// When its process began, seconds since 1970.
     pub started: u64,
     /// `serving`, `draining`, `drained`, `starting` or `fenced`.

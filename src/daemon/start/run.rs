@@ -51,7 +51,7 @@ pub fn run(args: &RunOptions) -> ExitCode {
     };
     let level = log::start(&loaded.settings.log_level, loaded.settings.log_format);
     let ended = level.map_err(no_log).and_then(|level| {
-        warn(&loaded.warnings);
+        log_start(&loaded.warnings);
         match old {
             Some(old) => take_over(args, loaded.settings, old, level),
             None => start(args, loaded.settings, adopted, level),
@@ -104,7 +104,7 @@ pub fn dovecot_service(args: &RunOptions) -> ExitCode {
     loaded.settings.move_to(&service.base_dir);
     let level = log::to_dovecot(&loaded.settings.log_level);
     let ended = level.map_err(no_log).and_then(|level| {
-        warn(&loaded.warnings);
+        log_start(&loaded.warnings);
         start_service(args, loaded.settings, sockets, service, level)
     });
     match ended {
@@ -114,6 +114,12 @@ pub fn dovecot_service(args: &RunOptions) -> ExitCode {
         }
         Err(refused) => fail(refused),
     }
+}
+
+/// The first lines of the log.
+fn log_start(warnings: &[impl std::fmt::Display]) {
+    tracing::info!("homing {} starts", homing_net::release::name());
+    warn(warnings);
 }
 
 fn no_log(error: std::io::Error) -> Refused {

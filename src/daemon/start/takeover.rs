@@ -70,7 +70,7 @@ fn get_ready(
     old: &mut OldProcess,
 ) -> Result<(ListenerPlan, Option<MapFile>), Refused> {
     let running = std::env::current_exe().unwrap_or_default();
-    let version = env!("CARGO_PKG_VERSION");
+    let version = homing_net::release::name();
     tracing::info!(
         "upgrade: the new program is {}, version {version}",
         running.display()

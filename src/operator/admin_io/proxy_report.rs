@@ -73,6 +73,7 @@ fn state(daemon: &DaemonHandles) -> ProxyState {
         .max(daemon.mail.sessions.len());
     ProxyState {
         version: process.version,
+        commit: process.commit,
         started: process.started,
         state: state_word(&facts, connections).to_owned(),
         serves_mail: serves_mail(&config),

@@ -22,7 +22,7 @@ use homing_wire::admin::Command;
 /// Longest dump: 16,384 backends with long tags.
 const DUMP_MAX: usize = 4 * 1024 * 1024;
 const DONE: Answers = Json(schema::<Done>);
-const TAG: (&str, &str) = ("tag", "Only under this proxy tag; without: under all.");
+const TAG: (&str, &str) = ("tag", "Only under this tag; without: under all.");
 const COUNT: (&str, &str) = (
     "count",
     "false: do not count the sessions that end, which takes Dovecot a list of all sessions.",

@@ -47,7 +47,8 @@ pub(super) async fn status(call: Call) -> Answer {
     let serves_mail = serves_mail(&call.app.daemon.user_table.config().load());
     json(&doc::Status {
         logins,
-        version: env!("CARGO_PKG_VERSION"),
+        version: homing_net::release::VERSION,
+        commit: homing_net::release::commit(),
         started: call.app.started.0,
         role: call.caller.role.name(),
         handshaked: snapshot.handshaked,

@@ -47,8 +47,13 @@ pub(super) async fn scrape(call: &Call, format: Format) -> Result<String, Proble
     let write = move || {
         let mut text = Exposition::new(format);
         let out = &mut text;
-        out.family("homing_build_info", Kind::Gauge, "The running version.");
-        out.sample(&[("version", env!("CARGO_PKG_VERSION"))], true);
+        out.family(
+            "homing_build_info",
+            Kind::Gauge,
+            "The running version, and its commit.",
+        );
+        let (version, commit) = (homing_net::release::VERSION, homing_net::release::commit());
+        out.sample(&[("version", version), ("commit", commit)], true);
         let snapshot = app.daemon.user_table.snapshot();
         let users = app
             .daemon

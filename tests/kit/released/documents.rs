@@ -154,6 +154,7 @@ pub fn metrics(text: &str) -> Facts {
                     // Buckets may be others, and a version is.
                     None | Some(("le", _)) => {}
                     Some(("version", _)) => facts.add(name, "has a version"),
+                    Some(("commit", _)) => facts.add(name, "has a commit"),
                     Some((label, value)) => {
                         let value = value.trim_end_matches('"');
                         facts.add(name, format!("has {label} {value:?}"));

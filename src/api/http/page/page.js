@@ -253,7 +253,7 @@ function tellEverybody(kind, answer, reasons) {
 // ---- figures and ring
 
 function showStatus(status) {
-  say("version", `version ${status.version}, since ${when(status.started)}`);
+  say("version", `version ${status.version} (${status.commit}), since ${when(status.started)}`);
   say("users", number(status.users));
   // A witness serves no mail, but shows the tier that does.
   const hasMail = status.mail_sessions !== null || tier?.proxies.some((proxy) => proxy.serves_mail);

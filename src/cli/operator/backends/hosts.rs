@@ -13,7 +13,7 @@ use crate::operator::failure::{Code, Failure, Outcome};
 use crate::operator::options::args::{
     AddArgs, FlushArgs, HostArgs, SortBy, StatusArgs, UpdateArgs,
 };
-use crate::operator::proxy::sandbox;
+use crate::operator::proxy::{process, sandbox};
 use crate::operator::tier::status_notes;
 use crate::operator::{Done, connect};
 use homing_api::Response;
@@ -76,6 +76,7 @@ pub(crate) fn status(args: &StatusArgs, only: Option<BackendId>) -> Done {
     }
     if only.is_none() && !args.common.json {
         sandbox::tell(&mut client)?;
+        process::tell_release(&mut client)?;
     }
     Ok(Outcome::default())
 }

@@ -3,6 +3,7 @@
 use std::thread;
 use std::time::Duration;
 
+use crate::operator::connection::client::Client;
 use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output;
 use crate::operator::failure::{Code, Failure, Outcome};
@@ -85,10 +86,22 @@ pub(crate) fn upgrade(common: &AdminOptions) -> Done {
     match (common.json, &after) {
         (true, _) => output::json(&after)?,
         (false, Some(now)) => output::print(&format!(
-            "process {} has taken over, version {}\n",
-            now.pid, now.version
+            "process {} has taken over, version {} ({})\n",
+            now.pid, now.version, now.commit
         ))?,
         (false, None) => output::print("an older release has taken over\n")?,
     }
     Ok(Outcome::default())
+}
+
+/// The last line of the status, for people at a terminal. Dovecot's director and older Homings get no line.
+pub(crate) fn tell_release(client: &mut Client) -> Result<(), Failure> {
+    if output::terminal().is_none() {
+        return Ok(());
+    }
+    let Ok(Ok(process)) = client.call(ShowProcess {}) else {
+        return Ok(());
+    };
+    let line = format!("Version: {} ({})", process.version, process.commit);
+    output::print(&format!("{}\n", output::safe(&line)))
 }

@@ -59,10 +59,11 @@ pub(super) fn table(tier: &TierReport) -> Table {
     let titles = [
         &["proxy", "state"],
         &figures::TITLES[..],
-        &["full#", "can stop", "version", "started@"],
+        &["full#", "can stop", "version", "commit", "started@"],
     ]
     .concat();
-    let mut table = Table::new(&titles).leaving(&["started", "version", "in/s", "mails/s"]);
+    let mut table =
+        Table::new(&titles).leaving(&["started", "commit", "version", "in/s", "mails/s"]);
     for proxy in &tier.proxies {
         let state = &proxy.state;
         let can_stop = proxy
@@ -79,6 +80,7 @@ pub(super) fn table(tier: &TierReport) -> Table {
             ),
             output::cell(can_stop),
             state.version.clone(),
+            state.commit.clone(),
             output::time(state.started),
         ];
         let start = [proxy.proxy.clone(), state.state.clone()];

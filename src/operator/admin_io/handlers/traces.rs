@@ -21,7 +21,7 @@ impl Handle<StartTrace> for Handlers<'_> {
         let has_ring = config.director_self.is_some();
         if request.arguments && !request.local && has_ring && !config.has_encrypted_ring() {
             return Err(ApiError::Refused(
-                "arguments cross only a ring that requires TLS (docs/ring.md). Without that, trace with --local at the \
+                "arguments cross only a ring that requires TLS (docs/guides/ring.md). Without that, trace with --local at the \
                  proxy that has the session"
                     .to_owned(),
             ));
