@@ -32,9 +32,9 @@ pub(super) fn run(command: ConfigCommand) -> ExitCode {
 }
 
 /// Explains one setting, or prints the reference of all.
-pub(super) fn explain(name: Option<&str>) -> ExitCode {
+fn explain(name: Option<&str>) -> ExitCode {
     let Some(name) = name else {
-        print!("{}", homing_settings::reference());
+        print!("{}", homing_settings::manual_page());
         return ExitCode::SUCCESS;
     };
     let Some(text) = table::find(name)

@@ -28,6 +28,7 @@ mod state;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::sync::OnceLock;
 
 use clap::{Args, CommandFactory, Parser, Subcommand};
 
@@ -35,15 +36,22 @@ use homing_core::words::counted;
 use homing_daemon::preflight::Exit;
 use homing_daemon::sockets::{self, default_admin::DefaultAdmin};
 use homing_daemon::start::{RunOptions, USAGE, refuse, run};
+use homing_net::release;
 use homing_settings::{self as settings, ListenAddress};
 
 /// What the first page of help has below the commands.
 const MORE_HELP: &str = "\
 More commands: failover, failback, dump, restore, user-map, histogram, state, clean, completions, man.
-Older spellings, such as homing flush and homing why, keep working: see docs/command-names.md.";
+Older spellings, such as homing flush and homing why, keep working: see docs/operate/upgrades.md.";
+
+/// For `--version`.
+fn version() -> &'static str {
+    static NAME: OnceLock<String> = OnceLock::new();
+    NAME.get_or_init(release::name)
+}
 
 #[derive(Parser)]
-#[command(name = "homing", version, after_help = MORE_HELP)]
+#[command(name = "homing", version = version(), after_help = MORE_HELP)]
 #[command(
     about = "A mail proxy for IMAP, POP3, ManageSieve, submission and LMTP that keeps each user on one backend"
 )]
@@ -158,7 +166,10 @@ pub fn main() -> ExitCode {
         Command::DovecotService(args) => run::dovecot_service(&args.into()),
         Command::Check(args) => check::check(&args),
         Command::ImportDovecot(args) => import::import(&args),
-        Command::Settings => config::explain(None),
+        Command::Settings => {
+            print!("{}", settings::reference());
+            ExitCode::SUCCESS
+        }
         Command::Config(command) => config::run(command),
         Command::Tier(command) => operator::run_tier(&command),
         Command::Grouped(command) => operator::run_grouped(command),

@@ -37,7 +37,7 @@ const PEM_FILES: &str = "absolute paths, each optionally with one * wildcard";
 declare_settings! {
     /// All proxies of the ring, this one included. Empty: alone. Without a port an item has the port of the ring
     /// listener. Host names are looked up once. With name: in front of all items, proxies are known by name and may
-    /// change their addresses: see docs/ring.md.
+    /// change their addresses: see docs/rules/ring.md.
     director_servers: Vec<SocketAddr> = "" by resolve, Restart,
         renamed("proxies"),
         accepting("host, host:port, IPv6 or [IPv6]:port; or name:host, name:host:port"),
@@ -49,7 +49,7 @@ declare_settings! {
 
     /// Backends at start; must not be empty. A running ring's own list wins. Host names are looked up again, see
     /// resolve_interval. With name:HOST the name is the backend's identity, and its address may change. srv:NAME adds
-    /// each target of these SRV records in that way. See docs/named-backends.md.
+    /// each target of these SRV records in that way. See docs/rules/named-backends.md.
     director_mail_servers: Vec<MailServer> = "" by resolve, RingDecides,
         renamed("backends"),
         accepting("address, first-last, host name, name:HOST or srv:NAME, each optionally with @tag"),
@@ -63,7 +63,7 @@ declare_settings! {
     director_user_expire: u32 = "15 min", Restart, kind(Kind::Time), at_least(10);
 
     /// A proxy serves only under a lease from a majority of the proxies, so that a partition cannot put a user on
-    /// two backends. Needs three proxies, and must be the same on all. See docs/fencing.md.
+    /// two backends. Needs three proxies, and must be the same on all. See docs/rules/fencing.md.
     director_fencing: bool = "no", Restart;
 
     /// The part of the user name that is hashed: %u whole name, %n local part, %d domain; L before the letter
@@ -220,7 +220,7 @@ declare_settings! {
     mail_backend_tls_name: Option<String> = "", Live, per_tag();
 
     /// What encrypts a session after its TLS handshake, towards clients and backends. homing: Homing's record layer,
-    /// with the ciphers of the library ring. rustls: the TLS library. A session then needs several times the memory,
+    /// with the ciphers of the library AWS-LC. rustls: the TLS library. A session then needs several times the memory,
     /// may keep its password in a buffer, and cannot move to the new process in an upgrade.
     tls_records: TlsRecords = "homing", Live;
 
@@ -387,7 +387,7 @@ declare_settings! {
 
     /// The home of each user, which is a tag: a file with lines of a mailbox, @domain or * and a tag, or a server of
     /// Postfix's socketmap protocol. A tag from an auth service comes first. The file is read again at every reload.
-    /// Empty: users have no fixed home. See docs/user-map.md.
+    /// Empty: users have no fixed home. See docs/rules/user-map.md.
     user_map: Option<UserMapSource> = "" by resolve, Live, accepting(user_map::ACCEPTED);
 
     /// While the socketmap of user_map fails, a user's last response is used if it is younger than this. 0: logins and
@@ -418,7 +418,7 @@ declare_settings! {
     health_act: bool = "yes", Live;
 
     /// Program that stops a failed backend from writing, for example by switching it off. Its argument is the backend's
-    /// address. It must succeed before health moves the backend's users. See docs/health.md.
+    /// address. It must succeed before health moves the backend's users. See docs/rules/failover.md.
     health_fence_command: Option<PathBuf> = "", Live;
 
     /// health_fence_command is killed after this time, and counts as failed.

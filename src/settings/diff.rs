@@ -26,19 +26,19 @@ impl fmt::Display for Change {
             Reload::RingDecides => "not changed in a running proxy",
         };
         write!(f, "{}: {}: {effect}", self.key, self.text)?;
-        f.write_str(consequence(self.key))
+        f.write_str(consequence(self.key, self.reload))
     }
 }
 
 /// What the change does that one would not expect.
-fn consequence(name: &str) -> &'static str {
+fn consequence(name: &str, reload: Reload) -> &'static str {
     let is_one_of = |keys: &[&Spec]| keys.iter().any(|key| key.name == name);
     if is_one_of(&[key::director_username_hash, key::auth_master_user_separator]) {
         ", after which users have other hashes: those with sessions may log in to another backend. Restart \
-         all proxies together (docs/operations.md, settings of the whole ring)"
+         all proxies together (docs/operate/upgrades.md, settings of the whole ring)"
     } else if is_one_of(&[key::director_user_expire]) {
         ", of all proxies together: one that forgets users sooner than others sends them elsewhere \
-         (docs/operations.md, settings of the whole ring)"
+         (docs/operate/upgrades.md, settings of the whole ring)"
     } else if is_one_of(&[
         key::auth_default_domain,
         key::auth_username_translation,
@@ -47,7 +47,9 @@ fn consequence(name: &str) -> &'static str {
     ]) {
         "; sessions of mailboxes that have another name now end, and mail clients connect again"
     } else if name == "listener" {
-        ", or an upgrade: run homing-upgrade (docs/operations.md, changing listeners)"
+        ", or an upgrade: run homing upgrade (docs/operate/upgrades.md, changing listeners)"
+    } else if reload == Reload::Restart && !is_one_of(&[key::user, key::group]) {
+        ", or an upgrade: run homing upgrade"
     } else {
         ""
     }

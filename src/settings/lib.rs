@@ -53,8 +53,8 @@ pub use loading::resolve::Sockets;
 pub use loading::unknown::suggestion;
 pub use loading::variables::{expand_variables, expands_variables};
 pub use proxy::tls_policy::{CertificateDemand, MinProtocol, SslOptions, TlsList, UsernameField};
+pub use schema::reference::{manual_page, reference};
 pub use shared::{ConfigCache, SharedConfig};
-pub use table::reference;
 pub use tier::named_backends::MailService;
 pub use tier::tags::TagSettings;
 

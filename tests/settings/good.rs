@@ -366,7 +366,7 @@ fn every_warning() {
         ),
         (
             "director_mail_servers = '::1'\nauth_master_user_separator = '*!'",
-            "t.toml:2: auth_master_user_separator: Only the first character counts: '*'",
+            "t.toml:2: auth_master_user_separator: Only the first character applies: '*'",
         ),
         (
             "director_mail_servers = '::1'\nlookup_timeout = '51 s'",
@@ -423,11 +423,11 @@ fn reloading() {
             "director_mail_servers: would add 10.3.0.9 (one.example.org): not changed in a running proxy",
             "director_mail_servers: would remove 10.2.0.30: not changed in a running proxy",
             "director_user_expire: 15 min -> 20 min: needs a restart, of all proxies together: one that \
-             forgets users sooner than others sends them elsewhere (docs/operations.md, settings of the \
+             forgets users sooner than others sends them elsewhere (docs/operate/upgrades.md, settings of the \
              whole ring)",
             "lookup_timeout: 45 s -> 9 s: changed",
             "listener: other type or permissions: login /run/dovecot/login/director/auth: needs a restart, or an \
-             upgrade: run homing-upgrade (docs/operations.md, changing listeners)",
+             upgrade: run homing upgrade (docs/operate/upgrades.md, changing listeners)",
         ]
     );
     let moved = settings(&EXAMPLE.replace("director/auth", "director/other"));
@@ -443,15 +443,15 @@ fn reloading() {
 /// `HOMING_RECORD=1 cargo test --test settings reference` writes it again.
 #[test]
 fn the_printed_reference_is_the_one_of_the_code() {
-    let reference = homing::settings::reference();
-    let file = "docs/settings.md";
+    let reference = homing::settings::manual_page();
+    let file = "docs/reference/settings.md";
     if std::env::var_os("HOMING_RECORD").is_some() {
         std::fs::write(file, &reference).unwrap();
     }
     let printed = std::fs::read_to_string(file).unwrap();
     assert!(
         printed == reference,
-        "{file} is not what `homing settings` prints: HOMING_RECORD=1 cargo test --test settings reference"
+        "{file} is not what `homing config explain` prints: HOMING_RECORD=1 cargo test --test settings reference"
     );
 }
 

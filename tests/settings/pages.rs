@@ -1,27 +1,17 @@
 //! The settings that the pages show: each block loads as it stands.
 
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use homing::settings::{Sockets, parse};
+use homing_kit::manual;
 
 use crate::support::Lab;
-
-fn pages() -> Vec<PathBuf> {
-    let mut pages = vec![PathBuf::from("README.md")];
-    for directory in ["docs", "docs/protocol"] {
-        let files = fs::read_dir(directory).expect("pages").flatten();
-        pages.extend(files.map(|file| file.path()));
-    }
-    pages.retain(|page| page.extension().is_some_and(|ending| ending == "md"));
-    pages
-}
 
 #[test]
 fn blocks_of_settings_load() {
     let mut loaded = 0;
-    for page in pages() {
-        let text = fs::read_to_string(&page).expect("a page");
+    for page in manual::pages() {
+        let text = manual::read(&page);
         let blocks = text.split("\n```toml\n").skip(1);
         for block in blocks.filter_map(|block| block.split("\n```").next()) {
             // What `homing dump` prints is TOML too.
@@ -36,12 +26,12 @@ fn blocks_of_settings_load() {
                 whole.push_str("director_mail_servers = \"10.2.0.11\"\n");
             }
             whole.push_str(block);
-            // Directors need a ring, which docs/ring.md has.
+            // Directors need a ring, which docs/guides/ring.md has.
             if (sets("proxies") || sets("director_servers")) && !has("\"ring\"") {
                 whole.push_str("\n[[listener]]\ntype = \"ring\"\naddress = \"10.1.0.2:9090\"\n");
             }
             let problems = parse(Path::new("page"), &whole, &Lab, &Sockets::FromSettings).err();
-            assert_eq!(problems, None, "{}:\n{whole}", page.display());
+            assert_eq!(problems, None, "{page}:\n{whole}");
             loaded += 1;
         }
     }

@@ -283,7 +283,7 @@ fn a_reload_changes_the_port_of_a_tag_but_not_the_global_one() {
     assert_eq!(
         lines(&diff(&old, &new)),
         [
-            "pop3_backend_port: 110 -> 1110: needs a restart",
+            "pop3_backend_port: 110 -> 1110: needs a restart, or an upgrade: run homing upgrade",
             "tag: old: imap_backend_port: 143 -> 993: changed",
             "tag: old: mail_backend_haproxy: yes -> no: changed",
             "health_check: new imap-993@old: changed",

@@ -233,7 +233,7 @@ pub static HEALTH_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
         ),
         key(
             "tag",
-            "a proxy tag, or \"\" for none",
+            "a tag, or \"\" for none",
             "Only backends of this tag. Default: all.",
         ),
         key(

@@ -1,8 +1,6 @@
 //! What a declaration in `config` expands to. The loader, its messages, reloads, the import and the settings reference
 //! all work from these rows.
 
-use std::fmt::Write;
-
 use homing_mail::Protocol;
 
 pub use super::keys::{HEALTH_KEYS, LISTENER_KEYS, ListenerKey, TAG_KEYS};
@@ -337,59 +335,4 @@ pub fn find(name: &str) -> Option<&'static Spec> {
     TABLE
         .iter()
         .find(|spec| spec.name == name || spec.preferred_name == name)
-}
-
-/// The settings reference, as Markdown.
-pub fn reference() -> String {
-    let mut out = String::from(
-        "# Settings\n\n\
-         | setting | type | default | range | a change takes effect | what it governs |\n\
-         |---|---|---|---|---|---|\n",
-    );
-    for s in TABLE.iter() {
-        let default = match s.default {
-            "" => "none".to_owned(),
-            default => format!("`{default}`"),
-        };
-        let (kind, range, reload) = (s.kind.name(), s.range_text(), s.reload().name());
-        let mut row = |name: &str, about: &str| {
-            let _ = writeln!(
-                out,
-                "| `{name}` | {kind} | {default} | {range} | {reload} | {about} |"
-            );
-        };
-        row(s.preferred_name, s.about);
-        if s.name != s.preferred_name {
-            row(
-                s.name,
-                &format!("The older name of `{}`. It stays valid.", s.preferred_name),
-            );
-        }
-    }
-    out.push_str("\n## Types\n\n| type | accepted |\n|---|---|\n");
-    for kind in [Time, Uint, Size, Bool, Text, Path, AbsolutePath, List] {
-        let _ = writeln!(out, "| {} | {} |", kind.name(), kind.accepts());
-    }
-    out.push_str(
-        "\n## Listeners\n\nEach `[[listener]]` table is one socket. A change needs an upgrade or a restart.\n\n\
-         | key | accepted | what it governs |\n|---|---|---|\n",
-    );
-    keys(&LISTENER_KEYS, &mut out);
-    out.push_str(
-        "\n## Health checks\n\nEach `[[health_check]]` table is one check of backends. A change takes \
-         effect at a reload.\n\n| key | accepted | what it governs |\n|---|---|---|\n",
-    );
-    keys(&HEALTH_KEYS, &mut out);
-    out.push_str(
-        "\n## Tags\n\nEach `[[tag]]` table is for the backends of one tag. A change takes effect at a reload.\n\n\
-         | key | accepted | what it governs |\n|---|---|---|\n",
-    );
-    keys(&TAG_KEYS, &mut out);
-    out
-}
-
-fn keys(keys: &[ListenerKey], out: &mut String) {
-    for k in keys {
-        let _ = writeln!(out, "| `{}` | {} | {} |", k.name, k.accepts, k.about);
-    }
 }

@@ -1,4 +1,5 @@
-//! Backends that are known by their DNS names: `name:` and `srv:` (docs/named-backends.md). Nothing is looked up here.
+//! Backends that are known by their DNS names: `name:` and `srv:` (docs/rules/named-backends.md). Nothing is looked up
+//! here.
 
 use std::collections::BTreeMap;
 use std::fmt;
