@@ -35,7 +35,7 @@ MINUTES ?= 60
 ROUNDS ?= 10
 NICE ?= 0
 
-.PHONY: all test test-real-time test-all test-released test-newest test-other-servers test-deliveries test-migration test-upgrades test-user-map test-brute-force test-parsers test-imaptest test-thunderbird test-nfs test-kubernetes test-platforms test-epoll test-properties unit lint lint-scripts deny advisories sim sim-digests sim-size chaos old-program fuzz bench bench-counts bench-proxy bench-storm bench-sessions bench-scale bench-long-link bench-migration soak pictures demo screenshots deb rpm reproducible oci package-test image-test
+.PHONY: all test test-real-time test-all test-released test-newest test-other-servers test-deliveries test-migration test-upgrades test-user-map test-brute-force test-parsers test-imaptest test-thunderbird test-nfs test-kubernetes test-platforms test-epoll test-properties unit lint lint-scripts deny advisories sim sim-digests sim-size chaos old-program fuzz bench bench-counts bench-proxy bench-storm bench-sessions bench-scale bench-long-link bench-migration soak pictures demo screenshots site release release-check release-test deb rpm reproducible oci package-test image-test
 
 all:
 	$(CARGO) build --release --workspace
@@ -274,12 +274,12 @@ bench-long-link:
 	$(CARGO) build --release --workspace
 	python3 benches/long_link.py --rounds $(ROUNDS) $(if $(BESIDE),--beside "$(BESIDE)")
 
-# An hour at half load: memory and descriptors must stay as they are. For benches/results.md: make soak MINUTES=60
+# An hour at half load: memory and descriptors must stay as they are. Another time: make soak MINUTES=10
 soak:
 	$(CARGO) build --release --workspace
 	python3 benches/soak.py --minutes $(MINUTES)
 
-# The pictures of benches/results.md; needs root. On a machine with other work: make pictures PICTURES="--nice -20"
+# Pictures of latency, in target/pictures; needs root. On a machine with other work: make pictures PICTURES="--nice -20"
 pictures:
 	sh tests/setup.sh
 	$(CARGO) build --release --workspace
@@ -288,9 +288,31 @@ pictures:
 demo:
 	$(CARGO) run --release -- demo
 
-# The pictures of docs/http.md, taken of a running ring by the test of the page.
+# The pictures of docs/operate/monitoring.md, taken of a running ring by the test of the page.
 screenshots:
 	HOMING_SCREENSHOTS=$(CURDIR)/docs/images $(CARGO) test --test http -- page:: proxies::
+
+# The manual as a searchable site, with its links checked. Open target/site/index.html.
+site:
+	python3 dist/manual.py target/site
+
+# All files of a release, with their checksums, in target/homing-VERSION. It needs what `deb` and `rpm` do, podman and helm.
+release:
+	sh dist/release.sh --check
+	$(MAKE) deb rpm
+	sh dist/release.sh
+
+# All that must pass before a release: about five hours. Needs root, micromamba, and GitHub for the advisories.
+release-check:
+	$(MAKE) advisories test-all test-released test-other-servers test-thunderbird test-nfs test-kubernetes test-platforms
+	$(MAKE) chaos sim-digests bench-counts reproducible release-test
+
+# `make release` with base images that are made here, and a check of its files. Needs root, and micromamba for helm.
+release-test:
+	sh tests/setup.sh
+	sh tests/setup.sh kubernetes
+	$(MAKE) deb rpm
+	PATH="/var/cache/homing/kubernetes/conda/bin:$$PATH" sh tests/packages/oci.sh release
 
 # Packages, in target/packages. They need Python; `deb` debhelper, `rpm` rpm, `oci` one of podman, buildah and docker.
 # On amd64 for arm64, in target/packages too: make deb ARCH=arm64. That needs root, and micromamba for its Rust.
@@ -304,7 +326,8 @@ reproducible:
 
 oci:
 	for tool in podman buildah docker; do \
-	    command -v $$tool >/dev/null && exec $$tool build -f dist/oci/Containerfile -t homing .; \
+	    command -v $$tool >/dev/null && exec $$tool build -f dist/oci/Containerfile -t homing \
+	        --build-arg HOMING_COMMIT="$$(git rev-parse HEAD | cut -c 1-8)" .; \
 	done; echo 'make oci: podman, buildah or docker is needed' >&2; exit 1
 
 # Both packages: the deb on fresh Debians under a real systemd, the rpm unpacked. Needs root.

@@ -1,6 +1,7 @@
 #!/bin/sh
 # Packs what `dist/cargo.py build --release` has built: dist/package.sh deb|rpm [DIRECTORY]. The package ends up in
-# DIRECTORY, target/packages without one, and its path is printed. Needs Python, and debhelper or rpm.
+# DIRECTORY, target/packages without one, and its path is printed. It replaces that of another version.
+# Needs Python, and debhelper or rpm.
 #
 #   HOMING              the program; target/release/homing without it
 #   DEB_HOST_ARCH       with CARGO_BUILD_TARGET, as dist/for-arm64.sh sets them: a deb for that architecture
@@ -45,6 +46,7 @@ cp -r README.md SECURITY.md CHANGELOG.md tuning.md LICENSE-MIT LICENSE-APACHE do
     dist/homing.service dist/homing.sysusers dist/homing-upgrade dist/homing-upgrade.8 dist/dovecot dist/prometheus \
     dist/grafana dist/fail2ban "$work"
 python3 dist/sbom.py > "$work/homing.cdx.json"
+python3 dist/manual.py "$work/html"
 # The modes of a checkout depend on a umask.
 chmod -R u=rwX,go=rX "$work"
 run_homing man "$work/man"
@@ -65,6 +67,7 @@ deb)
     (cd "$work" && dpkg-buildpackage --build=binary --no-sign --host-arch="$architecture" > ../package-deb.log 2>&1) ||
         fail "dpkg-buildpackage failed, see target/package-deb.log"
     package=homing_${version}_$architecture.deb
+    rm -f "$out"/homing_*_"$architecture".deb
     mv "target/$package" "$out/"
     rm -f target/homing_"$version"_*.buildinfo target/homing_"$version"_*.changes
     ;;
@@ -74,6 +77,7 @@ rpm)
         --define "homing_files $PWD/$work" dist/rpm/homing.spec > target/package-rpm.log 2>&1 ||
         fail "rpmbuild failed, see target/package-rpm.log"
     package=$(basename "$work"/rpm/RPMS/*/homing-"$version"-*.rpm)
+    rm -f "$out"/homing-*.rpm
     mv "$work"/rpm/RPMS/*/"$package" "$out/"
     ;;
 *)

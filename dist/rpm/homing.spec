@@ -47,7 +47,7 @@ for dir in filter.d action.d jail.d; do
 done
 docs=%{buildroot}/usr/share/doc/homing
 mkdir -p "$docs"
-cp -r README.md SECURITY.md CHANGELOG.md tuning.md LICENSE-MIT LICENSE-APACHE docs "$docs"
+cp -r README.md SECURITY.md CHANGELOG.md tuning.md LICENSE-MIT LICENSE-APACHE docs html "$docs"
 mkdir "$docs/examples"
 ln -s ../../../homing/dovecot-2.3.conf ../../../homing/dovecot-2.4.conf "$docs/examples"
 

@@ -3,11 +3,11 @@
 # machine: no registry is asked. Needs root, debootstrap, and podman and buildah, which it installs.
 #
 # The build begins with what `dist/cargo.py build --release` has left in target/, and writes elsewhere. Only the fresh Debians
-# are kept.
+# are kept. With the argument `release` the image is that of `make release`, whose files are checked too.
 set -eu
 
 # All mounts and processes end with this script.
-[ "${1:-}" = inside ] || exec unshare --mount --pid --fork --kill-child --mount-proc sh "$0" inside
+[ "${1:-}" = inside ] || exec unshare --mount --pid --fork --kill-child --mount-proc sh "$0" inside "$@"
 
 cache=/var/cache/homing
 mirror=${HOMING_DEBIAN_MIRROR:-http://deb.debian.org/debian}
@@ -79,6 +79,21 @@ base() {
     images commit -q --rm "$made" "$image" >> "$work/log"
 }
 
+# Afterwards the image `homing` is the one of the release's archive.
+release() {
+    timeout --foreground "$BUILD" make release >> "$work/log" 2>&1 || fail "failed: make release"
+    released=$(target/release/homing --version)
+    version=$(echo "$released" | cut -d ' ' -f 2)
+    files=target/homing-$version
+    (cd "$files" && sha256sum --check SHA256SUMS) > "$work/sums" || fail "the checksums are wrong"
+    for ending in .deb .rpm .oci.tar .tgz .cdx.json -manual.tar.gz; do
+        grep -qF -- "$ending: OK" "$work/sums" || fail "the release has no $ending"
+    done
+    helm lint --strict "$files/homing-$version.tgz" --set backends.service=dovecot >> "$work/log" || fail "a bad chart"
+    images rmi homing "homing:$version" >> "$work/log"
+    images tag "$(images pull -q "oci-archive:$files/homing-$version.oci.tar")" homing
+}
+
 within_patience() {
     end=$(($(date +%s) + PATIENCE))
     until "$@"; do
@@ -115,8 +130,12 @@ base debian passwd docker.io/library/debian:12-slim --cmd bash
 base rust-python build-essential,ca-certificates,python3 docker.io/library/rust:1-bookworm \
     --env PATH=/rust/bin:/usr/sbin:/usr/bin:/sbin:/bin --env CARGO_HOME="$cargo" \
     --env CARGO_NET_OFFLINE=true --env CARGO_BUILD_BUILD_DIR=/built
-timeout --foreground "$BUILD" \
-    podman build -f dist/oci/Containerfile -t homing . >> "$work/log" 2>&1 || fail "failed: podman build"
+if [ "${2:-}" = release ]; then
+    release
+else
+    timeout --foreground "$BUILD" \
+        podman build -f dist/oci/Containerfile -t homing . >> "$work/log" 2>&1 || fail "failed: podman build"
+fi
 
 # A container as the comment in the file has it, with a directory for the state, and without Dovecot.
 made=$(images from --pull=never homing)
@@ -128,7 +147,7 @@ settings=$(images inspect --type image --format \
 command=$(images inspect --type image --format '{{range .OCIv1.Config.Cmd}}{{.}} {{end}}' homing)
 # shellcheck disable=SC2086 # lists of words
 set -- unshare --mount --pid --net --ipc --uts --fork --kill-child --root="$root" --mount-proc env -i $settings
-try "$@" --version || fail "no version"
+try "$@" --version | grep -F "${released:-homing}" || fail "another version, or none"
 try "$@" check || fail "the settings in the image are wrong"
 cat > "$root/etc/homing/https.toml" << 'END'
 director_mail_servers = "10.2.0.11"

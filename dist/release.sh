@@ -1,0 +1,39 @@
+#!/bin/sh
+# Builds all files of a release into target/homing-VERSION: deb, rpm, image, chart, manual, SBOM and their checksums.
+# `make release` runs it after the packages. Needs git, podman and helm.
+set -eu
+umask 022
+cd "$(dirname "$0")/.."
+
+fail() {
+    echo "dist/release.sh: $*" >&2
+    exit 1
+}
+
+for program in git podman helm; do
+    command -v "$program" > /dev/null || fail "$program is missing: install it"
+done
+[ -z "$(git status --porcelain)" ] || fail "the files would name a commit that they are not built from: commit your changes"
+[ "${1:-}" != --check ] || exit 0
+
+commit=$(git rev-parse HEAD | cut -c 1-8)
+name=$(target/release/homing --version)
+version=$(echo "$name" | cut -d ' ' -f 2)
+[ "$name" = "homing $version ($commit)" ] || fail "target/release/homing is $name, not of $commit: run make release"
+for key in version appVersion; do
+    grep -qx "$key: $version" dist/helm/homing/Chart.yaml || fail "set $key in dist/helm/homing/Chart.yaml to $version"
+done
+grep -qx "## $version" CHANGELOG.md || fail "CHANGELOG.md has no section $version"
+
+out=target/homing-$version
+rm -rf "$out"
+mkdir "$out"
+cp target/packages/homing_"$version"_*.deb target/packages/homing-"$version"-*.rpm "$out"
+podman build --build-arg HOMING_COMMIT="$commit" -f dist/oci/Containerfile -t homing -t "homing:$version" .
+podman save --quiet --format oci-archive --output "$out/homing-$version.oci.tar" "homing:$version"
+helm package dist/helm/homing --destination "$out"
+python3 dist/sbom.py > "$out/homing-$version.cdx.json"
+dist/manual.py "$out/manual"
+tar -czf "$out/homing-$version-manual.tar.gz" -C "$out" --owner=0 --group=0 --remove-files manual
+(cd "$out" && sha256sum homing* > SHA256SUMS)
+ls -l "$out"
