@@ -9,6 +9,8 @@ mkdir "$work/layers/upper" "$work/layers/work"
 mount -t overlay -o "lowerdir=$root,upperdir=$work/layers/upper,workdir=$work/layers/work" overlay "$work/root"
 cd "$work/root"
 mount -t proc proc proc
+# The mail directory that several hosts share.
+[ -z "${HOST_MAIL:-}" ] || mount --bind --mkdir "$HOST_MAIL" srv/mail
 # Most of the kernel's settings have no namespace: systemd would change them for the machine and for all other hosts.
 mount -o bind,ro proc/sys proc/sys
 mount -t sysfs -o ro sysfs sys

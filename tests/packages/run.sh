@@ -1,9 +1,9 @@
 #!/bin/sh
 # The Debian package on a fresh Debian 12 (Dovecot 2.3) and Debian 13 (Dovecot 2.4): installed, started by a real systemd
-# beside a real Dovecot, used, upgraded, removed and purged. Then as a proxy on hosts without Dovecot.
+# beside a real Dovecot, used, upgraded, removed and purged. Beside these, the pages of docs/start on a whole site.
 # Needs root and debootstrap.
 #
-#   tests/packages/run.sh PACKAGE.deb [bookworm|trixie]
+#   tests/packages/run.sh PACKAGE.deb [bookworm|trixie|start]
 #
 #   HOMING_RELEASED   an older package: upgraded from under load, with sockets elsewhere than the package has them
 #
@@ -23,7 +23,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 PATIENCE=90
 
 package=$(realpath "$1")
-releases=${2:-bookworm trixie}
+releases=${2:-bookworm trixie start}
 
 say() {
     echo "tests/packages: $*" >&2
@@ -39,8 +39,10 @@ fail() {
 }
 
 # A fresh Debian with a real init, Dovecot and nothing configured. Made once.
-fresh_root() {
+fresh_root() (
     root=$cache/mail-$1
+    exec 8> "$root.lock"
+    flock 8
     [ -e "$root.complete" ] && return
     rm -rf --one-file-system "$root" "$root.new"
     debootstrap --variant=minbase \
@@ -53,7 +55,7 @@ fresh_root() {
     rm -rf "$root.new/var/cache/apt/archives" "$root.new/var/lib/apt/lists"
     mv "$root.new" "$root"
     touch "$root.complete"
-}
+)
 
 boot() {
     work=$(mktemp -d -p "$scratch")
@@ -65,7 +67,7 @@ boot() {
     # shellcheck disable=SC2016 # for the inner shell
     unshare --mount --pid --net --ipc --uts --fork --kill-child \
         sh -c 'echo 0 > "$0/cgroup.procs" && exec unshare --cgroup "$@"' "$group" \
-        sh "$here/boot.sh" "$cache/mail-$release" "$work" > "$work/console" 2>&1 &
+        sh "$here/boot.sh" "${host_root:-$cache/mail-$release}" "$work" > "$work/console" 2>&1 &
     unshare_pid=$!
     init_pid=
     wait_for "a first process" find_init
@@ -313,13 +315,13 @@ is_sandboxed() {
 }
 
 use_it() {
-    must in_it sh -c "$(page -n 's/.*`\(homing example director.toml [^`]*\)`.*/\1/p')"
+    must in_it sh -c "$(page appendix/director.md -n 's/.*`\(homing config example director.toml [^`]*\)`.*/\1/p')"
     configure
     # The proxy runs already, and Dovecot 2.3 has a socket for its own director's administrators.
     sed '/^!include/d' "$here/proxy-$version.conf" > "$inside/etc/dovecot/dovecot.conf"
     must in_it systemctl start dovecot
     cp "$here/proxy-$version.conf" "$inside/etc/dovecot/dovecot.conf"
-    page -n 's/^3\. `\(homing check && [^`]*\)`, then `\([^`]*\)`.*/\1\n\2/p' > "$inside/root/steps"
+    page appendix/director.md -n 's/^3\. `\(homing check && [^`]*\)`, then `\([^`]*\)`.*/\1\n\2/p' > "$inside/root/steps"
     must grep -qx "systemctl enable --now homing" "$inside/root/steps"
     must in_it sh -ex /root/steps 2>> "$work/console"
     wait_for "login of alice" login alice
@@ -359,17 +361,17 @@ use_it() {
     [ "$(printf '%.0f' "$exposure")" -le 3 ] || fail "the unit is too open: $exposure"
 }
 
-# Dovecot with the configuration that Debian ships, changed as docs/migration.md says and no further.
+# Dovecot with the configuration that Debian ships, changed as docs/appendix/director.md says and no further.
 use_stock() {
     conf=$inside/etc/dovecot
-    removed=$(page -n 's/.*remove the line `\([^`]*\)` from `[^`]*10-auth.conf`.*/\1/p')
+    removed=$(page appendix/director.md -n 's/.*remove the line `\([^`]*\)` from `[^`]*10-auth.conf`.*/\1/p')
     must grep -qxF "$removed" "$conf/conf.d/10-auth.conf"
     sed -i "\|^$removed\$|d" "$conf/conf.d/10-auth.conf"
     cp "$cache/mail-$release/etc/dovecot/dovecot.conf" "$conf/dovecot.conf"
     {
         # The backends have other addresses of this machine.
         echo 'listen = 127.0.0.1'
-        block migration.md 'In front of Dovecot 2.4' "dovecot-$version"
+        block appendix/director.md 'In front of Dovecot 2.4' "dovecot-$version"
     } > "$conf/local.conf"
     must in_it systemctl restart dovecot
     wait_for "login with Debian's configuration" login dave
@@ -439,7 +441,7 @@ kill_it() {
     wait_for "login after that" login alice
 }
 
-# A session from before another hash is over: docs/operations.md says in which order.
+# A session from before another hash is over: docs/operate/upgrades.md says in which order.
 change_hash() {
     # Until the proxy closes the connection.
     nsenter -t "$init_pid" -n python3 -c '
@@ -454,8 +456,8 @@ while imap.readline():
     wait_for "session of gina" grep -q "logged in" "$work/held"
     before=$(in_it homing map -u gina@example.org)
     sed -i 's/^#director_username_hash = .*/director_username_hash = "%Ln"/' "$inside/etc/homing/homing.toml"
-    steps operations.md 'Settings of the whole ring' > "$inside/root/steps"
-    [ "$(wc -l < "$inside/root/steps")" = 3 ] || fail "docs/operations.md has other steps"
+    steps operate/upgrades.md 'Settings of the whole ring' > "$inside/root/steps"
+    [ "$(wc -l < "$inside/root/steps")" = 3 ] || fail "docs/operate/upgrades.md has other steps"
     must in_it sh -ex /root/steps 2> "$work/steps"
     wait "$held" || fail "a session from before goes on: $(cat "$work/held")"
     wait_for "login with another hash" login gina@example.org
@@ -465,12 +467,12 @@ while imap.readline():
 # Homing in the place of Dovecot's login processes for IMAP, and back.
 take_ports() {
     [ "$version" = 2.3 ] || return 0
-    section="From Dovecot's login processes to Homing, one protocol at a time"
+    section="One protocol at a time"
     for file in homing/homing.toml dovecot/dovecot.conf; do cp "$inside/etc/$file" "$work/"; done
     printf '\n[[listener]]\ntype = "imap"\naddress = "127.0.0.1:143"\n' >> "$inside/etc/homing/homing.toml"
-    block migration.md "$section" dovecot-2.3 >> "$inside/etc/dovecot/dovecot.conf"
+    block migrate/dovecot-proxy.md "$section" dovecot-2.3 >> "$inside/etc/dovecot/dovecot.conf"
     must in_it systemctl disable homing 2>> "$work/console"
-    steps migration.md "$section" > "$work/steps"
+    steps migrate/dovecot-proxy.md "$section" > "$work/steps"
     must grep -qx "systemctl enable homing" "$work/steps"
     head -n 3 "$work/steps" > "$inside/root/steps"
     must in_it sh -ex /root/steps 2>> "$work/console"
@@ -560,9 +562,36 @@ upgrade_released() {
     wait_for "login by the released path of the file" login alice
 }
 
-# What a page says between two fences, or in quotes behind a step's number.
+# Sessions at the proxy of a released package, with and without TLS, go on in the new program.
+upgrade_released_proxy() {
+    cp "$HOMING_RELEASED" "$inside/root/released.deb"
+    must in_it dpkg -i /root/released.deb > "$work/dpkg" 2>&1
+    # A release from before the handover of sessions lacks this setting.
+    in_it homing settings | grep -q tls_records || return 0
+    configure
+    printf '[[listener]]\ntype = "imap"\naddress = "127.0.0.1:%s"\n' 143 993 |
+        sed '1i director_mail_servers = "127.0.0.11-127.0.0.13"' > "$inside/etc/homing/homing.toml"
+    must in_it systemctl start homing
+    wait_for "login at the released proxy" login alice
+    before=$(in_it systemctl show -P MainPID homing)
+    nsenter -t "$init_pid" -n python3 "$here/hold.py" "$work/upgraded" > "$work/held" 2>&1 &
+    loads=$!
+    wait_for "sessions" grep -q "logged in" "$work/held"
+    cp "$package" "$inside/root/homing.deb"
+    must in_it dpkg -i /root/homing.deb < /dev/null > "$work/dpkg" 2>&1
+    wait_for "end of the released program" in_it test ! -e "/proc/$before"
+    touch "$work/upgraded"
+    wait "$loads" || fail "the upgrade has ended a session: $(cat "$work/held")"
+    loads=
+    wait_logged homing "$(in_it homing --version) starts"
+    say "$release: $(tail -n 1 "$work/held")"
+}
+
+# What a page says between two fences, or in quotes behind a step's number: page PAGE ARGUMENTS OF SED.
 page() {
-    sed "$@" "$here/../../docs/migration.md"
+    name=$1
+    shift
+    sed "$@" "$here/../../docs/$name"
 }
 
 # The first block of a kind in a section: block PAGE HEADING KIND.
@@ -583,8 +612,10 @@ steps() {
 
 # shellcheck source=tests/packages/walk.sh
 . "$here/walk.sh"
-# shellcheck source=tests/packages/quickstart.sh
-. "$here/quickstart.sh"
+# shellcheck source=tests/packages/site.sh
+. "$here/site.sh"
+# shellcheck source=tests/packages/start.sh
+. "$here/start.sh"
 
 remove_it() {
     must in_it dpkg -r homing > "$work/dpkg" 2>&1
@@ -619,11 +650,13 @@ test_release() {
     take_ports
     walk_it
     remove_it
-    quick_start
     halt
     if [ -n "${HOMING_RELEASED:-}" ]; then
         boot
         upgrade_released
+        halt
+        boot
+        upgrade_released_proxy
         halt
     fi
     say "$release: ok"
@@ -638,7 +671,7 @@ mount -t cgroup2 cgroup2 "$scratch/cgroup"
 groups=$(mktemp -d "$scratch/cgroup/homing-test.XXXXXX")
 
 for release in $releases; do
-    test_release "$release" &
+    if [ "$release" = start ]; then test_start; else test_release "$release"; fi &
     running="$running $!"
 done
 tests=$running

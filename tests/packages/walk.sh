@@ -1,5 +1,6 @@
 # shellcheck shell=sh disable=SC2016,SC2030,SC2031,SC2154 # run.sh reads this file, and has the functions and variables
-# From a ring of two Dovecot 2.3 directors to a ring of Homings, by the steps and blocks of docs/migration.md as they
+# From a ring of two Dovecot 2.3 directors to a ring of Homings, by the steps and blocks of
+# docs/migrate/dovecot-director.md as they
 # stand. On one host Dovecot's master starts Homing, on the other systemd does. The hosts are 10.1.0.1 and 10.1.0.2,
 # with a cable between them. The first also has the backends.
 
@@ -67,21 +68,21 @@ all_at_home() {
 
 # The two steps that have commands, and the block.
 migrate_host() {
-    page -n 's/^[0-9]*\. `\(homing [^`]*--dovecot-service[^`]*\)`.*/\1/p' > "$inside/root/steps"
-    [ "$(wc -l < "$inside/root/steps")" = 2 ] || fail "docs/migration.md has other steps"
+    page migrate/dovecot-director.md -n 's/^[0-9]*\. `\(homing [^`]*--dovecot-service[^`]*\)`.*/\1/p' > "$inside/root/steps"
+    [ "$(wc -l < "$inside/root/steps")" = 2 ] || fail "docs/migrate/dovecot-director.md has other steps"
     in_it sh -ex /root/steps > "$work/steps" 2>&1 || {
         cat "$work/steps" >&2
-        fail "a step of docs/migration.md fails"
+        fail "a step of docs/migrate/dovecot-director.md fails"
     }
     # The first block alone: the others are for another way.
-    page -n '/```dovecot-2.3/,/```$/{p;/```$/q}' | grep -v '```' >> "$inside/etc/dovecot/dovecot.conf"
+    page migrate/dovecot-director.md -n '/```dovecot-2.3/,/```$/{p;/```$/q}' | grep -v '```' >> "$inside/etc/dovecot/dovecot.conf"
     must in_it systemctl restart dovecot
 }
 
 # The other way of the page, with the changes that the import prints, as they stand.
 migrate_under_systemd() {
-    page -n 's/^- `\(homing [^`]*\)`.*/\1/p' > "$work/ways"
-    [ "$(wc -l < "$work/ways")" = 2 ] || fail "docs/migration.md has other steps under systemd"
+    page migrate/dovecot-director.md -n 's/^- `\(homing [^`]*\)`.*/\1/p' > "$work/ways"
+    [ "$(wc -l < "$work/ways")" = 2 ] || fail "docs/migrate/dovecot-director.md has other steps under systemd"
     in_it sh -c "$(sed -n 1p "$work/ways")" 2> "$work/notes" || fail "the import fails: $(cat "$work/notes")"
     must in_it sh -c "$(sed -n 2p "$work/ways")" > "$work/steps" 2>&1
     config=$inside/etc/dovecot/dovecot.conf
@@ -90,12 +91,12 @@ migrate_under_systemd() {
     for place in $places; do sed -i "${place}s/= .*/= 0/" "$config"; done
     awk '/^(notice|not carried over|change in Dovecot): /{ own = /^change/; next } own' "$work/notes" >> "$config"
     must in_it systemctl restart dovecot
-    last=$(page -n 's/^After step 5 run `\([^`]*\)`.*/\1/p')
+    last=$(page migrate/dovecot-director.md -n 's/^After step 5 run `\([^`]*\)`.*/\1/p')
     must in_it sh -c "$last" 2>> "$work/console"
     must active homing
 }
 
-# docs/operations.md: what is done in the place of the unit's commands where Dovecot's master starts Homing.
+# docs/appendix/director.md: what is done in the place of the unit's commands where Dovecot's master starts Homing.
 by_dovecots_unit() {
     before=$(in_it pidof homing)
     must in_it dpkg -i /root/homing.deb > "$work/dpkg" 2>&1
