@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Draws the pictures of benches/results.md: Homing and Dovecot's director under the same load, by the generator.
+"""Draws two pictures into target/pictures: Homing and Dovecot's director under the same load, by the generator.
 
 Each director is alone while it is driven, on one CPU; the generator, with the stub auth server in it, is on
 another. As root, with /usr/sbin/dovecot (Debian: dovecot-core 2.3):
@@ -20,7 +20,7 @@ import tempfile
 from side_by_side import RUN_LIMIT, start_dovecot, start_homing
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
-PLACE = ROOT / "docs" / "pictures"
+PLACE = ROOT / "target" / "pictures"
 
 # file, arguments of the generator
 SHEETS = [

@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Homing's mail proxy before Cyrus IMAP and before Courier: other_servers.py [cyrus|courier]...
 
-Exim also delivers through Homing to Cyrus, with the lines of docs/delivery.md. And Cyrus stands beside this machine's
-Dovecot, each in a tag.
+Exim also delivers through Homing to Cyrus, with the lines of docs/guides/delivery.md. And Cyrus stands beside
+this machine's Dovecot, each in a tag.
 
 Needs root. Each server is Debian 12's, in a root directory of its own that is made once; what is written there later is
 kept in memory. Servers, Homing and clients run in namespaces of their own, for processes, mounts and the network. All
@@ -701,9 +701,9 @@ def exim_delivers(stage: Stage) -> None:
     """Exim delivers each mail once and whole, though one proxy is down, and bounces only the unknown recipient"""
     settings = ROOT / "etc/exim4/exim4.conf"
     # The proxies have addresses of this machine.
-    router = block("docs/delivery.md", "exim-router", "manualroute") + "  self = send\n"
+    router = block("docs/guides/delivery.md", "exim-router", "manualroute") + "  self = send\n"
     router = router.replace("10.1.0.2", PROXY).replace("10.1.0.3", DEAD_PROXY)
-    transport = block("docs/delivery.md", "exim-transport", "lmtp")
+    transport = block("docs/guides/delivery.md", "exim-transport", "lmtp")
     main = "primary_hostname = mx.example.org\nkeep_environment =\n"
     retry = "begin retry\n* * F,1h,1m\n"
     settings.write_text(f"{main}begin routers\n{router}begin transports\n{transport}{retry}")

@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 
 #[path = "tidy/comments.rs"]
 mod comments;
+#[path = "tidy/manual.rs"]
+mod manual;
 #[path = "tidy/words.rs"]
 mod words;
 
@@ -214,7 +216,7 @@ fn pages_that_the_code_cites_exist() {
     let (mut faults, mut count) = (Vec::new(), 0);
     for path in sources()
         .into_iter()
-        .filter(|path| !path.ends_with("tidy.rs"))
+        .filter(|path| !path.ends_with("tidy.rs") && !path.ends_with("tidy/manual.rs"))
     {
         let text = fs::read_to_string(&path).unwrap();
         let folder = path.parent().unwrap();
@@ -324,7 +326,9 @@ fn plain_pages() -> Vec<PathBuf> {
         .flat_map(|folder| files(folder, "md"));
     at_root
         .chain(below)
-        .filter(|path| !path.ends_with("CHANGELOG.md") && !path.ends_with("docs/settings.md"))
+        .filter(|path| {
+            !path.ends_with("CHANGELOG.md") && !path.ends_with("docs/reference/settings.md")
+        })
         .collect()
 }
 

@@ -1,5 +1,5 @@
 # Alerts for Homing. Prometheus loads this file by rule_files; the job that scrapes /metrics is called
-# homing. docs/http.md says how to set that up.
+# homing. docs/operate/monitoring.md says how to set that up.
 groups:
   - name: homing
     rules:

@@ -1,4 +1,4 @@
-//! What the ring knows of the user maps of its directors (docs/homes.md).
+//! What the ring knows of the user maps of its directors (docs/rules/homes.md).
 
 use std::fmt;
 use std::net::SocketAddr;

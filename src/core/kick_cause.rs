@@ -1,4 +1,4 @@
-//! Why the ring ends a session, for the log (docs/proxy-operation.md).
+//! Why the ring ends a session, for the log (docs/reference/log.md).
 //!
 //! A move on the ring does not carry its cause. Every director hears the commands of all operators, though, and knows
 //! the state of the backends. The cause follows from these two.

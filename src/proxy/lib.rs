@@ -1,4 +1,4 @@
-//! The mail proxy: clients connect here, and are logged in to their backend (docs/proxy.md).
+//! The mail proxy: clients connect here, and are logged in to their backend (docs/rules/logins.md).
 //! [`homing_mail`] has the dialogues.
 //!
 //! | module | what it does |

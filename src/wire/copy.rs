@@ -1,4 +1,4 @@
-//! The work that a proxy does at the doveadm ports of backends for a migration (docs/migrating-users.md).
+//! The work that a proxy does at the doveadm ports of backends for a migration (docs/migrate/dovecot-2.4.md).
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -132,7 +132,7 @@ fn directors_know_each_other_by_certificates_of_the_command() {
     assert!(warns(9) || warns(10), "{log}");
 }
 
-/// The steps of docs/ring.md.
+/// The steps of docs/guides/ring.md.
 #[test]
 fn a_running_ring_gets_certificates() {
     let site = Site::new();

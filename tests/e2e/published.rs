@@ -17,8 +17,7 @@ use crate::rig::{
     wait_until,
 };
 
-const DIRECTOR: &str = include_str!("../../docs/director.md");
-const MIGRATION: &str = include_str!("../../docs/migration.md");
+const DIRECTOR: &str = include_str!("../../docs/appendix/director.md");
 const LOGIN: &str = include_str!("../../docs/protocol/login.md");
 
 /// Homing serves IMAP itself too.
@@ -85,9 +84,9 @@ fn commands_name_the_backend(tier: &Tier) {
     let number = BACKENDS.iter().position(|name| *name == home);
     let address = tier.backend_address(number.expect("a backend"));
     let settings = tier.director.settings();
-    let mut told = commands(MIGRATION, "\n## In front of Dovecot 2.4\n", "homing");
+    let mut told = commands(DIRECTOR, "\n## In front of Dovecot 2.4\n", "homing");
     // The rig has its own configuration file. tests/cli/pages runs the command that writes one.
-    told.retain(|command| !command.starts_with("example "));
+    told.retain(|command| !command.starts_with("config example "));
     for command in &told {
         let words: Vec<_> = command.split(' ').collect();
         let (said, status) = homing(&words, "-c", &settings);
@@ -112,8 +111,8 @@ fn commands_name_the_backend(tier: &Tier) {
     }
 }
 
-/// The commands of docs/director.md with Ann's backend in the place of theirs. Her session ends. The next one is
-/// elsewhere.
+/// The commands of docs/appendix/director.md with Ann's backend in the place of theirs. Her session ends. The next one
+/// is elsewhere.
 fn commands_empty_a_backend(tier: &Tier) {
     let mut client = Client::new();
     let home = crate::kicks::idle(tier, &mut client, "ann");
@@ -137,11 +136,15 @@ fn commands_empty_a_backend(tier: &Tier) {
     assert_ne!(tier.visit(&mut Client::new(), "imap", "ann"), home);
 }
 
-/// By the block of docs/migration.md for Dovecot of either version. POP3 stays with Dovecot.
+/// By the block of docs/migrate/dovecot-proxy.md for Dovecot of either version. POP3 stays with Dovecot.
 fn imap_goes_over(tier: &mut Tier) {
     let mut client = Client::new();
     let home = tier.visit(&mut client, "imap", "ann");
-    let block = block("docs/migration.md", "dovecot-2.3", "service imap-login");
+    let block = block(
+        "docs/migrate/dovecot-proxy.md",
+        "dovecot-2.3",
+        "service imap-login",
+    );
     let file = tier.proxy.config();
     let before = fs::read_to_string(&file).expect("a configuration");
     let text = format!("{before}\n{block}\n");
@@ -276,8 +279,8 @@ fn run(block: &str) {
 /// Users log in through these blocks only in `make package-test` and `make test-nfs`.
 #[test]
 fn dovecot_23_starts_with_the_blocks_of_the_long_tests() {
-    run(&block("docs/migration.md", "dovecot-2.3", "passdb"));
-    run(&block("docs/nfs.md", "dovecot-2.3", "mmap_disable"));
+    run(&block("docs/appendix/director.md", "dovecot-2.3", "passdb"));
+    run(&block("docs/guides/nfs.md", "dovecot-2.3", "mmap_disable"));
 }
 
 /// Dovecot refuses a block on one line: nothing may follow `{`.
@@ -331,7 +334,11 @@ fn a_block_puts_homing_in_the_place_of_dovecots_director() {
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{said}");
     let settings = write_settings(&tier.site, &String::from_utf8_lossy(&output.stdout));
-    let block = block("docs/migration.md", "dovecot-2.3", "service director");
+    let block = block(
+        "docs/migrate/dovecot-director.md",
+        "dovecot-2.3",
+        "service director",
+    );
     let service = format!("{HOMING} dovecot-service --config {}", settings.display());
     let line = block.replace("/usr/bin/homing dovecot-service", &service);
     assert!(line.contains(&service), "{block}");

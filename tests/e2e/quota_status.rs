@@ -9,9 +9,13 @@ use crate::mixed_backends::{MixedBackends, OTHERS, RESIDENTS};
 use crate::plain_client::PlainClient;
 use crate::rig::PostfixInstance;
 
-/// What docs/delivery.md shows, with this tier's listener.
+/// What docs/guides/delivery.md shows, with this tier's listener.
 fn published_restrictions(tier: &MixedBackends) -> String {
-    let block = block("docs/delivery.md", "postfix-quota", "check_policy_service");
+    let block = block(
+        "docs/guides/delivery.md",
+        "postfix-quota",
+        "check_policy_service",
+    );
     block.replace("10.1.0.2:12340", &tier.quota_status().to_string())
 }
 

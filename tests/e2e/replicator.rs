@@ -30,7 +30,7 @@ fn start_backend(site: &Site, side: usize) -> Dovecot {
         .split_once("\nuserdb")
         .expect("a userdb at the end")
         .0;
-    let recipe = block("docs/pairs.md", "dovecot-2.3", "mail_replica")
+    let recipe = block("docs/rules/pairs.md", "dovecot-2.3", "mail_replica")
         .replace("10.2.0.32", &backend_address(site, 1 - side).to_string())
         .replace("SECRET", &site.password)
         .replace("vmail", "nobody");
@@ -158,7 +158,7 @@ fn a_pair_with_the_replicator_fails_over_and_back_and_loses_no_mail() {
         assert_eq!(missing(&site, 1, replicated), [0; 0]);
 
         backends[0].run();
-        let steps = block("docs/pairs.md", "bash", "doveadm sync");
+        let steps = block("docs/rules/pairs.md", "bash", "doveadm sync");
         let [sync, failback] = Vec::from_iter(
             steps
                 .lines()

@@ -1,4 +1,4 @@
-# The backends of the test. Their Service is that of docs/kubernetes.md. $DIRECTORY is the test's own.
+# The backends of the test. Their Service is that of docs/guides/kubernetes.md. $DIRECTORY is the test's own.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:

@@ -1,4 +1,4 @@
-"""The blocks of docs/kubernetes.md. The test runs these, so the manual cannot drift from its proof."""
+"""The blocks of docs/guides/kubernetes.md. The test runs these, so the manual cannot drift from its proof."""
 
 import sys
 from pathlib import Path
@@ -9,13 +9,13 @@ from page_blocks import REPOSITORY, block
 
 DIST = REPOSITORY / "dist"
 
-BACKEND_SERVICE = block("docs/kubernetes.md", "yaml", "kind: Service")
-BACKEND_POLICY = block("docs/kubernetes.md", "yaml", "kind: NetworkPolicy")
-BACKEND_SETTINGS = block("docs/kubernetes.md", "dovecot-2.4", "login_trusted_networks")
+BACKEND_SERVICE = block("docs/guides/kubernetes.md", "yaml", "kind: Service")
+BACKEND_POLICY = block("docs/guides/kubernetes.md", "yaml", "kind: NetworkPolicy")
+BACKEND_SETTINGS = block("docs/guides/kubernetes.md", "dovecot-2.4", "login_trusted_networks")
 
-PRODUCTION_VALUES = block("docs/kubernetes.md", "yaml", "secretName")
-PROXY_PROTOCOL_VALUES = block("docs/kubernetes.md", "yaml", "trustedNetworks")
-MONITORING_VALUES = block("docs/kubernetes.md", "yaml", "serviceMonitor")
+PRODUCTION_VALUES = block("docs/guides/kubernetes.md", "yaml", "secretName")
+PROXY_PROTOCOL_VALUES = block("docs/guides/kubernetes.md", "yaml", "trustedNetworks")
+MONITORING_VALUES = block("docs/guides/kubernetes.md", "yaml", "serviceMonitor")
 # One more line of `settings`. Unlike newer ones, the seccomp profile of Debian's containerd allows io_uring.
 WITHOUT_IO_URING = "  io_driver: epoll\n"
 # With the defaults each rollout would take three minutes.
@@ -23,14 +23,14 @@ SHORT_SHUTDOWN = "shutdown: {delaySeconds: 4, sessionSeconds: 6}\n"
 # What an operator has in values.yaml at the end of the page, and those two lines.
 VALUES = PRODUCTION_VALUES + WITHOUT_IO_URING + PROXY_PROTOCOL_VALUES + MONITORING_VALUES + SHORT_SHUTDOWN
 
-INSTALL = block("docs/kubernetes.md", "bash", "helm install")
-UPGRADE = block("docs/kubernetes.md", "bash", "-f values.yaml")
-LIST_SESSIONS = block("docs/kubernetes.md", "bash", "homing sessions")
-RESTART_PROXIES = block("docs/kubernetes.md", "bash", "restart statefulset/mail-homing")
-RESTART_BACKENDS = block("docs/kubernetes.md", "bash", "restart statefulset/dovecot")
-ADD_PROXY = block("docs/kubernetes.md", "bash", "ring add")
-REMOVE_PROXY = block("docs/kubernetes.md", "bash", "ring remove")
-ADD_BACKEND = block("docs/kubernetes.md", "bash", "--replicas=3")
-REMOVE_BACKEND = block("docs/kubernetes.md", "bash", "homing drain")
-ADD_BACKEND_AGAIN = block("docs/kubernetes.md", "bash", "homing add")
-COMPOSE = block("docs/kubernetes.md", "bash", "docker compose up")
+INSTALL = block("docs/guides/kubernetes.md", "bash", "helm install")
+UPGRADE = block("docs/guides/kubernetes.md", "bash", "-f values.yaml")
+LIST_SESSIONS = block("docs/guides/kubernetes.md", "bash", "homing user sessions")
+RESTART_PROXIES = block("docs/guides/kubernetes.md", "bash", "restart statefulset/mail-homing")
+RESTART_BACKENDS = block("docs/guides/kubernetes.md", "bash", "restart statefulset/dovecot")
+ADD_PROXY = block("docs/guides/kubernetes.md", "bash", "proxy add")
+REMOVE_PROXY = block("docs/guides/kubernetes.md", "bash", "proxy remove")
+ADD_BACKEND = block("docs/guides/kubernetes.md", "bash", "--replicas=3")
+REMOVE_BACKEND = block("docs/guides/kubernetes.md", "bash", "backend drain")
+ADD_BACKEND_AGAIN = block("docs/guides/kubernetes.md", "bash", "backend add")
+COMPOSE = block("docs/guides/kubernetes.md", "bash", "docker compose up")

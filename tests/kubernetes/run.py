@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""docs/kubernetes.md on a real Kubernetes, with Dovecots in pods: run.py [PHASE]...
+"""docs/guides/kubernetes.md on a real Kubernetes, with Dovecots in pods: run.py [PHASE]...
 
 Without an argument all phases run:
 

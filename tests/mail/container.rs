@@ -110,7 +110,7 @@ impl Pod {
     }
 
     fn configure(&self, site: &Site) {
-        let recipe = block("docs/containers.md", "toml expand-env", "POD_IP");
+        let recipe = block("docs/start/install.md", "toml expand-env", "POD_IP");
         let text = format!(
             "imap_backend_port = 10143\nmail_backends_without_tls = \"${{BACKENDS}}\"\n\
              http_tokens = \"/run/secrets/homing/tokens\"\n\
@@ -234,7 +234,7 @@ fn a_pod_without_rights_serves_follows_its_secret_and_keeps_its_state() {
     assert_eq!(pod.status_with(&second), 200);
 
     let mut idle = Client::log_in(pod.address(1143), "ann");
-    let hook = block("docs/containers.md", "preStop", "leave").replace("\"20 s\"", "3");
+    let hook = block("docs/start/install.md", "preStop", "drain").replace("20s", "3s");
     pod.exec(&homing, hook.trim().trim_start_matches("homing "));
     assert_eq!(pod.exec(&homing, "sessions --json").trim(), "[]");
     wait_until("the client is disconnected", || idle.is_cut_off());

@@ -1,4 +1,4 @@
-//! Runs the procedures of docs/fencing.md as the page has them. After each step every proxy restarts, one at a time.
+//! Runs the procedures for a fenced ring as the manual has them. After each step every proxy restarts, one at a time.
 
 use std::collections::BTreeMap;
 
@@ -12,10 +12,11 @@ use crate::stage::{BACKEND_PORT, RING_PORT, list, order, ring_member, start_ring
 
 /// The page's addresses are 10.1.0.2 and up. Proxy 0 has the first one.
 const PAGE_NETWORK: &str = "10.1.0.";
+const RING_GUIDE: &str = "docs/guides/ring.md";
 
 /// What stands in backticks in the numbered steps of a section, in its order.
-fn instructions(heading: &str) -> Vec<String> {
-    let page = manual::read("docs/fencing.md");
+fn instructions(page: &str, heading: &str) -> Vec<String> {
+    let page = manual::read(page);
     let (_, section) = page.split_once(&format!("## {heading}\n")).expect(heading);
     let mut paragraphs = section.split("\n\n").map(str::trim);
     let steps = paragraphs.find(|text| text.starts_with("1. ")).unwrap();
@@ -117,10 +118,10 @@ impl Tier {
         site.write();
     }
 
-    /// Runs `homing ring add` or `homing ring remove`. The ring may need a moment to close after a restart.
+    /// Runs `homing proxy add` or `homing proxy remove`. The ring may need a moment to close after a restart.
     fn change_ring(&self, verb: &str, address: &str) {
         let ip = self.network.address(proxy_at(address) + 1).to_string();
-        let words = ["ring", verb, &ip];
+        let words = ["proxy", verb, &ip];
         wait_until(&words.join(" "), || {
             order(&self.proxies[&0].site, &words).0 == 0
         });
@@ -146,7 +147,7 @@ fn one_proxy_of_three_is_replaced_with_a_restart_after_every_step() {
     drop(tier.proxies.remove(&2));
     let mut directors = String::new();
     let mut newcomer = None;
-    for instruction in instructions("Replacing a director") {
+    for instruction in instructions("docs/operate/maintenance.md", "Replacing a proxy") {
         match instruction.split(' ').collect::<Vec<_>>()[..] {
             ["proxies", "=", ..] => {
                 directors = tier.directors(instruction.split_once(" = ").unwrap().1);
@@ -154,8 +155,8 @@ fn one_proxy_of_three_is_replaced_with_a_restart_after_every_step() {
                     tier.change(number, "director_servers", &directors);
                 }
             }
-            ["homing", "ring", "remove", address] => tier.change_ring("remove", address),
-            ["homing", "ring", "add", address] => {
+            ["homing", "proxy", "remove", address] => tier.change_ring("remove", address),
+            ["homing", "proxy", "add", address] => {
                 tier.change_ring("add", address);
                 newcomer = Some(proxy_at(address));
             }
@@ -177,7 +178,7 @@ fn one_proxy_of_three_is_replaced_with_a_restart_after_every_step() {
 
 /// Sets `director_fencing` as the section says, on one proxy after the other. Returns the tier after the last one.
 fn switch(heading: &str, is_on_before: bool) -> Tier {
-    let instructions = instructions(heading);
+    let instructions = instructions(RING_GUIDE, heading);
     let mut settings = instructions.iter();
     let value = settings.find_map(|text| text.strip_prefix("director_fencing = "));
     let mut tier = Tier::start(is_on_before);
@@ -197,7 +198,7 @@ fn switch(heading: &str, is_on_before: bool) -> Tier {
 #[test]
 fn fencing_is_switched_on_without_an_outage() {
     let mut tier = switch("Switching it on", false);
-    let instructions = instructions("Switching it on");
+    let instructions = instructions(RING_GUIDE, "Switching it on");
     let log_line = instructions.last().unwrap();
     for number in tier.numbers() {
         tier.proxies.get_mut(&number).unwrap().wait_log(log_line);

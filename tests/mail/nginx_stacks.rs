@@ -69,7 +69,7 @@ fn the_recipe_for_mailu_sets_each_listener_and_places_the_users() {
     let dovecots = [11, 12].map(|last| server(at(last, 10143), greeting, true));
     let postfix = server(at(40, 10025), "220 relay", false);
     let auth = Server::default();
-    let recipe = block("docs/proxy-logins.md", "toml", "Auth-Port: 143")
+    let recipe = block("docs/migrate/nginx.md", "toml", "Auth-Port: 143")
         .replace(
             "10.1.0.20:8080",
             &format!("127.0.0.1:{}", auth.on_tcp(None)),
@@ -152,7 +152,7 @@ fn keys_of_a_listener_that_cannot_work_are_refused() {
 #[test]
 fn tokens_reach_the_auth_server_on_request_and_its_error_reaches_the_client() {
     let auth = Server::default();
-    let recipe = block("docs/proxy-logins.md", "toml", "mail_auth_oauth2");
+    let recipe = block("docs/guides/authentication.md", "toml", "mail_auth_oauth2");
     let (key, value) = recipe.lines().last().unwrap().split_once(" = ").unwrap();
     let mut stage = Stage::with_offers(&[OFFER], |site| {
         let url = auth.on_unix(&site);

@@ -190,7 +190,7 @@ fn a_tag_with_manual_failover_waits_for_the_operator() {
 fn the_promote_command_runs_between_the_old_sessions_and_the_first_new_one() {
     let mut pair = Pair::start("promote_command = \"FILES/promote\"", &[PRIMARY]);
     let [primary, standby] = [PRIMARY, STANDBY].map(|backend| pair.address(backend));
-    pair.install("promote", &block("docs/pairs.md", "bash", "drbdadm"));
+    pair.install("promote", &block("docs/rules/pairs.md", "bash", "drbdadm"));
     let ssh = "[ -e broken ] && { echo 'Need access to UpToDate data'; exit 17; }\n\
                echo \"$*\" >> commands\n\
                for i in $(seq 3000); do [ -e hold ] || break; sleep 0.02; done";

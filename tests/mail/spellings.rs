@@ -160,7 +160,12 @@ fn before_the_change() -> (Proxies, Users) {
 fn the_manuals_steps_keep_each_user_on_one_backend() {
     let (proxies, mut users) = before_the_change();
     let early = Vec::from_iter((0..Users::COUNT).map(|_| Connection::open(&proxies, 0).unwrap()));
-    let steps = block("docs/proxy.md", "bash", "homing proxy drain --force").replace("30s", "1s");
+    let steps = block(
+        "docs/guides/user-names.md",
+        "bash",
+        "homing proxy drain --force",
+    )
+    .replace("30s", "1s");
     for step in steps
         .lines()
         .filter_map(|line| line.split('#').next()?.strip_prefix("homing "))

@@ -1,4 +1,4 @@
-//! A backend comes back from maintenance, as docs/operations.md has it.
+//! A backend comes back from maintenance, as docs/operate/maintenance.md has it.
 
 use super::{Site, Stand};
 

@@ -15,7 +15,7 @@ from proxies import Ring
 from waiting import Void
 
 CONTROL = "control"
-# These run only when they are named, since they can fail whatever Homing does. docs/nfs.md has their results.
+# These run only when they are named, since they can fail whatever Homing does. benches/nfs.md has their results.
 ON_REQUEST = {"unfenced", "crash"}
 # The control is judged after each round, until every mailbox is damaged.
 CONTROL_ROUND_SECONDS = 10

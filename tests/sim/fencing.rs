@@ -138,7 +138,7 @@ impl World {
             return;
         }
         self.abandon_sessions(n, self.lease_end(n).min(self.now));
-        // The limit in docs/fencing.md: the last director with a lease takes all knowledge of the users with it.
+        // The limit in docs/rules/fencing.md: the last director with a lease takes all knowledge of the users with it.
         let others = (0..self.options.directors).filter(|&other| other != n);
         if !others.into_iter().any(|other| self.may_relay(other)) {
             self.leftovers.clear();

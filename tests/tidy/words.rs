@@ -91,7 +91,11 @@ fn names_and_comments_are_no_messages() {
 fn pages_and_messages_use_the_terms_of_the_trade() {
     let mut faults = Vec::new();
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let written = ["CHANGELOG.md", "docs/settings.md", "benches/results.md"];
+    let written = [
+        "CHANGELOG.md",
+        "docs/reference/settings.md",
+        "benches/results.md",
+    ];
     let pages = plain_pages()
         .into_iter()
         .chain(written.map(|it| root.join(it)));

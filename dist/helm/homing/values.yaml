@@ -1,4 +1,4 @@
-# The values of Homing's chart. The manual has the procedures: docs/kubernetes.md.
+# The values of Homing's chart. The manual has the procedures: docs/guides/kubernetes.md.
 
 # Proxies. An upgrade may change this by one, and the ring needs a command for that.
 replicas: 3
@@ -107,7 +107,7 @@ alerts:
 networkPolicy:
   enabled: true
 
-# Further settings of docs/settings.md, such as {brute_force: slow}. They override those of the chart.
+# Further settings of docs/reference/settings.md, such as {brute_force: slow}. They override those of the chart.
 settings: {}
 # Further tables of the configuration file, such as [[health_check]] or [[tag]], as TOML.
 extraConfig: ""

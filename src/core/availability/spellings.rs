@@ -13,7 +13,7 @@ pub fn spelling_warning(spellings: &NameSpellings) -> Option<String> {
     let domain = with_domain.rsplit('@').next().unwrap_or_default();
     Some(format!(
         "{TWO_SPELLINGS}, such as {without_domain} and {with_domain}, so one mailbox can be open on two backends. \
-         Set auth_default_domain = \"{domain}\" (docs/proxy.md, changing the default domain), or \
+         Set auth_default_domain = \"{domain}\" (docs/guides/user-names.md, changing the default domain), or \
          distinct_domainless_names = true if these are different mailboxes"
     ))
 }

@@ -1,5 +1,5 @@
 //! Health of backends: what this director's own probes say, what the other directors say, and what is ordered
-//! because of it (docs/health.md).
+//! because of it (docs/rules/failover.md).
 //!
 //! Pure: results of probes, lines of other directors and the state of the ring go in, orders for the ring and
 //! lines for the log come out. It orders nothing by a way of its own: its orders are those of an operator.

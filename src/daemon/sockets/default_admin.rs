@@ -1,4 +1,5 @@
-//! The admin socket of a mail proxy whose configuration has no admin listener (docs/cli.md, the default admin socket).
+//! The admin socket of a mail proxy whose configuration has no admin listener (docs/reference/commands.md, the default
+//! admin socket).
 //!
 //! It is not among the keeper's listeners. An older keeper cannot change its list, and a failure of one ends the
 //! start. This one may be missing, and Homing serves all the same.

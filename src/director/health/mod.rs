@@ -1,5 +1,5 @@
 //! Health of backends: probes, what directors tell each other of them, and what is ordered then
-//! (docs/health.md). [`homing_core::health`] decides.
+//! (docs/rules/failover.md). [`homing_core::health`] decides.
 //!
 //! | module | what it does |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! Finds the addresses of named directors, and keeps their names for the next process (docs/ring.md).
+//! Finds the addresses of named directors, and keeps their names for the next process (docs/rules/ring.md).
 //!
 //! | module | what it does |
 //! |---|---|

@@ -404,7 +404,7 @@ impl Counts {
     }
 
     fn write_timeouts(&self, out: &mut Exposition) {
-        let help = "Sessions that ended because the client or the backend responded to no packet.";
+        let help = "Sessions that ended because the client or the backend acknowledged no packet.";
         out.family("homing_mail_session_timeouts", Kind::Counter, help);
         let counts = self.sum(|it| &it.timeouts);
         let sample = |side| (side, counts.get(side).copied().unwrap_or(0));

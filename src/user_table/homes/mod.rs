@@ -1,4 +1,5 @@
-//! The gate before placement: which tag is a user's home, and whether a session may begin there now (docs/homes.md).
+//! The gate before placement: which tag is a user's home, and whether a session may begin there now
+//! (docs/rules/homes.md).
 //!
 //! | module | what it does |
 //! |---|---|

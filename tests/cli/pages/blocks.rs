@@ -8,8 +8,8 @@ use homing_kit::manual::{self, blocks, fence};
 use super::shown::is_command;
 use crate::e2e::Version;
 
-/// `tests/packages/quickstart.sh` runs its blocks in their order, and counts them.
-const QUICK_START: &str = "docs/quickstart.md";
+/// `tests/packages/start.sh` takes each block of these pages whose first line names its hosts, and misses none.
+const START: &str = "docs/start/";
 
 /// A call by which a test reads one block.
 #[derive(Debug, PartialEq)]
@@ -86,12 +86,19 @@ fn has_only_commands(block: &str) -> bool {
     lines.all(|line| line.is_empty() || line.starts_with('#') || is_command(line))
 }
 
+/// Whether a block begins as `# on all proxies` or `# FILE on the MTA` does.
+fn names_hosts(block: &str) -> bool {
+    let first_line = block.lines().next().unwrap_or_default();
+    first_line.starts_with('#') && first_line.contains(" on ")
+}
+
 /// The first line of each block of a page that no test reads.
 fn untested(page: &str, text: &str, calls: &[BlockCall]) -> Vec<String> {
     let mut found = Vec::new();
     for (kind, block) in blocks(text) {
         let is_tested = match kind {
             "text" => true,
+            _ if page.starts_with(START) && names_hosts(block) => true,
             // The other blocks of TOML are settings, with which `tests/e2e/recipes/settings.rs` starts Homing.
             "toml" if !block.starts_with("format = ") => true,
             "" | "sh" if has_only_commands(block) => true,
@@ -110,9 +117,7 @@ fn a_test_reads_every_block_of_the_manual() {
     let calls = calls_below(&manual::repository().join("tests"));
     let mut faults = Vec::new();
     for page in manual::pages() {
-        if page != QUICK_START {
-            faults.extend(untested(&page, &manual::read(&page), &calls));
-        }
+        faults.extend(untested(&page, &manual::read(&page), &calls));
     }
     assert!(
         faults.is_empty(),

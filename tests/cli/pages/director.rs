@@ -10,11 +10,11 @@ const OF_2_3: [(&str, &str); 3] = [
         "usage: doveadm [-Dv] [-f <formatter>] <command> [<args>]",
     ),
     (
-        "homing import-dovecot --dovecot-service",
+        "homing config import --dovecot-service",
         "this is a configuration of Dovecot 2.4, which has no director",
     ),
     (
-        "homing import-dovecot /etc/dovecot/dovecot.conf",
+        "homing config import /etc/dovecot/dovecot.conf",
         "this is a configuration of Dovecot 2.4, which has no director",
     ),
 ];

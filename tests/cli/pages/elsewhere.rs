@@ -62,7 +62,8 @@ const ELSEWHERE: [(&str, &str); 21] = [
 ];
 
 /// The same for commands whose words stand one by one in a test: what is there.
-const WORD_BY_WORD: [(&str, &str, &str); 26] = [
+const WORD_BY_WORD: [(&str, &str, &str); 27] = [
+    ("homing demo", ".ci/run", "--release -- demo"),
     (
         "homing user trace ann",
         "tests/mail/trace.rs",
@@ -77,14 +78,14 @@ const WORD_BY_WORD: [(&str, &str, &str); 26] = [
     ("homing proxy drain", ON_CALL, r#"["proxy", "drain""#),
     ("homing proxy drain --wait", ON_CALL, r#"["proxy", "drain""#),
     (
-        "homing ring remove 10.1.0.4",
+        "homing proxy remove 10.1.0.4",
         FENCING_STEPS,
-        r#"["homing", "ring", "remove", address]"#,
+        r#"["homing", "proxy", "remove", address]"#,
     ),
     (
-        "homing ring add 10.1.0.7",
+        "homing proxy add 10.1.0.7",
         FENCING_STEPS,
-        r#"["homing", "ring", "add", address]"#,
+        r#"["homing", "proxy", "add", address]"#,
     ),
     (
         "homing backend health overrule 10.2.0.12",

@@ -262,6 +262,15 @@ fn shown_to_operators() -> Vec<Shown> {
     shown
 }
 
+/// A drain spreads its users over half of its time, which may be hours. Earlier pages may have left two at its backend.
+fn with_a_quick_drain(text: &str) -> String {
+    let is_slow = text.starts_with("homing backend drain") && !text.contains("--rate");
+    match is_slow {
+        true => text.replace(" --wait", " --rate 100 --wait"),
+        false => text.to_owned(),
+    }
+}
+
 /// Runs them on this machine.
 fn all_work(shown: &[Shown]) {
     wait_until("a director", PATIENCE, || {
@@ -278,7 +287,7 @@ fn all_work(shown: &[Shown]) {
         must("homing restore --remove-others good.toml");
     };
     assert!(shown.len() > 100, "{}", shown.len());
-    let wrong = try_all(shown, reset, str::to_owned);
+    let wrong = try_all(shown, reset, with_a_quick_drain);
     assert!(wrong.is_empty(), "\n{}", wrong.join("\n"));
     let root = env!("CARGO_MANIFEST_DIR");
     must(&format!("sh {root}/tests/cli/pages/first.sh {root}"));

@@ -16,7 +16,7 @@ pub enum Form {
 /// A command of a page.
 #[derive(Debug, Clone)]
 pub struct Shown {
-    /// `docs/cli.md:12`.
+    /// `docs/reference/commands.md:12`.
     pub place: String,
     /// The lines of one block have one number: they follow each other.
     pub group: usize,
@@ -56,7 +56,14 @@ fn pages() -> Vec<PathBuf> {
     let mut pages: Vec<_> = [
         "",
         "docs",
+        "docs/appendix",
+        "docs/guides",
+        "docs/migrate",
+        "docs/operate",
         "docs/protocol",
+        "docs/reference",
+        "docs/rules",
+        "docs/start",
         "loadgen",
         "dist",
         "dist/dovecot",
@@ -173,11 +180,12 @@ pub fn is_command(line: &str) -> bool {
     !word.is_empty() && !drawn && (known || word.chars().all(char::is_lowercase) && is_there(word))
 }
 
-/// What stands between backquotes of a line and is a command. The tables of docs/cli.md leave out the word `homing`.
+/// What stands between backquotes of a line and is a command. The tables of docs/reference/commands.md leave out the
+/// word `homing`.
 fn named(page: &str, line: &str) -> Vec<String> {
     let line = line.replace("\\|", "\u{1}");
     let (first, rest) = match line.strip_prefix("| `") {
-        Some(row) if page == "docs/cli.md" => {
+        Some(row) if page == "docs/reference/commands.md" => {
             let end = row.find(" |").unwrap_or(row.len());
             (format!("`{}", &row[..end]), row[end..].to_owned())
         }
@@ -237,10 +245,10 @@ pub fn variants(form: &str) -> Vec<String> {
 /// Who has the program alone gets these files by the commands of the page, which
 /// `commands_of_the_pages_work` runs.
 #[test]
-fn the_page_on_migration_installs_what_it_includes() {
-    let migration = include_str!("../../../docs/migration.md");
-    let commands = of_page("docs/migration.md", migration);
-    let mut included: Vec<_> = migration
+fn the_page_on_the_director_installs_what_it_includes() {
+    let page = include_str!("../../../docs/appendix/director.md");
+    let commands = of_page("docs/appendix/director.md", page);
+    let mut included: Vec<_> = page
         .lines()
         .filter_map(|line| line.trim().strip_prefix("!include /usr/share/homing/"))
         .collect();
@@ -248,11 +256,11 @@ fn the_page_on_migration_installs_what_it_includes() {
     included.dedup();
     assert_eq!(included, ["dovecot-2.3.conf", "dovecot-2.4.conf"]);
     for name in included {
-        let command = format!("homing example {name} > /usr/share/homing/{name}");
+        let command = format!("homing config example {name} > /usr/share/homing/{name}");
         let is_shown = commands
             .iter()
             .any(|it| it.form == Form::Line && it.text == command);
-        assert!(is_shown, "migration.md has no line `{command}`");
+        assert!(is_shown, "the appendix has no line `{command}`");
     }
 }
 
@@ -260,11 +268,17 @@ fn the_page_on_migration_installs_what_it_includes() {
 fn commands_are_found() {
     let page = "`homing up HOST`, `up`, `service x`, `ls -a`\n\n| `down [-f\\|-F] HOST\\|all` | as `homing up` |\n```\n$ ls -l \\\n  /etc # x\n\
                 total 5\n drwx─\n```\n```toml\nls = 1\n```\n";
-    let found: Vec<_> = of_page("docs/cli.md", page)
+    let found: Vec<_> = of_page("docs/reference/commands.md", page)
         .into_iter()
         .map(|shown| (shown.place, shown.form, shown.text))
         .collect();
-    let at = |line: usize, form, text: &str| (format!("docs/cli.md:{line}"), form, text.to_owned());
+    let at = |line: usize, form, text: &str| {
+        (
+            format!("docs/reference/commands.md:{line}"),
+            form,
+            text.to_owned(),
+        )
+    };
     assert_eq!(
         found,
         [

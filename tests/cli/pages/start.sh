@@ -34,9 +34,9 @@ openssl req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=proxy.e
 printf 'subjectAltName=DNS:proxy.example,IP:10.1.0.2\n' > /run/names
 openssl x509 -req -in /run/request -CA /run/here/ca.pem -CAkey /run/ca.key -CAcreateserial -days 2 -extfile /run/names \
     -out /etc/homing/cert.pem
-# The tokens of docs/http.md, of which alice has ours.
+# The tokens of docs/operate/monitoring.md, of which alice has ours.
 digest=$(printf %s "$TOKEN" | sha256sum | cut -d' ' -f1)
-sed -n '/^# name  *role/,/^```/p' "$repository/docs/http.md" | grep -v '```' |
+sed -n '/^# name  *role/,/^```/p' "$repository/docs/operate/monitoring.md" | grep -v '```' |
     sed "s/6f1c…/$(openssl rand -hex 32)/; s/sha256:9f86d0818…/sha256:$digest/" > /etc/homing/tokens
 chgrp dovecot /etc/homing/*
 chmod 640 /etc/homing/*

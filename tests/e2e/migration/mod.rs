@@ -1,4 +1,4 @@
-//! Users migrate from Dovecot 2.3 to 2.4 and back by the manual's command (docs/migrating-users.md), while Postfix
+//! Users migrate from Dovecot 2.3 to 2.4 and back by the manual's command (docs/migrate/dovecot-2.4.md), while Postfix
 //! delivers and clients read. Clients and the backends' disks are the judges.
 
 mod refusals;
@@ -49,7 +49,7 @@ fn start_postfix(tier: &Tier) -> PostfixInstance {
 /// The arguments of the manual's command, for this tag.
 fn published_command(tag: &str) -> String {
     let line = block(
-        "docs/migrating-users.md",
+        "docs/migrate/dovecot-2.4.md",
         "bash",
         "--domain example.org --to new",
     );
@@ -90,7 +90,7 @@ fn migrate_with_faults(
     let pause_sender = || (kills == Kills::BetweenDeliveries).then(|| traffic.delivered(postfix));
     let (count, command) = (traffic.users.len(), published_command("new"));
     tier.expect(&command, 78, "add the line 'require home records'");
-    tier.set_maps(&block("docs/migrating-users.md", "user-map", "require"));
+    tier.set_maps(&block("docs/migrate/dovecot-2.4.md", "user-map", "require"));
 
     let mut killed = tier.begin_at(0, &command);
     follow(tier, traffic, &mut killed, |count| count, count / 8);

@@ -66,7 +66,7 @@ fn start_backend(site: &Site, host: u8) -> Dovecot {
         .split_once("\nuserdb")
         .expect("a userdb at the end")
         .0;
-    let recipe = dovecot_block("docs/migrating-users.md", version, "doveadm_password")
+    let recipe = dovecot_block("docs/migrate/dovecot-2.4.md", version, "doveadm_password")
         .replace("SECRET", &site.password);
     let mail = site.path().join(format!("mail-{host}"));
     Dovecot::start(site, &format!("dovecot-{host}"), version, |dovecot| {
@@ -145,11 +145,15 @@ fn start_proxy(site: &Site, host: u8) -> Homing {
     write_as_nobody(&own.path("doveadm-password"), &site.password);
     let [me, old, first, last] = [host, OLD, NEW[0], NEW[1]].map(|host| site.address(host));
     let directory = own.path("").display().to_string();
-    let recipe = block("docs/migrating-users.md", "toml", "doveadm_backend_port")
-        .replace("10.2.0.11", &old.to_string())
-        .replace("10.2.0.21", &format!("{first}-{last}"))
-        .replace("/etc/homing/", &directory)
-        .replace("/var/lib/homing/", &directory);
+    let recipe = block(
+        "docs/migrate/dovecot-2.4.md",
+        "toml",
+        "doveadm_backend_port",
+    )
+    .replace("10.2.0.11", &old.to_string())
+    .replace("10.2.0.21", &format!("{first}-{last}"))
+    .replace("/etc/homing/", &directory)
+    .replace("/var/lib/homing/", &directory);
     for line in recipe.lines() {
         let (key, value) = line.split_once(" = ").expect("a setting");
         own.change(
@@ -268,7 +272,7 @@ impl Tier {
     /// Takes the manual's steps before the first migration.
     pub fn require_records(&self) {
         self.expect("user home --init", 0, "");
-        self.set_maps(&block("docs/migrating-users.md", "user-map", "require"));
+        self.set_maps(&block("docs/migrate/dovecot-2.4.md", "user-map", "require"));
     }
 
     /// Kills the old Dovecot, and removes the lock files that it leaves. Its successor would wait two minutes for each.

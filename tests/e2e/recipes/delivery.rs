@@ -1,4 +1,4 @@
-//! docs/delivery.md with Postfix, and the user maps that send recipients to their backends.
+//! docs/guides/delivery.md with Postfix, and the user maps that send recipients to their backends.
 
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 
@@ -52,12 +52,16 @@ fn postfix_delivers_to_aliases_keeps_long_lines_and_refuses_mail_over_quota() {
     let map = format!("{ANN} new\nsales@example.org new\n* old\n");
     machine::install("/etc/homing/users", &map);
     let _homing = machine::start_homing(&[
-        &block("docs/user-map.md", "toml", "/etc/homing/users"),
-        &at_first_proxy(&block("docs/delivery.md", "toml", ":24")),
-        &at_first_proxy(&block("docs/delivery.md", "toml", "quota-status")),
+        &block("docs/rules/user-map.md", "toml", "/etc/homing/users"),
+        &at_first_proxy(&block("docs/guides/delivery.md", "toml", ":24")),
+        &at_first_proxy(&block("docs/guides/delivery.md", "toml", "quota-status")),
     ]);
-    let main_cf = block("docs/delivery.md", "postfix", "virtual_transport")
-        + &block("docs/delivery.md", "postfix-quota", "check_policy_service")
+    let main_cf = block("docs/guides/delivery.md", "postfix", "virtual_transport")
+        + &block(
+            "docs/guides/delivery.md",
+            "postfix-quota",
+            "check_policy_service",
+        )
         + RECIPIENTS;
     let postfix = PostfixInstance::start(&site, "postfix", &main_cf, &[(SMTPD, "")]);
     let mut client = PlainClient::connect(SMTPD);
@@ -93,14 +97,14 @@ fn the_user_maps_send_mail_to_each_users_tag() {
     let old = OLD.start(&site, LMTP_SERVICE);
     let new = NEW.start(&site, LMTP_SERVICE);
     let of_homes = (
-        block("docs/homes.md", "toml", "user_map"),
-        block("docs/homes.md", "user-map", "ann@"),
+        block("docs/guides/local-disks.md", "toml", "user_map"),
+        block("docs/guides/local-disks.md", "user-map", "ann@"),
     );
     let of_user_map = (
-        block("docs/user-map.md", "toml", "/etc/homing/users"),
-        block("docs/user-map.md", "user-map", "ann@"),
+        block("docs/rules/user-map.md", "toml", "/etc/homing/users"),
+        block("docs/rules/user-map.md", "user-map", "ann@"),
     );
-    let listener = at_first_proxy(&block("docs/delivery.md", "toml", ":24"));
+    let listener = at_first_proxy(&block("docs/guides/delivery.md", "toml", ":24"));
     for (number, (settings, map)) in [of_homes, of_user_map].into_iter().enumerate() {
         machine::install("/etc/homing/users", &map);
         let homing = machine::start_homing(&[&settings, &listener]);

@@ -1,4 +1,4 @@
-//! doveadm of both versions, before backends of both versions, by the recipes of docs/doveadm.md.
+//! doveadm of both versions, before backends of both versions, by the recipes of docs/guides/doveadm.md.
 
 use std::fs;
 use std::net::{Ipv4Addr, TcpStream};
@@ -31,7 +31,7 @@ impl Tier {
         let site = site_with(&USERS);
         let backends = [OLD, NEW].map(|backend| backend.start(&site, ""));
         machine::install("/etc/homing/doveadm-password", &site.password);
-        let settings = at_first_proxy(&block("docs/doveadm.md", "toml", "[[listener]]"));
+        let settings = at_first_proxy(&block("docs/guides/doveadm.md", "toml", "[[listener]]"));
         Tier {
             homing: machine::start_homing(&[&settings]),
             backends,
@@ -72,8 +72,8 @@ impl Tier {
         fs::write(directory.join("api.pem"), certificate).expect("a file");
         fs::write(directory.join("api.key"), key).expect("a file");
         fs::write(directory.join("ca.pem"), authority.pem()).expect("a file");
-        let published = dovecot_block("docs/doveadm.md", version, "doveadm_port")
-            + &dovecot_block("docs/doveadm.md", version, "doveadm_api_key");
+        let published = dovecot_block("docs/guides/doveadm.md", version, "doveadm_port")
+            + &dovecot_block("docs/rules/doveadm.md", version, "doveadm_api_key");
         let published = published
             .replace("/etc/dovecot", &directory.display().to_string())
             .replace("= SECRET", &format!("= {}", self.site.password))
@@ -94,7 +94,10 @@ fn commands_name_the_proxy(version: Version) {
     for backend in &tier.backends {
         doveadm(backend, "mailbox create -u ann Synced");
     }
-    tier.run_with_purge(&client, &block("docs/doveadm.md", "bash", "purge -S"));
+    tier.run_with_purge(
+        &client,
+        &block("docs/guides/doveadm.md", "bash", "purge -S"),
+    );
     let synced = mail_dir(&tier.site, 31).join("ann/mailboxes/Synced");
     assert!(synced.exists());
 
@@ -107,7 +110,10 @@ fn commands_name_the_proxy(version: Version) {
 fn admin_host_passes_commands_on(version: Version) {
     let mut tier = Tier::start();
     let admin_host = tier.start_admin_host(version);
-    tier.run_with_purge(&admin_host, &block("docs/doveadm.md", "bash", "purge -A"));
+    tier.run_with_purge(
+        &admin_host,
+        &block("docs/guides/doveadm.md", "bash", "purge -A"),
+    );
     assert_eq!(tier.holders("ann/mailboxes/Archive"), 1);
     api_passes_commands_on(&tier);
 
@@ -126,7 +132,7 @@ fn admin_host_passes_commands_on(version: Version) {
 }
 
 fn api_passes_commands_on(tier: &Tier) {
-    let request = block("docs/doveadm.md", "bash", "X-Dovecot-API");
+    let request = block("docs/rules/doveadm.md", "bash", "X-Dovecot-API");
     let directory = tier.site.path().display();
     let script = |key: &str, request: &str| format!("cd {directory}; KEY={key}; {request}");
 

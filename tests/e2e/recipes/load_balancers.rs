@@ -44,8 +44,11 @@ fn start_proxy(address: &str) -> Homing {
     let http = (paragraphs.join("\n") + "\n")
         .replace("*:", &format!("{address}:"))
         .replace("allow = [", &format!("allow = [\"{BALANCER}\", "));
-    let imap = block("docs/proxy-logins.md", "toml", "haproxy_trusted_networks")
-        + &format!("address = \"{address}:993\"\n");
+    let imap = block(
+        "docs/guides/load-balancers.md",
+        "toml",
+        "haproxy_trusted_networks",
+    ) + &format!("address = \"{address}:993\"\n");
     machine::install(
         "/etc/homing/tokens",
         &format!("prometheus read {}\n", "0123456789abcdef".repeat(4)),
@@ -67,7 +70,7 @@ assert client.select()[0] == \"OK\"'",
 
 /// The HTTP status that a probe of the manual gets at the first proxy.
 fn probe(name: &str) -> String {
-    let probes = block("docs/http.md", "yaml", "livenessProbe");
+    let probes = block("docs/rules/containers.md", "yaml", "livenessProbe");
     let line = probes.lines().find(|line| line.starts_with(name));
     let field = |key: &str| {
         let (_, rest) = line.expect("a probe").split_once(key).expect(key);
@@ -90,8 +93,8 @@ fn haproxy_names_its_clients_keeps_idle_sessions_and_drops_a_proxy_that_has_left
         probe("readinessProbe") == "200"
     });
     // The proxies have this port too, on the same machine.
-    let section =
-        block("docs/http.md", "haproxy", "/readyz").replace("bind :", &format!("bind {PUBLIC}:"));
+    let section = block("docs/guides/load-balancers.md", "haproxy", "/readyz")
+        .replace("bind :", &format!("bind {PUBLIC}:"));
     let _haproxy = start_haproxy(&site, &section, 993);
 
     read_mail(&site, 2);
@@ -127,10 +130,14 @@ fn a_device_with_tls_1_0_and_cbc_sends_mail_through_haproxy() {
         relay.address.port()
     );
     let _backend = OLD.start(&site, &submission);
-    let homing = machine::start_homing(&[BACKEND, &block("docs/tls.md", "toml", "10587")]);
+    let homing = machine::start_homing(&[BACKEND, &block("docs/guides/tls.md", "toml", "10587")]);
     let (certificate, key) = Authority::new().give(PUBLIC.into());
     machine::install("/etc/haproxy/mail.pem", &(certificate + &key));
-    let _haproxy = start_haproxy(&site, &block("docs/tls.md", "haproxy", "10465"), 10465);
+    let _haproxy = start_haproxy(
+        &site,
+        &block("docs/guides/tls.md", "haproxy", "10465"),
+        10465,
+    );
 
     // A scanner pauses between two pages.
     machine::shell(&format!(

@@ -1,4 +1,4 @@
-//! Prometheus scrapes an HTTP listener. Settings, tokens and `prometheus.yml` are those of docs/http.md.
+//! Prometheus scrapes an HTTP listener. Settings, tokens and `prometheus.yml` are those of docs/operate/monitoring.md.
 
 use std::net::Ipv4Addr;
 use std::thread;
@@ -15,7 +15,7 @@ const TOKEN: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789a
 
 /// The page's file of tokens. It abbreviates them, and Prometheus gets [`TOKEN`].
 pub fn tokens() -> String {
-    block("docs/http.md", "tokens", "prometheus")
+    block("docs/operate/monitoring.md", "tokens", "prometheus")
         .replace("6f1c…", TOKEN)
         .replace("9f86d0818…", &"9f86d081".repeat(8))
 }
@@ -43,12 +43,12 @@ fn prometheus_scrapes_all_proxies_and_loads_the_alerts() {
     let _homing = machine::start_homing(&[
         "director_mail_servers = \"10.2.0.11\"\n",
         "[[listener]]\ntype = \"imap\"\naddress = \"10.1.0.2:143\"\n",
-        &block("docs/http.md", "toml", "http_tokens"),
+        &block("docs/operate/monitoring.md", "toml", "http_tokens"),
     ]);
 
     let alerts = manual::read("dist/prometheus/homing-alerts.yml");
-    let settings =
-        "global: {scrape_interval: 2s}\n".to_owned() + &block("docs/http.md", "yaml", "job_name");
+    let settings = "global: {scrape_interval: 2s}\n".to_owned()
+        + &block("docs/operate/monitoring.md", "yaml", "job_name");
     machine::install("/etc/prometheus/homing-alerts.yml", &alerts);
     machine::install("/etc/prometheus/homing-ca.pem", &authority.pem());
     machine::install("/etc/prometheus/homing-token", TOKEN);

@@ -26,6 +26,7 @@ fn install_files(block: &str, address: Ipv4Addr) {
         let text = match name {
             "path" | "state_path" => continue,
             "http_tokens" => monitoring::tokens(),
+            "username_alias_file" => "sales ann\n".to_owned(),
             "user_map" => "* old\n".to_owned(),
             _ if has("command") => "#!/bin/sh\nexit 1\n".to_owned(),
             _ if has("password") || has("secret") => "0123456789abcdef".repeat(4),
@@ -116,7 +117,7 @@ fn the_dump_is_restored_and_dumped_again() {
         "director_mail_servers = \"10.0.0.1 10.0.0.3\"\n",
         "[[listener]]\ntype = \"imap\"\n",
     ]);
-    let dump = block("docs/cli.md", "toml", "format = ");
+    let dump = block("docs/reference/commands.md", "toml", "format = ");
     machine::install("/run/dump.toml", &dump);
     machine::command(&homing, "restore /run/dump.toml");
     assert_eq!(machine::command(&homing, "dump"), dump);

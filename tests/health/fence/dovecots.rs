@@ -157,10 +157,10 @@ impl Tier {
     }
 }
 
-/// Installs the script of docs/health.md at all proxies. Its `ipmitool` notes its arguments in the file `ipmi`, and
+/// Installs the script of docs/guides/nfs.md at all proxies. Its `ipmitool` notes its arguments in the file `ipmi`, and
 /// shows the state in the file `power`.
 fn install_manuals_script(site: &Site) {
-    let script = block("docs/health.md", "bash", "ipmitool");
+    let script = block("docs/guides/nfs.md", "bash", "ipmitool");
     let script = script.replace("10.2.0.11", &site.address(VICTIM).to_string());
     let work = work_dir(site);
     let dir = work.display();

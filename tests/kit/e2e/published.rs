@@ -28,10 +28,10 @@ pub fn with_file(block: &str, version: Version) -> String {
     block.replace(&include, file(version))
 }
 
-/// The block of docs/migration.md for 2.4, which has the only passdb, and includes the file. The test's backends do not listen at the
-/// usual ports, so each protocol gets another one.
+/// The block of docs/appendix/director.md for 2.4, which has the only passdb, and includes the file. The test's
+/// backends do not listen at the usual ports, so each protocol gets another one.
 fn of_the_page() -> String {
-    let block = block("docs/migration.md", "dovecot-2.4", "passdb");
+    let block = block("docs/appendix/director.md", "dovecot-2.4", "passdb");
     let ports = ["IMAP", "POP3", "SIEVE", "SUBMISSION"].map(|name| {
         let protocol = name.to_lowercase();
         let port = format!("port = @PORT_{name}@");

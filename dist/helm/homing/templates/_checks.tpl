@@ -36,12 +36,12 @@ of the last release, which the StatefulSet may not have after a manual change.
 {{- $config := lookup "v1" "ConfigMap" .Release.Namespace $name -}}
 {{- $installed := dig "data" "replicas" $wanted $config | int -}}
 {{- if gt (max (sub $wanted $installed) (sub $installed $wanted)) 1 -}}
-{{- fail (printf "replicas cannot go from %d to %d: change it by one at a time (docs/kubernetes.md, Scaling the proxies)" $installed $wanted) -}}
+{{- fail (printf "replicas cannot go from %d to %d: change it by one at a time (docs/guides/kubernetes.md, Scaling the proxies)" $installed $wanted) -}}
 {{- end -}}
 {{- if gt $wanted $installed -}}
 {{- $ready := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "status" "readyReplicas" 0 | int -}}
 {{- if lt $ready $installed -}}
-{{- fail (printf "only %d of %d proxies are ready: add another when all have joined the ring (docs/kubernetes.md, Scaling the proxies)" $ready $installed) -}}
+{{- fail (printf "only %d of %d proxies are ready: add another when all have joined the ring (docs/guides/kubernetes.md, Scaling the proxies)" $ready $installed) -}}
 {{- end -}}
 {{- end -}}
 {{- end -}}

@@ -38,7 +38,7 @@ pub(crate) struct AdminOptions {
     /// Report what was done, on standard error.
     #[arg(short, long)]
     pub(crate) verbose: bool,
-    /// Print JSON, for programs (docs/cli.md).
+    /// Print JSON, for programs (docs/reference/commands.md).
     #[arg(long)]
     pub(crate) json: bool,
     /// Show all columns on a terminal, also where lines wrap. Pipes and files always get all columns.

@@ -312,7 +312,7 @@ pub(crate) struct SessionsArgs {
     /// Configuration file of the proxy [default: /etc/homing/homing.toml, if there is one].
     #[arg(short, long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Print JSON, for programs (docs/cli.md).
+    /// Print JSON, for programs (docs/reference/commands.md).
     #[arg(long)]
     pub(crate) json: bool,
     /// Show all columns on a terminal, also where lines wrap.

@@ -49,7 +49,7 @@ impl TierOptions {
 pub(crate) fn call<R: TypedRequest>(client: &mut Client, request: R) -> Result<R::Reply, Failure> {
     client.call(request)?.map_err(|error| match error {
         ApiError::Invalid(text) if text.starts_with("unknown variant") => Failure::temporary(format!(
-            "{}: this Homing is older than the command: upgrade it, or use the older spelling (docs/command-names.md)",
+            "{}: this Homing is older than the command: upgrade it, or use the older spelling (docs/operate/upgrades.md)",
             client.place()
         )),
         ApiError::Invalid(text) => Failure::usage(safe(&text)),

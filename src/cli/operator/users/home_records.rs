@@ -1,4 +1,4 @@
-//! `homing user home`: the homes that Homing has changed (docs/homes.md, home records).
+//! `homing user home`: the homes that Homing has changed (docs/rules/homes.md, home records).
 
 use std::num::NonZeroU32;
 use std::time::Duration;

@@ -72,7 +72,7 @@ fn check_ring_tls(client: &mut Client) -> Result<(), Failure> {
         .find(|proxy| !proxy.state.has_encrypted_ring)
     {
         Some(plain) if tier.proxies.len() > 1 => Err(Failure::temporary(format!(
-            "arguments cross only a ring that requires TLS, and proxy {} does not (docs/ring.md). Trace with --local at \
+            "arguments cross only a ring that requires TLS, and proxy {} does not (docs/guides/ring.md). Trace with --local at \
              the proxy that has the session",
             safe(&plain.proxy)
         ))),

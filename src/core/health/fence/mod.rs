@@ -1,4 +1,5 @@
-//! The fence command must succeed before health takes a failed backend down (docs/health.md, the fence command).
+//! The fence command must succeed before health takes a failed backend down (docs/rules/failover.md, the fence
+//! command).
 //!
 //! | module | what it is about |
 //! |---|---|

@@ -1,4 +1,5 @@
-//! Roll calls in a ring with a director that is too old for them (docs/protocol/ring.md, older directors and fencing).
+//! Roll calls in a ring with a director that is too old for them (docs/protocol/ring.md, fencing with
+//! directors below level 5).
 //!
 //! Such a director cannot pass a roll call on. Its left sends the line back along the ring to its right, where it goes on
 //! as usual. The older director counts as present, so the others keep their leases. It serves unfenced itself.

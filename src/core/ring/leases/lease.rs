@@ -1,5 +1,5 @@
-//! `director_fencing`: a director serves only under a lease from a majority (docs/fencing.md; docs/protocol/ring.md,
-//! fencing).
+//! `director_fencing`: a director serves only under a lease from a majority (docs/rules/fencing.md;
+//! docs/protocol/ring.md, fencing).
 //!
 //! A roll call that has passed a majority is a lease. Any two majorities share a director, and that one lists every
 //! director whose roll call it has passed lately. So a majority knows who else may still serve, and waits for them.

@@ -1,4 +1,4 @@
-//! Directors that answer our dials, and do not let us in (docs/ring.md, splits).
+//! Directors that answer our dials, and do not let us in (docs/rules/ring.md, splits).
 
 use std::collections::BTreeMap;
 use std::time::Duration;

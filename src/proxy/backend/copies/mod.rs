@@ -1,4 +1,4 @@
-//! Has a backend pull a user's mail from another one by dsync, for `homing user migrate` (docs/migrating-users.md).
+//! Has a backend pull a user's mail from another one by dsync, for `homing user migrate` (docs/migrate/dovecot-2.4.md).
 //!
 //! The command line decides when each step runs. A step has a thread of its own, which waits for the backends.
 //!

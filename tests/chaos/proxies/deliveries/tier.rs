@@ -1,4 +1,5 @@
-//! Two Postfixes, two proxies in a ring, and three Dovecots behind taps. Postfix and the proxies have the lines of docs/delivery.md.
+//! Two Postfixes, two proxies in a ring, and three Dovecots behind taps. Postfix and the proxies have the lines of
+//! docs/guides/delivery.md.
 
 use std::fs;
 use std::net::{IpAddr, SocketAddr};
@@ -75,7 +76,7 @@ impl Tier {
     pub fn start_proxy(&self, number: usize) -> Line {
         let [own, first, second] = [number, 0, 1].map(|it| self.proxy_address(it));
         let backends = [0, 2].map(|it| self.backend_address(it)).join("-");
-        let lmtp = block("docs/delivery.md", "toml", ":24").replace('*', &own.to_string());
+        let lmtp = block("docs/guides/delivery.md", "toml", ":24").replace('*', &own.to_string());
         let site = standalone::Site::new().alone();
         // Only a kill fails a check of TCP. A busy machine could fail any other, and a failover may double mail.
         let (admin, checked) = (site.path("admin"), DOVECOTS.imap);
@@ -106,7 +107,7 @@ impl Tier {
     /// Each prefers another proxy, as the page advises.
     fn start_mta(&self, number: usize) -> PostfixInstance {
         let [first, second] = [number, 1 - number].map(|it| self.proxy_address(it).to_string());
-        let lines = block("docs/delivery.md", "postfix", "virtual_transport");
+        let lines = block("docs/guides/delivery.md", "postfix", "virtual_transport");
         let lines = lines.replace("10.1.0.2", &first);
         let settings = lines.replace("10.1.0.3", &second) + IMPATIENT;
         let servers = [(self.mta_address(number), "")];

@@ -1,4 +1,4 @@
-//! One user's migration, step by step (docs/migrating-users.md).
+//! One user's migration, step by step (docs/migrate/dovecot-2.4.md).
 //!
 //! Each step is decided by a report of all directors that was asked for after the step before. A job may be killed at
 //! any point: the user then stays suspended, and the [`Note`] tells the next run what to do.
@@ -604,6 +604,7 @@ impl Job {
         } = route;
         Ok(self.enter(match now.backend == Some(*new_backend) {
             true => {
+                let old_tag = if old_tag.is_empty() { "-" } else { old_tag };
                 let text = format!(
                     "from {old_tag} ({old_backend}) to {} ({new_backend})",
                     self.tag

@@ -1,4 +1,4 @@
-//! `migrate`: users go to another tag, with their mail (docs/migrating-users.md).
+//! `migrate`: users go to another tag, with their mail (docs/migrate/dovecot-2.4.md).
 //!
 //! | module | what it is about |
 //! |---|---|
