@@ -33,8 +33,10 @@ TLS_SHARE = 20
 SESSIONS_OF_A_BACKEND = 25_000
 # Homing admits a client for each 20 KB, and the guest has its two other sockets too.
 BYTES_OF_A_SESSION = 32 * 1024
-# Keepalives begin within five minutes, and a session whose probes are lost ends after seven.
-SMALL_IDLE = 480
+# The first run only gives the sizes to compare with. In this time its buffers of the logins are free again.
+SMALL_IDLE = 90
+# The highest that a drain accepts, so that the proxy's own work decides how long it takes.
+DRAIN_RATE = 100_000
 LISTENERS = "".join(f'[[listener]]\ntype = "imap"\naddress = "{ADDRESS}:{port}"\n' for port in (143, 993))
 
 
@@ -135,7 +137,7 @@ def measure(sessions: int, idle: int, options: argparse.Namespace, directory: pa
         backends = start_backends(guest, max(8, options.sessions // SESSIONS_OF_A_BACKEND))
         proxy = Proxy(guest)
         proxy.configure(f'backends = "{" ".join(backends)}"\nmail_unlimited_networks = "127.0.0.0/8"\n'
-                        f'login_plain_networks = "127.0.0.0/8"\n{LISTENERS}')
+                        f'login_plain_networks = "127.0.0.0/8"\ndirector_user_kick_delay = 0\n{LISTENERS}')
         proxy.start()
         with_tls = sessions // TLS_SHARE
         groups = [Clients(guest, sessions - with_tls, "", patience), Clients(guest, with_tls, "tls", patience)]
@@ -145,11 +147,12 @@ def measure(sessions: int, idle: int, options: argparse.Namespace, directory: pa
         time.sleep(idle)
         run.dropped_packets = dropped_packets(guest) - dropped
         run.memory = {name: used - before[name] for name, used in memory(proxy).items()}
+        print(f"{sessions:,} sessions: bytes {run.memory}", file=sys.stderr, flush=True)
         check_sessions(guest, groups, "while idle")
         run.step("upgrade", lambda: proxy.upgrade(patience))
         check_sessions(guest, groups, "by the upgrade")
         run.step("drain of a backend",
-                 lambda: proxy.command(f"backend drain {backends[0]} --rate {sessions} --wait", patience))
+                 lambda: proxy.command(f"backend drain {backends[0]} --rate {DRAIN_RATE} --wait", patience))
         run.step("graceful stop", lambda: proxy.stop(patience))
     return run
 
@@ -176,7 +179,7 @@ def write(text: str, large: Run, idle: int) -> None:
          "command, and another one after the upgrade."),
         ("Homing's memory is the growth of its anonymous pages. The kernel's is half the growth of `Slab`, since the "
          "other half of the sockets belongs to clients and backends. Times in an emulator say nothing about speed. "
-         "They show the growth, which is linear at a factor of 10."),
+         "They show the growth, which is linear at a factor of 10. The drain has no `director_user_kick_delay`."),
     ], text)
 
 
