@@ -69,11 +69,11 @@ const BEFORE: [(&str, &str); 8] = [
         "homing user move",
         "for i in $(seq 100); do homing why ann --json | grep -qE '\"(moving|ending)\"' || break; sleep 0.1; done",
     ),
-    ("homing ring remove", "homing ring add 10.1.0.5"),
-    ("homing proxy remove", "homing proxy add 10.1.0.5"),
+    ("homing user resume ann", "homing user suspend ann || true"),
+    ("homing proxy remove 10.1.0.5", "homing proxy add 10.1.0.5"),
     (
-        "homing ring certificates",
-        "homing ring certificates man 10.1.0.5",
+        "homing proxy certificates man",
+        "homing proxy certificates man 10.1.0.5",
     ),
     (
         "homing drain 10.2.0.12 --cancel",
@@ -213,7 +213,9 @@ fn try_all(shown: &[Shown], reset: impl Fn(), adapt: impl Fn(&str) -> String) ->
         for text in texts {
             let text = adapt(&text);
             let text = if is_named { meant(&text) } else { text };
-            if is_named && !tried.insert(text.clone()) {
+            // A page may have suspended the user again.
+            let is_repeated = text.starts_with("homing user resume");
+            if is_named && !tried.insert(text.clone()) && !is_repeated {
                 continue;
             }
             if is_named || one.group != group {

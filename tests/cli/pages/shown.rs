@@ -44,10 +44,12 @@ const PROGRAMS: [&str; 15] = [
 ];
 
 /// What begins like a command in a sentence, and is none: there are programs of these names.
-const NO_COMMANDS: [(&str, &str); 3] = [
+const NO_COMMANDS: [(&str, &str); 5] = [
     ("service ", "a block of Dovecot's configuration"),
     ("haproxy = ", "a setting"),
     ("kill waiting", "why a lookup waits"),
+    ("split ring", "a line of the log"),
+    ("reset the connection", "a line of the log"),
 ];
 
 /// All pages, below the root of the repository.
@@ -88,7 +90,8 @@ fn pages() -> Vec<PathBuf> {
     // What was true of a release.
     .filter(|path| !path.ends_with("CHANGELOG.md"))
     .collect();
-    pages.sort();
+    // After their lookup of ann, a graceful command would wait for her sessions at Dovecot until its time is over.
+    pages.sort_by_key(|path| (path.starts_with(root.join("docs/protocol")), path.clone()));
     pages
 }
 
