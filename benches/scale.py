@@ -37,6 +37,8 @@ BYTES_OF_A_SESSION = 32 * 1024
 SMALL_IDLE = 90
 # The highest that a drain accepts, so that the proxy's own work decides how long it takes.
 DRAIN_RATE = 100_000
+# A drain does not pause after each move. And a busy emulator can fail health checks, which must move nobody.
+SETTINGS = "director_user_kick_delay = 0\nhealth_act = false\n"
 LISTENERS = "".join(f'[[listener]]\ntype = "imap"\naddress = "{ADDRESS}:{port}"\n' for port in (143, 993))
 
 
@@ -66,13 +68,16 @@ class Run:
     # Bytes and seconds, by row.
     memory: dict[str, int] = dataclasses.field(default_factory=dict)
     times: dict[str, float] = dataclasses.field(default_factory=dict)
+    cpu_times: dict[str, float] = dataclasses.field(default_factory=dict)
     dropped_packets: int = 0
 
-    def step(self, name: str, action: Callable[[], object]) -> None:
-        began = time.monotonic()
+    def step(self, name: str, proxy: Proxy, action: Callable[[], object]) -> None:
+        used, began = proxy.cpu_seconds(), time.monotonic()
         action()
         self.times[name] = time.monotonic() - began
-        print(f"{self.sessions:,} sessions: {name} {self.times[name]:.0f} s", file=sys.stderr, flush=True)
+        self.cpu_times[name] = proxy.cpu_seconds() - used
+        print(f"{self.sessions:,} sessions: {name} {self.times[name]:.0f} s, {self.cpu_times[name]:.0f} s of CPU time",
+              file=sys.stderr, flush=True)
 
 
 def kilobytes(guest: Guest, file: str, field: str) -> int:
@@ -137,23 +142,23 @@ def measure(sessions: int, idle: int, options: argparse.Namespace, directory: pa
         backends = start_backends(guest, max(8, options.sessions // SESSIONS_OF_A_BACKEND))
         proxy = Proxy(guest)
         proxy.configure(f'backends = "{" ".join(backends)}"\nmail_unlimited_networks = "127.0.0.0/8"\n'
-                        f'login_plain_networks = "127.0.0.0/8"\ndirector_user_kick_delay = 0\n{LISTENERS}')
+                        f'login_plain_networks = "127.0.0.0/8"\n{SETTINGS}{LISTENERS}')
         proxy.start()
         with_tls = sessions // TLS_SHARE
         groups = [Clients(guest, sessions - with_tls, "", patience), Clients(guest, with_tls, "tls", patience)]
         before = memory(proxy)
-        run.step("logins", lambda: do_all(groups, "sessions"))
+        run.step("logins", proxy, lambda: do_all(groups, "sessions"))
         dropped = dropped_packets(guest)
         time.sleep(idle)
         run.dropped_packets = dropped_packets(guest) - dropped
         run.memory = {name: used - before[name] for name, used in memory(proxy).items()}
         print(f"{sessions:,} sessions: bytes {run.memory}", file=sys.stderr, flush=True)
         check_sessions(guest, groups, "while idle")
-        run.step("upgrade", lambda: proxy.upgrade(patience))
+        run.step("upgrade", proxy, lambda: proxy.upgrade(patience))
         check_sessions(guest, groups, "by the upgrade")
-        run.step("drain of a backend",
+        run.step("drain of a backend", proxy,
                  lambda: proxy.command(f"backend drain {backends[0]} --rate {DRAIN_RATE} --wait", patience))
-        run.step("graceful stop", lambda: proxy.stop(patience))
+        run.step("graceful stop", proxy, lambda: proxy.stop(patience))
     return run
 
 
@@ -165,10 +170,14 @@ def tables(small: Run, large: Run) -> str:
     of_memory = [row(name, [f"{run.memory[name] / 1e6:,.0f} MB, {run.memory[name] / run.sessions / 1000:.2f} KB each"
                             for run in (small, large)], [small.memory[name], large.memory[name]])
                  for name in small.memory]
-    of_times = [row(name, [f"{run.times[name]:,.1f} s" for run in (small, large)],
-                    [small.times[name], large.times[name]]) for name in small.times]
+
+    def of_times(few: dict[str, float], many: dict[str, float]) -> list[list[str]]:
+        return [row(name, [f"{few[name]:,.1f} s", f"{many[name]:,.1f} s"], [few[name], many[name]]) for name in few]
+
     return "\n\n".join([figures.table(["memory", *sizes, "factor"], of_memory),
-                        figures.table(["time", *sizes, "factor"], of_times)])
+                        figures.table(["time", *sizes, "factor"], of_times(small.times, large.times)),
+                        figures.table(["Homing's CPU time", *sizes, "factor"],
+                                      of_times(small.cpu_times, large.cpu_times))])
 
 
 def write(text: str, large: Run, idle: int) -> None:
@@ -179,7 +188,8 @@ def write(text: str, large: Run, idle: int) -> None:
          "command, and another one after the upgrade."),
         ("Homing's memory is the growth of its anonymous pages. The kernel's is half the growth of `Slab`, since the "
          "other half of the sockets belongs to clients and backends. Times in an emulator say nothing about speed. "
-         "They show the growth, which is linear at a factor of 10. The drain has no `director_user_kick_delay`."),
+         "They show the growth, which is linear at a factor of 10. The drain has no `director_user_kick_delay`, and "
+         "health checks only report."),
     ], text)
 
 

@@ -39,6 +39,10 @@ class Proxy:
         """The IDs of its main process and its keeper, and of their successors during an upgrade."""
         return self.guest.run(f"cat {GROUP}/cgroup.procs").split()
 
+    def cpu_seconds(self) -> float:
+        """Of all its processes so far, also of those that have ended."""
+        return int(self.guest.run(f"grep usage_usec {GROUP}/cpu.stat").split()[1]) / 1e6
+
     def main_process(self) -> str:
         """The one that has mail threads."""
         threads = " ".join(f"/proc/{pid}/task/*/comm" for pid in self.processes())
