@@ -394,7 +394,8 @@ fn moves_stop_waiting_for_a_frozen_backend_and_spare_a_user_who_is_back() {
     let [_old, mut of_returned_user] = [ANN, BOB].map(|user| tier.log_in(BACKENDS[0], user));
     tier.signal_first_master(Signal::SIGSTOP);
 
-    for (user, why) in [(ANN, "answer"), (BOB, "the backend is stalled")] {
+    // Ann's line has "no response" or "not responded", by which timeout comes first.
+    for (user, why) in [(ANN, " respon"), (BOB, "the backend is stalled")] {
         tier.mixed.give(&["move", user, &tier.mixed.backend(1)]);
         drop(tier.log_in(PROXY, user));
         tier.mixed.wait_log(&[user, "may still run", why]);
