@@ -28,7 +28,7 @@ const BASE_CORES: u64 = 2;
 /// Each further core takes this much: 2 MiB of receive buffers, its queues in the kernel, and its stack.
 const CORE_MEMORY: u64 = 3 << 20;
 
-/// How many mail readers there may be at a time.
+/// How many mail clients there may be at a time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SessionLimit {
     /// This many.
@@ -136,7 +136,7 @@ impl ProcessLimits {
     }
 }
 
-/// How many mail readers fit into the descriptors and the memory of this process.
+/// How many mail clients fit into the descriptors and the memory of this process.
 pub fn mail_sessions(settings: &Config) -> SessionLimit {
     let own = ProcessLimits::own();
     let free = own.descriptors.saturating_sub(descriptors_for(0, settings));
@@ -147,7 +147,7 @@ pub fn mail_sessions(settings: &Config) -> SessionLimit {
     session_limit(free / DESCRIPTORS_PER_CONNECTION, own.machine_memory, cap)
 }
 
-/// Descriptors for this many mail readers, beside `client_limit` connections of login processes, if any come. Each needs
+/// Descriptors for this many mail clients, beside `client_limit` connections of login processes, if any come. Each needs
 /// a descriptor and another one to its backend.
 pub(crate) fn descriptors_for(clients: u64, settings: &Config) -> u64 {
     let logins = match serves_only_mail(settings) {
@@ -157,7 +157,7 @@ pub(crate) fn descriptors_for(clients: u64, settings: &Config) -> u64 {
     DESCRIPTORS_PER_CONNECTION * (clients + logins) + DESCRIPTOR_RESERVE
 }
 
-/// Bytes of a machine, or of a cap, that admit this many mail readers.
+/// Bytes of a machine, or of a cap, that admit this many mail clients.
 pub(crate) fn memory_for(clients: u64, is_capped: bool) -> u64 {
     let memory = (clients * SESSION_MEMORY).div_ceil(quarters_for_sessions(is_capped)) * 4;
     ((memory + BASE_MEMORY) * 16).div_ceil(15)
