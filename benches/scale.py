@@ -37,6 +37,9 @@ BYTES_OF_A_SESSION = 32 * 1024
 SMALL_IDLE = 90
 # The highest that a drain accepts, so that the proxy's own work decides how long it takes.
 DRAIN_RATE = 100_000
+# Clients, proxy and backends share the loopback queue. Under load an emulator repeats lost keepalives faster than it
+# can process them, and never recovers. So the steps that load it get a queue that loses none.
+BUSY_QUEUE = 1_000_000
 # A drain does not pause after each move. And a busy emulator can fail health checks, which must move nobody.
 SETTINGS = "director_user_kick_delay = 0\nhealth_act = false\n"
 LISTENERS = "".join(f'[[listener]]\ntype = "imap"\naddress = "{ADDRESS}:{port}"\n' for port in (143, 993))
@@ -73,7 +76,10 @@ class Run:
 
     def step(self, name: str, proxy: Proxy, action: Callable[[], object]) -> None:
         used, began = proxy.cpu_seconds(), time.monotonic()
-        action()
+        try:
+            action()
+        except GuestError as error:
+            sys.exit(f"{name}: {error}\n{evidence(proxy.guest)}")
         self.times[name] = time.monotonic() - began
         self.cpu_times[name] = proxy.cpu_seconds() - used
         print(f"{self.sessions:,} sessions: {name} {self.times[name]:.0f} s, {self.cpu_times[name]:.0f} s of CPU time",
@@ -153,6 +159,7 @@ def measure(sessions: int, idle: int, options: argparse.Namespace, directory: pa
         run.dropped_packets = dropped_packets(guest) - dropped
         run.memory = {name: used - before[name] for name, used in memory(proxy).items()}
         print(f"{sessions:,} sessions: bytes {run.memory}", file=sys.stderr, flush=True)
+        guest.run(f"sysctl -qw net.core.netdev_max_backlog={BUSY_QUEUE}")
         check_sessions(guest, groups, "while idle")
         run.step("upgrade", proxy, lambda: proxy.upgrade(patience))
         check_sessions(guest, groups, "by the upgrade")
@@ -184,8 +191,9 @@ def write(text: str, large: Run, idle: int) -> None:
     proxy_rig.write(HEADING, [
         (f"Written by `{proxy_rig.command()}`. Proxy, IMAP clients and mock backends run in one guest with Linux 6.1. "
          f"One session in {TLS_SHARE} has TLS. The {large.sessions:,} sessions stayed idle for {idle // 60} minutes, "
-         f"in which the guest's loopback queue dropped {large.dropped_packets:,} packets. Each session then answered a "
-         "command, and another one after the upgrade."),
+         f"in which the guest's loopback queue of the default length dropped {large.dropped_packets:,} packets. Each "
+         "session then responded to a command, and to another one after the upgrade. For these later steps "
+         "`net.core.netdev_max_backlog` is raised: a busy emulator cannot process the repetitions of lost keepalives."),
         ("Homing's memory is the growth of its anonymous pages. The kernel's is half the growth of `Slab`, since the "
          "other half of the sockets belongs to clients and backends. Times in an emulator say nothing about speed. "
          "They show the growth, which is linear at a factor of 10. The drain has no `director_user_kick_delay`, and "
