@@ -39,5 +39,6 @@ strip -o "$place/homing" "$programs/homing"
 strip -o "$place/homing-today" target/debug/homing
 before=$(HOMING=$place/homing sh "$place/source/dist/package.sh" deb "$place/packages")
 today=$(HOMING=$place/homing-today sh dist/package.sh deb "$place/packages-today")
+case $name in 0.1.0 | 03245d18) export HOMING_RELEASED_ENDS_SESSIONS=1 ;; esac
 HOMING_RELEASED=$before sh tests/packages/run.sh "$today"
 say "ok"

@@ -6,6 +6,7 @@
 #   tests/packages/run.sh PACKAGE.deb [bookworm|trixie|start]
 #
 #   HOMING_RELEASED   an older package: upgraded from under load, with sockets elsewhere than the package has them
+#   HOMING_RELEASED_ENDS_SESSIONS   not empty: that package cannot hand its sessions over
 #
 # Each systemd runs in a control group and in namespaces of its own: processes, mounts, network with a loopback interface
 # alone. All of it ends with its first process, and nothing is written but below a directory in /tmp and the cache of
@@ -566,8 +567,6 @@ upgrade_released() {
 upgrade_released_proxy() {
     cp "$HOMING_RELEASED" "$inside/root/released.deb"
     must in_it dpkg -i /root/released.deb > "$work/dpkg" 2>&1
-    # A release from before the handover of sessions lacks this setting.
-    in_it homing settings | grep -q tls_records || return 0
     configure
     printf '[[listener]]\ntype = "imap"\naddress = "127.0.0.1:%s"\n' 143 993 |
         sed '1i director_mail_servers = "127.0.0.11-127.0.0.13"' > "$inside/etc/homing/homing.toml"
@@ -617,6 +616,11 @@ steps() {
 # shellcheck source=tests/packages/start.sh
 . "$here/start.sh"
 
+# The installed demo needs neither root nor the source.
+run_demo() {
+    must in_it setpriv --reuid nobody --regid nogroup --clear-groups homing demo --logins 10000 --users 1000 > "$work/demo"
+}
+
 remove_it() {
     must in_it dpkg -r homing > "$work/dpkg" 2>&1
     must_not active homing
@@ -649,12 +653,15 @@ test_release() {
     change_hash
     take_ports
     walk_it
+    run_demo
     remove_it
     halt
     if [ -n "${HOMING_RELEASED:-}" ]; then
         boot
         upgrade_released
         halt
+    fi
+    if [ -n "${HOMING_RELEASED:-}" ] && [ -z "${HOMING_RELEASED_ENDS_SESSIONS:-}" ]; then
         boot
         upgrade_released_proxy
         halt
