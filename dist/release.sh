@@ -29,7 +29,8 @@ out=target/homing-$version
 rm -rf "$out"
 mkdir "$out"
 cp target/packages/homing_"$version"_*.deb target/packages/homing-"$version"-*.rpm "$out"
-podman build --build-arg HOMING_COMMIT="$commit" -f dist/oci/Containerfile -t homing -t "homing:$version" .
+make oci
+podman tag homing "homing:$version"
 podman save --quiet --format oci-archive --output "$out/homing-$version.oci.tar" "homing:$version"
 helm package dist/helm/homing --destination "$out"
 python3 dist/sbom.py > "$out/homing-$version.cdx.json"
