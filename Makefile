@@ -35,7 +35,7 @@ MINUTES ?= 60
 ROUNDS ?= 10
 NICE ?= 0
 
-.PHONY: all test test-real-time test-all test-released test-newest test-other-servers test-deliveries test-migration test-upgrades test-user-map test-brute-force test-parsers test-imaptest test-thunderbird test-nfs test-kubernetes test-platforms test-epoll test-properties unit lint lint-scripts deny advisories sim sim-digests sim-size chaos old-program fuzz bench bench-counts bench-proxy bench-storm bench-sessions bench-scale bench-long-link bench-migration soak pictures demo screenshots site release release-check release-test deb rpm reproducible oci package-test image-test
+.PHONY: all test test-real-time test-all test-released test-newest test-other-servers test-deliveries test-migration test-upgrades test-user-map test-brute-force test-parsers test-imaptest test-thunderbird test-nfs test-kubernetes test-platforms test-epoll test-properties unit lint lint-scripts deny advisories sim sim-digests sim-size chaos old-program fuzz bench bench-counts bench-proxy bench-storm bench-sessions bench-scale bench-long-link bench-migration soak pictures demo screenshots site release release-check release-test deb rpm reproducible oci package-test image-test install-test
 
 all:
 	$(CARGO) build --release --workspace
@@ -305,7 +305,7 @@ release:
 # All that must pass before a release: about five hours. Needs root, micromamba, and GitHub for the advisories.
 release-check:
 	$(MAKE) advisories test-all test-released test-other-servers test-thunderbird test-nfs test-kubernetes test-platforms
-	$(MAKE) chaos sim-digests bench-counts reproducible release-test
+	$(MAKE) chaos sim-digests bench-counts reproducible install-test release-test
 
 # `make release` with base images that are made here, and a check of its files. Needs root, and micromamba for helm.
 release-test:
@@ -336,6 +336,10 @@ package-test: deb rpm
 	/var/cache/homing/cyclonedx/bin/python tests/packages/sbom.py target/packages/homing_*.deb
 	sh tests/packages/run.sh target/packages/homing_*.deb
 	sh tests/packages/rpm.sh target/packages/homing-*.rpm
+
+# The last commit, installed by `cargo install --git`, and its demo. It compiles everything.
+install-test:
+	CARGO="$(CARGO)" sh tests/packages/from_git.sh
 
 # The container image, built and started without a container engine. Needs root.
 image-test:
