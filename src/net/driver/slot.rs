@@ -16,6 +16,7 @@ pub enum Operation {
     Connect,
     Receive,
     Send,
+    Parked,
     Cancel,
 }
 
@@ -33,6 +34,7 @@ impl Operation {
             Operation::Connect,
             Operation::Receive,
             Operation::Send,
+            Operation::Parked,
         ];
         all.into_iter()
             .find(|operation| *operation as u64 == data >> 32)
@@ -60,6 +62,8 @@ pub struct Slot {
     pub watched: bool,
     /// The kernel waits for bytes.
     pub reading: bool,
+    /// When that wait has begun, among those of all sockets.
+    pub receive_stamp: u16,
     /// It waits only until they can be spliced.
     pub is_polled: bool,
     /// Its owner waits for bytes.
@@ -93,6 +97,7 @@ impl Slot {
             dialling: false,
             watched: false,
             reading: false,
+            receive_stamp: 0,
             is_polled: false,
             asked: false,
             reads_ahead: false,

@@ -209,6 +209,10 @@ impl Driver for WindowedDriver {
         Some(detached)
     }
 
+    fn prepare_exit(&mut self) -> bool {
+        self.inner.prepare_exit()
+    }
+
     fn attach(&mut self, mut detached: Detached, owner: u32, is_dialled: bool) -> io::Result<Sock> {
         let unsent = std::mem::take(&mut detached.unsent);
         let sock = self.inner.attach(detached, owner, is_dialled)?;

@@ -201,7 +201,9 @@ impl Worker {
 
     fn turn(&mut self) -> io::Result<()> {
         let start = clock::mono();
-        let has_work = !self.thread.handshakes.is_empty()
+        let prepares_exit = self.state.is_exiting() && !self.thread.io.prepare_exit();
+        let has_work = prepares_exit
+            || !self.thread.handshakes.is_empty()
             || !self.woken.is_empty()
             || !self.portions.is_empty()
             || self.state.has_work()
@@ -222,7 +224,9 @@ impl Worker {
             self.tick(now);
         }
         self.adopt(now);
-        self.depart(now);
+        if !prepares_exit {
+            self.depart(now);
+        }
         if !self.state.is_open() || self.has_chores(now) {
             self.do_chores(now);
         }

@@ -69,6 +69,46 @@ fn a_detached_socket_loses_and_repeats_no_byte_and_the_others_go_on() {
 }
 
 #[test]
+fn sockets_go_on_after_the_driver_has_prepared_its_exit() {
+    // More than io_uring parks or wakes in one turn.
+    const SOCKETS: u32 = 300;
+    both(|mut rig| {
+        let mut pairs = Vec::from_iter((0..SOCKETS).map(|owner| rig.pair(owner)));
+        pairs.iter().for_each(|(sock, _)| rig.read(*sock));
+        assert!(rig.is_quiet(), "{}", rig.name);
+        let is_prepared = (0..SOCKETS).any(|_| {
+            let is_prepared = rig.io.prepare_exit();
+            assert!(rig.is_quiet(), "{}", rig.name);
+            is_prepared
+        });
+        assert!(is_prepared, "{}", rig.name);
+
+        let (moved, mut its_peer) = pairs.pop().unwrap();
+        let detached = detach(&mut rig, moved);
+        its_peer.write_all(b"for the next process").unwrap();
+        assert!(rig.is_quiet(), "{}", rig.name);
+        assert_eq!(finish(detached, its_peer).0, b"for the next process");
+
+        drop(pairs.pop());
+        let event = rig.next();
+        assert!(matches!(event, Event::Ended(owner, None) if owner == SOCKETS - 2));
+
+        for (_, peer) in &mut pairs {
+            peer.write_all(b"first").unwrap();
+        }
+        let mut owners = Vec::from_iter(pairs.iter().map(|_| {
+            let owner = rig.next().owner().unwrap();
+            assert_eq!(rig.io.received(), b"first", "{}", rig.name);
+            owner
+        }));
+        owners.sort_unstable();
+        assert_eq!(owners, Vec::from_iter(0..SOCKETS - 2), "{}", rig.name);
+        pairs[0].1.write_all(b"second").unwrap();
+        assert_eq!(rig.receive(0, pairs[0].0), b"second");
+    });
+}
+
+#[test]
 fn bytes_beyond_the_window_go_with_the_socket() {
     both(|mut rig| {
         rig.io = Box::new(WindowedDriver::new(rig.io, super::windowed::IDLE));

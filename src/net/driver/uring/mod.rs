@@ -5,6 +5,7 @@
 //! longer than a turn.
 
 mod accept;
+mod parking;
 mod quiesce;
 mod receives;
 mod sends;
@@ -35,6 +36,7 @@ use super::{Detached, Dials, Driver, Event, MOST_WAITING, Sock, hang_up, too_lat
 use crate::wiping_allocator::make_slot;
 use crate::{clock, sandbox};
 use homing_wire::time::Mono;
+use parking::{Parking, ReceiveCount};
 use receives::Early;
 
 /// Most that is handed to the kernel in one call; more takes another one.
@@ -69,6 +71,9 @@ pub struct UringDriver {
     starved: Vec<Sock>,
     /// They want to read from the next turn on.
     asking: Vec<Sock>,
+    receives: ReceiveCount,
+    /// From [`Driver::prepare_exit`] on.
+    parking: Option<Parking>,
     /// The kernel can read ahead, as far as is known.
     can_read_ahead: bool,
     /// What came before it was asked for.
@@ -123,6 +128,8 @@ impl UringDriver {
             addresses: Vec::new(),
             starved: Vec::new(),
             asking: Vec::new(),
+            receives: ReceiveCount::default(),
+            parking: None,
             can_read_ahead: true,
             early: HashMap::new(),
             ready: VecDeque::new(),
@@ -195,6 +202,10 @@ impl UringDriver {
             }
             Operation::Accept => {
                 return self.accepted(number as usize, result, cqueue::more(flags));
+            }
+            Operation::Parked => {
+                self.wake_parked();
+                return None;
             }
             Operation::Cancel => return None,
             Operation::Connect | Operation::Receive | Operation::Send => {}
@@ -517,6 +528,10 @@ impl Driver for UringDriver {
         self.take_out(sock)
     }
 
+    fn prepare_exit(&mut self) -> bool {
+        self.park_some()
+    }
+
     fn attach(&mut self, detached: Detached, owner: u32, _: bool) -> io::Result<Sock> {
         let sock = self.adopt(detached.fd, owner)?;
         if !detached.unread.is_empty() {
@@ -547,6 +562,7 @@ impl Driver for UringDriver {
         }
         self.buffers.publish();
         self.receive_all();
+        self.watch_parked();
         if !std::mem::replace(&mut self.wakes, true) {
             let fd = Fd(self.wake.as_raw_fd());
             let entry = opcode::PollAdd::new(fd, libc::POLLIN as u32).build();

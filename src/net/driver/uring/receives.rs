@@ -93,6 +93,7 @@ impl UringDriver {
         }
         let slot = &mut self.slots[sock.at()];
         slot.reading = true;
+        slot.receive_stamp = self.receives.stamp();
         let fd = Fd(slot.fd.as_raw_fd());
         let entry = if slot.watched {
             opcode::PollAdd::new(fd, libc::POLLIN as u32).build()
@@ -136,6 +137,7 @@ impl UringDriver {
                 return Some(Event::Received(slot.owner));
             }
             Ok(_) => Early::Bytes(self.keep_piece()),
+            Err(_) if result == -libc::ECANCELED && is_awaited && self.park(sock) => return None,
             Err(error) if self.is_passing(sock, &error) => {
                 self.starved.extend(is_awaited.then_some(sock));
                 return None;

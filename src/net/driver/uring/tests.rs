@@ -82,3 +82,32 @@ fn a_send_that_fails_is_known_among_more_events_than_the_kernel_has_room_for() {
     while ring.next().is_some() {}
     assert_eq!(ring.waiting(full), 5);
 }
+
+#[test]
+fn receives_are_cancelled_from_the_newest_to_the_oldest() {
+    let (mut ring, first, _peer) = one();
+    let pairs = [(); 2].map(|()| UnixStream::pair().unwrap());
+    let [(second, _peer), (third, _other)] =
+        pairs.map(|(ours, peer)| (ring.adopt(ours.into(), 0).unwrap(), peer));
+    // The stamps wrap around between the second receive and the third.
+    let steps = [(1 << 28) - 10_000, 5000, 10_000];
+    for (sock, step) in [second, third, first].into_iter().zip(steps) {
+        ring.receives.0 += step;
+        ring.read(sock);
+        ring.wait(Duration::ZERO).unwrap();
+    }
+    assert_eq!(ring.receives_by_age(), [second, third, first]);
+}
+
+#[test]
+fn a_parked_socket_is_detached_without_the_kernel() {
+    let (mut ring, sock, _peer) = one();
+    ring.read(sock);
+    ring.wait(Duration::ZERO).unwrap();
+    assert!(ring.prepare_exit());
+    for _ in 0..3 {
+        ring.wait(TURN).unwrap();
+        assert!(ring.next().is_none());
+    }
+    assert!(ring.detach(sock).is_some());
+}
