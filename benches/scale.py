@@ -127,7 +127,7 @@ def check_sessions(guest: Guest, groups: list[Clients], when: str) -> None:
     if ended := ended_sessions(guest):
         sys.exit(f"{ended:,} sessions were lost {when}\n{evidence(guest)}")
     try:
-        do_all(groups, "exchanges")
+        do_all(groups, "checks")
     except GuestError as error:
         sys.exit(f"a session has not answered; it may have been lost {when}: {error}\n{evidence(guest)}")
 

@@ -102,14 +102,29 @@ impl Clients {
         Ok(())
     }
 
+    /// Makes `count` exchanges, so few at a time that a slow machine retransmits none.
+    pub fn checks(&mut self, count: usize) -> io::Result<()> {
+        self.ask_at_most(TOGETHER, count, ASK, ANSWER)
+    }
+
     /// Asks `count` times in all, in each session once it has its answer.
     pub fn ask(&mut self, count: usize, question: &[u8], answer: usize) -> io::Result<()> {
+        self.ask_at_most(MAX_COMMANDS, count, question, answer)
+    }
+
+    fn ask_at_most(
+        &mut self,
+        at_a_time: usize,
+        count: usize,
+        question: &[u8],
+        answer: usize,
+    ) -> io::Result<()> {
         let mut left = count;
         let mut ready: VecDeque<usize> = self.sessions.keys().copied().collect();
         let mut under_way = 0;
         while left > 0 || under_way > 0 {
             while left > 0
-                && under_way < MAX_COMMANDS
+                && under_way < at_a_time
                 && let Some(key) = ready.pop_front()
             {
                 let Some(session) = self.sessions.get_mut(&key) else {

@@ -12,6 +12,7 @@
 //!   logins N       log in, and hang up
 //!   visits N       log in, make three exchanges, and hang up
 //!   exchanges N    a command of 30 bytes, an answer of 200; one at a time in each session
+//!   checks N       the same, in only 64 sessions at a time
 //!   bodies N       an answer of 10 MB; one at a time in each session
 //!   uploads N      an APPEND of 10 MB; one at a time in each session
 //! ```
@@ -51,6 +52,7 @@ fn clients(to: SocketAddr, tls: Option<&str>) -> io::Result<()> {
             "visits" => clients.visits(count)?,
             "uploads" => clients.ask(count, wire::append(), wire::DONE)?,
             "exchanges" => clients.ask(count, wire::ASK, wire::ANSWER)?,
+            "checks" => clients.checks(count)?,
             "bodies" => clients.ask(count, wire::FETCH, wire::fetched())?,
             other => return Err(io::Error::other(format!("no such order: {other}"))),
         }
