@@ -35,7 +35,8 @@ MACHINES = {
 }
 # Without no_timer_check a busy host fails the boot.
 # Without norandmaps each new process has its libraries elsewhere, and qemu translates their code again.
-KERNEL_OPTIONS = "quiet panic=-1 no_timer_check mitigations=off norandmaps"
+# Without tsc=reliable the kernel reads its time from an emulated HPET, which is slow.
+KERNEL_OPTIONS = "quiet panic=-1 no_timer_check mitigations=off norandmaps tsc=reliable"
 
 
 class GuestError(Exception):
