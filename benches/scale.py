@@ -37,11 +37,9 @@ BYTES_OF_A_SESSION = 32 * 1024
 SMALL_IDLE = 90
 # The highest that a drain accepts, so that the proxy's own work decides how long it takes.
 DRAIN_RATE = 100_000
-# Clients, proxy and backends share the loopback queue. Under load an emulator repeats lost keepalives faster than it
-# can process them, and never recovers. So the steps that load it get a queue that loses none.
-BUSY_QUEUE = 1_000_000
-# A drain does not pause after each move. And a busy emulator can fail health checks, which must move nobody.
-SETTINGS = "director_user_kick_delay = 0\nhealth_act = false\n"
+# A drain does not pause after each move, and a stop takes the time that it needs. A busy emulator can fail health
+# checks, which must move nobody.
+SETTINGS = 'director_user_kick_delay = 0\nshutdown_timeout = "1 hours"\nhealth_act = false\n'
 LISTENERS = "".join(f'[[listener]]\ntype = "imap"\naddress = "{ADDRESS}:{port}"\n' for port in (143, 993))
 
 
@@ -132,6 +130,17 @@ def check_sessions(guest: Guest, groups: list[Clients], when: str) -> None:
         sys.exit(f"a session has not answered; it may have been lost {when}: {error}\n{evidence(guest)}")
 
 
+def raise_limits(guest: Guest, sessions: int) -> None:
+    """For the steps that keep the guest busy. Its kernel serves clients and backends too.
+
+    The loopback queue holds a burst of keepalives, since a busy emulator cannot process the repetitions of lost ones.
+    After the stop each client has a page of unread bytes, and its peer is an orphan.
+    """
+    pages = " ".join([str(4 * sessions + 100_000)] * 3)
+    guest.run(f"sysctl -qw net.core.netdev_max_backlog={1000 + sessions // 4} net.ipv4.tcp_mem='{pages}' "
+              f"net.ipv4.tcp_max_orphans={4 * sessions}")
+
+
 def start_backends(guest: Guest, count: int) -> list[str]:
     backends = [f"{proxy_rig.NET}.2.{number}" for number in range(1, count + 1)]
     guest.run(f"setsid mail_proxies backends 0 {' '.join(f'{ip}:143' for ip in backends)} >/tmp/backends 2>&1 &")
@@ -159,7 +168,7 @@ def measure(sessions: int, idle: int, options: argparse.Namespace, directory: pa
         run.dropped_packets = dropped_packets(guest) - dropped
         run.memory = {name: used - before[name] for name, used in memory(proxy).items()}
         print(f"{sessions:,} sessions: bytes {run.memory}", file=sys.stderr, flush=True)
-        guest.run(f"sysctl -qw net.core.netdev_max_backlog={BUSY_QUEUE}")
+        raise_limits(guest, sessions)
         check_sessions(guest, groups, "while idle")
         run.step("upgrade", proxy, lambda: proxy.upgrade(patience))
         check_sessions(guest, groups, "by the upgrade")
@@ -192,12 +201,12 @@ def write(text: str, large: Run, idle: int) -> None:
         (f"Written by `{proxy_rig.command()}`. Proxy, IMAP clients and mock backends run in one guest with Linux 6.1. "
          f"One session in {TLS_SHARE} has TLS. The {large.sessions:,} sessions stayed idle for {idle // 60} minutes, "
          f"in which the guest's loopback queue of the default length dropped {large.dropped_packets:,} packets. Each "
-         "session then responded to a command, and to another one after the upgrade. For these later steps "
-         "`net.core.netdev_max_backlog` is raised: a busy emulator cannot process the repetitions of lost keepalives."),
+         "session then responded to a command, and to another one after the upgrade. For these later steps the "
+         "guest has a longer queue, more TCP memory and more orphans, since it holds clients and backends too."),
         ("Homing's memory is the growth of its anonymous pages. The kernel's is half the growth of `Slab`, since the "
          "other half of the sockets belongs to clients and backends. Times in an emulator say nothing about speed. "
-         "They show the growth, which is linear at a factor of 10. The drain has no `director_user_kick_delay`, and "
-         "health checks only report."),
+         "They show the growth, which is linear at a factor of 10. The drain has no `director_user_kick_delay`, "
+         "`shutdown_timeout` is an hour, and health checks only report."),
     ], text)
 
 
