@@ -12,7 +12,10 @@ use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags, EpollTime
 
 use super::{Operation, Sock, UringDriver};
 
-/// Sockets that are parked or woken in one turn. The others are served between two turns.
+/// Receives that are cancelled in one turn. Newer kernels complete only 20 operations in a call, so with more the
+/// bytes of busy sockets would queue behind the cancellations.
+const CANCELS: usize = 16;
+/// Sockets that are woken in one turn.
 const BATCH: usize = 256;
 
 /// Counts the receives that were begun, to tell their order.
@@ -43,7 +46,7 @@ impl UringDriver {
         if self.parking.is_none() {
             self.parking = self.begin_parking();
         }
-        for _ in 0..BATCH {
+        for _ in 0..CANCELS {
             let Some(sock) = self.parking.as_mut().and_then(|it| it.left.pop()) else {
                 return true;
             };
