@@ -12,21 +12,26 @@ use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags, EpollTime
 
 use super::{Operation, Sock, UringDriver};
 
-/// Receives that are cancelled in one turn. Newer kernels complete only 20 operations in a call, so with more the
-/// bytes of busy sockets would queue behind the cancellations.
+/// Receives that are cancelled in one turn. Newer kernels complete only 20 operations in a call
+/// (`IO_LOCAL_TW_DEFAULT_MAX`), so with more the bytes of busy sockets would queue behind the cancellations.
 const CANCELS: usize = 16;
 /// Sockets that are woken in one turn.
-const BATCH: usize = 256;
+const WAKES: usize = 256;
 
 /// Counts the receives that were begun, to tell their order.
 #[derive(Default)]
 pub(super) struct ReceiveCount(pub u32);
 
 impl ReceiveCount {
-    /// Counts one, and returns its stamp. 4,096 receives share a stamp, since a slot has room for 16 bits. One that
-    /// waits while the stamps wrap around only takes longer to cancel.
+    /// Counts one, and returns its stamp.
     pub fn stamp(&mut self) -> u16 {
         self.0 = self.0.wrapping_add(1);
+        self.newest()
+    }
+
+    /// The stamp of the newest receive. 4,096 receives share a stamp, since a slot has room for 16 bits. One that waits
+    /// while the stamps wrap around only takes longer to cancel.
+    fn newest(&self) -> u16 {
         (self.0 >> 12) as u16
     }
 }
@@ -68,8 +73,8 @@ impl UringDriver {
     }
 
     /// The sockets with a waiting receive, the newest last.
-    pub(super) fn receives_by_age(&mut self) -> Vec<Sock> {
-        let now = self.receives.stamp();
+    pub(super) fn receives_by_age(&self) -> Vec<Sock> {
+        let now = self.receives.newest();
         let reading = self.slots.iter().filter(|(_, slot)| slot.reading);
         let mut all = Vec::from_iter(
             reading.map(|(at, slot)| (now.wrapping_sub(slot.receive_stamp), Sock(at as u32))),
@@ -106,7 +111,7 @@ impl UringDriver {
             return;
         };
         parking.is_watched = false;
-        let mut events = [EpollEvent::empty(); BATCH];
+        let mut events = [EpollEvent::empty(); WAKES];
         // After a failure the ring reports the same events again.
         let count = parking.epoll.wait(&mut events, EpollTimeout::ZERO);
         let readable = &events[..count.unwrap_or(0)];
