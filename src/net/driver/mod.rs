@@ -218,9 +218,9 @@ pub trait Driver {
     /// kernel still works on it, so ask again after the next wait. Bytes that are sent meanwhile wait.
     fn detach(&mut self, sock: Sock) -> Option<Detached>;
 
-    /// Prepares for closing or detaching all sockets, which then takes linear time. Call it before each wait until it
+    /// Prepares for detaching all sockets, which then takes linear time. Call it before each wait until it
     /// returns true. All sockets go on as before.
-    fn prepare_exit(&mut self) -> bool {
+    fn prepare_handover(&mut self) -> bool {
         true
     }
 

@@ -209,8 +209,8 @@ impl Driver for WindowedDriver {
         Some(detached)
     }
 
-    fn prepare_exit(&mut self) -> bool {
-        self.inner.prepare_exit()
+    fn prepare_handover(&mut self) -> bool {
+        self.inner.prepare_handover()
     }
 
     fn attach(&mut self, mut detached: Detached, owner: u32, is_dialled: bool) -> io::Result<Sock> {

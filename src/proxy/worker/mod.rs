@@ -201,8 +201,9 @@ impl Worker {
 
     fn turn(&mut self) -> io::Result<()> {
         let start = clock::mono();
-        let prepares_exit = self.state.is_exiting() && !self.thread.io.prepare_exit();
-        let has_work = prepares_exit
+        let has_successor = self.state.departures_mut().is_some();
+        let prepares_handover = has_successor && !self.thread.io.prepare_handover();
+        let has_work = prepares_handover
             || !self.thread.handshakes.is_empty()
             || !self.woken.is_empty()
             || !self.portions.is_empty()
@@ -224,7 +225,7 @@ impl Worker {
             self.tick(now);
         }
         self.adopt(now);
-        if !prepares_exit {
+        if !prepares_handover {
             self.depart(now);
         }
         if !self.state.is_open() || self.has_chores(now) {

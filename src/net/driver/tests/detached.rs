@@ -69,7 +69,7 @@ fn a_detached_socket_loses_and_repeats_no_byte_and_the_others_go_on() {
 }
 
 #[test]
-fn sockets_go_on_after_the_driver_has_prepared_its_exit() {
+fn sockets_go_on_after_the_driver_has_prepared_a_handover() {
     // More than io_uring parks or wakes in one turn.
     const SOCKETS: u32 = 300;
     both(|mut rig| {
@@ -77,7 +77,7 @@ fn sockets_go_on_after_the_driver_has_prepared_its_exit() {
         pairs.iter().for_each(|(sock, _)| rig.read(*sock));
         assert!(rig.is_quiet(), "{}", rig.name);
         let is_prepared = (0..SOCKETS).any(|_| {
-            let is_prepared = rig.io.prepare_exit();
+            let is_prepared = rig.io.prepare_handover();
             assert!(rig.is_quiet(), "{}", rig.name);
             is_prepared
         });

@@ -7,6 +7,7 @@
 mod accept;
 mod parking;
 mod quiesce;
+mod receive_count;
 mod receives;
 mod sends;
 mod splices;
@@ -36,7 +37,8 @@ use super::{Detached, Dials, Driver, Event, MOST_WAITING, Sock, hang_up, too_lat
 use crate::wiping_allocator::make_slot;
 use crate::{clock, sandbox};
 use homing_wire::time::Mono;
-use parking::{Parking, ReceiveCount};
+use parking::Parking;
+use receive_count::ReceiveCount;
 use receives::Early;
 
 /// Most that is handed to the kernel in one call; more takes another one.
@@ -72,7 +74,7 @@ pub struct UringDriver {
     /// They want to read from the next turn on.
     asking: Vec<Sock>,
     receives: ReceiveCount,
-    /// From [`Driver::prepare_exit`] on.
+    /// From [`Driver::prepare_handover`] on.
     parking: Option<Parking>,
     /// The kernel can read ahead, as far as is known.
     can_read_ahead: bool,
@@ -528,7 +530,7 @@ impl Driver for UringDriver {
         self.take_out(sock)
     }
 
-    fn prepare_exit(&mut self) -> bool {
+    fn prepare_handover(&mut self) -> bool {
         self.park_some()
     }
 

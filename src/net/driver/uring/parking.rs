@@ -1,4 +1,4 @@
-//! Moves waiting receives from io_uring to epoll, before all sockets are closed or detached.
+//! Moves waiting receives from io_uring to epoll, before all sockets are detached.
 //!
 //! To cancel a receive, the kernel searches one of at most 256 lists, from the newest receive on. So cancelling all of
 //! them in any other order takes quadratic time. Here they are cancelled from the newest to the oldest. Each socket
@@ -18,24 +18,6 @@ const CANCELS: usize = 16;
 /// Sockets that are woken in one turn.
 const WAKES: usize = 256;
 
-/// Counts the receives that were begun, to tell their order.
-#[derive(Default)]
-pub(super) struct ReceiveCount(pub u32);
-
-impl ReceiveCount {
-    /// Counts one, and returns its stamp.
-    pub fn stamp(&mut self) -> u16 {
-        self.0 = self.0.wrapping_add(1);
-        self.newest()
-    }
-
-    /// The stamp of the newest receive. 4,096 receives share a stamp, since a slot has room for 16 bits. One that waits
-    /// while the stamps wrap around only takes longer to cancel.
-    fn newest(&self) -> u16 {
-        (self.0 >> 12) as u16
-    }
-}
-
 pub(super) struct Parking {
     /// It reports each socket once. So an entry may outlive its socket, and is never removed.
     epoll: Epoll,
@@ -46,7 +28,7 @@ pub(super) struct Parking {
 }
 
 impl UringDriver {
-    /// [`Driver::prepare_exit`](super::Driver::prepare_exit).
+    /// [`Driver::prepare_handover`](super::Driver::prepare_handover).
     pub(super) fn park_some(&mut self) -> bool {
         if self.parking.is_none() {
             self.parking = self.begin_parking();
@@ -74,11 +56,9 @@ impl UringDriver {
 
     /// The sockets with a waiting receive, the newest last.
     pub(super) fn receives_by_age(&self) -> Vec<Sock> {
-        let now = self.receives.newest();
         let reading = self.slots.iter().filter(|(_, slot)| slot.reading);
-        let mut all = Vec::from_iter(
-            reading.map(|(at, slot)| (now.wrapping_sub(slot.receive_stamp), Sock(at as u32))),
-        );
+        let mut all =
+            Vec::from_iter(reading.map(|(at, slot)| (self.receives.age(slot), Sock(at as u32))));
         all.sort_unstable_by_key(|&(age, _)| std::cmp::Reverse(age));
         all.into_iter().map(|(_, sock)| sock).collect()
     }

@@ -1,15 +1,19 @@
 //! Stops operations of the kernel: those of one socket, or all while another process may take the sockets, or for good.
 
 use std::mem::take;
+use std::net::Shutdown;
 use std::time::Duration;
 
 use io_uring::types::CancelBuilder;
+use socket2::SockRef;
 
 use super::{Detached, Driver, Operation, Sending, Sock, UringDriver};
 
 /// At the end: how often, and how long each time, the kernel is waited for.
 const SHUTDOWN_POLLS: usize = 50;
 const SHUTDOWN_POLL_TIMEOUT: Duration = Duration::from_millis(20);
+/// From this age on, thousands of receives are newer, and a system call costs less than the search among them.
+const OLD_RECEIVE: u16 = 2;
 
 impl UringDriver {
     /// Cancels what the kernel does with one socket.
@@ -19,7 +23,10 @@ impl UringDriver {
         let sends = !matches!(slot.sending, Sending::Nothing) && !slot.tried;
         // Each by its number: for those of a descriptor the kernel would look through all that waits.
         for (is_done, operation) in [
-            (slot.reading, Operation::Receive),
+            (
+                slot.reading && !self.end_old_receive(sock),
+                Operation::Receive,
+            ),
             (slot.dialling, Operation::Connect),
             (sends, Operation::Send),
         ] {
@@ -27,6 +34,19 @@ impl UringDriver {
                 self.cancel(CancelBuilder::user_data(operation.on(sock.0)));
             }
         }
+    }
+
+    /// Ends the old receive of a closing socket in constant time, by shutting down its input. The peer notices nothing
+    /// of that. False: the receive must be cancelled.
+    ///
+    /// The sockets of a paused driver may be another process's too, so they stay as they are.
+    fn end_old_receive(&self, sock: Sock) -> bool {
+        let slot = &self.slots[sock.at()];
+        slot.closing
+            && !slot.is_polled
+            && !self.is_paused
+            && self.receives.age(slot) >= OLD_RECEIVE
+            && SockRef::from(&slot.fd).shutdown(Shutdown::Read).is_ok()
     }
 
     /// [`Driver::detach`]. What a cancelled receive still brings is kept, since nobody asks for it.

@@ -11,7 +11,7 @@ use std::os::fd::AsRawFd;
 
 use homing_wire::wiping::{Secret, append};
 use io_uring::squeue::Flags;
-use io_uring::types::Fd;
+use io_uring::types::{CancelBuilder, Fd};
 use io_uring::{cqueue, opcode};
 
 use super::super::buffers::GROUP;
@@ -126,6 +126,10 @@ impl UringDriver {
             self.piece = Some(self.buffers.take(buffer, length, more));
         }
         if slot.closing {
+            // A receive that goes on by itself misses a shutdown that comes together with bytes.
+            if slot.reading {
+                self.cancel(CancelBuilder::user_data(Operation::Receive.on(sock.0)));
+            }
             return None;
         }
         let is_awaited = slot.asked && !self.has_early(sock);

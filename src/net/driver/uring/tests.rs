@@ -1,6 +1,7 @@
 //! What only this driver does. All else is in the tests of both drivers.
 
-use std::io::Write as _;
+use std::io::{Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
 use std::os::unix::net::UnixStream;
 
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
@@ -104,10 +105,77 @@ fn a_parked_socket_is_detached_without_the_kernel() {
     let (mut ring, sock, _peer) = one();
     ring.read(sock);
     ring.wait(Duration::ZERO).unwrap();
-    assert!(ring.prepare_exit());
+    assert!(ring.prepare_handover());
     for _ in 0..3 {
         ring.wait(TURN).unwrap();
         assert!(ring.next().is_none());
     }
     assert!(ring.detach(sock).is_some());
+}
+
+/// A driver with a TCP socket whose receive has waited for 10,000 others, and the peer.
+fn with_old_receive(read: fn(&mut UringDriver, Sock)) -> (UringDriver, Sock, TcpStream) {
+    let (mut ring, ..) = one();
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let peer = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+    peer.set_read_timeout(Some(TURN * TURNS as u32)).unwrap();
+    let sock = ring.adopt(listener.accept().unwrap().0.into(), 0).unwrap();
+    read(&mut ring, sock);
+    // A kernel that cannot read ahead rejects the first receive.
+    for _ in 0..2 {
+        ring.wait(Duration::ZERO).unwrap();
+        assert!(ring.next().is_none());
+    }
+    ring.receives.0 += 10_000;
+    (ring, sock, peer)
+}
+
+fn wait_until_idle(ring: &mut UringDriver) {
+    let is_idle = (0..TURNS).any(|_| {
+        ring.wait(TURN).unwrap();
+        assert!(ring.next().is_none());
+        ring.is_quiescent()
+    });
+    assert!(is_idle);
+}
+
+#[test]
+fn a_socket_with_an_old_receive_is_closed_without_a_cancellation() {
+    for read in [UringDriver::read, UringDriver::read_ahead] {
+        let (mut ring, sock, mut peer) = with_old_receive(read);
+        ring.close(sock);
+        assert!(ring.ring.submission().is_empty());
+        wait_until_idle(&mut ring);
+        assert!(!ring.slots.contains(sock.at()));
+        assert_eq!(peer.read(&mut [0]).unwrap(), 0);
+    }
+}
+
+#[test]
+fn a_socket_with_an_old_receive_is_closed_while_bytes_arrive() {
+    for read in [UringDriver::read, UringDriver::read_ahead] {
+        let (mut ring, sock, mut peer) = with_old_receive(read);
+        peer.write_all(b"late").unwrap();
+        ring.close(sock);
+        wait_until_idle(&mut ring);
+        assert!(!ring.slots.contains(sock.at()));
+    }
+}
+
+#[test]
+fn a_socket_with_an_old_receive_still_works_in_the_next_process() {
+    let detach: fn(&mut UringDriver, Sock) = |ring, sock| assert!(ring.detach(sock).is_none());
+    let pause_and_close: fn(&mut UringDriver, Sock) = |ring, sock| {
+        ring.pause();
+        ring.close(sock);
+    };
+    for let_go in [detach, pause_and_close] {
+        let (mut ring, sock, _peer) = with_old_receive(UringDriver::read);
+        let mut copy = TcpStream::from(ring.fd(sock).try_clone_to_owned().unwrap());
+        let_go(&mut ring, sock);
+        wait_until_idle(&mut ring);
+        copy.set_nonblocking(true).unwrap();
+        let error = copy.read(&mut [0]).unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::WouldBlock);
+    }
 }
