@@ -134,11 +134,13 @@ def raise_limits(guest: Guest, sessions: int) -> None:
     """For the steps that keep the guest busy. Its kernel serves clients and backends too.
 
     The loopback queue holds a burst of keepalives, since a busy emulator cannot process the repetitions of lost ones.
-    After the stop each client has a page of unread bytes, and its peer is an orphan.
+    After the stop each client has a page of unread bytes, and its peer is an orphan. Linux 6.1 leaves packets to
+    `ksoftirqd` once that runs. If it shares its CPU with the proxy, they wait until TCP retransmits them.
     """
     pages = " ".join([str(4 * sessions + 100_000)] * 3)
     guest.run(f"sysctl -qw net.core.netdev_max_backlog={1000 + sessions // 4} net.ipv4.tcp_mem='{pages}' "
               f"net.ipv4.tcp_max_orphans={4 * sessions}")
+    guest.run("renice -n -20 -p $(grep -ls ksoftirqd /proc/[0-9]*/comm | cut -d/ -f3)")
 
 
 def start_backends(guest: Guest, count: int) -> list[str]:
@@ -202,7 +204,8 @@ def write(text: str, large: Run, idle: int) -> None:
          f"One session in {TLS_SHARE} has TLS. The {large.sessions:,} sessions stayed idle for {idle // 60} minutes, "
          f"in which the guest's loopback queue of the default length dropped {large.dropped_packets:,} packets. Each "
          "session then responded to a command, and to another one after the upgrade. For these later steps the "
-         "guest has a longer queue, more TCP memory and more orphans, since it holds clients and backends too."),
+         "guest has a longer queue, more TCP memory, more orphans and a high priority for `ksoftirqd`, since it holds "
+         "clients and backends too."),
         ("Homing's memory is the growth of its anonymous pages. The kernel's is half the growth of `Slab`, since the "
          "other half of the sockets belongs to clients and backends. Times in an emulator say nothing about speed. "
          "They show the growth, which is linear at a factor of 10. The drain has no `director_user_kick_delay`, "
