@@ -19,7 +19,7 @@ commit=$(git rev-parse --verify "$3^{commit}")
 
 said=$("$programs/homing" --version)
 version=$(git show "$commit:Cargo.toml" | sed -n 's/^version = "\(.*\)"$/\1/p')
-[ "$said" = "homing $version" ] || {
+[ "${said%% (*}" = "homing $version" ] || {
     echo "tests/released/record.sh: the program in $programs says it is $said" >&2
     exit 1
 }
