@@ -29,6 +29,12 @@ said=$("$programs/homing" --version)
     exit 1
 }
 
+# The only release that takes a comment for the ring's secret.
+[ "$name" = 1.0.0 ] || RELEASED='' sh tests/build_release.sh 1.0.0
+[ "$name" = 1.0.0 ] && first=$programs || first=$PWD/target/released/1.0.0/target/debug
+HOMING_1_0_0=$(realpath "$first/homing")
+export HOMING_1_0_0
+
 sh tests/setup.sh
 # One at a time: a program that one test copies cannot start while another test forks.
 HOMING_RELEASED=$(realpath "$programs/homing") $cargo test --workspace --test beside -- --test-threads 1

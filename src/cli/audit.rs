@@ -10,6 +10,7 @@ use ipnet::IpNet;
 use homing_daemon::start::faults::{programs, unprivileged_user};
 use homing_net::chain::CertificateFacts;
 use homing_net::container;
+use homing_net::trust::read_secret;
 use homing_proxy::certificate_files::{self, Content};
 use homing_settings::mail::{asks_dovecot, serves_mail, serves_only_mail};
 use homing_settings::mail_auth::{AuthServerAddress, MailAuth};
@@ -18,6 +19,7 @@ use homing_settings::{
     BackendTls, CheckTls, Clients, Config, FlushUri, ListenAddress, Listener, ListenerKind,
     place_text,
 };
+use homing_wire::secret_file;
 
 /// One objection.
 pub(super) struct Finding {
@@ -61,6 +63,7 @@ pub(super) fn audit(config: &Config, file: &Path) -> Vec<Finding> {
     let pairs = certificate_files::read(&config.server_certificates());
     of_certificates(&pairs, &mut findings);
     of_files(config, file, &pairs, &mut findings);
+    of_secrets(config, &mut findings);
     findings.0
 }
 
@@ -311,28 +314,62 @@ fn with_tags(config: &Config) -> impl Iterator<Item = Config> {
     tags.chain([config.clone()])
 }
 
-/// `pairs`: the certificates for clients.
-fn secret_files(config: &Config, pairs: &[Content]) -> BTreeSet<PathBuf> {
-    let backends = with_tags(config).flat_map(|own| {
-        let key = own.certificate_for_backends().map(|it| it.key);
-        [key, own.doveadm_backend_password_file]
-    });
-    let checks = config
-        .health_checks
-        .iter()
-        .map(|it| it.password_file.clone());
+/// The files that have a password or a shared secret on a line.
+fn password_files(config: &Config) -> BTreeSet<PathBuf> {
+    let backends = with_tags(config).map(|own| own.doveadm_backend_password_file);
+    let checks = config.health_checks.iter();
+    let checks = checks.map(|check| check.password_file.clone());
     let single = [
-        config.ring_tls().map(|it| it.key),
         config.director_ring_secret_file.clone(),
-        config.http_tls().map(|it| it.key),
-        config.http_tokens.clone(),
         config.ssl_ticket_secret_file.clone(),
-        config.mail_auth_header_file.clone(),
         config.doveadm_password_file.clone(),
     ];
-    let others = single.into_iter().chain(backends).chain(checks).flatten();
+    let all = single.into_iter().chain(backends).chain(checks);
+    all.flatten().collect()
+}
+
+/// `pairs`: the certificates for clients.
+fn secret_files(config: &Config, pairs: &[Content]) -> BTreeSet<PathBuf> {
+    let backends = with_tags(config).map(|own| own.certificate_for_backends().map(|it| it.key));
+    let single = [
+        config.ring_tls().map(|it| it.key),
+        config.http_tls().map(|it| it.key),
+        config.http_tokens.clone(),
+        config.mail_auth_header_file.clone(),
+    ];
+    let others = single.into_iter().chain(backends).flatten();
     let keys = pairs.iter().map(|it| it.pair.key.clone());
-    keys.chain(others).collect()
+    keys.chain(others).chain(password_files(config)).collect()
+}
+
+/// Secrets that are in use, and that a stranger could guess.
+fn of_secrets(config: &Config, findings: &mut Findings) {
+    for file in password_files(config) {
+        // The check before the audit has reported a file that is needed and cannot be read.
+        let Ok(text) = read_secret(&file) else {
+            continue;
+        };
+        let name = file.display();
+        let mut fix = "replace it: `openssl rand -hex 32` makes a secret".to_owned();
+        if config.director_ring_secret_file.as_ref() == Some(&file) {
+            fix += ". Change the file on all proxies, then reload all: their connections stay";
+        }
+        for line in secret_file::entries_or_only_line(&text) {
+            findings.add(
+                line.is_comment(),
+                format!("the only line of {name} looks like a comment, and is used as the secret"),
+                &fix,
+            );
+            findings.add(
+                secret_file::is_repetitive(line.trimmed()),
+                format!(
+                    "the secret in line {} of {name} is repetitive, and can be guessed",
+                    line.number
+                ),
+                &fix,
+            );
+        }
+    }
 }
 
 /// Files and programs that anyone may read, and on whose content Homing relies.

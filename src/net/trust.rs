@@ -17,6 +17,9 @@ use homing_wire::text;
 /// Longest file in PEM. A bundle of every public CA has some 200 KB.
 pub const MAX_PEM: usize = 1 << 20;
 
+/// Longest file of secrets. It has room for the most tokens, each with a comment.
+const MAX_SECRET_FILE: usize = 1 << 20;
+
 /// Why a file with a secret or with certificates cannot be used. The messages leave out its name.
 #[derive(Debug, thiserror::Error)]
 pub enum TrustFileError {
@@ -34,12 +37,13 @@ pub enum TrustFileError {
     Format(#[from] FormatError),
 }
 
-/// Reads a text of at most `limit` bytes that may be a secret, whatever editor has saved it. What was read is wiped.
+/// Reads a file of secrets, whatever editor has saved it. [`homing_wire::secret_file`] finds them in the text, which
+/// wipes itself.
 ///
 /// # Errors
 /// The file cannot be read, is too long, or is no text.
-pub fn read_secret(file: &Path, limit: usize) -> Result<Secret, TrustFileError> {
-    Ok(text::utf8_secret(read_bytes(file, limit)?)?)
+pub fn read_secret(file: &Path) -> Result<Secret, TrustFileError> {
+    Ok(text::utf8_secret(read_bytes(file, MAX_SECRET_FILE)?)?)
 }
 
 /// Reads a file of at most `limit` bytes as it is. What was read is wiped.

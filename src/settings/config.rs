@@ -127,7 +127,7 @@ declare_settings! {
     director_ring_tls_ca: Option<PathBuf> = "", Live;
 
     /// File with a secret that all proxies share, in place of certificates: it authenticates them and encrypts the
-    /// ring. A secret is a line of at least 32 random characters. Further lines are accepted from others, for a
+    /// ring. A secret is a line of at least 32 random characters. Further secrets are accepted from others, for a
     /// rotation. The file is read again at every reload.
     director_ring_secret_file: Option<PathBuf> = "", Live;
 
@@ -254,11 +254,11 @@ declare_settings! {
     /// users who have left a backend. 0: at the listener's port. Without a listener there are no such kicks then.
     doveadm_backend_port: u16 = "0", Restart, per_tag();
 
-    /// File whose first line is the password of doveadm clients. A listener of type doveadm requires it. It is read
+    /// File with the password of doveadm clients. A listener of type doveadm requires it. It is read
     /// again at every reload.
     doveadm_password_file: Option<PathBuf> = "", Live;
 
-    /// File whose first line is the doveadm_password of the backends. Empty: they have the password of
+    /// File with the doveadm_password of the backends. Empty: they have the password of
     /// doveadm_password_file.
     doveadm_backend_password_file: Option<PathBuf> = "", Live, per_tag();
 

@@ -20,7 +20,7 @@
 //! | [`home`] | why a user does not reach its home |
 //! | [`copy`] | the steps of a migration at the backends |
 //! | [`time`], [`tls`] | values that the pure crates share with those that have clocks and sockets |
-//! | [`text`] | text files as editors save them |
+//! | [`text`], [`secret_file`] | text files as editors save them; the lines of those with secrets |
 //! | [`wiping`] | buffers of lines that carry passwords |
 //! | [`traffic`], [`trace`] | what proxies report of their traffic, and of one user's dialogues |
 //! | [`metrics`] | the text formats of Prometheus |
@@ -50,6 +50,7 @@ pub mod named_member;
 pub mod ranks;
 pub mod ring;
 pub mod script;
+pub mod secret_file;
 pub mod srv;
 pub mod takeover;
 pub mod text;

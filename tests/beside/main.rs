@@ -5,6 +5,7 @@
 
 mod member;
 mod ring;
+mod ring_secret;
 mod successor;
 
 use homing_kit::standalone::line;

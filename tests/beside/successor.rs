@@ -16,7 +16,7 @@ use crate::rig::{EchoAuth, Homing, Peer, Site, wait_until};
 const USERS: u32 = 50;
 
 /// Puts a program where another one was, as a package manager does.
-fn put(program: &str, at: &Path) {
+pub fn put(program: &str, at: &Path) {
     let new = at.with_extension("new");
     std::fs::copy(program, &new).unwrap();
     std::fs::set_permissions(&new, PermissionsExt::from_mode(0o755)).unwrap();

@@ -198,7 +198,16 @@ fn open_listeners_and_files_are_named_and_closed_ones_are_not() {
     let doveadm = listener("doveadm", "address = \"*:24245\"\nallow = \"10.1.0.0/24\"");
     let doveadm = format!("doveadm_password_file = {password:?}\n{doveadm}");
     site.assert_finds(&doveadm, "doveadm password in clear text", "ssl = true");
-    site.audit(&(doveadm + "ssl = true\n")).ok();
+    let doveadm = doveadm + "ssl = true\n";
+    for (content, finding) in [
+        ("# Managed by Puppet\n", "looks like a comment"),
+        ("# Managed by Puppet\nchangemechangeme\n", "line 2 of"),
+    ] {
+        site.write("password", content);
+        site.assert_finds(&doveadm, finding, "openssl rand");
+    }
+    site.write("password", "# Managed by Puppet\nsecret\n");
+    site.audit(&doveadm).ok();
     let check = format!(
         "[[health_check]]\nprotocol = \"imap\"\nuser = \"probe\"\npassword_file = {password:?}\n"
     );

@@ -4,5 +4,6 @@ mod backend_rig;
 mod backends;
 mod locators;
 mod members;
+mod ring_secret;
 mod splits;
 mod tier;

@@ -14,6 +14,7 @@ use std::fmt;
 use sha2::{Digest, Sha256};
 use subtle::{Choice, ConditionallySelectable, ConstantTimeEq};
 
+use homing_wire::secret_file;
 use homing_wire::text::in_quotes;
 
 /// Most tokens in a file; each request is compared with all.
@@ -115,11 +116,12 @@ impl Tokens {
     /// The first line that is wrong.
     pub fn parse(text: &[u8]) -> Result<Tokens, TokenFault> {
         let mut tokens: Vec<Token> = Vec::new();
-        for (line, text) in (1..).zip(text.split(|&byte| byte == b'\n')) {
-            let fault = |what| TokenFault { line, what };
-            let Some(token) = read_line(text).map_err(fault)? else {
-                continue;
+        for line in secret_file::entries(text) {
+            let fault = |what| TokenFault {
+                line: line.number,
+                what,
             };
+            let token = read_line(line.trimmed()).map_err(fault)?;
             if tokens.iter().any(|other| other.name == token.name) {
                 return Err(fault(TokenLineError::DuplicateName));
             }
@@ -160,12 +162,7 @@ impl Tokens {
     }
 }
 
-/// `None`: a line without a token.
-fn read_line(line: &[u8]) -> Result<Option<Token>, TokenLineError> {
-    let line = line.trim_ascii();
-    if line.is_empty() || line[0] == b'#' {
-        return Ok(None);
-    }
+fn read_line(line: &[u8]) -> Result<Token, TokenLineError> {
     let mut words = line
         .split(u8::is_ascii_whitespace)
         .filter(|word| !word.is_empty());
@@ -195,11 +192,11 @@ fn read_line(line: &[u8]) -> Result<Option<Token>, TokenLineError> {
         }
         None => Sha256::digest(token).into(),
     };
-    Ok(Some(Token {
+    Ok(Token {
         name: String::from_utf8_lossy(name).into_owned(),
         role,
         digest,
-    }))
+    })
 }
 
 fn digest_of(hex: &[u8]) -> Option<[u8; 32]> {

@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use homing_mail::Secret;
 use homing_wire::words::counted;
 use rustls::client::{
     Resumption, WebPkiServerVerifier, verify_server_cert_signed_by_trust_anchor, verify_server_name,
@@ -234,11 +233,6 @@ impl Certificates {
         config.send_tls13_tickets = 0;
         Ok(Arc::new(config))
     }
-}
-
-/// Reads a file that may hold a secret; what was read is wiped.
-pub fn read(setting: &'static str, file: &Path) -> Result<Secret, Unusable> {
-    trust::read_secret(file, trust::MAX_PEM).map_err(|what| unusable(setting, file, what))
 }
 
 /// Our key with its chain. Each file comes with its setting. The bytes of the key are wiped; rustls has its own copy.

@@ -17,6 +17,7 @@ use super::subject::Subject;
 use homing_mail::Secret;
 use homing_net::key_exchange::all_groups;
 use homing_net::trust::{self, TrustFileError};
+use homing_wire::secret_file::{self, Line};
 
 /// Anyone who can connect gets a signature against which to try guesses. 32 hexadecimal digits have 128 bits.
 const MIN_LENGTH: usize = 32;
@@ -24,7 +25,6 @@ const MIN_LENGTH: usize = 32;
 const MIN_VARIETY: usize = 6;
 /// A rotation needs two. Each one costs a signature check in a handshake.
 const MAX_SECRETS: usize = 4;
-const MAX_FILE: usize = 4096;
 /// Directors agree on the CA only if these two never change.
 const SALT: &[u8] = b"homing ring secret 1";
 const AUTHORITY_NAME: &str = "Homing ring secret";
@@ -35,7 +35,7 @@ const REMEDY: &str = "`openssl rand -hex 32` makes one";
 pub(super) enum SecretError {
     #[error(transparent)]
     File(#[from] TrustFileError),
-    #[error("it has no secret: {REMEDY}")]
+    #[error("it has no secret, and a line that begins with # is a comment: {REMEDY}")]
     Empty,
     #[error("a secret has fewer than {MIN_LENGTH} characters: {REMEDY}")]
     Short,
@@ -43,6 +43,13 @@ pub(super) enum SecretError {
     Monotonous,
     #[error("it has more than {MAX_SECRETS} secrets, one on each line: remove the old ones")]
     TooMany,
+    #[error(
+        "line {0} is a comment, which Homing 1.0.0 uses as the secret: anyone who knows it can join that ring, and \
+         this proxy would split it. On all proxies: (1) put the same secret on the line after the comments, and \
+         reload; (2) move the comments below the secret, and reload; (3) start or upgrade this one again. If no proxy \
+         runs 1.0.0, only add a line with a single # at the top"
+    )]
+    CommentSigns(usize),
     #[error("no key can be derived from it")]
     Derivation,
     #[error("no certificate can be made from it: {0}")]
@@ -56,13 +63,8 @@ pub(super) fn derive(
     file: &Path,
     own: &Subject,
 ) -> Result<(CertifiedKey, RootCertStore), SecretError> {
-    let text = trust::read_secret(file, MAX_FILE)?;
-    let lines = text.split(|&byte| byte == b'\n').map(<[u8]>::trim_ascii);
-    let secrets = Vec::from_iter(lines.filter(|line| !line.is_empty()));
-    if secrets.len() > MAX_SECRETS {
-        return Err(SecretError::TooMany);
-    }
-    let keys = secrets.into_iter().map(authority_key);
+    let text = trust::read_secret(file)?;
+    let keys = secrets(&text)?.into_iter().map(authority_key);
     let keys = keys.collect::<Result<Vec<_>, _>>()?;
     let authority = authority_params();
     let mut roots = RootCertStore::empty();
@@ -78,13 +80,43 @@ pub(super) fn derive(
     Ok((certified, roots))
 }
 
+/// The secrets in the text of a file, the signing one first.
+fn secrets(text: &[u8]) -> Result<Vec<&[u8]>, SecretError> {
+    if let Some(comment) = comment_that_signed(text) {
+        return Err(SecretError::CommentSigns(comment.number));
+    }
+    checked(secret_file::entries_or_only_line(text))
+}
+
+/// The comment by which 1.0.0 signs, if it accepts this file. It has no comments, and signs by the first line.
+///
+/// No proxy can tell whether one of 1.0.0 is in its ring or about to return. A comment that is too short for a secret
+/// proves that none runs with this file.
+fn comment_that_signed(text: &[u8]) -> Option<Line<'_>> {
+    let mut lines = secret_file::lines(text);
+    let first = lines.next().filter(Line::is_comment)?;
+    let is_only_line = lines.next().is_none();
+    let was_accepted = checked(secret_file::lines(text)).is_ok();
+    (was_accepted && !is_only_line).then_some(first)
+}
+
+fn checked<'a>(lines: impl Iterator<Item = Line<'a>>) -> Result<Vec<&'a [u8]>, SecretError> {
+    let secrets = Vec::from_iter(lines.map(|line| line.trimmed()));
+    if secrets.len() > MAX_SECRETS {
+        return Err(SecretError::TooMany);
+    }
+    for secret in &secrets {
+        if secret.len() < MIN_LENGTH {
+            return Err(SecretError::Short);
+        }
+        if (0..=u8::MAX).filter(|byte| secret.contains(byte)).count() < MIN_VARIETY {
+            return Err(SecretError::Monotonous);
+        }
+    }
+    Ok(secrets)
+}
+
 fn authority_key(secret: &[u8]) -> Result<KeyPair, SecretError> {
-    if secret.len() < MIN_LENGTH {
-        return Err(SecretError::Short);
-    }
-    if (0..=u8::MAX).filter(|byte| secret.contains(byte)).count() < MIN_VARIETY {
-        return Err(SecretError::Monotonous);
-    }
     let mut seed = Secret::new(vec![0; 32]);
     let extracted = Salt::new(HKDF_SHA256, SALT).extract(secret);
     let expanded = extracted.expand(&[], HKDF_SHA256);
@@ -102,4 +134,46 @@ fn authority_params() -> CertificateParams {
         .push(DnType::CommonName, AUTHORITY_NAME);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECRET: &str = "3f9a1c07d2b84e65a0c19b7e5d24f683";
+    const HEADER: &str = "# This file is managed by Puppet. DO NOT EDIT.";
+
+    #[test]
+    fn a_comment_is_no_secret() {
+        for text in [
+            format!("# Ansible managed\n{SECRET}\n"),
+            format!("{SECRET}\r\n{HEADER}\r\n"),
+            format!("#\n{HEADER}\n\n{SECRET}"),
+            format!("{}{SECRET}\n", format!("{HEADER}\n").repeat(4)),
+        ] {
+            let found = secrets(text.as_bytes()).unwrap();
+            assert_eq!(found, [SECRET.as_bytes()], "{text}");
+        }
+    }
+
+    #[test]
+    fn the_only_line_may_begin_with_a_hash_sign() {
+        let secret = format!("#{SECRET}");
+        assert_eq!(secrets(secret.as_bytes()).unwrap(), [secret.as_bytes()]);
+    }
+
+    #[test]
+    fn a_file_by_whose_comment_1_0_0_signs_is_rejected() {
+        for (text, line) in [
+            (format!("{HEADER}\n{SECRET}\n"), 1),
+            (format!("\n  {HEADER}\n{SECRET}\n"), 2),
+            (format!("{HEADER}\n{HEADER}\n"), 1),
+        ] {
+            let error = secrets(text.as_bytes()).unwrap_err();
+            assert!(
+                matches!(error, SecretError::CommentSigns(number) if number == line),
+                "{text}: {error}"
+            );
+        }
+    }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use homing_wire::identity::BackendId;
+use homing_wire::secret_file;
 use homing_wire::wiping::append;
 
 use super::check::{About, Denial, Grant, Mailbox, RefusalPolicy, Route, Verdict};
@@ -26,23 +27,21 @@ const LEAST_WAIT: Duration = Duration::from_secs(1);
 /// The code of a refusal in SMTP, if the server has said none; that of nginx.
 const REFUSED: &[u8] = b"535 5.7.0";
 
-/// Headers that every request has as well, from a text with a line for each.
+/// Headers that every request has as well, from a text with a line for each. Comments are skipped.
 ///
 /// # Errors
 /// Which line is wrong.
-pub fn headers(text: &str) -> Result<Secret, String> {
+pub fn headers(text: &[u8]) -> Result<Secret, String> {
     let mut all = Secret::default();
-    for (at, line) in text.lines().enumerate() {
-        let (name, value) = line.split_once(':').unwrap_or_default();
+    for line in secret_file::entries(text) {
+        let header = str::from_utf8(line.text.trim_ascii_end()).unwrap_or_default();
+        let (name, value) = header.split_once(':').unwrap_or_default();
         let is_name = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';
         let is_right = !name.is_empty() && name.bytes().all(is_name);
-        if line.trim().is_empty() {
-            continue;
-        }
         if !is_right || value.bytes().any(|byte| byte.is_ascii_control()) {
             return Err(format!(
                 "line {}: expected a header, as X-Auth-Key: SECRET",
-                at + 1
+                line.number
             ));
         }
         [name, ": ", value.trim(), "\r\n"]
@@ -66,7 +65,7 @@ pub fn merge_headers(common: &[u8], own: &[String]) -> Secret {
             append(&mut all, line);
         }
     }
-    for line in own.iter().flat_map(|header| headers(header)) {
+    for line in own.iter().flat_map(|header| headers(header.as_bytes())) {
         append(&mut all, &line);
     }
     all

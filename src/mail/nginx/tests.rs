@@ -42,7 +42,7 @@ fn a_server_is_asked_as_nginx_asks() {
     let server = Server {
         host: "auth.example.org",
         path: "/mail?x=1",
-        headers: &headers("X-Auth-Key:  a b \n\nX-From: homing").unwrap(),
+        headers: &headers(b"X-Auth-Key:  a b \n\nX-From: homing").unwrap(),
     };
     let request = request(server, &about, &credentials(), 2).unwrap();
     let expected = "GET /mail?x=1 HTTP/1.0\r\nHost: auth.example.org\r\nAuth-Method: plain\r\n\
@@ -78,7 +78,7 @@ fn a_wrong_header_is_named_and_not_shown() {
     ] {
         let at = text.lines().count();
         let fault = format!("line {at}: expected a header, as X-Auth-Key: SECRET");
-        assert_eq!(headers(text).unwrap_err(), fault);
+        assert_eq!(headers(text.as_bytes()).unwrap_err(), fault);
     }
 }
 
@@ -185,4 +185,10 @@ proptest::proptest! {
         let text = format!("HTTP/1.0 200 OK\r\nAuth-Status: {status}\r\nAuth-Wait: {status}\r\n\r\n");
         proptest::prop_assert!(read(text.as_bytes(), &credentials(), Protocol::Pop3).is_some());
     }
+}
+
+#[test]
+fn a_comment_is_no_header() {
+    let found = headers(b"# Managed by: Puppet\r\nX-Auth-Key:  secret \r\n").unwrap();
+    assert_eq!(&found[..], b"X-Auth-Key: secret\r\n");
 }

@@ -10,9 +10,10 @@ use rustls::version::TLS13;
 
 use homing_api::http::tokens::Tokens;
 use homing_director::director_tls::Unusable;
-use homing_director::director_tls::certificates::{certified_key, read};
+use homing_director::director_tls::certificates::certified_key;
 use homing_net::container::is_mounted_secret;
 use homing_net::key_exchange::ServerConfigs;
+use homing_net::trust::read_secret;
 use homing_settings::{Certificate, Config};
 
 const TOKENS: &str = "http_tokens";
@@ -47,7 +48,7 @@ fn unusable(setting: &'static str, what: String) -> Unusable {
 
 fn tokens_of(file: &Path) -> Result<Tokens, Unusable> {
     let name = file.display();
-    let bytes = read(TOKENS, file)?;
+    let bytes = read_secret(file).map_err(|error| unusable(TOKENS, format!("{name}: {error}")))?;
     let mode = std::fs::metadata(file).map_or(0, |it| it.mode());
     if mode & 0o007 != 0 && !is_mounted_secret(file) {
         let what = format!("{name}: all local users can access it: chmod o-rwx {name}");

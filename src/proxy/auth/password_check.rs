@@ -6,17 +6,17 @@ use std::sync::Arc;
 
 use homing_mail::{Secret, nginx};
 use rustls::ClientConfig;
-use zeroize::Zeroizing;
 
 use crate::backend::link::{BackendLink, public};
 use crate::config::SetupError;
 use homing_net::io::UnixAddress;
+use homing_net::trust::read_secret;
 use homing_net::{Tls, TlsError};
+use homing_settings::Config;
 use homing_settings::mail_auth::{AuthServer, AuthServerAddress, MailAuth};
-use homing_settings::{Config, text_file};
 
-/// Longest file of headers: servers take no more.
-const MAX_HEADERS: u64 = 4096;
+/// Most bytes of extra headers: servers take no more.
+const MAX_HEADERS: usize = 8192;
 
 /// Who is asked whether a password is right.
 #[derive(Clone)]
@@ -82,8 +82,14 @@ fn headers(file: Option<&Path>) -> Result<Secret, SetupError> {
         return Ok(Secret::default());
     };
     let fault = |what: String| SetupError::file("mail_auth_header_file", file, what);
-    let text = text_file::read(file, MAX_HEADERS).map_err(|what| fault(format!("it {what}")))?;
-    nginx::headers(&Zeroizing::new(text)).map_err(fault)
+    let text = read_secret(file).map_err(|error| fault(error.to_string()))?;
+    let headers = nginx::headers(&text).map_err(fault)?;
+    if headers.len() > MAX_HEADERS {
+        return Err(fault(format!(
+            "its headers are longer than {MAX_HEADERS} bytes"
+        )));
+    }
+    Ok(headers)
 }
 
 impl Server {

@@ -19,6 +19,7 @@ use homing_net::trust::read_secret;
 use homing_settings::Config;
 use homing_settings::mail::serves_mail;
 use homing_wire::carry_over::{self, TicketSecret};
+use homing_wire::secret_file;
 use homing_wire::tls::TlsPolicy;
 use parking_lot::Mutex;
 use rustls::server::ProducesTickets;
@@ -37,8 +38,6 @@ const LABEL: &[u8] = b"Homing TLS session ticket 1";
 const SECRET_LENGTH: usize = 32;
 /// Each secret of the file is tried on a foreign ticket. A replacement needs two or three.
 const MAX_SECRETS: usize = 8;
-/// Longest file of secrets, with comments.
-const MAX_FILE: usize = 16 << 10;
 /// Longer tickets are not ours, and cost no decryption. A session with the longest server name has 400 bytes.
 const MAX_TICKET: usize = 1024;
 
@@ -67,21 +66,17 @@ pub(crate) fn read_secrets(config: &Config) -> Result<Vec<Secret>, SetupError> {
             format!("{what} (`openssl rand -hex 32` makes a secret; the file has one a line)");
         SetupError::file("ssl_ticket_secret_file", file, what)
     };
-    let text = read_secret(file, MAX_FILE).map_err(|error| fault(&error))?;
+    let text = read_secret(file).map_err(|error| fault(&error))?;
     parse_secrets(&text).map_err(|error| fault(&error))
 }
 
-/// Blanks around a secret do not count, so that copies of the file agree whatever editor has saved them.
 fn parse_secrets(text: &[u8]) -> Result<Vec<Secret>, SecretsError> {
     let mut secrets = Vec::new();
-    for (line, number) in text.split(|byte| *byte == b'\n').zip(1..) {
-        for line in line.split(|byte| *byte == b'\r').map(<[u8]>::trim_ascii) {
-            match line {
-                [] | [b'#', ..] => {}
-                _ if line.len() < SECRET_LENGTH => return Err(SecretsError::TooShort(number)),
-                _ => secrets.push(Secret::new(line.to_vec())),
-            }
+    for line in secret_file::entries(text) {
+        if line.trimmed().len() < SECRET_LENGTH {
+            return Err(SecretsError::TooShort(line.number));
         }
+        secrets.push(Secret::new(line.trimmed().to_vec()));
     }
     match secrets.len() {
         0 => Err(SecretsError::Empty),
@@ -363,10 +358,11 @@ mod tests {
             format!("# since May\r\n\r\n  {NEW} \r\n\t{OLD}\r\n"),
             format!("{NEW}\r{OLD}\r"),
         ] {
-            assert_eq!(parse_secrets(text.as_bytes()), expected, "{text:?}");
+            let bytes = homing_wire::text::utf8(text.as_bytes()).unwrap();
+            assert_eq!(parse_secrets(&bytes), expected, "{text:?}");
         }
         for (text, error) in [
-            ("# none\n".to_owned(), SecretsError::Empty),
+            (format!("#{OLD}\n"), SecretsError::Empty),
             (format!("{OLD}\r\n\r\nshort"), SecretsError::TooShort(3)),
             (format!("{OLD}\n").repeat(9), SecretsError::TooMany),
         ] {

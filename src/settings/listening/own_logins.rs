@@ -25,7 +25,8 @@ pub(super) fn read_headers(value: &DeValue<'_>) -> Result<Vec<String>, InvalidVa
         single => vec![string(single)?],
     };
     let is_header = |text: &&str| {
-        text.contains(':') && !text.contains(char::is_control) && nginx::headers(text).is_ok()
+        !text.contains(char::is_control)
+            && nginx::headers(text.as_bytes()).is_ok_and(|header| !header.is_empty())
     };
     if let Some(index) = written.iter().position(|text| !is_header(text)) {
         return Err(format!("Item {} is not a header of the form NAME: VALUE", index + 1).into());

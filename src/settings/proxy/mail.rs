@@ -247,7 +247,7 @@ pub(crate) fn check_backends(
             None,
             key::doveadm_password_file.name,
             what,
-            "a file whose first line is the password",
+            "a file with the password",
         );
     }
     let tags = BTreeMap::from_iter(s.own_tags().map(|(tag, it)| (tag.name.as_str(), it)));

@@ -193,7 +193,7 @@ pub static HEALTH_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
         key(
             "password_file",
             "an absolute path",
-            "File whose first line is the password. The user of the process must be able to read it.",
+            "File with the password. The user of the process must be able to read it.",
         ),
         key(
             "mechanism",

@@ -4,31 +4,32 @@ use std::path::Path;
 
 use homing_mail::Secret;
 use homing_net::trust::read_secret;
+use homing_wire::secret_file;
 
 use super::error::SetupError;
 
-/// Longest password file that is read.
+/// Longest password, in bytes.
 const MAX_PASSWORD: usize = 4096;
 
-/// The first line of the file that the setting `key` names, whatever editor has saved it.
+/// The password in the file that the setting `key` names: its first line that is no comment, with any blanks.
 ///
 /// # Errors
-/// The file cannot be read, or its first line is no password.
+/// The file cannot be read, or has no password.
 pub fn read_password(key: &'static str, file: &Path) -> Result<Secret, SetupError> {
     let fault = |what: &str| SetupError::file(key, file, what);
-    let bytes = read_secret(file, MAX_PASSWORD).map_err(|error| fault(&error.to_string()))?;
-    let end = bytes
-        .iter()
-        .position(|byte| b"\r\n".contains(byte))
-        .unwrap_or(bytes.len());
-    let line = Secret::new(bytes[..end].to_vec());
-    if line.is_empty() {
-        return Err(fault("its first line is empty"));
+    let text = read_secret(file).map_err(|error| fault(&error.to_string()))?;
+    let line = secret_file::entries_or_only_line(&text).next();
+    let password = line.and_then(|line| line.text.split(|&byte| byte == b'\r').next());
+    match password.unwrap_or_default() {
+        [] => Err(fault(
+            "it has no password: it is empty, or all its lines are comments",
+        )),
+        password if password.contains(&0) => Err(fault("there is a NUL in the password")),
+        password if password.len() > MAX_PASSWORD => Err(fault(&format!(
+            "the password is longer than {MAX_PASSWORD} bytes"
+        ))),
+        password => Ok(Secret::new(password.to_vec())),
     }
-    if line.contains(&0) {
-        return Err(fault("there is a NUL in its first line"));
-    }
-    Ok(line)
 }
 
 #[cfg(test)]
@@ -44,11 +45,16 @@ mod tests {
     }
 
     #[test]
-    fn a_password_is_the_first_line_of_its_file() {
+    fn a_password_is_the_first_line_that_is_no_comment() {
         assert_eq!(of(b"secret").unwrap(), b"secret");
         assert_eq!(of(b"se cret\r\nmore\n").unwrap(), b"se cret");
+        assert_eq!(
+            of(b"# Managed by Puppet\n\n secret \n").unwrap(),
+            b" secret "
+        );
+        assert_eq!(of(b"#secret\n").unwrap(), b"#secret");
         for (text, why) in [
-            (&b"\nsecret"[..], "empty"),
+            (&b"# Managed by Puppet\n# Do not edit\n"[..], "comments"),
             (b"", "empty"),
             (b"pass\0word", "NUL"),
             (&[b'x'; 5000], "longer"),
