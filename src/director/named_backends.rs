@@ -19,6 +19,7 @@ use homing_net::resolver::{self, LookupError};
 use homing_net::threads::{self, Cpus};
 use homing_net::{clock, known_names};
 use homing_user_table::UserTable;
+use homing_wire::identity::BackendId;
 
 /// Lookups at a time. One whose name server does not answer keeps its thread for 10 s or more.
 const MAX_RUNNING: usize = 16;
@@ -148,9 +149,10 @@ impl Worker {
         {
             let results = self.results.clone();
             let asked = query.clone();
+            let snapshot = self.user_table.snapshot();
             let spawned = threads::spawn("lookup", Cpus::All, move || {
                 // Nobody listens at the end of the process.
-                let _ = results.send(look_up(asked));
+                let _ = results.send(look_up(asked, &snapshot));
             });
             match spawned {
                 Ok(_) => self.running += 1,
@@ -178,10 +180,16 @@ impl Worker {
     }
 }
 
-fn look_up(query: Query) -> EndedLookup {
+fn look_up(query: Query, snapshot: &Snapshot) -> EndedLookup {
     let result = match &query {
         Query::Targets(name) => resolver::service_targets(name).map(Found::Targets),
-        Query::Addresses(name) => resolver::addresses(name).map(Found::Addresses),
+        Query::Addresses(name) => {
+            let id = BackendId::of_name(name);
+            let mut backends = snapshot.backends.iter().flatten();
+            let backend = backends.find(|backend| backend.ip == id);
+            let locator = backend.and_then(|backend| backend.locator);
+            resolver::backend_addresses(name, locator).map(Found::Addresses)
+        }
     };
     EndedLookup { query, result }
 }

@@ -1,11 +1,22 @@
-//! Which of the files that a configuration names are read only at the start and at a reload.
+//! The files that belong to a configuration, and which of them are read only at the start and at a reload.
 
 use std::collections::BTreeSet;
+use std::env;
 use std::path::PathBuf;
 
 use crate::Config;
 
 impl Config {
+    /// Where the search domains of host names are kept: beside `state_path`, or else in the service's directory.
+    pub fn full_names_file(&self) -> Option<PathBuf> {
+        let of_service = || {
+            let directory = env::split_paths(&env::var_os("STATE_DIRECTORY")?).next()?;
+            directory.is_absolute().then(|| directory.join("state"))
+        };
+        let state = self.state_path.clone().or_else(of_service)?;
+        Some(state.with_added_extension("names"))
+    }
+
     /// The files of passwords, tokens and keys that no thread watches by itself, with the certificates of those keys.
     pub fn secret_files_of_reload(&self) -> BTreeSet<PathBuf> {
         let single = [

@@ -1,6 +1,8 @@
 //! The DNS name by which a proxy or a backend is known wherever it runs.
 
+use std::cmp::Ordering;
 use std::fmt;
+use std::hash::{Hash, Hasher};
 use std::net::{IpAddr, Ipv6Addr};
 use std::str::FromStr;
 use std::sync::Arc;
@@ -14,10 +16,14 @@ const MAX_LABEL: usize = 63;
 /// The ids of names are in 100::/64, which RFC 6666 reserves for traffic that is discarded. No server has such an address.
 const ID_PREFIX: [u8; 8] = [1, 0, 0, 0, 0, 0, 0, 0];
 
-/// A host name in lower case and without a final dot, so that each spelling gives the same identity.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+/// A host name in lower case. A final dot makes it absolute, and is no part of its identity: names compare, hash and
+/// display without it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub struct DnsName(Arc<str>);
+pub struct DnsName {
+    text: Arc<str>,
+    is_absolute: bool,
+}
 
 /// Why a text is no host name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -37,16 +43,43 @@ pub enum InvalidName {
 }
 
 impl DnsName {
-    /// The name as text.
+    /// The name as text, without a final dot.
     pub fn as_str(&self) -> &str {
-        &self.0
+        &self.text
+    }
+
+    /// Whether no search domain may be appended to the name.
+    pub fn is_absolute(&self) -> bool {
+        self.is_absolute
+    }
+
+    /// The same name with a final dot.
+    pub fn to_absolute(&self) -> DnsName {
+        DnsName {
+            text: Arc::clone(&self.text),
+            is_absolute: true,
+        }
+    }
+
+    /// The same name without a final dot.
+    pub fn to_relative(&self) -> DnsName {
+        DnsName {
+            text: Arc::clone(&self.text),
+            is_absolute: false,
+        }
+    }
+
+    /// The text that parses as this name again: with a final dot if the name is absolute.
+    pub fn written(&self) -> String {
+        let dot = if self.is_absolute { "." } else { "" };
+        format!("{self}{dot}")
     }
 
     /// The address-shaped id that stands for the name in ring lines, hash points and stored data. It must never change
     /// between releases: it places the users of a named backend.
     pub(crate) fn id(&self) -> IpAddr {
         let mut hash = [0; 8];
-        hash.copy_from_slice(&Md5::digest(self.0.as_bytes())[..8]);
+        hash.copy_from_slice(&Md5::digest(self.text.as_bytes())[..8]);
         id_of_hash(u64::from_be_bytes(hash))
     }
 }
@@ -81,7 +114,36 @@ impl FromStr for DnsName {
         if last_label.bytes().all(|byte| byte.is_ascii_digit()) {
             return Err(InvalidName::Numeric);
         }
-        Ok(DnsName(name.to_ascii_lowercase().into()))
+        Ok(DnsName {
+            text: name.to_ascii_lowercase().into(),
+            is_absolute: text.ends_with('.'),
+        })
+    }
+}
+
+impl PartialEq for DnsName {
+    fn eq(&self, other: &DnsName) -> bool {
+        self.text == other.text
+    }
+}
+
+impl Eq for DnsName {}
+
+impl Ord for DnsName {
+    fn cmp(&self, other: &DnsName) -> Ordering {
+        self.text.cmp(&other.text)
+    }
+}
+
+impl PartialOrd for DnsName {
+    fn partial_cmp(&self, other: &DnsName) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Hash for DnsName {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.text.hash(state);
     }
 }
 
@@ -101,7 +163,7 @@ impl From<DnsName> for String {
 
 impl fmt::Display for DnsName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(&self.0)
+        f.pad(&self.text)
     }
 }
 
@@ -117,6 +179,16 @@ mod tests {
             assert!(is_id_of_name(id));
         }
         assert!(!is_id_of_name("100:0:0:1::1".parse().unwrap()));
+    }
+
+    #[test]
+    fn a_final_dot_is_kept_apart_from_the_identity() {
+        let relative: DnsName = "imap-0.example.org".parse().unwrap();
+        let absolute: DnsName = "imap-0.example.org.".parse().unwrap();
+        assert_eq!(relative, absolute);
+        assert_eq!(absolute.to_string(), "imap-0.example.org");
+        assert_eq!(relative.written(), "imap-0.example.org");
+        assert_eq!(absolute.written(), "imap-0.example.org.");
     }
 
     #[test]

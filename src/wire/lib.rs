@@ -16,6 +16,7 @@
 //! | [`identity`], [`dns_name`] | who a director or a backend is, apart from where it is |
 //! | [`named_member`] | a director that is known by its DNS name, as it is written and stored |
 //! | [`ip_text`], [`name_text`] | addresses and names as text |
+//! | [`search_list`], [`full_names`] | the resolver's search domains, and the one that each name keeps |
 //! | [`srv`] | a name server's answer to an SRV query |
 //! | [`home`] | why a user does not reach its home |
 //! | [`copy`] | the steps of a migration at the backends |
@@ -36,6 +37,7 @@ pub mod copy;
 pub mod dns_name;
 pub mod dovecot_service;
 pub mod escape;
+pub mod full_names;
 pub mod health;
 pub mod hgrm;
 pub mod home;
@@ -50,6 +52,7 @@ pub mod named_member;
 pub mod ranks;
 pub mod ring;
 pub mod script;
+pub mod search_list;
 pub mod secret_file;
 pub mod srv;
 pub mod takeover;

@@ -83,7 +83,7 @@ pub struct SavedMember {
 /// The number of the first line of a list that cannot be read, from 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {0} is damaged")]
-pub struct DamagedLine(usize);
+pub struct DamagedLine(pub(crate) usize);
 
 impl SavedMember {
     /// Its identity in the ring.

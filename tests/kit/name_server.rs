@@ -22,6 +22,12 @@ impl Zone {
         self
     }
 
+    /// Gives every name below a domain this address.
+    pub fn wildcard(mut self, domain: &str, address: impl Into<IpAddr>) -> Zone {
+        writeln!(self.0, "address=/{domain}/{}", address.into()).unwrap();
+        self
+    }
+
     /// Adds an SRV record.
     pub fn service(mut self, name: &str, target: &str, port: u16) -> Zone {
         writeln!(self.0, "srv-host={name},{target},{port}").unwrap();
@@ -47,6 +53,13 @@ impl NameServer {
         fs::write(server.resolver_file(), resolver).unwrap();
         server.serve(zone);
         server
+    }
+
+    /// Gives programs these search domains, which they try first, as in a pod.
+    pub fn search(&self, domains: &str) {
+        let text = fs::read_to_string(self.resolver_file()).unwrap();
+        let text = format!("{text}search {domains}\noptions ndots:5\n");
+        fs::write(self.resolver_file(), text).unwrap();
     }
 
     /// Replaces all records. The server restarts for that, so a lookup at this moment fails.

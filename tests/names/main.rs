@@ -5,5 +5,6 @@ mod backends;
 mod locators;
 mod members;
 mod ring_secret;
+mod search_domains;
 mod splits;
 mod tier;

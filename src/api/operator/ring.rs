@@ -53,14 +53,14 @@ pub async fn change_named<C: Conversation>(
     member: &NamedMember,
     is_new: bool,
 ) -> Result<ChangedDirector, C::Fault> {
-    let name = member.name.to_string();
-    if is_new && let Err(error) = director.typed(NameDirector { name: name.clone() }).await? {
+    let name = member.name.written();
+    if is_new && let Err(error) = director.typed(NameDirector { name }).await? {
         let what = format!("it knows no named proxies, so upgrade it first: {error}");
         return Err(director.unexpected(&what));
     }
     let id = member.id(0).released_form().ip();
     Ok(ChangedDirector {
-        address: name,
+        address: member.name.to_string(),
         ..change(director, id, member.port, is_new).await?
     })
 }

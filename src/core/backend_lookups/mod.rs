@@ -159,7 +159,17 @@ impl BackendLookups {
             .min_by_key(|(query, watch)| due(query, watch))?;
         watch.is_running = true;
         watch.is_urgent = false;
-        Some(query.clone())
+        Some(match query.clone() {
+            // The ring's list has no final dots.
+            Query::Addresses(name) if self.is_target(&name) => Query::Addresses(name.to_absolute()),
+            query => query,
+        })
+    }
+
+    /// Whether the last answer for an SRV set has the name.
+    fn is_target(&self, name: &DnsName) -> bool {
+        let mut services = self.services.values();
+        services.any(|service| service.targets.contains(name))
     }
 
     /// A lookup has ended. After an error all stays as the last answer had it.
@@ -192,11 +202,10 @@ impl BackendLookups {
                 Query::Addresses(name) if watch.is_empty => Some(name),
                 _ => None,
             });
-        let is_target = |name: &DnsName| {
-            let mut services = self.services.values();
-            services.any(|service| service.targets.contains(name))
-        };
-        let former_targets = self.were_targets.iter().filter(|name| !is_target(name));
+        let former_targets = self
+            .were_targets
+            .iter()
+            .filter(|name| !self.is_target(name));
         let all = without_address.chain(former_targets);
         all.map(BackendId::of_name).collect()
     }

@@ -106,3 +106,16 @@ fn only_an_answer_says_that_a_backend_is_missing() {
     lookups.ended(&query, Err("timeout"), at(0));
     assert_eq!(lookups.missing(), [id("c")].into());
 }
+
+#[test]
+fn only_an_srv_target_is_looked_up_as_an_absolute_name() {
+    let mut lookups = with_service(list(&["other.test", "target.test"]));
+    let targets = Found::Targets([name("target.test")].into());
+    let service = Query::Targets(name("_imap.test"));
+    lookups.ended(&service, Ok::<_, String>(targets), at(0));
+    let written = |query| match query {
+        Query::Targets(name) | Query::Addresses(name) => name.written(),
+    };
+    let asked = Vec::from_iter(std::iter::from_fn(|| lookups.begin(at(1)).map(written)));
+    assert_eq!(asked, ["other.test", "target.test."]);
+}

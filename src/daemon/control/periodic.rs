@@ -10,6 +10,7 @@ use crate::tasks::sleep;
 use crate::watchdog::Watchdog;
 use homing_core::ring::Input;
 use homing_core::users::SHARDS;
+use homing_director::search_domains::SearchDomainsFile;
 use homing_net::clock;
 use homing_proxy::capacity::KernelLimits;
 
@@ -27,12 +28,17 @@ pub(super) async fn watch_kernel_limits(shared: Rc<Shared>) {
     }
 }
 
-/// Forgets users whose time is over, a few shards at a time. It also notices the first named backend.
+/// Forgets users whose time is over, a few shards at a time. It also notices the first named backend, and new search
+/// domains of host names.
 pub(super) async fn sweep(shared: Rc<Shared>) {
     let mut swept = 0;
+    let mut domains = SearchDomainsFile::new(&shared.lookups.user_table().config().current());
     while !shared.stop.get() {
         sleep(SWEEP_PAUSE).await;
         shared.named_backends.start_if_needed();
+        if let Some(file) = &mut domains {
+            file.update();
+        }
         let user_table = shared.lookups.user_table();
         let shards = SHARDS.div_ceil(SWEEP_ROUNDS);
         user_table.sweep(shards, clock::wall());

@@ -24,6 +24,7 @@ pub use handle::MemberNames;
 pub use saved::read_saved;
 
 use crate::messages::ring::Message;
+use crate::saved_file::SavedFile;
 use handle::Request;
 use homing_core::Mono;
 use homing_core::ring::{Input, RingView};
@@ -36,7 +37,6 @@ use homing_settings::{ListenerKind, SharedConfig};
 use homing_wire::named_member::SavedMember;
 use homing_wire::ring::MemberId;
 use record::Record;
-use saved::SavedFile;
 
 /// Lookups at a time. One that hangs keeps its thread until the resolver gives up.
 const MAX_RUNNING: usize = 8;
@@ -52,13 +52,14 @@ pub fn start(handle: &Arc<MemberNames>, config: &SharedConfig, ring: Arc<Mailbox
         return;
     }
     let (answers, answered) = unbounded();
+    let file = settings.state_path.as_deref().map(saved::path_of);
     let worker = Worker {
         handle: Arc::downgrade(handle),
         config: config.clone(),
         ring,
         records: BTreeMap::new(),
         answers,
-        file: settings.state_path.as_deref().map(SavedFile::beside),
+        file: file.map(SavedFile::new),
         catches_up_until: clock::mono() + CATCH_UP,
     };
     let requests = handle.requests();

@@ -11,7 +11,7 @@ use homing_api::{Fault, Response, Whose, json_command, rows};
 use homing_core::UserHash;
 use homing_core::ring::{Request, Ticket, Whereabouts};
 use homing_director::messages::{health, ring};
-use homing_net::{clock, known_names};
+use homing_net::{clock, known_names, resolver};
 use homing_settings::mail::serves_only_mail;
 use homing_wire::admin::{ATTACKS, Command, Fact, HOMES, MAIL_ONLY, Reply, Weight};
 use homing_wire::identity::BackendId;
@@ -36,6 +36,7 @@ impl AdminIo {
         }) = &command
         {
             known_names::learn(name);
+            resolver::admit(name);
         }
         let response = match command {
             Command::HostList => self.hosts(),

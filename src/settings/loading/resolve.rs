@@ -54,6 +54,15 @@ pub(crate) fn resolve(
     sockets: &Sockets,
     problems: &mut Problems<'_>,
 ) -> Config {
+    if let Some(file) = s.full_names_file()
+        && let Err(error) = network.recall_names(&file)
+    {
+        let what = format!(
+            "{}: {error}, so its host name is searched again",
+            file.display()
+        );
+        problems.warning(document.place(key::state_path), key::state_path.name, what);
+    }
     let lists = [key::director_servers, key::director_mail_servers].map(|key| document.list(key));
     let network = &CachedNetwork::new(network, servers::host_names(lists[0], lists[1]));
     let are_named = named_directors::are_named(lists[0]);

@@ -12,6 +12,7 @@ use std::time::Duration;
 use crossbeam::channel::{after, unbounded};
 
 use super::network::Network;
+use homing_wire::dns_name::DnsName;
 
 /// Names that are asked for at a time.
 const AT_A_TIME: usize = 64;
@@ -90,6 +91,10 @@ impl Network for CachedNetwork<'_> {
             Some(Err(error)) => Err(io::Error::other(error.clone())),
             None => self.network.addresses(host),
         }
+    }
+
+    fn admit_name(&self, name: &DnsName) {
+        self.network.admit_name(name);
     }
 
     fn is_local(&self, ip: IpAddr) -> bool {

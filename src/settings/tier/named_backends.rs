@@ -83,7 +83,7 @@ pub(crate) fn resolve(
 ) {
     let mut named = NamedItems::default();
     let mut others = items.to_vec();
-    others.retain(|item| !named.take(item, problems));
+    others.retain(|item| !named.take(item, network, problems));
     let mut all = match others.is_empty() && !items.is_empty() {
         true => Vec::new(),
         false => servers::mail_servers(&others, at, network, problems),
@@ -111,7 +111,7 @@ struct NamedItems {
 
 impl NamedItems {
     /// Returns false if the item has no prefix.
-    fn take(&mut self, item: &Item, problems: &mut Problems<'_>) -> bool {
+    fn take(&mut self, item: &Item, network: &dyn Network, problems: &mut Problems<'_>) -> bool {
         let (place, tag) = item.text.split_once('@').unwrap_or((&item.text, ""));
         let service = place.strip_prefix(SRV_PREFIX).map(str::parse);
         let is_service = service.is_some();
@@ -128,6 +128,7 @@ impl NamedItems {
                 return true;
             }
         };
+        network.admit_name(&name);
         let tag = tag.to_owned();
         let (written, earlier) = if is_service {
             let service = MailService { name, tag };

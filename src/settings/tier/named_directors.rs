@@ -53,6 +53,7 @@ pub(crate) fn resolve(
     listen_everywhere(document, me.released_form().port(), network);
     config.director_servers = names.keys().map(|id| id.released_form()).collect();
     config.director_self = Some(me.released_form());
+    names.values().for_each(|name| network.admit_name(name));
     config.director_names = names;
 }
 

@@ -4,6 +4,9 @@ use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs, UdpSocket};
 use std::path::{Path, PathBuf};
 
+use homing_net::resolver;
+use homing_wire::dns_name::DnsName;
+use homing_wire::named_member::DamagedLine;
 use ipnet::IpNet;
 use nix::ifaddrs::{InterfaceAddress, getifaddrs};
 use nix::net::if_::InterfaceFlags;
@@ -14,6 +17,14 @@ use nix::unistd::{Group, Uid, User};
 pub trait Network: Sync {
     /// All addresses of a host name, in any order; may block. Errors: what the resolver says.
     fn addresses(&self, host: &str) -> io::Result<Vec<IpAddr>>;
+
+    /// Takes over the search domains that an earlier process has saved in `file`. Errors: a line is damaged.
+    fn recall_names(&self, _file: &Path) -> Result<(), DamagedLine> {
+        Ok(())
+    }
+
+    /// Notes a name of the configuration that is looked up later: with a final dot or without.
+    fn admit_name(&self, _name: &DnsName) {}
 
     /// True when packets to the address end on this machine.
     fn is_local(&self, ip: IpAddr) -> bool;
@@ -78,7 +89,26 @@ pub struct SystemNetwork;
 
 impl Network for SystemNetwork {
     fn addresses(&self, host: &str) -> io::Result<Vec<IpAddr>> {
-        Ok((host, 0u16).to_socket_addrs()?.map(|a| a.ip()).collect())
+        let Ok(name) = host.parse() else {
+            // An address in one of the C library's spellings, or an error in its words.
+            let found = (host, 0).to_socket_addrs()?;
+            return Ok(found.map(|address| address.ip()).collect());
+        };
+        match resolver::addresses(&name).map_err(io::Error::other)? {
+            found if found.is_empty() => Err(io::Error::new(
+                io::ErrorKind::NotFound,
+                "the name does not exist, or has no address",
+            )),
+            found => Ok(found),
+        }
+    }
+
+    fn recall_names(&self, file: &Path) -> Result<(), DamagedLine> {
+        resolver::recall(file)
+    }
+
+    fn admit_name(&self, name: &DnsName) {
+        resolver::admit(name);
     }
 
     fn is_local(&self, ip: IpAddr) -> bool {

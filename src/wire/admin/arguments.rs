@@ -15,7 +15,7 @@ use crate::dns_name::DnsName;
 use crate::identity::BackendId;
 use crate::ip_text::ip_text;
 use crate::line::{escape_into, unescape};
-use crate::name_text::{prefixed_name, with_prefix};
+use crate::name_text::{PREFIX, prefixed_name};
 
 /// In HOST-SET and HOST-UPDATE this weight is none.
 const NOT_GIVEN: u32 = u32::MAX;
@@ -306,7 +306,8 @@ arguments! {
     };
     Weight => |weight, name, line| {
         let tag = weight.tag.as_deref().map(|tag| [b"@", tag].concat());
-        let backend = weight.name.as_ref().map_or_else(|| ip_text(weight.ip), with_prefix);
+        let named = weight.name.as_ref().map(|name| format!("{PREFIX}{}", name.written()));
+        let backend = named.unwrap_or_else(|| ip_text(weight.ip));
         line.push(&[backend.into_bytes(), tag.unwrap_or_default()].concat());
         weight.vhosts.write(name, line);
     };

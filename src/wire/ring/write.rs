@@ -119,7 +119,7 @@ impl Command<'_> {
             Command::Director(id) => named(b"DIRECTOR", *id, out),
             Command::Name(name) => {
                 word(b"NAME", out);
-                raw(name.as_str().as_bytes(), out);
+                raw(name.written().as_bytes(), out);
             }
             Command::Joined { director, number } => push_joined(*director, *number, out),
             Command::Ordered {

@@ -44,7 +44,7 @@ ssl = true
 {{- $servers := $backends.servers -}}
 {{- if $backends.service -}}
 {{- $namespace := $backends.namespace | default .Release.Namespace -}}
-{{- $records := printf "srv:_%s._tcp.%s.%s.svc.%s" $backends.portName $backends.service $namespace .Values.clusterDomain -}}
+{{- $records := printf "srv:_%s._tcp.%s.%s.svc.%s." $backends.portName $backends.service $namespace .Values.clusterDomain -}}
 {{- $servers = prepend $servers $records -}}
 {{- end -}}
 {{- $settings := dict

@@ -13,7 +13,7 @@ data:
   homing.toml: |
     director_servers = [
     {{- range $ordinal := until (int .Values.replicas) }}
-      "name:{{ include "homing.fullname" $ }}-{{ $ordinal }}.{{ include "homing.ringDomain" $ }}:9090",
+      "name:{{ include "homing.fullname" $ }}-{{ $ordinal }}.{{ include "homing.ringDomain" $ }}.:9090",
     {{- end }}
     ]
     {{- include "homing.config" . | nindent 4 }}

@@ -1,9 +1,8 @@
 //! Lookups by the C library's resolver, which tell a name that does not exist from a name server that does not answer.
 //!
-//! The resolver follows `/etc/resolv.conf`, and repeats a truncated query over TCP. It blocks, opens files and loads
-//! modules. So it needs a thread of its own, outside the sandbox.
+//! The resolver follows `/etc/resolv.conf`, and repeats a truncated query over TCP. It tries the search domains unless
+//! a name is absolute.
 
-use std::collections::BTreeSet;
 use std::ffi::{CStr, CString, c_char, c_int};
 use std::net::IpAddr;
 use std::{io, ptr};
@@ -53,7 +52,7 @@ pub enum LookupError {
 ///
 /// # Errors
 /// There is no answer.
-pub fn addresses(name: &DnsName) -> Result<Vec<IpAddr>, LookupError> {
+pub(super) fn addresses(name: &DnsName) -> Result<Vec<IpAddr>, LookupError> {
     let name = c_name(name);
     // SAFETY: zeros are null pointers and default values in all of its fields.
     let mut hints: libc::addrinfo = unsafe { std::mem::zeroed() };
@@ -89,7 +88,7 @@ pub fn addresses(name: &DnsName) -> Result<Vec<IpAddr>, LookupError> {
 ///
 /// # Errors
 /// There is no answer, or it is malformed.
-pub fn service_targets(service: &DnsName) -> Result<BTreeSet<DnsName>, LookupError> {
+pub(super) fn service_targets(service: &DnsName) -> Result<Vec<DnsName>, LookupError> {
     let name = c_name(service);
     let mut answer = vec![0; MAX_MESSAGE];
     let room = MAX_MESSAGE as c_int;
@@ -105,17 +104,17 @@ pub fn service_targets(service: &DnsName) -> Result<BTreeSet<DnsName>, LookupErr
     };
     if let Ok(length) = usize::try_from(length) {
         answer.truncate(length);
-        return Ok(srv::targets(&answer)?);
+        return Ok(Vec::from_iter(srv::targets(&answer)?));
     }
     // SAFETY: it points to this thread's `h_errno`.
     match unsafe { *__h_errno_location() } {
-        HOST_NOT_FOUND | NO_DATA => Ok(BTreeSet::new()),
+        HOST_NOT_FOUND | NO_DATA => Ok(Vec::new()),
         _ => Err(LookupError::NoAnswer),
     }
 }
 
 fn c_name(name: &DnsName) -> CString {
-    CString::new(name.as_str()).expect("a name has no NUL")
+    CString::new(name.written()).expect("a name has no NUL")
 }
 
 fn ip_of(address: SockaddrStorage) -> Option<IpAddr> {

@@ -1,0 +1,116 @@
+//! Addresses and SRV records from DNS. A name keeps the search domain in which it was found.
+//!
+//! | module | what it does |
+//! |---|---|
+//! | `system` | asks the C library |
+//!
+//! [`homing_wire::search_list`] has the rules. One table serves the whole process, since a name must mean the same host
+//! in the configuration, in a command and in the ring. A lookup blocks, opens files and loads modules. So it needs a
+//! thread of its own, outside the sandbox.
+
+mod system;
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::path::Path;
+use std::{env, fs};
+
+use homing_wire::dns_name::DnsName;
+use homing_wire::full_names::FullNames;
+use homing_wire::named_member::DamagedLine;
+use homing_wire::search_list::{SearchList, is_in_hosts};
+use parking_lot::Mutex;
+
+pub use system::LookupError;
+
+static FULL_NAMES: Mutex<FullNames> = Mutex::new(FullNames::new());
+
+/// Notes a name that an operator has written. Without a final dot it may be searched. Does not block.
+pub fn admit(name: &DnsName) {
+    FULL_NAMES.lock().admit(name);
+}
+
+/// The addresses of a name that an operator has written, the preferred one first. Empty: the name does not exist, or has
+/// none.
+///
+/// # Errors
+/// There is no answer.
+pub fn addresses(name: &DnsName) -> Result<Vec<IpAddr>, LookupError> {
+    admit(name);
+    backend_addresses(name, None)
+}
+
+/// As [`addresses`], for a backend of the ring's list. Unless its name was [admitted](admit), a search domain counts only
+/// if it gives the backend's `locator`.
+///
+/// # Errors
+/// There is no answer.
+pub fn backend_addresses(
+    name: &DnsName,
+    locator: Option<IpAddr>,
+) -> Result<Vec<IpAddr>, LookupError> {
+    if is_in_hosts(&text_of("/etc/hosts"), name) {
+        return system::addresses(&name.to_relative());
+    }
+    look_up(name, locator, system::addresses)
+}
+
+/// The targets of a name's SRV records. Empty: the name does not exist, or has none.
+///
+/// # Errors
+/// There is no answer, or it is malformed.
+pub fn service_targets(service: &DnsName) -> Result<BTreeSet<DnsName>, LookupError> {
+    admit(service);
+    look_up(service, None, system::service_targets).map(BTreeSet::from_iter)
+}
+
+fn look_up<T: PartialEq>(
+    name: &DnsName,
+    known_record: Option<T>,
+    ask: fn(&DnsName) -> Result<Vec<T>, LookupError>,
+) -> Result<Vec<T>, LookupError> {
+    let scope = FULL_NAMES.lock().scope(name, known_record);
+    let answer = search_list().look_up(name, scope, ask)?;
+    if let Some(full_name) = &answer.full_name {
+        let is_news = FULL_NAMES.lock().found(name, full_name);
+        if is_news && full_name != name {
+            tracing::info!("{name} is found as {full_name}, and keeps that search domain");
+        }
+    }
+    Ok(answer.records)
+}
+
+/// Read for each lookup, as the C library does: DHCP may change the file. Two variables override it.
+fn search_list() -> SearchList {
+    let mut text = text_of("/etc/resolv.conf");
+    for (variable, keyword) in [("LOCALDOMAIN", "search"), ("RES_OPTIONS", "options")] {
+        if let Ok(value) = env::var(variable) {
+            text += &format!("\n{keyword} {value}");
+        }
+    }
+    let host_name = nix::unistd::gethostname().unwrap_or_default();
+    SearchList::parse(&text, &host_name.to_string_lossy())
+}
+
+/// Empty if the file cannot be read, as it is for the C library then.
+fn text_of(file: impl AsRef<Path>) -> String {
+    String::from_utf8_lossy(&fs::read(file).unwrap_or_default()).into_owned()
+}
+
+/// Takes over the search domains that an earlier process has saved, if this user can read its file.
+///
+/// # Errors
+/// A line is damaged. Its name is searched again.
+pub fn recall(file: &Path) -> Result<(), DamagedLine> {
+    match file.is_file().then(|| text_of(file)) {
+        Some(text) if !text.is_empty() => FULL_NAMES.lock().recall(&text),
+        _ => Ok(()),
+    }
+}
+
+/// The text for [`recall`], if it has changed since the call that has set `seen`. Begin with 0.
+pub fn changed_text(seen: &mut u64) -> Option<String> {
+    let names = FULL_NAMES.lock();
+    let has_changed = std::mem::replace(seen, names.changes()) != names.changes();
+    has_changed.then(|| names.to_text())
+}
