@@ -61,6 +61,8 @@ mod http;
 mod importing;
 #[path = "settings/importing_logins.rs"]
 mod importing_logins;
+#[path = "settings/importing_passdbs.rs"]
+mod importing_passdbs;
 #[path = "settings/importing_sockets.rs"]
 mod importing_sockets;
 #[path = "settings/links.rs"]

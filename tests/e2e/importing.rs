@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::io::{BufRead, BufReader};
-use std::net::TcpStream;
+use std::io::Write;
+use std::net::{Ipv4Addr, TcpStream};
+use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -240,24 +241,95 @@ fn users_stay_where_they_are_with_the_printed_settings_and_changes() {
     }
 }
 
-/// IMAP goes over to Homing with the printed settings and changes, POP3 stays with Dovecot.
+/// How each configuration of this version begins. Auth's sockets belong to `daemon`, since `dovecot` has another uid in
+/// the root directory of 2.4 than Homing finds.
+fn head(version: Version, dovecot: &Dovecot, address: Ipv4Addr) -> String {
+    let versions = match version {
+        Version::V23 => "",
+        Version::V24 => "dovecot_config_version = 2.4.0\ndovecot_storage_version = 2.4.0\n",
+    };
+    format!(
+        "{versions}base_dir = {base}\nstate_dir = {base}/state\nlog_path = {log}\nlisten = {address}\nssl = no\n\
+         default_internal_user = daemon\n",
+        base = dovecot.base().display(),
+        log = dovecot.log().display(),
+    )
+}
+
+/// A passdb that knows only Ann, and sends her to `backend`. It rejects a wrong password without a delay.
+fn passdb_of_ann(site: &Site, version: Version, backend: Ipv4Addr) -> String {
+    let users = site.path().join("users");
+    let password = &site.password;
+    let line = format!("ann:{{PLAIN}}{password}::::::proxy=y host={backend}\n");
+    fs::write(&users, line).expect("a file");
+    let users = users.display();
+    let passdb = match version {
+        Version::V23 => format!("passdb {{\n  driver = passwd-file\n  args = {users}\n}}"),
+        Version::V24 => format!("passdb passwd-file {{\n  passwd_file_path = {users}\n}}"),
+    };
+    format!(
+        "{passdb}\nauth_failure_delay = 0\nservice anvil {{\n  unix_listener anvil-auth-penalty {{\n    mode = 0\n  }}\n}}\n"
+    )
+}
+
+/// A backend that believes its proxy, and accepts any password.
+fn backend_with_nopassword(site: &Site, version: Version, address: Ipv4Addr) -> Dovecot {
+    let mail = site.path().join("mail");
+    fs::create_dir(&mail).expect("a directory");
+    fs::set_permissions(&mail, fs::Permissions::from_mode(0o777)).expect("chmod");
+    let mail = mail.display();
+    let own = match version {
+        Version::V23 => format!(
+            "mail_location = maildir:{mail}/ann\npassdb {{\n  driver = static\n  args = nopassword=y\n}}\n"
+        ),
+        Version::V24 => format!(
+            "mail_driver = maildir\nmail_path = {mail}/ann\npassdb static {{\n  fields {{\n    nopassword = yes\n  }}\n}}\n"
+        ),
+    };
+    Dovecot::start(site, "backend", version, |dovecot| {
+        let head = head(version, dovecot, address);
+        format!(
+            "{head}protocols = imap\nlogin_trusted_networks = 127.0.0.0/8\nmail_uid = nobody\nmail_gid = nogroup\n{own}"
+        )
+    })
+}
+
+/// Whether curl logs in as Ann, and sees her INBOX. False only if the server rejects the login.
+fn logs_in(server: Ipv4Addr, password: &str) -> bool {
+    const LOGIN_DENIED: i32 = 67;
+    let output = Command::new("curl")
+        .args(["--silent", "--verbose", "--noproxy", "*"])
+        .args(["--max-time", &PATIENCE.as_secs().to_string()])
+        .args(["--user", &format!("ann:{password}")])
+        .arg(format!("imap://{server}/"))
+        .output()
+        .expect("curl");
+    let dialogue = String::from_utf8_lossy(&output.stderr);
+    if output.status.code() == Some(LOGIN_DENIED) {
+        assert!(dialogue.contains("[AUTHENTICATIONFAILED]"), "{dialogue}");
+        return false;
+    }
+    let folders = String::from_utf8_lossy(&output.stdout);
+    assert!(folders.contains("INBOX"), "{dialogue}");
+    true
+}
+
+/// IMAP goes over to Homing by the manual's steps (docs/migrate/dovecot-proxy.md). POP3 stays with Dovecot. Only
+/// the proxy checks passwords.
 fn one_protocol_goes_over(version: Version) {
     let site = Site::new();
     let (address, backend) = (site.address(21), site.address(1));
+    let _backend = backend_with_nopassword(&site, version, backend);
     let mut dovecot = Dovecot::start(&site, "logins", version, |dovecot| {
-        let head = match version {
-            Version::V23 => "",
-            Version::V24 => "dovecot_config_version = 2.4.0\ndovecot_storage_version = 2.4.0\n",
-        };
-        format!(
-            "{head}base_dir = {base}\nstate_dir = {base}/state\nlog_path = {log}\nlisten = {address}\n\
-             protocols = imap pop3\nssl = no\n",
-            base = dovecot.base().display(),
-            log = dovecot.log().display(),
-        )
+        let head = head(version, dovecot, address);
+        let passdb = passdb_of_ann(&site, version, backend);
+        format!("{head}protocols = imap pop3\nlogin_trusted_networks = 127.0.0.0/8\n{passdb}")
     });
     let listening = || [143, 110].map(|port| TcpStream::connect((address, port)).is_ok());
     assert_eq!(listening(), [true; 2]);
+    let right_and_wrong = |server| [&*site.password, "wrong"].map(|tried| logs_in(server, tried));
+    assert_eq!(right_and_wrong(backend), [true, true]);
+    assert_eq!(right_and_wrong(address), [true, false]);
     let (toml, notes) = import(&dovecot.config(), &["--proxy"]);
     let before = fs::read_to_string(dovecot.config()).expect("a configuration");
     let mut text = before.clone() + &block(&notes, "imap-login");
@@ -276,18 +348,8 @@ fn one_protocol_goes_over(version: Version) {
     let file = file.display().to_string();
     let log = site.path().join("homing.log");
     let mut homing = Proc::start(HOMING, &["run", "--config", &file], &log);
-    let mut stream = None;
-    wait_until("Homing listens", PATIENCE, || {
-        stream = TcpStream::connect((address, 143)).ok();
-        stream.is_some()
-    });
-    let stream = stream.expect("Homing");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a limit");
-    let mut greeting = String::new();
-    let read = BufReader::new(stream).read_line(&mut greeting);
-    read.expect("a greeting");
-    assert!(greeting.starts_with("* OK "), "{greeting}");
-    assert_eq!(listening(), [true; 2]);
+    wait_until("Homing listens", PATIENCE, || listening() == [true; 2]);
+    assert_eq!(right_and_wrong(address), [true, false], "{toml}");
 
     // And back.
     homing.stop(homing.pid());
@@ -314,23 +376,20 @@ fn services_go_over(version: Version) {
     let (socket, secret) = (site.path().join("to-postfix"), site.path().join("secret"));
     fs::write(&secret, "sesame").expect("a file");
     let mut dovecot = Dovecot::start(&site, "services", version, |dovecot| {
-        let (head, password) = match version {
-            Version::V23 => ("", format!("<{}", secret.display())),
-            Version::V24 => (
-                "dovecot_config_version = 2.4.0\ndovecot_storage_version = 2.4.0\n",
-                "sesame".to_owned(),
-            ),
+        let head = head(version, dovecot, address);
+        let passdb = passdb_of_ann(&site, version, backend);
+        let password = match version {
+            Version::V23 => format!("<{}", secret.display()),
+            Version::V24 => "sesame".to_owned(),
         };
         format!(
-            "{head}base_dir = {base}\nstate_dir = {base}/state\nlog_path = {log}\nlisten = {address}\n\
-             protocols = lmtp\nssl = no\nlmtp_proxy = yes\nlogin_trusted_networks = 10.3.0.0/24\n\
+            "{head}{passdb}protocols = lmtp\nlmtp_proxy = yes\nlogin_trusted_networks = 10.3.0.0/24\n\
+             service auth {{\n  unix_listener auth-userdb {{\n    mode = 0600\n    user = mail\n  }}\n}}\n\
              doveadm_password = {password}\ndoveadm_port = 24246\n\
              service lmtp {{\n  inet_listener lmtp {{\n    port = 2424\n  }}\n  \
              unix_listener {socket} {{\n    mode = 0660\n    group = mail\n  }}\n}}\n\
              service doveadm {{\n  inet_listener server {{\n    port = 24245\n  }}\n}}\n\
              service policy {{\n  executable = quota-status -p postfix\n  inet_listener quota {{\n    port = 12340\n  }}\n}}\n",
-            base = dovecot.base().display(),
-            log = dovecot.log().display(),
             socket = socket.display(),
         )
     });
@@ -396,12 +455,14 @@ fn services_go_over(version: Version) {
         assert!(homing.is_running(), "{toml}");
         listening() == [true; 5]
     });
-    let (stream, mut greeting) = (UnixStream::connect(socket).expect("Homing"), String::new());
+    let mut stream = UnixStream::connect(socket).expect("Homing");
     stream.set_read_timeout(Some(PATIENCE)).expect("a limit");
-    BufReader::new(stream)
-        .read_line(&mut greeting)
-        .expect("a greeting");
-    assert!(greeting.ends_with("Homing ready.\r\n"), "{greeting}");
+    let commands = "LHLO mta\r\nMAIL FROM:<>\r\nRCPT TO:<ben@example.org>\r\nQUIT\r\n";
+    stream.write_all(commands.as_bytes()).expect("Homing");
+    let dialogue = std::io::read_to_string(stream).expect("responses");
+    assert!(dialogue.contains("Homing ready.\r\n"), "{dialogue}");
+    // Only auth can say that there is no Ben, and its usual socket belongs to another user.
+    assert!(dialogue.contains("\r\n550 5.1.1 "), "{dialogue}");
 }
 
 #[test]

@@ -8,12 +8,12 @@ use homing::settings::{Haproxy, ListenAddress, ListenerKind, Loaded, Sockets, pa
 
 use crate::support::Lab;
 
-fn import(file: &Path) -> Result<Imported, ImportError> {
+pub fn import(file: &Path) -> Result<Imported, ImportError> {
     import_with(file, Way::Proxy, &|_| None)
 }
 
 /// Imports a text as a file.
-fn import_text(text: &str) -> Result<Imported, ImportError> {
+pub fn import_text(text: &str) -> Result<Imported, ImportError> {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("dovecot.conf");
     fs::write(&file, text).unwrap();
@@ -21,7 +21,7 @@ fn import_text(text: &str) -> Result<Imported, ImportError> {
 }
 
 /// What Homing reads in it when the backends have been filled in.
-fn load(toml: &str) -> Loaded {
+pub fn load(toml: &str) -> Loaded {
     let (none, some) = ("_servers = []\n", "_servers = \"10.2.0.1\"\n");
     let toml = toml.replace(none, some);
     let loaded = parse(Path::new("t"), &toml, &Lab, &Sockets::FromSettings);
@@ -40,7 +40,7 @@ fn listeners(toml: &str) -> Vec<(&'static str, String, Haproxy)> {
     all.collect()
 }
 
-fn has(imported: &Imported, kind: NoteKind, part: &str) {
+pub fn has(imported: &Imported, kind: NoteKind, part: &str) {
     let mut notes = imported.notes.iter();
     let found = notes.any(|n| n.kind == kind && n.text.contains(part));
     assert!(found, "{part}: {:#?}", imported.notes);
@@ -274,6 +274,7 @@ fn a_director_and_its_login_processes_are_imported_together() {
     let listeners = both["listener"].as_array_mut().unwrap();
     let mail: toml::Value = settings("x.type = \"imap\"")["x"].clone();
     assert_eq!(listeners.pop(), Some(mail));
+    assert_eq!(both.remove("mail_auth"), Some("dovecot".into()));
     assert_eq!(both, alone);
 }
 
@@ -294,36 +295,4 @@ fn debians_authorities_are_not_demanded_of_backends() {
     };
     assert_eq!(with("/etc/ssl/certs"), None);
     assert_eq!(with("/etc/ssl/own"), Some("/etc/ssl/own".into()));
-}
-
-/// Only the passdb knows these, so it goes on saying where users are.
-#[test]
-fn a_passdb_that_names_backends_is_still_asked() {
-    let head = "protocols = imap\ndirector_mail_servers = 10.2.0.1@eu 10.2.0.2\n";
-    let in_2_4 = "dovecot_config_version = 2.4.0\nprotocols = imap\npassdb static {\n  fields {\n    host = 10.2.0.1\n  }\n}\n";
-    for (text, name) in [
-        (
-            &*format!("{head}passdb {{\n  driver = static\n  args = proxy=y director_tag=eu\n}}\n"),
-            "director_tag",
-        ),
-        (
-            &*format!(
-                "{head}passdb {{\n  driver = ldap\n  default_fields = proxy=y port=1143\n}}\n"
-            ),
-            "port",
-        ),
-        (in_2_4, "host"),
-    ] {
-        let imported = import_text(text).unwrap();
-        has(
-            &imported,
-            NoteKind::Notice,
-            &format!("passdb: {name}: Homing asks"),
-        );
-        let settings = load(&imported.toml).settings;
-        assert_eq!(settings.mail_auth.to_string(), "dovecot", "{text}");
-        assert_eq!(settings.user.as_deref(), Some("dovecot"));
-    }
-    let other = format!("{head}passdb {{\n  driver = static\n  args = proxy=y nopassword=y\n}}\n");
-    assert!(!import_text(&other).unwrap().toml.contains("\nmail_auth ="));
 }

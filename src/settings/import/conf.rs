@@ -212,6 +212,8 @@ pub(super) struct Conf {
     pub(super) version: Option<String>,
     /// Whether the order of sections is that of their names, and not that of the files.
     pub(super) is_sorted: bool,
+    /// `file:line` of the first `!include_try` whose file is missing or unreadable. Dovecot may have read one there.
+    pub(super) unread_include: Option<String>,
 }
 
 /// Reads a file and what it includes.
@@ -256,6 +258,7 @@ fn read(name: &Path, text: &str, mut reader: Reader) -> Result<Conf, ImportError
     Ok(Conf {
         root: reader.root,
         is_sorted: version.is_some(),
+        unread_include: reader.unread_include,
         version,
     })
 }
@@ -276,6 +279,8 @@ struct Reader {
     path: Vec<usize>,
     /// Kind and place of each open section.
     opened: Vec<(String, String)>,
+    /// As in [`Conf`].
+    unread_include: Option<String>,
     files: usize,
     bytes: u64,
 }
@@ -312,8 +317,13 @@ impl Reader {
                     if found.is_empty() && must {
                         return Err(at(format!("No file matches {}", pattern.display())));
                     }
-                    let include = |it: &std::path::PathBuf| self.file(it, must, depth + 1);
-                    found.iter().try_for_each(include)?;
+                    let mut is_whole = !found.is_empty();
+                    for path in &found {
+                        is_whole &= self.file(path, must, depth + 1)?;
+                    }
+                    if !is_whole {
+                        self.unread_include.get_or_insert(place);
+                    }
                 }
                 Line::Set { key, value } => {
                     let value = self.value(file, key, value);
@@ -385,10 +395,11 @@ impl Reader {
         Some(value.unwrap_or(default).to_owned())
     }
 
-    fn file(&mut self, path: &Path, must: bool, depth: usize) -> Result<(), ImportError> {
+    /// Reads an included file. Returns false for an optional one that cannot be read.
+    fn file(&mut self, path: &Path, must: bool, depth: usize) -> Result<bool, ImportError> {
         // Dovecot opens a directory, and finds nothing in it.
         if path.is_dir() {
-            return Ok(());
+            return Ok(true);
         }
         let unreadable = |reason: String| ImportError::Read {
             file: path.to_owned(),
@@ -403,10 +414,11 @@ impl Reader {
         }
         let text = match text_file::read_lossy(path, MAX_BYTES - self.bytes) {
             Ok(text) => text,
-            Err(_) if !must => return Ok(()),
+            Err(_) if !must => return Ok(false),
             Err(fault) => return Err(unreadable(fault.to_string())),
         };
         self.bytes += text.len() as u64;
-        self.text(path, &text, depth)
+        self.text(path, &text, depth)?;
+        Ok(true)
     }
 }

@@ -77,7 +77,7 @@ fn consistent_hashing(
 }
 
 /// Carries one setting over as it is, if it is valid here.
-fn setting(import: &mut Import<'_>, spec: &'static table::Spec) {
+pub(super) fn setting(import: &mut Import<'_>, spec: &'static table::Spec) {
     let Some(set) = import.root.nonempty(spec.name) else {
         return;
     };
@@ -141,28 +141,30 @@ fn separator(import: &mut Import<'_>) {
     }
 }
 
-/// The user of Dovecot's director, who may open the sockets of auth and ipc.
+/// The user to whom Dovecot gives its own sockets.
+pub(super) fn internal_user(root: &Section) -> &str {
+    root.get("default_internal_user").unwrap_or("dovecot")
+}
+
+/// The user that Homing becomes: that of Dovecot's director, who may open the sockets of auth and ipc, but never root.
+pub(super) fn account(root: &Section) -> &str {
+    let own = root.service("director").and_then(|s| s.get("user"));
+    let own = own.filter(|name| !["", "root"].contains(name));
+    own.unwrap_or(internal_user(root))
+}
+
+/// Writes [`account`] into the configuration file.
 pub(super) fn user(import: &mut Import<'_>) {
-    let own = import
-        .root
-        .service("director")
-        .and_then(|s| s.setting("user"));
-    let internal = import
-        .root
-        .get("default_internal_user")
-        .unwrap_or("dovecot");
-    let user = match own {
-        Some(set) if set.value == "root" => {
-            let text = format!(
-                "{}: service director: user = root: Homing becomes an unprivileged user, {internal}",
-                set.at
-            );
-            import.note(NoteKind::Dropped, text);
-            internal
-        }
-        Some(set) if !set.value.is_empty() => &set.value,
-        _ => internal,
-    };
+    let root = import.root;
+    let user = account(root);
+    let own = root.service("director").and_then(|s| s.setting("user"));
+    if let Some(set) = own.filter(|set| set.value == "root") {
+        let text = format!(
+            "{}: service director: user = root: Homing becomes an unprivileged user, {user}",
+            set.at
+        );
+        import.note(NoteKind::Dropped, text);
+    }
     import.settings.push((key::user.name, write::string(user)));
 }
 

@@ -1,10 +1,10 @@
-//! The settings of Dovecot's login processes, but for their ports.
+//! The settings of Dovecot's login processes, but for their ports and their auth.
 
 use ipnet::IpNet;
 
-use super::conf::{Section, Set};
+use super::conf::Set;
 use super::listeners::{DisabledService, Found};
-use super::{Import, NoteKind, certificates, director, write};
+use super::{Import, NoteKind, certificates, write};
 use crate::kinds::Kind;
 use crate::listening::listener::DEFAULT_MODE;
 use crate::schema::table;
@@ -104,7 +104,6 @@ pub(super) fn import(import: &mut Import<'_>) {
         }
     }
     tls_policy(import);
-    passdb(import);
     for (key, why) in LEFT {
         let set = import.root.find(key);
         let is_default =
@@ -145,59 +144,6 @@ fn tls_policy(import: &mut Import<'_>) {
             }
         }
     }
-}
-
-/// Who says whether a password is right, and where the user's backend is.
-fn passdb(import: &mut Import<'_>) {
-    let passdbs: Vec<_> = import.root.of_kind("passdb").collect();
-    if passdbs.is_empty() {
-        return;
-    }
-    let fields: Vec<_> = passdbs.into_iter().flat_map(fields).collect();
-    let placed_by: Vec<_> = PLACED_BY
-        .into_iter()
-        .filter(|name| fields.contains(name))
-        .collect();
-    if placed_by.is_empty() {
-        let text = "passdb: a user's backend says whether the password is right, and each of director_mail_servers must be \
-                    able to serve every user. With mail_auth = \"dovecot\" and user = \"dovecot\" the passdb goes on \
-                    saying both";
-        return import.note(NoteKind::Dropped, text);
-    }
-    let text = format!(
-        "passdb: {}: Homing asks Dovecot's auth, so that this still applies (mail_auth). Dovecot must run, with its \
-         passdb",
-        placed_by.join(", ")
-    );
-    import.note(NoteKind::Notice, text);
-    import
-        .settings
-        .push(("mail_auth", write::string("dovecot")));
-    if !import.settings.iter().any(|(key, _)| *key == "user") {
-        director::user(import);
-    }
-}
-
-/// Fields by which a passdb names backends.
-const PLACED_BY: [&str; 4] = ["director_tag", "host", "hostip", "port"];
-
-/// The fields that a passdb always returns, as far as they stand in the configuration.
-fn fields(passdb: &Section) -> Vec<&str> {
-    // Those of other drivers say where passwords are checked.
-    let args = ["args"]
-        .into_iter()
-        .filter(|_| passdb.get("driver") == Some("static"));
-    let texts = args.chain(["default_fields", "override_fields"]);
-    let words = texts
-        .filter_map(|key| passdb.get(key))
-        .flat_map(str::split_whitespace);
-    let in_2_3 = words.filter_map(|word| word.split_once('=').map(|(name, _)| name));
-    let groups = passdb
-        .sections
-        .iter()
-        .filter(|it| it.kind.ends_with("fields"));
-    let in_2_4 = groups.flat_map(|group| group.settings.keys().map(String::as_str));
-    in_2_3.chain(in_2_4).collect()
 }
 
 fn setting(import: &mut Import<'_>, name: &str, set: &Set) {

@@ -6,11 +6,13 @@
 //! | `conf`, `line`, `files` | reads Dovecot's configuration: the whole, one line, files that it includes |
 //! | `director`, `listeners` | Dovecot's director, and the listeners of its service |
 //! | `login`, `ports` | Dovecot's login processes, and their ports |
+//! | `password_check`, `auth` | whether its auth may check logins, and how Homing then asks it |
 //! | `routed` | its services lmtp, doveadm and quota-status |
 //! | `certificates` | which certificates they show |
 //! | `unread` | names the settings of a proxy that are left |
 //! | `write` | writes the configuration file |
 
+mod auth;
 mod certificates;
 mod conf;
 mod director;
@@ -18,6 +20,7 @@ mod files;
 mod line;
 mod listeners;
 mod login;
+mod password_check;
 mod ports;
 mod routed;
 mod unread;
@@ -249,6 +252,16 @@ enum Source<'s> {
     Doveconf(&'s Conf),
 }
 
+impl<'s> Source<'s> {
+    /// The files as Homing has read them, where the values are doveconf's.
+    fn files(self) -> Option<&'s Conf> {
+        match self {
+            Source::Doveconf(files) => Some(files),
+            Source::Alone | Source::Refused(_) => None,
+        }
+    }
+}
+
 /// Collects what the parts of an import find.
 struct Import<'c> {
     root: &'c Section,
@@ -292,6 +305,11 @@ impl Import<'_> {
             _ => write::string(value),
         };
         self.settings.push((spec.name, written));
+    }
+
+    /// Whether the configuration file has a setting already.
+    fn has(&self, spec: &Spec) -> bool {
+        self.settings.iter().any(|(name, _)| *name == spec.name)
     }
 
     /// Whether the configuration is one of Dovecot 2.4.
@@ -370,10 +388,8 @@ fn translate<'c>(
 /// doveconf omits default values, renames some settings, and adds others.
 fn unread_notes(name: &str, conf: &Conf, source: Source<'_>) -> Vec<Note> {
     let of_conf = unread::notes(&conf.root);
-    match source {
-        Source::Doveconf(files) if translate(name, files, Way::Proxy).is_ok() => {
-            unread::notes(&files.root)
-        }
+    match source.files() {
+        Some(files) if translate(name, files, Way::Proxy).is_ok() => unread::notes(&files.root),
         _ => of_conf,
     }
 }
@@ -385,8 +401,9 @@ fn import(name: &str, conf: &Conf, way: Way, source: Source<'_>) -> Result<Impor
         let text = format!("{name}: doveconf rejects it, so Homing has read it without: {reason}");
         import.notes.insert(0, Note { kind, text });
     }
-    // In the other ways Dovecot's login processes go on, with their settings.
+    // In the other ways Dovecot's login processes go on, with their settings and their auth.
     if way == Way::Proxy {
+        auth::import(&mut import, source.files().into_iter().chain([conf]));
         import.notes.extend(unread_notes(name, conf, source));
     }
     // Dovecot's director has no such file. The package's settings do.

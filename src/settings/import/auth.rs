@@ -1,0 +1,64 @@
+//! What Homing needs to ask Dovecot's auth as the login processes did.
+
+use super::conf::{Conf, Section};
+use super::listeners::parse_mode;
+use super::{Import, NoteKind, director, password_check, write};
+use crate::key;
+use crate::schema::table::Spec;
+
+/// The types of auth's sockets that Homing uses, each with its setting. Dovecot has `auth-TYPE` built in.
+const SOCKETS: [(&str, &Spec); 2] = [
+    ("login", key::auth_login_path),
+    ("userdb", key::auth_userdb_path),
+];
+
+const BY_BACKENDS: &str = "passdb static accepts every password (nopassword), so the user's backend checks it, as before. \
+                           Homing does not ask Dovecot's auth, and each backend must be able to serve every user";
+
+/// Keeps Dovecot's auth, unless all `readings` of the configuration show that it has checked nothing.
+pub(super) fn import<'c>(import: &mut Import<'_>, readings: impl IntoIterator<Item = &'c Conf>) {
+    let Some(reason) = readings.into_iter().find_map(password_check::find) else {
+        return import.note(NoteKind::Notice, BY_BACKENDS);
+    };
+    let text = format!(
+        "{reason}, so Homing asks Dovecot's auth (mail_auth). Dovecot must keep running, and its passdb must return \
+         proxy=y for each user. Without mail_auth only the backends check passwords, and one with nopassword accepts any"
+    );
+    import.note(NoteKind::Notice, text);
+    import.carry(key::mail_auth, "dovecot");
+    // A director has brought both along.
+    if !import.has(key::user) {
+        director::user(import);
+        director::setting(import, key::base_dir);
+    }
+    for (kind, spec) in SOCKETS {
+        socket(import, kind, spec);
+    }
+}
+
+/// Gives Homing a socket of its own where the built-in one is switched off, or belongs to another user, such as vmail.
+fn socket(import: &mut Import<'_>, kind: &str, spec: &Spec) {
+    let root = import.root;
+    let built_in = format!("auth-{kind}");
+    let listeners = root.service("auth").into_iter();
+    let mut listeners = listeners.flat_map(|auth| auth.of_kind("unix_listener"));
+    let written = listeners.find(|listener| listener.name == built_in);
+    let value = |key: &str| written.and_then(|listener: &Section| listener.peek(key));
+    let owner = value("user").unwrap_or(director::internal_user(root));
+    let user = director::account(root);
+    if owner == user && value("mode").and_then(parse_mode) != Some(0) {
+        return;
+    }
+    // Dovecot 2.3 takes the type from the end of the name.
+    let name = format!("auth-homing-{kind}");
+    let typed = match import.is_of_24() {
+        true => format!("\n    type = {kind}"),
+        false => String::new(),
+    };
+    let text = format!(
+        "Homing runs as {user}, who does not own a socket {built_in}, so auth needs another one:\n\
+         service auth {{\n  unix_listener {name} {{{typed}\n    mode = 0600\n    user = {user}\n  }}\n}}"
+    );
+    import.note(NoteKind::Change, text);
+    import.settings.push((spec.name, write::string(&name)));
+}
