@@ -254,6 +254,10 @@ declare_settings! {
     /// users who have left a backend. 0: at the listener's port. Without a listener there are no such kicks then.
     doveadm_backend_port: u16 = "0", Restart, per_tag();
 
+    /// Where backends have a second doveadm listener, with ssl = yes. A migration then uses only this port, with TLS from
+    /// the first byte, since dsync has no STARTTLS. 0: it uses doveadm_backend_port.
+    doveadm_backend_tls_port: u16 = "0", Live, per_tag();
+
     /// File with the password of doveadm clients. A listener of type doveadm requires it. It is read
     /// again at every reload.
     doveadm_password_file: Option<PathBuf> = "", Live;

@@ -11,7 +11,7 @@ use crate::identity::BackendId;
 pub enum CopyStep {
     /// Only checks that no auth service names the user's tag or backend.
     Auth,
-    /// Only checks the ports, the passwords and the rules for names of both backends.
+    /// Only checks the ports, TLS, the passwords and the rules for names of both backends.
     Check,
     /// Copies while the user works.
     First,
@@ -36,6 +36,10 @@ pub struct StartCopy {
     /// Also if the new backend has mail that the old one never had. That mail is deleted.
     #[serde(default)]
     pub overwrite: bool,
+    /// Also if logins need TLS, and the mail or the doveadm password would cross the network without it.
+    // Left out if false, since a proxy rejects fields that it does not know.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allow_clear_text: bool,
     /// Folders that are neither copied nor compared. `*` stands for any characters.
     #[serde(default)]
     pub exclude: Vec<String>,
@@ -78,7 +82,7 @@ pub enum CopyState {
     Running,
     /// It has succeeded.
     Done,
-    /// This user must not be copied. Nothing was changed.
+    /// This user must not migrate. The old backend is unchanged, and no foreign mail was deleted.
     Refused,
     /// Another attempt may succeed.
     Failed,

@@ -142,6 +142,7 @@ pub(super) static TOPICS: [Topic; 16] = [
         heading: "doveadm",
         settings: &[
             key::doveadm_backend_port,
+            key::doveadm_backend_tls_port,
             key::doveadm_password_file,
             key::doveadm_backend_password_file,
         ],

@@ -1,6 +1,8 @@
 //! Users migrate from Dovecot 2.3 to 2.4 and back by the manual's command (docs/migrate/dovecot-2.4.md), while Postfix
 //! delivers and clients read. Clients and the backends' disks are the judges.
 
+mod namespaces;
+mod privacy;
 mod refusals;
 mod suspension;
 mod tier;

@@ -42,7 +42,10 @@ pub fn uid_validity(number: usize) -> u32 {
     1_600_000_000 + u32::try_from(number).expect("few users")
 }
 
-fn start_backend(site: &Site, host: u8) -> Dovecot {
+/// Prepares files for the backend at a host before it starts, and returns further lines of its configuration.
+type MoreSettings<'a> = &'a dyn Fn(&Site, u8, Version) -> String;
+
+fn start_backend(site: &Site, host: u8, more: MoreSettings<'_>) -> Dovecot {
     let users = site.path().join(format!("users-{host}"));
     let users = users.display();
     let (version, template, own) = match host {
@@ -68,6 +71,7 @@ fn start_backend(site: &Site, host: u8) -> Dovecot {
         .0;
     let recipe = dovecot_block("docs/migrate/dovecot-2.4.md", version, "doveadm_password")
         .replace("SECRET", &site.password);
+    let more = more(site, host, version);
     let mail = site.path().join(format!("mail-{host}"));
     Dovecot::start(site, &format!("dovecot-{host}"), version, |dovecot| {
         let mut values = dovecot.values();
@@ -83,7 +87,7 @@ fn start_backend(site: &Site, host: u8) -> Dovecot {
             ("RELAY_PORT", "1".to_owned()),
             ("LOGIN_MODE", login_mode(version, LoginMode::ManyPerProcess)),
         ]);
-        format!("{}\n{own}{recipe}", render(template, &values))
+        format!("{}\n{own}{recipe}{more}", render(template, &values))
     })
 }
 
@@ -204,23 +208,33 @@ impl Running {
 impl Tier {
     /// All `users` have their mail at the old backend.
     pub fn start(users: &[String]) -> Tier {
+        Tier::start_with(users, &|_, _, _| String::new())
+    }
+
+    /// As [`Tier::start`], with further settings of the backends.
+    pub fn start_with(users: &[String], more: MoreSettings<'_>) -> Tier {
         let site = Site::new();
         write_accounts(&site, users);
-        let backends = [OLD, NEW[0], NEW[1]].map(|host| start_backend(&site, host));
+        let backends = [OLD, NEW[0], NEW[1]].map(|host| start_backend(&site, host, more));
         for (number, user) in users.iter().enumerate() {
             seed(&site, number, user);
         }
         let proxies = PROXIES.map(|host| start_proxy(&site, host));
-        wait_until("the ring is whole", PATIENCE, || {
-            let is_synced =
-                |proxy: &Homing| proxy.state().concat().contains("synced=true alone=false");
-            proxies.iter().all(is_synced)
-        });
-        Tier {
+        let tier = Tier {
             proxies,
             backends,
             site,
-        }
+        };
+        tier.wait_for_ring();
+        tier
+    }
+
+    pub fn wait_for_ring(&self) {
+        wait_until("the ring is whole", PATIENCE, || {
+            let is_synced =
+                |proxy: &Homing| proxy.state().concat().contains("synced=true alone=false");
+            self.proxies.iter().all(is_synced)
+        });
     }
 
     pub fn path(&self, name: &str) -> PathBuf {

@@ -1,10 +1,11 @@
-//! Whether Dovecot's auth places a user. A home record would have no effect then.
+//! What Dovecot's auth says of a user: a place, which would win over a home record, or a demand for TLS.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::time::Duration;
 
+use homing_mail::check::Route;
 use homing_mail::dovecot::passdb::{self, Found, HANDSHAKE};
 use homing_mail::routed::Unplaced;
 use homing_settings::Config;
@@ -18,10 +19,12 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// Auth sends its handshake and one answer.
 const MAX_RECEIVED: u64 = 64 * 1024;
 
-/// Refuses a user for whom the passdb names a tag or a host.
-pub(super) fn check(mailbox: &str, config: &Config) -> Result<(), CopyError> {
+/// How the passdb has a user's logins reach the backend. `None`: it has no say, or does not know the user.
+///
+/// Refuses a user for whom it names a tag or a host.
+pub(super) fn route(mailbox: &str, config: &Config) -> Result<Option<Route>, CopyError> {
     if config.mail_auth != MailAuth::Dovecot && serves_only_mail(config) {
-        return Ok(());
+        return Ok(None);
     }
     let path = &config.auth_userdb_path;
     let unknown = |why: String| {
@@ -31,14 +34,14 @@ pub(super) fn check(mailbox: &str, config: &Config) -> Result<(), CopyError> {
     };
     let found = match look_up(path, mailbox) {
         Ok(Ok(found)) => found,
-        Ok(Err(Unplaced::Unknown | Unplaced::Disabled)) => return Ok(()),
+        Ok(Err(Unplaced::Unknown | Unplaced::Disabled)) => return Ok(None),
         Ok(Err(why)) => return Err(unknown(why.to_string())),
         Err(error) => return Err(unknown(format!("{}: {error}", path.display()))),
     };
-    let what = match (found.route.host, found.tag.is_empty()) {
+    let what = match (&found.route.host, found.tag.is_empty()) {
         (Some(_), _) => "host",
         (None, false) => "tag",
-        (None, true) => return Ok(()),
+        (None, true) => return Ok(Some(found.route)),
     };
     Err(CopyError::Refused(format!(
         "Dovecot's auth names the user's {what}, which wins over a home record: remove that field from the passdb"

@@ -6,12 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use homing_core::Mono;
+use homing_mail::check::Route;
 use homing_mail::doveadm::{CommandAnswer, DoveadmError, DoveadmReply};
 use homing_net::{TlsPeer, clock};
 use homing_shared::backend::{TlsPlan, UpstreamError, inquire_while};
 use homing_wire::identity::BackendId;
 
 use super::hold::PlaceHold;
+use super::privacy::{BackendPrivacy, PortTls};
 use super::{CopyError, Tier};
 use crate::backend::kicks::{DoveadmAccess, tag_of};
 
@@ -23,6 +25,7 @@ pub(super) struct CopyBackend {
     pub id: BackendId,
     pub tag: Box<[u8]>,
     pub port: u16,
+    tls: PortTls,
     /// How another backend's dsync reaches it.
     pub location: String,
 }
@@ -93,7 +96,7 @@ impl<'t> Caller<'t> {
         let failure = |why: &str| CopyError::Failed(format!("backend {id}: {why}"));
         let snapshot = self.tier.user_table.snapshot();
         let tag = tag_of(id, &snapshot).ok_or_else(|| failure("there is no such backend"))?;
-        let dial = self.access.dial(id, tag, &snapshot);
+        let dial = self.access.dial_for_copy(id, tag, &snapshot);
         let dial = dial
             .map_err(|_| failure("its tag needs doveadm_backend_port, and a doveadm password"))?;
         let address = snapshot
@@ -108,12 +111,27 @@ impl<'t> Caller<'t> {
             },
             TlsPlan::Never | TlsPlan::OnRequest(_) => format!("tcp:{address}"),
         };
+        let tls = match dial.plan.tls {
+            TlsPlan::Implicit(_) => PortTls::Implicit,
+            _ if dial.has_tls => PortTls::StartTls,
+            _ => PortTls::Never,
+        };
         Ok(CopyBackend {
             id,
             tag: tag.into(),
             port: address.port(),
+            tls,
             location,
         })
+    }
+
+    /// `route`: what the auth service says of the user.
+    pub fn privacy(&self, backend: &CopyBackend, route: Option<&Route>) -> BackendPrivacy {
+        BackendPrivacy {
+            id: backend.id,
+            logins_need_tls: self.access.logins_need_tls(backend.id, &backend.tag, route),
+            port: backend.tls,
+        }
     }
 
     pub fn have_same_password(&self, one: &CopyBackend, other: &CopyBackend) -> bool {
@@ -144,7 +162,9 @@ impl<'t> Caller<'t> {
             words,
         } in &calls
         {
-            let dial = self.access.dial(backend.id, &backend.tag, &snapshot);
+            let dial = self
+                .access
+                .dial_for_copy(backend.id, &backend.tag, &snapshot);
             let dial = dial.map_err(|error| backend.failure(error))?;
             inquiries.push((dial.client.with_command(user.as_bytes(), words), dial.plan));
             dialer = Some(dial.dialer);

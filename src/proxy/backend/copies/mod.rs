@@ -4,15 +4,19 @@
 //!
 //! | module | what it does |
 //! |---|---|
-//! | `auth` | whether an auth service places the user |
+//! | `auth` | what an auth service says of the user |
 //! | `backends` | commands at the doveadm ports |
 //! | `hold` | keeps the user's place at both backends |
+//! | `privacy` | whether a copy has TLS where logins need it |
 //! | `steps` | what each step does |
+//! | `survey` | reads what the user has at both backends |
 
 mod auth;
 mod backends;
 mod hold;
+mod privacy;
 mod steps;
+mod survey;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -39,7 +43,7 @@ const PART: usize = 5000;
 /// Why a step has not succeeded.
 #[derive(Debug, thiserror::Error)]
 pub enum CopyError {
-    /// This user must not be copied. Nothing was changed.
+    /// This user must not migrate. The old backend is unchanged, and no foreign mail was deleted.
     #[error("{0}")]
     Refused(String),
     /// Another attempt may succeed.

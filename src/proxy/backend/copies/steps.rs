@@ -4,10 +4,9 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use homing_core::suspension::{MIGRATION, reason_and_operator};
+use homing_mail::check::Route;
 use homing_mail::doveadm::CommandAnswer;
-use homing_mail::doveadm::inventory::{
-    FOLDERS, INBOX_ALONE, MESSAGE_ORIGINS, MESSAGE_STATES, MailInventory, SCRIPTS, SUBSCRIPTIONS,
-};
+use homing_mail::doveadm::inventory::MailInventory;
 use homing_mail::name::home_key;
 use homing_mail::shown;
 use homing_user_table::homes::suspension;
@@ -17,7 +16,8 @@ use serde_json::Value;
 
 use super::backends::{Call, Caller, CopyBackend};
 use super::hold::PlaceHold;
-use super::{CopyError, Tier, auth};
+use super::survey::{Inventories, Survey};
+use super::{CopyError, Tier, auth, privacy};
 
 /// A large directory takes minutes to list its users.
 const LISTING_LIMIT: Duration = Duration::from_secs(600);
@@ -29,9 +29,11 @@ const LOCK_WAIT: &str = "1";
 const NAMED: usize = 5;
 
 pub(super) fn run(tier: &Tier, request: &StartCopy) -> Result<CopyStatus, CopyError> {
-    if request.step != CopyStep::Check {
-        auth::check(&request.user, &tier.user_table.config().current())?;
-    }
+    let route = match auth::route(&request.user, &tier.user_table.config().current()) {
+        // The check is about the backends. What concerns this user alone is reported by the first copy.
+        Err(_) if request.step == CopyStep::Check => None,
+        route => route?,
+    };
     if request.step == CopyStep::Auth {
         return Ok(CopyStatus::default());
     }
@@ -49,6 +51,7 @@ pub(super) fn run(tier: &Tier, request: &StartCopy) -> Result<CopyStatus, CopyEr
         request,
         caller,
     };
+    copy.check_privacy(route.as_ref())?;
     match request.step {
         CopyStep::First => copy.first(),
         CopyStep::Last => copy.last(),
@@ -112,26 +115,30 @@ impl UserCopy<'_> {
     fn first(&mut self) -> Result<CopyStatus, CopyError> {
         self.begin()?;
         self.check_backends()?;
-        self.prepare_target()?;
+        let before = self.prepare_target()?;
         // What the user has changed meanwhile is left to the last copy.
         let answer = self.mirror(Scan::Full)?;
         if !matches!(&*answer.status, "+" | "-CHANGED" | "-UNKNOWN") {
             return Err(self.dsync_failure(&answer));
         }
         // The last copy trusts this state, and the target may have got mail by another way meanwhile.
-        let (mut original, mut copy) = self.folders_of_both()?;
-        self.refuse_foreign_mail(&mut original, &mut copy)?;
+        let found = self.survey().after_mirror()?;
+        self.refuse_foreign_mail(&found)?;
+        // After another status a folder may be missing for now. The comparison of the last copy finds it then.
+        if answer.is_ok() {
+            self.refuse_left_folders(&before, &found)?;
+        }
         Ok(CopyStatus {
-            messages: copy.message_count(),
-            target_state: Some(copy.state()),
+            messages: found.copy.message_count(),
+            target_state: Some(found.copy.state()),
             ..CopyStatus::default()
         })
     }
 
     fn last(&mut self) -> Result<CopyStatus, CopyError> {
         self.begin()?;
-        let [folders] = self.caller.call([self.at(&self.target, &FOLDERS)])?;
-        if self.request.target_state != Some(self.folders(&self.target, &folders)?.state()) {
+        let Inventories { original, copy } = self.survey().unchecked_folders()?;
+        if self.request.target_state != Some(copy.state()) || !copy.is_same_account(&original) {
             self.check_backends()?;
             self.prepare_target()?;
         }
@@ -155,22 +162,22 @@ impl UserCopy<'_> {
         }
     }
 
-    fn at<'c>(&'c self, backend: &'c CopyBackend, words: &'c [&'c str]) -> Call<'c> {
-        Call {
-            backend,
-            user: &self.request.user,
-            words,
+    fn survey(&self) -> Survey<'_> {
+        Survey {
+            caller: &self.caller,
+            request: self.request,
+            source: &self.source,
+            target: &self.target,
         }
     }
 
-    fn folders(
-        &self,
-        backend: &CopyBackend,
-        answer: &CommandAnswer,
-    ) -> Result<MailInventory, CopyError> {
-        backend.read(answer, |values| {
-            MailInventory::of_folders(values, &self.request.exclude)
-        })
+    fn ask_target(&self, words: &[&str]) -> Result<CommandAnswer, CopyError> {
+        let [answer] = self.caller.call([Call {
+            backend: &self.target,
+            user: &self.request.user,
+            words,
+        }])?;
+        Ok(answer)
     }
 
     fn dsync_failure(&self, answer: &CommandAnswer) -> CopyError {
@@ -219,6 +226,16 @@ impl UserCopy<'_> {
         }
     }
 
+    /// Fails if logins need TLS, and the copy would not have it. `route`: what the auth service says of the user.
+    fn check_privacy(&self, route: Option<&Route>) -> Result<(), CopyError> {
+        if self.request.allow_clear_text {
+            return Ok(());
+        }
+        let [source, target] =
+            [&self.source, &self.target].map(|backend| self.caller.privacy(backend, route));
+        privacy::check(source, target).map_err(|error| CopyError::Failed(error.to_string()))
+    }
+
     /// Fails unless both backends answer, and open the mailbox that Homing means by the user's name.
     fn check_backends(&self) -> Result<(), CopyError> {
         if !self.caller.have_same_password(&self.source, &self.target) {
@@ -256,19 +273,12 @@ impl UserCopy<'_> {
         Ok(())
     }
 
-    /// Refuses a target with mail of its own, and makes its INBOX fit the source's.
-    fn prepare_target(&self) -> Result<(), CopyError> {
-        let (source, target) = (&self.source, &self.target);
-        let (mut original, mut copy) = self.folders_of_both()?;
-        // dsync cannot mirror a missing INBOX, and Sieve scripts travel with it.
-        if original.inbox().is_none() {
-            let [created] = self.caller.call([self.at(source, &INBOX_ALONE)])?;
-            source.values(&created)?;
-            let [folders] = self.caller.call([self.at(source, &FOLDERS)])?;
-            original = self.folders(source, &folders)?;
-        }
-        self.refuse_foreign_mail(&mut original, &mut copy)?;
-        if let Some(inbox) = copy.inbox_to_adopt(&original) {
+    /// Refuses a target with mail of its own, and makes its INBOX fit the source's. Returns what the source has.
+    fn prepare_target(&self) -> Result<MailInventory, CopyError> {
+        self.survey().create_inboxes()?;
+        let found = self.survey().before_mirror()?;
+        self.refuse_foreign_mail(&found)?;
+        if let Some(inbox) = found.copy.inbox_to_adopt(&found.original) {
             let validity = inbox.uid_validity.to_string();
             let words = [
                 "mailbox update",
@@ -279,28 +289,20 @@ impl UserCopy<'_> {
                 "--",
                 "INBOX",
             ];
-            let [answer] = self.caller.call([self.at(target, &words)])?;
-            target.values(&answer)?;
+            self.target.values(&self.ask_target(&words)?)?;
         }
-        Ok(())
+        Ok(found.original)
     }
 
     /// Fails if the copy has mail that the original never had.
-    fn refuse_foreign_mail(
-        &self,
-        original: &mut MailInventory,
-        copy: &mut MailInventory,
-    ) -> Result<(), CopyError> {
-        if copy.message_count() == 0 || self.request.overwrite {
+    fn refuse_foreign_mail(&self, found: &Inventories) -> Result<(), CopyError> {
+        if self.request.overwrite {
             return Ok(());
         }
         let (source, target) = (&self.source, &self.target);
-        let [old, new] = self
-            .caller
-            .call([source, target].map(|backend| self.at(backend, &MESSAGE_ORIGINS)))?;
-        source.read(&old, |values| original.add_origins(values))?;
-        target.read(&new, |values| copy.add_origins(values))?;
-        let foreign = copy.foreign_mail(original, self.last_migration());
+        let foreign = found
+            .copy
+            .foreign_mail(&found.original, self.last_migration());
         match foreign.is_empty() {
             true => Ok(()),
             false => Err(CopyError::Refused(format!(
@@ -310,16 +312,23 @@ impl UserCopy<'_> {
         }
     }
 
-    /// The folders of the source and of the target.
-    fn folders_of_both(&self) -> Result<(MailInventory, MailInventory), CopyError> {
+    /// Fails if a mirror that has succeeded has left out folders. `before`: what the source had at its start.
+    fn refuse_left_folders(
+        &self,
+        before: &MailInventory,
+        found: &Inventories,
+    ) -> Result<(), CopyError> {
         let (source, target) = (&self.source, &self.target);
-        let [original, copy] = self
-            .caller
-            .call([source, target].map(|backend| self.at(backend, &FOLDERS)))?;
-        Ok((
-            self.folders(source, &original)?,
-            self.folders(target, &copy)?,
-        ))
+        let location = &source.location;
+        let left = found.copy.left_behind(before, &found.original);
+        match left.is_empty() {
+            true => Ok(()),
+            false => Err(CopyError::Refused(format!(
+                "{source} has a namespace that dsync does not copy ({}): copy it by `doveadm backup -u USER -R -n PREFIX \
+                 {location}` at {target}, or use --exclude to leave it behind",
+                listed(&left)
+            ))),
+        }
     }
 
     /// When the user's mail was mirrored to the present home. `None`: the user has come there without a copy.
@@ -344,7 +353,7 @@ impl UserCopy<'_> {
         // The step's time limit ends the wait for another dsync.
         loop {
             self.check_home()?;
-            let [answer] = self.caller.call([self.at(&self.target, &words)])?;
+            let answer = self.ask_target(&words)?;
             let is_locked =
                 answer.error().contains("dovecot-sync.lock") && answer.error().contains("imed out");
             attempts += usize::from(!is_locked);
@@ -355,39 +364,11 @@ impl UserCopy<'_> {
     }
 
     fn compare(&self) -> Result<Comparison, CopyError> {
-        let (source, target) = (&self.source, &self.target);
-        let answers = self.caller.call([
-            self.at(source, &FOLDERS),
-            self.at(source, &MESSAGE_STATES),
-            self.at(source, &SUBSCRIPTIONS),
-            self.at(source, &SCRIPTS),
-            self.at(target, &FOLDERS),
-            self.at(target, &MESSAGE_STATES),
-            self.at(target, &SUBSCRIPTIONS),
-            self.at(target, &SCRIPTS),
-        ])?;
-        let (of_source, of_target) = answers.split_at(answers.len() / 2);
-        let copy = self.inventory(target, of_target)?;
-        let differences = copy.differences(&self.inventory(source, of_source)?);
+        let Inventories { original, copy } = self.survey().for_comparison()?;
+        let differences = copy.differences(&original);
         Ok(match differences.is_empty() {
             true => Ok(copy.message_count()),
             false => Err(differences),
         })
-    }
-
-    /// From the four answers of [`UserCopy::compare`].
-    fn inventory(
-        &self,
-        backend: &CopyBackend,
-        answers: &[CommandAnswer],
-    ) -> Result<MailInventory, CopyError> {
-        let mut inventory = self.folders(backend, &answers[0])?;
-        backend.read(&answers[1], |values| inventory.add_states(values))?;
-        inventory.add_subscriptions(backend.values(&answers[2])?, &self.request.exclude);
-        // A backend without Sieve does not know the command, or has no place for scripts.
-        if !matches!(&*answers[3].status, "-" | "-NOTFOUND") {
-            backend.read(&answers[3], |values| inventory.add_scripts(values))?;
-        }
-        Ok(inventory)
     }
 }

@@ -3,6 +3,8 @@
 use std::io;
 use std::sync::Arc;
 
+use homing_mail::check::Route;
+use homing_mail::dialogue::backend::StartTls;
 use homing_mail::doveadm::{DoveadmClient, DoveadmPasswords};
 use homing_mail::routed::RoutedProtocol;
 use homing_mail::session::Destination;
@@ -12,10 +14,10 @@ use homing_settings::mail::uses_backend_doveadm;
 use crate::auth::doveadm_passwords::doveadm_passwords;
 use crate::backend::link::{BackendLink, Caller};
 use crate::backend::secured::Secured;
-use crate::backend::tls_choice::with_starttls;
+use crate::backend::tls_choice::{logins_need_tls, with_starttls};
 use crate::config::ServiceBuilder;
 use homing_core::snapshot::Snapshot;
-use homing_shared::backend::{DialPlan, Dialer};
+use homing_shared::backend::{DialPlan, Dialer, TlsPlan, UpstreamTls};
 use homing_wire::identity::BackendId;
 use homing_wire::identity::BackendService;
 
@@ -31,6 +33,8 @@ pub(in crate::backend) struct DoveadmDial<'a> {
     pub client: DoveadmClient,
     pub dialer: Dialer<'a>,
     pub plan: DialPlan,
+    /// The password is sent only within TLS.
+    pub has_tls: bool,
 }
 
 impl DoveadmAccess {
@@ -88,19 +92,86 @@ impl DoveadmAccess {
         tag: &[u8],
         snapshot: &'a Snapshot,
     ) -> io::Result<DoveadmDial<'a>> {
-        let unconfigured = || io::Error::other("its port or password is not configured");
         let (link, port) = self.link_and_port(tag).ok_or_else(unconfigured)?;
         let address = BackendService::new(backend, port);
         let starttls = self.secured.starttls_by(link.config(), address);
-        let destination = with_starttls(None, link.config(), Destination { address, starttls });
-        let passwords = Arc::clone(&self.passwords);
-        Ok(DoveadmDial {
-            client: DoveadmClient::new(passwords, link.tag(), destination.starttls),
-            dialer: self.link.inquiry_dialer(&snapshot.locators),
-            plan: link.plan(address, Caller::Homing, || {
-                link.name(snapshot.host_name(backend))
+        Ok(self.dial_usual_port(link, Destination { address, starttls }, snapshot))
+    }
+
+    /// Prepares a connection for a migration: to `doveadm_backend_tls_port` if the tag has one. Otherwise STARTTLS is
+    /// required wherever the settings require TLS for logins.
+    ///
+    /// # Errors
+    /// As [`DoveadmAccess::dial`].
+    pub(in crate::backend) fn dial_for_copy<'a>(
+        &'a self,
+        backend: BackendId,
+        tag: &[u8],
+        snapshot: &'a Snapshot,
+    ) -> io::Result<DoveadmDial<'a>> {
+        let (link, port) = self.link_and_port(tag).ok_or_else(unconfigured)?;
+        let tls_port = link.config().doveadm_backend_tls_port;
+        if tls_port == 0 {
+            let place = Destination {
+                address: BackendService::new(backend, port),
+                starttls: match self.logins_need_tls(backend, tag, None) {
+                    true => StartTls::Required,
+                    false => StartTls::IfOffered,
+                },
+            };
+            return Ok(self.dial_usual_port(link, place, snapshot));
+        }
+        // Without a PROXY header, since dsync sends none to the same listener.
+        let plan = DialPlan {
+            tls: TlsPlan::Implicit(UpstreamTls {
+                config: link.client(),
+                name: link.name(snapshot.host_name(backend)),
             }),
-        })
+            ..DialPlan::plain(BackendService::new(backend, tls_port))
+        };
+        Ok(self.dial_by(link, plan, StartTls::Never, snapshot))
+    }
+
+    /// Whether a login fails at this backend without TLS. `route`: what the auth service says of the user.
+    pub(in crate::backend) fn logins_need_tls(
+        &self,
+        backend: BackendId,
+        tag: &[u8],
+        route: Option<&Route>,
+    ) -> bool {
+        let config = self.link.of_tag(str::from_utf8(tag).ok()).config();
+        // TLS in one protocol counts for all, so the port does not matter.
+        let usual = self
+            .secured
+            .starttls_by(config, BackendService::new(backend, 0));
+        logins_need_tls(route, config, backend, usual)
+    }
+
+    fn dial_usual_port<'a>(
+        &'a self,
+        link: &BackendLink,
+        place: Destination,
+        snapshot: &'a Snapshot,
+    ) -> DoveadmDial<'a> {
+        let Destination { address, starttls } = with_starttls(None, link.config(), place);
+        let name = || link.name(snapshot.host_name(address.id()));
+        let plan = link.plan(address, Caller::Homing, name);
+        self.dial_by(link, plan, starttls, snapshot)
+    }
+
+    fn dial_by<'a>(
+        &'a self,
+        link: &BackendLink,
+        plan: DialPlan,
+        starttls: StartTls,
+        snapshot: &'a Snapshot,
+    ) -> DoveadmDial<'a> {
+        DoveadmDial {
+            client: DoveadmClient::new(Arc::clone(&self.passwords), link.tag(), starttls),
+            dialer: self.link.inquiry_dialer(&snapshot.locators),
+            has_tls: starttls == StartTls::Required || matches!(plan.tls, TlsPlan::Implicit(_)),
+            plan,
+        }
     }
 
     fn link_and_port(&self, tag: &[u8]) -> Option<(&BackendLink, u16)> {
@@ -112,4 +183,8 @@ impl DoveadmAccess {
         let has_password = !self.passwords.of_backend(link.tag()).is_empty();
         has_password.then_some((link, port))
     }
+}
+
+fn unconfigured() -> io::Error {
+    io::Error::other("its port or password is not configured")
 }

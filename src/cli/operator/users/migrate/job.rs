@@ -426,6 +426,7 @@ impl Job {
                 _ => args.copy_timeout.get(),
             },
             overwrite: args.overwrite,
+            allow_clear_text: args.allow_clear_text,
             exclude: args.exclude.clone(),
             target_state: self.target_state.clone(),
         };

@@ -93,6 +93,9 @@ pub(crate) struct MigrateArgs {
     /// Delete mail at the new backend that the old one never had.
     #[arg(long, conflicts_with = "run")]
     overwrite: bool,
+    /// Let dsync send the mail and the doveadm password in clear text, although logins at the backends need TLS.
+    #[arg(long, conflicts_with = "run")]
+    allow_clear_text: bool,
     /// Append a line of JSON for each user to this file. With --domain and --all-of: migration-TIME.jsonl.
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,

@@ -194,6 +194,7 @@ impl Plan {
                     to,
                     seconds: args.timeout.get(),
                     overwrite: false,
+                    allow_clear_text: args.allow_clear_text,
                     exclude: Vec::new(),
                     target_state: None,
                 };

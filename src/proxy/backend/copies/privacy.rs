@@ -1,0 +1,95 @@
+//! Whether a copy is as private as the logins at its two backends.
+//!
+//! A copy has three connections, and each carries the doveadm password: one from Homing to each backend, and that of
+//! dsync from the target to the source.
+
+use homing_wire::identity::BackendId;
+
+/// When TLS begins at a backend's doveadm port.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum PortTls {
+    Never,
+    /// Homing can use that, but dsync cannot.
+    StartTls,
+    /// With the first byte.
+    Implicit,
+}
+
+/// The TLS that one backend needs, and the TLS that it has.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct BackendPrivacy {
+    pub id: BackendId,
+    pub logins_need_tls: bool,
+    pub port: PortTls,
+}
+
+/// A connection that would have no TLS, although logins need it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum ClearText {
+    #[error(
+        "logins at backend {demanding} need TLS, but dsync has no STARTTLS, and would send the mail and the doveadm \
+         password in clear text: give backend {old} {REMEDIES}"
+    )]
+    Dsync {
+        demanding: BackendId,
+        old: BackendId,
+    },
+    #[error(
+        "logins at backend {0} need TLS, but Homing would send the doveadm password there in clear text: give that \
+         backend {REMEDIES}"
+    )]
+    Commands(BackendId),
+}
+
+const REMEDIES: &str =
+    "a doveadm listener with ssl = yes and set doveadm_backend_tls_port, or use --allow-clear-text";
+
+/// Fails if a connection to or from a backend whose logins need TLS would have none.
+pub(super) fn check(source: BackendPrivacy, target: BackendPrivacy) -> Result<(), ClearText> {
+    for backend in [source, target]
+        .into_iter()
+        .filter(|backend| backend.logins_need_tls)
+    {
+        if source.port != PortTls::Implicit {
+            return Err(ClearText::Dsync {
+                demanding: backend.id,
+                old: source.id,
+            });
+        }
+        if backend.port == PortTls::Never {
+            return Err(ClearText::Commands(backend.id));
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn the_demand_of_either_backend_applies_to_dsync_and_to_its_own_port() {
+    use PortTls::{Implicit, Never, StartTls};
+    let (old, new) = ([10, 0, 0, 1].into(), [10, 0, 0, 2].into());
+    let dsync = |demanding| Err(ClearText::Dsync { demanding, old });
+    for (source, target, expected) in [
+        ((false, Never), (false, Never), Ok(())),
+        ((true, StartTls), (true, StartTls), dsync(old)),
+        ((true, StartTls), (false, Implicit), dsync(old)),
+        ((false, Never), (true, Implicit), dsync(new)),
+        ((true, Implicit), (true, StartTls), Ok(())),
+        ((true, Implicit), (false, Never), Ok(())),
+        (
+            (true, Implicit),
+            (true, Never),
+            Err(ClearText::Commands(new)),
+        ),
+    ] {
+        let backend = |id, (logins_need_tls, port)| BackendPrivacy {
+            id,
+            logins_need_tls,
+            port,
+        };
+        assert_eq!(
+            check(backend(old, source), backend(new, target)),
+            expected,
+            "{source:?} {target:?}"
+        );
+    }
+}
