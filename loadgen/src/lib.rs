@@ -99,6 +99,7 @@ pub use plan::{
 };
 pub use process::ProcessUse;
 pub use record::Interval;
+pub use report::table::grouped;
 pub use report::{
     Bottleneck, Exec, GeneratorUse, Handshakes, Held, Lap, Pauses, Point, Progress, Report,
     SessionFigures, Units,

@@ -10,7 +10,7 @@ use super::Cli;
 use homing_daemon::preflight::Exit;
 
 /// Homing itself runs these.
-const INTERNAL: [&str; 2] = ["keeper", "keep-sockets"];
+const INTERNAL: [&str; 3] = ["keeper", "keep-sockets", "supervise-demo"];
 const DESCRIPTION: &str = "\
 A mail proxy for IMAP, POP3, ManageSieve, submission and LMTP that keeps each user on one backend.
 

@@ -71,7 +71,7 @@ enum Command {
     Check(check::CheckArgs),
     #[command(flatten)]
     Tier(operator::TierCommand),
-    /// Run a demo: IMAP sessions and a delivery, with built-in backends.
+    /// Take a tour of three proxies with built-in backends: failover, drain, upgrade.
     Demo(demo::DemoArgs),
     #[command(flatten)]
     Grouped(operator::GroupedCommand),
@@ -116,6 +116,9 @@ enum Command {
     /// Has systemd keep the sockets of a proxy that was started before its unit did; run by `ExecStop=`.
     #[command(hide = true)]
     KeepSockets,
+    /// The process that starts the demo's proxies and cleans up after them; started by `demo`.
+    #[command(hide = true)]
+    SuperviseDemo,
 }
 
 #[derive(Args)]
@@ -174,7 +177,7 @@ pub fn main() -> ExitCode {
         Command::Tier(command) => operator::run_tier(&command),
         Command::Grouped(command) => operator::run_grouped(command),
         Command::State(args) => state::show(&args),
-        Command::Demo(args) => demo::demo(&args),
+        Command::Demo(args) => demo::demo(args),
         Command::Operator(command) => operator::run(&command),
         Command::Completions { shell } => guide::completions(shell),
         Command::Man { dir } => guide::man(&dir),
@@ -182,6 +185,7 @@ pub fn main() -> ExitCode {
         Command::Clean(args) => clean(&args.config),
         Command::Keeper => homing_daemon::keeper::run(),
         Command::KeepSockets => keep_sockets(),
+        Command::SuperviseDemo => demo::supervise(),
     }
 }
 

@@ -26,15 +26,18 @@ mod users;
 
 use std::process::ExitCode;
 
+pub(super) use connection::client::Client;
+pub(super) use connection::place::Place;
+pub(super) use failure::Failure;
 pub(super) use grouped::{GroupedCommand, TierCommand};
 pub(super) use options::args::OperatorCommand;
 pub(super) use proxy::trust::remarks as trust_remarks;
+pub(super) use tier::call;
 pub(super) use tier::settings::ConfigShowArgs;
 
 use backends::{drain, health, hosts, plan_command, restore, up};
-use connection::client::Client;
 use connection::source::{AdminOptions, Source};
-use failure::{Failure, Outcome};
+use failure::Outcome;
 use proxy::{histogram, mail, requests};
 use ring::members;
 use users::{migrate, placement, suspensions, user_map, why};

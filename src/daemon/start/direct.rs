@@ -184,7 +184,7 @@ pub(super) fn control_source(death_watch: Option<OwnedFd>) -> Result<ControlSour
 /// The director's state from the settings, and the cores that serve it.
 ///
 /// `own`: the sessions of Homing's own proxy. `serves_dovecot`: a listener needs threads for lookups.
-pub fn start_tier(
+fn start_tier(
     config: &SharedConfig,
     serves_dovecot: bool,
     mut before: ring::SavedRing,
