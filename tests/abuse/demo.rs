@@ -16,7 +16,7 @@ use homing_kit::{HOMING, manual};
 use nix::fcntl::{FcntlArg, fcntl};
 use nix::sys::resource::{Resource, setrlimit};
 use nix::sys::signal::{Signal, kill, killpg};
-use nix::unistd::{Pid, setsid};
+use nix::unistd::{Pid, geteuid, setsid};
 use tempfile::TempDir;
 
 /// For the whole tour. Longer than the demo waits for one step, so that a failure has the demo's own message.
@@ -290,17 +290,27 @@ fn ctrl_c_during_the_tour_leaves_nothing() {
     demo.assert_nothing_is_left();
 }
 
-/// The new process of an upgrade is no child of the demo. The program is in a private directory, as after
-/// `cargo install`: a demo of root's cannot reach it there once it runs as `nobody`.
-#[test]
-fn a_kill_after_an_upgrade_leaves_nothing() {
+/// The program in a directory that is open to root alone, as after root's `cargo install`. A demo that has become
+/// `nobody` cannot start it by its path.
+fn program_in_roots_home() -> (TempDir, PathBuf) {
     let home = tempfile::Builder::new()
         .permissions(PermissionsExt::from_mode(0o700))
         .tempdir_in(env!("CARGO_TARGET_TMPDIR"))
         .unwrap();
     let program = home.path().join("homing");
     fs::hard_link(HOMING, &program).unwrap();
-    let (mut demo, _output) = Demo::start_held(&program);
+    (home, program)
+}
+
+/// The new process of an upgrade is no child of the demo.
+#[test]
+fn a_kill_after_an_upgrade_leaves_nothing() {
+    let installed = geteuid().is_root().then(program_in_roots_home);
+    let program = match &installed {
+        Some((_, program)) => program.as_path(),
+        None => Path::new(HOMING),
+    };
+    let (mut demo, _output) = Demo::start_held(program);
     demo.homing("upgrade");
     killpg(demo.pid(), Signal::SIGKILL).unwrap();
     assert_eq!(demo.exit_code(), None);

@@ -17,6 +17,7 @@ use super::load;
 use super::proxy::{Proxy, has_ended};
 use super::sessions::Sessions;
 use super::tier::Tier;
+use homing_core::words::counted;
 use homing_net::clock;
 
 pub(super) const ANN: &str = "ann@example.org";
@@ -208,23 +209,23 @@ impl<'a> Tour<'a> {
         let logins = load::measure(&load::mass_login_plan(self.tier, args))?;
         for (backend, before) in backends.iter().zip(before) {
             let ip = backend.ip().to_string();
-            let counted = backend.logins() - before;
+            let seen_there = backend.logins() - before;
             let reported = logins.backends.iter().find(|seen| seen.host == ip);
             let reported = reported.map_or(0, |seen| seen.lookups);
-            check(counted == reported, || {
-                format!("backend {ip} has counted {counted} logins, and its clients {reported}")
+            check(seen_there == reported, || {
+                format!("backend {ip} has counted {seen_there} logins, and its clients {reported}")
             })?;
         }
         passed(format_args!(
-            "{} IMAP logins, all counted at the backends: {}.",
-            grouped(logins.lookups),
+            "{}, all counted at the backends: {}.",
+            counted(grouped(logins.lookups), "IMAP login"),
             speed(&logins)
         ));
 
         let lookups = load::measure(&load::lookup_plan(self.tier, args))?;
         passed(format_args!(
-            "{} lookups, as by Dovecot's proxy: {}.",
-            grouped(lookups.lookups),
+            "{}, as by Dovecot's proxy: {}.",
+            counted(grouped(lookups.lookups), "lookup"),
             speed(&lookups)
         ));
         Ok(())
