@@ -184,10 +184,7 @@ fn look_up(query: Query, snapshot: &Snapshot) -> EndedLookup {
     let result = match &query {
         Query::Targets(name) => resolver::service_targets(name).map(Found::Targets),
         Query::Addresses(name) => {
-            let id = BackendId::of_name(name);
-            let mut backends = snapshot.backends.iter().flatten();
-            let backend = backends.find(|backend| backend.ip == id);
-            let locator = backend.and_then(|backend| backend.locator);
+            let locator = snapshot.locators.of(BackendId::of_name(name));
             resolver::backend_addresses(name, locator).map(Found::Addresses)
         }
     };

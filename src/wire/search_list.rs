@@ -2,12 +2,22 @@
 //!
 //! The C library tries one domain after the other at each lookup. When a pod's name vanishes, a wildcard in a later
 //! domain answers for it, and its host would get the users' passwords. So a name is searched only until it is found,
-//! and is absolute from then on.
+//! and is absolute from then on. A wildcard does not count as having it, since the name may be missing at first.
 
 use crate::dns_name::DnsName;
 
 /// The C library's default for `ndots`.
 const DEFAULT_NDOTS: usize = 1;
+
+/// A label that no site gives a host. Only a wildcard answers for it.
+const PROBE: &str = "homing-wildcard-probe";
+
+/// The system's resolver has found a name only by a wildcard of a search domain, under this full name.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "only a wildcard answers for it, as {0}: if that host is meant, write that name with a final dot"
+)]
+pub struct OnlyWildcard(DnsName);
 
 /// What `/etc/resolv.conf` says about names without a final dot.
 #[derive(Debug, PartialEq, Eq)]
@@ -50,8 +60,9 @@ impl SearchList {
                 Some("search") => domains = words.collect(),
                 Some("domain") => domains = words.take(1).collect(),
                 Some("options") => {
-                    let values = words.filter_map(|word| word.strip_prefix("ndots:")?.parse().ok());
-                    ndots = values.last().unwrap_or(ndots);
+                    let mut values =
+                        words.filter_map(|word| word.strip_prefix("ndots:")?.parse().ok());
+                    ndots = values.next_back().unwrap_or(ndots);
                 }
                 _ => {}
             }
@@ -72,14 +83,14 @@ impl SearchList {
     /// Looks `name` up within its scope. `ask` is the system's resolver, which searches unless a name is absolute.
     ///
     /// # Errors
-    /// The resolver has no answer for the name.
-    pub fn look_up<T: PartialEq, E>(
+    /// The resolver has no answer for the name, or only that of a wildcard.
+    pub fn look_up<T: PartialEq, E: From<OnlyWildcard>>(
         &self,
         name: &DnsName,
         scope: Scope<T>,
         ask: impl Fn(&DnsName) -> Result<Vec<T>, E>,
     ) -> Result<Answer<T>, E> {
-        let exactly = |full_name: DnsName| {
+        let exactly = |full_name: DnsName| -> Result<Answer<T>, E> {
             let records = ask(&full_name)?;
             let full_name = Some(full_name).filter(|_| !records.is_empty());
             Ok(Answer { records, full_name })
@@ -95,35 +106,73 @@ impl SearchList {
             }
             Scope::Any => self.search(name, &ask),
             Scope::Confirmed(None) => exactly(name.to_absolute()),
-            Scope::Confirmed(Some(record)) => match self.search(name, &ask)? {
-                answer if answer.records.contains(&record) => Ok(answer),
+            Scope::Confirmed(Some(record)) => match self.search(name, &ask) {
+                Ok(answer) if answer.records.contains(&record) => Ok(answer),
                 _ => exactly(name.to_absolute()),
             },
         }
     }
 
     /// Takes the system's answer, and finds out which candidate has given it. The C library does not say so.
-    fn search<T: PartialEq, E>(
+    fn search<T: PartialEq, E: From<OnlyWildcard>>(
         &self,
         name: &DnsName,
         ask: &impl Fn(&DnsName) -> Result<Vec<T>, E>,
     ) -> Result<Answer<T>, E> {
-        let records = ask(name)?;
-        let mut full_name = None;
-        if !records.is_empty() {
-            for candidate in self.candidates(name) {
-                match ask(&candidate) {
-                    Ok(own) if own.is_empty() => continue,
-                    Ok(own) if own.iter().any(|record| records.contains(record)) => {
-                        full_name = Some(candidate);
-                    }
-                    // The answer has another source, or the right domain may be the one that has failed.
-                    Ok(_) | Err(_) => {}
-                }
-                break;
-            }
+        let unkept = |records| Answer {
+            records,
+            full_name: None,
+        };
+        let of_system = ask(name)?;
+        if of_system.is_empty() {
+            return Ok(unkept(of_system));
         }
-        Ok(Answer { records, full_name })
+        let mut failure = None;
+        let mut wildcard = None;
+        for candidate in self.candidates(name) {
+            let records = match ask(&candidate) {
+                Ok(records) if records.is_empty() => continue,
+                Ok(records) => records,
+                Err(error) => {
+                    failure.get_or_insert(error);
+                    continue;
+                }
+            };
+            if wildcard.is_none() && !overlap(&records, &of_system) {
+                // The system has another source, such as NIS, or the records have just changed.
+                return Ok(unkept(of_system));
+            }
+            if candidate != *name && is_wildcard(&candidate, &records, ask)? {
+                wildcard.get_or_insert(candidate);
+                continue;
+            }
+            // The domain that has failed may be the right one.
+            let full_name = Some(candidate).filter(|_| failure.is_none());
+            return Ok(Answer { records, full_name });
+        }
+        match (wildcard, failure) {
+            (Some(candidate), _) => Err(OnlyWildcard(candidate).into()),
+            (None, Some(error)) => Err(error),
+            (None, None) => Ok(unkept(of_system)),
+        }
+    }
+}
+
+fn overlap<T: PartialEq>(one: &[T], other: &[T]) -> bool {
+    one.iter().any(|record| other.contains(record))
+}
+
+/// Whether a made-up name beside `full_name` has one of its records too.
+fn is_wildcard<T: PartialEq, E>(
+    full_name: &DnsName,
+    records: &[T],
+    ask: &impl Fn(&DnsName) -> Result<Vec<T>, E>,
+) -> Result<bool, E> {
+    let (_, parent) = full_name.as_str().split_once('.').unwrap_or_default();
+    match format!("{PROBE}.{parent}.").parse() {
+        Ok(probe) => Ok(overlap(&ask(&probe)?, records)),
+        // Too long to be asked, so there is no proof of a record.
+        Err(_) => Ok(true),
     }
 }
 
@@ -146,29 +195,50 @@ mod tests {
         text.parse().unwrap()
     }
 
-    /// Looks a name up as in a pod. `zone` has the records beside the wildcard, and `None` for a failing name server.
-    fn look_up(text: &str, scope: Scope<u8>, zone: &[(&str, Option<u8>)]) -> (Vec<u8>, String) {
+    #[derive(Debug, PartialEq)]
+    enum Failure {
+        Server,
+        Wildcard,
+    }
+
+    impl From<OnlyWildcard> for Failure {
+        fn from(_: OnlyWildcard) -> Failure {
+            Failure::Wildcard
+        }
+    }
+
+    /// The records of a name, and `None` for a failing name server.
+    type Zone<'a> = &'a [(&'a str, Option<u8>)];
+
+    /// Looks a name up as in a pod, whose last search domain has a wildcard. Returns the records and the full name.
+    fn try_look_up(
+        text: &str,
+        scope: Scope<u8>,
+        zone: Zone<'_>,
+    ) -> Result<(Vec<u8>, String), Failure> {
         let list = SearchList::parse(POD, "");
         let exactly = |asked: &DnsName| match zone.iter().find(|entry| entry.0 == asked.as_str()) {
-            Some((_, record)) => record.map(|record| vec![record]).ok_or(()),
+            Some((_, record)) => record.map(|record| vec![record]).ok_or(Failure::Server),
             None if asked.as_str().ends_with(".hoster.example") => Ok(vec![WILDCARD]),
             None => Ok(Vec::new()),
         };
         let resolver = |asked: &DnsName| match asked.is_absolute() {
             true => exactly(asked),
             false => {
-                let mut answers = list
-                    .candidates(asked)
-                    .into_iter()
-                    .flat_map(|one| exactly(&one));
+                let candidates = list.candidates(asked);
+                let mut answers = candidates.iter().flat_map(exactly);
                 Ok(answers
                     .find(|records| !records.is_empty())
                     .unwrap_or_default())
             }
         };
-        let answer = list.look_up(&name(text), scope, resolver).unwrap();
+        let answer = list.look_up(&name(text), scope, resolver)?;
         let full_name = answer.full_name.map(String::from).unwrap_or_default();
-        (answer.records, full_name)
+        Ok((answer.records, full_name))
+    }
+
+    fn look_up(text: &str, scope: Scope<u8>, zone: Zone<'_>) -> (Vec<u8>, String) {
+        try_look_up(text, scope, zone).unwrap()
     }
 
     #[test]
@@ -211,10 +281,28 @@ mod tests {
     }
 
     #[test]
-    fn a_domain_behind_a_failing_one_is_not_kept() {
+    fn a_wildcard_never_has_a_name() {
+        for zone in [&[][..], &[("imap.mail.svc", None)]] {
+            assert_eq!(
+                try_look_up("imap", Scope::Any, zone),
+                Err(Failure::Wildcard)
+            );
+        }
+        for (short, full) in [("imap", "imap.hoster.example"), ("imap.site", "imap.site")] {
+            let found = look_up(short, Scope::Any, &[(full, Some(BACKEND))]);
+            assert_eq!(found, (vec![BACKEND], full.into()));
+        }
+    }
+
+    #[test]
+    fn a_domain_behind_a_failing_one_is_used_and_not_kept() {
+        let zone = [
+            ("imap.mail.svc", None),
+            ("imap.hoster.example", Some(BACKEND)),
+        ];
         assert_eq!(
-            look_up("imap", Scope::Any, &[("imap.mail.svc", None)]).1,
-            ""
+            look_up("imap", Scope::Any, &zone),
+            (vec![BACKEND], String::new())
         );
     }
 
@@ -226,7 +314,7 @@ mod tests {
             look_up("imap", Scope::Confirmed(Some(BACKEND)), &zone),
             found
         );
-        for locator in [None, Some(1), Some(BACKEND)] {
+        for locator in [None, Some(1), Some(BACKEND), Some(WILDCARD)] {
             let scope = || Scope::Confirmed(locator);
             assert_eq!(look_up("imap.mail.svc", scope(), &zone), found);
             assert_eq!(look_up("imap.mail.svc", scope(), &[]).0, [0; 0]);

@@ -5,13 +5,18 @@
 //! 3f9a1c07d2b84e65a0c19b7e5d24f683
 //! ```
 //!
-//! A line whose first character after any blanks is `#` is a comment. Thousands of sites have the same one, so it must
-//! never let anybody in.
+//! A comment is a line that begins with `#`, after any blanks. Thousands of sites have the same one, so it must never
+//! let anybody in.
 
 use std::collections::BTreeSet;
 
 /// Bytes in the pieces that [`is_repetitive`] compares. Random text hardly ever has the same piece twice.
 const PIECE: usize = 4;
+
+/// How comments begin. A random secret may begin with `;` or `//`, but has no space.
+const COMMENT_MARKS: [&str; 3] = ["#", "; ", "// "];
+/// `cat` leaves the byte-order mark of a second file before a line.
+const BYTE_ORDER_MARK: char = '\u{feff}';
 
 /// A line that is not blank. There is no `Debug`, since it may be a secret.
 #[derive(Clone, Copy)]
@@ -28,9 +33,12 @@ impl<'a> Line<'a> {
         self.text.trim_ascii()
     }
 
-    /// Whether the line begins with `#`.
+    /// Whether the line begins as a comment does.
     pub fn is_comment(&self) -> bool {
-        self.trimmed().starts_with(b"#")
+        let start = self.text.utf8_chunks().next();
+        let start = start.map_or("", |chunk| chunk.valid());
+        let start = start.trim_start_matches(|c: char| c.is_whitespace() || c == BYTE_ORDER_MARK);
+        COMMENT_MARKS.iter().any(|mark| start.starts_with(mark))
     }
 }
 
@@ -77,6 +85,12 @@ mod tests {
         let text = b"# Managed by Puppet\r\n\r\n \t# indented\n one#1 \r\ntwo\n#\n";
         assert_eq!(shown(entries(text)), ["4:one#1", "5:two"]);
         assert_eq!(shown(entries_or_only_line(text)), ["4:one#1", "5:two"]);
+    }
+
+    #[test]
+    fn comments_have_other_marks_and_blanks_too() {
+        let text = "; Puppet\n// Puppet\n\u{a0}# Puppet\n\u{feff}# Puppet\n;secret\n//secret\n";
+        assert_eq!(shown(entries(text.as_bytes())), ["5:;secret", "6://secret"]);
     }
 
     #[test]

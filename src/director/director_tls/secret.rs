@@ -46,7 +46,7 @@ pub(super) enum SecretError {
     #[error(
         "line {0} is a comment, which Homing 1.0.0 uses as the secret: anyone who knows it can join that ring, and \
          this proxy would split it. On all proxies: (1) put the same secret on the line after the comments, and \
-         reload; (2) move the comments below the secret, and reload; (3) start or upgrade this one again. If no proxy \
+         reload; (2) move the comments below the secret, and reload; (3) try again here. If no proxy \
          runs 1.0.0, only add a line with a single # at the top"
     )]
     CommentSigns(usize),

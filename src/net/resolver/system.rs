@@ -10,6 +10,7 @@ use std::{io, ptr};
 use nix::sys::socket::{SockaddrLike, SockaddrStorage};
 
 use homing_wire::dns_name::DnsName;
+use homing_wire::search_list::OnlyWildcard;
 use homing_wire::srv::{self, MAX_MESSAGE, MalformedAnswer, TYPE_SRV};
 
 /// The class of the Internet's records.
@@ -43,6 +44,9 @@ pub enum LookupError {
     /// This process lacks something, such as descriptors.
     #[error(transparent)]
     System(#[from] io::Error),
+    /// The answer is not that of the name.
+    #[error(transparent)]
+    Wildcard(#[from] OnlyWildcard),
     /// The answer cannot be read.
     #[error(transparent)]
     Malformed(#[from] MalformedAnswer),

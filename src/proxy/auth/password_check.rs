@@ -14,6 +14,7 @@ use homing_net::trust::read_secret;
 use homing_net::{Tls, TlsError};
 use homing_settings::Config;
 use homing_settings::mail_auth::{AuthServer, AuthServerAddress, MailAuth};
+use homing_wire::secret_file;
 
 /// Most bytes of extra headers: servers take no more.
 const MAX_HEADERS: usize = 8192;
@@ -84,6 +85,11 @@ fn headers(file: Option<&Path>) -> Result<Secret, SetupError> {
     let fault = |what: String| SetupError::file("mail_auth_header_file", file, what);
     let text = read_secret(file).map_err(|error| fault(error.to_string()))?;
     let headers = nginx::headers(&text).map_err(fault)?;
+    if headers.is_empty() && secret_file::lines(&text).next().is_some() {
+        return Err(fault(
+            "it has only comments: add a header, as X-Auth-Key: SECRET".to_owned(),
+        ));
+    }
     if headers.len() > MAX_HEADERS {
         return Err(fault(format!(
             "its headers are longer than {MAX_HEADERS} bytes"
