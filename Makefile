@@ -1,5 +1,5 @@
-# What a developer and CI run. `make test` installs what the tests need when it is root, and says
-# what to install when it is not.
+# What a developer and CI run. `make help` lists the targets: it prints the lines with two hash signs.
+# Those that need root install what they need, on Debian 12.
 
 CARGO ?= cargo
 # For the program of packages: it keeps the directories of this machine out.
@@ -10,14 +10,21 @@ FOR_ARCH = $(if $(filter arm64,$(ARCH)),sh dist/for-arm64.sh,$(if $(ARCH),$(erro
 export PATH := /var/cache/homing/tools/bin:$(PATH)
 # Proxies of tests and benches leave this machine's /run/homing/admin alone. For cargo, .cargo/config.toml does that.
 export HOMING_ADMIN_SOCKET :=
-# Which tests, by .config/nextest.toml: default, or all.
-TESTS ?= default
-# Suites that run whole processes of Homing.
-PROCESSES = abuse admin chaos cli dovecot_service e2e health http keeper mail names native released ring ring_io takeover
-# `make test` repeats by epoll what depends on the driver: the relay, its limits, and the handover of sockets.
-# The proxy's tests with real Dovecots name both drivers themselves.
-BY_DRIVER = abuse|after_login|backend_queue|balancers|carry_over|crowded|doveadm|fatal_alerts|half_close|handover|limits|listeners|lmtp|lmtp_volume|memory|orderly_close|protocols|routed_tls|sandbox|sessions|storms|threads|tls_records|upgrade
-PROXY_SUITES = binary(mail) & test(/^($(BY_DRIVER))::/) | test(proxies::moves::) | test(proxies::dead_connections::)
+# Some tests of tests/main.rs, by their names.
+INTEGRATION = $(CARGO) test --workspace --features interop --test integration --
+NEXTEST = env CARGO="$(CARGO)" sh tests/run.sh --test integration
+# The tests that `cargo test --workspace` lacks.
+INTEROP = test(/(^|::)interop::/)
+# What depends on the driver: the relay, its limits, and the transfer of sockets in an upgrade. The tests with real
+# Dovecots name both drivers themselves.
+BY_DRIVER = test(/^process::(sessions::(half_close|orderly_close|kicks)|limits::(hostile_peers|silent_clients|login_storms))::/) \
+    | test(/^process::(upgrade::(sessions|unmovable_sessions)|lmtp::delivery|tls::fatal_alerts|daemon::sandbox)::/) \
+    | test(/^process::login::(after_login|backend_queue|load_balancers|protocols)::/) \
+    | test(/^interop::(tls::records|daemon::listeners|chaos::proxies::moves)::/)
+# What the optimiser could break: the allocator, the drivers, the sandbox, TLS records and the values of an upgrade.
+OPTIMISED = test(/^process::(upgrade::sessions::ten_upgrades|tls::fatal_alerts|limits::hostile_peers|lookups::(garbage|secrets))/) \
+    | test(/^process::(login::protocols|lmtp::delivery|ring::placement|sessions::orderly_close)::/) \
+    | test(/^interop::(tls::records::|login::mail_proxy::.*_24$$)/)
 # Seconds for each fuzz target.
 SECONDS ?= 60
 # Inputs for each property test.
@@ -35,314 +42,289 @@ MINUTES ?= 60
 ROUNDS ?= 10
 NICE ?= 0
 
-.PHONY: all test test-real-time test-all test-released test-newest test-other-servers test-deliveries test-migration test-upgrades test-user-map test-brute-force test-parsers test-imaptest test-thunderbird test-nfs test-kubernetes test-platforms test-epoll test-properties unit lint lint-scripts deny advisories sim sim-digests sim-size chaos old-program fuzz bench bench-counts bench-proxy bench-storm bench-sessions bench-scale bench-long-link bench-migration soak pictures demo screenshots site release release-check release-test deb rpm reproducible oci package-test image-test install-test
+.PHONY: all help demo unit test test-interop test-driver test-optimised lint lint-scripts deny test-all test-epoll test-properties fuzz sim sim-digests sim-size chaos old-program test-deliveries test-migration test-upgrades test-user-map test-brute-force test-parsers test-newcomer test-released test-newest test-other-servers test-imaptest test-thunderbird test-nfs test-kubernetes test-platforms bench bench-counts bench-proxy bench-storm bench-sessions bench-scale bench-long-link bench-migration soak pictures screenshots site deb rpm oci package-test image-test install-test reproducible advisories release release-test release-check
 
-all:
+## Every day
+
+all: ## the release build, with the load generator
 	$(CARGO) build --release --workspace
 
-# The simulator only computes, and most other tests wait. So it runs beside them, on what they leave of the cores.
-test:
-	sh tests/setup.sh
-	sh tests/with_idle_job.sh "$(CARGO) test --profile sim -p homing-core --test sim" $(MAKE) test-real-time
+help: ## this list
+	@awk -F ':.*## ' '/^## / { printf "\n%s\n", substr($$0, 4) } /^[a-z-]+:.*## / { printf "  %-20s%s\n", $$1, $$2 }' Makefile
 
-test-real-time:
-	CARGO="$(CARGO)" sh tests/run.sh --profile $(TESTS)
-	CARGO="$(CARGO)" tests/without_io_uring.py sh tests/run.sh --profile $(TESTS) -E '$(PROXY_SUITES)'
-	$(CARGO) test --workspace --doc
+demo: ## the tour of three proxies
+	$(CARGO) run --release -- demo
 
-# What CI has no time for: the controls with Dovecot's own director, fuzzing, and what the README promises.
-test-all: lint deny old-program
-	$(MAKE) test TESTS=all
-	$(MAKE) test-epoll test-deliveries test-migration test-upgrades package-test image-test fuzz
-	$(MAKE) test-brute-force HOMING=$(or $(CARGO_TARGET_DIR),target)/release/homing ONLY=a_million::
-	$(PACKAGE_CARGO) run --release -- demo --logins 200000
+unit: ## the unit tests; some of them by ONLY=moves
+	$(CARGO) test --workspace --lib $(ONLY)
 
-# Today's program and package beside those of the newest release, which is built from git. Needs root.
-test-released:
-	sh tests/released.sh
-
-# The end-to-end tests with the newest Dovecot, of Debian's unstable branch. Needs root.
-test-newest:
-	sh tests/newest.sh
-
-# LMTP at full size: messages of 250 MB, 500 connections, and Postfix's mails under moves, upgrades and kills. Needs root.
-test-deliveries:
-	sh tests/setup.sh
-	HOMING_FULL_SIZE=1 $(CARGO) test --workspace --test mail -- --nocapture --test-threads 1 lmtp_volume::
-	HOMING_MAILS=$(MAILS) $(CARGO) test --workspace --test chaos -- --nocapture deliveries::
-
-# 200 users migrate from Dovecot 2.3 to 2.4 and back under load, with kills. Needs root.
-test-migration:
-	sh tests/setup.sh
-	HOMING_FULL_SIZE=1 $(CARGO) test --workspace --test e2e -- --nocapture migration::users_migrate
-
-# The length of a migration's suspension, beside dsync's own second pass. Needs root.
-bench-migration:
-	sh tests/setup.sh
-	HOMING_ROUNDS=20 $(CARGO) test --workspace --test e2e -- --nocapture migration::suspension
-
-# Ten upgrades in a row under 5,000 sessions, by both drivers. Needs root.
-test-upgrades:
-	HOMING_FULL_SIZE=1 $(CARGO) test --workspace --test mail -- handover::ten_upgrades
-	HOMING_FULL_SIZE=1 tests/without_io_uring.py $(CARGO) test --workspace --test mail -- handover::ten_upgrades
-
-# A user map of 10 million users: its memory, and logins while it is read.
-test-user-map:
-	HOMING_FULL_SIZE=1 $(CARGO) test --workspace --test mail -- --nocapture user_map::a_large_map
-	HOMING_FULL_SIZE=1 $(CARGO) test --workspace --test mail -- --nocapture home_records::a_proxy_that_joins
-
-# The release build with 10,000 users at one address, and under wrong passwords from a million addresses. Needs root.
-# One of them: make test-brute-force ONLY=a_million::. With another program: make test-brute-force HOMING=PROGRAM
-test-brute-force:
-	$(if $(HOMING),,$(CARGO) build --release --bin homing)
-	HOMING_FULL_SIZE=1 HOMING=$(abspath $(or $(HOMING),target/release/homing)) $(CARGO) test --workspace --test mail -- \
-	    --nocapture --test-threads 1 $(or $(ONLY),shared_address:: a_million::)
-
-# LMTP, doveadm and quota-status at the usual sizes and at ten times these: CPU time and memory of the release build.
-# With another program: make test-parsers HOMING=PROGRAM
-test-parsers:
-	$(if $(HOMING),,$(CARGO) build --release --bin homing)
-	HOMING_FULL_SIZE=1 HOMING=$(abspath $(or $(HOMING),target/release/homing)) $(CARGO) test --workspace --test mail -- \
-	    --nocapture --test-threads 1 parser_volume::
-
-# The mail proxy before Cyrus IMAP and Courier, and behind Exim. Needs root.
-# With another program: make test-other-servers HOMING=PROGRAM
-test-other-servers:
-	$(if $(HOMING),,$(CARGO) build --workspace --bin homing)
-	HOMING=$(or $(HOMING),target/debug/homing) tests/watch_sandbox.sh tests/other_servers.py
-
-# Dovecot's imaptest and mbsync through upgrades of the mail proxy, ten minutes. Needs root and the program:
-# make test-imaptest IMAPTEST=PROGRAM
-test-imaptest:
-	$(CARGO) build --workspace --bin homing
-	tests/watch_sandbox.sh tests/imaptest.py $(IMAPTEST) 600
-
-# Real Thunderbird under Xvfb, through a move and an upgrade: two minutes. Needs root.
-# With another program: make test-thunderbird HOMING=PROGRAM
-test-thunderbird:
-	sh tests/setup.sh thunderbird
-	$(if $(HOMING),,$(CARGO) build --workspace --bin homing)
-	HOMING=$(or $(HOMING),target/debug/homing) tests/watch_sandbox.sh tests/thunderbird.py
-
-# Moves, drains, upgrades and failovers before two Dovecots on real NFS, in emulated machines: 15 minutes. Needs root.
-# Some cases: make test-nfs ONLY="control moves". With another program: make test-nfs HOMING=PROGRAM
-test-nfs:
-	sh tests/setup.sh nfs
-	$(if $(HOMING),,$(CARGO) build --workspace --bin homing)
-	HOMING=$(or $(HOMING),target/debug/homing) tests/watch_sandbox.sh tests/nfs/run.py $(ONLY)
-
-# The Helm chart and the compose file on a real Kubernetes, before Dovecots in pods: ten minutes. Needs root.
-# Some phases: make test-kubernetes ONLY="chart rollout". With another program: make test-kubernetes HOMING=PROGRAM
-test-kubernetes:
-	sh tests/setup.sh kubernetes
-	$(if $(HOMING),,$(CARGO) build --workspace --bin homing)
-	HOMING=$(or $(HOMING),target/debug/homing) tests/kubernetes/run.py $(ONLY)
-
-# The proxy in guests with Linux 5.10, 6.1 and 6.12, on arm64, and with 16 CPUs. Needs root, and micromamba for arm64's Rust.
-# Some of them: make test-platforms ONLY="5.10 16-cpus"
-test-platforms:
-	sh tests/setup.sh
-	sh tests/guests/setup.sh bullseye-amd64 bookworm-amd64 trixie-amd64 bookworm-arm64
-	$(CARGO) build --workspace --bin homing
-	$(if $(filter arm64,$(or $(ONLY),arm64)),sh dist/for-arm64.sh cargo build --bin homing)
-	tests/guests/platforms.py $(ONLY)
-
-# Tests of whole processes with io_uring denied, as in a container: epoll serves. Needs root.
-test-epoll:
-	sh tests/setup.sh
-	CARGO="$(CARGO)" tests/without_io_uring.py sh tests/run.sh --profile $(TESTS) $(PROCESSES:%=--test %)
-
-# The property tests of the libraries with new inputs, and more of them: make test-properties CASES=100000
-test-properties:
-	PROPTEST_RNG_SEED=$$(date +%s | tee /dev/stderr) PROPTEST_CASES=$(CASES) CARGO="$(CARGO)" sh tests/run.sh --lib
-
-# Tests that need no other program, after a change: make unit ONLY=moves. Each needs a process of its own, which
-# cargo-nextest gives it.
-unit:
-	command -v cargo-nextest >/dev/null || $(CARGO) install --locked cargo-nextest
-	$(CARGO) nextest run --workspace --lib $(ONLY)
-
-lint:
+lint: ## rustfmt, clippy, rustdoc and the linters of scripts
 	$(CARGO) fmt --all --check
-	$(CARGO) clippy --workspace --all-targets -- -D warnings
-	$(CARGO) clippy --workspace --test sim -- -D warnings
+	$(CARGO) clippy --workspace --features interop --all-targets --test beside -- -D warnings
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps
 	$(CARGO) fmt --manifest-path tests/fuzz/Cargo.toml --check
 	$(CARGO) clippy --manifest-path tests/fuzz/Cargo.toml --target-dir $(or $(CARGO_TARGET_DIR),target) -- -D warnings
 	$(MAKE) lint-scripts
 	if command -v helm >/dev/null; then helm lint --strict dist/helm/homing --set backends.service=dovecot; fi
 
-# shellcheck, ruff and mypy, on all scripts but those of tests/lint/exempt.txt.
-lint-scripts:
+lint-scripts: ## shellcheck, ruff and mypy, on all scripts but those of tests/lint/exempt.txt
 	sh tests/setup.sh linters
 	PATH="/var/cache/homing/linters/bin:$$PATH" python3 tests/lint/scripts.py
 
-# Licences, duplicate versions and sources, of all crates of the workspace.
-deny:
+## What CI runs, as root
+
+test: ## cargo test --workspace, then test-interop and test-driver
+	$(CARGO) test --workspace --no-fail-fast
+	$(MAKE) test-interop test-driver
+
+test-interop: ## the tests with Dovecot 2.3 and 2.4, Postfix, clients and the browser
+	sh tests/setup.sh
+	$(NEXTEST) --test generator -E '$(INTEROP)'
+
+test-driver: ## the relay's tests again, by epoll
+	tests/without_io_uring.py $(NEXTEST) -E '$(BY_DRIVER)'
+
+test-optimised: ## some tests of whole processes, with the release build
+	$(PACKAGE_CARGO) build --release --locked --bin homing
+	$(NEXTEST) --config "target.'cfg(target_os = \"linux\")'.runner = 'tests/with_release_build.sh'" -E '$(OPTIMISED)'
+
+package-test: deb rpm ## the deb on fresh Debians under a real systemd, and the rpm unpacked
+	sh tests/setup.sh
+	/var/cache/homing/cyclonedx/bin/python tests/lab/packages/sbom.py target/packages/homing_*.deb
+	sh tests/lab/packages/run.sh target/packages/homing_*.deb
+	sh tests/lab/packages/rpm.sh target/packages/homing-*.rpm
+
+deny: ## licences, duplicate versions and sources of the dependencies
 	sh tests/setup.sh tools
 	$(CARGO) deny --workspace check bans licenses sources
 
-# The dependencies against RustSec's advisories. It fails where their database cannot be fetched.
-advisories:
+## Longer runs of the same tests
+
+# One part of four: make test-all PART=1/4
+test-all: old-program ## all tests, with the controls and all pairs of Dovecot's versions; as root
+	sh tests/setup.sh
+	$(NEXTEST) --profile all $(if $(PART),--partition hash:$(PART))
+
+test-epoll: ## the tests of whole processes with io_uring denied, as in a container; as root
+	sh tests/setup.sh
+	tests/without_io_uring.py $(NEXTEST) -E 'test(/^(process|interop)::/)'
+
+test-properties: ## the property tests with new inputs, CASES=5000 of them
+	PROPTEST_RNG_SEED=$$(date +%s | tee /dev/stderr) PROPTEST_CASES=$(CASES) $(CARGO) test --workspace --lib
+
+fuzz: ## each codec for SECONDS=60
+	sh tests/fuzz/run.sh $(SECONDS)
+
+# tests/sim/README.md says how to run one seed.
+sim: ## SEEDS=10000 simulated rings of each kind
+	HOMING_SIM_SEEDS=$(SEEDS) $(CARGO) test --profile long-sim -p homing-core --test sim -- --nocapture seeds
+
+sim-digests: ## whether simulated proxies still write and log what tests/golden/sim has recorded
+	HOMING_SIM_DIGESTS=$(CURDIR)/tests/golden/sim $(MAKE) sim SEEDS=1000
+	git diff --exit-code --stat tests/golden/sim
+
+sim-size: ## what rings of 2 to 30 proxies cost, simulated
+	$(CARGO) test --workspace --test sim -- --nocapture size::
+
+# The tests of the kernel's timeouts beside them take ten minutes.
+chaos: old-program ## random faults for CHAOS=600 seconds, by SEED=1; as root
+	sh tests/setup.sh
+	HOMING_CHAOS_SECONDS=$(CHAOS) HOMING_CHAOS_SEED=$(SEED) $(INTEGRATION) --nocapture --test-threads 5 \
+	    chaos::nobody_is random_faults:: seven_minutes:: sick_proxy:: chaos::proxies::control::
+
+# The last release without fencing, for the rollback of `make chaos`. It is built from git, once.
+# With another program: make chaos HOMING_CHAOS_OLD_PROGRAM=/absolute/path
+old-program:
+	$(if $(HOMING_CHAOS_OLD_PROGRAM),,CARGO="$(CARGO)" sh tests/lab/build_release.sh 03245d18)
+
+test-deliveries: ## messages of 250 MB, 500 connections, and MAILS=10000 from Postfix under faults; as root
+	sh tests/setup.sh
+	HOMING_FULL_SIZE=1 $(INTEGRATION) --nocapture --test-threads 1 lmtp::volume::
+	HOMING_MAILS=$(MAILS) $(INTEGRATION) --nocapture chaos::proxies::deliveries::
+
+test-migration: ## 200 users migrate from Dovecot 2.3 to 2.4 and back under load; as root
+	sh tests/setup.sh
+	HOMING_FULL_SIZE=1 $(INTEGRATION) --nocapture migration::users_migrate
+
+test-upgrades: ## upgrades in a row under 5,000 sessions and under lookups, by both drivers; as root
+	HOMING_FULL_SIZE=1 $(INTEGRATION) --test-threads 1 sessions::ten_upgrades load::upgrades_under_load
+	HOMING_FULL_SIZE=1 tests/without_io_uring.py $(INTEGRATION) sessions::ten_upgrades
+
+test-user-map: ## a map of 10 million users, and a million home records
+	HOMING_FULL_SIZE=1 $(INTEGRATION) --nocapture --test-threads 1 user_map::a_large_map home_records::a_proxy_that_joins
+
+# One of them: make test-brute-force ONLY=a_million::. With another program: make test-brute-force HOMING=PROGRAM
+test-brute-force: ## 10,000 users at one address, and wrong passwords from a million addresses; as root
+	$(if $(HOMING),,$(CARGO) build --release --bin homing)
+	HOMING_FULL_SIZE=1 HOMING=$(abspath $(or $(HOMING),target/release/homing)) $(INTEGRATION) \
+	    --nocapture --test-threads 1 $(or $(ONLY),shared_address:: a_million::)
+
+# With another program: make test-parsers HOMING=PROGRAM
+test-parsers: ## CPU time and memory of LMTP, doveadm and quota-status, at ten times the usual sizes
+	$(if $(HOMING),,$(CARGO) build --release --bin homing)
+	HOMING_FULL_SIZE=1 HOMING=$(abspath $(or $(HOMING),target/release/homing)) $(INTEGRATION) \
+	    --nocapture --test-threads 1 parser_volume::
+
+## Other systems and programs (tests/lab), as root
+
+test-newcomer: ## cargo test --workspace in a fresh clone, without root and with few programs
+	sh tests/lab/newcomer.sh
+
+test-released: ## today's program and package beside those of the newest release
+	sh tests/lab/released.sh
+
+test-newest: ## the tests with the newest Dovecot, of Debian's unstable branch
+	sh tests/lab/newest.sh
+
+# This and the next ones take another program: make test-other-servers HOMING=PROGRAM
+test-other-servers: ## before Cyrus IMAP and Courier, and behind Exim
+	$(if $(HOMING),,$(CARGO) build --workspace --bin homing)
+	HOMING=$(or $(HOMING),target/debug/homing) tests/watch_sandbox.sh tests/lab/other_servers.py
+
+test-thunderbird: ## Thunderbird through a move and an upgrade
+	sh tests/setup.sh thunderbird
+	$(if $(HOMING),,$(CARGO) build --workspace --bin homing)
+	HOMING=$(or $(HOMING),target/debug/homing) tests/watch_sandbox.sh tests/lab/thunderbird.py
+
+# Some cases: make test-nfs ONLY="control moves"
+test-nfs: ## moves, drains, upgrades and failovers before two Dovecots on real NFS
+	sh tests/setup.sh nfs
+	$(if $(HOMING),,$(CARGO) build --workspace --bin homing)
+	HOMING=$(or $(HOMING),target/debug/homing) tests/watch_sandbox.sh tests/lab/nfs/run.py $(ONLY)
+
+# Some phases: make test-kubernetes ONLY="chart rollout"
+test-kubernetes: ## the Helm chart and the compose file on a real Kubernetes; needs micromamba
+	sh tests/setup.sh kubernetes
+	$(if $(HOMING),,$(CARGO) build --workspace --bin homing)
+	HOMING=$(or $(HOMING),target/debug/homing) tests/lab/kubernetes/run.py $(ONLY)
+
+# Some of them: make test-platforms ONLY="5.10 16-cpus"
+test-platforms: ## Linux 5.10, 6.1 and 6.12, arm64 and 16 CPUs, in guests; needs micromamba
+	sh tests/setup.sh
+	sh tests/lab/guests/setup.sh bullseye-amd64 bookworm-amd64 trixie-amd64 bookworm-arm64
+	$(CARGO) build --workspace --bin homing
+	$(if $(filter arm64,$(or $(ONLY),arm64)),sh dist/for-arm64.sh cargo build --bin homing)
+	tests/lab/guests/platforms.py $(ONLY)
+
+test-imaptest: ## Dovecot's imaptest (IMAPTEST=PROGRAM) and mbsync through upgrades
+	$(CARGO) build --workspace --bin homing
+	tests/watch_sandbox.sh tests/lab/imaptest.py $(IMAPTEST) 600
+
+## Speed and memory (benches/results.md). Most need root, and two CPUs with nothing else to do
+
+# Where the CPUs have other work: make bench NICE=-10. One part again: benches/bench.py --part "Beside Dovecot"
+bench: ## Homing as the director of Dovecot's login processes: an hour
+	sh tests/setup.sh
+	$(CARGO) build --release --workspace
+	python3 benches/bench.py --rounds $(ROUNDS) --nice $(NICE)
+
+# It works on a busy machine too, and fails if a count is over 3 % above the record in benches/results.md.
+# Write that record: make bench-counts RECORD=1. Any two builds: make bench-counts HOMING=PROGRAM BESIDE=PROGRAM
+bench-counts: ## instructions and system calls of a login, an exchange and a lookup: two minutes
+	sh tests/setup.sh counts
+	$(if $(HOMING),,$(CARGO) build --release --bin homing)
+	python3 benches/counts.py --homing "$(or $(HOMING),target/release/homing)" $(if $(BESIDE),--beside "$(BESIDE)") \
+	    $(if $(RECORD),--record) $(if $(ONLY),--only "$(ONLY)")
+
+# Homing on one CPU and on two alone, in two minutes: make bench-proxy ONLY=cores ROUNDS=20
+# LMTP beside Dovecot alone, in a minute: make bench-proxy ONLY=deliver
+# TLS to the backends, uploads, fencing and a mixed day: make bench-proxy ONLY=site
+# The time that a proxy adds to a login at a real Dovecot: make bench-proxy ONLY=delay
+# What 9,000 sessions notice of an upgrade, in two minutes: make bench-proxy ONLY=upgrade
+bench-proxy: ## mail proxies side by side: ten minutes
+	sh tests/setup.sh
+	$(CARGO) build --release --workspace
+	$(CARGO) build --release -p loadgen --example mail_proxies --example uring_relay
+	python3 benches/proxies.py --rounds $(ROUNDS) $(if $(ONLY),--only "$(ONLY)")
+
+# Beside another build, and only printed: make bench-storm BESIDE=PROGRAM
+bench-storm: ## storms of logins and of handshakes: a minute
+	$(CARGO) build --release --workspace
+	$(CARGO) build --release -p loadgen --example mail_proxies
+	python3 benches/storms.py $(if $(BESIDE),--beside "$(BESIDE)")
+
+# Their memory alone, with TLS, in three minutes: make bench-sessions ONLY=memory
+bench-sessions: ## a million idle sessions beside 100,000, on a driver in memory: six minutes, 2 GB
+	$(CARGO) build --release --workspace --example homing_in_memory
+	python3 benches/sessions.py $(if $(ONLY),--only "$(ONLY)")
+
+# On a larger machine: make bench-scale SESSIONS=1000000
+bench-scale: ## 200,000 real sessions through an upgrade, a drain and a stop: an hour, 8 GB
+	sh tests/lab/guests/setup.sh bookworm-amd64
+	$(CARGO) build --release --workspace
+	$(CARGO) build --release -p loadgen --example mail_proxies
+	python3 benches/scale.py $(if $(SESSIONS),--sessions $(SESSIONS))
+
+# Beside another build, whose figures are only printed: make bench-long-link BESIDE=PROGRAM
+bench-long-link: ## one session over a link with a round trip of 50 ms: two minutes
+	$(CARGO) build --release --workspace
+	python3 benches/long_link.py --rounds $(ROUNDS) $(if $(BESIDE),--beside "$(BESIDE)")
+
+bench-migration: ## the length of a migration's suspension, beside dsync's own second pass
+	sh tests/setup.sh
+	HOMING_ROUNDS=20 $(INTEGRATION) --nocapture homes::migration::suspension
+
+soak: ## MINUTES=60 at half load, in which memory and descriptors must not grow
+	$(CARGO) build --release --workspace
+	python3 benches/soak.py --minutes $(MINUTES)
+
+# On a machine with other work: make pictures PICTURES="--nice -20"
+pictures: ## pictures of latency, in target/pictures
+	sh tests/setup.sh
+	$(CARGO) build --release --workspace
+	python3 benches/pictures.py $(PICTURES)
+
+## The manual, packages and releases
+
+site: ## the manual as a searchable site with checked links, in target/site
+	python3 dist/manual.py target/site
+
+screenshots: ## the dashboard's pictures in docs/images; as root
+	HOMING_SCREENSHOTS=$(CURDIR)/docs/images $(INTEGRATION) --test-threads 2 http::page:: http::proxies::
+
+# On amd64 for arm64, in target/packages too: make deb ARCH=arm64. That needs root, and micromamba for its Rust.
+deb: ## the Debian package, in target/packages; needs Python and debhelper
+rpm: ## the RPM package, in target/packages; needs Python and rpm
+deb rpm:
+	$(FOR_ARCH) env $(PACKAGE_CARGO) build --release --locked --bin homing
+	$(FOR_ARCH) sh dist/package.sh $@
+
+oci: ## the container image; needs podman, buildah or docker
+	for tool in podman buildah docker; do \
+	    command -v $$tool >/dev/null && exec $$tool build -f dist/oci/Containerfile -t homing \
+	        --build-arg HOMING_COMMIT="$$(git rev-parse HEAD | cut -c 1-8)" .; \
+	done; echo 'make oci: podman, buildah or docker is needed' >&2; exit 1
+
+image-test: ## the container image, built and started without an engine; as root
+	$(PACKAGE_CARGO) build --release --locked --bin homing
+	sh tests/setup.sh
+	sh tests/lab/packages/oci.sh
+
+install-test: ## cargo install --git of the last commit, and its demo
+	CARGO="$(CARGO)" sh tests/lab/packages/from_git.sh
+
+reproducible: ## whether two builds of the program and the packages have the same bytes
+	sh tests/lab/packages/reproducible.sh
+
+advisories: ## the dependencies against RustSec's advisories; fails where they cannot be fetched
 	sh tests/setup.sh tools
 	@$(CARGO) deny fetch db || { \
 	    echo "make advisories: nothing was checked: RustSec's database cannot be fetched." \
 	        "Allow git to reach GitHub, or name a mirror (SECURITY.md)." >&2; exit 1; }
 	$(CARGO) deny --workspace check advisories
 
-# Simulated rings of directors, with all checks: half an hour. tests/sim/README.md says how to run one seed.
-sim:
-	HOMING_SIM_SEEDS=$(SEEDS) $(CARGO) test --profile long-sim -p homing-core --test sim -- --nocapture seeds
-
-# Records a digest of all that the simulated directors write and log, for 1,000 seeds of each kind. It fails if one
-# differs from the committed one.
-sim-digests:
-	HOMING_SIM_DIGESTS=$(CURDIR)/tests/golden/sim $(MAKE) sim SEEDS=1000
-	git diff --exit-code --stat tests/golden/sim
-
-# What rings of 2 to 30 directors cost, simulated.
-sim-size:
-	$(CARGO) test --profile sim -p homing-core --test sim -- --nocapture size::
-
-# Directors, and proxies with and without fencing, under everything that goes wrong in a machine room, for a while:
-# make chaos CHAOS=3600 SEED=7. The tests of the kernel's timeouts beside them take ten minutes. Needs root.
-chaos: old-program
-	sh tests/setup.sh
-	HOMING_CHAOS_SECONDS=$(CHAOS) HOMING_CHAOS_SEED=$(SEED) $(CARGO) test --workspace --test chaos -- \
-	    --nocapture --test-threads 5 nobody_is random_faults:: seven_minutes:: sick_proxy:: control::
-
-# The last release without fencing, for the rollback of `make chaos`. It is built from git, once.
-# With another program: make chaos HOMING_CHAOS_OLD_PROGRAM=/absolute/path
-old-program:
-	$(if $(HOMING_CHAOS_OLD_PROGRAM),,CARGO="$(CARGO)" sh tests/build_release.sh 03245d18)
-
-fuzz:
-	sh tests/fuzz/run.sh $(SECONDS)
-
-# Writes benches/results.md: an hour, root, two CPUs with nothing else to do.
-# Where they have: make bench NICE=-10. One part again: benches/bench.py --part "Beside Dovecot"
-bench:
-	sh tests/setup.sh
-	$(CARGO) build --release --workspace
-	python3 benches/bench.py --rounds $(ROUNDS) --nice $(NICE)
-
-# Instructions and system calls of a login, an exchange and a lookup, and the memory of an idle session: a minute or
-# two, also on a busy machine. It fails if one is over 3 % above the record in benches/results.md.
-# Write that record: make bench-counts RECORD=1. Any two builds: make bench-counts HOMING=PROGRAM BESIDE=PROGRAM
-bench-counts:
-	sh tests/setup.sh counts
-	$(if $(HOMING),,$(CARGO) build --release --bin homing)
-	python3 benches/counts.py --homing "$(or $(HOMING),target/release/homing)" $(if $(BESIDE),--beside "$(BESIDE)") \
-	    $(if $(RECORD),--record) $(if $(ONLY),--only "$(ONLY)")
-
-# Mail proxies side by side, into benches/results.md: ten minutes, root, two CPUs with nothing else to do.
-# Homing on one CPU and on two alone, in two minutes: make bench-proxy ONLY=cores ROUNDS=20
-# LMTP beside Dovecot alone, in a minute: make bench-proxy ONLY=deliver
-# TLS to the backends, uploads, fencing and a mixed day: make bench-proxy ONLY=site
-# The time that a proxy adds to a login at a real Dovecot: make bench-proxy ONLY=delay
-# What 9,000 sessions notice of an upgrade, in two minutes: make bench-proxy ONLY=upgrade
-bench-proxy:
-	sh tests/setup.sh
-	$(CARGO) build --release --workspace
-	$(CARGO) build --release -p loadgen --example mail_proxies --example uring_relay
-	python3 benches/proxies.py --rounds $(ROUNDS) $(if $(ONLY),--only "$(ONLY)")
-
-# Storms of logins and of handshakes, into benches/results.md: a minute, root, two CPUs with nothing else to do.
-# Beside another build, and only printed: make bench-storm BESIDE=PROGRAM
-bench-storm:
-	$(CARGO) build --release --workspace
-	$(CARGO) build --release -p loadgen --example mail_proxies
-	python3 benches/storms.py $(if $(BESIDE),--beside "$(BESIDE)")
-
-# A million idle sessions beside 100,000, on a driver in memory, into benches/results.md: six minutes, 2 GB.
-# Their memory alone, with TLS, in three minutes: make bench-sessions ONLY=memory
-bench-sessions:
-	$(CARGO) build --release --workspace --example homing_in_memory
-	python3 benches/sessions.py $(if $(ONLY),--only "$(ONLY)")
-
-# Real sessions in a guest, idle and through an upgrade, a drain and a stop, into benches/results.md: an hour, root, 8 GB.
-# On a larger machine: make bench-scale SESSIONS=1000000
-bench-scale:
-	sh tests/guests/setup.sh bookworm-amd64
-	$(CARGO) build --release --workspace
-	$(CARGO) build --release -p loadgen --example mail_proxies
-	python3 benches/scale.py $(if $(SESSIONS),--sessions $(SESSIONS))
-
-# One session over a link with a round trip of 50 ms, into benches/results.md: two minutes, root, two CPUs.
-# Beside another build, whose figures are only printed: make bench-long-link BESIDE=PROGRAM
-bench-long-link:
-	$(CARGO) build --release --workspace
-	python3 benches/long_link.py --rounds $(ROUNDS) $(if $(BESIDE),--beside "$(BESIDE)")
-
-# An hour at half load: memory and descriptors must stay as they are. Another time: make soak MINUTES=10
-soak:
-	$(CARGO) build --release --workspace
-	python3 benches/soak.py --minutes $(MINUTES)
-
-# Pictures of latency, in target/pictures; needs root. On a machine with other work: make pictures PICTURES="--nice -20"
-pictures:
-	sh tests/setup.sh
-	$(CARGO) build --release --workspace
-	python3 benches/pictures.py $(PICTURES)
-
-demo:
-	$(CARGO) run --release -- demo
-
-# The pictures of docs/operate/monitoring.md, taken of a running ring by the test of the page.
-screenshots:
-	HOMING_SCREENSHOTS=$(CURDIR)/docs/images $(CARGO) test --test http -- page:: proxies::
-
-# The manual as a searchable site, with its links checked. Open target/site/index.html.
-site:
-	python3 dist/manual.py target/site
-
-# All files of a release, with their checksums, in target/homing-VERSION. It needs what `deb` and `rpm` do, podman and helm.
-release:
+# It needs what `deb` and `rpm` do, podman and helm.
+release: ## all files of a release, with their checksums, in target/homing-VERSION
 	sh dist/release.sh --check
 	$(MAKE) deb rpm
 	sh dist/release.sh
 
-# All that must pass before a release: about five hours. Needs root, micromamba, and GitHub for the advisories.
-release-check:
-	$(MAKE) advisories test-all test-released test-other-servers test-thunderbird test-nfs test-kubernetes test-platforms
-	$(MAKE) chaos sim-digests bench-counts reproducible install-test release-test
-
-# `make release` with base images that are made here, and a check of its files. Needs root, and micromamba for helm.
-release-test:
+release-test: ## make release with base images that are made here, and a check of its files; as root
 	sh tests/setup.sh
 	sh tests/setup.sh kubernetes
 	$(MAKE) deb rpm
-	PATH="/var/cache/homing/kubernetes/conda/bin:$$PATH" sh tests/packages/oci.sh release
+	PATH="/var/cache/homing/kubernetes/conda/bin:$$PATH" sh tests/lab/packages/oci.sh release
 
-# Packages, in target/packages. They need Python; `deb` debhelper, `rpm` rpm, `oci` one of podman, buildah and docker.
-# On amd64 for arm64, in target/packages too: make deb ARCH=arm64. That needs root, and micromamba for its Rust.
-deb rpm:
-	$(FOR_ARCH) env $(PACKAGE_CARGO) build --release --locked --bin homing
-	$(FOR_ARCH) sh dist/package.sh $@
-
-# The program and both packages, built twice in different directories, must have the same bytes: twelve minutes.
-reproducible:
-	sh tests/packages/reproducible.sh
-
-oci:
-	for tool in podman buildah docker; do \
-	    command -v $$tool >/dev/null && exec $$tool build -f dist/oci/Containerfile -t homing \
-	        --build-arg HOMING_COMMIT="$$(git rev-parse HEAD | cut -c 1-8)" .; \
-	done; echo 'make oci: podman, buildah or docker is needed' >&2; exit 1
-
-# Both packages: the deb on fresh Debians under a real systemd, the rpm unpacked. Needs root.
-package-test: deb rpm
-	sh tests/setup.sh
-	/var/cache/homing/cyclonedx/bin/python tests/packages/sbom.py target/packages/homing_*.deb
-	sh tests/packages/run.sh target/packages/homing_*.deb
-	sh tests/packages/rpm.sh target/packages/homing-*.rpm
-
-# The last commit, installed by `cargo install --git`, and its demo. It compiles everything.
-install-test:
-	CARGO="$(CARGO)" sh tests/packages/from_git.sh
-
-# The container image, built and started without a container engine. Needs root.
-image-test:
-	$(PACKAGE_CARGO) build --release --locked --bin homing
-	sh tests/setup.sh
-	sh tests/packages/oci.sh
+# Some parts: make release-check ONLY="nfs kubernetes". Only the table: make release-check ONLY=status
+release-check: ## all that must pass before a release, in parts, and where each has last passed; as root
+	CARGO="$(CARGO)" python3 tests/lab/release_check.py $(ONLY)

@@ -5,7 +5,7 @@
 
 Proxy, clients and mock backends run in a guest with Linux 6.1, which has no limit of descriptors. A first run has a
 tenth of the sessions, to show how each step grows. The exit status is 1 if a session is lost while idle or by the
-upgrade. Needs root, 32 KB of memory for each session, and tests/guests/setup.sh.
+upgrade. Needs root, 32 KB of memory for each session, and tests/lab/guests/setup.sh.
 """
 
 import argparse
@@ -20,7 +20,7 @@ from collections.abc import Callable
 import figures
 import proxy_rig
 
-sys.path.insert(0, str(proxy_rig.ROOT / "tests/guests"))
+sys.path.insert(0, str(proxy_rig.ROOT / "tests/lab/guests"))
 
 from guest import PATIENCE, Guest, GuestError, Machine, isolate, wait_until
 from initramfs import System

@@ -3,7 +3,5 @@
 set -eu
 
 CARGO=${CARGO:-cargo}
-# Property tests take the same inputs in every run. `make test-properties` draws new ones.
-export PROPTEST_RNG_SEED="${PROPTEST_RNG_SEED:-1}"
 
-exec $CARGO nextest run --workspace --color never "$@"
+exec $CARGO nextest run --workspace --features interop --color never "$@"

@@ -11,6 +11,10 @@ case ${1##*/} in
 homing | loadgen) exec "$@" ;;
 esac
 
+# The tests of one program share its descriptors, and a login shell gives it only 1,024.
+# shellcheck disable=SC3045 # dash, bash and BusyBox have these options
+ulimit -Sn "$(ulimit -Hn)"
+
 # In /tmp and open to all: Homing opens it after it has given up root.
 HOMING_SANDBOX_REFUSALS=$(mktemp /tmp/homing-refusals.XXXXXX) || exit
 export HOMING_SANDBOX_REFUSALS
@@ -18,6 +22,11 @@ trap 'rm -f "$HOMING_SANDBOX_REFUSALS"' EXIT
 trap 'exit 130' INT
 trap 'exit 143' TERM
 chmod 622 "$HOMING_SANDBOX_REFUSALS" || exit
+
+# For the table of the slowest tests in .ci/run. The test harness has that option only as an unstable one.
+case ${HOMING_REPORT_TIMES:+times}${NEXTEST:+nextest}:$1 in
+times:*/deps/*) set -- env RUSTC_BOOTSTRAP=1 "$@" -Zunstable-options --report-time ;;
+esac
 
 "$@"
 status=$?

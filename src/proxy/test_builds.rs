@@ -1,4 +1,4 @@
-//! A guard that test builds can switch off. It proves that the judge of `tests/chaos` finds a user on two backends.
+//! A guard that test builds can switch off. It proves that the judge of `tests/interop/chaos` finds a user on two backends.
 
 use std::sync::LazyLock;
 

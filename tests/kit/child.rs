@@ -6,7 +6,7 @@
 use std::process::{Command, Stdio};
 use std::{env, thread};
 
-/// Set in the child of [`pass_in_namespaces`].
+/// Set in the child of [`pass_alone`] or [`pass_in_namespaces`].
 const INSIDE: &str = "HOMING_TEST_INSIDE";
 
 /// The program and the arguments that run the calling test alone. Call it on the test's own thread, which has its name.
@@ -19,24 +19,30 @@ pub fn command_line() -> [String; 4] {
     [program, "--exact", test, "--nocapture"].map(str::to_owned)
 }
 
-/// Whether this process is the child of [`pass_in_namespaces`].
+/// Whether this process is the child of [`pass_alone`] or [`pass_in_namespaces`].
 pub fn is_inside() -> bool {
     env::var_os(INSIDE).is_some()
 }
 
-/// Runs the calling test again, and panics unless it passes there. `unshare` has the arguments of that program: its
-/// options, and a command that ends by executing its further arguments.
+/// Runs the calling test again in a process of its own, and panics unless it passes there.
+pub fn pass_alone() {
+    let [program, arguments @ ..] = command_line();
+    pass(Command::new(program).args(arguments));
+}
+
+/// As [`pass_alone`], in namespaces. `unshare` has the arguments of that program: its options, and a command that ends
+/// by executing its further arguments.
 pub fn pass_in_namespaces(unshare: &[&str], environment: &[(&str, &str)]) {
+    let mut command = Command::new("setpriv");
     // The child must not outlive this thread, which waits for it.
-    let output = Command::new("setpriv")
-        .args(["--pdeathsig", "KILL", "unshare"])
-        .args(unshare)
-        .args(command_line())
-        .env(INSIDE, "1")
-        .envs(environment.iter().copied())
-        .stdin(Stdio::null())
-        .output()
-        .expect("setpriv of util-linux");
+    command.args(["--pdeathsig", "KILL", "unshare"]);
+    command.args(unshare).args(command_line());
+    pass(command.envs(environment.iter().copied()));
+}
+
+fn pass(command: &mut Command) {
+    let output = command.env(INSIDE, "1").stdin(Stdio::null()).output();
+    let output = output.unwrap_or_else(|error| panic!("{command:?}: {error}"));
     let [out, err] = [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text));
     let passed = output.status.success() && out.contains("ok. 1 passed");
     assert!(passed, "{out}\n{err}");

@@ -3,8 +3,12 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-/// How often a wait looks again.
+/// How soon a wait looks again at first.
 const POLL: Duration = Duration::from_millis(20);
+/// A long wait pauses for this part of its time so far, up to [`MAX_PAUSE`]. A look often starts a process or reads a
+/// whole log, and tests that wait for a timeout would take the CPUs from all others.
+const PAUSE_DIVISOR: u32 = 10;
+const MAX_PAUSE: Duration = Duration::from_millis(200);
 
 /// For what is only waited for: longer than anything takes that works, also where other work keeps the machine busy.
 pub const PATIENCE: Duration = Duration::from_secs(60);
@@ -23,20 +27,21 @@ pub fn wait_for<T>(what: &str, limit: Duration, look: impl FnMut() -> Option<T>)
     poll_every(POLL, what, limit, look)
 }
 
-/// [`wait_for`], with this pause between two looks.
+/// [`wait_for`], with at least this pause between two looks.
 pub(crate) fn poll_every<T>(
     pause: Duration,
     what: &str,
     limit: Duration,
     mut look: impl FnMut() -> Option<T>,
 ) -> T {
-    let end = now() + limit;
+    let begin = now();
     loop {
         if let Some(found) = look() {
             return found;
         }
-        assert!(now() < end, "{what}: not within {limit:?}");
-        sleep(pause);
+        let waited = begin.elapsed();
+        assert!(waited < limit, "{what}: not within {limit:?}");
+        sleep((waited / PAUSE_DIVISOR).min(MAX_PAUSE).max(pause));
     }
 }
 

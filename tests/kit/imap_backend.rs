@@ -192,6 +192,10 @@ impl Backend {
     }
 }
 
+/// Bytes of a flood that come at full speed: more than all buffers on the way hold. A proxy that discards the rest for
+/// some seconds would keep a CPU busy.
+const FAST_FLOOD: u64 = 32 << 20;
+
 /// What each LOGIN passes before its answer.
 #[derive(Default)]
 struct Door {
@@ -277,7 +281,9 @@ impl Talk {
                 }
                 (Some("FLOOD"), _) => loop {
                     stream.get_mut().write_all(&[b'x'; 4096])?;
-                    self.flooded.fetch_add(4096, Ordering::Relaxed);
+                    if self.flooded.fetch_add(4096, Ordering::Relaxed) > FAST_FLOOD {
+                        std::thread::sleep(Duration::from_millis(1));
+                    }
                 },
                 _ => {}
             }

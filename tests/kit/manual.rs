@@ -56,7 +56,7 @@ pub fn fence(version: Version) -> &'static str {
 
 /// The block of a page that has `kind` behind its opening fence, and contains `keyword`. There must be exactly one.
 ///
-/// Callers give literals: `tests/cli/pages/blocks.rs` searches the tests for these calls.
+/// Callers give literals: `tests/interop/cli/pages/blocks.rs` searches the tests for these calls.
 #[track_caller]
 pub fn block(page: &str, kind: &str, keyword: &str) -> String {
     let text = read(page);

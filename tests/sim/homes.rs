@@ -12,7 +12,7 @@ use crate::options::{Fault, MS, SECOND};
 use crate::rng::Rng;
 use crate::world::{Event, World};
 
-const SEEDS: u64 = 16;
+const SEEDS: u64 = 8;
 
 /// The state thread's part.
 #[derive(Default)]

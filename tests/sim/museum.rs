@@ -108,14 +108,14 @@ macro_rules! found {
 found! {
     b2010_no_pings: NoPings 0,
     b2012_sync_once: SyncOnce 144,
-    b2012_directors_untold: DirectorsUntold 1109,
+    b2012_directors_untold: DirectorsUntold 1688,
     b2014_no_conflict_kick: NoConflictKick 654,
     b2014_weak_unreturned: WeakUnreturned 88,
     b2015_hash_unsaid: HashUnsaid 21,
     b2016_kills_untold: KillsUntold 34,
     b2017_move_late: MoveLate 69,
     joiner_untold: JoinerUntold 0,
-    notes_forgotten: NotesForgotten 55,
+    notes_forgotten: NotesForgotten 88,
     no_wakes: NoWakes 56,
     no_sweep: NoSweep 17,
 }

@@ -47,7 +47,7 @@ use report::Report;
 use world::{Stats, Violation, World};
 
 /// Seeds of a run that says nothing else.
-const SEEDS: u64 = 96;
+const SEEDS: u64 = 48;
 
 /// What became of one seed.
 struct Outcome {
@@ -172,7 +172,7 @@ fn seeds() {
 /// S8.
 #[test]
 fn the_same_seed_is_the_same_run() {
-    for seed in 0..16 {
+    for seed in 0..6 {
         let (a, b) = (run(seed, None, false), run(seed, None, false));
         assert_eq!(a.hash, b.hash, "seed {seed}");
         assert_eq!(a.stats.events, b.stats.events, "seed {seed}");

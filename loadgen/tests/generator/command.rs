@@ -2,9 +2,6 @@
 
 use std::path::Path;
 use std::process::{Command, Output};
-use std::time::Duration;
-
-use crate::scripted::{Answer, director, right};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_loadgen");
 
@@ -38,31 +35,39 @@ fn what_only_the_stub_could_do_is_refused_without_it() {
     }
 }
 
-#[test]
-fn a_run_is_shown_on_a_terminal_and_not_in_a_file() {
-    let directory = tempfile::tempdir().unwrap();
-    // Slow enough for a bar.
-    let path = director(directory.path(), |_, id, user| {
-        Answer::Late(Duration::from_millis(2), right(id, user))
-    });
-    let options = format!(
-        "--target authreply:{} --connections 1 --in-flight 1 --users 20 --warm-up 0 --lookups 300",
-        path.display()
-    );
-    let output = loadgen(directory.path(), &options);
-    assert!(output.status.success(), "{output:?}");
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(!said.contains("measuring"), "a bar in a file: {said}");
+#[cfg(feature = "interop")]
+mod interop {
+    use std::time::Duration;
 
-    let terminal = Command::new("script")
-        .args(["-qec", &format!("{PROGRAM} run {options}"), "/dev/null"])
-        .env("TERM", "xterm")
-        .stdin(std::process::Stdio::null())
-        .output()
-        .expect("script of bsdutils");
-    let text = String::from_utf8_lossy(&terminal.stdout);
-    assert!(terminal.status.success(), "{text}");
-    for part in ["measuring [", " replies, 0 errors", "lookups/s"] {
-        assert!(text.contains(part), "no {part:?} in {text}");
+    use super::*;
+    use crate::scripted::{Answer, director, right};
+
+    #[test]
+    fn a_run_is_shown_on_a_terminal_and_not_in_a_file() {
+        let directory = tempfile::tempdir().unwrap();
+        // Slow enough for a bar.
+        let path = director(directory.path(), |_, id, user| {
+            Answer::Late(Duration::from_millis(2), right(id, user))
+        });
+        let options = format!(
+            "--target authreply:{} --connections 1 --in-flight 1 --users 20 --warm-up 0 --lookups 300",
+            path.display()
+        );
+        let output = loadgen(directory.path(), &options);
+        assert!(output.status.success(), "{output:?}");
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert!(!said.contains("measuring"), "a bar in a file: {said}");
+
+        let terminal = Command::new("script")
+            .args(["-qec", &format!("{PROGRAM} run {options}"), "/dev/null"])
+            .env("TERM", "xterm")
+            .stdin(std::process::Stdio::null())
+            .output()
+            .expect("script of bsdutils");
+        let text = String::from_utf8_lossy(&terminal.stdout);
+        assert!(terminal.status.success(), "{text}");
+        for part in ["measuring [", " replies, 0 errors", "lookups/s"] {
+            assert!(text.contains(part), "no {part:?} in {text}");
+        }
     }
 }

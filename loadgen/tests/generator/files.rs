@@ -3,12 +3,32 @@
 use std::path::Path;
 use std::time::Duration;
 
+use hdrhistogram::Histogram;
+use hdrhistogram::serialization::Deserializer;
+use hdrhistogram::serialization::interval_log::{IntervalLogIterator, LogEntry};
+use homing_kit::base64::unbase64;
 use serde_json::{Value, json};
 
 use crate::command::loadgen;
-use crate::results::read_back;
 use crate::scripted::{Answer, director, right};
 use crate::with_stub::Relay;
+
+/// The values in all intervals of a log.
+fn count_in(log: &[u8]) -> u64 {
+    let count = |entry| match entry {
+        LogEntry::Interval(interval) => {
+            let bytes = unbase64(interval.encoded_histogram());
+            let histogram: Histogram<u64> =
+                Deserializer::new().deserialize(&mut &bytes[..]).unwrap();
+            histogram.len()
+        }
+        _ => 0,
+    };
+    IntervalLogIterator::new(log)
+        .map(Result::unwrap)
+        .map(count)
+        .sum()
+}
 
 /// Runs it with all files asked for; the result, in which no check failed.
 fn result(directory: &Path, options: &str) -> Value {
@@ -17,8 +37,11 @@ fn result(directory: &Path, options: &str) -> Value {
     assert_eq!(output.status.code(), Some(0), "{output:?}");
     let json = std::fs::read(directory.join("a.json")).unwrap();
     let json: Value = serde_json::from_slice(&json).unwrap();
-    let read = read_back(&directory.join("a.hlog"), &directory.join("a.hgrm"));
-    assert_eq!(read["count"], json["lookups"]);
+    let log = std::fs::read(directory.join("a.hlog")).unwrap();
+    assert_eq!(json["lookups"], count_in(&log));
+    let distribution = std::fs::read_to_string(directory.join("a.hgrm")).unwrap();
+    let total = format!("Total count    = {:>12}]", json["lookups"].to_string());
+    assert!(distribution.contains(&total), "{distribution}");
     json
 }
 

@@ -1,4 +1,4 @@
-//! The parts that need no master; tests/dovecot_service.rs has a real one.
+//! The parts that need no master; tests/interop/director/dovecot_master/mod.rs has a real one.
 
 use std::io::Read;
 

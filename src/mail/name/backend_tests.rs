@@ -1,6 +1,6 @@
 //! Names that a backend takes for one mailbox get one backend.
 //!
-//! The models read what Homing sends. tests/other_servers.py and tests/e2e/names.rs show that the real servers read it so.
+//! The models read what Homing sends. tests/lab/other_servers.py and tests/interop/login/user_names.rs show that the real servers read it so.
 
 use proptest::prelude::*;
 use proptest::sample::select;

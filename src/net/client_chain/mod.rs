@@ -2,7 +2,7 @@
 //!
 //! rustls's verifier cannot do that. It takes a CA's dates and limits on trust, matches CRLs by name alone, and rejects
 //! name constraints on mail addresses and subjects. Decoding is x509-cert's here, and signatures are AWS-LC's.
-//! `tests/mail/client_chains.rs` compares the verdicts with OpenSSL's. A mistake in this module is a security hole.
+//! `tests/interop/tls/client_chains.rs` compares the verdicts with OpenSSL's. A mistake in this module is a security hole.
 //!
 //! | module | what it does |
 //! |---|---|

@@ -8,7 +8,7 @@ mod mail;
 #[path = "../properties/mod.rs"]
 pub mod properties;
 mod reader;
-#[path = "../../records/rig/mod.rs"]
+#[path = "../../library/tls_records/rig/mod.rs"]
 pub mod records;
 mod script;
 

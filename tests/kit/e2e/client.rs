@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::process::spawn;
 
-const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../e2e/clients/main.py");
+const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/clients/main.py");
 
 /// Longer than anything a client waits for by itself.
 const ANSWER_LIMIT: Duration = Duration::from_secs(100);

@@ -12,7 +12,7 @@ pub use crate::HOMING;
 
 /// Where `tests/setup.sh` puts a Debian 13 with Dovecot 2.4.
 const ROOT_24: &str = "/var/cache/homing/trixie";
-/// Names another root directory to take Dovecot 2.4 from (`tests/newest.sh`).
+/// Names another root directory to take Dovecot 2.4 from (`tests/lab/newest.sh`).
 const OTHER_ROOT_24: &str = "HOMING_DOVECOT_24";
 const ENTER_ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/enter-root.sh");
 const START_LIMIT: Duration = PATIENCE;

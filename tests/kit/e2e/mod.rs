@@ -2,7 +2,7 @@
 //!
 //! A [`Site`] is what one test owns alone (directory, addresses, password). On it run [`Dovecot`]
 //! instances and [`Director`]s; a [`Tier`] is the usual assembly: one proxy, three backends, one
-//! director. A [`Client`] talks to the proxy as a mail client would. tests/e2e/README.md tells how to
+//! director. A [`Client`] talks to the proxy as a mail client would. tests/interop/director/README.md tells how to
 //! use them.
 
 pub mod admin;

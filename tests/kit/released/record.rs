@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
-/// Names the directory of the programs that `tests/released/record.sh` records.
+/// Names the directory of the programs that `tests/compat/released/record.sh` records.
 const RECORDED: &str = "HOMING_RECORD_RELEASE";
 /// The same for the directory that their records go to.
 const INTO: &str = "HOMING_RECORD_INTO";

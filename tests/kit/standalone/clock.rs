@@ -6,7 +6,7 @@ use super::SOON;
 pub use crate::clock::now;
 use crate::clock::poll_every;
 
-/// How often a wait looks again.
+/// How soon a wait looks again at first.
 const POLL: Duration = Duration::from_millis(10);
 
 /// Asks `look` until it gives something; panics with `what` when [`SOON`] is over.

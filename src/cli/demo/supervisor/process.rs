@@ -55,7 +55,7 @@ fn run_in(directory: &Directory, program: io::Result<File>) -> Result<(), DemoEr
     let path = directory.program();
     install(directory, program).map_err(cannot(format!("make {}", path.display())))?;
     reply(&Ok(directory));
-    if !io::stdin().lines().next().is_some_and(|line| line.is_ok()) {
+    if !matches!(io::stdin().lines().next(), Some(Ok(_))) {
         return Ok(());
     }
     let mut proxies = Proxies::default();

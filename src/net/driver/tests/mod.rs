@@ -9,6 +9,7 @@ use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::os::fd::AsFd;
 
+use homing_kit::child;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use socket2::{Domain, SockRef, Socket, Type};
 
@@ -390,9 +391,12 @@ fn listeners_tell_who_has_connected_until_they_are_taken_away() {
     });
 }
 
-/// Lowers the limit of this process: nextest gives each test one of its own.
 #[test]
 fn connections_wait_while_there_are_no_descriptors() {
+    // The limit holds for the whole process.
+    if !child::is_inside() {
+        return child::pass_alone();
+    }
     both(|mut rig| {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         listener.set_nonblocking(true).unwrap();

@@ -1,0 +1,58 @@
+//! What was written against a release keeps working: today's program is held against the records of every release
+//! in `tests/golden/released/`. `record.sh` makes them, with the same code, from the programs of a release.
+//!
+//! Needs neither root nor a Dovecot.
+
+mod running;
+mod start;
+mod takeover;
+
+use std::path::PathBuf;
+use std::process::Command;
+
+use homing_kit::released::{documents, record, usage};
+use homing_kit::standalone as rig;
+use record::{Facts, Release};
+
+/// The program that is held to the records, or recorded.
+fn homing() -> PathBuf {
+    record::program("homing", rig::homing::PROGRAM)
+}
+
+#[test]
+fn commands_arguments_and_options() {
+    let mut facts = usage::of(&homing(), "homing");
+    // The first page of help leaves out older spellings, so each recorded command is asked for its own.
+    let recorded = Release::all().iter().flat_map(Release::commands).collect();
+    usage::add_unlisted(&homing(), &recorded, &mut facts);
+    // What one process of Homing starts another one with, of another version perhaps.
+    for words in [["run", "--take-over"].as_slice(), &["keeper"]] {
+        if usage::takes(&homing(), words) {
+            facts.add("homing", format!("{} is understood", words.join(" ")));
+        }
+    }
+    for release in Release::all() {
+        release.hold("commands", &facts);
+    }
+}
+
+#[test]
+fn settings_and_their_defaults() {
+    let output = Command::new(homing()).arg("settings").output();
+    let text = String::from_utf8(output.expect("homing").stdout).expect("text");
+    let facts = documents::settings(&text);
+    for release in Release::all() {
+        release.hold("settings", &facts);
+    }
+}
+
+#[test]
+fn settings_files_that_a_release_started_with() {
+    let mut facts = Facts::default();
+    for name in start::all_that_start() {
+        facts.add(&name, "starts");
+    }
+    for release in Release::all() {
+        release.hold("starts", &facts);
+    }
+}

@@ -1,0 +1,4 @@
+//! Brute force, as real Dovecots and fail2ban see it.
+
+pub mod backends;
+pub mod fail2ban;

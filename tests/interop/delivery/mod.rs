@@ -1,0 +1,6 @@
+//! Postfix delivers through Homing to real backends.
+
+pub mod lmtp;
+pub mod postfix;
+pub mod quota_status;
+pub mod slow_deliveries;

@@ -1,0 +1,16 @@
+//! Logins and sessions at Homing itself, before real backends and auth services.
+
+pub mod after_login;
+pub mod backend_haproxy;
+pub mod backend_restart;
+pub mod behind_dovecot;
+pub mod differential;
+pub mod framing;
+pub mod honest_dialogues;
+pub mod login_methods;
+pub mod mail_auth;
+pub mod mail_proxy;
+pub mod nginx;
+pub mod refusals;
+pub mod tags;
+pub mod user_names;

@@ -1,0 +1,11 @@
+//! Proxies and backends that are known by their DNS names, with a real name server.
+
+mod backend_rig;
+mod backends;
+mod locators;
+mod members;
+mod name_server;
+mod ring_secret;
+mod search_domains;
+mod splits;
+mod tier;

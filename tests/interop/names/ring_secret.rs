@@ -1,0 +1,44 @@
+//! Comments in `director_ring_secret_file`. `tests/lab/beside/ring_secret.rs` has the same steps with the real 1.0.0.
+
+use std::fs;
+
+use homing_kit::standalone::homing::run;
+
+use crate::interop::names::tier::{SECRET, Tier, wait_for_ring, zone};
+
+const HEADER: &str = "# This file is managed by Puppet. DO NOT EDIT.\n";
+const OTHER_SECRET: &str = "c41e88b05a7d4f2b9e6031d7a5c8f429\n";
+
+#[test]
+fn a_rolling_restart_keeps_the_ring_and_the_comment_admits_nobody() {
+    let mut tier = Tier::new(&[1, 2]);
+    tier.dns.serve(&zone(&[(1, 11), (2, 12)]));
+    let write = |text: String| fs::write(tier.path("secret"), text).unwrap();
+    let first = tier.start(1, 11);
+
+    write(format!("{HEADER}{SECRET}"));
+    let why = first.line.upgrade_in_vain();
+    assert!(why.contains("line 1 is a comment"), "{why}");
+    let site = tier.site(2).set("director_name", "'proxy-2'");
+    site.write();
+    let (status, _, errors) = run(tier.dns.resolving(&site.command()), &site.path(""));
+    assert_eq!(status, 78, "{errors}");
+    assert!(errors.contains("move the comments below"), "{errors}");
+
+    write(format!("{SECRET}{HEADER}"));
+    let second = tier.start(2, 12);
+    wait_for_ring(&[&first, &second]);
+    drop(first);
+    write(format!("#\n{HEADER}{SECRET}"));
+    let first = tier.start(1, 11);
+    wait_for_ring(&[&first, &second]);
+
+    drop(second);
+    // The second stranger signs by the comment, as 1.0.0 does.
+    for stranger in [format!("#\n{HEADER}{OTHER_SECRET}"), HEADER.to_owned()] {
+        write(stranger);
+        let stranger = tier.start(2, 12);
+        stranger.wait_log("director_ring_secret_file");
+        assert!(!stranger.is_in_ring() && !first.is_in_ring());
+    }
+}

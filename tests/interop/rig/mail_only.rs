@@ -1,0 +1,14 @@
+//! A Homing that serves mail readers and nobody else.
+
+use std::fs;
+
+use homing_kit::e2e::{Site, Supervised};
+
+/// Starts it and waits until it is ready. It is killed when this is dropped. Its log is `homing.log`.
+pub fn start(site: &Site, settings: &str) -> Supervised {
+    let file = site.path().join("homing.toml");
+    fs::write(&file, settings).expect("settings");
+    let mut homing = Supervised::start(site.path(), &file, &site.path().join("homing.log"));
+    homing.wait_ready();
+    homing
+}

@@ -1,0 +1,130 @@
+"""An emulated machine with a kernel of its own, and a root shell for the host.
+
+Its network is one cable to the host. Call `isolate` first, so that this cable is in a network namespace.
+"""
+
+import os
+import socket
+import subprocess
+import sys
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Self
+
+import initramfs
+from initramfs import UNPACKED, System
+
+HOST, GUEST = "10.9.0.1", "10.9.0.2"
+NETWORK = "10.9.0.0/24"
+TAP = "guest"
+SHELL_PORT = 2323
+# Seconds. An emulator on a busy machine is some hundred times slower than its host.
+PATIENCE = 600.0
+EMULATOR = UNPACKED / "emulator"
+LIBRARIES = EMULATOR / "usr/lib/x86_64-linux-gnu"
+ENVIRONMENT = {
+    "LD_LIBRARY_PATH": f"{LIBRARIES}:{EMULATOR}/lib/x86_64-linux-gnu",
+    "QEMU_MODULE_DIR": f"{LIBRARIES}/qemu",
+}
+# The emulator with its options, and the console. KVM is used where this machine has it.
+MACHINES = {
+    "amd64": ("qemu-system-x86_64 -accel kvm -accel tcg -cpu max", "ttyS0"),
+    "arm64": ("qemu-system-aarch64 -accel tcg -machine virt -cpu neoverse-n1", "ttyAMA0"),
+}
+# Without no_timer_check a busy host fails the boot.
+# Without norandmaps each new process has its libraries elsewhere, and qemu translates their code again.
+# Without tsc=reliable the kernel reads its time from an emulated HPET, which is slow.
+KERNEL_OPTIONS = "quiet panic=-1 no_timer_check mitigations=off norandmaps tsc=reliable"
+
+
+class GuestError(Exception):
+    """A command in the guest has failed, or something did not happen in time."""
+
+
+def wait_until(what: str, condition: Callable[[], bool], patience: float = PATIENCE) -> None:
+    deadline = time.monotonic() + patience
+    while not condition():
+        if time.monotonic() > deadline:
+            raise GuestError(f"waited {patience:.0f} s in vain until {what}")
+        time.sleep(0.5)
+
+
+def accepts(address: str, port: int) -> bool:
+    try:
+        socket.create_connection((address, port), timeout=1).close()
+    except OSError:
+        return False
+    return True
+
+
+def isolate() -> None:
+    """Runs this script once more in namespaces of its own, with the cable. All that it starts ends with it."""
+    if os.geteuid() != 0:
+        sys.exit(f"{sys.argv[0]} needs root, for its namespaces")
+    if os.environ.get("HOMING_GUESTS_INSIDE") != "1":
+        unshare = ["unshare", "--net", "--pid", "--fork", "--mount-proc", "--kill-child"]
+        os.execvpe(unshare[0], [*unshare, sys.executable, *sys.argv], {**os.environ, "HOMING_GUESTS_INSIDE": "1"})
+    for command in ("link set lo up", f"tuntap add {TAP} mode tap", f"address add {HOST}/24 dev {TAP}",
+                    f"link set {TAP} up"):
+        subprocess.run(["ip", *command.split()], check=True)
+
+
+@dataclass(frozen=True)
+class Machine:
+    """What a guest has."""
+
+    system: System
+    cpus: int = 2
+    megabytes: int = 1024
+
+
+class Guest:
+    """Boots in `with`, and is switched off at its end. Only one may run at a time."""
+
+    def __init__(self, machine: Machine, programs: list[Path], directory: Path) -> None:
+        if not (UNPACKED / str(machine.system) / "complete").exists():
+            sys.exit(f"{machine.system} is missing: run tests/lab/guests/setup.sh {machine.system}")
+        self.console = directory / "console"
+        emulator, console = MACHINES[machine.system.architecture]
+        self._command = [
+            *f"{EMULATOR}/usr/bin/{emulator} -nodefaults -display none -no-reboot".split(),
+            *("-L", f"{EMULATOR}/usr/share/qemu", "-L", f"{EMULATOR}/usr/share/seabios"),
+            *("-smp", str(machine.cpus), "-m", str(machine.megabytes)),
+            *("-kernel", str(machine.system.kernel())),
+            *("-initrd", str(initramfs.build(machine.system, programs, directory))),
+            *("-append", f"console={console} {KERNEL_OPTIONS} ADDRESS={GUEST} SHELL_PORT={SHELL_PORT}"),
+            *("-serial", "stdio", "-netdev", f"tap,id=host,ifname={TAP},script=no,downscript=no"),
+            *("-device", "virtio-net-pci,netdev=host,romfile="),
+        ]
+
+    def __enter__(self) -> Self:
+        with self.console.open("w") as console:
+            self._qemu = subprocess.Popen(self._command, env=ENVIRONMENT, stdin=subprocess.DEVNULL, stdout=console,
+                                          stderr=console)
+        wait_until("the guest has booted", lambda: self._qemu.poll() is not None or accepts(GUEST, SHELL_PORT))
+        if self._qemu.poll() is not None:
+            raise GuestError(f"the guest went off during its boot:\n{self.console.read_text()[-2000:]}")
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._qemu.kill()
+        self._qemu.wait()
+
+    def connect(self, command: str, patience: float = PATIENCE) -> socket.socket:
+        """Starts a shell command whose standard input and output are the returned socket."""
+        connection = socket.create_connection((GUEST, SHELL_PORT), patience)
+        connection.sendall(f"{{ {command}\n}} 2>&1; exit\n".encode())
+        return connection
+
+    def run(self, command: str, patience: float = PATIENCE) -> str:
+        """The output of a shell command. Raises GuestError if it fails."""
+        with self.connect(f'(set -e; {command}\n) </dev/null; printf "\\n%s" $?', patience) as connection:
+            output, _, status = connection.makefile(errors="replace").read().rpartition("\n")
+        if status != "0":
+            raise GuestError(f"{command}: exit status {status}\n{output}")
+        return output
+
+    def write(self, path: str, text: str) -> None:
+        self.run(f"cat >{path} <<'END OF FILE'\n{text}\nEND OF FILE")

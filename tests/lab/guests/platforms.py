@@ -1,0 +1,220 @@
+#!/usr/bin/env python3
+"""`make test-platforms`: the proxy on the kernels and machines of its users, with the sandbox on.
+
+    tests/lab/guests/platforms.py [PLATFORM...]
+
+The platforms are 5.10, 6.1, 6.12, arm64 and 16-cpus. The proxy runs in a guest. Real Dovecots and the clients run on
+the host. HOMING and HOMING_ARM64 name the programs. They must be debug builds, since only those report what the sandbox
+refuses. Needs root, and tests/lab/guests/setup.sh.
+"""
+
+import base64
+import imaplib
+import json
+import os
+import poplib
+import socket
+import ssl
+import subprocess
+import sys
+import tempfile
+import time
+from dataclasses import dataclass
+from pathlib import Path
+
+from guest import GUEST, NETWORK, PATIENCE, TAP, Guest, Machine, accepts, isolate, wait_until
+from initramfs import System
+from proxy import GROUP, Proxy
+
+HERE = Path(__file__).resolve().parent
+BACKENDS = ["10.9.0.11", "10.9.0.12"]
+PROGRAMS = {
+    "amd64": Path(os.environ.get("HOMING", "target/debug/homing")),
+    "arm64": Path(os.environ.get("HOMING_ARM64", "target/aarch64-unknown-linux-gnu/debug/homing")),
+}
+SETTINGS = f"""
+backends = "{' '.join(BACKENDS)}"
+login_plain_networks = "{NETWORK}"
+doveadm_password_file = "/tmp/doveadm-password"
+distinct_domainless_names = true
+"""
+OPEN = {"imap": [143, 993], "pop3": [110, 995], "managesieve": [4190], "submission": [587]}
+RESTRICTED = {"lmtp": 24, "doveadm": 24245, "quota-status": 12340}
+LISTENERS = "".join([
+    *(f'[[listener]]\ntype = "{kind}"\naddress = "*:{port}"\n' for kind, ports in OPEN.items() for port in ports),
+    *(f'[[listener]]\ntype = "{kind}"\naddress = "*:{port}"\nallow = ["{NETWORK}"]\n'
+      for kind, port in RESTRICTED.items()),
+])
+LARGE = 20_000_000
+TLS = ssl._create_unverified_context()  # The proxy has its self-signed certificate.
+ALL_LAYERS = {"no_new_privs", "landlock", "seccomp", "io_uring"}
+
+
+@dataclass(frozen=True)
+class Platform:
+    """A machine, and what SECURITY.md and tuning.md promise for it."""
+
+    machine: Machine
+    # How `uname -rm` begins and ends.
+    uname: tuple[str, str]
+    layers: set[str]
+
+
+PLATFORMS = {
+    "5.10": Platform(Machine(System("bullseye")), ("5.10.", "x86_64"), {"no_new_privs", "seccomp"}),
+    "6.1": Platform(Machine(System("bookworm")), ("6.1.", "x86_64"), ALL_LAYERS),
+    "6.12": Platform(Machine(System("trixie")), ("6.12.", "x86_64"), ALL_LAYERS),
+    "arm64": Platform(Machine(System("bookworm", "arm64")), ("6.1.", "aarch64"), ALL_LAYERS),
+    "16-cpus": Platform(Machine(System("trixie"), cpus=16), ("6.12.", "x86_64"), ALL_LAYERS),
+}
+
+
+def start_dovecot(directory: Path) -> None:
+    """One Dovecot is both backends. It offers STARTTLS, as a stock one does."""
+    for address in BACKENDS:
+        subprocess.run(["ip", "address", "add", f"{address}/24", "dev", TAP], check=True)
+    certificate = "req -x509 -nodes -subj /CN=backend -newkey rsa:2048 -keyout key.pem -out cert.pem"
+    subprocess.run(["openssl", *certificate.split()], cwd=directory, check=True, capture_output=True)
+    (directory / "mail").mkdir()
+    (directory / "mail").chmod(0o777)
+    settings = directory / "dovecot.conf"
+    settings.write_text(f"""{(HERE / 'dovecot.conf').read_text()}
+        base_dir = {directory}/run
+        state_dir = {directory}/state
+        mail_home = {directory}/mail/%u
+        mail_location = maildir:~/Maildir
+        ssl_cert = <{directory}/cert.pem
+        ssl_key = <{directory}/key.pem
+    """)
+    with (directory / "dovecot.log").open("w") as log:
+        subprocess.Popen(["dovecot", "-F", "-c", settings], stdout=log, stderr=log)
+    wait_until("Dovecot listens", lambda: (directory / "run/master.pid").exists() and accepts(BACKENDS[0], 143))
+
+
+def log_in(user: str, tls: str) -> imaplib.IMAP4:
+    """`tls` is implicit, starttls or none."""
+    if tls == "implicit":
+        imap: imaplib.IMAP4 = imaplib.IMAP4_SSL(GUEST, ssl_context=TLS, timeout=PATIENCE)
+    else:
+        imap = imaplib.IMAP4(GUEST, timeout=PATIENCE)
+    if tls == "starttls":
+        imap.starttls(TLS)
+    imap.login(user, "any")
+    return imap
+
+
+def check_promises(platform: Platform, proxy: Proxy) -> None:
+    uname = proxy.guest.run("uname -rm").strip()
+    assert uname.startswith(platform.uname[0]) and uname.endswith(platform.uname[1]), uname
+    layers = json.loads(proxy.command("status --sandbox --json"))
+    assert {it["layer"] for it in layers if it["in_force"]} == platform.layers, layers
+    process = f"/proc/{proxy.main_process()}"
+    # A descriptor may close meanwhile.
+    descriptors = proxy.guest.run(f"ls -l {process}/fd || true")
+    assert ("[io_uring]" in descriptors) == ("io_uring" in platform.layers), descriptors
+    threads = proxy.guest.run(f"cat {process}/task/*/comm").split()
+    assert f"mail-{platform.machine.cpus - 2}" in threads, threads
+
+
+def check_protocols(user: str, dovecot: Path) -> None:
+    subprocess.run([sys.executable, HERE.parent / "packages/visit.py", GUEST, user], check=True)
+    pop3 = poplib.POP3_SSL(GUEST, context=TLS, timeout=PATIENCE)
+    pop3.user(user)
+    pop3.pass_("any")
+    assert b"Subject: visit" in pop3.retr(1)[1], "the delivery by LMTP has arrived"
+    pop3.quit()
+    doveadm = ["doveadm", "-c", str(dovecot / "dovecot.conf"), "mailbox", "status", "-S", f"{GUEST}:24245"]
+    status = subprocess.check_output([*doveadm, "-u", user, "messages", "INBOX"], text=True)
+    assert status == "INBOX messages=1\n", status
+    with socket.create_connection((GUEST, 12340), PATIENCE) as quota:
+        quota.sendall(f"request=smtpd_access_policy\nprotocol_state=RCPT\nrecipient={user}\nsize=1\n\n".encode())
+        answer = quota.makefile().readline()
+    assert answer == "action=DUNNO has room\n", answer
+
+
+def check_large_transfer(user: str, tls: str) -> None:
+    message = b"Subject: large\r\n\r\n" + base64.encodebytes(os.urandom(LARGE * 3 // 4)).replace(b"\n", b"\r\n")
+    with log_in(user, tls) as imap:
+        assert imap.append("INBOX", "", "", message)[0] == "OK"
+        imap.select()
+        assert imap.fetch("*", "BODY.PEEK[]")[1][0][1] == message, f"the message differs, with TLS {tls}"
+
+
+def check_upgrade(user: str, proxy: Proxy) -> None:
+    sessions = [log_in(user, tls) for tls in ("implicit", "starttls", "none")]
+    proxy.upgrade()
+    for imap in [*sessions, log_in(user, "implicit")]:
+        assert imap.select()[0] == "OK"
+        imap.logout()
+
+
+def check_reload(user: str, proxy: Proxy) -> None:
+    with log_in(user, "implicit") as first:
+        proxy.configure(f"mail_max_userip_connections = 1\n{SETTINGS}{LISTENERS}")
+        proxy.command("reload")
+        try:
+            log_in(user, "implicit")
+        except imaplib.IMAP4.error as refusal:
+            assert "[LIMIT]" in str(refusal), refusal
+        else:
+            raise AssertionError("the new limit does not apply")
+        assert first.noop()[0] == "OK"
+
+
+def check_memory_caps(user: str, proxy: Proxy) -> None:
+    """A start serves, or names the remedy. The kernel never kills it."""
+    for cap in ("16M", "32M", "64M", "128M"):
+        if proxy.try_start(cap):
+            log_in(user, "implicit").logout()
+            proxy.stop()
+        else:
+            assert cap != "128M" and "MemoryMax=" in proxy.log() and "cores" in proxy.log(), f"{cap}: {proxy.log()}"
+        events = proxy.guest.run(f"cat {GROUP}/memory.events")
+        assert "oom_kill 0" in events, f"{cap}: {events}"
+
+
+def check(name: str, directory: Path) -> None:
+    platform, user = PLATFORMS[name], f"user-{name}@example.org"
+    (directory / name).mkdir()
+    with Guest(platform.machine, [PROGRAMS[platform.machine.system.architecture]], directory / name) as guest:
+        guest.write("/tmp/doveadm-password", "secret")
+        proxy = Proxy(guest)
+        proxy.configure(SETTINGS + LISTENERS)
+        proxy.start()
+        try:
+            check_promises(platform, proxy)
+            check_protocols(user, directory)
+            for tls in ("implicit", "none"):
+                check_large_transfer(user, tls)
+            check_upgrade(user, proxy)
+            check_promises(platform, proxy)
+            check_reload(user, proxy)
+            proxy.stop()
+            if platform.machine.cpus > 2:
+                check_memory_caps(user, proxy)
+            assert not proxy.refusals(), proxy.refusals()
+        except Exception:
+            print(proxy.log(), (directory / "dovecot.log").read_text()[-3000:], sep="\n", file=sys.stderr)
+            raise
+
+
+def main() -> None:
+    names = sys.argv[1:] or list(PLATFORMS)
+    if not set(names) <= set(PLATFORMS):
+        sys.exit(__doc__)
+    for program in {PROGRAMS[PLATFORMS[name].machine.system.architecture] for name in names}:
+        if program.name != "homing" or not program.is_file() or b"HOMING_SANDBOX_REFUSALS" not in program.read_bytes():
+            sys.exit(f"{program} is no debug build with the name homing: see make test-platforms")
+    isolate()
+    with tempfile.TemporaryDirectory(prefix="homing-platforms-", ignore_cleanup_errors=True) as name:
+        directory = Path(name)
+        directory.chmod(0o755)
+        start_dovecot(directory)
+        for platform in names:
+            began = time.monotonic()
+            check(platform, directory)
+            print(f"{platform}: passed in {time.monotonic() - began:.0f} s", flush=True)
+
+
+if __name__ == "__main__":
+    main()

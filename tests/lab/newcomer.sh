@@ -1,0 +1,39 @@
+#!/bin/sh
+# The README's test command as a newcomer runs it: in a fresh clone of the last commit, as a user without root, and with
+# a PATH that has only Rust, a C compiler and the tools of a base system. It prints the time with the build.
+#
+# Needs root to become that user. The crates come from this machine's cargo, so nothing is downloaded twice.
+set -eu
+
+[ "${1:-}" = inside ] || exec unshare --mount sh "$0" inside
+cd "$(dirname "$0")/../.."
+
+# No account has this number.
+user=61234
+# Of coreutils, but for the first line.
+tools="sh bash cc gcc c++ as ld ar grep sed awk kill flock prlimit taskset
+    basename cat chmod cp cut date dirname echo env false head id ls mkdir mktemp mv printf rm seq sleep sort stat tail
+    test timeout touch tr true uname uniq wc"
+
+home=$(mktemp -d)
+trap 'umount "$home/rust"; rm -rf --one-file-system "$home"' EXIT
+trap 'exit 130' INT TERM
+
+cargo fetch --locked
+cargo_home=${CARGO_HOME:-$HOME/.cargo}
+mkdir "$home/bin" "$home/rust" "$home/.cargo"
+cp -a "$cargo_home/registry" "$home/.cargo/"
+[ ! -e "$cargo_home/config.toml" ] || cp "$cargo_home/config.toml" "$home/.cargo/"
+git clone --quiet . "$home/homing"
+for tool in $tools; do
+    ln -s "$(PATH=/usr/bin:/bin which "$tool")" "$home/bin/$tool"
+done
+chown -R -h "$user:$user" "$home"
+# The toolchain may be in a directory that only root can enter.
+mount --bind "$(rustc --print sysroot)" "$home/rust"
+
+cd "$home/homing"
+begin=$(date +%s)
+prlimit --nofile=1024: setpriv --reuid "$user" --regid "$user" --clear-groups \
+    env -i HOME="$home" PATH="$home/rust/bin:$home/bin" CARGO_NET_OFFLINE=true cargo test --workspace --no-fail-fast
+echo "$begin $(date +%s)" | awk '{ printf "cargo test --workspace has passed in %.1f minutes\n", ($2 - $1) / 60 }'

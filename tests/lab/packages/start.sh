@@ -1,0 +1,238 @@
+# shellcheck shell=sh disable=SC2016,SC2030,SC2031,SC2034,SC2154 # run.sh reads this file, and has the functions and variables
+# The pages of docs/start, block by block as they stand, on the hosts of site.sh. The first line of a block says where
+# it belongs: `# on HOSTS` is run, `# FILE on HOSTS` is written, and `# add to FILE on HOSTS` is appended.
+
+# hosts_of WORDS: the first processes of the hosts that the pages mean.
+hosts_of() {
+    case $1 in
+    "all proxies") echo "$proxy1 $proxy2 $proxy3" ;;
+    "the first proxy" | "the admin host") echo "$proxy1" ;;
+    "both backends") echo "$backend1 $backend2" ;;
+    "backends with Dovecot 2.3") echo "$backend1" ;;
+    "backends with Dovecot 2.4") echo "$backend2" ;;
+    "the user's backend" | "the stopped backend") echo "$home" ;;
+    "the MTA") echo "$mta" ;;
+    "the load balancer") echo "$balancer" ;;
+    "the monitoring host") echo "$monitor" ;;
+    "a client") echo "$client" ;;
+    *) fail "$page names an unknown host: $1" ;;
+    esac
+}
+
+open_page() {
+    page=docs/start/$1 blocks=0
+}
+
+# The blocks of the page that name their hosts.
+marked_blocks() {
+    awk -v wanted="${1:-0}" '
+        /^```/ { inside = !inside; line = 0; next }
+        inside && ++line == 1 { is_marked = /^#.* on /; count += is_marked }
+        inside && is_marked && count == wanted
+        END { if (!wanted) print count }' "$here/../../../$page"
+}
+
+close_page() {
+    [ "$(marked_blocks)" = "$blocks" ] || fail "$page has more blocks than the $blocks that were taken"
+}
+
+# next_block WORD: the next block, which must have this word, into $work/block.
+next_block() {
+    blocks=$((blocks + 1))
+    marked_blocks "$blocks" > "$work/block"
+    grep -qF -- "$1" "$work/block" || fail "block $blocks of $page has no $1"
+}
+
+# Takes the block at its hosts, side by side. Fails if it does at one. What they print is in $work/said.
+apply_block() {
+    head=$(head -n 1 "$work/block")
+    file=$(echo "$head" | grep -o '/[^ ]*' || true)
+    case $head in
+    "# on "*) script="cd; $(cat "$work/block")" ;;
+    "# add to "*) script="cat >> $file" ;;
+    *) script="cat > $file" ;;
+    esac
+    machines=$(hosts_of "${head#* on }")
+    runs='' failed_at=''
+    : > "$work/said"
+    for machine in $machines; do
+        on "$machine" in_it sh -ec "$script" < "$work/block" >> "$work/said" 2>&1 &
+        runs="$runs $!:$machine"
+    done
+    for run in $runs; do wait "${run%:*}" || failed_at=${run#*:}; done
+    [ -z "$failed_at" ]
+}
+
+# take WORD...: the next blocks, which must succeed.
+take() {
+    for word in "$@"; do
+        next_block "$word"
+        apply_block || on "$failed_at" fail "block $blocks of $page: $(cat "$work/said")"
+    done
+}
+
+# shows PATTERN [LINES]: the last block succeeds, and prints that.
+shows() {
+    apply_block && [ "$(grep -c -- "$1" "$work/said")" -ge "${2:-1}" ]
+}
+
+# reads_mail ADDRESS: ann gets her first mail through this proxy.
+reads_mail() {
+    on "$client" in_it curl -sk -m 60 -u ann@example.org:secret "imaps://$1/INBOX;UID=1" | grep -q 'first mail'
+}
+
+# The backends that have logged a login of ann, with the client's own address.
+backends_with_logins() {
+    for machine in $backend1 $backend2; do
+        ! on "$machine" has_logged dovecot "user=<ann@example.org>.* rip=$CLIENT," || echo "$machine"
+    done
+}
+
+has_one_backend() {
+    [ "$(backends_with_logins | wc -l)" = 1 ]
+}
+
+is_back() {
+    on "$proxy2" in_it homing status | grep -q "^$1 .* up "
+}
+
+install_page() {
+    open_page install.md
+    take "apt install"
+    commit=$(git -C "$here" rev-parse HEAD 2> /dev/null | cut -c 1-8)
+    [ -n "${HOMING_RELEASED:-}" ] || must grep -q "^homing [0-9.]* (${commit:-unknown})$" "$work/said"
+    must on "$proxy1" exists /usr/share/doc/homing/html/docs/start/install.html
+    close_page
+}
+
+# The file of the package is a proxy as it is, for root and Homing's user alone.
+shipped_file_starts() {
+    must in_it systemctl start homing
+    must in_it setpriv --reuid homing --regid homing --clear-groups homing sessions > /dev/null
+    must_not in_it setpriv --reuid nobody --regid nogroup --clear-groups homing sessions 2> /dev/null
+    must in_it homing-upgrade
+    must in_it homing sessions > /dev/null
+    must in_it systemctl stop homing
+    must_not exists /run/homing/admin
+    rm -f "$inside"/var/lib/homing/*
+}
+
+one_proxy_page() {
+    open_page one-proxy.md
+    take backends login_trusted_networks "restart dovecot" "homing check" curl
+    must grep -q INBOX "$work/said"
+    wait_for "login at one backend" has_one_backend
+    home=$(backends_with_logins)
+    if [ "$home" = "$backend1" ]; then address=10.2.0.11; else address=10.2.0.12; fi
+    take "user show"
+    must grep -q "$address" "$work/said"
+    close_page
+}
+
+three_proxies_page() {
+    open_page three-proxies.md
+    take proxies "service lmtp" "restart dovecot" "homing check"
+    next_block "proxy list"
+    wait_for "three proxies" shows '^10.1.0.[234].* serving ' 3
+    wait_for "two backends" shows '^10.2.0.1[12] .* up ' 2
+    take virtual_transport sendmail
+    next_block curl
+    wait_for "the first mail" shows 'first mail'
+    must reads_mail 10.1.0.3
+    must has_one_backend
+    on "$home" wait_logged dovecot "lmtp(ann@example.org).* saved mail"
+    take "user show"
+    must grep -q 250 "$work/said"
+
+    take "stop dovecot"
+    next_block "backend health"
+    wait_for "failover" shows "$address .*down by health"
+    wait_for "login after the failover" reads_mail 10.1.0.4
+    on "$((backend1 + backend2 - home))" wait_logged dovecot "user=<ann@example.org>"
+    take "start dovecot"
+    wait_for "return of the backend" is_back "$address"
+    close_page
+}
+
+# The production example begins with hosts that have the package and nothing else.
+forget_three_proxies() {
+    stops=
+    for machine in $proxy1 $proxy2 $proxy3; do
+        on "$machine" in_it sh -c 'systemctl disable --now homing 2> /dev/null; rm /var/lib/homing/*' &
+        stops="$stops $!"
+    done
+    for stop in $stops; do must wait "$stop"; done
+    sed -i '/^# add to/,$d' "/proc/$mta/root/etc/postfix/main.cf"
+}
+
+# The page's table of files, from the admin host.
+copy_files() {
+    sed -n 's/^| `\([^`]*\)` | \([^|]*\) | `\(\/[^`]*\)` |$/\1:\2:\3/p' "$here/../../../$page" > "$work/copies"
+    while IFS=: read -r names to path; do
+        machines=$(hosts_of "$to")
+        for machine in $machines; do
+            for name in $(echo "$names" | sed "s/ADDRESS/$(address_of "$machine")/"); do
+                must cp -p "/proc/$proxy1/root/root/$name" "/proc/$machine/root$path"
+            done
+        done
+    done < "$work/copies"
+}
+
+all_serve() {
+    [ "$(on "$proxy1" in_it homing proxy list | grep -c ' serving ')" = 3 ]
+}
+
+scrapes_three_proxies() {
+    on "$monitor" in_it curl -s 'http://127.0.0.1:9090/api/v1/query?query=sum(homing_mail_accepts)' | grep -q '"3"\]'
+}
+
+# connects PID ADDRESS:PORT
+connects() {
+    nsenter -t "$1" -n python3 -c 'import socket, sys; socket.create_connection(sys.argv[1].split(":"), 1)' "$2" 2> /dev/null
+}
+
+production_page() {
+    open_page production.md
+    take "proxy certificates"
+    copy_files
+    take "ssl = required" ssl_cert ssl_server_cert_file "restart dovecot"
+    take proxies "table inet" "check --security" "listen imap" "restart haproxy"
+    cp "/proc/$proxy1/root/usr/share/homing/homing-alerts.yml" "/proc/$monitor/root/etc/prometheus/"
+    wait_for "three proxies that serve" all_serve
+    wait_for "a login through HAProxy" reads_mail mail.example.org
+    take lmtp_tls sendmail scrape_configs "restart prometheus"
+    next_block curl
+    wait_for "the mail through HAProxy" shows 'SEARCH 2'
+    take "homing status"
+    close_page
+
+    # Each hop has TLS, and the firewall drops a client that bypasses the load balancer.
+    must on "$proxy1" has_logged homing "lmtp: .*Sent message: 250.*, TLS,"
+    for machine in $proxy1 $proxy2 $proxy3; do
+        on "$machine" in_it homing ring status --json | grep -q '"tls": *true' || fail "the ring has no TLS"
+    done
+    for machine in $backend1 $backend2; do
+        on "$machine" in_it journalctl -b -o cat -u dovecot | grep "user=<ann@example.org>.* rip=$CLIENT," | tail -n 1
+    done > "$work/logins"
+    must grep -q ', TLS' "$work/logins"
+    must connects "$balancer" 10.1.0.2:993
+    must_not connects "$client" 10.1.0.2:993
+    wait_for "metrics of three proxies" scrapes_three_proxies
+}
+
+# In a process of its own.
+test_start() {
+    release=start work=
+    trap halt EXIT
+    trap 'exit 130' TERM HUP
+    since=$(date +%s)
+    boot_site
+    install_page
+    on "$proxy2" shipped_file_starts
+    one_proxy_page
+    three_proxies_page
+    forget_three_proxies
+    production_page
+    halt
+    say "docs/start in $(($(date +%s) - since)) s"
+}

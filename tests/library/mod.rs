@@ -1,0 +1,4 @@
+//! The libraries through their public interfaces, in memory.
+
+pub mod settings;
+pub mod tls_records;

@@ -1,0 +1,351 @@
+//! `homing backend`, `user`, `proxy` and `config`, `reload` and `upgrade`. tests/interop/http/on_call has the questions about a
+//! whole tier.
+
+use std::process::Command;
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+
+use crate::process::rig::client::Client;
+use crate::process::rig::stage::{Proxies, Stage, list, lone, order};
+use homing_kit::standalone::homing::PROGRAM;
+use homing_kit::standalone::wait_until;
+
+/// Logs in. Returns the session and the number of its backend.
+fn log_in(proxies: &Proxies, proxy: usize, user: &str) -> (Client, u8) {
+    let (mut client, _) = Client::connect(proxies.imap(proxy));
+    let answer = client.ask(&format!("a LOGIN {user} secret"));
+    let (_, number) = answer.rsplit_once(" at ").expect(&answer);
+    (client, number.parse().unwrap())
+}
+
+fn without_proxy(words: &[&str]) -> (i32, String) {
+    let output = Command::new(PROGRAM).args(words).output().unwrap();
+    (
+        output.status.code().unwrap(),
+        String::from_utf8([output.stdout, output.stderr].concat()).unwrap(),
+    )
+}
+
+#[test]
+fn the_first_page_of_help_fits_30_lines() {
+    for option in ["--help", "-h"] {
+        let (_, help) = without_proxy(&[option]);
+        assert!(
+            help.lines().count() <= 30 && help.lines().all(|line| line.len() <= 120),
+            "{help}"
+        );
+        let commands = help
+            .lines()
+            .skip_while(|line| *line != "Commands:")
+            .skip(1)
+            .take_while(|line| !line.is_empty());
+        assert_eq!(
+            Vec::from_iter(commands.filter_map(|line| line.split_whitespace().next())).join(" "),
+            "run check reload upgrade status top events demo backend user proxy config ban help"
+        );
+    }
+}
+
+#[test]
+fn a_setting_is_explained_by_either_name_and_a_foreign_name_gets_ours() {
+    let (status, text) = without_proxy(&["config", "explain", "director_mail_servers"]);
+    assert!(
+        status == 0
+            && text.starts_with("backends\n")
+            && text.contains("older name: director_mail_servers"),
+        "{text}"
+    );
+    assert_eq!(without_proxy(&["config", "explain", "backends"]).1, text);
+    assert!(
+        without_proxy(&["config", "explain", "listener.allow"])
+            .1
+            .contains("Networks whose clients")
+    );
+    let (status, text) = without_proxy(&["config", "explain", "ssl_cert"]);
+    assert!(
+        status == 64 && text.contains("ssl_server_cert_file"),
+        "{text}"
+    );
+}
+
+#[test]
+fn a_dry_run_names_the_users_that_the_command_then_moves() {
+    let proxies = Proxies::start(3);
+    let users = Vec::from_iter((0..24).map(|number| format!("user{number}")));
+    let mut sessions = Vec::from_iter(users.iter().map(|user| log_in(&proxies, 1, user)));
+    let homes = || Vec::from_iter(users.iter().map(|user| log_in(&proxies, 2, user).1));
+    let (before, backend) = (homes(), proxies.backend(0));
+    let count = before.iter().filter(|home| **home == 0).count();
+    assert!(count > 1, "{before:?}");
+    let dry_run = |words: &[&str]| proxies.answer(&[words, &["--dry-run"]].concat());
+    for command in ["drain", "disable"] {
+        wait_until("the first proxy knows all users", || {
+            dry_run(&["backend", command, &backend])
+                .contains(&format!("Dry run: {count} users would move"))
+        });
+    }
+    assert!(dry_run(&["backend", "weight", &backend, "0"]).contains("Nothing was changed"));
+    let (from, to) = (
+        proxies.backend(before[0]),
+        proxies.backend((before[0] + 1) % 3),
+    );
+    assert_eq!(
+        dry_run(&["user", "move", "user0", &to]),
+        format!("user0 would move from {from} to {to}\n")
+    );
+    assert_eq!(homes(), before);
+    assert!(
+        sessions
+            .iter_mut()
+            .all(|(client, _)| client.ask("b NOOP").starts_with("b OK"))
+    );
+
+    proxies.answer(&["backend", "disable", &backend]);
+    for (client, home) in &mut sessions {
+        assert!(if *home == 0 {
+            client.is_cut_off()
+        } else {
+            client.ask("c NOOP").starts_with("c OK")
+        });
+    }
+    assert!(!homes().contains(&0));
+    proxies.answer(&["backend", "enable", &backend]);
+    assert!(
+        dry_run(&["backend", "rebalance"]).contains(&format!("Dry run: {count} users would move"))
+    );
+    proxies.answer(&["backend", "rebalance", "--now"]);
+    assert_eq!(homes(), before);
+}
+
+#[test]
+fn a_move_waits_for_a_command_and_a_kick_does_not() {
+    let proxies = Proxies::start(2);
+    let (mut client, home) = log_in(&proxies, 1, "ann");
+    assert!(
+        proxies
+            .answer(&["user", "sessions", "ann"])
+            .contains(&proxies.backend(home))
+    );
+    assert!(
+        !proxies
+            .answer(&["user", "sessions", "ann", "--local"])
+            .contains(&proxies.backend(home))
+    );
+    client.send(b"b NOO");
+    let moving = crate::process::rig::stage::begin_order(
+        &proxies.all[0].site,
+        &["user", "move", "ann", &proxies.backend(1 - home)],
+    );
+    proxies.all[1].wait_said("HOMING-GENTLY 600 USER-MOVE");
+    assert!(client.say("P").starts_with("b OK"));
+    assert!(moving.join().unwrap().status.success());
+
+    let (mut client, new_home) = log_in(&proxies, 1, "ann");
+    assert_eq!(new_home, 1 - home);
+    client.send(b"b NOO");
+    proxies.answer(&["user", "kick", "ann"]);
+    assert!(client.is_cut_off());
+}
+
+#[test]
+fn a_reload_reports_its_result_and_config_show_names_the_proxy_that_differs() {
+    let mut proxies = Proxies::start(2);
+    assert!(
+        proxies
+            .answer(&["config", "show"])
+            .contains("listener.imap = \"port 1143\"\n")
+    );
+    proxies.all[0].site.change("shutdown_timeout", "\"7 s\"");
+    proxies.all[0].site.write();
+    assert_eq!(
+        proxies.answer(&["reload"]),
+        "shutdown_timeout: 30 s -> 7 s: changed\nreloaded, 1 difference\n"
+    );
+    let shown = proxies.answer(&["config", "show"]);
+    let (_, differences) = shown.split_once("# The proxies differ:").expect(&shown);
+    for (value, proxy) in [("7 s", 1), ("30 s", 2)] {
+        let line = format!(
+            "shutdown_timeout = \"{value}\"  # at {}:",
+            proxies.network.address(proxy)
+        );
+        assert!(differences.contains(&line), "{shown}");
+    }
+
+    proxies.all[0].site.change("upstream", "\"mail\"");
+    proxies.all[0].site.write();
+    let (status, said) = order(&proxies.all[0].site, &["reload"]);
+    assert!(
+        status == 78 && said.contains("Unknown setting: upstream\n    accepted: backends"),
+        "{said}"
+    );
+}
+
+/// Ends the process that has taken over. It is no child of the test.
+struct Successor(Pid);
+
+impl Drop for Successor {
+    fn drop(&mut self) {
+        kill(self.0, Signal::SIGKILL).unwrap();
+    }
+}
+
+#[test]
+fn an_upgrade_keeps_sessions_or_says_why_it_has_failed() {
+    let mut stage = Stage::start(lone);
+    let mut client = Client::log_in(stage.imap, "ann");
+    stage.homing.site.change("shutdown_timeout", "\"soon\"");
+    stage.homing.site.write();
+    let (status, said) = order(&stage.homing.site, &["upgrade"]);
+    assert!(
+        status == 75 && said.contains(&format!("process {} goes on", stage.homing.pid())),
+        "{said}"
+    );
+
+    stage.homing.site.change("shutdown_timeout", "\"7 s\"");
+    stage.homing.site.write();
+    let (status, said) = order(&stage.homing.site, &["upgrade", "--json"]);
+    assert_eq!(status, 0, "{said}");
+    let process: serde_json::Value = serde_json::from_str(&said).unwrap();
+    let successor = Successor(Pid::from_raw(
+        process["pid"].as_i64().unwrap().try_into().unwrap(),
+    ));
+    assert_ne!(successor.0.as_raw().cast_unsigned(), stage.homing.pid());
+    assert!(client.ask("b NOOP").starts_with("b OK"));
+    stage.homing.wait_said("upgrade: done");
+    assert_eq!(words_of_dovecot(&stage.homing.log()), [""; 0]);
+}
+
+/// The lines that speak of what only a director behind Dovecot has.
+fn words_of_dovecot(text: &str) -> Vec<&str> {
+    let is_foreign = |word: &str| {
+        ["passdb", "auth", "lookup", "lookups"].contains(&word.to_lowercase().as_str())
+    };
+    text.lines()
+        .filter(|line| {
+            line.split(|c: char| !c.is_alphanumeric() && c != '_')
+                .any(is_foreign)
+        })
+        .collect()
+}
+
+#[test]
+fn metrics_count_by_backend_and_protocol_and_name_no_user() {
+    let stage = Stage::with_offers(&[homing_kit::imap_backend::OFFER], lone);
+    let mut client = Client::log_in(stage.imap, "ann");
+    assert!(
+        Client::connect(stage.imap)
+            .0
+            .ask("a LOGIN ann wrong")
+            .starts_with("a NO")
+    );
+    client.ask("b NOOP");
+    let session = list(&stage.homing, &["sessions"]).remove(0);
+    let labels = format!("{{backend={},protocol=\"imap\"}}", session["backend"]);
+    for (name, value) in [
+        ("sessions", &1.into()),
+        ("logins_total", &1.into()),
+        ("failures_total", &1.into()),
+        ("to_backend_bytes_total", &session["bytes_to_backend"]),
+        ("to_client_bytes_total", &session["bytes_to_client"]),
+    ] {
+        let name = format!("homing_traffic_{name}");
+        stage.wait_metrics(&name, &[format!("{name}{labels} {value}.0")]);
+    }
+    assert!(!stage.http("/metrics").contains("\"ann"));
+}
+
+#[cfg(feature = "interop")]
+mod interop {
+    use std::process::Stdio;
+
+    use super::*;
+    use homing_kit::standalone::Site;
+
+    /// What a command prints on a terminal of 100 columns and 30 lines, until it ends or `shell_prefix` ends it.
+    fn on_terminal(site: &Site, shell_prefix: &str, words: &str) -> String {
+        let line = format!(
+            "stty cols 100 rows 30; {shell_prefix} {PROGRAM} {words} -a {}",
+            site.path("admin").display()
+        );
+        let output = Command::new("script")
+            .args(["-qc", &line, "/dev/null"])
+            .stdin(Stdio::null())
+            .output();
+        String::from_utf8(output.expect("script, of util-linux").stdout).unwrap()
+    }
+
+    #[test]
+    fn a_proxy_without_dovecot_speaks_of_no_passdb_auth_or_lookups() {
+        let stage = Stage::start(lone);
+        let site = &stage.homing.site;
+        let _session = Client::log_in(stage.imap, "ann");
+        let mut said = on_terminal(site, "", "status");
+        for command in [
+            "user show ben",
+            "user sessions",
+            "user kick ann",
+            "backend list",
+            "proxy list",
+            "top",
+            "events",
+            "reload",
+            "proxy drain --force",
+            "proxy resume",
+        ] {
+            let (status, text) = order(site, &Vec::from_iter(command.split(' ')));
+            assert_eq!(status, 0, "{command}: {text}");
+            said += &text;
+        }
+        for group in ["backend", "user", "proxy", "config", "run", "top"] {
+            said += &without_proxy(&[group, "--help"]).1;
+        }
+        said += &without_proxy(&["check", "-c", site.config().to_str().unwrap()]).1;
+        said += &stage.homing.stop();
+        assert_eq!(words_of_dovecot(&said), [""; 0]);
+        assert_eq!(
+            words_of_dovecot("it comes from the passdb\nauthor").len(),
+            1
+        );
+    }
+
+    #[test]
+    fn a_terminal_shows_top_live_and_a_drain_in_the_status() {
+        let proxies = Proxies::start(2);
+        let mut sessions =
+            Vec::from_iter((0..30).map(|number| log_in(&proxies, 1, &format!("user{number}"))));
+        sessions
+            .iter_mut()
+            .for_each(|(client, _)| client.send(b"b NOO"));
+        let site = &proxies.all[0].site;
+        let mut views = Vec::new();
+        wait_until("two views were drawn", || {
+            let screen = on_terminal(site, "timeout --foreground 3", "top");
+            views = screen
+                .split("\x1b[H\x1b[2J")
+                .skip(1)
+                .map(str::to_owned)
+                .collect();
+            views.len() >= 2
+        });
+        let fits = views[0].lines().count() < 30
+            && views[0].lines().all(|line| line.chars().count() <= 100);
+        assert!(
+            fits && views[0].contains("tier: 30 sessions") && views[0].contains("\nuser"),
+            "{}",
+            views[0]
+        );
+
+        proxies.answer(&["backend", "drain", &proxies.backend(0)]);
+        let without_size = on_terminal(site, "stty rows 0;", "status");
+        assert!(without_size.contains(" is draining: "), "{without_size}");
+        let status = on_terminal(site, "", "status");
+        assert!(
+            status.contains(&format!(
+                "Backend {} is draining: 0 of ",
+                proxies.backend(0)
+            )),
+            "{status}"
+        );
+    }
+}

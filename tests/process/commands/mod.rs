@@ -1,0 +1,7 @@
+//! What an operator asks of a running proxy.
+
+pub mod admin_socket;
+pub mod escapes;
+pub mod grouped;
+pub mod status;
+pub mod trace;

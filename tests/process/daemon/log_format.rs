@@ -1,0 +1,111 @@
+//! How lines of the log are written.
+
+use std::os::unix::net::UnixStream;
+
+use nix::sys::signal::Signal;
+
+use homing_kit::standalone::homing::{end_with_us, run, wait_end};
+use homing_kit::standalone::peer::HELLO;
+use homing_kit::standalone::{EchoAuth, Peer, Site, listen, wait_until};
+
+/// A login that fails at once, since the table is full; the log until the director's end.
+fn log_of_a_refused_login(format: &str) -> String {
+    let homing = Site::new()
+        .set("log_format", &format!("\"{format}\""))
+        .set("log_level", "\"info\"")
+        .set("user_table_limit", "1")
+        .start();
+    let auth = listen(&homing.site.path("auth-login"));
+    let mut client = Peer::connect(&homing.login());
+    client.send(format!(
+        "{HELLO}AUTH\t1\tPLAIN\tservice=imap\tsession=AbC+1\tresp=x\n"
+    ));
+    let mut upstream = auth.accept();
+    for user in ["ann", "bob"] {
+        upstream.send(format!("OK\t1\tuser={user}\tproxy\n"));
+        client.line();
+        client.send("AUTH\t1\tPLAIN\tservice=imap\tsession=AbC+1\tresp=x\n");
+    }
+    homing.stop()
+}
+
+#[test]
+fn json_is_one_object_a_line_with_the_session_as_a_field() {
+    let log = log_of_a_refused_login("json");
+    let lines: Vec<serde_json::Value> = log
+        .lines()
+        .map(|line| serde_json::from_str(line).unwrap_or_else(|error| panic!("{line}: {error}")))
+        .collect();
+    let refused = lines
+        .iter()
+        .find(|line| {
+            line["message"]
+                .as_str()
+                .is_some_and(|m| m.contains("user_table_limit"))
+        })
+        .unwrap_or_else(|| panic!("{log}"));
+    assert_eq!(refused["session"], "AbC+1");
+    assert_eq!(refused["level"], "ERROR");
+    assert!(refused["timestamp"].is_string(), "{refused}");
+}
+
+#[test]
+fn text_has_the_session_too() {
+    let log = log_of_a_refused_login("plain");
+    let line = log
+        .lines()
+        .find(|line| line.contains("user_table_limit"))
+        .unwrap_or_else(|| panic!("{log}"));
+    assert!(line.contains("AbC+1"), "{line}");
+}
+
+#[test]
+fn an_unknown_format_is_refused() {
+    let site = Site::new().set("log_format", "\"xml\"");
+    site.write();
+    let (status, _, err) = run(site.command(), &site.path(""));
+    assert_eq!(status, 78, "{err}");
+    assert!(err.contains("log_format: Unknown value 'xml'"), "{err}");
+    assert!(err.contains("auto, plain, json or journal"), "{err}");
+}
+
+/// Started by hand or by a service whose log is stuck.
+#[test]
+fn a_log_that_nobody_reads_holds_up_nobody() {
+    let site = Site::new().arg("--cores=1");
+    site.write();
+    EchoAuth::spawn(&site.path("auth-login"), false);
+    let (unread, log) = std::io::pipe().unwrap();
+    let mut command = site.command();
+    end_with_us(&mut command);
+    let mut child = command.stderr(log).spawn().unwrap();
+    let socket = site.path("login-socket");
+    wait_until("it listens", || UnixStream::connect(&socket).is_ok());
+    let mut client = Peer::connect(&socket);
+    client.send(HELLO);
+    client.until("DONE");
+    // Far more than a pipe holds.
+    for id in 1..2000 {
+        client.ask(id, &format!("user=u{id}|proxy"));
+    }
+    let pid = nix::unistd::Pid::from_raw(child.id().cast_signed());
+    nix::sys::signal::kill(pid, Signal::SIGTERM).unwrap();
+    assert!(wait_end(&mut child).success());
+    drop(unread);
+}
+
+#[test]
+fn the_level_warning_has_warnings() {
+    let site = Site::new().set("log_level", "\"warning\"").arg("--cores=1");
+    site.write();
+    let log = std::fs::File::create(site.path("log")).unwrap();
+    let mut command = site.command();
+    end_with_us(&mut command);
+    let mut child = command.stderr(log).spawn().unwrap();
+    let log = || std::fs::read_to_string(site.path("log")).unwrap();
+    // There is no auth.
+    wait_until("it warns", || log().contains("WARN"));
+    assert!(!log().contains("INFO"), "{}", log());
+    child.kill().unwrap();
+    child.wait().unwrap();
+}

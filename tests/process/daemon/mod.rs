@@ -1,0 +1,9 @@
+//! The process itself: its start, configuration, state, log, threads and sandbox.
+
+pub mod check;
+pub mod environment;
+pub mod log_format;
+pub mod sandbox;
+pub mod settings;
+pub mod state;
+pub mod threads;

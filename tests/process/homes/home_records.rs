@@ -1,0 +1,327 @@
+//! `homing user home` at two proxies, and what becomes of the records when files are lost.
+
+use std::fs;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use homing::core::Wall;
+use homing::core::home_records::HomeRecords;
+use homing_kit::manual::block;
+use homing_kit::socketmap::SocketmapServer;
+
+use crate::process::homes::migration::{NEW, OLD, Tier};
+use crate::process::rig::client::Client;
+use crate::process::rig::stage::{open_to_all, order, ring_member};
+use homing_kit::imap_backend::{Backend, OFFER};
+use homing_kit::networks::Network;
+use homing_kit::standalone::line::Line;
+use homing_kit::standalone::{Homing, wait_until};
+
+/// For a million records, between unoptimised programs on a busy machine.
+const TRANSFER_LIMIT: Duration = Duration::from_secs(600);
+
+fn file(tier: &Tier, proxy: usize) -> PathBuf {
+    tier.proxies[proxy].site.path("state.homes")
+}
+
+/// Stops both proxies, and starts them after `meanwhile`.
+fn restart(tier: &mut Tier, meanwhile: impl FnOnce(&Tier)) {
+    tier.proxies.iter_mut().for_each(Homing::kill);
+    meanwhile(tier);
+    tier.proxies.iter_mut().for_each(Homing::start_again);
+}
+
+#[test]
+fn a_record_wins_over_the_map_in_every_spelling_until_it_is_removed() {
+    let mut tier = Tier::start();
+    tier.set_maps("* old\n");
+    let mut session = Client::log_in(tier.imap(1), "ann@xn--bcher-kva.example");
+    tier.expect(
+        &["user", "home", "Ann@Bücher.example", "NEW"],
+        0,
+        "require home records",
+    );
+    wait_until("the end of the session", || session.line().is_empty());
+    restart(&mut tier, |_| {});
+    for name in [
+        "ann@xn--bcher-kva.example",
+        "ANN+lists@XN--BCHER-KVA.example",
+    ] {
+        assert_eq!(tier.home(name), Some(NEW), "{name}");
+    }
+    assert_eq!((tier.home("ben@x"), tier.suspended()), (Some(OLD), vec![]));
+    tier.set_maps("* old\nann@bücher.example old\n");
+    tier.expect(
+        &["user", "home", "ann@bücher.example"],
+        0,
+        "tag new, by a home record",
+    );
+    tier.wait_metric("homing_home_records 1.0");
+    assert_eq!(tier.read("map0"), "* old\nann@bücher.example old\n");
+
+    tier.expect(
+        &["user", "home", "ann@x", "newer"],
+        68,
+        "no backend has the tag 'newer'",
+    );
+    tier.expect(
+        &["user", "home", "ben@x", "--forget"],
+        68,
+        "has no home record",
+    );
+    tier.expect(
+        &["user", "home", "ann@xn--bcher-kva.example", "--forget"],
+        0,
+        "",
+    );
+    assert_eq!(tier.home("ann@xn--bcher-kva.example"), Some(OLD));
+
+    let said = tier.try_recipe(&block("docs/rules/homes.md", "bash", "--forget"), &[]);
+    assert_eq!(
+        said.unwrap(),
+        "ann@example.org: tag new, by a home record, which wins over user_map\n"
+    );
+    tier.expect(&["user", "home", "ann@example.org"], 0, "tag old");
+
+    tier.expect(&["suspend", "ben@x", "--why", "repair"], 0, "");
+    tier.expect(&["user", "home", "ben@x", "new"], 0, "");
+    assert_eq!(tier.suspended(), ["ben@x"]);
+    tier.proxies[1].kill();
+    tier.expect(
+        &["user", "home", "cleo@x", "new", "--timeout", "1"],
+        75,
+        "does not respond",
+    );
+    tier.expect(&["user", "home", "cleo@x"], 0, "tag old");
+}
+
+#[test]
+fn lost_records_stop_logins_until_a_backup_is_restored() {
+    let mut tier = Tier::start();
+    fs::write(tier.path("map0"), "@x old\nrequire home records\n").unwrap();
+    tier.expect(&["user-map", "--reload"], 75, "homing user home --init");
+    tier.require_records("@x old\n");
+    tier.expect(&["user", "home", "ann@x", "new"], 0, "");
+    tier.run_recipe(&block(
+        "docs/rules/homes.md",
+        "bash",
+        "cp -p /var/lib/homing/state.homes",
+    ));
+    tier.expect(&["user", "home", "cleo@x", "new"], 0, "");
+
+    restart(&mut tier, |tier| fs::remove_file(file(tier, 0)).unwrap());
+    assert_eq!(tier.home("ann@x"), Some(NEW));
+    wait_until("the file is there again", || file(&tier, 0).exists());
+
+    restart(&mut tier, |tier| {
+        (0..2).for_each(|proxy| fs::remove_file(file(tier, proxy)).unwrap())
+    });
+    assert_eq!([tier.home("ann@x"), tier.home("ben@x")], [None, None]);
+    tier.expect(
+        &["status"],
+        0,
+        "homes are unknown: user_map requires home records",
+    );
+    for words in [
+        &["user", "home", "--export"][..],
+        &["user", "home", "ben@x", "new"],
+        &["migrate", "ben@x", "new"],
+    ] {
+        tier.expect(words, 75, "restore their file");
+    }
+
+    tier.proxies[0].kill();
+    tier.run_recipe(&block(
+        "docs/rules/homes.md",
+        "bash",
+        "cp -p /var/backups/state.homes",
+    ));
+    tier.proxies[0].start_again();
+    wait_until("both proxies have the backup", || {
+        let status = |proxy: &Homing| order(&proxy.site, &["status"]).1;
+        tier.proxies
+            .iter()
+            .all(|proxy| status(proxy).contains("the home records are from a backup"))
+    });
+    assert_eq!(tier.home("cleo@x"), None, "the backup lacks this record");
+    restart(&mut tier, |_| {});
+    assert_eq!(tier.home("cleo@x"), None);
+    let recipe = block("docs/rules/homes.md", "bash", "homing user home --init");
+    tier.run_recipe(&recipe.replace("cleo@example.org", "cleo@x"));
+    restart(&mut tier, |_| {});
+    assert_eq!(
+        ["ann@x", "ben@x", "cleo@x"].map(|user| tier.home(user)),
+        [Some(NEW), Some(OLD), Some(NEW)]
+    );
+
+    tier.proxies[0].kill();
+    let bytes = fs::read(file(&tier, 0)).unwrap();
+    fs::write(file(&tier, 0), &bytes[..bytes.len() - 1]).unwrap();
+    let site = &tier.proxies[0].site;
+    let (status, _, error) = homing_kit::standalone::homing::run(site.command(), &site.path(""));
+    assert!(
+        status == 78 && error.contains("state.homes: it is damaged or truncated"),
+        "{status}: {error}"
+    );
+}
+
+#[test]
+fn a_copy_of_the_state_directory_needs_another_proxy_and_a_lone_proxy_warns() {
+    let mut tier = Tier::start();
+    tier.require_records("@x old\n");
+    tier.expect(&["user", "home", "ann@x", "new"], 0, "");
+    restart(&mut tier, |tier| {
+        let stamp = tier.proxies[0].site.path("state.homes-stamp");
+        let script = "cp -p \"$0\" \"$0.copy\" && mv \"$0.copy\" \"$0\"";
+        let copied = std::process::Command::new("sh")
+            .args(["-c", script])
+            .arg(stamp)
+            .status();
+        assert!(copied.unwrap().success());
+    });
+    tier.proxies[0].wait_log("state.homes is a backup or a copy");
+    assert_eq!(tier.home("ann@x"), Some(NEW));
+    tier.expect(&["user", "home", "--init"], 0, "");
+
+    let warning = "home records may be outdated";
+    let is_warned = |tier: &Tier| {
+        order(&tier.proxies[0].site, &["status"])
+            .1
+            .contains(warning)
+    };
+    assert!(!is_warned(&tier));
+    tier.proxies.iter_mut().for_each(Homing::kill);
+    tier.proxies[0].start_again();
+    wait_until("the lone proxy warns", || is_warned(&tier));
+    tier.proxies[0].wait_log(warning);
+    let answer = Client::connect(tier.imap(0)).0.ask("a LOGIN ann@x secret");
+    assert!(answer.ends_with("Logged in at 1"), "{answer}");
+    tier.proxies[1].start_again();
+    wait_until("the records are compared", || !is_warned(&tier));
+}
+
+#[test]
+fn a_single_proxy_trusts_its_own_records_after_an_upgrade() {
+    let network = Network::claim();
+    let _backend = Backend::start((network.address(12), 10_143).into(), OFFER, NEW);
+    let site = ring_member(&network, 0, 1);
+    open_to_all(&site);
+    fs::write(site.path("users"), "* old\nrequire home records\n").unwrap();
+    let [map, state] = ["users", "state"].map(|name| format!("{:?}", site.path(name)));
+    let servers = format!(
+        "\"{}@old {}@new\"",
+        network.address(11),
+        network.address(12)
+    );
+    let site = site.set("director_mail_servers", &servers);
+    let mut proxy = Line::start(site.set("user_map", &map).set("state_path", &state));
+    for words in [
+        &["user", "home", "--init"][..],
+        &["user", "home", "ann@x", "new"],
+    ] {
+        let (status, said) = order(&proxy.site, words);
+        assert_eq!(status, 0, "{said}");
+    }
+    proxy.upgrade();
+    Client::log_in((network.address(1), 1143).into(), "ann@x");
+    let said = order(&proxy.site, &["status"]).1 + &proxy.log();
+    assert!(
+        !said.contains("outdated") && !said.contains("backup"),
+        "{said}"
+    );
+}
+
+#[test]
+fn records_are_exported_into_the_map_and_pruned() {
+    let tier = Tier::start();
+    tier.require_records("@x old\nAnn@x,old\n");
+    for user in ["ann@x", "ben@x", "cleo@x"] {
+        tier.expect(&["user", "home", user, "new"], 0, "");
+    }
+    tier.expect(
+        &["user", "home", "--export"],
+        0,
+        "ann@x new\nben@x new\ncleo@x new\n",
+    );
+    fs::write(
+        tier.path("map1"),
+        "@x old\nben@x new\ncleo@x new\nrequire home records\n",
+    )
+    .unwrap();
+    fs::write(
+        tier.path("map0"),
+        "@x old\nAnn@x,old\ncleo@x new\nrequire home records\n",
+    )
+    .unwrap();
+    for proxy in &tier.proxies {
+        assert_eq!(order(&proxy.site, &["user-map", "--reload"]).0, 0);
+    }
+    tier.expect(&["user", "home", "--prune"], 0, "1 record removed, 2 kept");
+
+    tier.run_recipe(&block("docs/rules/homes.md", "bash", "--export"));
+    tier.set_maps(&tier.read("map0"));
+    assert!(!tier.read("map0").contains("require"));
+    tier.expect(&["user", "home", "--prune"], 0, "2 records removed, 0 kept");
+    for user in ["ann@x", "ben@x", "cleo@x"] {
+        assert_eq!(tier.home(user), Some(NEW));
+    }
+    assert_eq!(tier.home("dan@x"), Some(OLD));
+}
+
+#[test]
+fn records_win_over_a_socketmap_and_are_pruned_by_its_answers() {
+    let server = SocketmapServer::start(&[("*", "old")]);
+    let tier = Tier::with(|_, site| site.set("user_map", &format!("{:?}", server.table())));
+    tier.expect(
+        &["user", "home", "ann@x", "new"],
+        0,
+        "user_map_requires_records = true",
+    );
+    assert_eq!(tier.home("ann@x"), Some(NEW));
+    tier.expect(&["user", "home", "--prune"], 0, "0 records removed, 1 kept");
+    server.set("ann@x", "new");
+    tier.expect(&["user", "home", "--prune"], 0, "1 record removed, 0 kept");
+}
+
+/// `make test-user-map` has a million.
+#[test]
+fn a_proxy_that_joins_serves_nobody_before_it_has_all_records() {
+    let count = match std::env::var_os("HOMING_FULL_SIZE") {
+        Some(_) => 1_000_000,
+        None => 20_000,
+    };
+    let name = |number: usize| format!("first.last{number}@x");
+    let mut records = HomeRecords::default();
+    for number in 0..count {
+        let line = records.line_of(name(number).as_bytes(), Some(b"new"), Wall(1_800_000_000));
+        records.take(&line.unwrap());
+    }
+    let mut tier = Tier::start();
+    tier.proxies[0].kill();
+    fs::write(file(&tier, 0), records.to_file()).unwrap();
+    let before = tier.proxies[1].anonymous_memory();
+    tier.proxies[1].kill();
+    tier.proxies.iter_mut().for_each(Homing::start_again);
+    let mut first_logins = (0..count).step_by(count / 20).map(|number| {
+        let mut answer = String::new();
+        homing_kit::clock::wait_until("a login succeeds", TRANSFER_LIMIT, || {
+            answer = Client::connect(tier.imap(1))
+                .0
+                .ask(&format!("a LOGIN {} secret", name(number)));
+            !answer.contains("[UNAVAILABLE]")
+        });
+        answer
+    });
+    assert_eq!(
+        first_logins.find(|answer| !answer.ends_with("Logged in at 1")),
+        None
+    );
+    homing_kit::clock::wait_until("the file is whole", TRANSFER_LIMIT, || {
+        let read = fs::read(file(&tier, 1)).map(|bytes| HomeRecords::from_file(&bytes));
+        read.is_ok_and(|read| read.is_ok_and(|read| read.digest() == records.digest()))
+    });
+    let growth = tier.proxies[1].anonymous_memory().saturating_sub(before);
+    println!("{count} records: the joining proxy has grown by {growth} KiB");
+    // Beside a few records, buffers count more.
+    assert!(growth * 1024 <= 100 * count.max(200_000) as u64);
+}

@@ -1,0 +1,9 @@
+//! Users with a fixed home: the user map, home records, standbys and migrations.
+
+pub mod fixed_homes;
+pub mod home_records;
+pub mod map_safety;
+pub mod migration;
+pub mod pairs;
+pub mod socketmap;
+pub mod user_map;

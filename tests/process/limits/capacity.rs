@@ -1,0 +1,72 @@
+//! The limits of the host are named before they are met.
+
+use std::process::Command;
+
+use crate::process::limits::silent_clients::start_small;
+use crate::process::rig::client::Client;
+use crate::process::rig::stage::{Ground, http, lone, order};
+use homing_kit::imap_backend::{Backend, OFFER};
+use homing_kit::standalone::homing::{PROGRAM, run};
+
+fn ground() -> Ground {
+    Ground::new(2, |number, address| Backend::start(address, OFFER, number))
+}
+
+#[test]
+fn the_status_and_a_metric_show_a_limit_that_is_nearly_reached() {
+    let ground = ground();
+    let proxy = start_small(ground.site, 2);
+    let log_in = |number| Client::log_in(ground.imap, &format!("user{number}"));
+    let status = || order(&proxy.site, &["status"]).1;
+    let _clients = Vec::from_iter((0..19).map(log_in));
+    assert!(!status().contains("LimitNOFILE"), "{}", status());
+    let _last = log_in(19);
+    let warning = "has 20 of 24 clients that its descriptors allow (83 %): raise LimitNOFILE=";
+    assert!(status().contains(warning), "{}", status());
+    let metrics = http(&proxy.site, "/metrics");
+    for sample in ["descriptors\"} 0.8", "source_ports\"} 0.0"] {
+        let line = format!("homing_mail_limit_usage_ratio{{limit=\"{sample}");
+        assert!(metrics.contains(&line), "{metrics}");
+    }
+}
+
+#[test]
+fn cores_that_exceed_a_memory_cap_fail_the_check_and_the_start() {
+    let site = lone(ground().site).set("cores", "64");
+    site.write();
+    for words in [&["check", "--can-start"][..], &["run"]] {
+        let mut command = Command::new("prlimit");
+        command.args(["--data=134217728", PROGRAM]).args(words);
+        command.arg("-c").arg(site.path("homing.toml"));
+        let (status, out, error) = run(command, &site.path(""));
+        let remedy = "64 serving cores need 202 MiB of memory, and the cap is 128 MiB: set cores = 18, or raise MemoryMax=";
+        assert!(status != 0 && error.contains(remedy), "{out}{error}");
+    }
+}
+
+#[cfg(feature = "interop")]
+mod interop {
+    use super::*;
+
+    #[test]
+    fn check_prints_the_line_that_makes_a_limit_suffice() {
+        let site = lone(ground().site);
+        site.write();
+        let check = |sysctl: &str| {
+            let script =
+                r#"ip link set lo up && sysctl -qw "$0" && exec "$1" check --clients 2000 "$2""#;
+            let mut command = Command::new("unshare");
+            command.args(["--net", "sh", "-c", script, sysctl, PROGRAM]);
+            command.arg(site.path("homing.toml"));
+            run(command, &site.path(""))
+        };
+        let (status, out, error) = check("net.ipv4.ip_local_port_range = 40000 40999");
+        assert_eq!(status, 78, "{out}{error}");
+        assert_eq!(error, "homing: 1 limit too low for 2000 clients\n");
+        let row = out.lines().find(|line| line.starts_with("source_ports"));
+        let row = Vec::from_iter(row.expect(&out).split_whitespace());
+        assert_eq!(row, ["source_ports", "2000", "1000", "too", "low"]);
+        let (status, out, error) = check(out.lines().last().unwrap());
+        assert_eq!(status, 0, "{out}{error}");
+    }
+}

@@ -1,0 +1,8 @@
+//! Hostile, silent and numerous clients, and the limits of the host.
+
+pub mod capacity;
+pub mod hostile_peers;
+pub mod login_storms;
+pub mod parser_volume;
+pub mod silent_clients;
+pub mod user_sessions;

@@ -1,0 +1,7 @@
+//! Deliveries through the proxy.
+
+pub mod delivery;
+pub mod health;
+pub mod planned_moves;
+pub mod slow;
+pub mod volume;

@@ -1,0 +1,337 @@
+//! LMTP with ten times the usual: large messages, many recipients, many connections. Memory stays bounded, and a refusal
+//! past a limit waits for nothing. `make test-deliveries` runs these with the full sizes.
+
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::process::Command;
+use std::sync::{Arc, LazyLock};
+use std::thread;
+
+use homing_kit::e2e::status_field;
+use parking_lot::Mutex;
+
+use crate::process::rig::client::Client;
+use crate::process::rig::stage::lone;
+use homing_kit::networks::Network;
+use homing_kit::standalone::{Homing, Site, many_descriptors};
+
+const MB: usize = 1 << 20;
+const PORT: u16 = 10_024;
+/// Lines after which the text of a message repeats itself. A prime, so a piece in the wrong place shows.
+const PERIOD: usize = 1291;
+pub const LINE: usize = 78;
+/// Two periods: each piece of at most one is a slice of it.
+static TEXT: LazyLock<Vec<u8>> = LazyLock::new(|| {
+    let lines = (0..2 * PERIOD).map(|at| format!("{:076}\r\n", at % PERIOD));
+    lines.flat_map(String::into_bytes).collect()
+});
+
+/// One size for `make test`, and one for `make test-deliveries`; in whole lines.
+fn size(short: usize, full: usize) -> usize {
+    let is_full = std::env::var_os("HOMING_FULL_SIZE").is_some();
+    (if is_full { full } else { short }) / LINE * LINE
+}
+
+/// The bytes of every message from `at` on, at most `most` of them.
+pub fn text(at: usize, most: usize) -> &'static [u8] {
+    &TEXT[at % (PERIOD * LINE)..][..most.min(PERIOD * LINE)]
+}
+
+/// Recipient and size of each message that has reached a backend whole and unchanged.
+type Stored = Arc<Mutex<Vec<(String, usize)>>>;
+
+/// Runs a backend until this program ends.
+pub fn serve(address: SocketAddr, has_chunking: bool, stored: &Stored) {
+    let (listener, stored) = (TcpListener::bind(address).unwrap(), Arc::clone(stored));
+    thread::spawn(move || {
+        for stream in listener.incoming().flatten() {
+            let stored = Arc::clone(&stored);
+            thread::spawn(move || converse(&stream, has_chunking, &stored));
+        }
+    });
+}
+
+/// A backend that compares messages with [`text`], and keeps none. The sender's address says how long one is.
+fn converse(stream: &TcpStream, has_chunking: bool, stored: &Stored) -> io::Result<()> {
+    let say = |text: &str| (&mut &*stream).write_all(text.as_bytes());
+    let mut input = BufReader::with_capacity(64 << 10, stream);
+    let (mut recipients, mut size, mut at) = (Vec::new(), 0, 0);
+    stream.set_nodelay(true)?;
+    say("220 ready\r\n")?;
+    loop {
+        let mut line = String::new();
+        input.read_line(&mut line)?;
+        let words: Vec<&str> = line.split([' ', '<', '@', '\r']).collect();
+        let mut is_whole = false;
+        match words[..] {
+            ["LHLO", ..] if has_chunking => say("250-backend\r\n250-CHUNKING\r\n")?,
+            ["MAIL", _, sender, ..] => (size, at) = (sender.parse().expect("a size"), 0),
+            ["RCPT", _, user, ..] => recipients.push(user.to_owned()),
+            ["DATA", ..] => {
+                say("354 OK\r\n")?;
+                at = compare(&mut input, 0, size)?;
+                input.read_line(&mut line)?;
+                assert_eq!(line, "DATA\r\n.\r\n");
+                is_whole = true;
+            }
+            ["BDAT", length, last, ..] => {
+                at = compare(
+                    &mut input,
+                    at,
+                    at + length.parse::<usize>().expect("a size"),
+                )?;
+                is_whole = last == "LAST";
+            }
+            ["" | "QUIT", ..] => return Ok(()),
+            _ => {}
+        }
+        if !is_whole {
+            say("250 PIPELINING\r\n")?;
+            continue;
+        }
+        let answers = "250 2.0.0 Saved\r\n".repeat(recipients.len());
+        (stored.lock()).extend(recipients.drain(..).map(|user| (user, at)));
+        say(&answers)?;
+    }
+}
+
+/// Reads these bytes of a message, and returns `end`.
+fn compare(input: &mut impl Read, mut at: usize, end: usize) -> io::Result<usize> {
+    let mut buffer = vec![0; text(at, end - at).len()];
+    while at < end {
+        let expected = text(at, end - at);
+        let piece = &mut buffer[..expected.len()];
+        input.read_exact(piece)?;
+        assert!(piece == expected, "the message differs behind byte {at}");
+        at += piece.len();
+    }
+    Ok(end)
+}
+
+struct Tier {
+    homing: Homing,
+    lmtp: SocketAddr,
+    stored: Stored,
+    /// The peak after one small delivery.
+    base: usize,
+    _network: Network,
+}
+
+impl Tier {
+    /// Every other backend has CHUNKING. The proxy has this many descriptors.
+    fn start(backends: u8, descriptors: usize, settings: impl FnOnce(Site) -> Site) -> Tier {
+        many_descriptors();
+        let (network, stored) = (Network::claim(), Stored::default());
+        for number in 0..backends {
+            let address = (network.address(11 + number), PORT).into();
+            serve(address, number % 2 == 0, &stored);
+        }
+        let lmtp = SocketAddr::from((network.address(1), PORT));
+        let servers = [11, 10 + backends].map(|it| network.address(it).to_string());
+        let site = lone(Site::new())
+            .set("cores", "2")
+            .set("log_level", "\"info\"")
+            .set("director_mail_servers", &format!("{:?}", servers.join("-")))
+            .set("lmtp_backend_port", &PORT.to_string())
+            .set("lmtp_add_received_header", "false")
+            .append(&format!(
+                "[[listener]]\ntype = \"lmtp\"\naddress = \"{lmtp}\"\nallow = [\"127.0.0.0/8\"]\n"
+            ));
+        let site = settings(site);
+        site.write();
+        let (mut command, own) = (Command::new("prlimit"), site.command());
+        command.arg(format!("--nofile={descriptors}"));
+        command.arg(own.get_program()).args(own.get_args());
+        let mut tier = Tier {
+            homing: Homing::start(site, command),
+            lmtp,
+            stored,
+            base: 0,
+            _network: network,
+        };
+        tier.deliver(&users(0..1), LINE);
+        tier.stored.lock().clear();
+        tier.base = tier.growth();
+        tier
+    }
+
+    /// By how many bytes the peak of the process's memory has risen.
+    fn growth(&self) -> usize {
+        let peak = &status_field(self.homing.pid(), "VmHWM:")[0];
+        peak.parse::<usize>().unwrap() * 1024 - self.base
+    }
+
+    #[track_caller]
+    fn assert_growth(&self, most: usize) {
+        let [growth, most] = [self.growth(), most].map(|bytes| bytes as f64 / MB as f64);
+        println!("the peak has risen by {growth:.1} MB, of {most:.1} that it may");
+        assert!(growth <= most);
+    }
+
+    #[track_caller]
+    fn assert_stored(&self, users: &[String], size: usize) {
+        let mut expected: Vec<_> = users.iter().map(|it| (it.clone(), size)).collect();
+        let mut stored = std::mem::take(&mut *self.stored.lock());
+        stored.sort();
+        expected.sort();
+        assert_eq!(stored, expected);
+    }
+
+    /// A client behind its LHLO.
+    fn connect(&self) -> Client {
+        let (mut client, greeting) = Client::connect(self.lmtp);
+        assert!(greeting.starts_with("220 "), "{greeting}");
+        client.send_raw(b"LHLO mx.example.org\r\n");
+        expect(&mut client, "250 ", 1);
+        client
+    }
+
+    /// A client whose recipients are accepted.
+    fn envelope(&self, users: &[String], size: usize) -> Client {
+        let mut client = self.connect();
+        let rcpt = |user| format!("RCPT TO:<{user}@example.org>\r\n");
+        let recipients = users.iter().map(rcpt).collect::<Vec<_>>().concat();
+        client.send_raw(format!("MAIL FROM:<{size}@example.net>\r\n{recipients}").as_bytes());
+        expect(&mut client, "250 ", 1 + users.len());
+        client
+    }
+
+    fn deliver(&self, users: &[String], size: usize) {
+        let mut client = self.envelope(users, size);
+        send_text(&mut client, size);
+        client.send_raw(b".\r\n");
+        expect(&mut client, "250 ", users.len());
+    }
+}
+
+fn users(numbers: std::ops::Range<usize>) -> Vec<String> {
+    numbers.map(|number| format!("user{number}")).collect()
+}
+
+/// Reads this many answers, whose last lines must begin so.
+#[track_caller]
+fn expect(client: &mut Client, begin: &str, count: usize) {
+    for _ in 0..count {
+        let mut line = client.line();
+        while line.get(3..4) == Some("-") {
+            line = client.line();
+        }
+        assert!(line.starts_with(begin), "{line:?} for {begin:?}");
+    }
+}
+
+/// DATA and a message, without its final dot.
+fn send_text(client: &mut Client, size: usize) {
+    client.send_raw(b"DATA\r\n");
+    expect(client, "354 ", 1);
+    for at in (0..size).step_by(PERIOD * LINE) {
+        client.send_raw(text(at, size - at));
+    }
+}
+
+#[test]
+fn large_messages_pass_in_little_memory() {
+    let (tier, size) = (Tier::start(2, 4096, |it| it), size(24 * MB, 250 * MB));
+    thread::scope(|scope| {
+        for first in [0, 8] {
+            let tier = &tier;
+            scope.spawn(move || tier.deliver(&users(first..first + 8), size));
+        }
+    });
+    tier.assert_stored(&users(0..16), size);
+    // Each has an eighth of lmtp_spool_memory until it goes to a file.
+    tier.assert_growth(2 * 8 * MB + 8 * MB);
+}
+
+#[test]
+fn a_thousand_recipients_get_one_copy_each_and_the_next_must_wait() {
+    let (tier, size) = (Tier::start(20, 4096, |it| it), size(MB / 2, 7 * MB));
+    let mut client = tier.envelope(&users(0..1000), size);
+    client.send_raw(b"RCPT TO:<late@example.org>\r\n");
+    expect(&mut client, "452 4.5.3 ", 1);
+    send_text(&mut client, size);
+    client.send_raw(b".\r\n");
+    expect(&mut client, "250 ", 1000);
+    tier.assert_stored(&users(0..1000), size);
+    // One copy, and buffers for each backend.
+    tier.assert_growth(size + 20 * MB / 2 + 4 * MB);
+}
+
+#[test]
+fn five_hundred_connections_have_their_messages_under_way_at_once() {
+    let (size, users) = (size(20_000, 2 * MB), users(0..500));
+    let tier = Tier::start(20, 4096, |it| it);
+    let envelope = |user| tier.envelope(user, size);
+    let mut clients: Vec<Client> = users.chunks(1).map(envelope).collect();
+    clients.iter_mut().for_each(|it| send_text(it, size));
+    clients.iter_mut().for_each(|it| it.send_raw(b".\r\n"));
+    clients.iter_mut().for_each(|it| expect(it, "250 ", 1));
+    tier.assert_stored(&users, size);
+    // Up to lmtp_spool_memory, and each connection's buffers.
+    let buffers = 48_000 + size.min(256_000);
+    tier.assert_growth((500 * size).min(64 * MB) + 500 * buffers);
+}
+
+#[test]
+fn a_message_beyond_the_largest_size_is_refused() {
+    let most = size(MB, 256 * MB).next_multiple_of(MB);
+    let tier = Tier::start(1, 4096, |site| match most {
+        MB => site.set("lmtp_max_message_size", "\"1 M\""),
+        _ => site,
+    });
+    let mut client = tier.connect();
+    client.send_raw(format!("MAIL FROM:<> SIZE={}\r\n", most + 1).as_bytes());
+    expect(&mut client, "552 5.3.4 ", 1);
+    let fits = most / LINE * LINE;
+    let mut client = tier.envelope(&users(0..2), fits + LINE);
+    send_text(&mut client, fits + LINE);
+    client.send_raw(b".\r\nNOOP\r\n");
+    expect(&mut client, "552 5.3.4 ", 2);
+    expect(&mut client, "250 ", 1);
+    tier.deliver(&users(2..3), fits);
+    tier.assert_stored(&users(2..3), fits);
+    tier.assert_growth(24 * MB);
+}
+
+/// What fills each limit stays until the refusal has come. So the refusal cannot have waited for room.
+#[test]
+fn a_full_spool_a_busy_backend_and_a_full_proxy_refuse_at_once() {
+    let tier = Tier::start(1, 2000, |site| site.set("lmtp_spool_limit", "\"1 M\""));
+    let size = 9000 * LINE;
+    let mut first = tier.envelope(&users(0..1), size);
+    first.send_raw(format!("BDAT {size}\r\n").as_bytes());
+    for at in (0..size).step_by(PERIOD * LINE) {
+        first.send_raw(text(at, size - at));
+    }
+    expect(&mut first, "250 ", 1);
+    let mut second = tier.envelope(&users(1..2), size);
+    send_text(&mut second, size);
+    second.send_raw(b".\r\n");
+    expect(&mut second, "452 ", 1);
+
+    let mut clients = Vec::new();
+    let refusal = (0..200).find_map(|_| {
+        let mut client = tier.envelope(&[], 0);
+        let answer = client.say("RCPT TO:<ann@example.org>");
+        clients.push(client);
+        Some(answer).filter(|it| !it.starts_with("250 "))
+    });
+    assert!(
+        refusal.as_ref().is_some_and(|it| it.starts_with("451 ")),
+        "{refusal:?}"
+    );
+
+    let refusal = (0..2000).find_map(|_| {
+        let (client, greeting) = Client::connect(tier.lmtp);
+        clients.push(client);
+        Some(greeting).filter(|it| !it.starts_with("220 "))
+    });
+    assert!(
+        refusal.as_ref().is_some_and(|it| it.starts_with("421 ")),
+        "{refusal:?}"
+    );
+
+    first.send_raw(b"BDAT 0 LAST\r\n");
+    expect(&mut first, "250 ", 1);
+    tier.assert_stored(&users(0..1), size);
+}

@@ -1,0 +1,184 @@
+//! One mailbox has one backend, however its name is typed.
+
+use std::fs;
+
+use nix::sys::signal::Signal;
+use serde_json::Value;
+
+use homing_kit::base64::base64;
+
+use crate::process::rig::client::Client;
+use crate::process::rig::stage::{Stage, list, lone, open_to_all, order};
+use homing_kit::standalone::wait_until;
+
+#[test]
+fn all_names_of_a_mailbox_lead_to_one_backend() {
+    let stage = Stage::start(|site| {
+        let aliases = site.path("aliases");
+        // As some editors save it.
+        let text = "\u{feff}sales: ann\n@old.example @example.org\n";
+        let text: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        fs::write(&aliases, text).unwrap();
+        open_to_all(&site);
+        lone(site)
+            .set("auth_default_domain", "\"example.org\"")
+            .set("auth_master_user_separator", "\"*\"")
+            .set("auth_username_translation", "\"%@\"")
+            .set("username_alias_file", &format!("{aliases:?}"))
+    });
+    let home = stage.home("ann");
+    for name in [
+        "ann%example.org",
+        "ANN",
+        "Ann@Example.org",
+        "ann+lists",
+        "ann*admin",
+        "sales",
+        "ann@old.example",
+    ] {
+        assert_eq!(stage.home(name), home, "{name}");
+    }
+    let site = &stage.homing.site;
+    let ask = |words: &[&str]| -> Value {
+        let (status, said) = order(site, words);
+        assert_eq!(status, 0, "{said}");
+        serde_json::from_str(&said).unwrap_or_else(|error| panic!("{error}: {said}"))
+    };
+    let address = |home: usize| {
+        let last = u8::try_from(home + 11).expect("few of them");
+        stage.network.address(last).to_string()
+    };
+    let over_http = stage.http("/api/v1/users/sales/why");
+    let over_http: Value = serde_json::from_str(&over_http).expect("a document");
+    assert_eq!(over_http["items"][0]["current"], address(home).as_str());
+    assert_eq!(
+        ask(&["status", "Ann", "--json"])[0]["current"],
+        address(home).as_str()
+    );
+    let hash = |name: &str| ask(&["map", "-u", name]);
+    assert_eq!(hash("sales"), hash("ann@example.org"));
+    let new = (home + 1) % stage.backends.len();
+    let moved = ask(&["move", "ann", &address(new), "--json"]);
+    assert_eq!(moved["from"], address(home).as_str(), "{moved}");
+    let why = ask(&["why", "ann+lists", "--json"]);
+    assert_eq!(why[0]["current"], address(new).as_str(), "{why}");
+    let home = new;
+    assert_eq!(stage.home("ann"), home, "moved");
+    let text = "sales: ann\nhelp: ann\ncontact: ann\nwrong\n";
+    let aliases = stage.homing.site.path("aliases");
+    fs::write(&aliases, text).unwrap();
+    stage.homing.signal(Signal::SIGHUP);
+    stage
+        .homing
+        .wait_said("aliases: line 4: expected an alias and one mailbox; nothing was changed");
+    fs::write(&aliases, text.replace("wrong", "orders: ann")).unwrap();
+    stage.homing.signal(Signal::SIGHUP);
+    // Who connects right after the reload may still be served by the old ones.
+    wait_until("the new aliases", || {
+        let mut names = ["help", "contact", "orders"].into_iter();
+        names.all(|name| stage.home(name) == home)
+    });
+}
+
+#[test]
+fn sessions_of_a_mailbox_that_a_reload_renames_end_elsewhere() {
+    let stage = Stage::start(|site| {
+        let aliases = site.path("aliases");
+        fs::write(&aliases, "other: nobody\n").unwrap();
+        open_to_all(&site);
+        lone(site).set("username_alias_file", &format!("{aliases:?}"))
+    });
+    let home = stage.home("ann");
+    let mut names = (0..100).map(|number| format!("alias{number}"));
+    let alias = names.find(|name| stage.home(name) != home).expect("one");
+    let log_in = |name: &str| {
+        let (mut reader, _) = Client::connect(stage.imap);
+        assert!(
+            reader
+                .ask(&format!("a LOGIN {name} secret"))
+                .starts_with("a OK")
+        );
+        reader
+    };
+    let (mut renamed, mut other) = (log_in(&alias), log_in("ann"));
+    // Who has connected before the reload and logs in later has the old rules.
+    let (mut late, _) = Client::connect(stage.imap);
+    fs::write(stage.homing.site.path("aliases"), format!("{alias}: ann\n")).unwrap();
+    stage.homing.signal(Signal::SIGHUP);
+    assert!(renamed.is_cut_off());
+    late.say(&format!("a LOGIN {alias} secret"));
+    assert!(late.is_cut_off());
+    wait_until("the alias", || stage.home(&alias) == home);
+    assert!(other.ask("b NOOP").starts_with("b OK"));
+}
+
+#[test]
+fn failed_logins_are_found_by_every_name_of_the_mailbox() {
+    let stage = Stage::start(|site| lone(site).set("auth_default_domain", "\"example.org\""));
+    let (mut reader, _) = Client::connect(stage.imap);
+    assert!(reader.ask("a LOGIN Ann+lists wrong").starts_with("a NO"));
+    for name in ["ann", "ann@example.org"] {
+        let (status, said) = order(&stage.homing.site, &["why", name, "--json"]);
+        assert_eq!(status, 0, "{said}");
+        let why: Value = serde_json::from_str(&said).expect("JSON");
+        assert_eq!(
+            why[0]["failures"].as_array().map(Vec::len),
+            Some(1),
+            "{why}"
+        );
+    }
+}
+
+#[test]
+fn a_very_long_name_leaves_room_for_the_list() {
+    let stage = Stage::start(lone);
+    let (mut reader, _) = Client::connect(stage.imap);
+    let name = format!("ann+{}", "\u{fc}".repeat(3000));
+    let login = format!("a LOGIN {{{}+}}\r\n{name} secret", name.len());
+    assert!(reader.ask(&login).starts_with("a OK"));
+    let sessions = list(&stage.homing, &["sessions"]);
+    // A proxy that does not answer hides no other.
+    let (status, said) = order(
+        &stage.homing.site,
+        &["sessions", "--json", "-a", "/nowhere"],
+    );
+    assert_eq!(
+        (status, said.matches("\"protocol\"").count()),
+        (75, sessions.len()),
+        "{said}"
+    );
+    let shown = sessions[0]["user"].as_str().expect("a name");
+    assert!(
+        shown.starts_with("ann+\u{fc}") && shown.ends_with('…'),
+        "{shown}"
+    );
+    assert!(
+        sessions[0]["bytes_to_backend"]
+            .as_u64()
+            .is_some_and(|bytes| bytes > 0),
+        "{sessions:?}"
+    );
+}
+
+/// Courier opens the mailbox of the user, whatever the authorization name is.
+#[test]
+fn master_logins_can_be_switched_off() {
+    let plain = |message: &str| format!("a AUTHENTICATE PLAIN {}", base64(message));
+    for (setting, answer, listed) in [
+        ("true", "a OK", &["ann", "ben"][..]),
+        ("false", "a NO [AUTHORIZATIONFAILED] ", &["ann"]),
+    ] {
+        let stage = Stage::start(|site| lone(site).set("mail_master_logins", setting));
+        let [mut own, mut master] = [(); 2].map(|()| Client::connect(stage.imap).0);
+        assert!(own.ask(&plain("ann\0ann \0secret")).starts_with("a OK"));
+        let said = master.ask(&plain("ben\0ann\0secret"));
+        assert!(said.starts_with(answer), "{said}");
+        let sessions = list(&stage.homing, &["sessions"]);
+        let mut users: Vec<_> = sessions
+            .iter()
+            .filter_map(|it| it["user"].as_str())
+            .collect();
+        users.sort_unstable();
+        assert_eq!(users, listed);
+    }
+}

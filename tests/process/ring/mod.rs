@@ -1,0 +1,8 @@
+//! Proxies that share their state.
+
+pub mod fencing_steps;
+pub mod leave;
+pub mod peer;
+pub mod placement;
+pub mod queries;
+pub mod standstill;

@@ -1,0 +1,7 @@
+//! TLS with clients and backends.
+
+pub mod backend_verification;
+pub mod certificates;
+pub mod fatal_alerts;
+pub mod key_exchange;
+pub mod routed_tls;

@@ -1,0 +1,407 @@
+//! Sessions move to the new process in an upgrade. With `HOMING_FULL_SIZE` there are 5,000.
+
+use std::io::Read as _;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::thread;
+
+use homing_kit::nonce_ledger::{self, NonceLedger};
+use nix::sys::signal::Signal;
+
+use crate::process::rig::busy_sessions::{MESSAGE, Seen, Session, start_backend};
+use crate::process::rig::client::Client;
+use crate::process::rig::stage::{Ground, http, lone, open_to_all, order, ring_member};
+use crate::process::tls::backend_verification::Authority;
+use homing_kit::imap_backend::{Backend, OFFER};
+use homing_kit::networks::Network;
+use homing_kit::standalone::line::Line;
+use homing_kit::standalone::{Site, wait_until};
+
+const USERS: usize = 20;
+const UPGRADES: usize = 10;
+
+/// Two proxies in a ring, of which the first is upgraded, and two backends, of which the second has TLS.
+struct Tier {
+    line: Line,
+    other: homing_kit::standalone::Homing,
+    seen: Arc<Seen>,
+    ledger: NonceLedger,
+    network: Network,
+}
+
+impl Tier {
+    /// `crash`: a step of the handover and a count. The first process that gets so far dies.
+    fn start(crash: &str) -> Tier {
+        let (network, seen) = (Network::claim(), Arc::default());
+        for (host, tls) in [(11, None), (12, Some(Authority::new().server("backend")))] {
+            start_backend((network.address(host), 10143).into(), tls, &seen);
+        }
+        let other = ring_member(&network, 1, 2).start();
+        let own = network.address(1);
+        let site = ring_member(&network, 0, 2)
+            .set("log_level", "\"info\"")
+            .set("mail_unlimited_networks", "\"127.0.0.0/8\"")
+            .append(&format!(
+                "[[listener]]\ntype = \"imap\"\naddress = \"{own}:1993\"\nssl = true\n"
+            ));
+        open_to_all(&site);
+        let mut command = site.command();
+        std::fs::write(site.path("crash"), "").unwrap();
+        command.env(
+            "HOMING_CRASH_AT",
+            format!("{crash} {}", site.path("crash").display()),
+        );
+        let ledger = NonceLedger::new();
+        command.env(nonce_ledger::VARIABLE, ledger.path());
+        let line = Line::start_with(site, command);
+        Tier {
+            line,
+            other,
+            seen,
+            ledger,
+            network,
+        }
+    }
+
+    /// Every second session has TLS.
+    fn log_in(&self, number: usize) -> Session {
+        let has_tls = number % 2 == 1;
+        let proxy = SocketAddr::from((self.network.address(1), if has_tls { 1993 } else { 1143 }));
+        Session::log_in(proxy, has_tls, &format!("user{}", number / 2 % USERS))
+    }
+
+    fn assert_no_nonce_twice(&self) {
+        let tally = self.ledger.tally();
+        assert!(tally.entries > 100 && tally.duplicates == 0, "{tally:?}");
+    }
+}
+
+/// What a session does during the upgrades, by its number.
+#[derive(Clone, Copy, PartialEq)]
+enum State {
+    Chatty,
+    Idle,
+    Compressed,
+    HalfACommand,
+}
+
+fn state(number: usize) -> State {
+    [
+        State::Chatty,
+        State::Idle,
+        State::Compressed,
+        State::HalfACommand,
+    ][number / 2 / USERS % 4]
+}
+
+/// Reads or writes a share of the message.
+fn transfer(session: &mut Session, is_fetch: bool, share: &[u8]) {
+    if !is_fetch {
+        return session.send(share);
+    }
+    let mut read = vec![0; share.len()];
+    session.0.read_exact(&mut read).unwrap();
+    assert!(read == share, "the message has changed");
+}
+
+#[test]
+fn ten_upgrades_end_no_session_and_change_no_byte() {
+    let count = std::env::var_os("HOMING_FULL_SIZE").map_or(320, |_| 5000);
+    let mut tier = Tier::start("none 0");
+    let mut sessions = Vec::from_iter((0..count).map(|number| tier.log_in(number)));
+    for (number, session) in sessions.iter_mut().enumerate() {
+        match state(number) {
+            State::Chatty => {}
+            State::Idle => assert_eq!(session.say("i IDLE\r\n"), "+ idling"),
+            State::Compressed => assert_eq!(session.say("c COMPRESS DEFLATE\r\n"), "c OK"),
+            State::HalfACommand => session.send(b"h NO"),
+        }
+    }
+    // With and without TLS on either side, as far as the users are spread.
+    let mut transfers = Vec::from_iter((0..16).map(|number| (tier.log_in(number), number % 4 < 2)));
+    for (session, is_fetch) in &mut transfers {
+        let append = format!("m APPEND INBOX {{{}}}\r\n", MESSAGE.len());
+        let answer = session.say(if *is_fetch { "m FETCH\r\n" } else { &append });
+        assert!(answer.starts_with(if *is_fetch { "* 1 FETCH" } else { "+" }));
+    }
+    for share in MESSAGE.chunks(MESSAGE.len().div_ceil(UPGRADES)) {
+        let is_over = &AtomicBool::new(false);
+        thread::scope(|scope| {
+            for (session, is_fetch) in &mut transfers {
+                scope.spawn(|| {
+                    in_pieces(share, is_over, |piece| transfer(session, *is_fetch, piece))
+                });
+            }
+            scope.spawn(|| chat_until(&mut sessions, is_over));
+            let _over = SetOnDrop(is_over);
+            tier.line.upgrade();
+        });
+    }
+    for (session, is_fetch) in &mut transfers {
+        match is_fetch {
+            true => assert_eq!([session.line(), session.line()], [")", "m OK"]),
+            false => assert_eq!(session.say("\r\n"), "m OK"),
+        }
+    }
+    for (number, session) in sessions.iter_mut().enumerate() {
+        match state(number) {
+            State::Idle => assert_eq!(session.say("DONE\r\n"), "i OK"),
+            State::HalfACommand => assert_eq!(session.say("OP\r\n"), "h OK"),
+            State::Chatty | State::Compressed => assert!(session.chat()),
+        }
+    }
+    let all = count + transfers.len();
+    assert_eq!(
+        [&tier.seen.logins, &tier.seen.sessions].map(|it| it.load(Relaxed)),
+        [all; 2]
+    );
+    let moved = format!("has taken over {all} mail sessions");
+    assert_eq!(tier.line.log().matches(&moved).count(), UPGRADES);
+    tier.assert_no_nonce_twice();
+    for user in 0..USERS {
+        assert_eq!(
+            order(&tier.other.site, &["kick", &format!("user{user}")]).0,
+            0
+        );
+    }
+    wait_until("the kicks have reached all", || {
+        tier.seen.sessions.load(Relaxed) == 0
+    });
+    assert!(!sessions.iter_mut().any(Session::chat));
+}
+
+/// Ends the other threads of a scope, also in a panic.
+struct SetOnDrop<'a>(&'a AtomicBool);
+
+impl Drop for SetOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Relaxed);
+    }
+}
+
+/// Spreads a share over the time of an upgrade.
+fn in_pieces(share: &[u8], is_over: &AtomicBool, mut each: impl FnMut(&[u8])) {
+    for piece in share.chunks(share.len() / 20) {
+        each(piece);
+        if !is_over.load(Relaxed) {
+            thread::sleep(std::time::Duration::from_millis(50));
+        }
+    }
+}
+
+fn chat_until(sessions: &mut [Session], is_over: &AtomicBool) {
+    while !is_over.load(Relaxed) {
+        for (number, session) in sessions.iter_mut().enumerate() {
+            let is_silent = matches!(state(number), State::Idle | State::HalfACommand);
+            assert!(is_silent || session.chat(), "session {number} has ended");
+        }
+        thread::sleep(std::time::Duration::from_millis(10));
+    }
+}
+
+/// Four portions, with commands all the while. Returns how many sessions go on.
+fn survivors_of(crash: &str, old_dies: bool) -> usize {
+    let mut tier = Tier::start(crash);
+    let mut sessions = Vec::from_iter((0..240).map(|number| tier.log_in(number)));
+    let is_over = &AtomicBool::new(false);
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            while !is_over.load(Relaxed) {
+                sessions.retain_mut(Session::chat);
+            }
+        });
+        let _over = SetOnDrop(is_over);
+        tier.line.signal(Signal::SIGUSR2);
+        if old_dies {
+            wait_until("the old process has died", || {
+                !tier.line.site.path("crash").exists()
+            });
+            // Its last lines may not have reached the log.
+            let process = http(&tier.line.site, "/api/v1/process");
+            let (_, pid) = process.split_once("\"pid\":").expect(&process);
+            let pid = pid.split([',', '}']).next().unwrap();
+            tier.line.follow(pid.parse().unwrap());
+        } else {
+            let old = tier.line.follow_log(" mail session");
+            tier.line.wait_end(old);
+            tier.line
+                .hear("STATUS=upgrade given up: the new process has died");
+        }
+        tier.line.hear("READY=1");
+    });
+    assert!(!tier.line.site.path("crash").exists(), "nobody has died");
+    sessions.retain_mut(Session::chat);
+    sessions.push(tier.log_in(1));
+    wait_until("no other session is open", || {
+        tier.seen.sessions.load(Relaxed) == sessions.len()
+    });
+    tier.line.upgrade();
+    assert!(sessions.iter_mut().all(Session::chat));
+    tier.assert_no_nonce_twice();
+    sessions.len() - 1
+}
+
+#[test]
+fn if_the_new_process_dies_the_sessions_that_it_lacks_go_on() {
+    for (crash, most_lost) in [("listed 1", 200), ("received 1", 200), ("adopted 1", 200)] {
+        let lost = 240 - survivors_of(crash, false);
+        assert!(lost <= most_lost, "{crash}: {lost}");
+    }
+}
+
+#[test]
+fn if_the_old_process_dies_the_sessions_that_it_has_sent_go_on() {
+    for crash in ["packed 3", "sent 2"] {
+        let left = survivors_of(crash, true);
+        assert!((100..240).contains(&left), "{crash}: {left}");
+    }
+}
+
+#[test]
+fn logins_under_way_finish_where_the_newest_process_places_their_users() {
+    let ground = Ground::new(2, |at, address| Backend::start(address, OFFER, at));
+    let site = lone(ground.site).set("shutdown_timeout", "\"1 hour\"");
+    open_to_all(&site);
+    let mut line = Line::start(site);
+    let move_to = |site: &Site, user, at: u8| {
+        let backend = ground.network.address(11 + at).to_string();
+        assert_eq!(order(site, &["move", user, &backend]).0, 0);
+    };
+    for user in ["ann", "ben", "cleo"] {
+        move_to(&line.site, user, 0);
+    }
+    let mut greeted = Client::connect(ground.imap).0.start_tls("imap.example").0;
+    let door = ground.backends[0].hold_logins();
+    let [mut unanswered, mut moved] = ["ben", "cleo"].map(|user| {
+        let mut client = Client::connect(ground.imap).0;
+        client.send_raw(format!("a LOGIN {user} secret\r\n").as_bytes());
+        wait_until("the backend has the login", || {
+            ground.backends[0].has_read(user)
+        });
+        client
+    });
+    let old = [line.succeed(), line.succeed()];
+    for user in ["ann", "cleo"] {
+        move_to(&line.site, user, 1);
+    }
+    drop(door);
+    assert!(unanswered.line().ends_with("Logged in at 0"));
+    assert!(moved.line().ends_with("Logged in at 1"));
+    assert!(
+        greeted
+            .ask("a LOGIN ann secret")
+            .ends_with("Logged in at 1")
+    );
+    assert!(
+        !ground.backends[0].has_read("ann"),
+        "the old process has guessed"
+    );
+    old.into_iter().for_each(|pid| line.wait_end(pid));
+    for client in [&mut greeted, &mut unanswered, &mut moved] {
+        assert_eq!(client.ask("b NOOP"), "b OK done NOOP");
+    }
+    let listed = order(&line.site, &["sessions", "--json"]).1;
+    assert_eq!(listed.matches("\"protocol\"").count(), 3);
+}
+
+/// The old process has left the ring, so only a kick from the newest one tells it of the move.
+#[test]
+fn a_login_of_an_old_process_sends_nothing_to_the_backend_that_its_user_has_left() {
+    let ground = Ground::new(2, |at, address| Backend::start(address, OFFER, at));
+    let site = lone(ground.site).set("shutdown_timeout", "\"1 hour\"");
+    open_to_all(&site);
+    let mut line = Line::start(site);
+    let move_to = |site: &Site, user, at: u8| {
+        let backend = ground.network.address(11 + at).to_string();
+        assert_eq!(order(site, &["move", user, &backend]).0, 0);
+    };
+    let users = ["early", "late", "stays"];
+    for user in users {
+        move_to(&line.site, user, 0);
+    }
+    let mut clients = users.map(|_| Client::connect(ground.imap).0);
+    let left = &ground.backends[0];
+    let door = left.hold_greetings();
+    let mut begin_login = |at: usize| {
+        let before = left.ungreeted();
+        clients[at].send_raw(format!("a LOGIN {} secret\r\n", users[at]).as_bytes());
+        wait_until("the login waits for the greeting", || {
+            left.ungreeted() > before
+        });
+    };
+    begin_login(0);
+    let old = [line.succeed(), line.succeed()];
+    begin_login(1);
+    begin_login(2);
+    let _at_new_backend = ["early", "late"].map(|user| {
+        move_to(&line.site, user, 1);
+        let mut client = Client::connect(ground.imap).0;
+        let answer = client.ask(&format!("a LOGIN {user} secret"));
+        assert!(answer.ends_with("Logged in at 1"), "{answer}");
+        client
+    });
+    let listed = order(&line.site, &["sessions", "--json"]).1;
+    assert!(!listed.contains("stays"), "no session yet: {listed}");
+    drop(door);
+    for (client, at) in clients.iter_mut().zip([1, 1, 0]) {
+        let answer = client.line();
+        assert!(answer.ends_with(&format!("Logged in at {at}")), "{answer}");
+    }
+    assert_eq!(
+        users.map(|user| left.count_read(&format!("LOGIN \"{user}\""))),
+        [0, 0, 1]
+    );
+    old.into_iter().for_each(|pid| line.wait_end(pid));
+}
+
+/// Only a plain backend's close can be trusted to be its own.
+#[test]
+fn a_moved_client_gets_no_close_notify_if_its_backend_has_sent_none() {
+    let mut tier = Tier::start("none 0");
+    let sessions = [0, 1].map(|at| {
+        let backend = tier.network.address(11 + at).to_string();
+        assert_eq!(
+            order(&tier.line.site, &["move", &format!("user{at}"), &backend]).0,
+            0
+        );
+        tier.log_in(2 * usize::from(at) + 1)
+    });
+    tier.line.upgrade();
+    let ends = sessions.map(|mut session| {
+        session.send(b"x DIE\r\n");
+        session.0.read(&mut [0]).map_err(|error| error.kind())
+    });
+    assert_eq!(ends, [Ok(0), Err(std::io::ErrorKind::UnexpectedEof)]);
+}
+
+#[cfg(feature = "interop")]
+mod interop {
+    use std::fs::Permissions;
+    use std::net::TcpStream;
+    use std::os::unix::fs::PermissionsExt as _;
+
+    use super::*;
+
+    #[test]
+    fn if_the_new_process_dies_the_next_one_has_the_changed_listeners() {
+        let mut tier = Tier::start("listed 1");
+        let mut sessions = Vec::from_iter((0..240).map(|number| tier.log_in(number)));
+        let (site, own) = (&tier.line.site, tier.network.address(1));
+        // The keeper trusts no directory that all can write to. The process that dies must remove a file there.
+        std::fs::set_permissions(site.path(""), Permissions::from_mode(0o1777)).unwrap();
+        let nobody = nix::unistd::User::from_name("nobody").unwrap().unwrap();
+        nix::unistd::chown(&site.path("crash"), Some(nobody.uid), None).unwrap();
+        std::fs::write(site.config(), site.text().replace(":1143", ":143")).unwrap();
+        tier.line.signal(Signal::SIGUSR2);
+        let old = tier.line.follow_log(" mail session");
+        tier.line.wait_end(old);
+        assert!(!tier.line.site.path("crash").exists(), "nobody has died");
+        Session::log_in((own, 143).into(), false, "user1");
+        tier.log_in(1);
+        assert!(TcpStream::connect((own, 1143)).is_err());
+        // Every second one came through the listener that is gone.
+        let plain = sessions.iter_mut().step_by(2).map(Session::chat);
+        assert!(plain.filter(|goes_on| *goes_on).count() > 0);
+    }
+}
