@@ -109,9 +109,10 @@ fn only_notfound_leads_to_the_domain_and_the_star() {
 fn thousands_of_lookups_share_a_few_connections_which_the_server_may_close() {
     let server = SocketmapServer::start(&[("@x", "old"), ("*", "new")]);
     let asker = Asker::new(&server.table());
-    for _ in 0..3 {
+    // A lookup's timeout includes its wait in the queue, so that stays short.
+    for _ in 0..15 {
         let begin = |it: usize| asker.begin(&format!("u{it}@{}", ["x", "y"][it % 2]));
-        for (at, answer) in Vec::from_iter((0..1000).map(begin)).iter().enumerate() {
+        for (at, answer) in Vec::from_iter((0..200).map(begin)).iter().enumerate() {
             assert_eq!(answer.recv_timeout(SOON).unwrap(), ["old", "New"][at % 2]);
         }
         assert!((1..=16).contains(&server.close_connections()));
