@@ -24,7 +24,7 @@ BY_DRIVER = test(/^process::(sessions::(half_close|orderly_close|kicks)|limits::
 # What the optimiser could break: the allocator, the drivers, the sandbox, TLS records and the values of an upgrade.
 OPTIMISED = test(/^process::(upgrade::sessions::ten_upgrades|tls::fatal_alerts|limits::hostile_peers|lookups::(garbage|secrets))/) \
     | test(/^process::(login::protocols|lmtp::delivery|ring::placement|sessions::orderly_close)::/) \
-    | test(/^interop::(tls::records::|login::mail_proxy::.*_24$$)/)
+    | test(/^process::upgrade::(in_ring|lookups::load)::|^interop::(tls::(policy|tickets)::|login::mail_proxy::.*_24$$)/)
 # Seconds for each fuzz target.
 SECONDS ?= 60
 # Inputs for each property test.

@@ -6,6 +6,8 @@
 # Needs root. Only the test sees the change, in a mount namespace of its own.
 set -eu
 
+# For a test of what only debug builds do.
+export HOMING_RELEASE_BUILD=1
 target=${1%/debug/deps/*}
 # shellcheck disable=SC2016 # for the inner shell
 exec unshare --mount sh -c 'mount --bind "$0/release/homing" "$0/debug/homing" && exec "$@"' "$target" "$@"

@@ -73,6 +73,9 @@ impl Tier {
 
     fn assert_no_nonce_twice(&self) {
         let tally = self.ledger.tally();
+        if std::env::var_os("HOMING_RELEASE_BUILD").is_some() {
+            return assert_eq!(tally.entries, 0, "only debug builds keep a ledger");
+        }
         assert!(tally.entries > 100 && tally.duplicates == 0, "{tally:?}");
     }
 }
