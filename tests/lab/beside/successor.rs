@@ -145,9 +145,9 @@ fn it_starts_with_the_state_of_the_released() {
     homing.stop();
 }
 
-/// It knows no home records, and would send migrated users to their old mailboxes.
+/// A release before 1.0.0 knows no home records, and would send migrated users to their old mailboxes.
 #[test]
-fn the_release_rejects_a_map_that_requires_home_records() {
+fn only_a_release_without_home_records_rejects_a_map_that_requires_them() {
     let site = Site::new();
     let (map, config) = (site.path("users"), site.path("check.toml"));
     let settings = format!("director_mail_servers = \"10.2.0.1@old\"\nuser_map = {map:?}\n");
@@ -167,5 +167,7 @@ fn the_release_rejects_a_map_that_requires_home_records() {
         String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).contains("line 2")
     };
     assert!(!objections("* old\n# no more\n"));
-    assert!(objections("* old\nrequire home records\n"));
+    let version = Command::new(released()).arg("--version").output().unwrap();
+    let lacks_records = version.stdout.starts_with(b"homing 0.");
+    assert_eq!(objections("* old\nrequire home records\n"), lacks_records);
 }
