@@ -224,6 +224,8 @@ fn serve(
 
 #[cfg(test)]
 mod tests {
+    use homing_kit::child;
+
     use super::*;
 
     const GOLDEN: &[u8] = include_bytes!("../../../tests/golden/state/state.votes");
@@ -245,6 +247,10 @@ mod tests {
 
     #[test]
     fn the_vote_passes_only_from_a_process_that_has_certainly_ended() {
+        // A program that another test starts inherits the file's lock for a moment.
+        if !child::is_inside() {
+            return child::pass_alone();
+        }
         let (votes, _) = decode(GOLDEN).unwrap();
         let directory = tempfile::tempdir().unwrap();
         let state = directory.path().join("state");
