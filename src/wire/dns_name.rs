@@ -53,7 +53,7 @@ impl DnsName {
         self.is_absolute
     }
 
-    /// The same name with a final dot.
+    /// Returns this name with a final dot, so that no search domain applies to it.
     pub fn to_absolute(&self) -> DnsName {
         DnsName {
             text: Arc::clone(&self.text),
@@ -61,7 +61,7 @@ impl DnsName {
         }
     }
 
-    /// The same name without a final dot.
+    /// Returns this name without a final dot, as `/etc/hosts` lists it.
     pub fn to_relative(&self) -> DnsName {
         DnsName {
             text: Arc::clone(&self.text),

@@ -74,7 +74,7 @@ pub enum InventoryError {
         counted(*count, "message")
     )]
     Incomplete {
-        /// Its name.
+        /// The name of the folder.
         folder: String,
         /// How many messages the list of messages has.
         shown: usize,
