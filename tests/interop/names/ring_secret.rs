@@ -3,11 +3,19 @@
 use std::fs;
 
 use homing_kit::standalone::homing::run;
+use homing_kit::standalone::wait_until;
 
-use crate::interop::names::tier::{SECRET, Tier, wait_for_ring, zone};
+use crate::interop::names::tier::{Pod, SECRET, Tier, wait_for_ring, zone};
 
 const HEADER: &str = "# This file is managed by Puppet. DO NOT EDIT.\n";
 const OTHER_SECRET: &str = "c41e88b05a7d4f2b9e6031d7a5c8f429\n";
+
+/// Stops a proxy, and keeps its network until the other one has noticed. After a kill the network may be gone before
+/// the connections are closed, and the other proxy counts itself in the ring until a timeout.
+fn leave_alone(leaving: Pod, staying: &Pod) {
+    leaving.line.stop();
+    wait_until("a proxy without a ring", || !staying.is_in_ring());
+}
 
 #[test]
 fn a_rolling_restart_keeps_the_ring_and_the_comment_admits_nobody() {
@@ -33,7 +41,7 @@ fn a_rolling_restart_keeps_the_ring_and_the_comment_admits_nobody() {
     let first = tier.start(1, 11);
     wait_for_ring(&[&first, &second]);
 
-    drop(second);
+    leave_alone(second, &first);
     // The second stranger signs by the comment, as 1.0.0 does.
     for stranger in [format!("#\n{HEADER}{OTHER_SECRET}"), HEADER.to_owned()] {
         write(stranger);
