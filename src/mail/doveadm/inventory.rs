@@ -21,6 +21,7 @@ use crate::text::shown;
 ///
 /// With several patterns doveadm goes through every personal namespace, and leaves aliases out. A lone `*` would stay
 /// within the namespace that has no prefix. No pattern finds a namespace with `list = no` unless it has its prefix.
+/// Only the debug log of a mail command names that prefix, and over TCP neither 2.3 nor 2.4 heeds the flag `D` for it.
 pub const FOLDERS: [&str; 5] = [STATUS, "--", COUNTERS, "*", INBOX];
 /// Shows the INBOX alone. Unlike a pattern, that creates the INBOX of a user who has never logged in.
 pub const INBOX_ALONE: [&str; 4] = [STATUS, "--", COUNTERS, INBOX];

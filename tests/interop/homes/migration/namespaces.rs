@@ -1,5 +1,6 @@
-//! A migration sees the mail of every personal namespace, or refuses the user. The userdb gives each user other
-//! namespaces, so that one start of the backends serves all cases.
+//! A migration sees the mail of every personal namespace, or refuses the user. A further namespace with `list = no`
+//! cannot be seen, and stays as it is at both backends. The userdb gives each user other namespaces, so that one start
+//! of the backends serves all cases.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -12,17 +13,20 @@ const DOTTED: &str = "inbox/prefix=INBOX.";
 const SLASHED: &str = "inbox/prefix=INBOX/ inbox/separator=/";
 const ALIAS: &str = "alias/disabled=no";
 const ARCHIVE: &str = "archive/disabled=no";
+/// A further namespace that doveadm does not reveal.
+const UNLISTED_ARCHIVE: &str = "archive/disabled=no archive/list=no";
 /// A listed namespace without INBOX, since Dovecot demands one that is listed.
 const UNLISTED: &str = "inbox/list=no archive/disabled=no archive/list=yes";
 /// The alias puts the INBOX into the list, but no other folder.
 const BEHIND_ALIAS: &str = "inbox/list=no alias/disabled=no";
 
 /// Each user's settings of namespaces at Dovecot 2.3 and at 2.4.
-const USERS: [(&str, [&str; 2]); 8] = [
+const USERS: [(&str, [&str; 2]); 9] = [
     ("dotted", [DOTTED, DOTTED]),
     ("slashed", [SLASHED, SLASHED]),
     ("alias", [ALIAS, ALIAS]),
     ("archive", [ARCHIVE, ARCHIVE]),
+    ("no-list", [UNLISTED_ARCHIVE, UNLISTED_ARCHIVE]),
     ("unlisted-old", [UNLISTED, ""]),
     ("unlisted-new", ["", UNLISTED]),
     ("behind-old", [BEHIND_ALIAS, ""]),
@@ -161,6 +165,14 @@ fn every_personal_namespace_is_seen_or_its_user_is_refused() {
     homing_kit::e2e::make_mail_dir(&archive);
     seed_folder(&archive.join(".2020"), 70, &[1, 2]);
     let mut unseen = Vec::new();
+    for host in [OLD, NEW[0], NEW[1]] {
+        let home = tier.path(&format!("mail-{host}/no-list@example.org.home"));
+        let archive = home.join("archive");
+        homing_kit::e2e::make_mail_dir(&home);
+        homing_kit::e2e::make_mail_dir(&archive);
+        seed_folder(&archive.join(format!(".At{host}")), 71, &[1]);
+        unseen.push(archive.join(format!(".At{host}/cur/1.seed71:2,S")));
+    }
     for host in NEW {
         for user in ["unlisted-new", "behind-new"] {
             let maildir = tier.path(&format!("mail-{host}/{user}@example.org"));
@@ -173,10 +185,10 @@ fn every_personal_namespace_is_seen_or_its_user_is_refused() {
     let said = tier.expect(
         "user migrate --all-of old --to new --report report",
         75,
-        "3 migrated, 5 refused",
+        "4 migrated, 5 refused",
     );
     let report = fs::read_to_string(tier.path("report")).expect("a report");
-    assert_eq!(report.matches("\"messages\":6").count(), 3, "{report}");
+    assert_eq!(report.matches("\"messages\":6").count(), 4, "{report}");
     for (user, why) in [
         ("unlisted-old", "lists no INBOX"),
         ("unlisted-new", "lists no INBOX"),
