@@ -65,3 +65,59 @@ impl SecondLook<'_> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::net::IpAddr;
+    use std::sync::Arc;
+
+    use homing_kit::user_table::with_backends;
+    use homing_mail::Protocol;
+    use homing_wire::identity::BackendId;
+
+    use super::*;
+    use crate::registry::SessionInfo;
+
+    /// A move may end between a login's choice of a backend and its entry in the registry. No kick finds that login.
+    #[test]
+    fn a_login_is_confirmed_only_at_the_present_backend_of_its_user() {
+        let user_table = Arc::new(with_backends(2));
+        let mut placement = Placement {
+            snapshot: user_table.cache(),
+            user_table,
+            hasher: Default::default(),
+            registry: Arc::default(),
+            secured: Arc::default(),
+            renamed_left: 0,
+        };
+        let user = placement.key(b"ann");
+        let UserBackend::At(place) = placement.peek(user, 143) else {
+            panic!("the user has no backend");
+        };
+        let present = place.address.id();
+        for backend in [1, 2].map(|host| BackendId::from([10, 0, 0, host])) {
+            let about = SessionInfo {
+                protocol: Protocol::Imap.into(),
+                hash: user.hash,
+                tag: Some(Box::default()),
+                is_relayed: false,
+                user: b"ann".as_slice().into(),
+                follows_rules: true,
+                client: IpAddr::from([192, 0, 2, 7]),
+                backend,
+                port: 143,
+                tls: true,
+            };
+            let entry = placement.registry.enter((0, 1), about, "SID", Mono(1));
+            let look = SecondLook {
+                entered: entry.live(),
+                access: TableAccess::Peek,
+            };
+            let expected = match backend == present {
+                true => PlaceAnswer::Granted,
+                false => PlaceAnswer::At(present),
+            };
+            assert_eq!(look.confirm_under(b"", &mut placement, Mono(1)), expected);
+        }
+    }
+}

@@ -141,7 +141,7 @@ fn a_backends_close_is_seen_while_its_client_takes_nothing() {
 }
 
 /// `TCP_USER_TIMEOUT` of the socket that a process has with this local or remote address.
-fn user_timeout(pid: u32, end: SocketAddr) -> Option<Duration> {
+pub fn user_timeout(pid: u32, end: SocketAddr) -> Option<Duration> {
     let own = |fd: libc::c_long| {
         // SAFETY: both calls below return a new descriptor, or -1.
         (fd >= 0).then(|| unsafe { OwnedFd::from_raw_fd(fd as i32) })

@@ -4,7 +4,7 @@ use std::thread::{self, sleep};
 use std::time::Duration;
 
 use super::client::Client;
-use super::dead_connections::lose_nothing_in_a_stall;
+use super::dead_connections::{lose_nothing_in_a_stall, user_timeout};
 use super::judge::Login;
 use super::rig::{CLIENTS, Health, PROXIES, Rig, Spec, imap, next_backend};
 use crate::interop::chaos::network::address;
@@ -13,6 +13,8 @@ use homing_kit::e2e::{PATIENCE, now, wait_until};
 
 /// The lease of a proxy.
 const LEASE: Duration = Duration::from_secs(20);
+/// How long the kernel of a proxy with fencing retransmits to a backend.
+const SEND_LIMIT: Duration = Duration::from_secs(10);
 
 /// Moves a user at proxy 0, and returns the first session at the new backend.
 fn move_away(rig: &Rig, login: &Login) -> Client {
@@ -88,6 +90,16 @@ fn a_backend_that_is_only_slow_loses_no_session() {
         ..Spec::FENCED
     };
     lose_nothing_in_a_stall(spec, Duration::from_secs(25));
+}
+
+#[test]
+fn an_upgrade_that_turns_fencing_on_limits_the_retransmissions_of_its_sessions() {
+    let rig = Rig::start(Spec::RING);
+    let (mut client, login) = rig.log_in(0, "ann");
+    rig.configure(0, Spec::FENCED);
+    rig.upgrade(0, || {});
+    client.ask("NOOP").unwrap();
+    assert_eq!(user_timeout(rig.pid(0), login.via), Some(SEND_LIMIT));
 }
 
 #[test]

@@ -249,6 +249,12 @@ impl Rig {
         self.run_program(proxy, program, &settings);
     }
 
+    /// Writes other settings for a proxy's next upgrade.
+    pub fn configure(&self, proxy: usize, spec: Spec) {
+        let settings = self.settings(proxy, spec) + &self.admin_listener(proxy);
+        fs::write(self.path(proxy, "homing.toml"), settings).expect("settings");
+    }
+
     /// Starts a proxy, and returns at once.
     pub fn begin(&self, proxy: usize) {
         let settings = self.settings(proxy, self.spec) + &self.admin_listener(proxy);
