@@ -15,7 +15,8 @@ use homing::settings::import::{Way, import_dovecot, import_with};
 use crate::interop::director::everyday::everything_reaches_one_backend;
 use homing_kit::e2e::process::Proc;
 use homing_kit::e2e::{
-    Client, Dovecot, HOMING, PATIENCE, Site, Supervised, Tier, TierSpec, User, Version, wait_until,
+    Client, DirectorTier, DirectorTierSpec, Dovecot, HOMING, PATIENCE, Site, Supervised, User,
+    Version, wait_until,
 };
 
 /// What is written in more than one way, and what is easily misread.
@@ -217,9 +218,9 @@ fn changes(notes: &str) -> String {
 fn users_stay_where_they_are_with_the_printed_settings_and_changes() {
     let users = ["ann", "ben", "cat"].map(User::proxied);
     let director = crate::interop::rig::cases::ALL_23.built_in();
-    let mut tier = Tier::start(&TierSpec::new(director, users.to_vec()));
+    let mut tier = DirectorTier::start(&DirectorTierSpec::new(director, users.to_vec()));
     let mut client = Client::new();
-    let mut homes = |tier: &Tier| {
+    let mut homes = |tier: &DirectorTier| {
         users
             .each_ref()
             .map(|user| tier.visit(&mut client, "imap", &user.name))

@@ -2,6 +2,7 @@
 //!
 //! | module | what it has |
 //! |---|---|
+//! | [`tier`] | proxies before backends, from a builder: where a new test of whole processes starts |
 //! | [`e2e`] | real Dovecots, a director between them, and real mail clients |
 //! | [`standalone`] | a Homing process without Dovecot: its settings, log, signals and takeovers |
 //! | [`manual`] | the recipes of the manual, as its pages have them |
@@ -42,6 +43,7 @@ pub mod released;
 pub mod seccomp;
 pub mod socketmap;
 pub mod standalone;
+pub mod tier;
 pub mod tls_client;
 pub mod user_table;
 

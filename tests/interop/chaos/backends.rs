@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
+use crate::interop::chaos::directors::{BACKENDS, backend};
 use crate::interop::chaos::network::{DIRECTORS, Network};
-use crate::interop::chaos::tier::{BACKENDS, backend};
 
 pub const PORT: u16 = 143;
 

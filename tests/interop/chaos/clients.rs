@@ -9,10 +9,10 @@ use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use crate::interop::chaos::directors::Directors;
 use crate::interop::chaos::faults::Dice;
 use crate::interop::chaos::login::{Door, Sessions};
 use crate::interop::chaos::network::DIRECTORS;
-use crate::interop::chaos::tier::Tier;
 use homing_kit::e2e::{PATIENCE, now, wait_until};
 
 pub const USERS: usize = 1000;
@@ -56,7 +56,7 @@ struct Thread {
     dice: Dice,
 }
 
-pub fn start(tier: &Tier, seed: u64) -> Clients {
+pub fn start(tier: &Directors, seed: u64) -> Clients {
     let tally = Arc::new(Tally::default());
     let thread = |number: usize| {
         let users = (0..USERS).filter(|user| user % THREADS == number);

@@ -10,9 +10,9 @@ use std::time::Duration;
 use crate::interop::chaos::clients::USERS;
 use homing::wire::admin::Reply;
 
+use crate::interop::chaos::directors::{BACKENDS, Backends, Directors, ask, backend, backends};
 use crate::interop::chaos::login::hash;
 use crate::interop::chaos::network::DIRECTORS;
-use crate::interop::chaos::tier::{BACKENDS, Backends, Tier, ask, backend, backends};
 use homing_kit::e2e::{PATIENCE, wait_until};
 
 /// Numbers as if drawn by chance, the same for the same seed.
@@ -112,7 +112,7 @@ impl Deeds {
     }
 
     /// One thing goes wrong, and is mended.
-    pub fn next(&mut self, tier: &mut Tier) {
+    pub fn next(&mut self, tier: &mut Directors) {
         if self.round.is_empty() {
             self.round = (0..KINDS.len()).rev().collect();
             // The first round is in the order of the list, which begins with what parts nobody.
@@ -170,7 +170,7 @@ impl Deeds {
     }
 
     /// Weights, and backends down and up, at any director.
-    fn orders(&mut self, tier: &Tier, count: usize) {
+    fn orders(&mut self, tier: &Directors, count: usize) {
         for _ in 0..count {
             let ip = backend(1 + self.dice.below(usize::from(BACKENDS)) as u8);
             let at = self.dice.below(DIRECTORS);
@@ -193,7 +193,7 @@ impl Deeds {
     }
 
     /// A backend dies: all directors take it out of service, its users leave, and it comes back.
-    fn die(&mut self, tier: &Tier, at: usize) {
+    fn die(&mut self, tier: &Directors, at: usize) {
         let up = self.backends.iter().filter(|(_, it)| !it.1);
         let up: Vec<Ipv4Addr> = up.map(|(ip, _)| *ip).collect();
         let ip = up[self.dice.below(up.len())];
@@ -216,14 +216,14 @@ impl Deeds {
     }
 
     /// Until it is taken.
-    fn keep_ordering(&self, tier: &Tier, at: usize, line: &str) {
+    fn keep_ordering(&self, tier: &Directors, at: usize, line: &str) {
         wait_until(&format!("{line} is taken"), 2 * PATIENCE, || {
             tier.order(at, line) == "OK"
         });
     }
 
     /// Killed, and started again.
-    fn kill(&mut self, tier: &mut Tier, victim: usize, offset: i64) {
+    fn kill(&mut self, tier: &mut Directors, victim: usize, offset: i64) {
         tier.kill(victim);
         sleep(self.dice.seconds(1, 5));
         tier.run(victim, offset);
@@ -231,7 +231,7 @@ impl Deeds {
     }
 
     /// Some users go elsewhere, and everybody knows it. While directors may have parted users are put together first.
-    fn moves(&mut self, tier: &Tier, at: usize) {
+    fn moves(&mut self, tier: &Directors, at: usize) {
         wait_until("the ring is whole", PATIENCE, || tier.sessions.is_whole());
         let up: Vec<_> = self.backends.iter().filter(|(_, it)| !it.1).collect();
         for _ in 0..5 {
@@ -257,7 +257,7 @@ impl Deeds {
     }
 
     /// Sessions end at all directors' login processes.
-    fn kick(&mut self, tier: &Tier, at: usize) {
+    fn kick(&mut self, tier: &Directors, at: usize) {
         for _ in 0..5 {
             let user = format!("user{}", self.dice.below(USERS));
             let before = tier.sessions.of(&user);
@@ -274,7 +274,7 @@ impl Deeds {
 
     /// From all others. Meanwhile it takes a backend down, of which the others know nothing: the same new users go to
     /// different backends on both sides, as soon as it serves alone.
-    fn cut(&mut self, tier: &Tier, victim: usize, cut: Cut) {
+    fn cut(&mut self, tier: &Directors, victim: usize, cut: Cut) {
         let time = self.dice.seconds(7, 14);
         tier.sessions.part(time);
         let set = |is_cut: bool| match cut {

@@ -5,20 +5,20 @@
 
 mod backends;
 mod clients;
+mod directors;
 mod faults;
 mod login;
 mod network;
 mod proxies;
-mod tier;
 mod vanished;
 
 use std::env;
 use std::time::Duration;
 
+use directors::Directors;
 use e2e::now;
 use faults::Deeds;
 use homing_kit::e2e;
-use tier::Tier;
 
 /// How long things go wrong, in seconds.
 const SECONDS: &str = "HOMING_CHAOS_SECONDS";
@@ -34,7 +34,7 @@ fn number(name: &str, default: u64) -> u64 {
 fn nobody_is_on_two_backends_every_order_is_kept_and_all_agree_afterwards() {
     let (seconds, seed) = (number(SECONDS, 60), number(SEED, 1));
     println!("{SECONDS}={seconds} {SEED}={seed}");
-    let mut tier = Tier::start();
+    let mut tier = Directors::start();
     let clients = clients::start(&tier, seed);
     clients.wait_sessions();
     let end = now() + Duration::from_secs(seconds);

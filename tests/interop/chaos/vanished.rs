@@ -4,9 +4,9 @@
 use std::thread;
 use std::time::Duration;
 
+use crate::interop::chaos::directors::{Directors, ask, backend};
 use crate::interop::chaos::login::Door;
 use crate::interop::chaos::network::DIRECTORS;
-use crate::interop::chaos::tier::{Tier, ask, backend};
 
 /// `lookup_timeout` and some more: a login that takes so long has failed.
 const ANSWER_LIMIT: Duration = Duration::from_secs(40);
@@ -15,7 +15,7 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(40);
 /// given two seconds later, when nobody can have noticed.
 #[track_caller]
 fn serve_without(gone: &[usize]) {
-    let tier = Tier::start_with("");
+    let tier = Directors::start_with("");
     for &at in gone {
         tier.network.change(at, |way| way.is_cut = true);
     }

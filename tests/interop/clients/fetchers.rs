@@ -10,7 +10,9 @@ use serde_json::json;
 
 use crate::interop::login::mail_proxy::{BY_DEFAULT, BY_EPOLL, order, visit};
 use crate::interop::rig::cases::{ALL_23, ALL_24};
-use homing_kit::e2e::{BACKENDS, Case, Client, DirectorPlacement, PATIENCE, Tier, TierSpec, User};
+use homing_kit::e2e::{
+    BACKENDS, Case, Client, DirectorPlacement, DirectorTier, DirectorTierSpec, PATIENCE, User,
+};
 
 #[test]
 fn real_clients_read_their_mail_23() {
@@ -32,14 +34,14 @@ struct Ann {
 }
 
 fn real_clients(case: Case, director_settings: &'static str) {
-    let spec = TierSpec {
+    let spec = DirectorTierSpec {
         director_settings,
-        ..TierSpec::new(
+        ..DirectorTierSpec::new(
             case.homing(DirectorPlacement::SystemdLike),
             vec![User::proxied("ann")],
         )
     };
-    let tier = Tier::start(&spec);
+    let tier = DirectorTier::start(&spec);
     let mut client = Client::new();
     let home = visit(&tier, &mut client, "imap.visit", 1143, "ann");
     for (action, port, tls) in [

@@ -20,7 +20,7 @@ use crate::interop::clients::fetchers::read_all;
 use crate::interop::clients::webmail::start_roundcube;
 use crate::interop::rig::cases::ALL_24;
 use homing_kit::e2e::{
-    BACKENDS, Client, HOMING, PATIENCE, Relay, Site, TierSpec, User, wait_until,
+    BACKENDS, Client, DirectorTierSpec, HOMING, PATIENCE, Relay, Site, User, wait_until,
 };
 use homing_kit::e2e::{backend_address, backend_ports, start_backend};
 
@@ -29,7 +29,7 @@ const SUBMISSION: u16 = 1587;
 /// Between two rounds of a client: far less than the silence that a graceful command waits for.
 const BREATH: Duration = Duration::from_millis(200);
 
-fn start_proxy(site: &Site, spec: &TierSpec, host: u8) -> Homing {
+fn start_proxy(site: &Site, spec: &DirectorTierSpec, host: u8) -> Homing {
     let own = standalone::Site::new().alone();
     fs::set_permissions(own.path(""), Permissions::from_mode(0o777)).expect("chmod");
     let admin = own.path("admin");
@@ -222,7 +222,7 @@ fn assert_has_each_once(maildir: &Path, count: usize) {
 fn no_request_of_roundcube_or_mbsync_fails_in_a_drain_and_a_leave() {
     let site = Site::new();
     let relay = Relay::start(site.address(9));
-    let spec = TierSpec::new(ALL_24, ["ann", "ben"].map(User::proxied).into());
+    let spec = DirectorTierSpec::new(ALL_24, ["ann", "ben"].map(User::proxied).into());
     let start = |number| start_backend(&site, &spec, number, backend_ports(&spec), relay.address);
     let backends = [0, 1].map(start);
     let [mail, other] = [0, 1].map(|number| site.path().join(format!("{}.mail", BACKENDS[number])));

@@ -11,7 +11,8 @@ use crate::interop::login::mail_proxy::{BY_DEFAULT, BY_EPOLL};
 use crate::interop::rig::cases::{ALL_23, ALL_24};
 use crate::interop::rig::mail_only as lone;
 use homing_kit::e2e::{
-    Case, Client, DirectorPlacement, PATIENCE, Relay, Site, Tier, TierSpec, User, wait_until,
+    Case, Client, DirectorPlacement, DirectorTier, DirectorTierSpec, PATIENCE, Relay, Site, User,
+    wait_until,
 };
 
 #[test]
@@ -25,14 +26,14 @@ fn programs_send_mail_through_dovecot_24() {
 }
 
 fn through_dovecot(case: Case, director_settings: &'static str) {
-    let spec = TierSpec {
+    let spec = DirectorTierSpec {
         director_settings,
-        ..TierSpec::new(
+        ..DirectorTierSpec::new(
             case.homing(DirectorPlacement::SystemdLike),
             vec![User::proxied("ann")],
         )
     };
-    let tier = Tier::start(&spec);
+    let tier = DirectorTier::start(&spec);
     let server = (tier.site.address(31), 1587).into();
     send_all(&tier.site, &tier.relay, server, "dovecot");
     wrong_passwords(&tier.site, server);

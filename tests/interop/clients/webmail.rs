@@ -9,8 +9,8 @@ use crate::interop::rig::cases::ALL_23;
 use crate::interop::rig::mail_only as lone;
 use homing_kit::e2e::process::Proc;
 use homing_kit::e2e::{
-    BACKENDS, Client, PATIENCE, Relay, Site, TierSpec, User, backend_address, backend_ports,
-    start_backends, wait_until,
+    BACKENDS, Client, DirectorTierSpec, PATIENCE, Relay, Site, User, backend_address,
+    backend_ports, start_backends, wait_until,
 };
 
 /// Where `tests/setup.sh` unpacks it.
@@ -74,7 +74,7 @@ $config = [
 fn a_webmail_reads_mail_through_the_proxy() {
     let site = Site::new();
     let relay = Relay::start(site.address(9));
-    let spec = TierSpec::new(ALL_23, vec![User::proxied("ann")]);
+    let spec = DirectorTierSpec::new(ALL_23, vec![User::proxied("ann")]);
     let _backends = start_backends(&site, &spec, relay.address);
     let ports = backend_ports(&spec);
     let imap = SocketAddr::from((site.address(31), 1143));

@@ -3,7 +3,9 @@
 use crate::interop::login::mail_proxy::visit;
 use crate::interop::rig::cases::{ALL_23, ALL_24};
 use crate::interop::rig::plain_client::PlainClient;
-use homing_kit::e2e::{Case, Client, DirectorPlacement, Home, Tier, TierSpec, User};
+use homing_kit::e2e::{
+    Case, Client, DirectorPlacement, DirectorTier, DirectorTierSpec, Home, User,
+};
 
 const SETTINGS: &str = r#"mail_auth = "dovecot"
 imap_backend_port = 10143
@@ -43,10 +45,10 @@ fn delivers(case: Case) {
             home,
         });
     }
-    let tier = Tier::start(&TierSpec {
+    let tier = DirectorTier::start(&DirectorTierSpec {
         director_settings: SETTINGS,
         has_stranger: true,
-        ..TierSpec::new(case.homing(DirectorPlacement::SystemdLike), users)
+        ..DirectorTierSpec::new(case.homing(DirectorPlacement::SystemdLike), users)
     });
     let mut mta = PlainClient::connect((tier.site.address(31), 1024));
     mta.ask("LHLO mta.example\r\n", "250 ");

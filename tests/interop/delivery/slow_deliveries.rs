@@ -7,23 +7,22 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use homing_kit::manual::block;
-use homing_kit::standalone::{self, line::Line};
+use homing_kit::standalone::line::Line;
+use homing_kit::tier::Tier;
 
 use crate::interop::rig::plain_client::PlainClient;
-use homing_kit::e2e::config::{Ports, login_mode, render};
 use homing_kit::e2e::{
-    Dovecot, LoginMode, PATIENCE, PostfixInstance, Site, Version, make_mail_dir, wait_until,
+    Dovecot, LoginMode, PATIENCE, PostfixInstance, Site, Version, make_mail_dir, start_dovecot,
+    wait_until,
 };
 
 const FILTER_TIME: Duration = Duration::from_secs(3);
-const PORTS: Ports = Ports::at(10_000);
 
 /// A backend, which has all users of one domain.
 struct Home {
     domain: &'static str,
     host: u8,
     version: Version,
-    template: &'static str,
     /// Runs `@FILTERS@/slow.sieve` for each recipient.
     sieve: &'static str,
 }
@@ -33,7 +32,6 @@ const HOMES: [Home; 2] = [
         domain: "example.org",
         host: 11,
         version: Version::V23,
-        template: include_str!("../../kit/e2e/conf/backend-2.3.conf"),
         sieve: "
 protocol lmtp {
   mail_plugins = sieve
@@ -50,7 +48,6 @@ plugin {
         domain: "example.net",
         host: 12,
         version: Version::V24,
-        template: include_str!("../../kit/e2e/conf/backend-2.4.conf"),
         sieve: "
 protocol lmtp {
   mail_plugins {
@@ -101,66 +98,20 @@ impl Home {
         fs::set_permissions(filters.join("slow"), Permissions::from_mode(0o755)).expect("chmod");
     }
 
-    fn start(&self, site: &Site) -> Dovecot {
-        make_mail_dir(&self.mail_dir(site));
+    fn start(&self, site: &Site, number: usize) -> Dovecot {
         self.install_filter(site);
-        let name = format!("dovecot-{}", self.host);
-        Dovecot::start(site, &name, self.version, |dovecot| {
-            let mut values = dovecot.values();
-            values.extend(PORTS.values());
-            values.extend([
-                ("ADDRESS", site.address(self.host).to_string()),
-                ("MAIL", self.mail_dir(site).display().to_string()),
-                ("FILTERS", self.filter_dir(site).display().to_string()),
-                ("TRUSTED", "127.0.0.0/8".to_owned()),
-                ("HAPROXY", "no".to_owned()),
-                ("PASSWORD", site.password.clone()),
-                ("DOVEADM_PASSWORD", site.password.clone()),
-                ("RELAY_HOST", "127.0.0.1".to_owned()),
-                ("RELAY_PORT", "1".to_owned()),
-                (
-                    "LOGIN_MODE",
-                    login_mode(self.version, LoginMode::OnePerProcess),
-                ),
-            ]);
-            render(&[self.template, self.sieve].concat(), &values)
-        })
+        let filters = self.filter_dir(site).display().to_string();
+        let edit =
+            |template: &str| template.to_owned() + &self.sieve.replace("@FILTERS@", &filters);
+        start_dovecot(site, number, self.version, LoginMode::OnePerProcess, edit)
     }
 }
 
-struct Tier {
-    // Fields are dropped from first to last, the site when all processes are gone.
+/// A Postfix that delivers through the tier.
+struct Mta {
+    // Fields are dropped from first to last, the tier's site when all processes are gone.
     postfix: PostfixInstance,
-    proxies: [Line; 2],
-    _backends: [Dovecot; 2],
-    site: Site,
-}
-
-fn start_proxy(site: &Site, host: u8) -> Line {
-    let own = standalone::Site::new().alone();
-    fs::set_permissions(own.path(""), Permissions::from_mode(0o777)).expect("chmod");
-    let admin = own.path("admin");
-    let map = own.path("users");
-    fs::write(&map, "@example.org old\n@example.net new\n").expect("a map");
-    let [me, one, two] = [host, 1, 2].map(|host| site.address(host));
-    let [old, new] = HOMES.map(|home| site.address(home.host));
-    let own = own
-        .set("cores", "2")
-        .set("user", "\"nobody\"")
-        .set("log_level", "\"info\"")
-        .set("director_servers", &format!("\"{one}:19190 {two}:19190\""))
-        .set("director_mail_servers", &format!("\"{old}@old {new}@new\""))
-        .set("user_map", &format!("{map:?}"))
-        .set("lmtp_backend_port", &PORTS.lmtp.to_string())
-        .set("shutdown_timeout", "\"1 s\"")
-        .append(&format!(
-            "[[listener]]\ntype = \"admin\"\npath = {admin:?}\n\
-             [[listener]]\ntype = \"ring\"\naddress = \"{me}:19190\"\n\
-             [[listener]]\ntype = \"lmtp\"\naddress = \"{me}:1024\"\nallow = [\"127.0.0.0/8\"]\n"
-        ));
-    // It is ready only when it has met the other proxy.
-    let command = own.command();
-    Line::begin(own, command)
+    tier: Tier<Dovecot, Line>,
 }
 
 /// What docs/guides/delivery.md shows, with this site's proxies and domains.
@@ -172,26 +123,23 @@ fn postfix_settings(site: &Site) -> String {
     published + "mynetworks = 127.0.0.0/8\nin_flow_delay = 0\n"
 }
 
-impl Tier {
-    fn start() -> Tier {
-        let site = Site::new();
-        let backends = HOMES.map(|home| home.start(&site));
-        let proxies = [1, 2].map(|host| start_proxy(&site, host));
-        for proxy in &proxies {
-            proxy.hear("READY=1");
-        }
-        wait_until("the ring is whole", PATIENCE, || {
-            let is_synced =
-                |proxy: &Line| proxy.said("synced=").contains("synced=true alone=false");
-            proxies.iter().all(is_synced)
-        });
-        let servers = [(Tier::smtpd(&site), "")];
-        Tier {
-            postfix: PostfixInstance::start(&site, "postfix", &postfix_settings(&site), &servers),
-            proxies,
-            _backends: backends,
-            site,
-        }
+impl Mta {
+    fn start() -> Mta {
+        let tier = Tier::builder()
+            .proxies(2)
+            .backends(HOMES.len(), |site, number| {
+                HOMES[number].start(site, number)
+            })
+            .lmtp()
+            .tags(&["old", "new"])
+            .set_file("user_map", "users", "@example.org old\n@example.net new\n")
+            .set("log_level", "\"info\"")
+            .set("shutdown_timeout", "\"1 s\"")
+            .start_upgradable();
+        let site = &tier.site;
+        let servers = [(Mta::smtpd(site), "")];
+        let postfix = PostfixInstance::start(site, "postfix", &postfix_settings(site), &servers);
+        Mta { postfix, tier }
     }
 
     fn smtpd(site: &Site) -> SocketAddr {
@@ -200,7 +148,7 @@ impl Tier {
 
     /// Puts one message into Postfix's queue.
     fn submit(&self, sender: &str, recipients: &[String]) {
-        let mut client = PlainClient::connect(Tier::smtpd(&self.site));
+        let mut client = PlainClient::connect(Mta::smtpd(&self.tier.site));
         client.ask("EHLO client.example.com\r\n", "250 ");
         let rcpt = |recipient| format!("RCPT TO:<{recipient}>\r\n");
         let envelope = String::from_iter(recipients.iter().map(rcpt));
@@ -214,7 +162,7 @@ impl Tier {
 
     /// How often a backend's filter has begun.
     fn filter_runs(&self, home: &Home) -> usize {
-        let runs = fs::read(home.filter_dir(&self.site).join("runs"));
+        let runs = fs::read(home.filter_dir(&self.tier.site).join("runs"));
         runs.unwrap_or_default().len()
     }
 
@@ -232,7 +180,7 @@ impl Tier {
         });
         for home in &HOMES {
             for user in home.users(count) {
-                let inbox = fs::read_dir(home.mail_dir(&self.site).join(&user).join("new"));
+                let inbox = fs::read_dir(home.mail_dir(&self.tier.site).join(&user).join("new"));
                 assert_eq!(inbox.expect("a mailbox").count(), 1, "{user}");
             }
             assert_eq!(self.filter_runs(home), count, "{}", home.domain);
@@ -240,48 +188,38 @@ impl Tier {
     }
 }
 
-impl Drop for Tier {
-    /// The site prints its logs after a failure.
-    fn drop(&mut self) {
-        for (number, proxy) in self.proxies.iter().enumerate() {
-            let file = self.site.path().join(format!("homing-{number}.log"));
-            fs::write(file, proxy.log()).expect("a file");
-        }
-    }
-}
-
 /// Dovecot answers when it has saved all 45 copies: after 135 s, and so later than `lmtp_backend_timeout`.
 #[test]
 fn a_message_for_45_slow_recipients_arrives_once() {
-    let tier = Tier::start();
+    let mta = Mta::start();
     for home in &HOMES {
-        tier.submit("list@example.com", &home.users(45));
+        mta.submit("list@example.com", &home.users(45));
     }
-    tier.assert_one_copy_each(45);
+    mta.assert_one_copy_each(45);
 }
 
 #[test]
 fn a_slow_message_arrives_once_while_its_proxy_is_upgraded() {
-    let mut tier = Tier::start();
+    let mut mta = Mta::start();
     for home in &HOMES {
-        tier.submit("list@example.com", &home.users(3));
+        mta.submit("list@example.com", &home.users(3));
     }
     wait_until("the backends have the message", PATIENCE, || {
-        HOMES.iter().all(|home| tier.filter_runs(home) > 0)
+        HOMES.iter().all(|home| mta.filter_runs(home) > 0)
     });
-    let old = tier.proxies[0].succeed();
-    tier.assert_one_copy_each(3);
-    tier.proxies[0].wait_end(old);
+    let old = mta.tier.proxies[0].succeed();
+    mta.assert_one_copy_each(3);
+    mta.tier.proxies[0].wait_end(old);
 }
 
 /// Postfix accepts commands of 2048 bytes.
 #[test]
 fn the_longest_addresses_of_postfix_are_delivered() {
-    let tier = Tier::start();
+    let mta = Mta::start();
     let long = "a".repeat(2000);
     for home in &HOMES {
         let recipient = format!("user0+{long}@{}", home.domain);
-        tier.submit(&format!("{long}@example.com"), &[recipient]);
+        mta.submit(&format!("{long}@example.com"), &[recipient]);
     }
-    tier.assert_one_copy_each(1);
+    mta.assert_one_copy_each(1);
 }

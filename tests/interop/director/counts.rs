@@ -7,7 +7,9 @@ use std::process::Command;
 use serde_json::{Value, json};
 
 use homing_kit::e2e::dovecot::HOMING;
-use homing_kit::e2e::{BACKENDS, Case, Client, DirectorPlacement, Home, Tier, TierSpec, User};
+use homing_kit::e2e::{
+    BACKENDS, Case, Client, DirectorPlacement, DirectorTier, DirectorTierSpec, Home, User,
+};
 
 mod orders_tell_of_sessions {
     use homing_kit::e2e::DirectorPlacement::Standalone;
@@ -31,12 +33,12 @@ mod orders_tell_of_sessions {
 }
 
 /// What one of Homing's commands says, as JSON.
-fn homing(tier: &Tier, words: &[&str]) -> Value {
+fn homing(tier: &DirectorTier, words: &[&str]) -> Value {
     homing_ends(tier, words, 0)
 }
 
 /// The same, with this exit status.
-fn homing_ends(tier: &Tier, words: &[&str], status: i32) -> Value {
+fn homing_ends(tier: &DirectorTier, words: &[&str], status: i32) -> Value {
     let mut command = Command::new(HOMING);
     command.args(words).arg("--json");
     command.arg("-a").arg(tier.director.admin_socket());
@@ -51,7 +53,7 @@ fn fate(said: &Value) -> [Option<u64>; 2] {
 }
 
 /// Opens a session and leaves it in IDLE; the number of its backend.
-fn idle(tier: &Tier, client: &mut Client, user: &str) -> usize {
+fn idle(tier: &DirectorTier, client: &mut Client, user: &str) -> usize {
     tier.open(client, user);
     let home = client.session("imap.whereami", user)["backend"].clone();
     assert_eq!(client.session("imap.idle", user)["ok"], true);
@@ -72,7 +74,7 @@ fn counts(case: Case) {
         home: Home::ProxiedWith("user_team=blue"),
     };
     let users = users.into_iter().chain([member]).collect();
-    let tier = Tier::start(&TierSpec::new(case, users));
+    let tier = DirectorTier::start(&DirectorTierSpec::new(case, users));
     let (mut one, mut two) = (Client::new(), Client::new());
     let home = idle(&tier, &mut one, "moves");
     idle(&tier, &mut two, "moves");
@@ -118,7 +120,7 @@ fn counts(case: Case) {
 fn sessions_that_survive_are_counted() {
     let case = crate::interop::rig::cases::ALL_24.homing(DirectorPlacement::SystemdLike);
     let users = ["moves", "drained"].map(User::proxied);
-    let tier = Tier::start(&TierSpec::new(case, users.to_vec()));
+    let tier = DirectorTier::start(&DirectorTierSpec::new(case, users.to_vec()));
     let mut client = Client::new();
     let home = idle(&tier, &mut client, "moves");
     let emptied = tier.backend_address(idle(&tier, &mut client, "drained"));

@@ -1,7 +1,9 @@
 //! doveadm on the proxy finds a user's backend by the director's userdb socket, and works there.
 
 use homing_kit::e2e::admin::rows;
-use homing_kit::e2e::{BACKENDS, Case, Client, DirectorPlacement, Tier, TierSpec, User, Version};
+use homing_kit::e2e::{
+    BACKENDS, Case, Client, DirectorPlacement, DirectorTier, DirectorTierSpec, User, Version,
+};
 
 for_each_case!(
     doveadm_reaches_the_users_backend,
@@ -16,7 +18,7 @@ for_each_case!(
 pub fn doveadm(case: Case) {
     let names: Vec<_> = (0..12).map(|number| format!("user{number}")).collect();
     let users = names.iter().map(User::proxied).collect();
-    let tier = Tier::start(&TierSpec::new(case, users));
+    let tier = DirectorTier::start(&DirectorTierSpec::new(case, users));
     let mut client = Client::new();
     let socket = tier.director.sockets().userdb.display().to_string();
     for name in &names {
@@ -48,7 +50,7 @@ pub fn doveadm(case: Case) {
 }
 
 /// What a mail command has fetched: for each user a header that names the backend.
-fn fetched(tier: &Tier, users: &[&str]) -> Vec<String> {
+fn fetched(tier: &DirectorTier, users: &[&str]) -> Vec<String> {
     let command = ["fetch"].iter().chain(users);
     let query = ["hdr.x-backend", "mailbox", "INBOX"];
     let words: Vec<_> = command.chain(&query).copied().collect();
@@ -65,7 +67,7 @@ fn fetched(tier: &Tier, users: &[&str]) -> Vec<String> {
 pub fn many_users(case: Case) {
     let names: Vec<_> = (0..12).map(|number| format!("user{number}")).collect();
     let users = names.iter().map(User::proxied).collect();
-    let tier = Tier::start(&TierSpec::new(case, users));
+    let tier = DirectorTier::start(&DirectorTierSpec::new(case, users));
     let mut client = Client::new();
     // Where users go first is where doveadm must find them.
     let visit = |client: &mut Client, name: &String| tier.visit(client, "imap", name);
@@ -101,7 +103,7 @@ for_each_placement!(
 pub fn admin_socket(case: Case) {
     let names: Vec<_> = (0..3).map(|number| format!("user{number}")).collect();
     let users = names.iter().map(User::proxied).collect();
-    let tier = Tier::start(&TierSpec::new(case, users));
+    let tier = DirectorTier::start(&DirectorTierSpec::new(case, users));
     let mut client = Client::new();
     for name in &names {
         tier.visit(&mut client, "imap", name);

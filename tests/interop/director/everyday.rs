@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use homing_kit::e2e::{BACKENDS, Case, Client, Heartbeat, Home, Tier, TierSpec, User, now};
+use homing_kit::e2e::{
+    BACKENDS, Case, Client, DirectorTier, DirectorTierSpec, Heartbeat, Home, User, now,
+};
 
 for_each_case!(
     all_protocols_reach_one_backend,
@@ -48,18 +50,18 @@ fn users(count: usize) -> Vec<User> {
 }
 
 pub fn one_backend(case: Case) {
-    let tier = Tier::start(&TierSpec::new(case, users(3)));
+    let tier = DirectorTier::start(&DirectorTierSpec::new(case, users(3)));
     everything_reaches_one_backend(&tier, "user0");
     everything_reaches_one_backend(&tier, "user1");
     everything_reaches_one_backend(&tier, "user2");
 }
 
 pub fn shared_address(case: Case) {
-    let spec = TierSpec {
+    let spec = DirectorTierSpec {
         shared_address: true,
-        ..TierSpec::new(case, users(MANY))
+        ..DirectorTierSpec::new(case, users(MANY))
     };
-    let tier = Tier::start(&spec);
+    let tier = DirectorTier::start(&spec);
     let visited = visit_until_spread(&tier, &mut Client::new(), &spec.users);
     // One user on the address that is the proxy's too, and one elsewhere.
     for here in [true, false] {
@@ -70,7 +72,7 @@ pub fn shared_address(case: Case) {
     }
 }
 
-pub fn everything_reaches_one_backend(tier: &Tier, user: &str) {
+pub fn everything_reaches_one_backend(tier: &DirectorTier, user: &str) {
     let mut client = Client::new();
     let home = tier.visit(&mut client, "imap", user);
     for round in ["first", "second"] {
@@ -86,8 +88,8 @@ pub fn everything_reaches_one_backend(tier: &Tier, user: &str) {
 }
 
 pub fn spread(case: Case) {
-    let spec = TierSpec::new(case, users(MANY));
-    let tier = Tier::start(&spec);
+    let spec = DirectorTierSpec::new(case, users(MANY));
+    let tier = DirectorTier::start(&spec);
     let mut client = Client::new();
     let mut homes = || -> Vec<_> {
         let names = spec.users.iter().map(|user| &user.name);
@@ -103,7 +105,7 @@ pub fn spread(case: Case) {
 
 /// Logs users in, one after the other, until there is one on each backend.
 fn visit_until_spread<'a>(
-    tier: &Tier,
+    tier: &DirectorTier,
     client: &mut Client,
     users: &'a [User],
 ) -> Vec<(&'a str, String)> {
@@ -122,12 +124,12 @@ fn visit_until_spread<'a>(
 
 /// One transaction: recipients on all backends, one on the proxy itself, and one that nobody knows.
 pub fn lmtp(case: Case) {
-    let mut spec = TierSpec::new(case, users(MANY));
+    let mut spec = DirectorTierSpec::new(case, users(MANY));
     spec.users.push(User {
         name: "local".to_owned(),
         home: Home::Local,
     });
-    let tier = Tier::start(&spec);
+    let tier = DirectorTier::start(&spec);
     let mut client = Client::new();
     let proxied = visit_until_spread(&tier, &mut client, &spec.users[..MANY]);
 
@@ -160,9 +162,9 @@ mod mail_for_user_at_domain_is_where_it_is_read {
 
 fn lmtp_with_domains(case: Case) {
     let names: Vec<String> = (0..8).map(|n| format!("user{n}@example.org")).collect();
-    let tier = Tier::start(&TierSpec {
+    let tier = DirectorTier::start(&DirectorTierSpec {
         stock_lmtp: true,
-        ..TierSpec::new(case, names.iter().map(User::proxied).collect())
+        ..DirectorTierSpec::new(case, names.iter().map(User::proxied).collect())
     });
     let mut client = Client::new();
     for name in &names {
@@ -175,7 +177,7 @@ fn lmtp_with_domains(case: Case) {
 
 /// The refusal is auth's own, and comes when auth gives it (it waits about two seconds).
 pub fn wrong_password(case: Case) {
-    let tier = Tier::start(&TierSpec::new(case, users(1)));
+    let tier = DirectorTier::start(&DirectorTierSpec::new(case, users(1)));
     let mut client = Client::new();
     let heartbeat = Heartbeat::start();
     for (protocol, refusal) in [

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use crate::interop::rig::cases::{ALL_23, ALL_24};
 use homing_kit::e2e::admin::rows;
-use homing_kit::e2e::{Case, Client, DirectorKind, Heartbeat, Home, Tier, TierSpec, User, now};
+use homing_kit::e2e::{
+    Case, Client, DirectorKind, DirectorTier, DirectorTierSpec, Heartbeat, Home, User, now,
+};
 
 for_each_case!(
     no_backend_is_a_temporary_failure,
@@ -21,9 +23,9 @@ pub fn no_backend(case: Case) {
         name: "homeless".to_owned(),
         home: Home::Tagged("nowhere"),
     };
-    let tier = Tier::start(&TierSpec {
+    let tier = DirectorTier::start(&DirectorTierSpec {
         director_settings: "lookup_timeout = \"4 s\"\n",
-        ..TierSpec::new(case, vec![homeless, User::proxied("other")])
+        ..DirectorTierSpec::new(case, vec![homeless, User::proxied("other")])
     });
     let limit = match case.director {
         DirectorKind::Dovecot23 => DOVECOT_LIMIT,
@@ -66,7 +68,7 @@ fn a_refused_login_is_kept_with_dovecot_24() {
 
 /// What login processes and auth say is enough to tell who could not log in, from where, and why.
 fn refused_login_is_kept(case: Case) {
-    let tier = Tier::start(&TierSpec::new(case, vec![User::proxied("ann")]));
+    let tier = DirectorTier::start(&DirectorTierSpec::new(case, vec![User::proxied("ann")]));
     let mut login = tier.order("imap.visit", "ann");
     login["password"] = "not-this-one".into();
     let answer = Client::new().ask(&login);

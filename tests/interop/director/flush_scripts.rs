@@ -14,8 +14,8 @@ use md5::{Digest, Md5};
 use serde_json::json;
 
 use homing_kit::e2e::{
-    BACKENDS, Case, Client, DirectorKind, Heartbeat, PATIENCE, Tier, TierSpec, User, now,
-    wait_until,
+    BACKENDS, Case, Client, DirectorKind, DirectorTier, DirectorTierSpec, Heartbeat, PATIENCE,
+    User, now, wait_until,
 };
 
 /// `director_user_kick_delay` in the settings below, in seconds.
@@ -153,14 +153,14 @@ fn answer(mut stream: TcpStream, program: &Path) -> io::Result<()> {
 struct Stage {
     // The tier has the site, which is looked through when it is dropped: last.
     _script: homing_kit::e2e::dovecot::Dovecot,
-    tier: Tier,
+    tier: DirectorTier,
 }
 
 impl Stage {
     fn start(case: Case, settings: &'static str, names: &[&str]) -> Self {
-        let tier = Tier::start(&TierSpec {
+        let tier = DirectorTier::start(&DirectorTierSpec {
             director_settings: settings,
-            ..TierSpec::new(case, names.iter().copied().map(User::proxied).collect())
+            ..DirectorTierSpec::new(case, names.iter().copied().map(User::proxied).collect())
         });
         let program = tier.site.path().join("flush.sh");
         fs::write(&program, SCRIPT).expect("a script");

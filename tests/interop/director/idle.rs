@@ -6,7 +6,8 @@ use std::time::Duration;
 use serde_json::json;
 
 use homing_kit::e2e::{
-    BACKENDS, Case, Client, Heartbeat, PATIENCE, Tier, TierSpec, User, now, wait_until,
+    BACKENDS, Case, Client, DirectorTier, DirectorTierSpec, Heartbeat, PATIENCE, User, now,
+    wait_until,
 };
 
 for_each_case!(
@@ -24,11 +25,11 @@ const EXPIRE: u32 = 10;
 /// One user stays in IDLE, another logs out. The second is forgotten when its time is over; the
 /// first is not, although nothing but keep-alive lines can have told the director of it.
 pub fn idle(case: Case) {
-    let spec = TierSpec {
+    let spec = DirectorTierSpec {
         expire: EXPIRE,
-        ..TierSpec::new(case, vec![User::proxied("stays"), User::proxied("leaves")])
+        ..DirectorTierSpec::new(case, vec![User::proxied("stays"), User::proxied("leaves")])
     };
-    let tier = Tier::start(&spec);
+    let tier = DirectorTier::start(&spec);
     let mut client = Client::new();
     tier.open(&mut client, "stays");
     let home = client.session("imap.whereami", "stays")["backend"].clone();

@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde_json::json;
 
 use crate::interop::director::kicks::{idle, number};
-use homing_kit::e2e::{BACKENDS, Case, Client, Tier, TierSpec, User};
+use homing_kit::e2e::{BACKENDS, Case, Client, DirectorTier, DirectorTierSpec, User};
 
 mod a_storm_of_kicks_harms_nobody_else {
     use homing_kit::e2e::DirectorPlacement::Standalone;
@@ -68,7 +68,7 @@ fn storm(case: Case, count: usize) {
     let names: Vec<String> = (0..count).map(|n| format!("leaves{n}")).collect();
     let staying: Vec<String> = (0..STAYING).map(|n| format!("stays{n}")).collect();
     let users = names.iter().chain(&staying).map(User::proxied).collect();
-    let tier = Tier::start(&TierSpec::new(case, users));
+    let tier = DirectorTier::start(&DirectorTierSpec::new(case, users));
     let mut client = Client::new();
     let homes: Vec<String> = staying
         .iter()
@@ -126,7 +126,7 @@ fn next(home: &str) -> &'static str {
 }
 
 /// Gives the director all of the orders at once.
-fn order(tier: &Tier, orders: &[String]) {
+fn order(tier: &DirectorTier, orders: &[String]) {
     let mut stream = UnixStream::connect(tier.director.admin_socket()).expect("the admin socket");
     let limit = Duration::from_secs(LIMIT_SECONDS.into());
     stream.set_read_timeout(Some(limit)).expect("a limit");

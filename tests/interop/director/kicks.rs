@@ -8,8 +8,8 @@ use serde_json::json;
 
 use homing_kit::e2e::dovecot::HOMING;
 use homing_kit::e2e::{
-    BACKENDS, Case, Client, DirectorKind, DirectorPlacement, Heartbeat, PATIENCE, Tier, TierSpec,
-    User, wait_until,
+    BACKENDS, Case, Client, DirectorKind, DirectorPlacement, DirectorTier, DirectorTierSpec,
+    Heartbeat, PATIENCE, User, wait_until,
 };
 
 /// From the order to the client's end.
@@ -71,7 +71,7 @@ mod moved_and_kicked_users_lose_their_sessions {
 }
 
 /// Opens a session and leaves it in IDLE.
-pub(crate) fn idle(tier: &Tier, client: &mut Client, user: &str) -> String {
+pub(crate) fn idle(tier: &DirectorTier, client: &mut Client, user: &str) -> String {
     tier.open(client, user);
     let home = client.session("imap.whereami", user)["backend"].clone();
     assert_eq!(client.session("imap.idle", user)["ok"], true);
@@ -94,7 +94,7 @@ fn expect_unharmed(client: &mut Client, user: &str, home: &str) {
     assert_eq!(client.session("imap.idle", user)["ok"], true);
 }
 
-fn administer(tier: &Tier, words: &[&str]) {
+fn administer(tier: &DirectorTier, words: &[&str]) {
     let (said, status) = tier.administer(words);
     assert_eq!(status, Some(0), "{words:?}: {said}");
 }
@@ -105,7 +105,7 @@ pub(crate) fn number(backend: &str) -> usize {
 }
 
 /// Until the director that takes the orders has the user on this backend.
-fn wait_until_known(tier: &Tier, user: &str, home: &str) {
+fn wait_until_known(tier: &DirectorTier, user: &str, home: &str) {
     let wanted = format!("Current: {} ", tier.backend_address(number(home)));
     wait_until("the ring knows the user", RING_LIMIT, || {
         tier.administer(&["status", user]).0.contains(&wanted)
@@ -115,11 +115,11 @@ fn wait_until_known(tier: &Tier, user: &str, home: &str) {
 fn kicks(case: Case, in_ring: bool) {
     let is_homing = case.director == DirectorKind::Homing;
     let names = ["moves", "leaves", "stays"];
-    let spec = TierSpec {
+    let spec = DirectorTierSpec {
         in_ring,
-        ..TierSpec::new(case, names.map(User::proxied).to_vec())
+        ..DirectorTierSpec::new(case, names.map(User::proxied).to_vec())
     };
-    let tier = Tier::start(&spec);
+    let tier = DirectorTier::start(&spec);
     let (mut one, mut two) = (Client::new(), Client::new());
     let home = idle(&tier, &mut one, "moves");
     assert_eq!(idle(&tier, &mut two, "moves"), home);
@@ -166,9 +166,9 @@ fn kicks(case: Case, in_ring: bool) {
 #[test]
 fn a_move_ends_the_session_of_a_master_user_too() {
     let names = ["moves", "moves*admin"];
-    let tier = Tier::start(&TierSpec {
+    let tier = DirectorTier::start(&DirectorTierSpec {
         director_settings: "auth_master_user_separator = \"*\"\n",
-        ..TierSpec::new(
+        ..DirectorTierSpec::new(
             crate::interop::rig::cases::ALL_23.homing(DirectorPlacement::Standalone),
             names.map(User::proxied).to_vec(),
         )
@@ -189,11 +189,11 @@ fn a_move_ends_the_session_of_a_master_user_too() {
 #[test]
 fn sessions_that_cannot_be_ended_are_told_of() {
     let case = crate::interop::rig::cases::ALL_24.homing(DirectorPlacement::SystemdLike);
-    let spec = TierSpec {
+    let spec = DirectorTierSpec {
         in_ring: true,
-        ..TierSpec::new(case, vec![User::proxied("moves")])
+        ..DirectorTierSpec::new(case, vec![User::proxied("moves")])
     };
-    let tier = Tier::start(&spec);
+    let tier = DirectorTier::start(&spec);
     let mut client = Client::new();
     let home = idle(&tier, &mut client, "moves");
     let sockets = tier.proxy.base().join("srv.imap-login");
@@ -264,7 +264,7 @@ mod sessions_that_are_there_at_the_start_keep_their_users {
 fn learns(case: Case) {
     let names: Vec<String> = (1..=6).map(|n| format!("user{n}")).collect();
     let users = names.iter().map(User::proxied).collect();
-    let mut tier = Tier::start(&TierSpec::new(case, users));
+    let mut tier = DirectorTier::start(&DirectorTierSpec::new(case, users));
     let mut client = Client::new();
     let mut homes = Vec::new();
     for name in &names {
@@ -308,9 +308,9 @@ mod after_a_restart_the_ring_counts_more_than_sessions {
 
 fn learns_in_ring(case: Case) {
     let names = ["moves", "stays"];
-    let mut tier = Tier::start(&TierSpec {
+    let mut tier = DirectorTier::start(&DirectorTierSpec {
         in_ring: true,
-        ..TierSpec::new(case, names.map(User::proxied).to_vec())
+        ..DirectorTierSpec::new(case, names.map(User::proxied).to_vec())
     });
     let mut client = Client::new();
     let homes = names.map(|name| idle(&tier, &mut client, name));

@@ -9,7 +9,9 @@ use std::time::Duration;
 use serde_json::json;
 
 use crate::interop::director::kicks::idle;
-use homing_kit::e2e::{BACKENDS, Case, Client, PATIENCE, Tier, TierSpec, User, wait_until};
+use homing_kit::e2e::{
+    BACKENDS, Case, Client, DirectorTier, DirectorTierSpec, PATIENCE, User, wait_until,
+};
 
 /// State of a connection that both sides know of.
 const ESTABLISHED: &str = "01";
@@ -59,7 +61,7 @@ mod who_comes_back_after_a_move_stays {
 }
 
 /// Connections to the backends' IMAP ports, in the words of proc(5).
-fn dialled(tier: &Tier) -> usize {
+fn dialled(tier: &DirectorTier) -> usize {
     let port = tier.order("imap.open", "")["port"]
         .as_u64()
         .expect("a port");
@@ -78,7 +80,7 @@ fn dialled(tier: &Tier) -> usize {
 
 fn late(case: Case) {
     let users = ["moves", "stays"].map(User::proxied);
-    let tier = Tier::start(&TierSpec::new(case, users.to_vec()));
+    let tier = DirectorTier::start(&DirectorTierSpec::new(case, users.to_vec()));
     let (mut client, mut other) = (Client::new(), Client::new());
     let stays = idle(&tier, &mut other, "stays");
 
@@ -123,7 +125,7 @@ fn late(case: Case) {
 const TWICE: Duration = Duration::from_secs(10);
 
 fn back(case: Case) {
-    let tier = Tier::start(&TierSpec::new(case, vec![User::proxied("moves")]));
+    let tier = DirectorTier::start(&DirectorTierSpec::new(case, vec![User::proxied("moves")]));
     let mut client = Client::new();
     let home = idle(&tier, &mut client, "moves");
     let at = BACKENDS.iter().position(|it| home == *it);

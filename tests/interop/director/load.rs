@@ -14,8 +14,8 @@ use serde_json::Value;
 
 use crate::interop::rig::cases::ALL_23;
 use homing_kit::e2e::{
-    BACKENDS, Case, DirectorKind, DirectorPlacement, PATIENCE, Tier, TierSpec, User, Version,
-    wait_until,
+    BACKENDS, Case, DirectorKind, DirectorPlacement, DirectorTier, DirectorTierSpec, PATIENCE,
+    User, Version, wait_until,
 };
 
 for_each_case!(
@@ -31,7 +31,7 @@ const USERS: u32 = 24;
 const SESSIONS: u32 = 8;
 const HOLD: Duration = Duration::from_secs(2);
 
-fn plan(tier: &Tier, protocol: &str) -> Plan {
+fn plan(tier: &DirectorTier, protocol: &str) -> Plan {
     let plain = protocol.split('-').next().unwrap_or(protocol);
     let place = tier.order(&format!("{plain}.visit"), "user0");
     let text = |key: &str| match &place[key] {
@@ -61,7 +61,7 @@ fn plan(tier: &Tier, protocol: &str) -> Plan {
 }
 
 /// The proxy takes STARTTLS from now on.
-fn offer_tls(tier: &Tier) {
+fn offer_tls(tier: &DirectorTier) {
     let [certificate, key] = ["proxy.crt", "proxy.key"].map(|name| tier.site.path().join(name));
     let made = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()]);
     let made = made.expect("a certificate");
@@ -106,7 +106,7 @@ fn passes(plan: &Plan) -> Report {
 /// back: all are let in, each user always on the backend where it was.
 pub fn sessions(case: Case) {
     let names = (0..USERS).map(|number| User::proxied(format!("user{number}")));
-    let tier = Tier::start(&TierSpec::new(case, names.collect()));
+    let tier = DirectorTier::start(&DirectorTierSpec::new(case, names.collect()));
     let imap = plan(&tier, "imap");
     let report = passes(&imap);
     assert_eq!(report.lookups, 60);
@@ -175,7 +175,7 @@ pub fn sessions(case: Case) {
 /// At the login socket itself, with the site's auth behind the director.
 pub fn lookups(case: Case) {
     let names = (0..USERS).map(|number| User::proxied(format!("user{number}")));
-    let tier = Tier::start(&TierSpec::new(case, names.collect()));
+    let tier = DirectorTier::start(&DirectorTierSpec::new(case, names.collect()));
     let socket = tier.proxy.base().join("login/director/auth");
     let plan = Plan {
         targets: vec![Target::Login(socket)],
@@ -239,9 +239,9 @@ fn meanwhile(plan: &Plan, act: impl FnOnce()) -> Report {
 fn a_restart_of_homings_own_proxy_loses_the_watched_sessions() {
     let names = (0..SESSIONS).map(|number| User::proxied(format!("user{number}")));
     let case = ALL_23.homing(DirectorPlacement::SystemdLike);
-    let mut tier = Tier::start(&TierSpec {
+    let mut tier = DirectorTier::start(&DirectorTierSpec {
         director_settings: OWN_PROXY,
-        ..TierSpec::new(case, names.collect())
+        ..DirectorTierSpec::new(case, names.collect())
     });
     let host = tier.site.address(31);
     let targets = [format!("imap:{host}:1143"), format!("imaps:{host}:993")];

@@ -7,7 +7,9 @@ use std::time::Duration;
 use serde_json::json;
 
 use homing_kit::e2e::admin::rows;
-use homing_kit::e2e::{BACKENDS, Case, Client, Heartbeat, PATIENCE, Tier, TierSpec, User};
+use homing_kit::e2e::{
+    BACKENDS, Case, Client, DirectorTier, DirectorTierSpec, Heartbeat, PATIENCE, User,
+};
 
 /// From the order to the last client's end.
 const KICK_LIMIT: Duration = Duration::from_secs(3);
@@ -49,7 +51,7 @@ mod a_flushed_backend_is_left_and_nobody_else_notices {
     }
 }
 
-fn order(tier: &Tier, words: &[&str]) {
+fn order(tier: &DirectorTier, words: &[&str]) {
     let (said, status) = tier.order_director(words);
     assert_eq!(status, Some(0), "{words:?}: {said}");
 }
@@ -57,7 +59,7 @@ fn order(tier: &Tier, words: &[&str]) {
 fn drain(case: Case) {
     let names: Vec<_> = (0..USERS + LATER).map(|n| format!("user{n}")).collect();
     let users = names.iter().map(User::proxied).collect();
-    let tier = Tier::start(&TierSpec::new(case, users));
+    let tier = DirectorTier::start(&DirectorTierSpec::new(case, users));
     let (early, late) = names.split_at(USERS);
     let mut clients = [Client::new(), Client::new()];
     let mut homes = BTreeMap::new();

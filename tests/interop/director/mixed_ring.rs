@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use crate::interop::login::mail_proxy::BY_DEFAULT;
 use crate::interop::rig::cases::{ALL_23, ALL_24};
 use homing_kit::e2e::{
-    BACKENDS, Case, Client, DirectorPlacement, PATIENCE, Supervised, Tier, TierSpec, User,
-    wait_until,
+    BACKENDS, Case, Client, DirectorPlacement, DirectorTier, DirectorTierSpec, PATIENCE,
+    Supervised, User, wait_until,
 };
 
 const USERS: [&str; 12] = [
@@ -35,7 +35,7 @@ fn member(settings: &str) -> String {
 }
 
 /// A proxy that needs no Dovecot.
-fn start_proxy(tier: &Tier, host: u8) -> Supervised {
+fn start_proxy(tier: &DirectorTier, host: u8) -> Supervised {
     let backends = [0, 1, 2].map(|number| tier.backend_address(number));
     let settings = format!(
         "director_mail_servers = \"{}\"\nkick_service = \"none\"\n",
@@ -52,7 +52,7 @@ fn start_proxy(tier: &Tier, host: u8) -> Supervised {
 }
 
 /// A visit by each way: through Dovecot's login processes, and at each of Homing's own proxies.
-fn ways(tier: &Tier, user: &str) -> [Value; 4] {
+fn ways(tier: &DirectorTier, user: &str) -> [Value; 4] {
     let at = |host: u8| {
         let mut order = tier.order("imap.visit", user);
         order["host"] = json!(tier.site.address(host));
@@ -64,7 +64,7 @@ fn ways(tier: &Tier, user: &str) -> [Value; 4] {
 }
 
 /// Where a user is by each way, when all come at once.
-fn homes(tier: &Tier, clients: &mut [Client; 4], user: &str) -> [String; 4] {
+fn homes(tier: &DirectorTier, clients: &mut [Client; 4], user: &str) -> [String; 4] {
     let orders = ways(tier, user);
     for (client, order) in clients.iter_mut().zip(&orders) {
         client.send(order);
@@ -81,9 +81,9 @@ fn homes(tier: &Tier, clients: &mut [Client; 4], user: &str) -> [String; 4] {
 }
 
 fn one_backend(case: Case) {
-    let tier = Tier::start(&TierSpec {
+    let tier = DirectorTier::start(&DirectorTierSpec {
         director_settings: member("").leak(),
-        ..TierSpec::new(
+        ..DirectorTierSpec::new(
             case.homing(DirectorPlacement::SystemdLike),
             USERS.map(User::proxied).to_vec(),
         )

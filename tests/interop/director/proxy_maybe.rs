@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use homing_kit::e2e::{BACKENDS, Case, Client, Home, Tier, TierSpec, User};
+use homing_kit::e2e::{BACKENDS, Case, Client, DirectorTier, DirectorTierSpec, Home, User};
 
 /// For each column: here, elsewhere, and what goes wrong.
 macro_rules! tests {
@@ -41,20 +41,20 @@ tests! {
 const MANY: usize = 24;
 
 /// The proxy is the first backend.
-fn start(case: Case, pass: bool, fields: &'static str) -> Tier {
+fn start(case: Case, pass: bool, fields: &'static str) -> DirectorTier {
     let home = Home::Maybe { pass, fields };
     let user = |number| User {
         name: format!("user{number}"),
         home: home.clone(),
     };
-    Tier::start(&TierSpec {
+    DirectorTier::start(&DirectorTierSpec {
         proxy_is_backend: true,
-        ..TierSpec::new(case, (0..MANY).map(user).collect())
+        ..DirectorTierSpec::new(case, (0..MANY).map(user).collect())
     })
 }
 
 /// Logs all users in once by IMAP: each one's backend, or what the mail reader was told.
-fn visit_all(tier: &Tier) -> BTreeMap<String, Result<String, String>> {
+fn visit_all(tier: &DirectorTier) -> BTreeMap<String, Result<String, String>> {
     let mut client = Client::new();
     let mut visit = |name: &String| {
         let answer = client.ask(&tier.order("imap.visit", name));
@@ -71,7 +71,7 @@ fn visit_all(tier: &Tier) -> BTreeMap<String, Result<String, String>> {
 }
 
 /// Nothing that Dovecot would complain of: an auth request left behind, a crashed login process.
-fn check_log(tier: &Tier) {
+fn check_log(tier: &DirectorTier) {
     let log = tier.proxy.log_text();
     let bad = [
         "auth: Warning",

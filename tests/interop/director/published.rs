@@ -13,8 +13,8 @@ use crate::interop::login::mail_proxy;
 use homing_kit::e2e::DirectorPlacement::SystemdLike;
 use homing_kit::e2e::published;
 use homing_kit::e2e::{
-    BACKENDS, Case, Client, Dovecot, HOMING, PATIENCE, Site, Tier, TierSpec, User, Version,
-    wait_until,
+    BACKENDS, Case, Client, DirectorTier, DirectorTierSpec, Dovecot, HOMING, PATIENCE, Site, User,
+    Version, wait_until,
 };
 
 const DIRECTOR: &str = include_str!("../../../docs/appendix/director.md");
@@ -28,10 +28,10 @@ const OWN_IMAP: &str =
 /// published file. Then Homing is a service of that proxy.
 fn included(case: Case) {
     let users = ["ann", "ben"].map(User::proxied).to_vec();
-    let mut tier = Tier::start(&TierSpec {
+    let mut tier = DirectorTier::start(&DirectorTierSpec {
         published: true,
         director_settings: OWN_IMAP,
-        ..TierSpec::new(case.homing(SystemdLike), users)
+        ..DirectorTierSpec::new(case.homing(SystemdLike), users)
     });
     everything_reaches_one_backend(&tier, "ann");
     everything_reaches_one_backend(&tier, "ben");
@@ -58,7 +58,7 @@ fn homing(words: &[&str], option: &str, file: &Path) -> (String, Option<i32>) {
 }
 
 /// Ann lands at the backend that `homing status ann --json` has named.
-fn is_where_homing_says(tier: &Tier, said: &str) {
+fn is_where_homing_says(tier: &DirectorTier, said: &str) {
     let rows: serde_json::Value = serde_json::from_str(said).expect(said);
     let named = rows[0]["current"].as_str().expect(said);
     let home = tier.visit(&mut Client::new(), "imap", "ann");
@@ -79,7 +79,7 @@ fn commands(page: &str, heading: &str, program: &str) -> Vec<String> {
 }
 
 /// Ann has been moved, so that her backend is not the one of her hash.
-fn commands_name_the_backend(tier: &Tier) {
+fn commands_name_the_backend(tier: &DirectorTier) {
     let home = tier.visit(&mut Client::new(), "imap", "ann");
     let number = BACKENDS.iter().position(|name| *name == home);
     let address = tier.backend_address(number.expect("a backend"));
@@ -113,7 +113,7 @@ fn commands_name_the_backend(tier: &Tier) {
 
 /// The commands of docs/appendix/director.md with Ann's backend in the place of theirs. Her session ends. The next one
 /// is elsewhere.
-fn commands_empty_a_backend(tier: &Tier) {
+fn commands_empty_a_backend(tier: &DirectorTier) {
     let mut client = Client::new();
     let home = crate::interop::director::kicks::idle(tier, &mut client, "ann");
     let address = tier.backend_address(crate::interop::director::kicks::number(&home));
@@ -137,7 +137,7 @@ fn commands_empty_a_backend(tier: &Tier) {
 }
 
 /// By the block of docs/migrate/dovecot-proxy.md for Dovecot of either version. POP3 stays with Dovecot.
-fn imap_goes_over(tier: &mut Tier) {
+fn imap_goes_over(tier: &mut DirectorTier) {
     let mut client = Client::new();
     let home = tier.visit(&mut client, "imap", "ann");
     let block = block(
@@ -162,7 +162,7 @@ fn imap_goes_over(tier: &mut Tier) {
     fs::write(&file, before).expect("a configuration");
 }
 
-fn a_move_ends_the_session(tier: &Tier, order: impl Fn(&[&str]) -> (String, Option<i32>)) {
+fn a_move_ends_the_session(tier: &DirectorTier, order: impl Fn(&[&str]) -> (String, Option<i32>)) {
     let mut client = Client::new();
     let home = crate::interop::director::kicks::idle(tier, &mut client, "ann");
     let other = (crate::interop::director::kicks::number(&home) + 1) % 3;
@@ -179,7 +179,7 @@ fn expect_end(client: &mut Client) {
 }
 
 /// The proxy's master starts Homing, by the block of docs/protocol/dovecot-service.md. Returns the admin socket.
-fn become_a_service(tier: &mut Tier) -> PathBuf {
+fn become_a_service(tier: &mut DirectorTier) -> PathBuf {
     tier.director.stop();
     tier.proxy.stop();
     let base = tier.proxy.base();
@@ -314,12 +314,12 @@ fn no_block_of_dovecots_configuration_is_one_line() {
 #[test]
 fn a_block_puts_homing_in_the_place_of_dovecots_director() {
     let users = ["ann", "ben", "cat"].map(User::proxied);
-    let mut tier = Tier::start(&TierSpec::new(
+    let mut tier = DirectorTier::start(&DirectorTierSpec::new(
         crate::interop::rig::cases::ALL_23.built_in(),
         users.to_vec(),
     ));
     let mut client = Client::new();
-    let mut homes = |tier: &Tier| {
+    let mut homes = |tier: &DirectorTier| {
         users
             .each_ref()
             .map(|user| tier.visit(&mut client, "imap", &user.name))

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use homing_kit::e2e::{Case, Client, PATIENCE, Tier, TierSpec, User, wait_until};
+use homing_kit::e2e::{Case, Client, DirectorTier, DirectorTierSpec, PATIENCE, User, wait_until};
 
 for_each_case!(
     director_restart_under_dovecot,
@@ -17,9 +17,12 @@ for_each_case!(auth_killed, crate::interop::director::restarts::auth_killed);
 /// A login process that has lost auth tries again after some seconds.
 const RECONNECT_LIMIT: Duration = PATIENCE;
 
-fn start(case: Case) -> Tier {
+fn start(case: Case) -> DirectorTier {
     let names = ["early", "late", "third"];
-    Tier::start(&TierSpec::new(case, names.map(User::proxied).to_vec()))
+    DirectorTier::start(&DirectorTierSpec::new(
+        case,
+        names.map(User::proxied).to_vec(),
+    ))
 }
 
 /// Established sessions do not notice; a user comes back to the same backend, because the user hash
@@ -84,7 +87,7 @@ pub fn auth_killed(case: Case) {
 }
 
 /// Logins may fail for a moment after a restart, as they do with any director.
-fn logins_work_again(tier: &Tier, client: &mut Client) {
+fn logins_work_again(tier: &DirectorTier, client: &mut Client) {
     for user in ["late", "third"] {
         let order = tier.order("imap.visit", user);
         wait_until("new logins work again", RECONNECT_LIMIT, || {
@@ -95,7 +98,7 @@ fn logins_work_again(tier: &Tier, client: &mut Client) {
 
 /// An lmtp process keeps its connection to the director and finds out at its next lookup that it is
 /// gone: that one lookup is a temporary failure, and never more than that.
-fn deliveries_work_again(tier: &Tier, client: &mut Client, home: &str) {
+fn deliveries_work_again(tier: &DirectorTier, client: &mut Client, home: &str) {
     wait_until("deliveries work again", RECONNECT_LIMIT, || {
         let answer = tier.deliver(client, &["early"], "after-restart");
         let code = &answer["codes"]["early"];

@@ -10,7 +10,8 @@ use serde_json::Value;
 use crate::interop::rig::cases::{ALL_23, ALL_24, PROXY_23, PROXY_24};
 use homing_kit::e2e::DirectorPlacement::DovecotService;
 use homing_kit::e2e::{
-    Case, Client, DirectorKind, PATIENCE, Tier, TierSpec, User, status_field, wait_until,
+    Case, Client, DirectorKind, DirectorTier, DirectorTierSpec, PATIENCE, User, status_field,
+    wait_until,
 };
 
 const SERVICE_23: Case = ALL_23.homing(DovecotService);
@@ -52,11 +53,11 @@ tests! {
     gone_with_the_master_24: gone_with_the_master(SERVICE_24);
 }
 
-fn start(case: Case, expire: u32, shutdown_clients: bool) -> Tier {
-    Tier::start(&TierSpec {
+fn start(case: Case, expire: u32, shutdown_clients: bool) -> DirectorTier {
+    DirectorTier::start(&DirectorTierSpec {
         expire,
         shutdown_clients,
-        ..TierSpec::new(case, ["early", "late"].map(User::proxied).to_vec())
+        ..DirectorTierSpec::new(case, ["early", "late"].map(User::proxied).to_vec())
     })
 }
 
@@ -128,7 +129,7 @@ fn under_load(order: &Value, act: impl FnOnce()) -> Load {
     })
 }
 
-fn works_at_once(tier: &Tier, client: &mut Client, home: &str) {
+fn works_at_once(tier: &DirectorTier, client: &mut Client, home: &str) {
     let order = tier.order("imap.visit", "late");
     wait_until("logins work again", SOON, || {
         client.ask(&order)["ok"] == true

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use homing_kit::e2e::DirectorPlacement::{SystemdLike, Unprivileged};
 use homing_kit::e2e::{
-    Case, Client, DirectorKind, DirectorPlacement, LoginMode, PATIENCE, Supervised, Tier, TierSpec,
-    User, descendants, now, status_field, wait_gone, wait_until,
+    Case, Client, DirectorKind, DirectorPlacement, DirectorTier, DirectorTierSpec, LoginMode,
+    PATIENCE, Supervised, User, descendants, now, status_field, wait_gone, wait_until,
 };
 
 const SOON: Duration = PATIENCE;
@@ -56,10 +56,10 @@ tests! { unprivileged, Unprivileged,
     killed_homing_hangs_nobody_24: killed(PROXY_24);
 }
 
-fn start(case: Case) -> Tier {
-    Tier::start(&TierSpec {
+fn start(case: Case) -> DirectorTier {
+    DirectorTier::start(&DirectorTierSpec {
         expire: EXPIRE,
-        ..TierSpec::new(case, ["early", "late"].map(User::proxied).to_vec())
+        ..DirectorTierSpec::new(case, ["early", "late"].map(User::proxied).to_vec())
     })
 }
 
@@ -251,7 +251,7 @@ fn killed(case: Case) {
 /// Two directors would put users on two backends. Dovecot's own one has the very sockets that
 /// Homing is told to make.
 fn refuses(case: Case) {
-    let tier = Tier::start(&TierSpec::new(
+    let tier = DirectorTier::start(&DirectorTierSpec::new(
         Case {
             placement: DirectorPlacement::Standalone,
             ..case.with(DirectorKind::Dovecot23)
@@ -287,7 +287,7 @@ fn refuses(case: Case) {
     assert_eq!(tier.visit(&mut client, "imap", "late"), home);
 }
 
-fn logins_work_again(tier: &Tier, client: &mut Client) {
+fn logins_work_again(tier: &DirectorTier, client: &mut Client) {
     let order = tier.order("imap.visit", "late");
     wait_until("new logins work again", RECONNECT_LIMIT, || {
         client.ask(&order)["ok"] == true

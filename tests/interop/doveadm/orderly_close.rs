@@ -3,24 +3,20 @@
 //! Each process is in IDLE, has a change to report, and is paused for a second, as slow storage would pause it. Dovecot
 //! keeps such a process for half an hour if its next write fails.
 
-use std::fs::{self, Permissions};
+use std::fs;
 use std::io::{BufRead, Write};
-use std::net::{Ipv4Addr, SocketAddr};
-use std::os::unix::fs::PermissionsExt;
-use std::process::Command;
+use std::net::SocketAddr;
 use std::thread::{self, sleep};
 use std::time::Duration;
 
-use homing_kit::standalone::{self, Homing};
+use homing_kit::tier::{Builder, IMAP_BACKEND_PORT, Tier};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use socket2::SockRef;
 
 use crate::interop::rig::plain_client::PlainClient;
 use crate::interop::tls::backends::{P256, self_signed};
-use homing_kit::e2e::{
-    Dovecot, HOMING, PATIENCE, Site, Version, make_mail_dir, status_field, wait_until,
-};
+use homing_kit::e2e::{Dovecot, PATIENCE, Site, Version, make_mail_dir, status_field, wait_until};
 
 const PAUSE: Duration = Duration::from_secs(1);
 const DOVEADM_PORT: u16 = 10_245;
@@ -32,12 +28,9 @@ enum BackendSecurity {
     Tls,
 }
 
-/// One Dovecot that listens at the addresses of both backends. Each user is at the old one first.
-struct Tier {
-    // Fields are dropped from first to last, the site when all processes are gone.
-    proxy: Homing,
-    dovecot: Dovecot,
-    site: Site,
+/// The processes of one Dovecot that listens at the addresses of both backends. Each user is at the old one first.
+struct Processes {
+    tier: Tier<Dovecot>,
 }
 
 fn start_dovecot(site: &Site, version: Version, link: BackendSecurity) -> Dovecot {
@@ -77,73 +70,49 @@ fn start_dovecot(site: &Site, version: Version, link: BackendSecurity) -> Doveco
     })
 }
 
-impl Tier {
-    fn start(version: Version, link: BackendSecurity) -> Tier {
-        Tier::with_settings(version, link, |settings| settings)
+impl Processes {
+    fn start(version: Version, link: BackendSecurity) -> Processes {
+        let tier = Processes::builder(version, link).start();
+        Processes { tier }
     }
 
-    fn with_doveadm(version: Version, link: BackendSecurity) -> Tier {
-        Tier::with_settings(version, link, |settings| {
-            let file = settings.path("doveadm-password");
-            fs::write(&file, "doveadm-secret\n").unwrap();
-            settings
-                .set("doveadm_backend_port", &DOVEADM_PORT.to_string())
-                .set("doveadm_backend_password_file", &format!("{file:?}"))
-        })
+    fn with_doveadm(version: Version, link: BackendSecurity) -> Processes {
+        let tier = Processes::builder(version, link)
+            .set("doveadm_backend_port", &DOVEADM_PORT.to_string())
+            .set_file(
+                "doveadm_backend_password_file",
+                "doveadm-password",
+                "doveadm-secret\n",
+            )
+            .start();
+        Processes { tier }
     }
 
-    fn with_settings(
-        version: Version,
-        link: BackendSecurity,
-        more: impl FnOnce(standalone::Site) -> standalone::Site,
-    ) -> Tier {
-        let site = Site::new();
-        let dovecot = start_dovecot(&site, version, link);
-        let own = standalone::Site::new().alone();
-        fs::set_permissions(own.path(""), Permissions::from_mode(0o777)).unwrap();
-        let [admin, state] = ["admin", "state"].map(|name| own.path(name));
-        let [proxy, old, new] = [1, 11, 12].map(|host| site.address(host));
-        let settings = own
-            .set("cores", "2")
-            .set("user", "\"nobody\"")
-            .set("director_mail_servers", &format!("\"{old} {new}\""))
-            .set("state_path", &format!("{state:?}"))
-            .set("imap_backend_port", "10143")
-            .append(&format!(
-                "[[listener]]\ntype = \"admin\"\npath = {admin:?}\n\
-                 [[listener]]\ntype = \"imap\"\naddress = \"{proxy}:1143\"\n"
-            ));
-        Tier {
-            proxy: more(settings).start(),
-            dovecot,
-            site,
-        }
+    fn builder(version: Version, link: BackendSecurity) -> Builder<Dovecot> {
+        Tier::builder()
+            .backends(1, |site, _| start_dovecot(site, version, link))
+            .imap()
+            .set_path("state_path", "state")
+            .configure(|site, proxy| {
+                let [old, new] = [0, 1].map(|number| proxy.backend_ip(number));
+                site.set("director_mail_servers", &format!("\"{old} {new}\""))
+            })
     }
 
-    fn old(&self) -> Ipv4Addr {
-        self.site.address(11)
-    }
-
-    fn imap(&self) -> SocketAddr {
-        (self.site.address(1), 1143).into()
+    fn dovecot(&self) -> &Dovecot {
+        &self.tier.backends[0]
     }
 
     /// Runs a command. `OLD` and `NEW` stand for the backends.
     fn command(&self, line: &str) {
-        let line = line.replace("OLD", &self.old().to_string());
-        let line = line.replace("NEW", &self.site.address(12).to_string());
-        let output = Command::new(HOMING)
-            .args(line.split(' '))
-            .arg("-a")
-            .arg(self.proxy.site.path("admin"))
-            .output()
-            .unwrap();
-        assert!(output.status.success(), "{line}: {output:?}");
+        let line = line.replace("OLD", &self.tier.backend(0));
+        let line = line.replace("NEW", &self.tier.backend(1));
+        self.tier.answer(0, &Vec::from_iter(line.split(' ')));
     }
 
     /// Whether `doveadm who` lists a process of the user.
     fn has_process(&self, user: &str) -> bool {
-        let (list, status) = self.dovecot.doveadm(&["who", "-1", user]);
+        let (list, status) = self.dovecot().doveadm(&["who", "-1", user]);
         assert_eq!(status, Some(0), "{list}");
         list.lines().any(|line| line.starts_with(user))
     }
@@ -156,7 +125,11 @@ impl Tier {
         };
         let mut found = None;
         wait_until("the process has its title", PATIENCE, || {
-            found = self.dovecot.service_pids("imap").into_iter().find(is_users);
+            found = self
+                .dovecot()
+                .service_pids("imap")
+                .into_iter()
+                .find(is_users);
             found.is_some()
         });
         Pid::from_raw(found.unwrap().cast_signed())
@@ -173,7 +146,7 @@ impl Tier {
     /// A session at the old backend, through the proxy.
     fn session(&self, user: &str) -> PlainClient {
         self.command(&format!("move {user} OLD"));
-        self.log_in(self.imap(), user)
+        self.log_in(self.tier.imap(0), user)
     }
 
     /// Has the process idle with a new mail to report, and calls `end` while it is paused.
@@ -181,7 +154,7 @@ impl Tier {
         assert!(client.ask("c IDLE\r\n", "+").contains('+'));
         assert!(self.has_process(user), "{user}");
         let process = self.process_of(user);
-        let mailbox = self.site.path().join("mail").join(user);
+        let mailbox = self.tier.path("mail").join(user);
         fs::write(mailbox.join("tmp/1.mail"), "Subject: new\n\nnew\n").unwrap();
         fs::rename(mailbox.join("tmp/1.mail"), mailbox.join("new/1.mail")).unwrap();
         // Dovecot reports a change half a second after it has noticed it.
@@ -206,19 +179,19 @@ impl Tier {
 
     /// Dovecot's log has the events of all its processes in their order.
     fn assert_gone_at_next_login(&self, user: &str) {
-        let mut next = self.log_in(self.imap(), user);
-        let (list, _) = self.dovecot.doveadm(&["who", "-1", user]);
+        let mut next = self.log_in(self.tier.imap(0), user);
+        let (list, _) = self.dovecot().doveadm(&["who", "-1", user]);
         let processes = list.lines().filter(|line| line.starts_with(user));
         assert_eq!(processes.count(), 1, "only the new one: {list}");
         next.ask("z LOGOUT\r\n", "z ");
         let login = format!(
             "user=<{user}>, method=PLAIN, rip=127.0.0.1, lip={}",
-            self.site.address(12)
+            self.tier.backend(1)
         );
         wait_until("the login is logged", PATIENCE, || {
-            self.dovecot.log_text().contains(&login)
+            self.dovecot().log_text().contains(&login)
         });
-        let log = self.dovecot.log_text();
+        let log = self.dovecot().log_text();
         let (before, _) = log.split_once(&login).unwrap();
         assert!(before.contains(&format!("imap({user})")), "{user}: {log}");
     }
@@ -238,39 +211,39 @@ fn reset(client: PlainClient) {
 }
 
 fn every_end_of_a_session_ends_its_process(version: Version, link: BackendSecurity) {
-    let tier = &Tier::start(version, link);
-    let by = |line: &'static str| move |_client| tier.command(line);
+    let rig = &Processes::start(version, link);
+    let by = |line: &'static str| move |_client| rig.command(line);
     thread::scope(|scope| {
-        scope.spawn(|| tier.leaves("moved", by("move moved NEW")));
-        scope.spawn(|| tier.leaves("graceful", by("move --gentle 20 graceful NEW")));
-        scope.spawn(|| tier.stays("kicked", by("kick kicked")));
-        scope.spawn(|| tier.stays("suspended", by("suspend suspended")));
-        scope.spawn(|| tier.stays("closed", drop));
-        scope.spawn(|| tier.stays("hasty", |mut client| client.send("DONE\r\nd LOGOUT\r\n")));
+        scope.spawn(|| rig.leaves("moved", by("move moved NEW")));
+        scope.spawn(|| rig.leaves("graceful", by("move --gentle 20 graceful NEW")));
+        scope.spawn(|| rig.stays("kicked", by("kick kicked")));
+        scope.spawn(|| rig.stays("suspended", by("suspend suspended")));
+        scope.spawn(|| rig.stays("closed", drop));
+        scope.spawn(|| rig.stays("hasty", |mut client| client.send("DONE\r\nd LOGOUT\r\n")));
         scope.spawn(|| {
-            tier.leaves("reset", |client| {
+            rig.leaves("reset", |client| {
                 reset(client);
-                tier.command("move reset NEW");
+                rig.command("move reset NEW");
             });
         });
     });
-    tier.leaves("drained", by("drain OLD --rate 100 --wait"));
-    tier.command("update OLD 100");
-    tier.leaves("failover", |_client| {
-        tier.command("down OLD");
-        tier.command("flush OLD");
+    rig.leaves("drained", by("drain OLD --rate 100 --wait"));
+    rig.command("update OLD 100");
+    rig.leaves("failover", |_client| {
+        rig.command("down OLD");
+        rig.command("flush OLD");
     });
-    tier.command("up OLD");
-    tier.stays("left", |mut client| {
-        tier.command("leave --gentle 1");
+    rig.command("up OLD");
+    rig.stays("left", |mut client| {
+        rig.command("leave --gentle 1");
         client.ask("", "until the end");
     });
-    tier.command("join");
-    tier.stays("stopped", |_client| {
-        tier.proxy.signal(Signal::SIGTERM);
-        tier.proxy.wait_said("stopped");
+    rig.command("join");
+    rig.stays("stopped", |_client| {
+        rig.tier.proxies[0].signal(Signal::SIGTERM);
+        rig.tier.proxies[0].wait_said("stopped");
     });
-    let used_tls = tier.dovecot.log_text().contains(", TLS, ");
+    let used_tls = rig.dovecot().log_text().contains(", TLS, ");
     assert_eq!(used_tls, link == BackendSecurity::Tls);
 }
 
@@ -297,13 +270,13 @@ fn every_end_of_a_session_ends_its_process_behind_tls_24() {
 /// The control. On a busy machine the pause may come too late, after the report.
 #[test]
 fn a_process_survives_a_reset_without_the_proxy() {
-    let tier = Tier::start(Version::V23, BackendSecurity::Plain);
+    let rig = Processes::start(Version::V23, BackendSecurity::Plain);
     let survives = |attempt| {
         let user = format!("ann{attempt}");
-        let client = tier.log_in((tier.old(), 10143).into(), &user);
-        tier.end_in_pause(&user, client, reset);
+        let client = rig.log_in((rig.tier.backend_ip(0), IMAP_BACKEND_PORT).into(), &user);
+        rig.end_in_pause(&user, client, reset);
         sleep(2 * PAUSE);
-        tier.has_process(&user)
+        rig.has_process(&user)
     };
     assert!((0..10).any(survives));
 }
@@ -318,17 +291,16 @@ fn resume_when_kicked(process: Pid) {
 }
 
 fn a_process_that_does_not_close_is_kicked(version: Version) {
-    let tier = Tier::with_doveadm(version, BackendSecurity::Plain);
-    let _client = tier.session("ann");
-    let process = tier.process_of("ann");
+    let rig = Processes::with_doveadm(version, BackendSecurity::Plain);
+    let _client = rig.session("ann");
+    let process = rig.process_of("ann");
     kill(process, Signal::SIGSTOP).unwrap();
     thread::scope(|scope| {
-        scope.spawn(|| tier.command("move ann NEW"));
-        tier.proxy
-            .wait_said("the backend has not closed it in time");
+        scope.spawn(|| rig.command("move ann NEW"));
+        rig.tier.proxies[0].wait_said("the backend has not closed it in time");
         resume_when_kicked(process);
     });
-    wait_until("the process ends", PATIENCE, || !tier.has_process("ann"));
+    wait_until("the process ends", PATIENCE, || !rig.has_process("ann"));
 }
 
 #[test]
@@ -346,16 +318,16 @@ fn a_process_that_does_not_close_is_kicked_24() {
 fn a_compressed_session_behind_tls_is_kicked_by_doveadm() {
     /// `c IDLE` as a stored block of deflate, and the empty block of a flush.
     const IDLE: &[u8] = b"\x00\x08\x00\xf7\xffc IDLE\r\n\x00\x00\x00\xff\xff";
-    let tier = Tier::with_doveadm(Version::V23, BackendSecurity::Tls);
-    let mut client = tier.session("ann");
+    let rig = Processes::with_doveadm(Version::V23, BackendSecurity::Tls);
+    let mut client = rig.session("ann");
     assert!(client.ask("z COMPRESS DEFLATE\r\n", "z ").contains("z OK"));
     client.stream.get_mut().write_all(IDLE).unwrap();
     client.stream.fill_buf().unwrap();
-    let process = tier.process_of("ann");
+    let process = rig.process_of("ann");
     kill(process, Signal::SIGSTOP).unwrap();
     thread::scope(|scope| {
-        scope.spawn(|| tier.command("move ann NEW"));
+        scope.spawn(|| rig.command("move ann NEW"));
         resume_when_kicked(process);
     });
-    wait_until("the process ends", PATIENCE, || !tier.has_process("ann"));
+    wait_until("the process ends", PATIENCE, || !rig.has_process("ann"));
 }

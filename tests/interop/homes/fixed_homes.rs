@@ -11,7 +11,9 @@ use crate::interop::rig::mixed_backends::{
     MixedBackends, OTHERS, RESIDENTS, VERSIONS, start_dovecot,
 };
 use crate::interop::rig::plain_client::PlainClient;
-use homing_kit::e2e::{Case, Client, DirectorPlacement, HOMING, Tier, TierSpec, User};
+use homing_kit::e2e::{
+    Case, Client, DirectorPlacement, DirectorTier, DirectorTierSpec, HOMING, User,
+};
 
 const SETTINGS: &str = r#"imap_backend_port = 10143
 lmtp_backend_port = 10024
@@ -39,9 +41,9 @@ fn logins_and_mail_reach_the_home_that_the_map_names_24() {
 fn logins_and_mail(case: Case) {
     let map = SocketmapServer::start(&[("ann", "one"), ("ben", "two")]);
     let users = ["ann", "ben", "zed"].map(User::proxied).into();
-    let tier = Tier::start(&TierSpec {
+    let tier = DirectorTier::start(&DirectorTierSpec {
         director_settings: format!("user_map = {:?}\n{SETTINGS}", map.table()).leak(),
-        ..TierSpec::new(case.homing(DirectorPlacement::SystemdLike), users)
+        ..DirectorTierSpec::new(case.homing(DirectorPlacement::SystemdLike), users)
     });
     for (number, tag) in [(0, "one"), (1, "two")] {
         let backend = tier.backend_address(number);

@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 
 use homing_kit::manual::block;
 
-use crate::process::homes::migration::{NEW, OLD, Tier};
+use crate::process::homes::migration::{NEW, OLD, TwoTags};
 use crate::process::rig::stage::give;
 use homing_kit::standalone::homing::end_with_us;
 use homing_kit::standalone::wait_until;
@@ -48,7 +48,7 @@ fn succeed(command: &mut Command) {
 }
 
 /// The export gives ann the new tag and ben the old one. Without its server it leaves the map as it is.
-fn check_export(tier: &Tier, script: &str, environment: &[(&str, String)], server: Server) {
+fn check_export(tier: &TwoTags, script: &str, environment: &[(&str, String)], server: Server) {
     chown(tier.path("map0"), None, Some(NOBODY)).unwrap();
     tier.expect(&["user", "home", "--init"], 0, "");
     tier.expect(&["user", "home", "cleo@x", "new"], 0, "");
@@ -71,7 +71,7 @@ fn check_export(tier: &Tier, script: &str, environment: &[(&str, String)], serve
 
 #[test]
 fn the_export_from_postgresql_works() {
-    let tier = Tier::start();
+    let tier = TwoTags::start();
     let (data, sockets) = (tier.path("data"), tier.path(""));
     succeed(
         program("initdb")
@@ -108,7 +108,7 @@ fn the_export_from_postgresql_works() {
 
 #[test]
 fn the_export_from_openldap_works() {
-    let tier = Tier::start();
+    let tier = TwoTags::start();
     let root = tier.path("").display().to_string();
     let schemas = ["core", "cosine", "inetorgperson", "misc"];
     let schemas = schemas.map(|name| format!("include {SERVERS}/etc/ldap/schema/{name}.schema\n"));

@@ -10,7 +10,8 @@ use crate::interop::rig::cases::{ALL_23, ALL_24};
 use crate::interop::rig::mail_only as lone;
 use crate::interop::rig::plain_client::PlainClient;
 use homing_kit::e2e::{
-    Case, DirectorPlacement, PATIENCE, Relay, Site, Tier, TierSpec, User, wait_until,
+    Case, DirectorPlacement, DirectorTier, DirectorTierSpec, PATIENCE, Relay, Site, User,
+    wait_until,
 };
 
 const XCLIENT: &str = "XCLIENT LOGIN=rector\r\n";
@@ -89,9 +90,9 @@ fn dovecot_takes_no_address_from_a_client_24() {
 /// Homing relays ID and the chunks of BDAT. That is safe only while Dovecot treats them as it does here.
 fn before_dovecot(case: Case) {
     let users = vec![User::proxied("ann")];
-    let tier = Tier::start(&TierSpec {
+    let tier = DirectorTier::start(&DirectorTierSpec {
         director_settings: BY_DEFAULT,
-        ..TierSpec::new(case.homing(DirectorPlacement::SystemdLike), users)
+        ..DirectorTierSpec::new(case.homing(DirectorPlacement::SystemdLike), users)
     });
     let login = base64(format!("\0ann\0{}", tier.site.password));
     let mut imap = PlainClient::connect((tier.site.address(31), 1143));

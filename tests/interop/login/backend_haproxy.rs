@@ -3,7 +3,8 @@
 use crate::interop::login::mail_proxy::{BY_DEFAULT, BY_EPOLL, visit};
 use crate::interop::rig::cases::{ALL_23, ALL_24};
 use homing_kit::e2e::{
-    BACKENDS, Case, Client, DirectorPlacement, PATIENCE, Tier, TierSpec, User, wait_until,
+    BACKENDS, Case, Client, DirectorPlacement, DirectorTier, DirectorTierSpec, PATIENCE, User,
+    wait_until,
 };
 
 /// Without a header a backend would see the proxy's own address.
@@ -30,15 +31,15 @@ fn each_listener_can_ask_for_the_header() {
 }
 
 fn is_named(case: Case, settings: &str) {
-    let spec = TierSpec {
+    let spec = DirectorTierSpec {
         director_settings: format!("{SOURCE}{settings}").leak(),
         backend_haproxy: true,
-        ..TierSpec::new(
+        ..DirectorTierSpec::new(
             case.homing(DirectorPlacement::SystemdLike),
             vec![User::proxied("ann")],
         )
     };
-    let tier = Tier::start(&spec);
+    let tier = DirectorTier::start(&spec);
     let mut client = Client::new();
     let home = visit(&tier, &mut client, "imap.visit", 1143, "ann");
     for (action, port) in [

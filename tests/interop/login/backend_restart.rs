@@ -10,7 +10,8 @@ use homing_kit::standalone;
 use crate::interop::rig::cases::{ALL_23, ALL_24};
 use crate::interop::rig::plain_client::PlainClient;
 use homing_kit::e2e::{
-    Case, PATIENCE, Site, TierSpec, User, backend_address, backend_ports, start_backend, wait_until,
+    Case, DirectorTierSpec, PATIENCE, Site, User, backend_address, backend_ports, start_backend,
+    wait_until,
 };
 
 const USERS: usize = 6;
@@ -30,7 +31,7 @@ fn no_login_fails_while_dovecot_24_restarts() {
 fn restart(case: Case) {
     let site = Site::new();
     let user = |number| User::proxied(format!("user{number}"));
-    let spec = TierSpec::new(case, (0..USERS).map(user).collect());
+    let spec = DirectorTierSpec::new(case, (0..USERS).map(user).collect());
     let no_relay = SocketAddr::from((site.address(9), 1));
     let mut backend = start_backend(&site, &spec, 0, backend_ports(&spec), no_relay);
     let listener = |kind: &str, port: u16| {

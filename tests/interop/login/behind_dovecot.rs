@@ -11,7 +11,8 @@ use crate::interop::login::mail_auth::{Talk, homing};
 use crate::interop::login::mail_proxy::BY_DEFAULT;
 use crate::interop::rig::cases::{ALL_23, ALL_24};
 use homing_kit::e2e::{
-    BACKENDS, Case, DirectorPlacement, HOMING, PATIENCE, Tier, TierSpec, User, wait_until,
+    BACKENDS, Case, DirectorPlacement, DirectorTier, DirectorTierSpec, HOMING, PATIENCE, User,
+    wait_until,
 };
 
 /// Dovecot connects from this address. The mail reader has another one.
@@ -28,9 +29,9 @@ fn a_dovecot_in_front_names_its_clients_24() {
 }
 
 fn names_its_clients(case: Case) {
-    let tier = Tier::start(&TierSpec {
+    let tier = DirectorTier::start(&DirectorTierSpec {
         director_settings: format!("{TRUST}{BY_DEFAULT}").leak(),
-        ..TierSpec::new(
+        ..DirectorTierSpec::new(
             case.homing(DirectorPlacement::SystemdLike),
             vec![User::proxied("ann")],
         )
@@ -55,7 +56,7 @@ fn names_its_clients(case: Case) {
 }
 
 /// Dovecot's passdb names Homing's own listener, and no backend.
-fn send_ann_to_homing(tier: &Tier) {
+fn send_ann_to_homing(tier: &DirectorTier) {
     let (host, port) = homing(tier, "imap");
     let password = &tier.site.password;
     let line = format!("ann:{password}::::::proxy=y host={host} port={port}\n");
@@ -73,7 +74,7 @@ fn connect_from(own: Ipv4Addr, to: SocketAddr) -> TcpStream {
 }
 
 /// The only session that Homing itself has.
-fn session_of_ann(tier: &Tier) -> Value {
+fn session_of_ann(tier: &DirectorTier) -> Value {
     let mut command = Command::new(HOMING);
     command.args(["sessions", "ann", "--json", "-a"]);
     let output = command.arg(tier.director.admin_socket()).output();

@@ -11,7 +11,9 @@ use crate::interop::login::mail_proxy::BY_DEFAULT;
 use crate::interop::rig::cases::{ALL_23, ALL_24};
 use crate::interop::rig::plain_client::PlainClient;
 use homing_kit::e2e::dovecot::HOMING;
-use homing_kit::e2e::{Case, DirectorPlacement, PATIENCE, Tier, TierSpec, User, wait_until};
+use homing_kit::e2e::{
+    Case, DirectorPlacement, DirectorTier, DirectorTierSpec, PATIENCE, User, wait_until,
+};
 
 const WAKE_UP: &str = "* OK Still here\r\n";
 /// No line begins so: [`PlainClient::ask`] reads to the end of the connection.
@@ -20,16 +22,16 @@ const END: &str = "\0";
 const STALL: Duration = Duration::from_secs(4);
 const INFLATE: &str = "import sys, zlib; sys.stdout.buffer.write(zlib.decompressobj(-15).decompress(sys.stdin.buffer.read()))";
 
-fn start(case: Case) -> Tier {
+fn start(case: Case) -> DirectorTier {
     let users = ["ann", "ben", "cleo", "dan", "eve"].map(User::proxied);
-    Tier::start(&TierSpec {
+    DirectorTier::start(&DirectorTierSpec {
         director_settings: BY_DEFAULT,
-        ..TierSpec::new(case.homing(DirectorPlacement::SystemdLike), users.into())
+        ..DirectorTierSpec::new(case.homing(DirectorPlacement::SystemdLike), users.into())
     })
 }
 
 /// Logs in at this port of the proxy, and sends each command up to the line that begins its answer.
-fn session(tier: &Tier, (port, user): (u16, &str), steps: &[(&str, &str)]) -> PlainClient {
+fn session(tier: &DirectorTier, (port, user): (u16, &str), steps: &[(&str, &str)]) -> PlainClient {
     let plain = base64(format!("\0{user}\0{}", tier.site.password));
     let mut client = PlainClient::connect((tier.site.address(31), port));
     let (login, accepted) = match port {
@@ -54,11 +56,11 @@ fn expect(client: &mut PlainClient, command: &str, answer: &str) {
     assert!(last.starts_with(answer), "{command}: {said}");
 }
 
-fn idling(tier: &Tier, user: &str) -> PlainClient {
+fn idling(tier: &DirectorTier, user: &str) -> PlainClient {
     session(tier, (1143, user), &[("b IDLE\r\n", "+")])
 }
 
-fn begin(tier: &Tier, words: &[&str]) -> Child {
+fn begin(tier: &DirectorTier, words: &[&str]) -> Child {
     let mut command = Command::new(HOMING);
     command
         .args(words)
@@ -88,7 +90,7 @@ fn a_graceful_kick_cuts_nothing_and_a_move_wakes_the_client_24() {
     wake_up_lines(&tier, compressed);
 }
 
-fn graceful_kicks(tier: &Tier) {
+fn graceful_kicks(tier: &DirectorTier) {
     let refused = ("b APPEND nope {5}\r\n", "b NO");
     let quiet = [
         idling(tier, "ann"),
@@ -130,7 +132,7 @@ fn graceful_kicks(tier: &Tier) {
     }
 }
 
-fn compressed_idling(tier: &Tier) -> PlainClient {
+fn compressed_idling(tier: &DirectorTier) -> PlainClient {
     let mut client = session(tier, (1143, "eve"), &[("b COMPRESS DEFLATE\r\n", "b OK")]);
     // A stored block, and a flush.
     let idle = b"\x00\x08\x00\xf7\xffc IDLE\r\n\x00\x00\x00\xff\xff";
@@ -138,7 +140,7 @@ fn compressed_idling(tier: &Tier) -> PlainClient {
     client
 }
 
-fn wake_up_lines(tier: &Tier, mut compressed: PlainClient) {
+fn wake_up_lines(tier: &DirectorTier, mut compressed: PlainClient) {
     let mut plain = idling(tier, "eve");
     let is_at_first = tier.backends()[0].log_text().contains("user=<eve>");
     let target = usize::from(is_at_first);

@@ -14,7 +14,7 @@ use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 use crate::interop::rig::cases::{ALL_23, ALL_24};
 use crate::interop::rig::mail_only as lone;
 use crate::interop::rig::plain_client::PlainClient;
-use homing_kit::e2e::{Case, Relay, Site, TierSpec, User, Version};
+use homing_kit::e2e::{Case, DirectorTierSpec, Relay, Site, User, Version};
 use homing_kit::e2e::{backend_address, backend_ports, start_backend};
 
 /// Dialogues of each protocol. Each takes two logins at Dovecot.
@@ -211,7 +211,7 @@ impl Service {
 fn compare_at(case: Case) {
     let site = Site::new();
     let relay = Relay::start(site.address(9));
-    let spec = TierSpec::new(case, vec![User::proxied("ann")]);
+    let spec = DirectorTierSpec::new(case, vec![User::proxied("ann")]);
     let ports = backend_ports(&spec);
     let backend = start_backend(&site, &spec, 0, ports, relay.address);
     let backend_ip = backend_address(&site, 0);

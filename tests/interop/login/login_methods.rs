@@ -13,8 +13,8 @@ use crate::interop::rig::cases::{ALL_23, ALL_24};
 use crate::interop::rig::mail_only as lone;
 use crate::interop::rig::plain_client::PlainClient;
 use homing_kit::e2e::{
-    Case, Dovecot, PATIENCE, Relay, Site, TierSpec, User, Version, backend_address, start_backends,
-    wait_until,
+    Case, DirectorTierSpec, Dovecot, PATIENCE, Relay, Site, User, Version, backend_address,
+    start_backends, wait_until,
 };
 
 /// Each protocol with the usual port of the rig's backends, which the proxy has too.
@@ -39,10 +39,10 @@ fn dovecot_with_the_login_mechanism_alone_24() {
 fn login_mechanism_alone(case: Case) {
     let site = Site::new();
     let relay = Relay::start(site.address(9));
-    let spec = TierSpec {
+    let spec = DirectorTierSpec {
         proxy_is_backend: true,
         has_stranger: true,
-        ..TierSpec::new(case, vec![User::proxied("ann")])
+        ..DirectorTierSpec::new(case, vec![User::proxied("ann")])
     };
     let mut backends = start_backends(&site, &spec, relay.address);
     let tls = tls_settings(&site, backends[0].version());

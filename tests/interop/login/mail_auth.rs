@@ -12,7 +12,8 @@ use crate::interop::login::mail_proxy::{BY_DEFAULT, visit};
 use crate::interop::login::refusals::{self, PROTOCOLS};
 use crate::interop::rig::cases::{ALL_23, ALL_24};
 use homing_kit::e2e::{
-    BACKENDS, Case, Client, DirectorPlacement, PATIENCE, Tier, TierSpec, User, wait_until,
+    BACKENDS, Case, Client, DirectorPlacement, DirectorTier, DirectorTierSpec, PATIENCE, User,
+    wait_until,
 };
 
 /// Behind this the settings are those of the mail proxy.
@@ -77,7 +78,7 @@ impl Talk {
 }
 
 /// Where Homing listens for mail readers.
-pub fn homing(tier: &Tier, protocol: &str) -> (Ipv4Addr, u16) {
+pub fn homing(tier: &DirectorTier, protocol: &str) -> (Ipv4Addr, u16) {
     let port = match protocol {
         "imap" => 1143,
         "pop3" => 1110,
@@ -89,16 +90,16 @@ pub fn homing(tier: &Tier, protocol: &str) -> (Ipv4Addr, u16) {
 
 fn decides(case: Case) {
     let settings: &'static str = format!("{BY_AUTH}{UNLIMITED}{BY_DEFAULT}").leak();
-    let spec = TierSpec {
+    let spec = DirectorTierSpec {
         director_settings: settings,
-        ..TierSpec::new(
+        ..DirectorTierSpec::new(
             case.homing(DirectorPlacement::SystemdLike),
             ["ann", "ben", "fixed0", "fixed1", "fixed2"]
                 .map(User::proxied)
                 .to_vec(),
         )
     };
-    let tier = Tier::start(&spec);
+    let tier = DirectorTier::start(&spec);
     write_users(&tier);
     let mut client = Client::new();
     for name in ["ann", "ben"] {
@@ -116,7 +117,7 @@ fn decides(case: Case) {
 }
 
 /// Adds users and a mechanism. Auth may not notice what is written within a second, but reads all when it starts again.
-fn write_users(tier: &Tier) {
+fn write_users(tier: &DirectorTier) {
     let mut users = refusals::accepted();
     // Nobody has told auth the password.
     let scram = format!("proxy=y port=10143 pass={}", tier.site.password);
@@ -154,7 +155,7 @@ fn write_users(tier: &Tier) {
     tier.proxy.reload();
 }
 
-fn a_backend_of_the_passdb_is_taken(tier: &Tier, client: &mut Client) {
+fn a_backend_of_the_passdb_is_taken(tier: &DirectorTier, client: &mut Client) {
     let before = tier.director.users().total;
     for (number, name) in BACKENDS.iter().enumerate() {
         let user = format!("fixed{number}");
@@ -164,7 +165,7 @@ fn a_backend_of_the_passdb_is_taken(tier: &Tier, client: &mut Client) {
 }
 
 /// Auth knows what the proxy's passdb has said, and may go by it.
-fn a_proxy_in_front_is_heard(tier: &Tier) {
+fn a_proxy_in_front_is_heard(tier: &DirectorTier) {
     let mut talk = Talk::to(homing(tier, "imap"), "imap");
     talk.ask("i ID (\"x-forward-colour\" \"blue\" \"x-originating-ip\" \"192.0.2.9\")");
     assert_eq!(talk.line(), "i OK Trusted ID completed.");
@@ -173,7 +174,7 @@ fn a_proxy_in_front_is_heard(tier: &Tier) {
 }
 
 /// Commands come one by one, from the address that the passdb names.
-fn a_backend_is_reached_as_the_passdb_says(tier: &Tier) {
+fn a_backend_is_reached_as_the_passdb_says(tier: &DirectorTier) {
     let mut talk = Talk::to(homing(tier, "imap"), "imap");
     let answer = talk.ask(&format!("a LOGIN single {}", tier.site.password));
     assert!(answer.starts_with("a OK"), "{answer}");
@@ -190,7 +191,7 @@ fn a_backend_is_reached_as_the_passdb_says(tier: &Tier) {
 }
 
 /// The reader and auth prove to each other that they know the password (RFC 5802, RFC 7677).
-fn scram_is_passed_on(tier: &Tier) {
+fn scram_is_passed_on(tier: &DirectorTier) {
     let password = tier.site.password.as_bytes();
     wait_until("a login by SCRAM-SHA-256", PATIENCE, || {
         let mut talk = Talk::to(homing(tier, "imap"), "imap");
@@ -232,7 +233,7 @@ fn scram_is_passed_on(tier: &Tier) {
 }
 
 /// The reader proves that it knows the password by MD5 of the greeting's timestamp and the password (RFC 1939).
-fn apop_is_passed_on(tier: &Tier) {
+fn apop_is_passed_on(tier: &DirectorTier) {
     let log_in = |password: &str| {
         let stream = TcpStream::connect(homing(tier, "pop3")).expect("Homing listens");
         stream.set_read_timeout(Some(PATIENCE)).unwrap();

@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 use crate::interop::rig::cases::{ALL_23, ALL_24};
 use homing_kit::e2e::dovecot::HOMING;
 use homing_kit::e2e::{
-    BACKENDS, Case, Client, DirectorPlacement, PATIENCE, Tier, TierSpec, User, wait_until,
+    BACKENDS, Case, Client, DirectorPlacement, DirectorTier, DirectorTierSpec, PATIENCE, User,
+    wait_until,
 };
 
 /// In front of the listeners that the rig adds; for each driver.
@@ -79,7 +80,7 @@ fn both_ways_in_lead_to_one_backend_by_epoll_24() {
 }
 
 /// An order for a client of Homing's own proxy.
-pub fn order(tier: &Tier, action: &str, port: u16, user: &str) -> Value {
+pub fn order(tier: &DirectorTier, action: &str, port: u16, user: &str) -> Value {
     let mut order = tier.order(action, user);
     order["host"] = json!(tier.site.address(31));
     order["port"] = json!(port);
@@ -87,7 +88,13 @@ pub fn order(tier: &Tier, action: &str, port: u16, user: &str) -> Value {
 }
 
 /// Reads a user's mail through Homing's own proxy; the backend that had it.
-pub fn visit(tier: &Tier, client: &mut Client, action: &str, port: u16, user: &str) -> String {
+pub fn visit(
+    tier: &DirectorTier,
+    client: &mut Client,
+    action: &str,
+    port: u16,
+    user: &str,
+) -> String {
     let answer = client.ask(&order(tier, action, port, user));
     let backend = answer["backend"].as_str();
     backend
@@ -97,10 +104,10 @@ pub fn visit(tier: &Tier, client: &mut Client, action: &str, port: u16, user: &s
 
 fn both(case: Case, director_settings: &'static str) {
     let names = ["ann", "ben", "cleo", "dan"];
-    let spec = TierSpec {
+    let spec = DirectorTierSpec {
         director_settings,
         has_stranger: true,
-        ..TierSpec::new(
+        ..DirectorTierSpec::new(
             case.homing(DirectorPlacement::SystemdLike),
             [&names[..], &["eve"]]
                 .concat()
@@ -109,7 +116,7 @@ fn both(case: Case, director_settings: &'static str) {
                 .collect(),
         )
     };
-    let tier = Tier::start(&spec);
+    let tier = DirectorTier::start(&spec);
     let mut client = Client::new();
     for name in names {
         let home = visit(&tier, &mut client, "imap.visit", 1143, name);
@@ -135,7 +142,7 @@ fn both(case: Case, director_settings: &'static str) {
     a_gentle_move_lets_a_message_be_stored(&tier, &mut client);
 }
 
-fn readers_that_finish_are_answered(tier: &Tier, client: &mut Client) {
+fn readers_that_finish_are_answered(tier: &DirectorTier, client: &mut Client) {
     let answer = client.ask(&order(tier, "imap.script", 1143, "cleo"));
     let said = answer["said"].as_str().unwrap_or_default();
     assert!(said.contains("\na OK "), "{answer}");
@@ -146,7 +153,7 @@ fn readers_that_finish_are_answered(tier: &Tier, client: &mut Client) {
 }
 
 /// By SCRAM reader and backend see that the other one knows the password, which the proxy never hears.
-fn backends_prove_themselves(tier: &Tier, client: &mut Client) {
+fn backends_prove_themselves(tier: &DirectorTier, client: &mut Client) {
     let home = visit(tier, client, "imap.visit", 1143, "ben");
     for (protocol, action, port) in [
         ("imap", "imap.visit", 1143),
@@ -170,7 +177,7 @@ fn backends_prove_themselves(tier: &Tier, client: &mut Client) {
     tier.director.wait_log("user=<Ben>, method=SCRAM-SHA-256");
 }
 
-fn wrong_passwords_enter_nobody(tier: &Tier, client: &mut Client) {
+fn wrong_passwords_enter_nobody(tier: &DirectorTier, client: &mut Client) {
     let before = tier.director.users().total;
     let mut wrong = order(tier, "imap.visit", 1143, "nobody-knows");
     wrong["password"] = json!("wrong");
@@ -183,7 +190,7 @@ fn wrong_passwords_enter_nobody(tier: &Tier, client: &mut Client) {
     assert_eq!(tier.director.users().total, before);
 }
 
-fn a_move_ends_the_session(tier: &Tier, client: &mut Client) {
+fn a_move_ends_the_session(tier: &DirectorTier, client: &mut Client) {
     let mut open = order(tier, "imap.open", 1143, "ann");
     open["session"] = json!("ann");
     open["starttls"] = json!(true);
@@ -203,7 +210,7 @@ fn a_move_ends_the_session(tier: &Tier, client: &mut Client) {
 }
 
 /// Nobody knows what is under way in sessions at Dovecot's login processes: this user has had none.
-fn a_gentle_move_lets_a_message_be_stored(tier: &Tier, client: &mut Client) {
+fn a_gentle_move_lets_a_message_be_stored(tier: &DirectorTier, client: &mut Client) {
     let mut open = order(tier, "imap.open", 1143, "eve");
     open["session"] = json!("eve");
     assert_eq!(client.ask(&open)["ok"], true);

@@ -17,8 +17,8 @@ use crate::interop::rig::cases::ALL_23;
 use crate::interop::rig::mail_only as lone;
 use homing_kit::e2e::process::Proc;
 use homing_kit::e2e::{
-    Client, PATIENCE, Relay, Site, TierSpec, User, backend_address, backend_ports, start_backends,
-    wait_until,
+    Client, DirectorTierSpec, PATIENCE, Relay, Site, User, backend_address, backend_ports,
+    start_backends, wait_until,
 };
 
 /// Headers that one of them has alone, and why.
@@ -136,7 +136,7 @@ impl Server {
 }
 
 fn backend_port(protocol: Option<&str>) -> u16 {
-    let ports = backend_ports(&TierSpec::new(ALL_23, Vec::new()));
+    let ports = backend_ports(&DirectorTierSpec::new(ALL_23, Vec::new()));
     match protocol {
         Some("imap") => ports.imap,
         Some("pop3") => ports.pop3,
@@ -307,7 +307,7 @@ fn is_allowed((name, _): &(String, String)) -> bool {
 fn nginx_and_homing_are_alike_for_an_auth_server() {
     let site = Site::new();
     let relay = Relay::start(site.address(9));
-    let spec = TierSpec::new(ALL_23, USERS.map(User::proxied).to_vec());
+    let spec = DirectorTierSpec::new(ALL_23, USERS.map(User::proxied).to_vec());
     let _backends = start_backends(&site, &spec, relay.address);
     let server = Arc::new(Server {
         password: site.password.clone(),

@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use std::thread;
 
 use crate::interop::login::mail_auth::{Talk, homing};
-use homing_kit::e2e::{PATIENCE, Tier, Version, wait_until};
+use homing_kit::e2e::{DirectorTier, PATIENCE, Version, wait_until};
 
 /// As auth calls them, in the order of the columns below.
 pub const PROTOCOLS: [&str; 4] = ["imap", "pop3", "submission", "sieve"];
@@ -173,7 +173,7 @@ pub fn accepted() -> Vec<(String, String)> {
 }
 
 /// Writes a passdb that refuses those who have the right password, with their fields. Its settings.
-pub fn write_passdb(tier: &Tier) -> String {
+pub fn write_passdb(tier: &DirectorTier) -> String {
     let file = tier.site.path().join("users/refused");
     let password = &tier.site.password;
     // Without `nodelay` auth refuses seconds late.
@@ -196,7 +196,7 @@ pub fn write_passdb(tier: &Tier) -> String {
 }
 
 /// Compares the table with Homing's answers, and with those of Dovecot's own login processes.
-pub fn are_dovecots(tier: &Tier) {
+pub fn are_dovecots(tier: &DirectorTier) {
     let rows = || (0..ANSWERS.len()).filter(|row| ANSWERS[*row].0 != "gone");
     thread::scope(|scope| {
         for (column, protocol) in PROTOCOLS.into_iter().enumerate() {
@@ -223,14 +223,14 @@ pub fn are_dovecots(tier: &Tier) {
 
 /// Whether Dovecot's own login processes say the same. Version 2.3 has other words for referrals. Fields without sense
 /// make it crash, and local users are logged in by both versions.
-fn is_dovecots(tier: &Tier, said: &str) -> bool {
+fn is_dovecots(tier: &DirectorTier, said: &str) -> bool {
     match said.contains("host=") {
         true => tier.proxy.version() == Version::V24,
         false => said.starts_with("FAIL") || said.contains("nologin"),
     }
 }
 
-fn reads(tier: &Tier, server: (Ipv4Addr, u16), row: usize, column: usize) {
+fn reads(tier: &DirectorTier, server: (Ipv4Addr, u16), row: usize, column: usize) {
     let (said, answers) = ANSWERS[row];
     let answer = Talk::log_in(server, PROTOCOLS[column], &name(row), &tier.site.password);
     let answer = without_stamp(&answer).replace(&name(row), "U");
@@ -247,7 +247,7 @@ fn without_stamp(answer: &str) -> String {
 }
 
 /// Auth is killed when four readers wait for its answer, and started again for the next one.
-fn auth_may_go(tier: &Tier) {
+fn auth_may_go(tier: &DirectorTier) {
     let row = ANSWERS.len() - 1;
     let unknown = || {
         let log = tier.proxy.log_text();

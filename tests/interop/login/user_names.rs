@@ -13,7 +13,8 @@ use crate::interop::rig::cases::ALL_23;
 use crate::interop::rig::mail_only as lone;
 use crate::interop::rig::plain_client::PlainClient;
 use homing_kit::e2e::{
-    DirectorPlacement, Dovecot, PATIENCE, Site, Tier, TierSpec, User, Version, wait_until,
+    DirectorPlacement, DirectorTier, DirectorTierSpec, Dovecot, PATIENCE, Site, User, Version,
+    wait_until,
 };
 
 const TOKEN_KEY: &[u8] = b"the key of this test's tokens";
@@ -29,9 +30,9 @@ fn log_in(server: (Ipv4Addr, u16), mechanism: &str, message: &str) -> Option<Pla
 fn lookups_and_the_proxy_agree_on_capitals_outside_ascii() {
     let names = ["Ömer", "Özlem", "Émile", "Åsa", "Иван", "Ümit"];
     let users = names.into_iter().map(User::proxied).collect();
-    let tier = Tier::start(&TierSpec {
+    let tier = DirectorTier::start(&DirectorTierSpec {
         director_settings: BY_DEFAULT,
-        ..TierSpec::new(ALL_23.homing(DirectorPlacement::SystemdLike), users)
+        ..DirectorTierSpec::new(ALL_23.homing(DirectorPlacement::SystemdLike), users)
     });
     let dovecot = tier.order("imap.visit", "");
     let host = dovecot["host"].as_str().and_then(|it| it.parse().ok());

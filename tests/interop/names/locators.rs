@@ -8,8 +8,8 @@ use std::thread;
 
 use homing_kit::clock::PATIENCE;
 use homing_kit::e2e::{
-    self, BACKENDS, Case, DirectorKind, DirectorPlacement, Dovecot, LoginMode, Tier, TierSpec,
-    User, Version,
+    self, BACKENDS, Case, DirectorKind, DirectorPlacement, DirectorTier, DirectorTierSpec, Dovecot,
+    LoginMode, User, Version,
 };
 use homing_kit::name_server::{NameServer, Zone};
 use homing_kit::standalone::line::Line;
@@ -246,7 +246,7 @@ fn a_login_that_waits_for_its_backend_follows_it_to_a_new_address() {
 }
 
 /// Gives the first backend an address in the tier's /etc/hosts. The file always has the name, so no name server is asked.
-fn set_address(tier: &Tier, address: Ipv4Addr) {
+fn set_address(tier: &DirectorTier, address: Ipv4Addr) {
     let mut options = OpenOptions::new();
     let options = options.create(true).write(true).truncate(false);
     let mut hosts = options.open(tier.site.path().join("hosts")).unwrap();
@@ -262,7 +262,7 @@ fn login_processes_follow_a_backend(version: Version) {
         backends: Version::V23,
         mode: LoginMode::OnePerProcess,
     };
-    let mut tier = Tier::start(&TierSpec::new(case, vec![User::proxied("ann")]));
+    let mut tier = DirectorTier::start(&DirectorTierSpec::new(case, vec![User::proxied("ann")]));
     let addresses = [0, 1].map(|number| e2e::backend_address(&tier.site, number));
     tier.director.stop();
     let rename = |line: &str| match line.starts_with("director_mail_servers") {

@@ -21,8 +21,8 @@ use homing_kit::standalone::{Site, wait_until};
 use nix::sys::signal::Signal;
 use parking_lot::Mutex;
 
-use crate::interop::names::tier::{
-    Pod, RING_PORT, SECRET, Tier, address, address_v6, id, name, servers, wait_for_ring, zone,
+use crate::interop::names::pods::{
+    Cluster, Pod, RING_PORT, SECRET, address, address_v6, id, name, servers, wait_for_ring, zone,
 };
 
 const HEALTH_PORT: u16 = 9092;
@@ -30,7 +30,7 @@ const OTHER_SECRET: &str = "c41e88b05a7d4f2b9e6031d7a5c8f429\n";
 const FIRST_PLACES: [(u8, u8); 3] = [(1, 11), (2, 12), (3, 13)];
 
 /// Starts proxies 1 to 3 at their first places, each with these changes to its settings.
-fn ring_of_three(tier: &mut Tier, change: impl Fn(u8, Site) -> Site) -> [Pod; 3] {
+fn ring_of_three(tier: &mut Cluster, change: impl Fn(u8, Site) -> Site) -> [Pod; 3] {
     tier.dns.serve(&zone(&FIRST_PLACES));
     let start = |number| tier.start_with(number, 10 + number, change(number, tier.site(number)));
     let pods = [1, 2, 3].map(start);
@@ -48,7 +48,7 @@ fn follow_manual(script: &str, dir: &Path, admin: &Path) {
 }
 
 /// Whether `homing check` passes, and all that it says.
-fn check(tier: &Tier, site: &Site, flags: &[&str]) -> (bool, String) {
+fn check(tier: &Cluster, site: &Site, flags: &[&str]) -> (bool, String) {
     site.write();
     let mut command = Command::new(HOMING);
     command
@@ -63,7 +63,7 @@ fn check(tier: &Tier, site: &Site, flags: &[&str]) -> (bool, String) {
 
 #[test]
 fn a_start_waits_for_its_name_and_can_be_probed_and_stopped_meanwhile() {
-    let mut tier = Tier::new(&[1, 2, 3]);
+    let mut tier = Cluster::new(&[1, 2, 3]);
     let [first, second, third] = [1, 2, 3].map(|number| tier.start(number, 10 + number));
     first.wait_log("waiting for this proxy's name proxy-1.example.org in DNS");
     assert_eq!(first.http("GET", "/healthz"), 200);
@@ -83,7 +83,7 @@ fn a_start_waits_for_its_name_and_can_be_probed_and_stopped_meanwhile() {
 
 #[test]
 fn a_proxy_at_a_new_address_has_its_place_and_its_health_vote_again() {
-    let mut tier = Tier::new(&[1, 2, 3]);
+    let mut tier = Cluster::new(&[1, 2, 3]);
     let backend = |host| TcpListener::bind((address(host), 143)).unwrap();
     let [_healthy, failing] = [2, 3].map(backend);
     let with_check = |_, site: Site| {
@@ -117,14 +117,14 @@ fn a_proxy_at_a_new_address_has_its_place_and_its_health_vote_again() {
 
 #[test]
 fn proxies_and_a_backend_change_their_addresses_in_a_network_of_ipv6() {
-    let mut tier = Tier::new(&[1, 2]);
+    let mut tier = Cluster::new(&[1, 2]);
     let places = |second, backend| {
         Zone::default()
             .address(&name(1), address_v6(11))
             .address(&name(2), address_v6(second))
             .address("imap-0.example.org", address_v6(backend))
     };
-    let start = |tier: &Tier, number, host| {
+    let start = |tier: &Cluster, number, host| {
         let site = tier.site(number);
         let site = site
             .set("director_mail_servers", "\"name:imap-0.example.org\"")
@@ -154,7 +154,7 @@ fn proxies_and_a_backend_change_their_addresses_in_a_network_of_ipv6() {
 
 #[test]
 fn a_secret_guards_a_ring_of_addresses_too() {
-    let tier = Tier::new(&[]);
+    let tier = Cluster::new(&[]);
     let start = |number: u8| {
         let host = 10 + number;
         let own = address(host);
@@ -175,7 +175,7 @@ fn a_secret_guards_a_ring_of_addresses_too() {
 
 #[test]
 fn two_proxies_that_swap_their_addresses_notice_the_stale_answers() {
-    let mut tier = Tier::new(&[1, 2, 3]);
+    let mut tier = Cluster::new(&[1, 2, 3]);
     let [first, second, third] = ring_of_three(&mut tier, |_, site| site);
     drop([second, third]);
     let [second, third] = [tier.start(2, 13), tier.start(3, 12)];
@@ -189,7 +189,7 @@ fn two_proxies_that_swap_their_addresses_notice_the_stale_answers() {
 
 #[test]
 fn a_stale_answer_does_not_disturb_the_member_that_it_leads_to() {
-    let mut tier = Tier::new(&[1, 2, 3]);
+    let mut tier = Cluster::new(&[1, 2, 3]);
     let mut order = [1, 2, 3];
     order.sort_by_key(|&number| id(number));
     // The dialler keeps trying the missing one, and reaches the right that it has already.
@@ -213,7 +213,7 @@ fn a_stale_answer_does_not_disturb_the_member_that_it_leads_to() {
 
 #[test]
 fn empty_answers_leave_the_last_addresses_in_use() {
-    let mut tier = Tier::new(&[1, 2, 3]);
+    let mut tier = Cluster::new(&[1, 2, 3]);
     let each_second = |_, site: Site| site.set("resolve_interval", "\"1 s\"");
     let [first, second, third] = ring_of_three(&mut tier, each_second);
     tier.dns.serve(&zone(&[]));
@@ -253,7 +253,7 @@ fn forward(host: u8, to: (u8, u16)) -> Arc<Mutex<Vec<u8>>> {
 
 #[test]
 fn the_ring_works_through_nat_and_its_bytes_are_encrypted() {
-    let mut tier = Tier::new(&[1, 2]);
+    let mut tier = Cluster::new(&[1, 2]);
     tier.dns.serve(&zone(&[(1, 2), (2, 3)]));
     let seen = [forward(2, (11, 7000)), forward(3, (12, 7000))];
     let entries = "\"name:proxy-1.example.org:9090 name:proxy-2.example.org:9090\"";
@@ -281,7 +281,7 @@ fn the_ring_works_through_nat_and_its_bytes_are_encrypted() {
 
 #[test]
 fn a_proxy_with_another_secret_or_an_unlisted_name_stays_out() {
-    let mut tier = Tier::new(&[1, 2, 3]);
+    let mut tier = Cluster::new(&[1, 2, 3]);
     tier.dns.serve(&zone(&[(1, 11), (2, 12), (3, 13), (4, 14)]));
     let first = tier.start(1, 11);
     // Idle connections from the members' network leave room for the members.
@@ -343,7 +343,7 @@ fn converse(mut stream: TcpStream, mut link: RingTransport, words: &[u8]) -> Str
 
 #[test]
 fn a_certificate_admits_only_the_name_that_it_has() {
-    let mut tier = Tier::new(&[1, 2, 3]);
+    let mut tier = Cluster::new(&[1, 2, 3]);
     let script = block("docs/rules/ring.md", "bash", "proxy certificates");
     follow_manual(&script, &tier.path(""), Path::new(""));
     follow_manual(
@@ -423,7 +423,7 @@ fn a_certificate_admits_only_the_name_that_it_has() {
 
 #[test]
 fn the_log_names_programs_that_cannot_be_in_the_ring() {
-    let mut tier = Tier::new(&[1, 2]);
+    let mut tier = Cluster::new(&[1, 2]);
     tier.dns.serve(&zone(&[(1, 11), (2, 12)]));
     let named = tier.start(1, 11);
     for (version, cause) in [
@@ -459,7 +459,7 @@ fn the_log_names_programs_that_cannot_be_in_the_ring() {
 
 #[test]
 fn an_added_proxy_is_remembered_over_a_restart_and_an_upgrade_until_it_is_removed() {
-    let mut tier = Tier::new(&[1, 2]);
+    let mut tier = Cluster::new(&[1, 2]);
     let all = zone(&[(1, 11), (2, 12), (4, 14)]);
     tier.dns.serve(&all);
     let first = tier.start(1, 11);
@@ -526,7 +526,7 @@ fn mount_secret(dir: &Path, version: &str, text: &str) {
 
 #[test]
 fn the_secret_is_rotated_with_proxies_at_different_steps() {
-    let mut tier = Tier::new(&[1, 2]);
+    let mut tier = Cluster::new(&[1, 2]);
     tier.dns.serve(&zone(&[(1, 11), (2, 12)]));
     let script = block("docs/rules/ring.md", "bash", "openssl rand");
     follow_manual(&script, &tier.path(""), Path::new(""));
@@ -564,7 +564,7 @@ fn the_secret_is_rotated_with_proxies_at_different_steps() {
 
 #[test]
 fn the_settings_are_checked_without_dns() {
-    let mut tier = Tier::new(&[1, 2, 3]);
+    let mut tier = Cluster::new(&[1, 2, 3]);
     tier.dns.stop();
     let site = || tier.site(2).set("director_name", "\"proxy-2\"");
     let (passes, said) = check(&tier, &site(), &[]);

@@ -5,7 +5,7 @@ mod backends;
 mod locators;
 mod members;
 mod name_server;
+mod pods;
 mod ring_secret;
 mod search_domains;
 mod splits;
-mod tier;

@@ -5,7 +5,7 @@ use std::fs;
 use homing_kit::standalone::homing::run;
 use homing_kit::standalone::wait_until;
 
-use crate::interop::names::tier::{Pod, SECRET, Tier, wait_for_ring, zone};
+use crate::interop::names::pods::{Cluster, Pod, SECRET, wait_for_ring, zone};
 
 const HEADER: &str = "# This file is managed by Puppet. DO NOT EDIT.\n";
 const OTHER_SECRET: &str = "c41e88b05a7d4f2b9e6031d7a5c8f429\n";
@@ -19,7 +19,7 @@ fn leave_alone(leaving: Pod, staying: &Pod) {
 
 #[test]
 fn a_rolling_restart_keeps_the_ring_and_the_comment_admits_nobody() {
-    let mut tier = Tier::new(&[1, 2]);
+    let mut tier = Cluster::new(&[1, 2]);
     tier.dns.serve(&zone(&[(1, 11), (2, 12)]));
     let write = |text: String| fs::write(tier.path("secret"), text).unwrap();
     let first = tier.start(1, 11);

@@ -7,7 +7,7 @@ use std::net::TcpListener;
 use homing_kit::name_server::Zone;
 
 use crate::interop::names::backend_rig::{IMAP, Proxy, SERVICE, World, backend, slowly};
-use crate::interop::names::tier::{self, Tier, wait_for_ring};
+use crate::interop::names::pods::{self, Cluster, wait_for_ring};
 
 const SEARCH: &str = "pods.test wildcard.test";
 /// The last part of the wildcard's address.
@@ -110,14 +110,14 @@ fn a_host_name_without_a_prefix_keeps_its_domain() {
 
 #[test]
 fn a_proxy_whose_name_has_vanished_keeps_its_address() {
-    let mut tier = Tier::new(&[1, 2]);
+    let mut tier = Cluster::new(&[1, 2]);
     tier.dns.search(SEARCH);
-    let wildcard = Zone::default().wildcard("wildcard.test", tier::address(STRANGER));
+    let wildcard = Zone::default().wildcard("wildcard.test", pods::address(STRANGER));
     let zone = (wildcard.clone())
-        .address("proxy-1.pods.test", tier::address(11))
-        .address(&tier::name(2), tier::address(12));
+        .address("proxy-1.pods.test", pods::address(11))
+        .address(&pods::name(2), pods::address(12));
     tier.dns.serve(&zone);
-    let listed = format!("'name:proxy-1 name:{}.'", tier::name(2));
+    let listed = format!("'name:proxy-1 name:{}.'", pods::name(2));
     let pods = [1, 2].map(|number| {
         let site = tier.site(number).set("director_servers", &listed);
         tier.start_with(number, 10 + number, site.set("resolve_interval", "'1 s'"))
@@ -126,7 +126,7 @@ fn a_proxy_whose_name_has_vanished_keeps_its_address() {
 
     tier.dns.serve(&wildcard);
     for (pod, kept) in pods.iter().zip([12, 11]) {
-        let address = tier::address(kept);
+        let address = pods::address(kept);
         pod.wait_log(&format!("keeping {address}: the name does not exist"));
     }
 }

@@ -16,15 +16,15 @@ use homing_kit::standalone::{Site, wait_until};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::interop::names::tier::{Pod, Tier, address, name, servers, wait_for_ring, zone};
+use crate::interop::names::pods::{Cluster, Pod, address, name, servers, wait_for_ring, zone};
 
 const IMAP_PORT: u16 = 1143;
 const ALONE: &str = "ring split - serving alone";
 const WAITS: &str = "an earlier process of this name may still hold the lease";
 
 /// A tier of three with a backend, whose first pods are at hosts 11 to 13.
-fn tier() -> (Tier, Backend) {
-    let mut tier = Tier::new(&[1, 2, 3]);
+fn tier() -> (Cluster, Backend) {
+    let mut tier = Cluster::new(&[1, 2, 3]);
     tier.dns.serve(&zone(&[(1, 11), (2, 12), (3, 13), (4, 14)]));
     (tier, Backend::start((address(2), 143).into(), OFFER, 1))
 }
@@ -34,7 +34,7 @@ fn open_to_all(directory: &Path) {
     fs::set_permissions(directory, Permissions::from_mode(0o777)).unwrap();
 }
 
-fn proxy(tier: &Tier, number: u8) -> Site {
+fn proxy(tier: &Cluster, number: u8) -> Site {
     let listener = format!("[[listener]]\ntype = \"imap\"\naddress = \"*:{IMAP_PORT}\"\n");
     let site = tier.site(number);
     open_to_all(&site.path(""));
@@ -44,11 +44,11 @@ fn proxy(tier: &Tier, number: u8) -> Site {
         .append(&listener)
 }
 
-fn fenced(tier: &Tier, number: u8) -> Site {
+fn fenced(tier: &Cluster, number: u8) -> Site {
     proxy(tier, number).set("director_fencing", "true")
 }
 
-fn fenced_ring(tier: &Tier) -> [Pod; 3] {
+fn fenced_ring(tier: &Cluster) -> [Pod; 3] {
     let pods = [1, 2, 3].map(|number| tier.start_with(number, 10 + number, fenced(tier, number)));
     pods.iter().for_each(wait_ready);
     pods

@@ -18,21 +18,22 @@ const API_KEY: &str = "0123456789abcdef0123456789abcdef0123456789abcdef012345678
 const EX_USAGE: i32 = 64;
 const EX_TEMPFAIL: i32 = 75;
 
-struct Tier {
+/// The proxy and the backends of the manual, at its addresses and with its settings.
+struct Hosts {
     // Fields are dropped from first to last, the site when all processes are gone.
     homing: Homing,
     backends: [Dovecot; 2],
     site: Site,
 }
 
-impl Tier {
-    fn start() -> Tier {
+impl Hosts {
+    fn start() -> Hosts {
         machine::add_all_addresses(&ADMIN_HOST.to_string());
         let site = site_with(&USERS);
         let backends = [OLD, NEW].map(|backend| backend.start(&site, ""));
         machine::install("/etc/homing/doveadm-password", &site.password);
         let settings = at_first_proxy(&block("docs/guides/doveadm.md", "toml", "[[listener]]"));
-        Tier {
+        Hosts {
             homing: machine::start_homing(&[&settings]),
             backends,
             site,
@@ -89,16 +90,16 @@ impl Tier {
 }
 
 fn commands_name_the_proxy(version: Version) {
-    let tier = Tier::start();
-    let client = start_dovecot_with(&tier.site, version, 31, "");
-    for backend in &tier.backends {
+    let hosts = Hosts::start();
+    let client = start_dovecot_with(&hosts.site, version, 31, "");
+    for backend in &hosts.backends {
         doveadm(backend, "mailbox create -u ann Synced");
     }
-    tier.run_with_purge(
+    hosts.run_with_purge(
         &client,
         &block("docs/guides/doveadm.md", "bash", "purge -S"),
     );
-    let synced = mail_dir(&tier.site, 31).join("ann/mailboxes/Synced");
+    let synced = mail_dir(&hosts.site, 31).join("ann/mailboxes/Synced");
     assert!(synced.exists());
 
     for command in ["kick", "who", "user"] {
@@ -108,14 +109,14 @@ fn commands_name_the_proxy(version: Version) {
 }
 
 fn admin_host_passes_commands_on(version: Version) {
-    let mut tier = Tier::start();
-    let admin_host = tier.start_admin_host(version);
-    tier.run_with_purge(
+    let mut hosts = Hosts::start();
+    let admin_host = hosts.start_admin_host(version);
+    hosts.run_with_purge(
         &admin_host,
         &block("docs/guides/doveadm.md", "bash", "purge -A"),
     );
-    assert_eq!(tier.holders("ann/mailboxes/Archive"), 1);
-    api_passes_commands_on(&tier);
+    assert_eq!(hosts.holders("ann/mailboxes/Archive"), 1);
+    api_passes_commands_on(&hosts);
 
     // It accepts any password, so nothing may ask it about one.
     assert!(!admin_host.base().join("auth-client").exists());
@@ -123,7 +124,7 @@ fn admin_host_passes_commands_on(version: Version) {
         assert!(TcpStream::connect((ADMIN_HOST, port)).is_err(), "{port}");
     }
 
-    tier.homing.kill();
+    hosts.homing.kill();
     let (said, status) = admin_host.doveadm(&["purge", "-u", "ann"]);
     assert!(
         status == Some(EX_TEMPFAIL) && said.contains("10.1.0.2"),
@@ -131,9 +132,9 @@ fn admin_host_passes_commands_on(version: Version) {
     );
 }
 
-fn api_passes_commands_on(tier: &Tier) {
+fn api_passes_commands_on(hosts: &Hosts) {
     let request = block("docs/rules/doveadm.md", "bash", "X-Dovecot-API");
-    let directory = tier.site.path().display();
+    let directory = hosts.site.path().display();
     let script = |key: &str, request: &str| format!("cd {directory}; KEY={key}; {request}");
 
     let refused = machine::try_shell(&script("wrong", &request));
@@ -141,11 +142,11 @@ fn api_passes_commands_on(tier: &Tier) {
     assert!(said.contains("error: 401"), "{refused:?}");
     let without_tls = script(API_KEY, &request.replace("https:", "http:"));
     assert!(!machine::try_shell(&without_tls).status.success());
-    assert_eq!(tier.holders("ann/mailboxes/Invoices"), 0);
+    assert_eq!(hosts.holders("ann/mailboxes/Invoices"), 0);
 
     let answer = machine::shell(&script(API_KEY, &request));
     assert_eq!(answer, r#"[["doveadmResponse",[],"1"]]"#);
-    assert_eq!(tier.holders("ann/mailboxes/Invoices"), 1);
+    assert_eq!(hosts.holders("ann/mailboxes/Invoices"), 1);
 
     let (curl, _) = request.split_once(" -d ").expect("a body");
     let ask = |command: &str| {
@@ -153,7 +154,7 @@ fn api_passes_commands_on(tier: &Tier) {
         machine::shell(&script(API_KEY, &request))
     };
     ask(r#""mailboxRename", {"user": "ann", "mailbox": "Invoices", "newName": "Paid"}"#);
-    assert_eq!(tier.holders("ann/mailboxes/Paid"), 1);
+    assert_eq!(hosts.holders("ann/mailboxes/Paid"), 1);
     for (command, expected) in [
         (r#""mailboxList", {"user": "ann"}"#, "Paid"),
         (

@@ -7,7 +7,9 @@ use std::process::Command;
 use homing_kit::authority::Authority;
 
 use crate::interop::rig::cases::{ALL_23, ALL_24};
-use homing_kit::e2e::{Case, DirectorPlacement, PATIENCE, Tier, TierSpec, User, wait_until};
+use homing_kit::e2e::{
+    Case, DirectorPlacement, DirectorTier, DirectorTierSpec, PATIENCE, User, wait_until,
+};
 
 #[test]
 fn auth_takes_the_user_from_a_client_certificate_23() {
@@ -33,9 +35,9 @@ fn takes_the_user(case: Case, asking: &str) {
         "mail_auth = 'dovecot'\nimap_backend_port = 10143\nssl_server_ca_file = {ca:?}\n\
          [[listener]]\ntype = 'imap'\naddress = '@ADDRESS@:993'\nclient_certificate = 'optional'\n"
     );
-    let tier = Tier::start(&TierSpec {
+    let tier = DirectorTier::start(&DirectorTierSpec {
         director_settings: settings.leak(),
-        ..TierSpec::new(
+        ..DirectorTierSpec::new(
             case.homing(DirectorPlacement::SystemdLike),
             vec![User::proxied("ann")],
         )

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::clock::{PATIENCE, wait_until};
 use super::process::{self, Proc};
-use super::site::Site;
+use super::site::{Site, assert_root};
 pub use crate::HOMING;
 
 /// Where `tests/setup.sh` puts a Debian 13 with Dovecot 2.4.
@@ -63,6 +63,7 @@ impl Dovecot {
         version: Version,
         configure: impl FnOnce(&Self) -> String,
     ) -> Self {
+        assert_root();
         let mut dovecot = Self {
             name: name.to_owned(),
             version,

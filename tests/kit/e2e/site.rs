@@ -30,10 +30,12 @@ pub struct Site {
 impl Site {
     /// Makes a new site. Needs root, because Dovecot does.
     pub fn new() -> Self {
-        assert!(
-            is_root(),
-            "this test starts real Dovecots and needs root: run it as root (it does not skip)"
-        );
+        assert_root();
+        Self::unprivileged()
+    }
+
+    /// Makes a new site for a test that may run without root.
+    pub fn unprivileged() -> Self {
         let number = next_number();
         // Directly in /tmp: a socket path has at most 107 bytes.
         let dir = tempfile::Builder::new().prefix("ho").tempdir_in("/tmp");
@@ -108,9 +110,11 @@ impl Drop for Site {
     }
 }
 
-fn is_root() -> bool {
-    // SAFETY: geteuid() has no arguments and cannot fail.
-    unsafe { libc::geteuid() == 0 }
+pub(super) fn assert_root() {
+    assert!(
+        nix::unistd::geteuid().is_root(),
+        "this test starts real Dovecots and needs root: run it as root (it does not skip)"
+    );
 }
 
 fn next_number() -> u32 {

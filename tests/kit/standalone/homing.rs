@@ -1,7 +1,9 @@
 //! A Homing process: its directory, its settings, its log, its signals, its resources.
 
 use std::fmt::Write as _;
-use std::fs::File;
+use std::fs::{File, Permissions};
+use std::net::SocketAddr;
+use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -70,6 +72,21 @@ impl Site {
         self
     }
 
+    /// Adds a TCP listener. `keys` are further lines of its table.
+    pub fn listen(self, kind: &str, address: SocketAddr, keys: &str) -> Site {
+        self.append(&format!(
+            "[[listener]]\ntype = \"{kind}\"\naddress = \"{address}\"\n{keys}\n"
+        ))
+    }
+
+    /// Adds a listener at the socket `name` in the directory.
+    pub fn listen_unix(self, kind: &str, name: &str) -> Site {
+        let path = self.path(name);
+        self.append(&format!(
+            "[[listener]]\ntype = \"{kind}\"\npath = {path:?}\n"
+        ))
+    }
+
     pub fn path(&self, name: &str) -> PathBuf {
         self.dir.path().join(name)
     }
@@ -116,11 +133,31 @@ impl Site {
         command
     }
 
+    /// An operator's command for the socket `admin` in the directory, not yet started.
+    pub fn admin_command(&self, words: &[&str]) -> Command {
+        let mut command = Command::new(PROGRAM);
+        command.args(words).arg("-a").arg(self.path("admin"));
+        command
+    }
+
     pub fn start(self) -> Homing {
         self.write();
         let command = self.command();
         Homing::start(self, command)
     }
+}
+
+/// Serves as `nobody` if the test runs as root, since a process with mail listeners may not stay root.
+pub fn without_root(site: Site) -> Site {
+    match nix::unistd::geteuid().is_root() {
+        true => site.set("user", "\"nobody\""),
+        false => site,
+    }
+}
+
+/// Lets the user who serves read and write in the directory.
+pub fn open_to_all(site: &Site) {
+    std::fs::set_permissions(site.path(""), Permissions::from_mode(0o777)).unwrap();
 }
 
 pub struct Homing {

@@ -1,6 +1,7 @@
 //! A Homing process without Dovecot, with everything that a test does to it.
 
 pub mod auth;
+pub mod client;
 pub mod clock;
 pub mod homing;
 pub mod line;

@@ -1,7 +1,6 @@
 //! Accounts under a brute force attack: how operators learn of them, and who is slowed.
 
 use std::io::{BufRead, BufReader, Write};
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -12,35 +11,27 @@ use crate::process::brute_force::penalties::{refusing, send};
 use crate::process::limits::login_storms::address;
 use crate::process::limits::silent_clients::connect_from;
 use crate::process::rig::client::Client;
-use crate::process::rig::stage::{
-    Ground, Stage, list, lone, metric, open_to_all, order, ring_member, start_ring,
-};
+use crate::process::rig::stage::{Ground, Stage, list, lone, metric, open_to_all, order};
 use homing_kit::imap_backend::{Backend, OFFER};
-use homing_kit::networks::Network;
 use homing_kit::standalone::line::Line;
-use homing_kit::standalone::{Homing, wait_until};
+use homing_kit::standalone::wait_until;
+use homing_kit::tier::Tier;
 
 #[test]
 fn every_proxy_shows_an_attack_and_by_default_does_not_slow_it() {
-    let network = Network::claim();
-    let backend =
-        |it: u8| Backend::start((network.address(11 + it), 10_143).into(), OFFER, it.into());
-    let _backends = [0, 1, 2].map(backend);
-    // Only the proxy without clients would slow it.
-    let site = |number| {
-        let site = ring_member(&network, number, 3).set("log_level", "\"info\"");
-        if number == 2 {
-            site.set("brute_force", "\"slow\"")
-        } else {
-            site
-        }
-    };
-    let proxies = start_ring((0..3).map(site).collect());
-    wait_until("each has both neighbours", || {
-        let has_both = |it: &Homing| !it.state().concat().contains("=none");
-        proxies.iter().all(has_both)
-    });
-    let imap = |n: usize| SocketAddr::from((network.address(1 + (n % 2) as u8), 1143));
+    let tier = Tier::builder()
+        .proxies(3)
+        .imap_backends(3)
+        .set("log_level", "\"info\"")
+        // Only the proxy without clients would slow it.
+        .configure(|site, proxy| match proxy.number {
+            2 => site.set("brute_force", "\"slow\""),
+            _ => site,
+        })
+        .start();
+    tier.wait_for_neighbours();
+    let proxies = &tier.proxies;
+    let imap = |n: usize| tier.imap(n % 2);
     // A phone with an old password, on the road. Then a bot. Proxy 2 gets none of them.
     let phone = (0..12).map(|n| send(imap(n), n, "ben", "old"));
     let bots = (0..12).map(|n| {
@@ -54,7 +45,7 @@ fn every_proxy_shows_an_attack_and_by_default_does_not_slow_it() {
     for mut client in Vec::from_iter(phone.chain(bots)) {
         assert!(client.line().starts_with("a NO"));
     }
-    for proxy in &proxies {
+    for proxy in proxies {
         proxy.wait_said("brute force: account <ann> is under attack");
         assert_eq!(
             metric(&proxy.site, "homing_mail_accounts_under_attack"),
@@ -177,6 +168,7 @@ mod a_million {
 
     use super::*;
     use crate::process::brute_force::penalties::refuse_as_nginx;
+    use homing_kit::standalone::Homing;
     use homing_kit::standalone::homing::PROGRAM;
 
     const ADDRESSES: u32 = 1_000_000;

@@ -5,11 +5,9 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use crate::process::limits::silent_clients::connect_from;
 use crate::process::rig::client::Client;
-use crate::process::rig::stage::{
-    Stage, give, list, lone, open_to_all, order, ring_member, start_ring,
-};
-use homing_kit::networks::Network;
+use crate::process::rig::stage::{Stage, give, list, lone, order};
 use homing_kit::standalone::{Homing, SOON, Site, wait_until};
+use homing_kit::tier::Tier;
 
 /// Whether Homing closes the connection without a word.
 pub fn is_turned_away(from: Ipv4Addr, to: SocketAddr) -> bool {
@@ -81,16 +79,15 @@ fn clients_are_turned_away_until_their_ban_ends() {
 
 #[test]
 fn a_ban_holds_at_all_proxies_survives_a_restart_and_ends_everywhere() {
-    let network = Network::claim();
-    let site = |number| {
-        let site = ring_member(&network, number, 3);
-        open_to_all(&site);
-        let state = format!("{:?}", site.path("state"));
-        site.set("state_path", &state)
-    };
-    let mut proxies = start_ring((0..3).map(site).collect());
+    let mut tier = Tier::builder()
+        .proxies(3)
+        .imap_backends(3)
+        .set_path("state_path", "state")
+        .start();
     let client = Ipv4Addr::new(127, 0, 0, 5);
-    let refuses = |proxy: u8| is_turned_away(client, (network.address(1 + proxy), 1143).into());
+    let imap = [0, 1, 2].map(|proxy| tier.imap(proxy));
+    let refuses = |proxy: usize| is_turned_away(client, imap[proxy]);
+    let proxies = &mut tier.proxies;
     let is_saved = |site: &Site| {
         let records = std::fs::read_to_string(site.path("state.records"));
         records.is_ok_and(|it| it.contains("127.0.0.5/32"))

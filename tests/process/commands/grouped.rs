@@ -7,14 +7,14 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use crate::process::rig::client::Client;
-use crate::process::rig::stage::{Proxies, Stage, list, lone, order};
+use crate::process::rig::stage::{Stage, list, lone, order};
 use homing_kit::standalone::homing::PROGRAM;
 use homing_kit::standalone::wait_until;
+use homing_kit::tier::Tier;
 
 /// Logs in. Returns the session and the number of its backend.
-fn log_in(proxies: &Proxies, proxy: usize, user: &str) -> (Client, u8) {
-    let (mut client, _) = Client::connect(proxies.imap(proxy));
-    let answer = client.ask(&format!("a LOGIN {user} secret"));
+fn log_in(tier: &Tier, proxy: usize, user: &str) -> (Client, usize) {
+    let (client, answer) = tier.try_login(proxy, user);
     let (_, number) = answer.rsplit_once(" at ").expect(&answer);
     (client, number.parse().unwrap())
 }
@@ -71,14 +71,14 @@ fn a_setting_is_explained_by_either_name_and_a_foreign_name_gets_ours() {
 
 #[test]
 fn a_dry_run_names_the_users_that_the_command_then_moves() {
-    let proxies = Proxies::start(3);
+    let tier = Tier::builder().proxies(3).imap_backends(3).start();
     let users = Vec::from_iter((0..24).map(|number| format!("user{number}")));
-    let mut sessions = Vec::from_iter(users.iter().map(|user| log_in(&proxies, 1, user)));
-    let homes = || Vec::from_iter(users.iter().map(|user| log_in(&proxies, 2, user).1));
-    let (before, backend) = (homes(), proxies.backend(0));
+    let mut sessions = Vec::from_iter(users.iter().map(|user| log_in(&tier, 1, user)));
+    let homes = || Vec::from_iter(users.iter().map(|user| log_in(&tier, 2, user).1));
+    let (before, backend) = (homes(), tier.backend(0));
     let count = before.iter().filter(|home| **home == 0).count();
     assert!(count > 1, "{before:?}");
-    let dry_run = |words: &[&str]| proxies.answer(&[words, &["--dry-run"]].concat());
+    let dry_run = |words: &[&str]| tier.answer(0, &[words, &["--dry-run"]].concat());
     for command in ["drain", "disable"] {
         wait_until("the first proxy knows all users", || {
             dry_run(&["backend", command, &backend])
@@ -86,10 +86,7 @@ fn a_dry_run_names_the_users_that_the_command_then_moves() {
         });
     }
     assert!(dry_run(&["backend", "weight", &backend, "0"]).contains("Nothing was changed"));
-    let (from, to) = (
-        proxies.backend(before[0]),
-        proxies.backend((before[0] + 1) % 3),
-    );
+    let (from, to) = (tier.backend(before[0]), tier.backend((before[0] + 1) % 3));
     assert_eq!(
         dry_run(&["user", "move", "user0", &to]),
         format!("user0 would move from {from} to {to}\n")
@@ -101,7 +98,7 @@ fn a_dry_run_names_the_users_that_the_command_then_moves() {
             .all(|(client, _)| client.ask("b NOOP").starts_with("b OK"))
     );
 
-    proxies.answer(&["backend", "disable", &backend]);
+    tier.answer(0, &["backend", "disable", &backend]);
     for (client, home) in &mut sessions {
         assert!(if *home == 0 {
             client.is_cut_off()
@@ -110,71 +107,69 @@ fn a_dry_run_names_the_users_that_the_command_then_moves() {
         });
     }
     assert!(!homes().contains(&0));
-    proxies.answer(&["backend", "enable", &backend]);
+    tier.answer(0, &["backend", "enable", &backend]);
     assert!(
         dry_run(&["backend", "rebalance"]).contains(&format!("Dry run: {count} users would move"))
     );
-    proxies.answer(&["backend", "rebalance", "--now"]);
+    tier.answer(0, &["backend", "rebalance", "--now"]);
     assert_eq!(homes(), before);
 }
 
 #[test]
 fn a_move_waits_for_a_command_and_a_kick_does_not() {
-    let proxies = Proxies::start(2);
-    let (mut client, home) = log_in(&proxies, 1, "ann");
+    let tier = Tier::builder().proxies(2).imap_backends(2).start();
+    let (mut client, home) = log_in(&tier, 1, "ann");
     assert!(
-        proxies
-            .answer(&["user", "sessions", "ann"])
-            .contains(&proxies.backend(home))
+        tier.answer(0, &["user", "sessions", "ann"])
+            .contains(&tier.backend(home))
     );
     assert!(
-        !proxies
-            .answer(&["user", "sessions", "ann", "--local"])
-            .contains(&proxies.backend(home))
+        !tier
+            .answer(0, &["user", "sessions", "ann", "--local"])
+            .contains(&tier.backend(home))
     );
     client.send(b"b NOO");
     let moving = crate::process::rig::stage::begin_order(
-        &proxies.all[0].site,
-        &["user", "move", "ann", &proxies.backend(1 - home)],
+        &tier.proxies[0].site,
+        &["user", "move", "ann", &tier.backend(1 - home)],
     );
-    proxies.all[1].wait_said("HOMING-GENTLY 600 USER-MOVE");
+    tier.proxies[1].wait_said("HOMING-GENTLY 600 USER-MOVE");
     assert!(client.say("P").starts_with("b OK"));
     assert!(moving.join().unwrap().status.success());
 
-    let (mut client, new_home) = log_in(&proxies, 1, "ann");
+    let (mut client, new_home) = log_in(&tier, 1, "ann");
     assert_eq!(new_home, 1 - home);
     client.send(b"b NOO");
-    proxies.answer(&["user", "kick", "ann"]);
+    tier.answer(0, &["user", "kick", "ann"]);
     assert!(client.is_cut_off());
 }
 
 #[test]
 fn a_reload_reports_its_result_and_config_show_names_the_proxy_that_differs() {
-    let mut proxies = Proxies::start(2);
+    let mut tier = Tier::builder().proxies(2).imap_backends(2).start();
     assert!(
-        proxies
-            .answer(&["config", "show"])
+        tier.answer(0, &["config", "show"])
             .contains("listener.imap = \"port 1143\"\n")
     );
-    proxies.all[0].site.change("shutdown_timeout", "\"7 s\"");
-    proxies.all[0].site.write();
+    tier.proxies[0].site.change("shutdown_timeout", "\"7 s\"");
+    tier.proxies[0].site.write();
     assert_eq!(
-        proxies.answer(&["reload"]),
+        tier.answer(0, &["reload"]),
         "shutdown_timeout: 30 s -> 7 s: changed\nreloaded, 1 difference\n"
     );
-    let shown = proxies.answer(&["config", "show"]);
+    let shown = tier.answer(0, &["config", "show"]);
     let (_, differences) = shown.split_once("# The proxies differ:").expect(&shown);
-    for (value, proxy) in [("7 s", 1), ("30 s", 2)] {
+    for (value, proxy) in [("7 s", 0), ("30 s", 1)] {
         let line = format!(
             "shutdown_timeout = \"{value}\"  # at {}:",
-            proxies.network.address(proxy)
+            tier.proxy_ip(proxy)
         );
         assert!(differences.contains(&line), "{shown}");
     }
 
-    proxies.all[0].site.change("upstream", "\"mail\"");
-    proxies.all[0].site.write();
-    let (status, said) = order(&proxies.all[0].site, &["reload"]);
+    tier.proxies[0].site.change("upstream", "\"mail\"");
+    tier.proxies[0].site.write();
+    let (status, said) = order(&tier.proxies[0].site, &["reload"]);
     assert!(
         status == 78 && said.contains("Unknown setting: upstream\n    accepted: backends"),
         "{said}"
@@ -311,13 +306,13 @@ mod interop {
 
     #[test]
     fn a_terminal_shows_top_live_and_a_drain_in_the_status() {
-        let proxies = Proxies::start(2);
+        let tier = Tier::builder().proxies(2).imap_backends(2).start();
         let mut sessions =
-            Vec::from_iter((0..30).map(|number| log_in(&proxies, 1, &format!("user{number}"))));
+            Vec::from_iter((0..30).map(|number| log_in(&tier, 1, &format!("user{number}"))));
         sessions
             .iter_mut()
             .for_each(|(client, _)| client.send(b"b NOO"));
-        let site = &proxies.all[0].site;
+        let site = &tier.proxies[0].site;
         let mut views = Vec::new();
         wait_until("two views were drawn", || {
             let screen = on_terminal(site, "timeout --foreground 3", "top");
@@ -336,15 +331,12 @@ mod interop {
             views[0]
         );
 
-        proxies.answer(&["backend", "drain", &proxies.backend(0)]);
+        tier.answer(0, &["backend", "drain", &tier.backend(0)]);
         let without_size = on_terminal(site, "stty rows 0;", "status");
         assert!(without_size.contains(" is draining: "), "{without_size}");
         let status = on_terminal(site, "", "status");
         assert!(
-            status.contains(&format!(
-                "Backend {} is draining: 0 of ",
-                proxies.backend(0)
-            )),
+            status.contains(&format!("Backend {} is draining: 0 of ", tier.backend(0))),
             "{status}"
         );
     }

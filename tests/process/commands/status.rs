@@ -212,14 +212,16 @@ mod interop {
     use std::path::PathBuf;
 
     use super::*;
-    use crate::process::rig::lmtp_backend::{Tier, deliver};
+    use crate::process::rig::lmtp_backend::{connect, deliver, lmtp_tier};
 
     #[test]
     fn a_full_spool_counts_and_an_address_that_the_backend_cannot_accept_does_not() {
-        let (tier, mut site) = Tier::new(1);
-        site.change("lmtp_spool_dir", &format!("{:?}", site.path("disk")));
-        let proxy = start_with_small_disk(site.set("lmtp_spool_memory", "0"));
-        let mut client = tier.connect();
+        let tier = lmtp_tier(1)
+            .set_path("lmtp_spool_dir", "disk")
+            .set("lmtp_spool_memory", "0")
+            .without_proxies();
+        let proxy = start_with_small_disk(tier.settings(0));
+        let mut client = connect(&tier);
         assert!(
             client
                 .say("MAIL FROM:<a@example.org> SMTPUTF8")
@@ -230,7 +232,7 @@ mod interop {
         wait_failures(&proxy.site, "client_request", 1);
         assert_eq!(summary(&proxy.site), "Yes");
         let message = "a line\r\n".repeat(100_000);
-        let answer = deliver(&mut tier.connect(), "ann", message.as_bytes());
+        let answer = deliver(&mut connect(&tier), "ann", message.as_bytes());
         assert!(answer.starts_with("452 "), "{answer}");
         wait_failures(&proxy.site, "spool", 1);
         assert_partly(&proxy.site, "the spool could not hold the message");

@@ -9,10 +9,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use homing_kit::base64::base64;
+use homing_kit::tier::Tier;
 
 use crate::process::rig::client::Client;
 use crate::process::rig::services::{ALL, Served};
-use crate::process::rig::stage::{Proxies, Stage, lone, order};
+use crate::process::rig::stage::{Stage, lone, order};
 use homing_kit::standalone::homing::{PROGRAM, end_with_us};
 use homing_kit::standalone::{Site, wait_until};
 
@@ -95,9 +96,9 @@ fn logins_of_every_protocol_are_traced_without_their_passwords() {
 
 #[test]
 fn arguments_are_shown_only_on_request_and_cross_no_plain_ring() {
-    let proxies = Proxies::start(2);
+    let tier = Tier::builder().proxies(2).imap_backends(2).start();
     let (status, said) = order(
-        &proxies.all[0].site,
+        &tier.proxies[0].site,
         &["user", "trace", "ann", "--arguments"],
     );
     assert!(
@@ -105,9 +106,9 @@ fn arguments_are_shown_only_on_request_and_cross_no_plain_ring() {
         "{said}"
     );
 
-    let mut client = Client::log_in(proxies.imap(1), "ann");
-    let remote = Trace::start(&proxies.all[0].site, &[], false);
-    let local = Trace::start(&proxies.all[1].site, &["--arguments", "--local"], false);
+    let mut client = Client::log_in(tier.imap(1), "ann");
+    let remote = Trace::start(&tier.proxies[0].site, &[], false);
+    let local = Trace::start(&tier.proxies[1].site, &["--arguments", "--local"], false);
     remote.wait_for("= session is open");
     client.ask("b SELECT \"Job \x1b[2J\"");
     local.wait_for("> SELECT (21 B) \"Job \\x1b[2J\"\n");

@@ -9,20 +9,20 @@ use std::process::Command;
 use homing_kit::seccomp;
 use nix::sys::signal::Signal;
 
-use crate::process::rig::lmtp_backend::{Tier, deliver};
+use crate::process::rig::lmtp_backend::{LmtpBackend, connect, deliver, lmtp_tier};
 use crate::process::rig::stage::{give, http, order};
 use homing_kit::standalone::homing::run;
 use homing_kit::standalone::line::Line;
 use homing_kit::standalone::{Homing, Site, wait_until};
+use homing_kit::tier::Tier;
 
 const MESSAGE: &[u8] = b"Subject: hello\r\n\r\nhello\r\n";
 
 /// A proxy that writes every message to the spool, and has threads for Dovecot's login processes.
-fn site() -> (Tier, Site) {
-    let (tier, site) = Tier::new(2);
-    let login = site.path("login-socket");
-    let listener = format!("[[listener]]\ntype = \"login\"\npath = {login:?}\n");
-    (tier, site.set("lmtp_spool_memory", "0").append(&listener))
+fn site() -> (Tier<LmtpBackend>, Site) {
+    let tier = lmtp_tier(2).set("lmtp_spool_memory", "0").without_proxies();
+    let site = tier.settings(0).listen_unix("login", "login-socket");
+    (tier, site)
 }
 
 /// The command of a test build whose threads try what the sandbox forbids.
@@ -101,7 +101,7 @@ fn serving_threads_open_no_file_run_no_program_and_use_no_other_operation() {
     // The log goes on through an upgrade. Each process gets its own part.
     let mut start = 0;
     for _ in 0..2 {
-        assert!(deliver(&mut tier.connect(), "ann", MESSAGE).starts_with("250 "));
+        assert!(deliver(&mut connect(&tier), "ann", MESSAGE).starts_with("250 "));
         assert_eq!(layers(&line.site), all_but(&[]));
         let log = || line.log().split_off(start);
         for (thread, may_open, has_ring) in THREADS {
@@ -137,7 +137,7 @@ fn a_refusal_of_any_layer_fails_the_test_in_which_it_occurs() {
         let mut command = probing(&site);
         command.env("HOMING_SANDBOX_PROBE", "watched");
         let proxy = Homing::start(site, command);
-        assert!(deliver(&mut tier.connect(), "ann", MESSAGE).starts_with("250 "));
+        assert!(deliver(&mut connect(&tier), "ann", MESSAGE).starts_with("250 "));
         let log = || proxy.log();
         assert_eq!(result(&log, "mail-0", "open"), "ENOSYS");
         assert_eq!(result(&log, "http", "open"), "EACCES");
@@ -186,7 +186,7 @@ fn without_the_sandbox_the_same_tries_succeed() {
     let site = site.set("sandbox", "false");
     let command = probing(&site);
     let proxy = Homing::start(site, command);
-    assert!(deliver(&mut tier.connect(), "ann", MESSAGE).starts_with("250 "));
+    assert!(deliver(&mut connect(&tier), "ann", MESSAGE).starts_with("250 "));
     for (thread, _, has_ring) in THREADS {
         let mut tries = vec!["open", "write", "run"];
         tries.extend(has_io_uring().then_some("new-ring"));
@@ -221,7 +221,7 @@ fn a_layer_that_an_outer_filter_forbids_is_left_out_and_the_other_holds() {
             seccomp::forbid(&mut command, calls, action);
             let mut proxy = Homing::start(site, command);
             proxy.wait_log(&format!("sandbox: {layer} is not in force: "));
-            assert!(deliver(&mut tier.connect(), "ann", MESSAGE).starts_with("250 "));
+            assert!(deliver(&mut connect(&tier), "ann", MESSAGE).starts_with("250 "));
             assert_eq!(layers(&proxy.site), all_but(&[layer]));
             let log = || proxy.log();
             assert_eq!(result(&log, "mail-0", "open"), open);
@@ -241,7 +241,7 @@ fn the_spool_follows_a_reload_and_a_directory_that_was_made_anew() {
     make(&first);
     let site = site.set("cores", "1");
     let mut proxy = site.set("lmtp_spool_dir", &format!("{first:?}")).start();
-    let code = || deliver(&mut tier.connect(), "ann", MESSAGE)[..3].to_owned();
+    let code = || deliver(&mut connect(&tier), "ann", MESSAGE)[..3].to_owned();
     assert_eq!(code(), "250");
     proxy.site.change("lmtp_spool_dir", &format!("{second:?}"));
     proxy.site.write();
@@ -265,7 +265,7 @@ fn a_flush_script_is_as_free_as_the_process_was() {
     fs::set_permissions(&script, Permissions::from_mode(0o755)).unwrap();
     let site = site.set("director_flush_script", &format!("{script:?}"));
     let proxy = site.set("director_user_kick_delay", "\"0 s\"").start();
-    assert!(deliver(&mut tier.connect(), "ann", MESSAGE).starts_with("250 "));
+    assert!(deliver(&mut connect(&tier), "ann", MESSAGE).starts_with("250 "));
     let other = tier.backends.iter().find(|it| it.saved("ann").is_empty());
     give(
         &proxy,

@@ -12,11 +12,14 @@ use homing_kit::socketmap::{Behaviour, SocketmapServer};
 use serde_json::Value;
 
 use crate::process::rig::client::Client;
-use crate::process::rig::lmtp_backend::{Fault, Tier, deliver, envelope, wait_metric};
+use crate::process::rig::lmtp_backend::{
+    Fault, LmtpBackend, connect, deliver, envelope, hang, lmtp_tier, wait_metric,
+};
 use crate::process::rig::stage::{http, order};
 use homing_kit::imap_backend::{Backend, OFFER};
 use homing_kit::standalone::line::Line;
 use homing_kit::standalone::{EchoAuth, Peer, Site, clock, wait_until};
+use homing_kit::tier::{IMAP_BACKEND_PORT, Tier};
 
 const OLD: usize = 0;
 const NEW: usize = 1;
@@ -29,7 +32,7 @@ const LEAST_DELAY: Duration = Duration::from_secs(2);
 struct Homes {
     line: Line,
     imap: [Backend; 2],
-    tier: Tier,
+    tier: Tier<LmtpBackend>,
 }
 
 impl Homes {
@@ -43,46 +46,37 @@ impl Homes {
 
     /// `settings` also gets the address of the old backend.
     fn start(settings: impl FnOnce(Site, Ipv4Addr) -> Site) -> Homes {
-        let (tier, mut site) = Tier::new(2);
-        let [own, old, new] = [1, 11, 12].map(|it| tier.network.address(it));
+        let tier = lmtp_tier(2)
+            .tags(&["old", "new"])
+            .imap()
+            .listener("doveadm", 24245, "allow = \"127.0.0.1\"")
+            .listener("quota-status", 12340, "allow = \"127.0.0.1\"")
+            .set("log_level", "\"info\"")
+            .set_file("doveadm_password_file", "password", "secret\n")
+            .set_path("state_path", "state")
+            .without_proxies();
+        let mut site = tier.settings(0);
         for (kind, is_userdb) in [("login", false), ("userdb", true)] {
-            let (auth, path) = (
-                site.path(&format!("auth-{kind}")),
-                site.path(&format!("{kind}-socket")),
-            );
+            let auth = site.path(&format!("auth-{kind}"));
             EchoAuth::spawn(&auth, is_userdb);
             fs::set_permissions(auth, PermissionsExt::from_mode(0o777)).unwrap();
-            site = site.append(&format!(
-                "[[listener]]\ntype = \"{kind}\"\npath = {path:?}\n"
-            ));
+            site = site.listen_unix(kind, &format!("{kind}-socket"));
         }
-        fs::write(site.path("password"), "secret\n").unwrap();
-        let [password, state] = ["password", "state"].map(|it| format!("{:?}", site.path(it)));
-        let site = site
-            .set("director_mail_servers", &format!("\"{old}@old {new}@new\""))
-            .set("imap_backend_port", "10143")
-            .set("log_level", "\"info\"")
-            .set("doveadm_password_file", &password)
-            .set("state_path", &state)
-            .append(&format!(
-                "[[listener]]\ntype = \"imap\"\naddress = \"{own}:1143\"\n\
-                 [[listener]]\ntype = \"doveadm\"\naddress = \"{own}:24245\"\nallow = \"127.0.0.1\"\n\
-                 [[listener]]\ntype = \"quota-status\"\naddress = \"{own}:12340\"\nallow = \"127.0.0.1\"\n"
-            ));
-        let backend = |at: usize| Backend::start(([old, new][at], 10_143).into(), OFFER, at);
+        let backend =
+            |at| Backend::start((tier.backend_ip(at), IMAP_BACKEND_PORT).into(), OFFER, at);
         Homes {
             imap: [OLD, NEW].map(backend),
-            line: Line::start(settings(site, old)),
+            line: Line::start(settings(site, tier.backend_ip(OLD))),
             tier,
         }
     }
 
     fn address(&self, port: u16) -> SocketAddr {
-        (self.tier.network.address(1), port).into()
+        (self.tier.proxy_ip(0), port).into()
     }
 
     fn backend(&self, at: usize) -> String {
-        self.tier.backends[at].address.ip().to_string()
+        self.tier.backend(at)
     }
 
     fn try_login(&self, user: &str) -> (Client, String) {
@@ -107,7 +101,7 @@ impl Homes {
         let client = self.log_in(user, home);
         let saved = || self.tier.backends[home].saved(user).len();
         let before = saved();
-        assert!(deliver(&mut self.tier.connect(), user, b"hello\r\n").starts_with("250 "));
+        assert!(deliver(&mut connect(&self.tier), user, b"hello\r\n").starts_with("250 "));
         assert_eq!(saved(), before + 1, "{user}");
         // Dovecot's auth names a user in small letters.
         let user = user.to_lowercase();
@@ -138,7 +132,7 @@ impl Homes {
     #[track_caller]
     fn assert_deferred(&self, user: &str, words: &str) {
         let seen = self.line.log().len();
-        assert_eq!(envelope(&mut self.tier.connect(), &[user]), ["451"]);
+        assert_eq!(envelope(&mut connect(&self.tier), &[user]), ["451"]);
         assert_eq!(self.lmtp_lookup(user), "FAIL\t1\tcode=temp_fail");
         let talk = |port, text: String| {
             let mut socket = TcpStream::connect(self.address(port)).unwrap();
@@ -321,7 +315,7 @@ fn a_suspension_or_a_new_home_leaves_another_name_of_the_hash_alone() {
     let (mut ended, mut spared) = (homes.assert_home(one, OLD), homes.assert_home(other, NEW));
     assert_alive(&mut ended);
 
-    let mut hanging = homes.tier.hang(one);
+    let mut hanging = hang(&homes.tier, one);
     homes.expect(
         &["suspend", one, "--why", "repair", "--timeout", "1"],
         75,
@@ -343,7 +337,7 @@ fn a_suspension_or_a_new_home_leaves_another_name_of_the_hash_alone() {
     homes.assert_home(other, NEW);
     homes.expect(&["resume", one], 0, &[]);
     // Nor does a move of the hash within another tag end its sessions.
-    let spare = homes.tier.network.address(13).to_string();
+    let spare = homes.tier.backend(2);
     homes.expect(&["add", "-t", "old", &spare, "0"], 0, &[]);
     homes.expect(&["move", one, &spare], 0, &["moves from"]);
     assert_alive(&mut spared);
@@ -399,7 +393,7 @@ fn a_socketmap_changes_its_answer_fails_hangs_and_dies() {
         let mut asked = 0;
         let mut client = Client::connect(homes.address(1143)).0;
         client.send_raw(b"a LOGIN ben@x secret\r\n");
-        scope.spawn(|| assert_eq!(envelope(&mut homes.tier.connect(), &["ben@x"]), ["451"]));
+        scope.spawn(|| assert_eq!(envelope(&mut connect(&homes.tier), &["ben@x"]), ["451"]));
         scope.spawn(|| assert_eq!(homes.lmtp_lookup("ben@x"), "FAIL\t1\tcode=temp_fail"));
         let lookup = scope.spawn(|| homes.admin_line("USER-LOOKUP\tben@x"));
         wait_until("all wait for the map", || {

@@ -9,23 +9,20 @@ use homing::core::home_records::HomeRecords;
 use homing_kit::manual::block;
 use homing_kit::socketmap::SocketmapServer;
 
-use crate::process::homes::migration::{NEW, OLD, Tier};
-use crate::process::rig::client::Client;
-use crate::process::rig::stage::{open_to_all, order, ring_member};
-use homing_kit::imap_backend::{Backend, OFFER};
-use homing_kit::networks::Network;
-use homing_kit::standalone::line::Line;
+use crate::process::homes::migration::{NEW, OLD, TwoTags};
+use crate::process::rig::stage::order;
 use homing_kit::standalone::{Homing, wait_until};
+use homing_kit::tier::{RING_PORT, Tier};
 
 /// For a million records, between unoptimised programs on a busy machine.
 const TRANSFER_LIMIT: Duration = Duration::from_secs(600);
 
-fn file(tier: &Tier, proxy: usize) -> PathBuf {
+fn file(tier: &TwoTags, proxy: usize) -> PathBuf {
     tier.proxies[proxy].site.path("state.homes")
 }
 
 /// Stops both proxies, and starts them after `meanwhile`.
-fn restart(tier: &mut Tier, meanwhile: impl FnOnce(&Tier)) {
+fn restart(tier: &mut TwoTags, meanwhile: impl FnOnce(&TwoTags)) {
     tier.proxies.iter_mut().for_each(Homing::kill);
     meanwhile(tier);
     tier.proxies.iter_mut().for_each(Homing::start_again);
@@ -33,9 +30,9 @@ fn restart(tier: &mut Tier, meanwhile: impl FnOnce(&Tier)) {
 
 #[test]
 fn a_record_wins_over_the_map_in_every_spelling_until_it_is_removed() {
-    let mut tier = Tier::start();
+    let mut tier = TwoTags::start();
     tier.set_maps("* old\n");
-    let mut session = Client::log_in(tier.imap(1), "ann@xn--bcher-kva.example");
+    let mut session = tier.log_in(1, "ann@xn--bcher-kva.example");
     tier.expect(
         &["user", "home", "Ann@Bücher.example", "NEW"],
         0,
@@ -97,7 +94,7 @@ fn a_record_wins_over_the_map_in_every_spelling_until_it_is_removed() {
 
 #[test]
 fn lost_records_stop_logins_until_a_backup_is_restored() {
-    let mut tier = Tier::start();
+    let mut tier = TwoTags::start();
     fs::write(tier.path("map0"), "@x old\nrequire home records\n").unwrap();
     tier.expect(&["user-map", "--reload"], 75, "homing user home --init");
     tier.require_records("@x old\n");
@@ -167,7 +164,7 @@ fn lost_records_stop_logins_until_a_backup_is_restored() {
 
 #[test]
 fn a_copy_of_the_state_directory_needs_another_proxy_and_a_lone_proxy_warns() {
-    let mut tier = Tier::start();
+    let mut tier = TwoTags::start();
     tier.require_records("@x old\n");
     tier.expect(&["user", "home", "ann@x", "new"], 0, "");
     restart(&mut tier, |tier| {
@@ -184,7 +181,7 @@ fn a_copy_of_the_state_directory_needs_another_proxy_and_a_lone_proxy_warns() {
     tier.expect(&["user", "home", "--init"], 0, "");
 
     let warning = "home records may be outdated";
-    let is_warned = |tier: &Tier| {
+    let is_warned = |tier: &TwoTags| {
         order(&tier.proxies[0].site, &["status"])
             .1
             .contains(warning)
@@ -194,7 +191,7 @@ fn a_copy_of_the_state_directory_needs_another_proxy_and_a_lone_proxy_warns() {
     tier.proxies[0].start_again();
     wait_until("the lone proxy warns", || is_warned(&tier));
     tier.proxies[0].wait_log(warning);
-    let answer = Client::connect(tier.imap(0)).0.ask("a LOGIN ann@x secret");
+    let answer = tier.try_login(0, "ann@x").1;
     assert!(answer.ends_with("Logged in at 1"), "{answer}");
     tier.proxies[1].start_again();
     wait_until("the records are compared", || !is_warned(&tier));
@@ -202,29 +199,22 @@ fn a_copy_of_the_state_directory_needs_another_proxy_and_a_lone_proxy_warns() {
 
 #[test]
 fn a_single_proxy_trusts_its_own_records_after_an_upgrade() {
-    let network = Network::claim();
-    let _backend = Backend::start((network.address(12), 10_143).into(), OFFER, NEW);
-    let site = ring_member(&network, 0, 1);
-    open_to_all(&site);
-    fs::write(site.path("users"), "* old\nrequire home records\n").unwrap();
-    let [map, state] = ["users", "state"].map(|name| format!("{:?}", site.path(name)));
-    let servers = format!(
-        "\"{}@old {}@new\"",
-        network.address(11),
-        network.address(12)
-    );
-    let site = site.set("director_mail_servers", &servers);
-    let mut proxy = Line::start(site.set("user_map", &map).set("state_path", &state));
-    for words in [
-        &["user", "home", "--init"][..],
-        &["user", "home", "ann@x", "new"],
-    ] {
-        let (status, said) = order(&proxy.site, words);
-        assert_eq!(status, 0, "{said}");
-    }
-    proxy.upgrade();
-    Client::log_in((network.address(1), 1143).into(), "ann@x");
-    let said = order(&proxy.site, &["status"]).1 + &proxy.log();
+    let mut tier = Tier::builder()
+        .imap_backends(2)
+        .tags(&["old", "new"])
+        .set_file("user_map", "users", "* old\nrequire home records\n")
+        .set_path("state_path", "state")
+        .listener("ring", RING_PORT, "")
+        .configure(|site, proxy| {
+            site.set("director_servers", &format!("\"{}\"", proxy.at(RING_PORT)))
+        })
+        .start_upgradable();
+    tier.answer(0, &["user", "home", "--init"]);
+    tier.answer(0, &["user", "home", "ann@x", "new"]);
+    tier.proxies[0].upgrade();
+    let (_, answer) = tier.try_login(0, "ann@x");
+    assert!(answer.ends_with("Logged in at 1"), "{answer}");
+    let said = order(&tier.proxies[0].site, &["status"]).1 + &tier.proxies[0].log();
     assert!(
         !said.contains("outdated") && !said.contains("backup"),
         "{said}"
@@ -233,7 +223,7 @@ fn a_single_proxy_trusts_its_own_records_after_an_upgrade() {
 
 #[test]
 fn records_are_exported_into_the_map_and_pruned() {
-    let tier = Tier::start();
+    let tier = TwoTags::start();
     tier.require_records("@x old\nAnn@x,old\n");
     for user in ["ann@x", "ben@x", "cleo@x"] {
         tier.expect(&["user", "home", user, "new"], 0, "");
@@ -271,7 +261,7 @@ fn records_are_exported_into_the_map_and_pruned() {
 #[test]
 fn records_win_over_a_socketmap_and_are_pruned_by_its_answers() {
     let server = SocketmapServer::start(&[("*", "old")]);
-    let tier = Tier::with(|_, site| site.set("user_map", &format!("{:?}", server.table())));
+    let tier = TwoTags::with_socketmap(&server);
     tier.expect(
         &["user", "home", "ann@x", "new"],
         0,
@@ -296,7 +286,7 @@ fn a_proxy_that_joins_serves_nobody_before_it_has_all_records() {
         let line = records.line_of(name(number).as_bytes(), Some(b"new"), Wall(1_800_000_000));
         records.take(&line.unwrap());
     }
-    let mut tier = Tier::start();
+    let mut tier = TwoTags::start();
     tier.proxies[0].kill();
     fs::write(file(&tier, 0), records.to_file()).unwrap();
     let before = tier.proxies[1].anonymous_memory();
@@ -305,9 +295,7 @@ fn a_proxy_that_joins_serves_nobody_before_it_has_all_records() {
     let mut first_logins = (0..count).step_by(count / 20).map(|number| {
         let mut answer = String::new();
         homing_kit::clock::wait_until("a login succeeds", TRANSFER_LIMIT, || {
-            answer = Client::connect(tier.imap(1))
-                .0
-                .ask(&format!("a LOGIN {} secret", name(number)));
+            answer = tier.try_login(1, &name(number)).1;
             !answer.contains("[UNAVAILABLE]")
         });
         answer

@@ -4,25 +4,22 @@ use std::fs;
 
 use homing_kit::socketmap::{Behaviour, SocketmapServer};
 
-use crate::process::homes::migration::{NEW, OLD, Tier};
-use crate::process::rig::client::Client;
+use crate::process::homes::migration::{NEW, OLD, TwoTags};
 use crate::process::rig::stage::{give, order};
 use homing_kit::standalone::homing::run;
 use homing_kit::standalone::wait_until;
 
-fn log_in(tier: &Tier, user: &str) -> String {
-    Client::connect(tier.imap(0))
-        .0
-        .ask(&format!("a LOGIN {user} secret"))
+fn log_in(tier: &TwoTags, user: &str) -> String {
+    tier.try_login(0, user).1
 }
 
-fn status_says(tier: &Tier, text: &str) -> bool {
+fn status_says(tier: &TwoTags, text: &str) -> bool {
     order(&tier.proxies[0].site, &["status"]).1.contains(text)
 }
 
 #[test]
 fn a_start_refuses_the_map_that_a_reload_has_refused_and_a_reload_names_changed_homes() {
-    let mut tier = Tier::start();
+    let mut tier = TwoTags::start();
     let lines = |count| String::from_iter((0..count).map(|number| format!("u{number}@x new\n")));
     let map = |count| format!("@x old\n{}", lines(count));
     tier.set_maps(&map(300));
@@ -57,7 +54,7 @@ fn a_start_refuses_the_map_that_a_reload_has_refused_and_a_reload_names_changed_
 
 #[test]
 fn a_dispute_outlasts_the_other_proxy_until_the_maps_are_equal_or_one_is_confirmed() {
-    let mut tier = Tier::start();
+    let mut tier = TwoTags::start();
     let new = "@x old\nann@x new\ndan@x new\n";
     fs::write(tier.path("map1"), new).unwrap();
     give(&tier.proxies[1], &["user-map", "--reload"]);
@@ -86,7 +83,7 @@ fn a_dispute_outlasts_the_other_proxy_until_the_maps_are_equal_or_one_is_confirm
 
 #[test]
 fn a_line_counts_for_both_spellings_of_its_domain() {
-    let tier = Tier::start();
+    let tier = TwoTags::start();
     tier.set_maps("* old\n@bücher.example new\nben@xn--bcher-kva.example old\n");
     assert_eq!(tier.home("ann@xn--bcher-kva.example"), Some(NEW));
     tier.expect(&["user", "home", "ben@BÜCHER.example"], 0, "tag old");
@@ -101,8 +98,9 @@ fn a_line_counts_for_both_spellings_of_its_domain() {
 #[test]
 fn the_last_answers_of_a_socketmap_serve_through_its_outage_and_the_status_shows_it() {
     let server = SocketmapServer::start(&[("*", "old"), ("ann@x", "new")]);
-    let tier = Tier::with(|_, site| {
-        site.set("user_map", &format!("{:?}", server.table()))
+    let tier = TwoTags::with(|builder| {
+        builder
+            .set("user_map", &format!("{:?}", server.table()))
             .set("user_map_outage_cache", "\"1 hour\"")
     });
     assert_eq!(
@@ -132,7 +130,7 @@ fn the_last_answers_of_a_socketmap_serve_through_its_outage_and_the_status_shows
 #[test]
 fn the_status_shows_an_unknown_tag_of_a_socketmap_until_that_user_has_a_home() {
     let server = SocketmapServer::start(&[("*", "old"), ("ann@x", "nwe")]);
-    let tier = Tier::with(|_, site| site.set("user_map", &format!("{:?}", server.table())));
+    let tier = TwoTags::with_socketmap(&server);
     assert_eq!([tier.home("ann@x"), tier.home("ben@x")], [None, Some(OLD)]);
     for _ in 0..2 {
         let said = tier.expect(&["status"], 0, "no backend has the tag 'nwe'");

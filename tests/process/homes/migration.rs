@@ -1,8 +1,9 @@
 //! `suspend`, `resume` and `migrate` at two proxies, with commands that only change the map, or fail to.
 
-use std::fs::{self, File};
-use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::fs::{self, File, Permissions};
+use std::ops::{Deref, DerefMut};
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
 use std::process::{Child, Command};
 
 use homing_kit::socketmap::SocketmapServer;
@@ -10,12 +11,11 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
-use crate::process::rig::client::Client;
-use crate::process::rig::stage::{give, http, list, open_to_all, ring_member, start_ring};
-use homing_kit::imap_backend::{Backend, OFFER};
-use homing_kit::networks::Network;
+use crate::process::rig::stage::{give, http, list};
+use homing_kit::imap_backend::Backend;
 use homing_kit::standalone::homing::{PROGRAM, end_with_us, run, wait_end};
-use homing_kit::standalone::{Homing, Site, wait_until};
+use homing_kit::standalone::{Homing, wait_until};
+use homing_kit::tier::{Builder, Tier};
 
 /// The clients of PostgreSQL and OpenLDAP, which the recipes for exports need.
 const TOOLS: &str = "/var/cache/homing/directories/bin";
@@ -31,115 +31,68 @@ const GOOD: &str = "sh enter map0 map1";
 /// The same once the file `go` is there, or after a minute.
 const SLOW: &str = "touch begun; for i in $(seq 3000); do [ -e go ] && break; sleep 0.02; done; sh enter map0 map1";
 
-pub struct Tier {
-    pub proxies: Vec<Homing>,
-    backends: [Backend; 2],
-    /// Has the maps. Commands run in it.
-    files: Site,
-    network: Network,
+/// Two proxies before the tags `old` and `new`. Their maps are the files `map0` and `map1` of the test's directory.
+pub struct TwoTags(Tier);
+
+impl Deref for TwoTags {
+    type Target = Tier;
+
+    fn deref(&self) -> &Tier {
+        &self.0
+    }
 }
 
-impl Tier {
-    pub fn start() -> Tier {
-        Tier::with(|_, site| site)
+impl DerefMut for TwoTags {
+    fn deref_mut(&mut self) -> &mut Tier {
+        &mut self.0
+    }
+}
+
+impl TwoTags {
+    pub fn start() -> TwoTags {
+        TwoTags::with(|builder| builder)
     }
 
-    pub fn with(change: impl Fn(usize, Site) -> Site) -> Tier {
-        let (network, files) = (Network::claim(), Site::new());
-        open_to_all(&files);
-        fs::write(files.path("enter"), ENTER).unwrap();
-        let backend =
-            |it: u8| Backend::start((network.address(11 + it), 10_143).into(), OFFER, it.into());
-        let servers = format!(
-            "\"{}@old {}@new\"",
-            network.address(11),
-            network.address(12)
-        );
-        let site = |number| {
-            let (site, map) = (
-                ring_member(&network, number, 2),
-                files.path(&format!("map{number}")),
-            );
-            open_to_all(&site);
-            fs::write(&map, "@x old\n").unwrap();
-            let state = format!("{:?}", site.path("state"));
-            let site = site
-                .set("director_mail_servers", &servers)
-                .set("state_path", &state)
-                .set("user_map", &format!("{map:?}"));
-            change(number, site)
-        };
-        Tier {
-            backends: [0, 1].map(backend),
-            proxies: start_ring([0, 1].map(site).into()),
-            files,
-            network,
-        }
+    pub fn with_socketmap(server: &SocketmapServer) -> TwoTags {
+        TwoTags::with(|builder| builder.set("user_map", &format!("{:?}", server.table())))
     }
 
-    pub fn path(&self, name: &str) -> PathBuf {
-        self.files.path(name)
-    }
-
-    pub fn director(&self, number: u8) -> String {
-        format!("{}:19190", self.network.address(1 + number))
-    }
-
-    pub fn imap(&self, proxy: u8) -> SocketAddr {
-        (self.network.address(1 + proxy), 1143).into()
-    }
-
-    pub fn command(&self, words: &[&str]) -> Command {
-        let mut command = Command::new(PROGRAM);
-        command.arg("-a").arg(self.proxies[0].site.path("admin"));
-        command.args(words).current_dir(self.path(""));
-        command
-    }
-
-    /// A command at the first proxy ends with this status, and says this. All that it says.
-    #[track_caller]
-    pub fn expect(&self, words: &[&str], status: i32, text: &str) -> String {
-        let (found, out, error) = run(self.command(words), &self.path(""));
-        let said = out + &error;
-        assert!(
-            found == status && said.contains(text),
-            "{words:?}: {found}: {said}"
-        );
-        said
+    pub fn with(change: impl FnOnce(Builder<Backend>) -> Builder<Backend>) -> TwoTags {
+        let builder = Tier::builder()
+            .proxies(2)
+            .imap_backends(2)
+            .tags(&["old", "new"])
+            .set_path("state_path", "state")
+            .configure(|site, proxy| {
+                let map = proxy.site.path().join(format!("map{}", proxy.number));
+                fs::write(&map, "@x old\n").unwrap();
+                site.set("user_map", &format!("{map:?}"))
+            });
+        let tier = change(builder).start();
+        // The servers from which maps are exported keep their data there, and do not run as root.
+        fs::set_permissions(tier.path(""), Permissions::from_mode(0o777)).unwrap();
+        fs::write(tier.path("enter"), ENTER).unwrap();
+        TwoTags(tier)
     }
 
     /// Starts a command whose output goes to the file `said`.
     pub fn begin(&self, words: &[&str]) -> Child {
-        let (mut command, said) = (
-            self.command(words),
-            File::create(self.path("said")).unwrap(),
-        );
+        let mut command = self.command(0, words);
+        let said = File::create(self.path("said")).unwrap();
         end_with_us(command.stdout(said.try_clone().unwrap()).stderr(said));
         command.spawn().unwrap()
-    }
-
-    pub fn read(&self, name: &str) -> String {
-        fs::read_to_string(self.path(name)).unwrap_or_default()
     }
 
     /// The backend at which both proxies log the user in; `None`: both fail temporarily.
     #[track_caller]
     pub fn home(&self, name: &str) -> Option<usize> {
         let homes = [0, 1].map(|proxy| {
-            let answer = Client::connect(self.imap(proxy))
-                .0
-                .ask(&format!("a LOGIN {name} secret"));
-            match answer.starts_with("a NO [UNAVAILABLE]") {
-                true => None,
-                false => Some(
-                    answer
-                        .rsplit_once(" at ")
-                        .expect(&answer)
-                        .1
-                        .parse()
-                        .unwrap(),
-                ),
+            let (_, answer) = self.try_login(proxy, name);
+            if answer.starts_with("a NO [UNAVAILABLE]") {
+                return None;
             }
+            let (_, number) = answer.rsplit_once(" at ").expect(&answer);
+            Some(number.parse().unwrap())
         });
         assert_eq!(homes[0], homes[1], "{name}");
         homes[0]
@@ -198,17 +151,9 @@ impl Tier {
     #[track_caller]
     fn assert_kept_out(&self, name: &str) {
         assert_eq!(self.suspended(), [name]);
-        let logins = || {
-            self.backends
-                .each_ref()
-                .map(|backend| backend.count_read(name))
-        };
+        let logins = || [OLD, NEW].map(|backend| self.backends[backend].count_read(name));
         let before = logins();
-        let _waiting = [0, 1].map(|proxy| {
-            let mut client = Client::connect(self.imap(proxy)).0;
-            client.send(format!("a LOGIN {name} secret\r\n").as_bytes());
-            client
-        });
+        let _waiting = [0, 1].map(|proxy| self.begin_login(proxy, name));
         assert_eq!(self.home("other@x"), Some(OLD));
         assert_eq!(logins(), before, "{name}");
     }
@@ -222,9 +167,9 @@ impl Tier {
 
 #[test]
 fn a_suspension_ends_sessions_survives_the_death_of_all_proxies_and_is_shown() {
-    let mut tier = Tier::start();
-    let mut session = Client::log_in(tier.imap(1), "ann@x");
-    let mut other = Client::log_in(tier.imap(1), "ben@x");
+    let mut tier = TwoTags::start();
+    let mut session = tier.log_in(1, "ann@x");
+    let mut other = tier.log_in(1, "ben@x");
     tier.expect(
         &["suspend", "Ann@X", "--why", "repair\nof <b>her</b> index"],
         0,
@@ -255,7 +200,7 @@ fn a_suspension_ends_sessions_survives_the_death_of_all_proxies_and_is_shown() {
     );
 
     tier.proxies[1].kill();
-    let silent = format!("proxy {} does not respond", tier.director(1));
+    let silent = format!("proxy {} does not respond", tier.proxy(1));
     tier.expect(&["resume", "ann@x"], 0, &silent);
     let said = tier.expect(&["suspend", "cleo@x"], 75, &silent);
     assert!(said.contains("cleo@x stays suspended"), "{said}");
@@ -276,11 +221,13 @@ fn a_suspension_ends_sessions_survives_the_death_of_all_proxies_and_is_shown() {
 
 #[test]
 fn without_state_path_or_map_nobody_is_suspended_or_migrated() {
-    let mut tier = Tier::with(|number, site| match number {
-        1 => site.set("state_path", "\"\""),
-        _ => site,
+    let mut tier = TwoTags::with(|builder| {
+        builder.configure(|site, proxy| match proxy.number {
+            1 => site.set("state_path", "\"\""),
+            _ => site,
+        })
     });
-    let reason = format!("proxy {} has no state_path", tier.director(1));
+    let reason = format!("proxy {} has no state_path", tier.proxy(1));
     tier.expect(&["suspend", "ann@x"], 75, &reason);
     tier.expect(&["migrate", "ann@x", "new", "--run", GOOD], 75, &reason);
     assert_eq!((tier.suspended(), tier.home("ann@x")), (vec![], Some(OLD)));
@@ -298,7 +245,7 @@ fn without_state_path_or_map_nobody_is_suspended_or_migrated() {
         "{error}"
     );
 
-    let tier = Tier::with(|_, site| site.set("user_map", "\"\""));
+    let tier = TwoTags::with(|builder| builder.set("user_map", "\"\""));
     tier.expect(
         &["migrate", "ann@x", "new", "--run", GOOD],
         75,
@@ -310,7 +257,7 @@ fn without_state_path_or_map_nobody_is_suspended_or_migrated() {
 
 #[test]
 fn a_user_is_resumed_only_where_the_command_and_all_maps_agree() {
-    let tier = Tier::start();
+    let tier = TwoTags::start();
     let migrate = |user: &str, command: &str, status, text: &str| {
         // Only a map that stays wrong is waited for in vain.
         let timeout = if text == "says tag old" { "2" } else { "60" };
@@ -350,7 +297,7 @@ fn a_user_is_resumed_only_where_the_command_and_all_maps_agree() {
         0,
         "ann@x: migrated",
     );
-    let (old, new) = (tier.network.address(11), tier.network.address(12));
+    let (old, new) = (tier.backend(OLD), tier.backend(NEW));
     let told = format!(
         "HOMING_NEW_BACKEND={new}\nHOMING_NEW_BACKEND_NAME=\nHOMING_NEW_TAG=new\n\
          HOMING_OLD_BACKEND={old}\nHOMING_OLD_BACKEND_NAME=\nHOMING_OLD_TAG=old\nHOMING_USER=ann@x\n"
@@ -371,7 +318,7 @@ fn a_user_is_resumed_only_where_the_command_and_all_maps_agree() {
 
     let said = migrate("cleo@x", "sh enter map0", 70, "says tag old");
     assert!(
-        said.contains(&format!("disagree: {} says tag new", tier.director(0))),
+        said.contains(&format!("disagree: {} says tag new", tier.proxy(0))),
         "{said}"
     );
     tier.assert_kept_out("cleo@x");
@@ -379,7 +326,7 @@ fn a_user_is_resumed_only_where_the_command_and_all_maps_agree() {
     tier.expect(
         &["status"],
         0,
-        &format!("proxy {} has another user_map", tier.director(1)),
+        &format!("proxy {} has another user_map", tier.proxy(1)),
     );
     fs::copy(tier.path("map0"), tier.path("map1")).unwrap();
     migrate(
@@ -401,7 +348,7 @@ fn a_user_is_resumed_only_where_the_command_and_all_maps_agree() {
 
 #[test]
 fn a_list_goes_on_after_a_failure_stops_after_many_and_its_names_stay_text() {
-    let tier = Tier::start();
+    let tier = TwoTags::start();
     let odd = [
         "$(id)${home}@x",
         "`id`&false@x",
@@ -418,7 +365,7 @@ fn a_list_goes_on_after_a_failure_stops_after_many_and_its_names_stay_text() {
     let words = [
         "migrate", "--from", "list", "new", "--json", "--run", &command,
     ];
-    let (status, out, error) = run(tier.command(&words), &tier.path(""));
+    let (status, out, error) = tier.run(0, &words);
     assert_eq!(status, 75, "{out}{error}");
     let rows: Vec<Value> = serde_json::from_str(&out).unwrap();
     let with = |result: &str| {
@@ -458,7 +405,7 @@ fn sorted<'a>(names: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
 
 #[test]
 fn an_interrupted_run_finishes_its_users_and_a_killed_one_is_taken_over() {
-    let tier = Tier::start();
+    let tier = TwoTags::start();
     fs::write(tier.path("list"), "ann@x\nben@x\ncleo@x\n").unwrap();
     let words = [
         "migrate",
@@ -506,14 +453,13 @@ const WAIT: &str = "touch begun; for i in $(seq 3000); do [ -e go ] && break; sl
 
 #[test]
 fn a_login_waits_through_a_migration_and_a_lost_terminal_leaves_nobody_suspended() {
-    let tier = Tier::start();
+    let tier = TwoTags::start();
     tier.require_records("@x old\n");
     fs::write(tier.path("list"), "ann@x\nben@x\n").unwrap();
     let words = "user migrate --from list --to new --parallel 1 --report report --run";
     let mut migrate = tier.begin(&Vec::from_iter(words.split(' ').chain([WAIT])));
     wait_until("the command", || tier.path("begun").exists());
-    let mut ann = Client::connect(tier.imap(1)).0;
-    ann.send(b"a LOGIN ann@x secret\r\n");
+    let mut ann = tier.begin_login(1, "ann@x");
     assert_eq!(tier.home("ben@x"), Some(OLD));
     let hang_up = || kill(Pid::from_raw(migrate.id().cast_signed()), Signal::SIGHUP).unwrap();
     hang_up();
@@ -551,7 +497,7 @@ fn a_login_waits_through_a_migration_and_a_lost_terminal_leaves_nobody_suspended
 
 #[test]
 fn a_run_asks_about_changed_names_and_has_time_limits() {
-    let tier = Tier::start();
+    let tier = TwoTags::start();
     tier.require_records("@x old\n");
     let said = tier.expect(&["migrate", "a+b@x", "new", "--run", GOOD], 64, "--yes");
     assert!(
@@ -597,7 +543,7 @@ fn a_run_asks_about_changed_names_and_has_time_limits() {
 
 #[test]
 fn no_user_begins_after_the_time_of_until() {
-    let tier = Tier::start();
+    let tier = TwoTags::start();
     tier.require_records("@x old\n");
     fs::write(tier.path("list"), "ann@x\nben@x\n").unwrap();
     // A zone in which a minute ends some seconds from now.
@@ -617,7 +563,7 @@ fn no_user_begins_after_the_time_of_until() {
         "--run",
         WAIT,
     ];
-    let mut command = tier.command(&words);
+    let mut command = tier.command(0, &words);
     let said = File::create(tier.path("said")).unwrap();
     command
         .env("TZ", format!("ZONE0:00:{west:02}"))
@@ -635,9 +581,9 @@ fn no_user_begins_after_the_time_of_until() {
 
 #[test]
 fn a_user_with_the_same_hash_keeps_session_and_home() {
-    let ([leaves, stays], tier) = (crate::process::homes::fixed_homes::TWINS, Tier::start());
+    let ([leaves, stays], tier) = (crate::process::homes::fixed_homes::TWINS, TwoTags::start());
     tier.require_records("@x old\n");
-    let mut session = Client::log_in(tier.imap(1), stays);
+    let mut session = tier.log_in(1, stays);
     tier.expect(
         &["user", "migrate", leaves, "--to", "new", "--run", "true"],
         0,
@@ -653,7 +599,7 @@ fn a_user_with_the_same_hash_keeps_session_and_home() {
 #[test]
 fn a_socketmap_is_asked_again_after_the_command() {
     let server = SocketmapServer::start(&[("*", "old")]);
-    let tier = Tier::with(|_, site| site.set("user_map", &format!("{:?}", server.table())));
+    let tier = TwoTags::with_socketmap(&server);
     let mut migrate = tier.begin(&["migrate", "ann@x", "new", "--run", SLOW]);
     wait_until("the command", || tier.path("begun").exists());
     tier.assert_kept_out("ann@x");
@@ -678,11 +624,11 @@ fn a_socketmap_is_asked_again_after_the_command() {
 
 #[test]
 fn while_maps_differ_only_changed_users_fail_and_old_sessions_end_before_a_new_one() {
-    let mut tier = Tier::start();
-    let [mut ann, mut ben] = ["ann@x", "ben@x"].map(|it| Client::log_in(tier.imap(1), it));
+    let mut tier = TwoTags::start();
+    let [mut ann, mut ben] = ["ann@x", "ben@x"].map(|it| tier.log_in(1, it));
     fs::write(tier.path("map0"), "@x old\nann@x new\ndan@y new\n").unwrap();
     tier.expect(&["user-map", "--reload"], 0, "3 names");
-    let homes = |tier: &Tier| ["ann@x", "dan@y", "cleo@x"].map(|it| tier.home(it));
+    let homes = |tier: &TwoTags| ["ann@x", "dan@y", "cleo@x"].map(|it| tier.home(it));
     assert_eq!(homes(&tier), [None, None, Some(OLD)]);
     assert_eq!(ben.say("c NOOP"), "c OK done NOOP");
 
@@ -694,7 +640,7 @@ fn while_maps_differ_only_changed_users_fail_and_old_sessions_end_before_a_new_o
 
     fs::copy(tier.path("map0"), tier.path("map1")).unwrap();
     give(&tier.proxies[1], &["user-map", "--reload"]);
-    let _new = Client::log_in(tier.imap(0), "ann@x");
+    let _new = tier.log_in(0, "ann@x");
     assert!(list(&tier.proxies[1], &["sessions", "ann@x"]).is_empty());
     assert_eq!(homes(&tier), [Some(NEW), Some(NEW), Some(OLD)]);
     tier.wait_metric("homing_user_maps_differ 0.0");
@@ -704,8 +650,8 @@ fn while_maps_differ_only_changed_users_fail_and_old_sessions_end_before_a_new_o
 #[test]
 fn a_login_that_finds_a_new_tag_in_the_socketmap_waits_for_a_command_at_the_other_proxy() {
     let server = SocketmapServer::start(&[("*", "old")]);
-    let tier = Tier::with(|_, site| site.set("user_map", &format!("{:?}", server.table())));
-    let mut old = Client::log_in(tier.imap(1), "ann@x");
+    let tier = TwoTags::with_socketmap(&server);
+    let mut old = tier.log_in(1, "ann@x");
     old.send(b"b NOOP\r\nc NOOP");
     assert_eq!(old.line(), "b OK done NOOP");
     wait_until("the first proxy knows the user", || {
@@ -714,8 +660,7 @@ fn a_login_that_finds_a_new_tag_in_the_socketmap_waits_for_a_command_at_the_othe
 
     server.set("ann@x", "new");
     server.take_asked();
-    let mut new = Client::connect(tier.imap(0)).0;
-    new.send(b"a LOGIN ann@x secret\r\n");
+    let mut new = tier.begin_login(0, "ann@x");
     let mut asked = 0;
     wait_until("the ring has been asked several times", || {
         asked += server.take_asked().len();

@@ -9,10 +9,10 @@ use socket2::{Domain, Socket, Type};
 
 use crate::process::rig::client::Client;
 use crate::process::rig::lmtp_backend::{
-    Fault, Tier, codes, deliver, envelope, hello, send, wait_metric,
+    Fault, codes, connect, deliver, envelope, hang, hello, home, lmtp_ring, lmtp_tier, send,
+    wait_metric,
 };
 use crate::process::rig::stage::{give, list, order};
-use homing_kit::standalone::line::Line;
 use homing_kit::standalone::{SOON, wait_until};
 
 const DUPLICATES: &str = "homing_lmtp_possible_duplicates_total";
@@ -30,12 +30,12 @@ fn dotted(lines: usize) -> (Vec<u8>, Vec<u8>) {
 
 #[test]
 fn each_of_100_recipients_on_20_backends_gets_its_own_answer() {
-    let (tier, site) = Tier::new(20);
-    let proxy = site.set("lmtp_backend_timeout", "\"3 s\"").start();
-    let mut client = tier.connect();
+    let tier = lmtp_tier(20).set("lmtp_backend_timeout", "\"3 s\"").start();
+    let proxy = &tier.proxies[0];
+    let mut client = connect(&tier);
     let names: Vec<String> = (0..100).map(|at| format!("user{at}@example.org")).collect();
     assert_eq!(envelope(&mut client, &names), ["250"; 100]);
-    let mut used = Vec::from_iter(names.iter().map(|it| tier.home(it).address));
+    let mut used = Vec::from_iter(names.iter().map(|it| home(&tier, it).address));
     let homes = used.clone();
     used.sort();
     used.dedup();
@@ -56,13 +56,13 @@ fn each_of_100_recipients_on_20_backends_gets_its_own_answer() {
     let (sent, meant) = dotted(1000);
     send(&mut client, &sent);
     let mut in_doubt = 0;
-    for (name, home) in names.iter().zip(homes) {
-        let (answer, code) = (client.line(), fault_at(home).map_or("250", |it| it.1));
+    for (name, address) in names.iter().zip(homes) {
+        let (answer, code) = (client.line(), fault_at(address).map_or("250", |it| it.1));
         assert!(
             answer.starts_with(code) && answer.contains(&format!("<{name}>")),
             "{answer}"
         );
-        let saved = tier.home(name).saved(name);
+        let saved = home(&tier, name).saved(name);
         assert_eq!(saved.len(), usize::from(code != "552"), "{name}");
         assert!(saved.iter().all(
             |it| it.starts_with(b"Received: from mta.example ([127.0.0.1])")
@@ -74,21 +74,21 @@ fn each_of_100_recipients_on_20_backends_gets_its_own_answer() {
     assert_eq!(client.say("QUIT"), "221 2.0.0 Bye");
     assert!(client.is_cut_off());
     assert!(
-        !list(&proxy, &["sessions"]).is_empty(),
+        !list(proxy, &["sessions"]).is_empty(),
         "one backend may still write"
     );
     tier.backends.iter().for_each(|it| it.set(Fault::None));
-    wait_until("it has answered", || list(&proxy, &["sessions"]).is_empty());
+    wait_until("it has answered", || list(proxy, &["sessions"]).is_empty());
 }
 
 #[test]
 fn names_are_placed_as_logins_are_and_unknown_ones_do_not_stay() {
-    let (tier, site) = Tier::new(8);
-    std::fs::write(site.path("aliases"), "postmaster ann\n").unwrap();
-    let aliases = format!("{:?}", site.path("aliases"));
-    let site = site.set("auth_master_user_separator", "\"*\"");
-    let proxy = site.set("username_alias_file", &aliases).start();
-    let mut client = tier.connect();
+    let tier = lmtp_tier(8)
+        .set("auth_master_user_separator", "\"*\"")
+        .set_file("username_alias_file", "aliases", "postmaster ann\n")
+        .start();
+    let proxy = &tier.proxies[0];
+    let mut client = connect(&tier);
     let names = [
         "ann",
         "ANN+lists",
@@ -101,7 +101,7 @@ fn names_are_placed_as_logins_are_and_unknown_ones_do_not_stay() {
         envelope(&mut client, &names),
         ["250", "250", "550", "250", "250", "550"]
     );
-    let sessions = list(&proxy, &["sessions"]);
+    let sessions = list(proxy, &["sessions"]);
     assert!(
         matches!(&sessions[..], [one] if one["protocol"] == "lmtp" && one["user"] == "ann"),
         "{sessions:?}"
@@ -110,11 +110,11 @@ fn names_are_placed_as_logins_are_and_unknown_ones_do_not_stay() {
     assert_eq!(codes(&mut client, 5), ["250"; 5]);
     for name in ["ANN+lists", "\"ann\"", "postmaster"] {
         assert!(
-            tier.home("ann").saved(name)[0].ends_with(b"+0000\r\nab\r\n.\r\n"),
+            home(&tier, "ann").saved(name)[0].ends_with(b"+0000\r\nab\r\n.\r\n"),
             "{name}"
         );
     }
-    assert_eq!((proxy.users(), list(&proxy, &["sessions"]).len()), (1, 0));
+    assert_eq!((proxy.users(), list(proxy, &["sessions"]).len()), (1, 0));
     wait_metric(
         &proxy.site,
         "homing_mail_requests_total{protocol=\"lmtp\",result=\"refused\"}",
@@ -130,15 +130,15 @@ fn names_are_placed_as_logins_are_and_unknown_ones_do_not_stay() {
         for name in &names {
             assert!(deliver(&mut client, name, b"x\r\n").starts_with("250 "));
         }
-        assert_eq!(tier.home(&names[0]).saved(&names[1]).len(), 1);
+        assert_eq!(home(&tier, &names[0]).saved(&names[1]).len(), 1);
     }
 }
 
 #[test]
 fn large_messages_go_through_a_file_and_limits_follow_a_reload() {
-    let (tier, site) = Tier::new(2);
-    let mut proxy = site.set("lmtp_spool_memory", "\"64 k\"").start();
-    let mut client = tier.connect();
+    let mut tier = lmtp_tier(2).set("lmtp_spool_memory", "\"64 k\"").start();
+    let proxy = &tier.proxies[0];
+    let mut client = connect(&tier);
     let names = names_for_both_backends();
     assert_eq!(envelope(&mut client, &names), ["250"; 40]);
     assert!(tier.backends.iter().all(|it| it.has_read("RCPT")));
@@ -146,9 +146,9 @@ fn large_messages_go_through_a_file_and_limits_follow_a_reload() {
     let (sent, meant) = dotted(20_000);
     send(&mut client, &sent);
     wait_until("all have it", || {
-        names.iter().all(|it| !tier.home(it).saved(it).is_empty())
+        names.iter().all(|it| !home(&tier, it).saved(it).is_empty())
     });
-    let saved = tier.home("user0").saved("user0").remove(0);
+    let saved = home(&tier, "user0").saved("user0").remove(0);
     wait_metric(
         &proxy.site,
         "homing_lmtp_spool_bytes{place=\"file\"}",
@@ -160,20 +160,21 @@ fn large_messages_go_through_a_file_and_limits_follow_a_reload() {
         saved.ends_with(&meant)
             && names
                 .iter()
-                .all(|it| tier.home(it).saved(it) == [saved.clone()])
+                .all(|it| home(&tier, it).saved(it) == [saved.clone()])
     );
     wait_metric(&proxy.site, "homing_lmtp_spool_bytes{place=\"file\"}", 0);
 
-    proxy.site.change("lmtp_spool_limit", "\"500 k\"");
-    proxy.site.change("lmtp_max_message_size", "\"1 M\"");
-    proxy.site.change("lmtp_max_recipients", "2");
-    proxy.site.write();
-    proxy.signal(Signal::SIGHUP);
+    let site = &mut tier.proxies[0].site;
+    site.change("lmtp_spool_limit", "\"500 k\"");
+    site.change("lmtp_max_message_size", "\"1 M\"");
+    site.change("lmtp_max_recipients", "2");
+    site.write();
+    tier.proxies[0].signal(Signal::SIGHUP);
     wait_until("the new size is offered", || {
-        hello(&mut tier.connect()).contains(&"SIZE 1048576".to_owned())
+        hello(&mut connect(&tier)).contains(&"SIZE 1048576".to_owned())
     });
-    proxy.wait_log("reload: done");
-    let mut client = tier.connect();
+    tier.proxies[0].wait_said("reload: done");
+    let mut client = connect(&tier);
     assert!(
         client
             .say("MAIL FROM:<> SIZE=1048577")
@@ -182,7 +183,7 @@ fn large_messages_go_through_a_file_and_limits_follow_a_reload() {
     assert!(deliver(&mut client, "ann", &sent).starts_with("552 5.3.4"));
     assert!(deliver(&mut client, "ann", &dotted(7000).0).starts_with("452 4.3.1"));
     assert!(deliver(&mut client, "ann", &dotted(3000).0).starts_with("250 "));
-    assert_eq!(tier.home("ann").saved("ann").len(), 1);
+    assert_eq!(home(&tier, "ann").saved("ann").len(), 1);
     assert_eq!(
         envelope(&mut client, &["ann", "ben", "cem"]),
         ["250", "250", "452"]
@@ -191,11 +192,13 @@ fn large_messages_go_through_a_file_and_limits_follow_a_reload() {
 
 #[test]
 fn a_hanging_backend_occupies_no_more_than_its_cap_and_a_failover_resets_it() {
-    let (tier, site) = Tier::new(2);
-    let proxy = site.set("lmtp_backend_max_connections", "2").start();
-    let mut hanging = [tier.hang("ann"), tier.hang("ann")];
-    let home = tier.home("ann");
-    let mut client = tier.connect();
+    let tier = lmtp_tier(2)
+        .set("lmtp_backend_max_connections", "2")
+        .start();
+    let proxy = &tier.proxies[0];
+    let mut hanging = [hang(&tier, "ann"), hang(&tier, "ann")];
+    let home = home(&tier, "ann");
+    let mut client = connect(&tier);
     let names = [names_for_both_backends(), vec!["ann".into()]].concat();
     let answers = envelope(&mut client, &names);
     assert!(
@@ -207,8 +210,8 @@ fn a_hanging_backend_occupies_no_more_than_its_cap_and_a_failover_resets_it() {
     assert_eq!(client.say("RSET"), "250 2.0.0 OK");
 
     let ip = home.address.ip().to_string();
-    give(&proxy, &["down", &ip]);
-    give(&proxy, &["flush", "--force-flush", &ip]);
+    give(proxy, &["down", &ip]);
+    give(proxy, &["flush", "--force-flush", &ip]);
     for client in &mut hanging {
         assert!(
             client
@@ -224,14 +227,14 @@ fn a_hanging_backend_occupies_no_more_than_its_cap_and_a_failover_resets_it() {
 
 #[test]
 fn a_client_that_leaves_before_its_answer_keeps_the_session_and_is_counted() {
-    let (tier, site) = Tier::new(1);
-    let proxy = site.start();
+    let tier = lmtp_tier(1).start();
+    let proxy = &tier.proxies[0];
     wait_until("no backend has SMTPUTF8", || {
-        !hello(&mut tier.connect()).contains(&"SMTPUTF8".to_owned())
+        !hello(&mut connect(&tier)).contains(&"SMTPUTF8".to_owned())
     });
-    let mut client = tier.hang("ann");
+    let mut client = hang(&tier, "ann");
     client.finish_with(b"");
-    assert_eq!(list(&proxy, &["sessions"]).len(), 1);
+    assert_eq!(list(proxy, &["sessions"]).len(), 1);
     tier.backends[0].set(Fault::None);
     assert!(client.line().starts_with("250 ") && client.is_cut_off());
     wait_metric(&proxy.site, DUPLICATES, 1);
@@ -239,25 +242,25 @@ fn a_client_that_leaves_before_its_answer_keeps_the_session_and_is_counted() {
 
 #[test]
 fn only_allowed_networks_and_the_unix_socket_are_served_and_leave_lets_a_delivery_finish() {
-    let (tier, site) = Tier::new(2);
-    let path = site.path("lmtp");
-    let site = site.set("login_trusted_networks", "\"127.0.0.1\"");
-    let mut proxy = site
-        .append(&format!("[[listener]]\ntype = \"lmtp\"\npath = {path:?}\n"))
+    let tier = lmtp_tier(2)
+        .set("login_trusted_networks", "\"127.0.0.1\"")
+        .configure(|site, _| site.listen_unix("lmtp", "lmtp"))
         .start();
+    let proxy = &tier.proxies[0];
+    let path = proxy.site.path("lmtp");
     let stranger = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
     stranger
-        .bind(&SocketAddr::from((tier.network.address(99), 0)).into())
+        .bind(&SocketAddr::from((tier.site.address(99), 0)).into())
         .unwrap();
-    stranger.connect(&tier.lmtp.into()).unwrap();
+    stranger.connect(&tier.lmtp(0).into()).unwrap();
     let (mut stranger, greeting) = Client::over(TcpStream::from(stranger));
     assert!(greeting.starts_with("421 ") && stranger.is_cut_off());
-    proxy.wait_log("it is not in allow of the listener");
+    proxy.wait_said("it is not in allow of the listener");
 
     wait_until("the backend with SMTPUTF8 has answered", || {
-        hello(&mut tier.connect()).contains(&"SMTPUTF8".to_owned())
+        hello(&mut connect(&tier)).contains(&"SMTPUTF8".to_owned())
     });
-    let mut client = tier.connect();
+    let mut client = connect(&tier);
     assert!(client.say("STARTTLS").starts_with("220 "));
     let (mut client, _) = client.begin_tls("proxy.example.org");
     assert!(
@@ -283,29 +286,28 @@ fn only_allowed_networks_and_the_unix_socket_are_served_and_leave_lets_a_deliver
         answers
     };
     assert!(over_path(delivery).contains("\r\n250 2.0.0 <eve> "));
-    let mut hanging = tier.hang("ann");
+    let mut hanging = hang(&tier, "ann");
     std::thread::scope(|scope| {
-        scope.spawn(|| give(&proxy, &["leave"]));
+        scope.spawn(|| give(proxy, &["leave"]));
         assert!(client.line().starts_with("421 4.3.2 ") && client.is_cut_off());
         wait_until("the socket turns clients away", || {
             over_path("QUIT\r\n").starts_with("421 ")
         });
-        tier.home("ann").set(Fault::None);
+        home(&tier, "ann").set(Fault::None);
         assert_eq!(codes(&mut hanging, 2), ["250", "421"]);
     });
-    give(&proxy, &["join"]);
+    give(proxy, &["join"]);
     assert!(over_path(delivery).contains("\r\n250 2.0.0 <eve> "));
 }
 
 #[test]
 fn an_upgrade_and_a_stop_let_a_delivery_finish() {
-    let (tier, site) = Tier::new(1);
-    let mut line = Line::start(site);
+    let mut tier = lmtp_tier(1).start_upgradable();
     for is_upgrade in [true, false] {
-        let (mut idle, mut hanging) = (tier.connect(), tier.hang("ann"));
+        let (mut idle, mut hanging) = (connect(&tier), hang(&tier, "ann"));
         match is_upgrade {
-            true => drop(line.succeed()),
-            false => line.signal(Signal::SIGTERM),
+            true => drop(tier.proxies[0].succeed()),
+            false => tier.proxies[0].signal(Signal::SIGTERM),
         }
         assert!(idle.line().starts_with("421 4.3.2 "));
         tier.backends[0].set(Fault::None);
@@ -316,13 +318,13 @@ fn an_upgrade_and_a_stop_let_a_delivery_finish() {
 
 #[test]
 fn a_proxy_that_stood_still_delivers_nothing_for_a_user_who_was_moved() {
-    let (tier, _) = Tier::new(3);
-    let proxies = tier.ring(|site| site);
-    let mut client = tier.connect();
+    let tier = lmtp_ring(3, 3).set("health_act", "false").start();
+    let proxies = &tier.proxies;
+    let mut client = connect(&tier);
     assert_eq!(envelope(&mut client, &["ann"]), ["250"]);
     assert_eq!(client.say("DATA"), "354 OK");
     wait_until("the ring knows the user", || proxies[1].users() == 1);
-    let old = tier.home("ann");
+    let old = home(&tier, "ann");
     let new = tier
         .backends
         .iter()
@@ -346,19 +348,23 @@ fn a_proxy_that_stood_still_delivers_nothing_for_a_user_who_was_moved() {
 
 #[test]
 fn a_fenced_proxy_resets_its_deliveries_and_defers_new_ones() {
-    let (tier, _) = Tier::new(3);
-    let mut proxies = tier.ring(|site| site.set("director_fencing", "true"));
+    let mut tier = lmtp_ring(3, 3)
+        .set("health_act", "false")
+        .set("director_fencing", "true")
+        .start();
     wait_until("it has a lease", || {
-        envelope(&mut tier.connect(), &["ann"]) == ["250"]
+        envelope(&mut connect(&tier), &["ann"]) == ["250"]
     });
-    let mut client = tier.hang("ann");
-    proxies[1..].iter_mut().for_each(|it| it.kill());
+    let mut client = hang(&tier, "ann");
+    tier.proxies[1..].iter_mut().for_each(|it| it.kill());
     assert!(
         client
             .line()
             .starts_with("451 4.4.0 <ann> Proxy failed (aborted")
     );
-    wait_until("the backend sees a reset", || tier.home("ann").was_reset());
+    wait_until("the backend sees a reset", || {
+        home(&tier, "ann").was_reset()
+    });
     assert_eq!(envelope(&mut client, &["ann"]), ["451"]);
 }
 
@@ -371,11 +377,13 @@ mod interop {
     /// Needs root: the proxy has a small file system of its own.
     #[test]
     fn a_full_disk_defers_the_message_and_the_next_one_is_delivered() {
-        let (tier, mut site) = Tier::new(1);
+        let tier = lmtp_tier(1)
+            .set_path("lmtp_spool_dir", "spool")
+            .set("lmtp_spool_memory", "0")
+            .without_proxies();
+        let site = tier.settings(0);
         let spool = site.path("spool");
         std::fs::create_dir(&spool).unwrap();
-        site.change("lmtp_spool_dir", &format!("{spool:?}"));
-        site.change("lmtp_spool_memory", "0");
         site.write();
         let (plain, mut command) = (site.command(), Command::new("unshare"));
         let script = "mount -t tmpfs -o size=512k,mode=1777 spool \"$0\" && exec \"$@\"";
@@ -385,7 +393,7 @@ mod interop {
             .arg(plain.get_program())
             .args(plain.get_args());
         let mut proxy = homing_kit::standalone::Homing::start(site, command);
-        let mut client = tier.connect();
+        let mut client = connect(&tier);
         assert!(deliver(&mut client, "ann", &dotted(20_000).0).starts_with("452 4.3.1"));
         proxy.wait_log("No space left on device");
         assert!(deliver(&mut client, "ann", &dotted(3000).0).starts_with("250 "));

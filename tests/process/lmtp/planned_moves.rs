@@ -7,135 +7,99 @@ use std::sync::mpsc::{Receiver, channel};
 use serde_json::Value;
 
 use crate::process::rig::client::Client;
-use crate::process::rig::lmtp_backend::{Fault, LmtpBackend, Tier, codes, deliver, send};
-use crate::process::rig::stage::{give, list, order, ring_member};
+use crate::process::rig::lmtp_backend::{
+    Fault, LmtpBackend, codes, connect, deliver, hang, lmtp_ring, send,
+};
 use homing_kit::standalone::line::Line;
-use homing_kit::standalone::{Homing, SOON, wait_until};
+use homing_kit::standalone::{SOON, wait_until};
+use homing_kit::tier::Tier;
 
-struct Proxies {
-    /// It has the LMTP listener.
-    delivering: Line,
-    /// It has none, and gets the commands.
-    asked: Homing,
-    _witness: Homing,
-    tier: Tier,
+/// The proxy with the LMTP listener.
+const DELIVERING: usize = 0;
+/// The proxy that gets the commands.
+const ASKED: usize = 1;
+
+/// Three proxies with these settings. Ann lives on backend 0.
+fn start(settings: &[(&str, &str)]) -> Tier<LmtpBackend, Line> {
+    let mut builder = lmtp_ring(3, 2).set("director_user_kick_delay", "\"0 s\"");
+    for (key, value) in settings {
+        builder = builder.set(key, value);
+    }
+    let tier = builder.start_upgradable();
+    // With fencing that takes a lease.
+    wait_until("Ann is moved", || {
+        tier.run(ASKED, &["move", "ann", &tier.backend(0)]).0 == 0
+    });
+    tier
 }
 
-impl Proxies {
-    /// `settings` are those of all three. Ann lives on backend 0.
-    fn start(settings: &[(&str, &str)]) -> Proxies {
-        let (tier, _) = Tier::new(2);
-        let site = |number| {
-            let mut site = ring_member(&tier.network, number, 3)
-                .set("director_user_kick_delay", "\"0 s\"")
-                .set(
-                    "lmtp_backend_port",
-                    &tier.backends[0].address.port().to_string(),
-                );
-            let [first, last] = [11, 12].map(|it| tier.network.address(it));
-            site.change("director_mail_servers", &format!("\"{first}-{last}\""));
-            settings
-                .iter()
-                .fold(site, |site, (name, value)| site.set(name, value))
-        };
-        let lmtp = tier.lmtp;
-        let listener =
-            format!("[[listener]]\ntype = \"lmtp\"\naddress = \"{lmtp}\"\nallow = \"127.0.0.1\"\n");
-        let ring = Proxies {
-            asked: site(1).start(),
-            _witness: site(2).start(),
-            // It is ready only when it has joined the others.
-            delivering: Line::start(site(0).append(&listener)),
-            tier,
-        };
-        // With fencing that takes a lease.
-        wait_until("the ring is whole, and Ann is moved", || {
-            let is_whole = |line: &String| line.contains("synced=true alone=false");
-            ring.asked.state().iter().any(is_whole)
-                && order(&ring.asked.site, &["move", "ann", &ring.ip(0)]).0 == 0
+/// Moves Ann to backend 1 as doveadm does, and returns once that move waits. Its reply comes later.
+fn begin_move(tier: &Tier<LmtpBackend, Line>, other: &str) -> Receiver<String> {
+    let (sender, replies) = channel();
+    let socket = tier.proxies[ASKED].site.path("admin");
+    // The second move takes the place of the first, which shows that this one was waiting.
+    for sender in [sender.clone(), sender] {
+        let mut admin = UnixStream::connect(&socket).unwrap();
+        let lines = format!(
+            "VERSION\tdirector-doveadm\t1\t0\nUSER-MOVE\tann\t{}\n",
+            tier.backend(1)
+        );
+        admin.write_all(lines.as_bytes()).unwrap();
+        std::thread::spawn(move || {
+            let reply = BufReader::new(admin).lines().nth(1);
+            sender.send(reply.unwrap().unwrap())
         });
-        ring
     }
+    let first = replies.recv_timeout(SOON).unwrap();
+    assert!(first.starts_with("another "), "{first}");
+    // The other user moves at once, and behind the question for Ann.
+    tier.answer(ASKED, &["move", other, &tier.backend(1)]);
+    replies
+}
 
-    fn backend(&self, number: usize) -> &LmtpBackend {
-        &self.tier.backends[number]
-    }
+/// Backend 0 answers the delivery that hangs there, on a connection that nobody has reset.
+fn finish(tier: &Tier<LmtpBackend, Line>, mut hanging: Client) {
+    tier.backends[0].set(Fault::None);
+    assert_eq!(codes(&mut hanging, 1), ["250"]);
+    assert!(!tier.backends[0].was_reset());
+}
 
-    fn ip(&self, backend: usize) -> String {
-        self.backend(backend).address.ip().to_string()
-    }
-
-    fn is_ann_on(&self, backend: usize) -> bool {
-        list(&self.asked, &["status", "ann"])[0]["current"] == self.ip(backend)
-    }
-
-    /// Moves Ann to backend 1 as doveadm does, and returns once that move waits. Its reply comes later.
-    fn begin_move(&self, other: &str) -> Receiver<String> {
-        let (sender, replies) = channel();
-        // The second move takes the place of the first, which shows that this one was waiting.
-        for sender in [sender.clone(), sender] {
-            let mut admin = UnixStream::connect(self.asked.site.path("admin")).unwrap();
-            let lines = format!(
-                "VERSION\tdirector-doveadm\t1\t0\nUSER-MOVE\tann\t{}\n",
-                self.ip(1)
-            );
-            admin.write_all(lines.as_bytes()).unwrap();
-            std::thread::spawn(move || {
-                let reply = BufReader::new(admin).lines().nth(1);
-                sender.send(reply.unwrap().unwrap())
-            });
-        }
-        let first = replies.recv_timeout(SOON).unwrap();
-        assert!(first.starts_with("another "), "{first}");
-        // The other user moves at once, and behind the question for Ann.
-        give(&self.asked, &["move", other, &self.ip(1)]);
-        replies
-    }
-
-    /// Backend 0 answers the delivery that hangs there, on a connection that nobody has reset.
-    fn finish(&self, mut hanging: Client) {
-        self.backend(0).set(Fault::None);
-        assert_eq!(codes(&mut hanging, 1), ["250"]);
-        assert!(!self.backend(0).was_reset());
-    }
-
-    fn copies(&self) -> [usize; 2] {
-        [0, 1].map(|it| self.backend(it).saved("ann").len())
-    }
+fn copies(tier: &Tier<LmtpBackend, Line>) -> [usize; 2] {
+    [0, 1].map(|it| tier.backends[it].saved("ann").len())
 }
 
 #[test]
 fn a_move_waits_for_a_delivery_and_the_next_one_for_the_move() {
-    let ring = Proxies::start(&[("director_fencing", "true")]);
-    let hanging = ring.tier.hang("ann");
-    give(&ring.asked, &["kick", "ann"]);
-    let reply = ring.begin_move("ben");
-    let mut next = ring.tier.connect();
+    let tier = start(&[("director_fencing", "true")]);
+    let hanging = hang(&tier, "ann");
+    tier.answer(ASKED, &["kick", "ann"]);
+    let reply = begin_move(&tier, "ben");
+    let mut next = connect(&tier);
     assert!(next.say("MAIL FROM:<>").starts_with("250 "));
     next.send_raw(b"RCPT TO:<ann>\r\n");
-    assert!(deliver(&mut ring.tier.connect(), "ben", b"hello\r\n").starts_with("250 "));
-    assert!(ring.is_ann_on(0));
-    ring.finish(hanging);
+    assert!(deliver(&mut connect(&tier), "ben", b"hello\r\n").starts_with("250 "));
+    assert_eq!(tier.backend_of(ASKED, "ann"), Some(0));
+    finish(&tier, hanging);
     assert_eq!(reply.recv_timeout(SOON).unwrap(), "OK");
     assert_eq!(codes(&mut next, 1), ["250"]);
     send(&mut next, b"hello\r\n");
     assert_eq!(codes(&mut next, 1), ["250"]);
-    assert_eq!(ring.copies(), [1, 1]);
+    assert_eq!(copies(&tier), [1, 1]);
 }
 
 #[test]
 fn a_move_fails_when_its_time_is_over_and_a_drain_tries_again() {
-    let mut ring = Proxies::start(&[("move_timeout", "\"5 s\"")]);
-    let hanging = ring.tier.hang("ann");
-    give(&ring.asked, &["drain", &ring.ip(0), "--rate", "100"]);
-    let (status, said) = order(&ring.asked.site, &["move", "ann", &ring.ip(1), "--json"]);
-    let (json, error) = said.rsplit_once("}\n").expect(&said);
-    let json: Value = serde_json::from_str(&format!("{json}}}")).unwrap();
+    let tier = start(&[("move_timeout", "\"5 s\"")]);
+    let hanging = hang(&tier, "ann");
+    tier.answer(ASKED, &["drain", &tier.backend(0), "--rate", "100"]);
+    let (status, output, error) = tier.run(ASKED, &["move", "ann", &tier.backend(1), "--json"]);
+    let said = format!("{output}{error}");
+    let json: Value = serde_json::from_str(&output).expect(&said);
     assert!(
         status == 75 && json["state"] == "refused",
         "{status}: {said}"
     );
-    let proxy = format!(" at proxy {}:", ring.tier.lmtp.ip());
+    let proxy = format!(" at proxy {}:", tier.proxy_ip(DELIVERING));
     for part in [
         "user ann was not moved: `lmtp` has run",
         &proxy,
@@ -144,38 +108,44 @@ fn a_move_fails_when_its_time_is_over_and_a_drain_tries_again() {
         let reply = json["reply"].as_str().unwrap();
         assert!(error.contains(part) && reply.contains(part), "{said}");
     }
-    ring.asked.wait_log("the drain tries again later");
-    assert!(ring.is_ann_on(0));
-    ring.finish(hanging);
-    wait_until("the drain has moved Ann", || ring.is_ann_on(1));
-    assert!(deliver(&mut ring.tier.connect(), "ann", b"hello\r\n").starts_with("250 "));
-    assert_eq!(ring.copies(), [1, 1]);
+    wait_until("the log has the failed try", || {
+        tier.proxies[ASKED]
+            .log()
+            .contains("the drain tries again later")
+    });
+    assert_eq!(tier.backend_of(ASKED, "ann"), Some(0));
+    finish(&tier, hanging);
+    wait_until("the drain has moved Ann", || {
+        tier.backend_of(ASKED, "ann") == Some(1)
+    });
+    assert!(deliver(&mut connect(&tier), "ann", b"hello\r\n").starts_with("250 "));
+    assert_eq!(copies(&tier), [1, 1]);
 }
 
 #[test]
 fn failover_does_not_wait() {
-    let ring = Proxies::start(&[]);
-    let mut hanging = ring.tier.hang("ann");
-    give(&ring.asked, &["down", &ring.ip(0)]);
-    give(&ring.asked, &["flush", &ring.ip(0)]);
+    let tier = start(&[]);
+    let mut hanging = hang(&tier, "ann");
+    tier.answer(ASKED, &["down", &tier.backend(0)]);
+    tier.answer(ASKED, &["flush", &tier.backend(0)]);
     assert_eq!(codes(&mut hanging, 1), ["451"]);
-    wait_until("the connection is reset", || ring.backend(0).was_reset());
+    wait_until("the connection is reset", || tier.backends[0].was_reset());
     assert!(deliver(&mut hanging, "ann", b"hello\r\n").starts_with("250 "));
-    assert_eq!(ring.copies(), [1, 1]);
+    assert_eq!(copies(&tier), [1, 1]);
 }
 
 #[test]
 fn a_move_waits_for_a_delivery_in_the_process_before_an_upgrade() {
-    let mut ring = Proxies::start(&[]);
-    let hanging = ring.tier.hang("ann");
-    let reply = ring.begin_move("ben");
-    ring.delivering.succeed();
+    let mut tier = start(&[]);
+    let hanging = hang(&tier, "ann");
+    let reply = begin_move(&tier, "ben");
+    tier.proxies[DELIVERING].succeed();
     // The first move has outlasted the upgrade, and the new process answers for the old one.
-    let again = ring.begin_move("eve");
+    let again = begin_move(&tier, "eve");
     assert!(reply.recv_timeout(SOON).unwrap().starts_with("another "));
-    assert!(ring.is_ann_on(0));
-    ring.finish(hanging);
+    assert_eq!(tier.backend_of(ASKED, "ann"), Some(0));
+    finish(&tier, hanging);
     assert_eq!(again.recv_timeout(SOON).unwrap(), "OK");
-    assert!(deliver(&mut ring.tier.connect(), "ann", b"hello\r\n").starts_with("250 "));
-    assert_eq!(ring.copies(), [1, 1]);
+    assert!(deliver(&mut connect(&tier), "ann", b"hello\r\n").starts_with("250 "));
+    assert_eq!(copies(&tier), [1, 1]);
 }

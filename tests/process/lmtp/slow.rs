@@ -1,16 +1,17 @@
 //! Deliveries that take long: at a slow backend, at a hung one, in an upgrade and in a stop.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use homing_kit::e2e::wait_gone;
 use nix::sys::signal::Signal;
 
 use crate::process::rig::client::Client;
-use crate::process::rig::lmtp_backend::{Fault, Tier, codes, deliver, envelope, send, wait_metric};
+use crate::process::rig::lmtp_backend::{
+    Fault, LmtpBackend, codes, connect, deliver, envelope, hang, home, lmtp_tier, send, wait_metric,
+};
 use crate::process::rig::stage::{give, metric};
-use homing_kit::standalone::line::Line;
 use homing_kit::standalone::wait_until;
+use homing_kit::tier::{IMAP_PORT, Tier};
 
 /// Deliveries that a stalled backend may have unanswered.
 const STALLED_LIMIT: usize = 10;
@@ -18,15 +19,15 @@ const DEFERRED: &str = "homing_lmtp_backend_busy_total";
 const DUPLICATES: &str = "homing_lmtp_possible_duplicates_total";
 
 /// Has ann's backend owe its answers for so long that it counts as stalled.
-fn stall(tier: &Tier) -> Vec<Client> {
-    let clients = (0..STALLED_LIMIT).map(|_| tier.hang("ann")).collect();
+fn stall(tier: &Tier<LmtpBackend>) -> Vec<Client> {
+    let clients = (0..STALLED_LIMIT).map(|_| hang(tier, "ann")).collect();
     std::thread::sleep(Duration::from_millis(1100));
     clients
 }
 
 /// A client that waits for the answer to its RCPT.
-fn ask_for(tier: &Tier, recipient: &str) -> Client {
-    let mut client = tier.connect();
+fn ask_for(tier: &Tier<LmtpBackend>, recipient: &str) -> Client {
+    let mut client = connect(tier);
     assert!(client.say("MAIL FROM:<>").starts_with("250 "));
     client.send_raw(format!("RCPT TO:<{recipient}>\r\n").as_bytes());
     client
@@ -34,8 +35,8 @@ fn ask_for(tier: &Tier, recipient: &str) -> Client {
 
 #[test]
 fn a_burst_at_a_slow_backend_is_not_deferred() {
-    let (tier, site) = Tier::new(1);
-    let proxy = site.start();
+    let tier = lmtp_tier(1).start();
+    let proxy = &tier.proxies[0];
     let mut first = stall(&tier);
     let mut burst = Vec::from_iter((0..20).map(|_| ask_for(&tier, "ben")));
     wait_until("all have a slot", || {
@@ -57,45 +58,45 @@ fn a_burst_at_a_slow_backend_is_not_deferred() {
 /// It waits 20 s, until the backend counts as hung.
 #[test]
 fn a_hung_backend_keeps_few_deliveries_and_delays_no_other_backend() {
-    let (tier, site) = Tier::new(2);
-    let mut proxy = site.start();
+    let tier = lmtp_tier(2).start();
+    let proxy = &tier.proxies[0];
     let [hung, healthy] = [0, 1].map(|number| &tier.backends[number]);
     for (user, backend) in [("ann", hung), ("cem", hung), ("ben", healthy)] {
-        give(&proxy, &["move", user, &backend.address.ip().to_string()]);
+        give(proxy, &["move", user, &backend.address.ip().to_string()]);
     }
     let mut unanswered = stall(&tier);
     let mut waiting = ask_for(&tier, "cem");
-    assert!(deliver(&mut tier.connect(), "ben", b"hello\r\n").starts_with("250 "));
+    assert!(deliver(&mut connect(&tier), "ben", b"hello\r\n").starts_with("250 "));
     let answer = waiting.line();
     assert!(answer.starts_with("451 4.4.0 <cem> Proxy failed (backend busy"));
     assert_eq!(
-        envelope(&mut tier.connect(), &["cem", "ben"]),
+        envelope(&mut connect(&tier), &["cem", "ben"]),
         ["451", "250"]
     );
     assert!(!hung.has_read("RCPT TO:<cem>"));
     wait_metric(&proxy.site, DEFERRED, 2);
-    proxy.wait_log("the backend has stopped completing deliveries");
+    proxy.wait_said("the backend has stopped completing deliveries");
 
     hung.set(Fault::None);
     for client in &mut unanswered {
         assert_eq!(codes(client, 1), ["250"]);
     }
-    assert!(deliver(&mut tier.connect(), "cem", b"hello\r\n").starts_with("250 "));
+    assert!(deliver(&mut connect(&tier), "cem", b"hello\r\n").starts_with("250 "));
     assert_eq!(metric(&proxy.site, DUPLICATES) as u64, 0);
 }
 
 #[test]
 fn a_failover_ends_the_wait_for_a_stalled_backend() {
-    let (tier, site) = Tier::new(2);
-    let proxy = site.start();
+    let tier = lmtp_tier(2).start();
+    let proxy = &tier.proxies[0];
     let _unanswered = stall(&tier);
     let mut waiting = ask_for(&tier, "ann");
     wait_until("it has a slot", || {
         metric(&proxy.site, "homing_lmtp_backend_connections") as usize > STALLED_LIMIT
     });
-    let stalled = tier.home("ann").address.ip().to_string();
-    give(&proxy, &["down", &stalled]);
-    give(&proxy, &["flush", &stalled]);
+    let stalled = home(&tier, "ann").address.ip().to_string();
+    give(proxy, &["down", &stalled]);
+    give(proxy, &["flush", &stalled]);
     let answer = waiting.line();
     assert!(answer.starts_with("451 4.4.0 <ann> Proxy failed (aborted"));
     wait_metric(&proxy.site, DUPLICATES, STALLED_LIMIT as u64);
@@ -103,23 +104,19 @@ fn a_failover_ends_the_wait_for_a_stalled_backend() {
 
 #[test]
 fn a_delivery_outlasts_shutdown_timeout_in_two_upgrades() {
-    let (tier, site) = Tier::new(1);
-    let imap = SocketAddr::from((tier.lmtp.ip(), 1143));
-    let site = site
+    let mut tier = lmtp_tier(1)
         .set("shutdown_timeout", "\"1 s\"")
         .set("health_act", "false")
-        .append(&format!(
-            "[[listener]]\ntype = \"imap\"\naddress = \"{imap}\"\n"
-        ));
-    let mut line = Line::start(site);
-    let mut slow = tier.hang("ann");
+        .listener("imap", IMAP_PORT, "")
+        .start_upgradable();
+    let mut slow = hang(&tier, "ann");
     let mut old_processes = Vec::new();
     for _ in 0..2 {
         // The end of shutdown_timeout still ends a login, and a delivery without a message.
-        let (mut login, _) = Client::connect(imap);
-        let mut unfinished = tier.connect();
+        let (mut login, _) = Client::connect(tier.imap(0));
+        let mut unfinished = connect(&tier);
         assert_eq!(envelope(&mut unfinished, &["ben"]), ["250"]);
-        old_processes.push(line.succeed());
+        old_processes.push(tier.proxies[0].succeed());
         assert!(unfinished.line().starts_with("421 4.3.2 ") && unfinished.is_cut_off());
         assert!(login.is_cut_off());
     }
@@ -129,18 +126,19 @@ fn a_delivery_outlasts_shutdown_timeout_in_two_upgrades() {
     assert_eq!(codes(&mut slow, 2), ["250", "421"]);
     drop(slow);
     for old in old_processes {
-        line.wait_end(old);
+        tier.proxies[0].wait_end(old);
     }
     assert_eq!(tier.backends[0].saved("ann").len(), 1);
 }
 
 #[test]
 fn the_next_process_counts_the_duplicates_of_a_stop() {
-    let (tier, site) = Tier::new(1);
-    let state = format!("{:?}", site.path("state"));
-    let site = site.set("state_path", &state);
-    let mut proxy = site.set("shutdown_timeout", "\"1 s\"").start();
-    let mut slow = [tier.hang("ann"), tier.hang("ben")];
+    let mut tier = lmtp_tier(1)
+        .set_path("state_path", "state")
+        .set("shutdown_timeout", "\"1 s\"")
+        .start();
+    let mut slow = [hang(&tier, "ann"), hang(&tier, "ben")];
+    let proxy = &mut tier.proxies[0];
     proxy.signal(Signal::SIGTERM);
     for client in &mut slow {
         assert_eq!(codes(client, 2), ["451", "421"]);

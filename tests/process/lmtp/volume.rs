@@ -7,16 +7,14 @@ use std::process::Command;
 use std::sync::{Arc, LazyLock};
 use std::thread;
 
-use homing_kit::e2e::status_field;
+use homing_kit::e2e::{Site, backend_address, status_field};
 use parking_lot::Mutex;
 
 use crate::process::rig::client::Client;
-use crate::process::rig::stage::lone;
-use homing_kit::networks::Network;
-use homing_kit::standalone::{Homing, Site, many_descriptors};
+use homing_kit::standalone::{Homing, many_descriptors};
+use homing_kit::tier::{LMTP_BACKEND_PORT, Tier};
 
 const MB: usize = 1 << 20;
-const PORT: u16 = 10_024;
 /// Lines after which the text of a message repeats itself. A prime, so a piece in the wrong place shows.
 const PERIOD: usize = 1291;
 pub const LINE: usize = 78;
@@ -108,56 +106,52 @@ fn compare(input: &mut impl Read, mut at: usize, end: usize) -> io::Result<usize
     Ok(end)
 }
 
-struct Tier {
-    homing: Homing,
-    lmtp: SocketAddr,
+/// A proxy whose peak of memory is measured, and what its backends have stored.
+struct Measured {
+    tier: Tier<()>,
     stored: Stored,
     /// The peak after one small delivery.
     base: usize,
-    _network: Network,
 }
 
-impl Tier {
+impl Measured {
     /// Every other backend has CHUNKING. The proxy has this many descriptors.
-    fn start(backends: u8, descriptors: usize, settings: impl FnOnce(Site) -> Site) -> Tier {
+    fn start(backends: usize, descriptors: usize, settings: &[(&str, &str)]) -> Measured {
         many_descriptors();
-        let (network, stored) = (Network::claim(), Stored::default());
-        for number in 0..backends {
-            let address = (network.address(11 + number), PORT).into();
-            serve(address, number % 2 == 0, &stored);
-        }
-        let lmtp = SocketAddr::from((network.address(1), PORT));
-        let servers = [11, 10 + backends].map(|it| network.address(it).to_string());
-        let site = lone(Site::new())
-            .set("cores", "2")
+        let stored = Stored::default();
+        let backend = |site: &Site, number| {
+            let address = (backend_address(site, number), LMTP_BACKEND_PORT);
+            serve(address.into(), number % 2 == 0, &stored);
+        };
+        let mut builder = Tier::builder()
+            .backends(backends, backend)
+            .lmtp()
             .set("log_level", "\"info\"")
-            .set("director_mail_servers", &format!("{:?}", servers.join("-")))
-            .set("lmtp_backend_port", &PORT.to_string())
-            .set("lmtp_add_received_header", "false")
-            .append(&format!(
-                "[[listener]]\ntype = \"lmtp\"\naddress = \"{lmtp}\"\nallow = [\"127.0.0.0/8\"]\n"
-            ));
-        let site = settings(site);
-        site.write();
-        let (mut command, own) = (Command::new("prlimit"), site.command());
-        command.arg(format!("--nofile={descriptors}"));
-        command.arg(own.get_program()).args(own.get_args());
-        let mut tier = Tier {
-            homing: Homing::start(site, command),
-            lmtp,
+            .set("lmtp_add_received_header", "false");
+        for (key, value) in settings {
+            builder = builder.set(key, value);
+        }
+        let tier = builder.start_with(|site, _| {
+            site.write();
+            let (mut command, own) = (Command::new("prlimit"), site.command());
+            command.arg(format!("--nofile={descriptors}"));
+            command.arg(own.get_program()).args(own.get_args());
+            Homing::start(site, command)
+        });
+        let mut proxy = Measured {
+            tier,
             stored,
             base: 0,
-            _network: network,
         };
-        tier.deliver(&users(0..1), LINE);
-        tier.stored.lock().clear();
-        tier.base = tier.growth();
-        tier
+        proxy.deliver(&users(0..1), LINE);
+        proxy.stored.lock().clear();
+        proxy.base = proxy.growth();
+        proxy
     }
 
     /// By how many bytes the peak of the process's memory has risen.
     fn growth(&self) -> usize {
-        let peak = &status_field(self.homing.pid(), "VmHWM:")[0];
+        let peak = &status_field(self.tier.proxies[0].pid(), "VmHWM:")[0];
         peak.parse::<usize>().unwrap() * 1024 - self.base
     }
 
@@ -179,7 +173,7 @@ impl Tier {
 
     /// A client behind its LHLO.
     fn connect(&self) -> Client {
-        let (mut client, greeting) = Client::connect(self.lmtp);
+        let (mut client, greeting) = Client::connect(self.tier.lmtp(0));
         assert!(greeting.starts_with("220 "), "{greeting}");
         client.send_raw(b"LHLO mx.example.org\r\n");
         expect(&mut client, "250 ", 1);
@@ -231,87 +225,87 @@ fn send_text(client: &mut Client, size: usize) {
 
 #[test]
 fn large_messages_pass_in_little_memory() {
-    let (tier, size) = (Tier::start(2, 4096, |it| it), size(24 * MB, 250 * MB));
+    let (proxy, size) = (Measured::start(2, 4096, &[]), size(24 * MB, 250 * MB));
     thread::scope(|scope| {
         for first in [0, 8] {
-            let tier = &tier;
-            scope.spawn(move || tier.deliver(&users(first..first + 8), size));
+            let proxy = &proxy;
+            scope.spawn(move || proxy.deliver(&users(first..first + 8), size));
         }
     });
-    tier.assert_stored(&users(0..16), size);
+    proxy.assert_stored(&users(0..16), size);
     // Each has an eighth of lmtp_spool_memory until it goes to a file.
-    tier.assert_growth(2 * 8 * MB + 8 * MB);
+    proxy.assert_growth(2 * 8 * MB + 8 * MB);
 }
 
 #[test]
 fn a_thousand_recipients_get_one_copy_each_and_the_next_must_wait() {
-    let (tier, size) = (Tier::start(20, 4096, |it| it), size(MB / 2, 7 * MB));
-    let mut client = tier.envelope(&users(0..1000), size);
+    let (proxy, size) = (Measured::start(20, 4096, &[]), size(MB / 2, 7 * MB));
+    let mut client = proxy.envelope(&users(0..1000), size);
     client.send_raw(b"RCPT TO:<late@example.org>\r\n");
     expect(&mut client, "452 4.5.3 ", 1);
     send_text(&mut client, size);
     client.send_raw(b".\r\n");
     expect(&mut client, "250 ", 1000);
-    tier.assert_stored(&users(0..1000), size);
+    proxy.assert_stored(&users(0..1000), size);
     // One copy, and buffers for each backend.
-    tier.assert_growth(size + 20 * MB / 2 + 4 * MB);
+    proxy.assert_growth(size + 20 * MB / 2 + 4 * MB);
 }
 
 #[test]
 fn five_hundred_connections_have_their_messages_under_way_at_once() {
     let (size, users) = (size(20_000, 2 * MB), users(0..500));
-    let tier = Tier::start(20, 4096, |it| it);
-    let envelope = |user| tier.envelope(user, size);
+    let proxy = Measured::start(20, 4096, &[]);
+    let envelope = |user| proxy.envelope(user, size);
     let mut clients: Vec<Client> = users.chunks(1).map(envelope).collect();
     clients.iter_mut().for_each(|it| send_text(it, size));
     clients.iter_mut().for_each(|it| it.send_raw(b".\r\n"));
     clients.iter_mut().for_each(|it| expect(it, "250 ", 1));
-    tier.assert_stored(&users, size);
+    proxy.assert_stored(&users, size);
     // Up to lmtp_spool_memory, and each connection's buffers.
     let buffers = 48_000 + size.min(256_000);
-    tier.assert_growth((500 * size).min(64 * MB) + 500 * buffers);
+    proxy.assert_growth((500 * size).min(64 * MB) + 500 * buffers);
 }
 
 #[test]
 fn a_message_beyond_the_largest_size_is_refused() {
     let most = size(MB, 256 * MB).next_multiple_of(MB);
-    let tier = Tier::start(1, 4096, |site| match most {
-        MB => site.set("lmtp_max_message_size", "\"1 M\""),
-        _ => site,
-    });
-    let mut client = tier.connect();
+    let proxy = match most {
+        MB => Measured::start(1, 4096, &[("lmtp_max_message_size", "\"1 M\"")]),
+        _ => Measured::start(1, 4096, &[]),
+    };
+    let mut client = proxy.connect();
     client.send_raw(format!("MAIL FROM:<> SIZE={}\r\n", most + 1).as_bytes());
     expect(&mut client, "552 5.3.4 ", 1);
     let fits = most / LINE * LINE;
-    let mut client = tier.envelope(&users(0..2), fits + LINE);
+    let mut client = proxy.envelope(&users(0..2), fits + LINE);
     send_text(&mut client, fits + LINE);
     client.send_raw(b".\r\nNOOP\r\n");
     expect(&mut client, "552 5.3.4 ", 2);
     expect(&mut client, "250 ", 1);
-    tier.deliver(&users(2..3), fits);
-    tier.assert_stored(&users(2..3), fits);
-    tier.assert_growth(24 * MB);
+    proxy.deliver(&users(2..3), fits);
+    proxy.assert_stored(&users(2..3), fits);
+    proxy.assert_growth(24 * MB);
 }
 
 /// What fills each limit stays until the refusal has come. So the refusal cannot have waited for room.
 #[test]
 fn a_full_spool_a_busy_backend_and_a_full_proxy_refuse_at_once() {
-    let tier = Tier::start(1, 2000, |site| site.set("lmtp_spool_limit", "\"1 M\""));
+    let proxy = Measured::start(1, 2000, &[("lmtp_spool_limit", "\"1 M\"")]);
     let size = 9000 * LINE;
-    let mut first = tier.envelope(&users(0..1), size);
+    let mut first = proxy.envelope(&users(0..1), size);
     first.send_raw(format!("BDAT {size}\r\n").as_bytes());
     for at in (0..size).step_by(PERIOD * LINE) {
         first.send_raw(text(at, size - at));
     }
     expect(&mut first, "250 ", 1);
-    let mut second = tier.envelope(&users(1..2), size);
+    let mut second = proxy.envelope(&users(1..2), size);
     send_text(&mut second, size);
     second.send_raw(b".\r\n");
     expect(&mut second, "452 ", 1);
 
     let mut clients = Vec::new();
     let refusal = (0..200).find_map(|_| {
-        let mut client = tier.envelope(&[], 0);
+        let mut client = proxy.envelope(&[], 0);
         let answer = client.say("RCPT TO:<ann@example.org>");
         clients.push(client);
         Some(answer).filter(|it| !it.starts_with("250 "))
@@ -322,7 +316,7 @@ fn a_full_spool_a_busy_backend_and_a_full_proxy_refuse_at_once() {
     );
 
     let refusal = (0..2000).find_map(|_| {
-        let (client, greeting) = Client::connect(tier.lmtp);
+        let (client, greeting) = Client::connect(proxy.tier.lmtp(0));
         clients.push(client);
         Some(greeting).filter(|it| !it.starts_with("220 "))
     });
@@ -333,5 +327,5 @@ fn a_full_spool_a_busy_backend_and_a_full_proxy_refuse_at_once() {
 
     first.send_raw(b"BDAT 0 LAST\r\n");
     expect(&mut first, "250 ", 1);
-    tier.assert_stored(&users(0..1), size);
+    proxy.assert_stored(&users(0..1), size);
 }

@@ -8,9 +8,10 @@ use std::process::Command;
 use homing_kit::manual::block;
 
 use crate::process::rig::client::Client;
-use crate::process::rig::stage::{Proxies, Stage, give, http, lone, order};
+use crate::process::rig::stage::{Stage, give, http, lone, order};
 use homing_kit::standalone::SOON;
 use homing_kit::standalone::homing::PROGRAM;
+use homing_kit::tier::Tier;
 
 const WARNING: &str = "user names have two spellings, such as ann and ben@example.org";
 const NOBODY: [usize; 0] = [];
@@ -80,8 +81,8 @@ fn check_warns_of_an_lmtp_listener_without_a_decision() {
 struct Connection(BufReader<TcpStream>);
 
 impl Connection {
-    fn open(proxies: &Proxies, proxy: usize) -> Option<Connection> {
-        let socket = TcpStream::connect(proxies.imap(proxy)).ok()?;
+    fn open(tier: &Tier, proxy: usize) -> Option<Connection> {
+        let socket = TcpStream::connect(tier.imap(proxy)).ok()?;
         socket.set_read_timeout(Some(SOON)).unwrap();
         let mut connection = Connection(BufReader::new(socket));
         connection.0.read_line(&mut String::new()).ok()?;
@@ -123,10 +124,10 @@ impl Users {
     }
 
     /// Each logs in at each proxy. Returns those whose sessions then reach two backends.
-    fn on_two_backends(&mut self, proxies: &Proxies) -> Vec<usize> {
+    fn on_two_backends(&mut self, tier: &Tier) -> Vec<usize> {
         for user in 0..Users::COUNT {
             for connection in
-                (0..proxies.all.len()).filter_map(|proxy| Connection::open(proxies, proxy))
+                (0..tier.proxies.len()).filter_map(|proxy| Connection::open(tier, proxy))
             {
                 self.log_in(user, connection);
             }
@@ -146,20 +147,23 @@ impl Users {
 }
 
 /// Three proxies with sessions, whose files have the new setting.
-fn before_the_change() -> (Proxies, Users) {
-    let (mut proxies, mut users) = (Proxies::start(3), Users::default());
-    assert_eq!(users.on_two_backends(&proxies), NOBODY);
-    for proxy in &mut proxies.all {
+fn before_the_change() -> (Tier, Users) {
+    let (mut tier, mut users) = (
+        Tier::builder().proxies(3).imap_backends(3).start(),
+        Users::default(),
+    );
+    assert_eq!(users.on_two_backends(&tier), NOBODY);
+    for proxy in &mut tier.proxies {
         proxy.site.change("auth_default_domain", "\"example.org\"");
         proxy.site.write();
     }
-    (proxies, users)
+    (tier, users)
 }
 
 #[test]
 fn the_manuals_steps_keep_each_user_on_one_backend() {
-    let (proxies, mut users) = before_the_change();
-    let early = Vec::from_iter((0..Users::COUNT).map(|_| Connection::open(&proxies, 0).unwrap()));
+    let (tier, mut users) = before_the_change();
+    let early = Vec::from_iter((0..Users::COUNT).map(|_| Connection::open(&tier, 0).unwrap()));
     let steps = block(
         "docs/guides/user-names.md",
         "bash",
@@ -170,9 +174,9 @@ fn the_manuals_steps_keep_each_user_on_one_backend() {
         .lines()
         .filter_map(|line| line.split('#').next()?.strip_prefix("homing "))
     {
-        for proxy in &proxies.all {
+        for proxy in &tier.proxies {
             give(proxy, &Vec::from_iter(step.split_whitespace()));
-            assert_eq!(users.on_two_backends(&proxies), NOBODY, "after {step}");
+            assert_eq!(users.on_two_backends(&tier), NOBODY, "after {step}");
         }
     }
     // Connections from before the change have the old rules for names.
@@ -180,8 +184,8 @@ fn the_manuals_steps_keep_each_user_on_one_backend() {
         .into_iter()
         .enumerate()
         .for_each(|(user, connection)| users.log_in(user, connection));
-    assert_eq!(users.on_two_backends(&proxies), NOBODY);
-    let with_domain = Connection::open(&proxies, 2)
+    assert_eq!(users.on_two_backends(&tier), NOBODY);
+    let with_domain = Connection::open(&tier, 2)
         .unwrap()
         .ask("LOGIN user0@example.org secret")
         .unwrap();
@@ -194,7 +198,7 @@ fn the_manuals_steps_keep_each_user_on_one_backend() {
 /// The control of the test above.
 #[test]
 fn a_reload_of_one_proxy_after_the_other_puts_users_on_two_backends() {
-    let (proxies, mut users) = before_the_change();
-    give(&proxies.all[0], &["reload"]);
-    assert_ne!(users.on_two_backends(&proxies), NOBODY);
+    let (tier, mut users) = before_the_change();
+    give(&tier.proxies[0], &["reload"]);
+    assert_ne!(users.on_two_backends(&tier), NOBODY);
 }

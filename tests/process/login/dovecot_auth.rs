@@ -12,7 +12,7 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 
 use crate::process::rig::client::Client;
-use crate::process::rig::lmtp_backend::{Tier, codes, envelope};
+use crate::process::rig::lmtp_backend::{codes, connect, envelope, lmtp_tier};
 use crate::process::rig::stage::{Ground, Stage, give, lone, open_to_all};
 use homing_kit::imap_backend::{Backend, OFFER};
 use homing_kit::standalone::{SOON, Site, wait_until};
@@ -107,10 +107,9 @@ fn logins_wait_while_auth_is_started_again() {
 
 #[test]
 fn recipients_wait_while_auth_is_started_again() {
-    let (tier, site) = Tier::new(1);
-    open_to_all(&site);
-    let proxy = site.set("mail_auth", "\"dovecot\"").start();
-    let mut client = tier.connect();
+    let tier = lmtp_tier(1).set("mail_auth", "\"dovecot\"").start();
+    let proxy = &tier.proxies[0];
+    let mut client = connect(&tier);
     assert_eq!(envelope(&mut client, &["ann"]), ["451"], "auth stays away");
 
     client.send(b"RCPT TO:<ben>\r\n");

@@ -1,4 +1,4 @@
-//! A scripted LMTP backend, a proxy before some of them, and an MTA's side of the dialogue.
+//! A scripted LMTP backend, tiers with such backends, and an MTA's side of the dialogue.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -9,11 +9,10 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use crate::process::rig::client::Client;
-use crate::process::rig::stage::{http, lone, open_to_all, ring_member, start_ring, without_root};
-use homing_kit::networks::Network;
-use homing_kit::standalone::{Homing, SOON, Site, wait_until};
-
-const BACKEND_PORT: u16 = 10_024;
+use crate::process::rig::stage::http;
+use homing_kit::e2e::backend_address;
+use homing_kit::standalone::{SOON, Site, wait_until};
+use homing_kit::tier::{Builder, LMTP_BACKEND_PORT, LMTP_PORT, Proxy, Tier};
 
 /// What goes wrong at a backend.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -167,98 +166,64 @@ fn save(
     Err(io::ErrorKind::Other.into())
 }
 
-/// Backends, and the address of the proxy before them.
-pub struct Tier {
-    pub backends: Vec<LmtpBackend>,
-    pub lmtp: SocketAddr,
-    pub network: Network,
+/// Backends with an even number have CHUNKING and XCLIENT.
+fn lmtp_backends(count: usize) -> Builder<LmtpBackend> {
+    let offers = [
+        "250-CHUNKING\r\n250-XCLIENT ADDR PORT HELO TTL\r\n",
+        "250-SMTPUTF8\r\n",
+    ];
+    Tier::builder().backends(count, |site, number| {
+        let address = (backend_address(site, number), LMTP_BACKEND_PORT);
+        LmtpBackend::start(address.into(), offers[number % 2])
+    })
 }
 
-impl Tier {
-    /// Backends with an even number have CHUNKING and XCLIENT. The settings have a directory for the spool.
-    pub fn new(count: u8) -> (Tier, Site) {
-        let network = Network::claim();
-        let offers = [
-            "250-CHUNKING\r\n250-XCLIENT ADDR PORT HELO TTL\r\n",
-            "250-SMTPUTF8\r\n",
-        ];
-        let start = |at: u8| {
-            LmtpBackend::start(
-                (network.address(11 + at), BACKEND_PORT).into(),
-                offers[usize::from(at % 2)],
-            )
-        };
-        let lmtp = SocketAddr::from((network.address(1), 1024));
-        let site = lone(Site::new());
-        open_to_all(&site);
-        let spool = format!("{:?}", site.path(""));
-        let site = site
-            .set("cores", "2")
-            .set(
-                "director_mail_servers",
-                &format!(
-                    "\"{}-{}\"",
-                    network.address(11),
-                    network.address(10 + count)
-                ),
-            )
-            .set("lmtp_backend_port", &BACKEND_PORT.to_string())
-            .set("lmtp_spool_dir", &spool)
-            .append(&format!(
-                "[[listener]]\ntype = \"lmtp\"\naddress = \"{lmtp}\"\nallow = \"127.0.0.1\"\n"
-            ));
-        let backends = (0..count).map(start).collect();
-        (
-            Tier {
-                backends,
-                lmtp,
-                network,
-            },
-            without_root(site),
-        )
-    }
+/// One proxy that serves only LMTP, with the spool in its directory.
+pub fn lmtp_tier(backends: usize) -> Builder<LmtpBackend> {
+    lmtp_backends(backends)
+        .lmtp()
+        .set_path("lmtp_spool_dir", "")
+}
 
-    /// Three proxies in a ring before three backends. The first one is this tier's.
-    pub fn ring(&self, settings: impl Fn(Site) -> Site) -> Vec<Homing> {
-        let member = |at| settings(ring_member(&self.network, at, 3).set("health_act", "false"));
-        let listener = format!(
-            "[[listener]]\ntype = \"lmtp\"\naddress = \"{}\"\nallow = \"127.0.0.1\"\n",
-            self.lmtp
-        );
-        let first = member(0).set("lmtp_backend_port", &BACKEND_PORT.to_string());
-        start_ring(vec![first.append(&listener), member(1), member(2)])
-    }
+/// Proxies with IMAP listeners, of which only the first serves LMTP too.
+pub fn lmtp_ring(proxies: usize, backends: usize) -> Builder<LmtpBackend> {
+    lmtp_backends(backends)
+        .proxies(proxies)
+        .imap()
+        .set("lmtp_backend_port", &LMTP_BACKEND_PORT.to_string())
+        .configure(|site, proxy| match proxy.number {
+            0 => site.listen("lmtp", proxy.at(LMTP_PORT), "allow = \"127.0.0.1\""),
+            _ => site,
+        })
+}
 
-    /// A client behind its LHLO.
-    pub fn connect(&self) -> Client {
-        let (mut client, greeting) = Client::connect(self.lmtp);
-        assert!(greeting.starts_with("220 "), "{greeting}");
-        hello(&mut client);
-        client
-    }
+/// A client of the first proxy, behind its LHLO.
+pub fn connect<B>(tier: &Tier<B, impl Proxy>) -> Client {
+    let (mut client, greeting) = Client::connect(tier.lmtp(0));
+    assert!(greeting.starts_with("220 "), "{greeting}");
+    hello(&mut client);
+    client
+}
 
-    /// The backend that was asked for a recipient.
-    pub fn home(&self, recipient: &str) -> &LmtpBackend {
-        let command = format!("RCPT TO:<{recipient}>");
-        self.backends
-            .iter()
-            .find(|it| it.has_read(&command))
-            .expect(recipient)
-    }
+/// The backend that was asked for a recipient.
+pub fn home<'t>(tier: &'t Tier<LmtpBackend, impl Proxy>, recipient: &str) -> &'t LmtpBackend {
+    let command = format!("RCPT TO:<{recipient}>");
+    let mut backends = tier.backends.iter();
+    backends.find(|it| it.has_read(&command)).expect(recipient)
+}
 
-    /// Has a delivery wait for the answer of its backend, which has the message.
-    pub fn hang(&self, recipient: &str) -> Client {
-        let mut client = self.connect();
-        assert_eq!(envelope(&mut client, &[recipient]), ["250"]);
-        let home = self.home(recipient);
-        let before = home.saved(recipient).len();
-        home.set(Fault::HangsAfterData);
-        send(&mut client, b"hello\r\n");
-        wait_until("the backend has the message", || {
-            home.saved(recipient).len() > before
-        });
-        client
-    }
+/// Has a delivery wait for the answer of its backend, which has the message.
+pub fn hang(tier: &Tier<LmtpBackend, impl Proxy>, recipient: &str) -> Client {
+    let mut client = connect(tier);
+    assert_eq!(envelope(&mut client, &[recipient]), ["250"]);
+    let home = home(tier, recipient);
+    let before = home.saved(recipient).len();
+    home.set(Fault::HangsAfterData);
+    send(&mut client, b"hello\r\n");
+    wait_until("the backend has the message", || {
+        home.saved(recipient).len() > before
+    });
+    client
 }
 
 /// The extensions that the proxy offers.

@@ -1,7 +1,8 @@
 //! Proxies, scripted backends and clients that several subjects share.
 
 pub mod busy_sessions;
-pub mod client;
 pub mod lmtp_backend;
 pub mod services;
 pub mod stage;
+
+pub use homing_kit::standalone::client;

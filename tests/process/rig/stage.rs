@@ -1,11 +1,9 @@
 //! A Homing with a listener for mail readers, and its backends.
 
-use std::fs::{self, Permissions};
 use std::io::{Read, Write};
 use std::net::SocketAddr;
-use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixStream;
-use std::process::{Command, Output};
+use std::process::Output;
 use std::thread::JoinHandle;
 
 use serde_json::Value;
@@ -13,11 +11,12 @@ use serde_json::Value;
 use crate::process::rig::client::Client;
 use homing_kit::imap_backend::{Backend, OFFER};
 use homing_kit::networks::Network;
-use homing_kit::standalone::homing::{PROGRAM, run};
-use homing_kit::standalone::{Homing, SOON, Site, clock, wait_until};
+use homing_kit::standalone::homing::run;
+use homing_kit::standalone::{Homing, SOON, Site, clock};
+
+pub use homing_kit::standalone::homing::{open_to_all, without_root};
 
 pub const BACKEND_PORT: u16 = 10143;
-pub const RING_PORT: u16 = 19_190;
 
 /// Settings for mail readers alone, who need neither Dovecot nor a user.
 pub fn lone_site(network: &Network) -> Site {
@@ -34,101 +33,9 @@ pub fn lone_site(network: &Network) -> Site {
 
 /// Readers, operators and HTTP are all that there is.
 pub fn lone(site: Site) -> Site {
-    let listener = |kind: &str| {
-        let path = site.path(kind);
-        format!("[[listener]]\ntype = \"{kind}\"\npath = {path:?}\n")
-    };
-    let listeners = listener("admin") + &listener("http");
-    site.alone().append(&listeners)
-}
-
-/// With a listener for mail readers the process may not serve as root.
-pub fn without_root(site: Site) -> Site {
-    match nix::unistd::geteuid().is_root() {
-        true => site.set("user", "\"nobody\""),
-        false => site,
-    }
-}
-
-/// Settings of a proxy in a ring of `count`, which has as many backends. Proxy 0 has address 1 of the network, and
-/// backend 0 address 11.
-pub fn ring_member(network: &Network, number: usize, count: usize) -> Site {
-    let address = |last: usize| network.address(u8::try_from(last).expect("few of them"));
-    let directors = (1..=count).map(|last| format!("{}:{RING_PORT}", address(last)));
-    let directors: Vec<String> = directors.collect();
-    let servers = format!("\"{}-{}\"", address(11), address(10 + count));
-    let own = address(number + 1);
-    let site = lone(Site::new())
-        .set("cores", "2")
-        .set("director_servers", &format!("{:?}", directors.join(" ")))
-        .set("director_mail_servers", &servers)
-        .set("imap_backend_port", &BACKEND_PORT.to_string())
-        .append(&format!(
-            "[[listener]]\ntype = \"ring\"\naddress = \"{own}:{RING_PORT}\"\n\
-             [[listener]]\ntype = \"imap\"\naddress = \"{own}:1143\"\n"
-        ));
-    without_root(site)
-}
-
-/// Starts the proxies of a ring, and waits until they are connected.
-pub fn start_ring(sites: Vec<Site>) -> Vec<Homing> {
-    let proxies: Vec<Homing> = sites.into_iter().map(Site::start).collect();
-    wait_until("the ring is whole", || {
-        let is_synced = |it: &Homing| {
-            let state = it.state();
-            state
-                .iter()
-                .any(|line| line.contains("synced=true alone=false"))
-        };
-        proxies.iter().all(is_synced)
-    });
-    proxies
-}
-
-/// Proxies in a ring, with as many backends.
-pub struct Proxies {
-    pub all: Vec<Homing>,
-    _backends: Vec<Backend>,
-    pub network: Network,
-}
-
-impl Proxies {
-    pub fn start(count: usize) -> Proxies {
-        let network = Network::claim();
-        let backends = (11..).zip(0..count).map(|(last, number)| {
-            Backend::start((network.address(last), BACKEND_PORT).into(), OFFER, number)
-        });
-        Proxies {
-            _backends: backends.collect(),
-            all: start_ring(
-                (0..count)
-                    .map(|number| ring_member(&network, number, count))
-                    .collect(),
-            ),
-            network,
-        }
-    }
-
-    pub fn imap(&self, proxy: usize) -> SocketAddr {
-        (
-            self.network
-                .address(1 + u8::try_from(proxy).expect("few of them")),
-            1143,
-        )
-            .into()
-    }
-
-    pub fn backend(&self, number: u8) -> String {
-        self.network.address(11 + number).to_string()
-    }
-
-    /// What a command at the first proxy says. It must succeed.
-    #[track_caller]
-    pub fn answer(&self, words: &[&str]) -> String {
-        let (status, said) = order(&self.all[0].site, words);
-        assert_eq!(status, 0, "{words:?}: {said}");
-        said
-    }
+    site.alone()
+        .listen_unix("admin", "admin")
+        .listen_unix("http", "http")
 }
 
 /// Backends, and settings for them.
@@ -164,23 +71,15 @@ impl Ground {
     }
 }
 
-/// Lets the user who runs read and write in the directory.
-pub fn open_to_all(site: &Site) {
-    fs::set_permissions(site.path(""), Permissions::from_mode(0o777)).unwrap();
-}
-
 /// An operator's command; its exit status, and what it says. Only with [`lone`].
 pub fn order(site: &Site, words: &[&str]) -> (i32, String) {
-    let mut command = Command::new(PROGRAM);
-    command.args(words).arg("-a").arg(site.path("admin"));
-    let (status, out, error) = run(command, &site.path(""));
+    let (status, out, error) = run(site.admin_command(words), &site.path(""));
     (status, out + &error)
 }
 
 /// An operator's command that takes its time. The thread returns what it has printed.
 pub fn begin_order(site: &Site, words: &[&str]) -> JoinHandle<Output> {
-    let mut command = Command::new(PROGRAM);
-    command.args(words).arg("-a").arg(site.path("admin"));
+    let mut command = site.admin_command(words);
     std::thread::spawn(move || command.output().expect("the program"))
 }
 

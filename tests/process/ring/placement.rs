@@ -1,66 +1,24 @@
 //! Two proxies in a ring decide together where a user lives, also while its login is under way.
 
-use std::net::SocketAddr;
-
 use serde_json::Value;
 
 use crate::process::rig::client::Client;
-use crate::process::rig::stage::{give, list, ring_member, start_ring};
-use homing_kit::imap_backend::{Backend, OFFER};
-use homing_kit::networks::Network;
-use homing_kit::standalone::{Homing, wait_until};
+use homing_kit::standalone::wait_until;
+use homing_kit::tier::Tier;
 
-/// A ring of two proxies, and two backends.
-struct Tier {
-    proxies: Vec<Homing>,
-    backends: [Backend; 2],
-    network: Network,
+/// Sends a login to proxy 0, and waits until this backend has the password.
+fn begin_at(tier: &Tier, backend: usize, name: &str) -> Client {
+    let reader = tier.begin_login(0, name);
+    let login = format!("LOGIN \"{name}\" ");
+    wait_until("the backend has the password", || {
+        tier.backends[backend].has_read(&login)
+    });
+    reader
 }
 
-impl Tier {
-    fn start() -> Tier {
-        let network = Network::claim();
-        let backend = |number: u8| {
-            let address = (network.address(11 + number), 10_143).into();
-            Backend::start(address, OFFER, number.into())
-        };
-        let backends = [0, 1].map(backend);
-        let sites = [0, 1].map(|number| ring_member(&network, number, 2));
-        Tier {
-            proxies: start_ring(sites.into()),
-            backends,
-            network,
-        }
-    }
-
-    fn backend(&self, number: usize) -> String {
-        let last = [11, 12][number];
-        self.network.address(last).to_string()
-    }
-
-    /// Sends a login to a proxy.
-    fn begin(&self, proxy: usize, name: &str) -> Client {
-        let last = [1, 2][proxy];
-        let imap = SocketAddr::from((self.network.address(last), 1143));
-        let (mut reader, _) = Client::connect(imap);
-        reader.send_raw(format!("a LOGIN {name} secret\r\n").as_bytes());
-        reader
-    }
-
-    /// The same at proxy 0, until this backend has the password.
-    fn begin_at(&self, backend: usize, name: &str) -> Client {
-        let reader = self.begin(0, name);
-        let login = format!("LOGIN \"{name}\" ");
-        wait_until("the backend has the password", || {
-            self.backends[backend].has_read(&login)
-        });
-        reader
-    }
-
-    /// What proxy 0 knows of a user.
-    fn place(&self, name: &str) -> Value {
-        list(&self.proxies[0], &["status", name])[0].clone()
-    }
+/// What proxy 0 knows of a user.
+fn place(tier: &Tier, name: &str) -> Value {
+    tier.json(0, &["status", name])[0].take()
 }
 
 /// The backend that has let the reader in. There is one answer: what follows is that to the next command.
@@ -75,12 +33,12 @@ fn home(reader: &mut Client) -> usize {
 /// A user moves by an order at proxy 1. At proxy 0 its session ends, and a login that is under way reaches the new
 /// backend.
 fn a_login_follows_its_user(tier: &Tier) -> Client {
-    let mut session = tier.begin(0, "ann");
+    let mut session = tier.begin_login(0, "ann");
     let old = home(&mut session);
     let held = tier.backends[old].hold_logins();
     // The backend reads the name as it is typed.
-    let mut login = tier.begin_at(old, "Ann");
-    give(&tier.proxies[1], &["move", "ann", &tier.backend(1 - old)]);
+    let mut login = begin_at(tier, old, "Ann");
+    tier.answer(1, &["move", "ann", &tier.backend(1 - old)]);
     assert_eq!(session.line(), "", "closed without a word");
     // The old backend may hang.
     assert_eq!(home(&mut login), 1 - old);
@@ -90,18 +48,18 @@ fn a_login_follows_its_user(tier: &Tier) -> Client {
 
 /// While a first login is under way at proxy 0, proxy 1 places the user on the other backend. The sessions at both.
 fn a_first_login_goes_where_its_user_is(tier: &Tier) -> [Client; 2] {
-    let hashed = tier.place("ben")["hashed"].clone();
+    let hashed = place(tier, "ben")["hashed"].clone();
     let chosen = usize::from(hashed != tier.backend(0));
     let other = 1 - chosen;
     let held = tier.backends[chosen].hold_logins();
-    let mut first = tier.begin_at(chosen, "ben");
-    give(&tier.proxies[1], &["update", &tier.backend(chosen), "0"]);
-    let mut second = tier.begin(1, "ben");
+    let mut first = begin_at(tier, chosen, "ben");
+    tier.answer(1, &["update", &tier.backend(chosen), "0"]);
+    let mut second = tier.begin_login(1, "ben");
     assert_eq!(home(&mut second), other);
     // With the old weights the hash ring alone would grant the first login.
-    give(&tier.proxies[1], &["update", &tier.backend(chosen), "100"]);
+    tier.answer(1, &["update", &tier.backend(chosen), "100"]);
     wait_until("proxy 0 knows of the user and the weight", || {
-        let place = tier.place("ben");
+        let place = place(tier, "ben");
         place["current"] == tier.backend(other) && place["hashed"] == hashed
     });
     drop(held);
@@ -111,12 +69,12 @@ fn a_first_login_goes_where_its_user_is(tier: &Tier) -> [Client; 2] {
 
 #[test]
 fn proxies_of_a_ring_agree_on_a_user_whose_login_is_under_way() {
-    let tier = Tier::start();
+    let tier = Tier::builder().proxies(2).imap_backends(2).start();
     let mut ann = a_login_follows_its_user(&tier);
     let bens = a_first_login_goes_where_its_user_is(&tier);
-    let mut cleo = tier.begin(1, "cleo");
+    let mut cleo = tier.begin_login(1, "cleo");
     home(&mut cleo);
-    give(&tier.proxies[0], &["kick", "ben"]);
+    tier.answer(0, &["kick", "ben"]);
     for mut ben in bens {
         assert_eq!(ben.line(), "", "closed without a word");
     }

@@ -1,102 +1,61 @@
 //! One complaint, one command: any proxy answers for the whole ring, and each log says why a session has ended.
 
-use std::net::{SocketAddr, TcpListener};
+use std::net::TcpListener;
 
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
 use crate::process::rig::client::Client;
-use crate::process::rig::stage::{give, http, list, ring_member, start_ring};
-use homing_kit::imap_backend::{Backend, OFFER};
-use homing_kit::networks::Network;
-use homing_kit::standalone::homing::{PROGRAM, run};
-use homing_kit::standalone::{Homing, wait_until};
+use crate::process::rig::stage::{http, list};
+use homing_kit::e2e::backend_address;
+use homing_kit::standalone::{wait_for, wait_until};
+use homing_kit::tier::Tier;
 
 /// With four, a stopped neighbour stands between the asker and another proxy.
-const COUNT: u8 = 4;
+const COUNT: usize = 4;
 const CHECK_PORT: u16 = 10_999;
 
-struct Tier {
-    proxies: Vec<Homing>,
-    _backends: Vec<Backend>,
-    /// A backend fails its health check without its listener here, and keeps its sessions.
-    checked: Vec<Option<TcpListener>>,
-    network: Network,
+/// Returns the tier, and a listener for each backend. Without its listener a backend fails its health check, and keeps
+/// its sessions.
+fn start() -> (Tier, [Option<TcpListener>; COUNT]) {
+    let builder = Tier::builder().proxies(COUNT).imap_backends(COUNT);
+    let checked = std::array::from_fn(|backend| {
+        let ip = backend_address(builder.site(), backend);
+        Some(TcpListener::bind((ip, CHECK_PORT)).unwrap())
+    });
+    let tier = builder
+        .set("director_user_kick_delay", "\"0 s\"")
+        .tcp_check(CHECK_PORT, "")
+        .start();
+    (tier, checked)
 }
 
-impl Tier {
-    fn start() -> Tier {
-        let network = Network::claim();
-        let backend =
-            |it: u8| Backend::start((network.address(11 + it), 10_143).into(), OFFER, it.into());
-        let checked =
-            |it: u8| Some(TcpListener::bind((network.address(11 + it), CHECK_PORT)).unwrap());
-        let site = |it: u8| {
-            let own = network.address(1 + it);
-            ring_member(&network, it.into(), COUNT.into())
-                .set("director_user_kick_delay", "\"0 s\"")
-                .append(&format!(
-                    "[[listener]]\ntype = \"health\"\naddress = \"{own}:19192\"\n\
-                     [[health_check]]\nprotocol = \"tcp\"\nport = {CHECK_PORT}\ninterval = \"1 s\"\n"
-                ))
-        };
-        Tier {
-            _backends: (0..COUNT).map(backend).collect(),
-            checked: (0..COUNT).map(checked).collect(),
-            proxies: start_ring((0..COUNT).map(site).collect()),
-            network,
-        }
-    }
+fn get(tier: &Tier, path: &str) -> Value {
+    serde_json::from_str(&http(&tier.proxies[0].site, path)).unwrap()
+}
 
-    fn backend(&self, number: u8) -> String {
-        self.network.address(11 + number).to_string()
-    }
+/// A session at proxy 2, on this backend.
+fn session_on(tier: &Tier, backend: usize, name: &str) -> Client {
+    tier.answer(2, &["move", name, &tier.backend(backend)]);
+    let client = tier.log_in(2, name);
+    wait_until("proxy 0 knows the user", || {
+        tier.backend_of(0, name) == Some(backend)
+    });
+    client
+}
 
-    fn director(&self, number: u8) -> String {
-        format!("{}:19190", self.network.address(1 + number))
-    }
-
-    fn imap(&self, proxy: u8) -> SocketAddr {
-        (self.network.address(1 + proxy), 1143).into()
-    }
-
-    /// A command at proxy 0: its exit status, its output, and its standard error.
-    fn ask(&self, words: &[&str]) -> (i32, String, String) {
-        let site = &self.proxies[0].site;
-        let mut command = std::process::Command::new(PROGRAM);
-        command.args(words).arg("-a").arg(site.path("admin"));
-        run(command, &site.path(""))
-    }
-
-    fn get(&self, path: &str) -> Value {
-        serde_json::from_str(&http(&self.proxies[0].site, path)).unwrap()
-    }
-
-    /// A session at proxy 2, on this backend.
-    fn session_on(&self, backend: u8, name: &str) -> Client {
-        give(&self.proxies[2], &["move", name, &self.backend(backend)]);
-        let client = Client::log_in(self.imap(2), name);
-        wait_until("proxy 0 knows the user", || {
-            list(&self.proxies[0], &["status", name])[0]["current"] == self.backend(backend)
-        });
-        client
-    }
-
-    /// The cause in the log of a proxy for the end of a user's session.
-    fn cause(&self, proxy: usize, name: &str) -> String {
-        let end = format!("): user=<{name}>");
-        let find = || {
-            let log = self.proxies[proxy].log();
-            let is_it = |it: &&str| {
-                it.contains("): Disconnected by proxy: Kicked by admin (") && it.contains(&end)
-            };
-            log.lines().find(is_it).map(str::to_owned)
-        };
-        wait_until("the log has the end of the session", || find().is_some());
-        let line = find().unwrap();
-        let cause = line.split_once(") (cause: ").expect(&line).1;
-        cause.split_once(&end).unwrap().0.to_owned()
-    }
+/// The cause in the log of a proxy for the end of a user's session.
+fn logged_cause(tier: &Tier, proxy: usize, name: &str) -> String {
+    let end = format!("): user=<{name}>");
+    let is_kick = |line: &&str| {
+        line.contains("): Disconnected by proxy: Kicked by admin (") && line.contains(&end)
+    };
+    let line = wait_for("the log has the end of the session", || {
+        let log = tier.proxies[proxy].log();
+        log.lines().find(is_kick).map(str::to_owned)
+    });
+    let cause = line.split_once(") (cause: ").expect(&line).1;
+    cause.split_once(&end).unwrap().0.to_owned()
 }
 
 fn directors_of(rows: &Value) -> Vec<&str> {
@@ -106,26 +65,25 @@ fn directors_of(rows: &Value) -> Vec<&str> {
 
 #[test]
 fn any_proxy_lists_sessions_and_failed_logins_of_all_and_names_a_stopped_one() {
-    let tier = Tier::start();
-    let all: Vec<String> = (0..COUNT).map(|it| tier.director(it)).collect();
-    let log_in = |proxy, name: &str| Client::log_in(tier.imap(proxy), name);
+    let (tier, _checked) = start();
+    let all: Vec<String> = (0..COUNT).map(|it| tier.proxy(it)).collect();
     let mut anns =
-        [(0, "ann"), (1, "Ann"), (2, "ann"), (3, "ANN")].map(|(at, name)| log_in(at, name));
-    let _ben = log_in(3, "ben");
+        [(0, "ann"), (1, "Ann"), (2, "ann"), (3, "ANN")].map(|(at, name)| tier.log_in(at, name));
+    let _ben = tier.log_in(3, "ben");
     let answer = Client::connect(tier.imap(2)).0.ask("a LOGIN ann guess");
     assert!(answer.starts_with("a NO"), "{answer}");
     wait_until("proxy 2 has the failed login", || {
         !list(&tier.proxies[2], &["why"]).is_empty()
     });
 
-    let report = tier.get("/api/v1/ring/why?user=ann");
+    let report = get(&tier, "/api/v1/ring/why?user=ann");
     assert_eq!(directors_of(&report["sessions"]), all);
     assert_eq!(directors_of(&report["failures"]), [&all[2]]);
     assert_eq!(
         (&report["answered"], &report["unanswered"]),
         (&json!(all), &json!([]))
     );
-    let (status, text, error) = tier.ask(&["why", "ann", "--ring"]);
+    let (status, text, error) = tier.run(0, &["why", "ann", "--ring"]);
     assert_eq!((status, &*error), (0, ""));
     assert!(
         all.iter().all(|it| text.contains(it)) && !text.contains("ben"),
@@ -135,12 +93,12 @@ fn any_proxy_lists_sessions_and_failed_logins_of_all_and_names_a_stopped_one() {
         text.contains(&format!("last failed logins at {}:", all[2])),
         "{text}"
     );
-    assert!(tier.ask(&["why", "--ring"]).1.contains(&all[2]));
+    assert!(tier.run(0, &["why", "--ring"]).1.contains(&all[2]));
     assert_eq!(
-        tier.get("/api/v1/ring/sessions?limit=1")["truncated"],
+        get(&tier, "/api/v1/ring/sessions?limit=1")["truncated"],
         json!([all[3]])
     );
-    let (status, _, error) = tier.ask(&["sessions", "--ring", &"x".repeat(900)]);
+    let (status, _, error) = tier.run(0, &["sessions", "--ring", &"x".repeat(900)]);
     assert!(
         status != 0 && error.contains("too long for the ring"),
         "{error}"
@@ -157,7 +115,7 @@ fn any_proxy_lists_sessions_and_failed_logins_of_all_and_names_a_stopped_one() {
     assert_eq!(names(&["map", "--ring"]), ["\"ann\"", "\"ben\""]);
     assert_eq!(names(&["map"]), ["\"ann\"", "null"]);
     assert!(
-        tier.get("/api/v1/users?names=true")
+        get(&tier, "/api/v1/users?names=true")
             .to_string()
             .contains("\"ann\"")
     );
@@ -165,10 +123,10 @@ fn any_proxy_lists_sessions_and_failed_logins_of_all_and_names_a_stopped_one() {
     // More than an answer holds, from the proxy that is no neighbour of the asker.
     let long = "x".repeat(900);
     let _many: Vec<_> = (0..250)
-        .map(|it| log_in(2, &format!("{long}{it}")))
+        .map(|it| tier.log_in(2, &format!("{long}{it}")))
         .collect();
     tier.proxies[1].signal(Signal::SIGSTOP);
-    let (status, json, error) = tier.ask(&["sessions", "--ring", "--json"]);
+    let (status, json, error) = tier.run(0, &["sessions", "--ring", "--json"]);
     tier.proxies[1].signal(Signal::SIGCONT);
     let report: Value = serde_json::from_str(&json).expect(&error);
     assert_eq!(status, 75, "{error}");
@@ -189,13 +147,13 @@ fn any_proxy_lists_sessions_and_failed_logins_of_all_and_names_a_stopped_one() {
     );
     assert_eq!(anns[2].say("b NOOP"), "b OK done NOOP");
     wait_until("the proxy answers again", || {
-        tier.ask(&["sessions", "--ring", "ann"]).0 == 0
+        tier.run(0, &["sessions", "--ring", "ann"]).0 == 0
     });
 }
 
 #[test]
 fn the_log_of_another_proxy_names_the_cause_of_each_kick() {
-    let mut tier = Tier::start();
+    let (tier, mut checked) = start();
     let _sessions = [
         (0, "ann"),
         (0, "jörg"),
@@ -203,47 +161,38 @@ fn the_log_of_another_proxy_names_the_cause_of_each_kick() {
         (2, "dora"),
         (3, "eve"),
     ]
-    .map(|(backend, name)| tier.session_on(backend, name));
-    let _local = Client::log_in(tier.imap(0), "ann");
-    let at = format!(" at proxy {}", tier.director(0));
-    let has_cause = |tier: &Tier, name, what: &str, rest: &str| {
-        let cause = tier.cause(2, name);
+    .map(|(backend, name)| session_on(&tier, backend, name));
+    let _local = tier.log_in(0, "ann");
+    let at = format!(" at proxy {}", tier.proxy(0));
+    let has_cause = |name, what: &str, rest: &str| {
+        let cause = logged_cause(&tier, 2, name);
         let is_right =
             cause.starts_with(&format!("{what} by pid ")) && cause.contains(&format!("{at}{rest}"));
         assert!(is_right, "{name}: {cause}");
     };
 
-    give(&tier.proxies[0], &["kick", "jörg"]);
-    has_cause(&tier, "jörg", "kick", "");
-    give(&tier.proxies[0], &["move", "ann", &tier.backend(3)]);
-    has_cause(
-        &tier,
-        "ann",
-        "move",
-        &format!(", new backend {}", tier.backend(3)),
-    );
-    let local = tier.cause(0, "ann");
+    tier.answer(0, &["kick", "jörg"]);
+    has_cause("jörg", "kick", "");
+    tier.answer(0, &["move", "ann", &tier.backend(3)]);
+    has_cause("ann", "move", &format!(", new backend {}", tier.backend(3)));
+    let local = logged_cause(&tier, 0, "ann");
     assert!(
         local.starts_with("move by pid ") && !local.contains(&at),
         "{local}"
     );
 
-    tier.checked[1] = None;
-    let cause = tier.cause(2, "cleo");
+    checked[1] = None;
+    let cause = logged_cause(&tier, 2, "cleo");
     assert!(
         cause.starts_with("failover: the backend is down, new backend "),
         "{cause}"
     );
 
-    give(
-        &tier.proxies[0],
-        &["drain", &tier.backend(2), "--rate", "100"],
-    );
-    has_cause(&tier, "dora", "drain", ", new backend ");
-    give(&tier.proxies[0], &["down", &tier.backend(3)]);
-    give(&tier.proxies[0], &["flush", &tier.backend(3)]);
+    tier.answer(0, &["drain", &tier.backend(2), "--rate", "100"]);
+    has_cause("dora", "drain", ", new backend ");
+    tier.answer(0, &["down", &tier.backend(3)]);
+    tier.answer(0, &["flush", &tier.backend(3)]);
     has_cause(
-        &tier,
         "eve",
         "flush",
         &format!(", new backend {}", tier.backend(0)),

@@ -8,21 +8,11 @@ use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
 use crate::process::rig::client::Client;
-use crate::process::rig::stage::{
-    Ground, http, list, lone, open_to_all, order, ring_member, start_ring,
-};
+use crate::process::rig::stage::{Ground, http, lone, order};
 use homing_kit::imap_backend::{Backend, OFFER};
-use homing_kit::networks::Network;
 use homing_kit::standalone::line::Line;
-use homing_kit::standalone::{Homing, Site, wait_until};
-
-fn backends(network: &Network) -> [Backend; 3] {
-    [0, 1, 2].map(|at| Backend::start((network.address(11 + at), 10_143).into(), OFFER, at.into()))
-}
-
-fn imap(network: &Network, proxy: u8) -> SocketAddr {
-    (network.address(1 + proxy), 1143).into()
-}
+use homing_kit::standalone::{Homing, Site, wait_for, wait_until};
+use homing_kit::tier::{RING_PORT, Tier};
 
 /// A session in the middle of a command, which a process that is ending waits for.
 fn busy(imap: SocketAddr, name: &str) -> Client {
@@ -34,14 +24,11 @@ fn busy(imap: SocketAddr, name: &str) -> Client {
 
 #[test]
 fn a_proxy_that_stood_still_relays_nothing_for_a_user_who_was_moved() {
-    let network = Network::claim();
-    let backends = backends(&network);
-    let proxies = start_ring((0..3).map(|at| ring_member(&network, at, 3)).collect());
-    let [mut ann, mut ben] = ["ann", "ben"].map(|name| Client::log_in(imap(&network, 2), name));
-    let home = || list(&proxies[0], &["status", "ann"])[0]["current"].clone();
-    wait_until("proxy 0 knows the user", || !home().is_null());
-    let all = [11, 12, 13].map(|last| network.address(last).to_string());
-    let new = all.iter().find(|it| home() != **it).unwrap();
+    let tier = Tier::builder().proxies(3).imap_backends(3).start();
+    let proxies = &tier.proxies;
+    let [mut ann, mut ben] = ["ann", "ben"].map(|name| tier.log_in(2, name));
+    let old = wait_for("proxy 0 knows the user", || tier.backend_of(0, "ann"));
+    let new = usize::from(old == 0);
     let unconfirmed = |words: &[&str]| {
         let (status, said) = order(&proxies[0].site, &[words, &["--json"]].concat());
         assert_eq!(status, 0, "{said}");
@@ -55,18 +42,21 @@ fn a_proxy_that_stood_still_relays_nothing_for_a_user_who_was_moved() {
     assert_eq!(unconfirmed(&["kick", "cleo"]), (json!([]), false));
 
     proxies[2].signal(Signal::SIGSTOP);
-    let sleeper = json!([format!("{}:19190", network.address(3))]);
+    let sleeper = json!([tier.proxy(2)]);
     wait_until("the ring has given it up", || {
         unconfirmed(&["kick", "cleo"]).0 == sleeper
     });
-    assert_eq!(unconfirmed(&["move", "ann", new]), (sleeper, true));
+    assert_eq!(
+        unconfirmed(&["move", "ann", &tier.backend(new)]),
+        (sleeper, true)
+    );
     ann.send_raw(b"x APPEND stale\r\n");
     proxies[2].signal(Signal::SIGCONT);
 
     assert_eq!(ben.ask("b NOOP"), "b OK done NOOP");
     assert!(ann.is_cut_off());
-    assert!(!backends.iter().any(|it| it.has_read("stale")));
-    assert_eq!(list(&proxies[2], &["status", "ann"])[0]["current"], **new);
+    assert!(!tier.backends.iter().any(|it| it.has_read("stale")));
+    assert_eq!(tier.backend_of(2, "ann"), Some(new));
 }
 
 #[test]
@@ -90,39 +80,33 @@ fn no_login_comes_before_the_last_session_of_a_process_that_is_stopping() {
 
 #[test]
 fn sessions_of_the_old_process_outlast_its_last_permit() {
-    let network = Network::claim();
-    let _backends = backends(&network);
-    let _other = ring_member(&network, 1, 2).start();
-    let site = ring_member(&network, 0, 2).set("shutdown_timeout", "\"60 s\"");
-    open_to_all(&site);
-    let mut line = Line::start(site);
-    let mut old = busy(imap(&network, 0), "ann");
-    line.succeed();
+    let mut tier = Tier::builder()
+        .proxies(2)
+        .imap_backends(2)
+        .set("shutdown_timeout", "\"60 s\"")
+        .start_upgradable();
+    let mut old = busy(tier.imap(0), "ann");
+    tier.proxies[0].succeed();
     sleep(Duration::from_secs(6));
     assert_eq!(old.say("OP"), "c OK done NOOP");
 }
 
 #[test]
 fn a_proxy_serves_with_a_witness_and_is_fenced_without_a_majority() {
-    let network = Network::claim();
-    let _backends = backends(&network);
-    let fenced = |site: Site| site.set("director_fencing", "true");
-    let directors = [1, 2, 3].map(|last| format!("{}:19190", network.address(last)));
-    let witness = lone(Site::new())
-        .set("director_servers", &format!("{:?}", directors.join(" ")))
-        .set(
-            "director_mail_servers",
-            &format!("\"{}\"", network.address(11)),
-        )
-        .append(&format!(
-            "[[listener]]\ntype = \"ring\"\naddress = \"{}\"\n",
-            directors[2]
-        ));
-    let mut witness = fenced(witness).start();
-    let mut other = fenced(ring_member(&network, 1, 3)).start();
-    let site = fenced(ring_member(&network, 0, 3)).set("shutdown_timeout", "\"60 s\"");
-    open_to_all(&site);
-    let mut line = Line::start(site);
+    let tier = Tier::builder()
+        .proxies(3)
+        .imap_backends(3)
+        .set("director_fencing", "true")
+        .without_proxies();
+    let members = [0, 1, 2].map(|proxy| tier.proxy(proxy)).join(" ");
+    let mut witness = lone(Site::new())
+        .set("director_servers", &format!("{members:?}"))
+        .set("director_mail_servers", &format!("{:?}", tier.backend(0)))
+        .set("director_fencing", "true")
+        .listen("ring", (tier.proxy_ip(2), RING_PORT).into(), "")
+        .start();
+    let mut other = tier.settings(1).start();
+    let mut line = Line::start(tier.settings(0).set("shutdown_timeout", "\"60 s\""));
     let is_fenced = |line: &Line| {
         let metrics = http(&line.site, "/metrics");
         let (_, rest) = metrics
@@ -131,7 +115,7 @@ fn a_proxy_serves_with_a_witness_and_is_fenced_without_a_majority() {
         rest.lines().next().unwrap().parse::<f64>().unwrap() < 1.0
     };
     wait_until("it has a lease", || !is_fenced(&line));
-    let proxy = imap(&network, 0);
+    let proxy = tier.imap(0);
     let [mut finished, mut left] = ["ann", "ben"].map(|name| busy(proxy, name));
 
     other.kill();

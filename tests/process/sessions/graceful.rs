@@ -9,10 +9,10 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::process::rig::client::Client;
-use crate::process::rig::stage::{Stage, give, lone, order, ring_member, start_ring};
-use homing_kit::imap_backend::{Backend, LAST, OFFER};
-use homing_kit::networks::Network;
+use crate::process::rig::stage::{Stage, lone, order};
+use homing_kit::imap_backend::LAST;
 use homing_kit::standalone::wait_until;
+use homing_kit::tier::Tier;
 
 fn homes(stage: &Stage, name: &str) -> Vec<String> {
     let (status, said) = order(&stage.homing.site, &["sessions", name, "--json"]);
@@ -159,25 +159,22 @@ fn chatter(to: SocketAddr, has_begun: &Barrier) -> usize {
 
 #[test]
 fn sessions_that_are_never_quiet_end_with_every_command_answered_or_unsent() {
-    let sites = |network| (0..2).map(|at| ring_member(network, at, 2)).collect();
-    let network = Network::claim();
-    let backends = [11, 12].map(|at| Backend::start((network.address(at), 10143).into(), OFFER, 0));
-    let proxies = start_ring(sites(&network));
-    let at = |proxy: u8| SocketAddr::from((network.address(proxy), 1143));
-    let (mut silent, mut answered) = (Client::log_in(at(1), "ann"), 0);
+    let tier = Tier::builder().proxies(2).imap_backends(2).start();
+    let [first, second] = [0, 1].map(|proxy| tier.imap(proxy));
+    let (mut silent, mut answered) = (tier.log_in(0, "ann"), 0);
     for (words, places) in [
         (
             &["kick", "--gentle", "12 s", "ann"][..],
-            &[at(1), at(2), at(2)][..],
+            &[first, second, second][..],
         ),
-        (&["leave", "--gentle", "8 s"], &[at(1)]),
+        (&["leave", "--gentle", "8 s"], &[first]),
     ] {
         let has_begun = &Barrier::new(places.len() + 1);
         thread::scope(|scope| {
             let begin = |&to| scope.spawn(move || chatter(to, has_begun));
             let clients: Vec<_> = places.iter().map(begin).collect();
             has_begun.wait();
-            give(&proxies[0], words);
+            tier.answer(0, words);
             answered += clients
                 .into_iter()
                 .map(|it| it.join().unwrap())
@@ -185,7 +182,7 @@ fn sessions_that_are_never_quiet_end_with_every_command_answered_or_unsent() {
         });
         assert_eq!(silent.line(), "");
         // A backend counts a cut command too.
-        let read = backends.iter().map(|it| it.count_read("b CHA"));
+        let read = tier.backends.iter().map(|it| it.count_read("b CHA"));
         assert_eq!(read.sum::<usize>(), answered, "{words:?}");
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufRead, BufReader, Read, Write};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::thread::{self, JoinHandle};
@@ -11,10 +11,11 @@ use std::time::{Duration, Instant};
 use homing_kit::base64::{base64, unbase64};
 use parking_lot::Mutex;
 
-use crate::process::rig::stage::{give, list, order, ring_member, start_ring};
+use crate::process::rig::stage::{give, list, order};
+use homing_kit::e2e::{Site, backend_address};
 use homing_kit::imap_backend::OFFER;
-use homing_kit::networks::Network;
-use homing_kit::standalone::{Homing, SOON, Site, clock, wait_until};
+use homing_kit::standalone::{Homing, SOON, clock, wait_until};
+use homing_kit::tier::Tier;
 
 /// Two of each user. Every fifth one fetches or sends mail now and then; the others, a thousand, stay.
 const READERS: usize = 1250;
@@ -464,43 +465,33 @@ fn is_open(session: &Session) -> bool {
     seen.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
 }
 
-fn proxy(network: &Network, at: usize) -> Site {
-    let own = network.address(u8::try_from(at + 1).expect("few of them"));
-    ring_member(network, at, EACH)
-        .set("pop3_backend_port", &POP3_PORT.to_string())
-        .set("submission_backend_port", &SUBMISSION_PORT.to_string())
-        .append(&format!(
-            "[[listener]]\ntype = \"pop3\"\naddress = \"{own}:1110\"\n\
-             [[listener]]\ntype = \"submission\"\naddress = \"{own}:1587\"\n"
-        ))
-}
-
 /// Three backends, and a ring of three proxies before them.
-fn open_tier(network: &Network, ledger: &Arc<Ledger>) -> Vec<Homing> {
-    for at in 0..EACH {
+fn open_tier(ledger: &Arc<Ledger>) -> Tier<()> {
+    let start_backend = |site: &Site, at| {
         for (port, serve) in [
             (IMAP_PORT, serve_imap as Serve),
             (POP3_PORT, serve_pop3),
             (SUBMISSION_PORT, serve_submission),
         ] {
-            serve_all(
-                (backend(network, at), port).into(),
-                at,
-                serve,
-                Arc::clone(ledger),
-            );
+            let address = (backend_address(site, at), port);
+            serve_all(address.into(), at, serve, Arc::clone(ledger));
         }
-    }
-    start_ring((0..EACH).map(|at| proxy(network, at)).collect())
-}
-
-fn backend(network: &Network, at: usize) -> Ipv4Addr {
-    network.address(u8::try_from(at + 11).expect("few of them"))
+    };
+    Tier::builder()
+        .proxies(EACH)
+        .backends(EACH, start_backend)
+        .imap()
+        .listener("pop3", 1110, "")
+        .listener("submission", 1587, "")
+        .set("pop3_backend_port", &POP3_PORT.to_string())
+        .set("submission_backend_port", &SUBMISSION_PORT.to_string())
+        .start()
 }
 
 /// Empties a backend, and another proxy than the one that is asked.
-fn maintain(network: &Network, proxies: &[Homing], ledger: &Ledger, at: usize) {
-    let (host, next) = (backend(network, at).to_string(), (at + 1) % EACH);
+fn maintain(tier: &Tier<()>, ledger: &Ledger, at: usize) {
+    let proxies = &tier.proxies;
+    let (host, next) = (tier.backend(at), (at + 1) % EACH);
     let leaving = &proxies[next];
     assert!(ledger.sessions_at(at) > 0);
     // Longer than anything is under way: nobody is cut off.
@@ -536,14 +527,10 @@ fn counts_are_of_one_proxy(proxy: &Homing) {
 
 #[test]
 fn nobody_notices_maintenance_under_load() {
-    let network = Network::claim();
     let ledger = Arc::new(Ledger::default());
-    let proxies = open_tier(&network, &ledger);
-    counts_are_of_one_proxy(&proxies[0]);
-    let address = |at: usize| {
-        let last = u8::try_from(at + 1).expect("few of them");
-        IpAddr::from(network.address(last))
-    };
+    let tier = open_tier(&ledger);
+    counts_are_of_one_proxy(&tier.proxies[0]);
+    let address = |at| IpAddr::from(tier.proxy_ip(at));
     let begin_work = |number| {
         let worker = Worker {
             number,
@@ -563,7 +550,7 @@ fn nobody_notices_maintenance_under_load() {
         sessions.sum::<usize>() == workers.len()
     });
     workers.extend(short.into_iter().map(&begin_work));
-    (0..EACH).for_each(|at| maintain(&network, &proxies, &ledger, at));
+    (0..EACH).for_each(|at| maintain(&tier, &ledger, at));
     ledger.is_over.store(true, Ordering::Relaxed);
     for worker in workers {
         worker.join().expect("a reader");

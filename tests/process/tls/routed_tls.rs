@@ -10,7 +10,7 @@ use homing_kit::base64::base64;
 use rustls::{ServerConnection, StreamOwned};
 
 use crate::process::rig::client::Client;
-use crate::process::rig::lmtp_backend::{Fault, Tier, deliver, envelope, hello};
+use crate::process::rig::lmtp_backend::{Fault, connect, deliver, envelope, hello, lmtp_tier};
 use crate::process::rig::stage::{lone, open_to_all, without_root};
 use homing::net::key_exchange::allowed_by;
 use homing::net::pem;
@@ -163,7 +163,8 @@ fn a_doveadm_backend_gets_homings_certificate() {
 
 #[test]
 fn an_lmtp_backend_that_rejects_starttls_gets_mail_and_stays_on_the_list_of_those_with_tls() {
-    let (tier, site) = Tier::new(1);
+    let tier = lmtp_tier(1).without_proxies();
+    let site = tier.settings(0);
     let backend = &tier.backends[0];
     backend.set(Fault::RejectsTls);
     let list = site.path("state.tls");
@@ -171,7 +172,7 @@ fn an_lmtp_backend_that_rejects_starttls_gets_mail_and_stays_on_the_list_of_thos
     fs::write(&list, &had_tls).unwrap();
     let state = format!("{:?}", site.path("state"));
     let proxy = site.set("state_path", &state).start();
-    assert!(deliver(&mut tier.connect(), "ann", b"hello\r\n").starts_with("250 "));
+    assert!(deliver(&mut connect(&tier), "ann", b"hello\r\n").starts_with("250 "));
     assert_eq!(backend.saved("ann").len(), 1);
     proxy.wait_said("rejects STARTTLS, using no TLS: 454 4.7.0 TLS not available");
     assert_eq!(fs::read_to_string(list).unwrap(), had_tls);
@@ -180,7 +181,8 @@ fn an_lmtp_backend_that_rejects_starttls_gets_mail_and_stays_on_the_list_of_thos
 #[test]
 fn an_lmtp_backend_that_rejects_required_tls_gets_no_envelope() {
     for setting in ["mail_backend_tls", "ssl_client_ca_file"] {
-        let (tier, site) = Tier::new(1);
+        let tier = lmtp_tier(1).without_proxies();
+        let site = tier.settings(0);
         let backend = &tier.backends[0];
         backend.set(Fault::RejectsTls);
         let authority = site.path("ca.pem");
@@ -191,7 +193,7 @@ fn an_lmtp_backend_that_rejects_required_tls_gets_no_envelope() {
         };
         let _proxy = site.set(setting, &value).start();
         assert_eq!(
-            envelope(&mut tier.connect(), &["ann"]),
+            envelope(&mut connect(&tier), &["ann"]),
             ["451"],
             "{setting}"
         );

@@ -1,7 +1,6 @@
 //! Sessions move to the new process in an upgrade. With `HOMING_FULL_SIZE` there are 5,000.
 
 use std::io::Read as _;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread;
@@ -11,64 +10,66 @@ use nix::sys::signal::Signal;
 
 use crate::process::rig::busy_sessions::{MESSAGE, Seen, Session, start_backend};
 use crate::process::rig::client::Client;
-use crate::process::rig::stage::{Ground, http, lone, open_to_all, order, ring_member};
+use crate::process::rig::stage::http;
 use crate::process::tls::backend_verification::Authority;
-use homing_kit::imap_backend::{Backend, OFFER};
-use homing_kit::networks::Network;
+use homing_kit::e2e::{self, backend_address};
+use homing_kit::imap_backend::Backend;
 use homing_kit::standalone::line::Line;
-use homing_kit::standalone::{Site, wait_until};
+use homing_kit::standalone::wait_until;
+use homing_kit::tier::{IMAP_BACKEND_PORT, IMAP_PORT, Tier};
 
 const USERS: usize = 20;
 const UPGRADES: usize = 10;
+const IMAPS_PORT: u16 = 1993;
 
-/// Two proxies in a ring, of which the first is upgraded, and two backends, of which the second has TLS.
-struct Tier {
-    line: Line,
-    other: homing_kit::standalone::Homing,
+/// Two proxies, of which the first is upgraded, and two backends, of which the second has TLS. The backends count their
+/// sessions, and the ledger has the nonces of the first proxy.
+struct Handover {
+    tier: Tier<(), Line>,
     seen: Arc<Seen>,
     ledger: NonceLedger,
-    network: Network,
 }
 
-impl Tier {
+impl Handover {
     /// `crash`: a step of the handover and a count. The first process that gets so far dies.
-    fn start(crash: &str) -> Tier {
-        let (network, seen) = (Network::claim(), Arc::default());
-        for (host, tls) in [(11, None), (12, Some(Authority::new().server("backend")))] {
-            start_backend((network.address(host), 10143).into(), tls, &seen);
-        }
-        let other = ring_member(&network, 1, 2).start();
-        let own = network.address(1);
-        let site = ring_member(&network, 0, 2)
+    fn start(crash: &str) -> Handover {
+        let (seen, ledger) = (Arc::default(), NonceLedger::new());
+        let backend = |site: &e2e::Site, number| {
+            let address = (backend_address(site, number), IMAP_BACKEND_PORT);
+            let tls = (number == 1).then(|| Authority::new().server("backend"));
+            start_backend(address.into(), tls, &seen);
+        };
+        let tier = Tier::builder()
+            .proxies(2)
+            .backends(2, backend)
+            .imap()
+            .listener("imap", IMAPS_PORT, "ssl = true")
             .set("log_level", "\"info\"")
             .set("mail_unlimited_networks", "\"127.0.0.0/8\"")
-            .append(&format!(
-                "[[listener]]\ntype = \"imap\"\naddress = \"{own}:1993\"\nssl = true\n"
-            ));
-        open_to_all(&site);
-        let mut command = site.command();
-        std::fs::write(site.path("crash"), "").unwrap();
-        command.env(
-            "HOMING_CRASH_AT",
-            format!("{crash} {}", site.path("crash").display()),
-        );
-        let ledger = NonceLedger::new();
-        command.env(nonce_ledger::VARIABLE, ledger.path());
-        let line = Line::start_with(site, command);
-        Tier {
-            line,
-            other,
-            seen,
-            ledger,
-            network,
-        }
+            .start_with(|site, number| {
+                let mut command = site.command();
+                if number == 0 {
+                    let file = site.path("crash");
+                    std::fs::write(&file, "").unwrap();
+                    command.env("HOMING_CRASH_AT", format!("{crash} {}", file.display()));
+                    command.env(nonce_ledger::VARIABLE, ledger.path());
+                }
+                Line::begin(site, command)
+            });
+        Handover { tier, seen, ledger }
+    }
+
+    /// The proxy that is upgraded.
+    fn line(&mut self) -> &mut Line {
+        &mut self.tier.proxies[0]
     }
 
     /// Every second session has TLS.
     fn log_in(&self, number: usize) -> Session {
         let has_tls = number % 2 == 1;
-        let proxy = SocketAddr::from((self.network.address(1), if has_tls { 1993 } else { 1143 }));
-        Session::log_in(proxy, has_tls, &format!("user{}", number / 2 % USERS))
+        let port = if has_tls { IMAPS_PORT } else { IMAP_PORT };
+        let user = format!("user{}", number / 2 % USERS);
+        Session::log_in((self.tier.proxy_ip(0), port).into(), has_tls, &user)
     }
 
     fn assert_no_nonce_twice(&self) {
@@ -111,8 +112,8 @@ fn transfer(session: &mut Session, is_fetch: bool, share: &[u8]) {
 #[test]
 fn ten_upgrades_end_no_session_and_change_no_byte() {
     let count = std::env::var_os("HOMING_FULL_SIZE").map_or(320, |_| 5000);
-    let mut tier = Tier::start("none 0");
-    let mut sessions = Vec::from_iter((0..count).map(|number| tier.log_in(number)));
+    let mut rig = Handover::start("none 0");
+    let mut sessions = Vec::from_iter((0..count).map(|number| rig.log_in(number)));
     for (number, session) in sessions.iter_mut().enumerate() {
         match state(number) {
             State::Chatty => {}
@@ -122,7 +123,7 @@ fn ten_upgrades_end_no_session_and_change_no_byte() {
         }
     }
     // With and without TLS on either side, as far as the users are spread.
-    let mut transfers = Vec::from_iter((0..16).map(|number| (tier.log_in(number), number % 4 < 2)));
+    let mut transfers = Vec::from_iter((0..16).map(|number| (rig.log_in(number), number % 4 < 2)));
     for (session, is_fetch) in &mut transfers {
         let append = format!("m APPEND INBOX {{{}}}\r\n", MESSAGE.len());
         let answer = session.say(if *is_fetch { "m FETCH\r\n" } else { &append });
@@ -138,7 +139,7 @@ fn ten_upgrades_end_no_session_and_change_no_byte() {
             }
             scope.spawn(|| chat_until(&mut sessions, is_over));
             let _over = SetOnDrop(is_over);
-            tier.line.upgrade();
+            rig.line().upgrade();
         });
     }
     for (session, is_fetch) in &mut transfers {
@@ -156,20 +157,17 @@ fn ten_upgrades_end_no_session_and_change_no_byte() {
     }
     let all = count + transfers.len();
     assert_eq!(
-        [&tier.seen.logins, &tier.seen.sessions].map(|it| it.load(Relaxed)),
+        [&rig.seen.logins, &rig.seen.sessions].map(|it| it.load(Relaxed)),
         [all; 2]
     );
     let moved = format!("has taken over {all} mail sessions");
-    assert_eq!(tier.line.log().matches(&moved).count(), UPGRADES);
-    tier.assert_no_nonce_twice();
+    assert_eq!(rig.line().log().matches(&moved).count(), UPGRADES);
+    rig.assert_no_nonce_twice();
     for user in 0..USERS {
-        assert_eq!(
-            order(&tier.other.site, &["kick", &format!("user{user}")]).0,
-            0
-        );
+        rig.tier.answer(1, &["kick", &format!("user{user}")]);
     }
     wait_until("the kicks have reached all", || {
-        tier.seen.sessions.load(Relaxed) == 0
+        rig.seen.sessions.load(Relaxed) == 0
     });
     assert!(!sessions.iter_mut().any(Session::chat));
 }
@@ -205,8 +203,8 @@ fn chat_until(sessions: &mut [Session], is_over: &AtomicBool) {
 
 /// Four portions, with commands all the while. Returns how many sessions go on.
 fn survivors_of(crash: &str, old_dies: bool) -> usize {
-    let mut tier = Tier::start(crash);
-    let mut sessions = Vec::from_iter((0..240).map(|number| tier.log_in(number)));
+    let mut rig = Handover::start(crash);
+    let mut sessions = Vec::from_iter((0..240).map(|number| rig.log_in(number)));
     let is_over = &AtomicBool::new(false);
     thread::scope(|scope| {
         scope.spawn(|| {
@@ -215,33 +213,33 @@ fn survivors_of(crash: &str, old_dies: bool) -> usize {
             }
         });
         let _over = SetOnDrop(is_over);
-        tier.line.signal(Signal::SIGUSR2);
+        rig.line().signal(Signal::SIGUSR2);
         if old_dies {
             wait_until("the old process has died", || {
-                !tier.line.site.path("crash").exists()
+                !rig.line().site.path("crash").exists()
             });
             // Its last lines may not have reached the log.
-            let process = http(&tier.line.site, "/api/v1/process");
+            let process = http(&rig.line().site, "/api/v1/process");
             let (_, pid) = process.split_once("\"pid\":").expect(&process);
             let pid = pid.split([',', '}']).next().unwrap();
-            tier.line.follow(pid.parse().unwrap());
+            rig.line().follow(pid.parse().unwrap());
         } else {
-            let old = tier.line.follow_log(" mail session");
-            tier.line.wait_end(old);
-            tier.line
+            let old = rig.line().follow_log(" mail session");
+            rig.line().wait_end(old);
+            rig.line()
                 .hear("STATUS=upgrade given up: the new process has died");
         }
-        tier.line.hear("READY=1");
+        rig.line().hear("READY=1");
     });
-    assert!(!tier.line.site.path("crash").exists(), "nobody has died");
+    assert!(!rig.line().site.path("crash").exists(), "nobody has died");
     sessions.retain_mut(Session::chat);
-    sessions.push(tier.log_in(1));
+    sessions.push(rig.log_in(1));
     wait_until("no other session is open", || {
-        tier.seen.sessions.load(Relaxed) == sessions.len()
+        rig.seen.sessions.load(Relaxed) == sessions.len()
     });
-    tier.line.upgrade();
+    rig.line().upgrade();
     assert!(sessions.iter_mut().all(Session::chat));
-    tier.assert_no_nonce_twice();
+    rig.assert_no_nonce_twice();
     sessions.len() - 1
 }
 
@@ -261,32 +259,36 @@ fn if_the_old_process_dies_the_sessions_that_it_has_sent_go_on() {
     }
 }
 
+/// A proxy before two backends, whose old processes finish their logins however long these take.
+fn start_lone_proxy() -> Tier<Backend, Line> {
+    Tier::builder()
+        .imap_backends(2)
+        .set("shutdown_timeout", "\"1 hour\"")
+        .start_upgradable()
+}
+
+fn move_to(tier: &Tier<Backend, Line>, user: &str, backend: usize) {
+    tier.answer(0, &["move", user, &tier.backend(backend)]);
+}
+
 #[test]
 fn logins_under_way_finish_where_the_newest_process_places_their_users() {
-    let ground = Ground::new(2, |at, address| Backend::start(address, OFFER, at));
-    let site = lone(ground.site).set("shutdown_timeout", "\"1 hour\"");
-    open_to_all(&site);
-    let mut line = Line::start(site);
-    let move_to = |site: &Site, user, at: u8| {
-        let backend = ground.network.address(11 + at).to_string();
-        assert_eq!(order(site, &["move", user, &backend]).0, 0);
-    };
+    let mut tier = start_lone_proxy();
     for user in ["ann", "ben", "cleo"] {
-        move_to(&line.site, user, 0);
+        move_to(&tier, user, 0);
     }
-    let mut greeted = Client::connect(ground.imap).0.start_tls("imap.example").0;
-    let door = ground.backends[0].hold_logins();
+    let mut greeted = Client::connect(tier.imap(0)).0.start_tls("imap.example").0;
+    let door = tier.backends[0].hold_logins();
     let [mut unanswered, mut moved] = ["ben", "cleo"].map(|user| {
-        let mut client = Client::connect(ground.imap).0;
-        client.send_raw(format!("a LOGIN {user} secret\r\n").as_bytes());
+        let client = tier.begin_login(0, user);
         wait_until("the backend has the login", || {
-            ground.backends[0].has_read(user)
+            tier.backends[0].has_read(user)
         });
         client
     });
-    let old = [line.succeed(), line.succeed()];
+    let old = [(); 2].map(|()| tier.proxies[0].succeed());
     for user in ["ann", "cleo"] {
-        move_to(&line.site, user, 1);
+        move_to(&tier, user, 1);
     }
     drop(door);
     assert!(unanswered.line().ends_with("Logged in at 0"));
@@ -297,34 +299,28 @@ fn logins_under_way_finish_where_the_newest_process_places_their_users() {
             .ends_with("Logged in at 1")
     );
     assert!(
-        !ground.backends[0].has_read("ann"),
+        !tier.backends[0].has_read("ann"),
         "the old process has guessed"
     );
-    old.into_iter().for_each(|pid| line.wait_end(pid));
+    old.into_iter()
+        .for_each(|pid| tier.proxies[0].wait_end(pid));
     for client in [&mut greeted, &mut unanswered, &mut moved] {
         assert_eq!(client.ask("b NOOP"), "b OK done NOOP");
     }
-    let listed = order(&line.site, &["sessions", "--json"]).1;
+    let listed = tier.answer(0, &["sessions", "--json"]);
     assert_eq!(listed.matches("\"protocol\"").count(), 3);
 }
 
 /// The old process has left the ring, so only a kick from the newest one tells it of the move.
 #[test]
 fn a_login_of_an_old_process_sends_nothing_to_the_backend_that_its_user_has_left() {
-    let ground = Ground::new(2, |at, address| Backend::start(address, OFFER, at));
-    let site = lone(ground.site).set("shutdown_timeout", "\"1 hour\"");
-    open_to_all(&site);
-    let mut line = Line::start(site);
-    let move_to = |site: &Site, user, at: u8| {
-        let backend = ground.network.address(11 + at).to_string();
-        assert_eq!(order(site, &["move", user, &backend]).0, 0);
-    };
+    let mut tier = start_lone_proxy();
     let users = ["early", "late", "stays"];
     for user in users {
-        move_to(&line.site, user, 0);
+        move_to(&tier, user, 0);
     }
-    let mut clients = users.map(|_| Client::connect(ground.imap).0);
-    let left = &ground.backends[0];
+    let mut clients = users.map(|_| Client::connect(tier.imap(0)).0);
+    let left = &tier.backends[0];
     let door = left.hold_greetings();
     let mut begin_login = |at: usize| {
         let before = left.ungreeted();
@@ -334,17 +330,16 @@ fn a_login_of_an_old_process_sends_nothing_to_the_backend_that_its_user_has_left
         });
     };
     begin_login(0);
-    let old = [line.succeed(), line.succeed()];
+    let old = [(); 2].map(|()| tier.proxies[0].succeed());
     begin_login(1);
     begin_login(2);
     let _at_new_backend = ["early", "late"].map(|user| {
-        move_to(&line.site, user, 1);
-        let mut client = Client::connect(ground.imap).0;
-        let answer = client.ask(&format!("a LOGIN {user} secret"));
+        move_to(&tier, user, 1);
+        let (client, answer) = tier.try_login(0, user);
         assert!(answer.ends_with("Logged in at 1"), "{answer}");
         client
     });
-    let listed = order(&line.site, &["sessions", "--json"]).1;
+    let listed = tier.answer(0, &["sessions", "--json"]);
     assert!(!listed.contains("stays"), "no session yet: {listed}");
     drop(door);
     for (client, at) in clients.iter_mut().zip([1, 1, 0]) {
@@ -355,22 +350,21 @@ fn a_login_of_an_old_process_sends_nothing_to_the_backend_that_its_user_has_left
         users.map(|user| left.count_read(&format!("LOGIN \"{user}\""))),
         [0, 0, 1]
     );
-    old.into_iter().for_each(|pid| line.wait_end(pid));
+    old.into_iter()
+        .for_each(|pid| tier.proxies[0].wait_end(pid));
 }
 
 /// Only a plain backend's close can be trusted to be its own.
 #[test]
 fn a_moved_client_gets_no_close_notify_if_its_backend_has_sent_none() {
-    let mut tier = Tier::start("none 0");
+    let mut rig = Handover::start("none 0");
     let sessions = [0, 1].map(|at| {
-        let backend = tier.network.address(11 + at).to_string();
-        assert_eq!(
-            order(&tier.line.site, &["move", &format!("user{at}"), &backend]).0,
-            0
-        );
-        tier.log_in(2 * usize::from(at) + 1)
+        let backend = rig.tier.backend(at);
+        rig.tier
+            .answer(0, &["move", &format!("user{at}"), &backend]);
+        rig.log_in(2 * at + 1)
     });
-    tier.line.upgrade();
+    rig.line().upgrade();
     let ends = sessions.map(|mut session| {
         session.send(b"x DIE\r\n");
         session.0.read(&mut [0]).map_err(|error| error.kind())
@@ -388,20 +382,20 @@ mod interop {
 
     #[test]
     fn if_the_new_process_dies_the_next_one_has_the_changed_listeners() {
-        let mut tier = Tier::start("listed 1");
-        let mut sessions = Vec::from_iter((0..240).map(|number| tier.log_in(number)));
-        let (site, own) = (&tier.line.site, tier.network.address(1));
+        let mut rig = Handover::start("listed 1");
+        let mut sessions = Vec::from_iter((0..240).map(|number| rig.log_in(number)));
+        let (site, own) = (&rig.tier.proxies[0].site, rig.tier.proxy_ip(0));
         // The keeper trusts no directory that all can write to. The process that dies must remove a file there.
         std::fs::set_permissions(site.path(""), Permissions::from_mode(0o1777)).unwrap();
         let nobody = nix::unistd::User::from_name("nobody").unwrap().unwrap();
         nix::unistd::chown(&site.path("crash"), Some(nobody.uid), None).unwrap();
         std::fs::write(site.config(), site.text().replace(":1143", ":143")).unwrap();
-        tier.line.signal(Signal::SIGUSR2);
-        let old = tier.line.follow_log(" mail session");
-        tier.line.wait_end(old);
-        assert!(!tier.line.site.path("crash").exists(), "nobody has died");
+        rig.line().signal(Signal::SIGUSR2);
+        let old = rig.line().follow_log(" mail session");
+        rig.line().wait_end(old);
+        assert!(!rig.line().site.path("crash").exists(), "nobody has died");
         Session::log_in((own, 143).into(), false, "user1");
-        tier.log_in(1);
+        rig.log_in(1);
         assert!(TcpStream::connect((own, 1143)).is_err());
         // Every second one came through the listener that is gone.
         let plain = sessions.iter_mut().step_by(2).map(Session::chat);

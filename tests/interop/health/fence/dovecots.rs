@@ -24,7 +24,8 @@ struct Resident {
     session: Client,
 }
 
-struct Tier {
+/// The backend that fails, the one that gets its users, and the proxies with the fence command.
+struct Failover {
     // Fields are dropped from first to last, the site when all processes are gone.
     proxies: [Homing; 3],
     victim: Dovecot,
@@ -58,8 +59,8 @@ fn mail_listeners(address: Ipv4Addr) -> String {
         + &listener("doveadm", PORTS.doveadm)
 }
 
-impl Tier {
-    fn start(site: Site, victim: Version, successor: Version, settings: &str) -> Tier {
+impl Failover {
+    fn start(site: Site, victim: Version, successor: Version, settings: &str) -> Failover {
         let password = site.path().join("doveadm-password");
         fs::write(&password, "unused\n").unwrap();
         let settings = format!(
@@ -67,7 +68,7 @@ impl Tier {
              doveadm_password_file = {password:?}\n{settings}",
             PORTS.imap, PORTS.lmtp,
         );
-        Tier {
+        Failover {
             victim: dovecot(&site, VICTIM, victim, ""),
             successor: dovecot(&site, SUCCESSOR, successor, ""),
             proxies: start_proxies(&site, &settings, mail_listeners),
@@ -181,26 +182,26 @@ fn no_user_of_a_frozen_backend_reaches_the_successor_before_the_power_is_off() {
     let site = Site::new();
     install_manuals_script(&site);
     let work = work_dir(&site);
-    let mut tier = Tier::start(site, Version::V24, Version::V23, "");
-    let victim = tier.site.address(VICTIM);
-    let resident = tier.resident();
-    freeze(&tier.victim, true);
+    let mut failover = Failover::start(site, Version::V24, Version::V23, "");
+    let victim = failover.site.address(VICTIM);
+    let resident = failover.resident();
+    freeze(&failover.victim, true);
     wait_reason(
-        &tier.proxies,
+        &failover.proxies,
         victim,
         "not fenced: the fence command runs at",
     );
-    let _waiting = PROXIES.map(|proxy| tier.begin_login(proxy, &resident.name));
+    let _waiting = PROXIES.map(|proxy| failover.begin_login(proxy, &resident.name));
     let ipmi = || fs::read_to_string(work.join("ipmi")).unwrap_or_default();
     // The script asks once a second. Without it the users would have moved by now.
     wait_until("the script has asked again and again", PATIENCE, || {
         ipmi().matches("power status").count() >= 5
     });
     assert_eq!(ipmi().matches("power off").count(), 1);
-    tier.assert_not_at_successor(&resident.name);
-    tier.victim.kill();
+    failover.assert_not_at_successor(&resident.name);
+    failover.victim.kill();
     fs::write(work.join("power"), "off").unwrap();
-    tier.wait_at_successor(&resident.name);
+    failover.wait_at_successor(&resident.name);
 }
 
 #[test]
@@ -211,32 +212,32 @@ fn users_fail_temporarily_and_do_not_expire_until_an_operator_overrules() {
     commands.answer("echo the controller does not answer\nexit 3\n");
     let expire = EXPIRE.as_secs();
     let settings = format!("director_user_expire = \"{expire} s\"\nmail_backend_wait = 0\n");
-    let mut tier = Tier::start(site, Version::V23, Version::V24, &settings);
-    let victim = tier.site.address(VICTIM);
-    let Resident { name, session } = tier.resident();
-    freeze(&tier.victim, true);
+    let mut failover = Failover::start(site, Version::V23, Version::V24, &settings);
+    let victim = failover.site.address(VICTIM);
+    let Resident { name, session } = failover.resident();
+    freeze(&failover.victim, true);
     let reason = "exit status: 3: the controller does not answer";
-    wait_reason(&tier.proxies, victim, reason);
-    for proxy in &tier.proxies {
+    wait_reason(&failover.proxies, victim, reason);
+    for proxy in &failover.proxies {
         assert!(proxy.command(&["health", "--wide"]).contains(reason));
         let status = proxy.errors_of(&["status"]);
         assert!(status.contains(reason), "{status}");
         assert!(status.contains(&format!("homing backend health overrule {victim}")));
     }
-    tier.victim.kill();
+    failover.victim.kill();
     drop(session);
     sleep(EXPIRE + Duration::from_secs(1));
-    tier.assert_temporary_failures(PROXIES[1], &name);
+    failover.assert_temporary_failures(PROXIES[1], &name);
     // A login process of Dovecot is sent to the failed backend too.
-    let auth = tier.proxies[2].path("auth-login");
+    let auth = failover.proxies[2].path("auth-login");
     EchoAuth::spawn(&auth, false);
     fs::set_permissions(&auth, Permissions::from_mode(0o666)).unwrap();
-    let mut login_process = Peer::login(&tier.proxies[2].path("login"));
+    let mut login_process = Peer::login(&failover.proxies[2].path("login"));
     let reply = login_process.ask(1, &format!("user={name}|proxy"));
     assert_eq!(host(&reply), Some(&*victim.to_string()), "{reply}");
-    tier.assert_not_at_successor(&name);
+    failover.assert_not_at_successor(&name);
     assert_ne!(commands.wait_run(1).proxy, commands.wait_run(2).proxy);
 
-    tier.proxies[2].command(&["health", "overrule", &victim.to_string()]);
-    tier.wait_at_successor(&name);
+    failover.proxies[2].command(&["health", "overrule", &victim.to_string()]);
+    failover.wait_at_successor(&name);
 }

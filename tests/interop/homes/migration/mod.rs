@@ -4,8 +4,8 @@
 mod namespaces;
 mod privacy;
 mod refusals;
+mod rig;
 mod suspension;
-mod tier;
 mod traffic;
 
 use std::fs;
@@ -16,7 +16,7 @@ use homing_kit::manual::block;
 
 use crate::interop::rig::plain_client::PlainClient;
 use homing_kit::e2e::{PostfixInstance, wait_until};
-use tier::{NEW, OLD, PORTS, RUN_LIMIT, Running, SCRIPT, Tier};
+use rig::{Mailboxes, NEW, OLD, PORTS, RUN_LIMIT, Running, SCRIPT};
 use traffic::{Ender, Mail, Traffic};
 
 /// Two names with one user hash.
@@ -31,7 +31,7 @@ enum Kills {
     AtAnyTime,
 }
 
-fn start_postfix(tier: &Tier) -> PostfixInstance {
+fn start_postfix(tier: &Mailboxes) -> PostfixInstance {
     let site = &tier.site;
     let settings = format!(
         "virtual_mailbox_domains = example.org\nvirtual_transport = lmtp:inet:[{}]:1024, [{}]:1024\n\
@@ -60,7 +60,7 @@ fn published_command(tag: &str) -> String {
 }
 
 /// How many users are at the new tag.
-fn migrated(tier: &Tier) -> usize {
+fn migrated(tier: &Mailboxes) -> usize {
     let (_, records) = tier.begin_at(2, "user home --export").finish();
     records.matches(" new\n").count()
 }
@@ -68,7 +68,7 @@ fn migrated(tier: &Tier) -> usize {
 /// Lets the traffic follow a run, until it has ended or `goal` users have left. `has_left` makes that number of
 /// the number of users at the new tag.
 fn follow(
-    tier: &Tier,
+    tier: &Mailboxes,
     traffic: &Traffic,
     run: &mut Running,
     has_left: impl Fn(usize) -> usize,
@@ -84,7 +84,7 @@ fn follow(
 
 /// `migrate`, a proxy and the old backend are killed, and an old export replaces the map.
 fn migrate_with_faults(
-    tier: &mut Tier,
+    tier: &mut Mailboxes,
     traffic: &Traffic,
     postfix: &PostfixInstance,
     kills: Kills,
@@ -125,7 +125,7 @@ fn migrate_with_faults(
 }
 
 /// The backend of the new tag that has a user's mail.
-fn new_backend(tier: &Tier, user: &str) -> u8 {
+fn new_backend(tier: &Mailboxes, user: &str) -> u8 {
     let with_mail = Vec::from_iter(
         NEW.into_iter()
             .filter(|host| !tier.on_disk(*host, user).is_empty()),
@@ -135,7 +135,7 @@ fn new_backend(tier: &Tier, user: &str) -> u8 {
 }
 
 /// Asks a backend for all that is to arrive beside the INBOX. `work`: the UIDs in that folder.
-fn judge_account(tier: &Tier, host: u8, user: &str, work: &[u32]) {
+fn judge_account(tier: &Mailboxes, host: u8, user: &str, work: &[u32]) {
     let (address, password) = (tier.site.address(host), &tier.site.password);
     let mut imap = PlainClient::connect((address, PORTS.imap));
     let commands =
@@ -166,7 +166,7 @@ fn judge_account(tier: &Tier, host: u8, user: &str, work: &[u32]) {
 }
 
 /// Each user deletes a message and a folder.
-fn delete_some(tier: &Tier, traffic: &Traffic) {
+fn delete_some(tier: &Mailboxes, traffic: &Traffic) {
     for user in &traffic.users {
         let mut imap = PlainClient::connect(tier.imap()[1]);
         imap.ask(&format!("a LOGIN {user} {}\r\n", tier.site.password), "a ");
@@ -194,7 +194,7 @@ fn cut_deliveries(log: &str, mail: &Mail) -> usize {
 
 /// Every mail is in its user's INBOX at the old backend: once, and at most once more for each of its own deliveries
 /// that a kill has cut.
-fn judge_mail(tier: &Tier, traffic: &Traffic, postfix: &PostfixInstance, kills: Kills) {
+fn judge_mail(tier: &Mailboxes, traffic: &Traffic, postfix: &PostfixInstance, kills: Kills) {
     let sent = traffic.delivered(postfix).clone();
     let log = postfix.log();
     assert!(!log.contains("status=bounced"));
@@ -208,7 +208,7 @@ fn judge_mail(tier: &Tier, traffic: &Traffic, postfix: &PostfixInstance, kills: 
         );
         read.sort();
         assert_eq!(tier.on_disk(OLD, user), read, "{user}");
-        let mut expected = tier::SEEDS.len();
+        let mut expected = rig::SEEDS.len();
         for mail in sent.iter().filter(|mail| mail.recipient == number) {
             let copies = read.iter().filter(|it| **it == mail.subject).count();
             let cuts = cut_deliveries(&log, mail);
@@ -251,7 +251,7 @@ fn kills_during_deliveries_double_only_mail_that_postfix_sends_again() {
 fn migrate_and_return(count: usize, kills: Kills) {
     let others = (TWINS.len()..count).map(|number| format!("user{number:03}@example.org"));
     let users = Vec::from_iter(TWINS.map(str::to_owned).into_iter().chain(others));
-    let mut tier = Tier::start(&users);
+    let mut tier = Mailboxes::start(&users);
     let hashes = TWINS.map(|user| tier.expect(&format!("map -u {user}"), 0, ""));
     assert_eq!(hashes[0], hashes[1]);
     let postfix = start_postfix(&tier);
@@ -265,7 +265,7 @@ fn migrate_and_return(count: usize, kills: Kills) {
         scope.spawn(move || traffic.deliver(smtp));
         migrate_with_faults(&mut tier, traffic, &postfix, kills);
         for user in &traffic.users {
-            judge_account(&tier, new_backend(&tier, user), user, &tier::SEEDS);
+            judge_account(&tier, new_backend(&tier, user), user, &rig::SEEDS);
         }
         delete_some(&tier, traffic);
 
@@ -302,6 +302,6 @@ fn migrate_and_return(count: usize, kills: Kills) {
     });
     judge_mail(&tier, traffic, &postfix, kills);
     for user in &traffic.users {
-        judge_account(&tier, OLD, user, &tier::SEEDS[1..]);
+        judge_account(&tier, OLD, user, &rig::SEEDS[1..]);
     }
 }

@@ -5,7 +5,7 @@
 use std::fs;
 use std::net::SocketAddr;
 
-use super::tier::{NEW, OLD, PORTS, Tier, seed_folder};
+use super::rig::{Mailboxes, NEW, OLD, PORTS, seed_folder};
 use crate::interop::rig::plain_client::PlainClient;
 use homing_kit::e2e::{Site, Version};
 
@@ -63,7 +63,7 @@ fn namespaces(site: &Site, host: u8, version: Version) -> String {
 }
 
 /// Gives these commands as the user, who must get an OK for each. Returns the responses.
-fn imap(tier: &Tier, server: SocketAddr, user: &str, commands: &[String]) -> String {
+fn imap(tier: &Mailboxes, server: SocketAddr, user: &str, commands: &[String]) -> String {
     let mut client = PlainClient::connect(server);
     client.ask(
         &format!("a LOGIN {user}@example.org {}\r\n", tier.site.password),
@@ -86,7 +86,7 @@ fn result_of<'a>(said: &'a str, user: &str) -> &'a str {
 }
 
 /// The users of [`PREFIXES`] get a new folder at the tag `target`, and their home at the other. A run must refuse them.
-fn foreign_mail_stays(tier: &Tier, home: &str, target: &str, folder: &str) {
+fn foreign_mail_stays(tier: &Mailboxes, home: &str, target: &str, folder: &str) {
     let set_homes = |tag: &str| {
         for (user, _) in PREFIXES {
             tier.expect(&format!("user home {user}@example.org {tag}"), 0, "");
@@ -123,7 +123,7 @@ fn foreign_mail_stays(tier: &Tier, home: &str, target: &str, folder: &str) {
 }
 
 /// The user of a second namespace is refused in both directions, and each printed remedy works.
-fn second_namespace_needs_a_remedy(tier: &Tier, first_run: &str) {
+fn second_namespace_needs_a_remedy(tier: &Mailboxes, first_run: &str) {
     let left = "a namespace that dsync does not copy (folder Archive.2020: 2 messages)";
     assert!(
         result_of(first_run, "archive").contains(left),
@@ -159,7 +159,7 @@ fn second_namespace_needs_a_remedy(tier: &Tier, first_run: &str) {
 #[test]
 fn every_personal_namespace_is_seen_or_its_user_is_refused() {
     let users = USERS.map(|(user, _)| format!("{user}@example.org"));
-    let tier = Tier::start_with(&users, &namespaces);
+    let tier = Mailboxes::start_with(&users, &namespaces);
     tier.require_records();
     let archive = tier.path(&format!("mail-{OLD}/archive@example.org.home/archive"));
     homing_kit::e2e::make_mail_dir(&archive);

@@ -5,7 +5,7 @@ use std::fs;
 use homing_kit::authority::Authority;
 use homing_kit::manual::{block, dovecot_block};
 
-use super::tier::{NEW, OLD, Tier};
+use super::rig::{Mailboxes, NEW, OLD};
 use crate::interop::rig::plain_client::PlainClient;
 use homing_kit::e2e::{Site, Version};
 
@@ -28,7 +28,7 @@ fn tls_listener(authority: &Authority, site: &Site, host: u8, version: Version) 
 }
 
 /// Gives the first proxy these settings by a reload.
-fn reload(tier: &mut Tier, settings: &[(&str, &str)]) {
+fn reload(tier: &mut Mailboxes, settings: &[(&str, &str)]) {
     for (key, value) in settings {
         tier.proxies[0].site.change(key, value);
     }
@@ -38,7 +38,7 @@ fn reload(tier: &mut Tier, settings: &[(&str, &str)]) {
 
 /// A run is refused because of this backend, names both remedies, and copies nothing.
 #[track_caller]
-fn assert_refused(tier: &Tier, demanding: u8) {
+fn assert_refused(tier: &Mailboxes, demanding: u8) {
     let cause = format!(
         "nobody was migrated: logins at backend {} need TLS",
         tier.site.address(demanding)
@@ -55,7 +55,7 @@ fn assert_refused(tier: &Tier, demanding: u8) {
 fn a_run_without_tls_is_refused_where_logins_need_it_and_both_remedies_work() {
     let authority = Authority::new();
     let users = [USER, "ben@example.org"].map(str::to_owned);
-    let mut tier = Tier::start_with(&users, &|site, host, version| {
+    let mut tier = Mailboxes::start_with(&users, &|site, host, version| {
         tls_listener(&authority, site, host, version)
     });
     tier.require_records();

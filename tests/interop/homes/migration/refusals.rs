@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixListener;
 
-use super::tier::{NEW, OLD, Tier, seed_folder, write_accounts};
+use super::rig::{Mailboxes, NEW, OLD, seed_folder, write_accounts};
 use crate::interop::rig::plain_client::PlainClient;
 use homing_kit::e2e::{PATIENCE, wait_until};
 
@@ -16,7 +16,7 @@ fn accounts(names: &[&str]) -> Vec<String> {
         .collect()
 }
 
-fn seed_targets(tier: &Tier, user: &str, uids: &[u32]) {
+fn seed_targets(tier: &Mailboxes, user: &str, uids: &[u32]) {
     for host in NEW {
         seed_folder(&tier.path(&format!("mail-{host}/{user}")), 77, uids);
     }
@@ -25,7 +25,7 @@ fn seed_targets(tier: &Tier, user: &str, uids: &[u32]) {
 #[test]
 fn foreign_mail_and_a_second_account_stop_their_users_and_the_others_are_migrated() {
     let mut users = accounts(&["ann", "ben", "cleo", "a", "a+b"]);
-    let tier = Tier::start(&users);
+    let tier = Mailboxes::start(&users);
     tier.require_records();
     seed_targets(&tier, "ann@example.org", &[1]);
     // An empty INBOX at the target, and none at the source.
@@ -77,7 +77,7 @@ fn foreign_mail_and_a_second_account_stop_their_users_and_the_others_are_migrate
 
 #[test]
 fn a_difference_keeps_the_old_home_and_overwrite_deletes_foreign_mail() {
-    let mut tier = Tier::start(&accounts(&["ann", "ben"]));
+    let mut tier = Mailboxes::start(&accounts(&["ann", "ben"]));
     tier.require_records();
     for host in NEW {
         let maildir = tier.path(&format!("mail-{host}/ann@example.org"));
@@ -127,7 +127,7 @@ fn a_difference_keeps_the_old_home_and_overwrite_deletes_foreign_mail() {
 
 #[test]
 fn a_wrong_port_or_password_stops_the_run_before_its_first_user() {
-    let mut tier = Tier::start(&accounts(&["ann"]));
+    let mut tier = Mailboxes::start(&accounts(&["ann"]));
     tier.require_records();
     let command = "user migrate ann@example.org --to new";
     tier.backends[2].kill();
@@ -168,7 +168,7 @@ fn serve_passdb(listener: &UnixListener) {
 
 #[test]
 fn a_user_whom_the_auth_service_places_is_refused() {
-    let mut tier = Tier::start(&accounts(&["ann", "ben", "cleo"]));
+    let mut tier = Mailboxes::start(&accounts(&["ann", "ben", "cleo"]));
     let socket = tier.proxies[0].site.path("auth-userdb");
     let listener = UnixListener::bind(&socket).expect("a socket");
     fs::set_permissions(socket, PermissionsExt::from_mode(0o777)).expect("chmod");
@@ -190,7 +190,7 @@ fn a_user_whom_the_auth_service_places_is_refused() {
 
 #[test]
 fn a_copy_holds_the_users_place_in_both_tags_and_ends_at_its_time_limit() {
-    let tier = Tier::start(&accounts(&["ann"]));
+    let tier = Mailboxes::start(&accounts(&["ann"]));
     tier.require_records();
     // Another dsync has the lock, whichever side takes it.
     let homes =

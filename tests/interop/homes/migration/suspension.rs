@@ -3,11 +3,11 @@
 use homing_kit::base64::base64;
 use serde_json::Value;
 
-use super::tier::{OLD, Tier, seed_folder};
+use super::rig::{Mailboxes, OLD, seed_folder};
 use crate::interop::rig::plain_client::PlainClient;
 
 /// Has `target` mirror `source`, as Homing does. Returns the milliseconds from the dial to the status.
-fn second_pass(tier: &Tier, user: &str, source: u8, target: u8) -> u64 {
+fn second_pass(tier: &Mailboxes, user: &str, source: u8, target: u8) -> u64 {
     let begin = homing_kit::clock::now();
     let address = (tier.site.address(target), 24245);
     let mut doveadm = PlainClient::connect_with(address, "VERSION\tdoveadm-server\t1\t0\n");
@@ -23,7 +23,7 @@ fn second_pass(tier: &Tier, user: &str, source: u8, target: u8) -> u64 {
 }
 
 /// Migrates a user whose mailbox has this many messages. Returns the milliseconds of the suspension.
-fn migrate(tier: &Tier, user: &str, tag: &str, messages: u32) -> u64 {
+fn migrate(tier: &Mailboxes, user: &str, tag: &str, messages: u32) -> u64 {
     let said = tier.expect(
         &format!("user migrate {user} --to {tag} --json"),
         0,
@@ -56,7 +56,7 @@ fn the_report_has_the_length_of_each_suspension() {
         &[100]
     };
     let users = Vec::from_iter(sizes.iter().map(|size| format!("size{size}@example.org")));
-    let tier = Tier::start(&users);
+    let tier = Mailboxes::start(&users);
     tier.require_records();
     println!("| messages | suspension | dsync's second pass | Homing adds |\n|---|---|---|---|");
     for (user, size) in users.iter().zip(sizes) {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 
-use super::tier::{RUN_LIMIT, SEEDS, Tier, uid_validity};
+use super::rig::{Mailboxes, RUN_LIMIT, SEEDS, uid_validity};
 use crate::interop::rig::plain_client::PlainClient;
 use homing_kit::e2e::{PATIENCE, PostfixInstance, wait_until};
 
@@ -74,7 +74,7 @@ fn is_ok(said: &str) -> bool {
 }
 
 impl Traffic {
-    pub fn new(users: Vec<String>, tier: &Tier) -> Traffic {
+    pub fn new(users: Vec<String>, tier: &Mailboxes) -> Traffic {
         let seeds = || Mutex::new(SEEDS.map(|uid| (uid, format!("seed-{uid}"))).into());
         Traffic {
             seen: users.iter().map(|_| seeds()).collect(),

@@ -1,7 +1,7 @@
 //! The questions of an administrator on call. Each is asked at a proxy that the user is not on: by one command, and in
 //! the dashboard.
 
-mod tier;
+mod rig;
 
 use std::fs::{self, File};
 use std::time::Duration;
@@ -11,7 +11,7 @@ use homing_kit::standalone::homing::end_with_us;
 use crate::interop::http::browser::Browser;
 use crate::interop::http::page::no_complaints;
 use homing_kit::e2e::{PATIENCE, now, wait_until};
-use tier::{ASKED, Tier};
+use rig::{ASKED, Connection, dashboard, deliver, log_in, place, start};
 
 fn search(browser: &Browser, user: &str) {
     browser.script("document.getElementById('user').value = ''");
@@ -34,18 +34,18 @@ fn line_of<'t>(table: &'t str, key: &str) -> &'t str {
 
 #[test]
 fn why_can_ann_not_log_in() {
-    let tier = Tier::start();
-    let browser = tier.dashboard();
+    let tier = start();
+    let browser = dashboard(&tier);
     assert!(
-        tier.connect(1, 1143)
+        Connection::open(tier.imap(1))
             .imap("LOGIN ann wrong")
             .starts_with("NO")
     );
     let cause = format!(
-        "at proxy {}:19190: refused, mostly a wrong name or password",
+        "at proxy {}: refused, mostly a wrong name or password",
         tier.proxy(1)
     );
-    let shown = tier.answer(&["user", "show", "ann"]);
+    let shown = tier.answer(ASKED, &["user", "show", "ann"]);
     let answer = shown.lines().next().unwrap();
     assert!(
         answer.starts_with("ann has no session.") && answer.contains(&cause),
@@ -53,15 +53,15 @@ fn why_can_ann_not_log_in() {
     );
     assert!(
         !tier
-            .answer(&["user", "show", "ann", "--local"])
+            .answer(ASKED, &["user", "show", "ann", "--local"])
             .contains("refused")
     );
     search(&browser, "Ann");
     browser.wait_text("#why .reason", &cause);
-    browser.wait_text("#failed-logins", &format!("at {}:19190", tier.proxy(1)));
+    browser.wait_text("#failed-logins", &format!("at {}", tier.proxy(1)));
 
-    tier.answer(&["user", "suspend", "ann", "--why", "sends spam"]);
-    let shown = tier.answer(&["user", "show", "ann"]);
+    tier.answer(ASKED, &["user", "suspend", "ann", "--why", "sends spam"]);
+    let shown = tier.answer(ASKED, &["user", "show", "ann"]);
     assert!(
         shown.starts_with("ann cannot log in: the user is suspended: sends spam"),
         "{shown}"
@@ -74,15 +74,10 @@ fn why_can_ann_not_log_in() {
 
 #[test]
 fn where_did_this_delivery_go() {
-    let tier = Tier::start();
-    let browser = tier.dashboard();
-    tier.deliver(2, "ann+lists@example.org", "Hello.");
-    let has_mailbox = |host: &u8| {
-        tier.site
-            .path()
-            .join(format!("mail-{host}/ann@example.org"))
-            .exists()
-    };
+    let tier = start();
+    let browser = dashboard(&tier);
+    deliver(&tier, 2, "ann+lists@example.org", "Hello.");
+    let has_mailbox = |host: &u8| tier.path(&format!("mail-{host}/ann@example.org")).exists();
     let backend = tier.site.address(
         [11, 12]
             .into_iter()
@@ -90,7 +85,7 @@ fn where_did_this_delivery_go() {
             .expect("a backend has saved it"),
     );
 
-    let shown = tier.answer(&["user", "show", "ann@example.org"]);
+    let shown = tier.answer(ASKED, &["user", "show", "ann@example.org"]);
     let row = shown
         .lines()
         .find(|line| line.contains("ann+lists@example.org"))
@@ -98,47 +93,47 @@ fn where_did_this_delivery_go() {
     for part in [
         format!(" {backend} "),
         " ok ".to_owned(),
-        format!(" {}:19190 ", tier.proxy(2)),
+        format!(" {} ", tier.proxy(2)),
         "Saved".to_owned(),
     ] {
         assert!(row.contains(&part), "{part} in {row}");
     }
-    let way = format!("at {}:19190 to {backend}", tier.proxy(2));
+    let way = format!("at {} to {backend}", tier.proxy(2));
     browser.wait_text("#deliveries", &way);
     search(&browser, "ann@example.org");
     browser.wait_text("#why", &way);
 
     // No single proxy has seen both spellings.
     let warning = "Set auth_default_domain = \"example.org\"";
-    assert!(!tier.answer(&["status"]).contains(warning));
-    let _session = tier.log_in(1, "ann");
-    assert!(tier.answer(&["status"]).contains(warning));
+    assert!(!tier.answer(ASKED, &["status"]).contains(warning));
+    let _session = log_in(&tier, 1, "ann");
+    assert!(tier.answer(ASKED, &["status"]).contains(warning));
     browser.wait_text("#can", warning);
     no_complaints(&browser);
 }
 
 #[test]
 fn which_backend_is_slow() {
-    let tier = Tier::start();
-    let browser = tier.dashboard();
-    tier.place("ann", 0);
-    tier.place("ben", 1);
+    let tier = start();
+    let browser = dashboard(&tier);
+    place(&tier, "ann", 0);
+    place(&tier, "ben", 1);
     let began = now();
-    tier.log_in(1, "ben");
-    tier.log_in(1, "ann");
+    log_in(&tier, 1, "ben");
+    log_in(&tier, 1, "ann");
     // Longer than any other login was, however slow this machine is.
     let stall = began.elapsed() + Duration::from_secs(1);
     tier.backends[1].signal_service("auth", libc::SIGSTOP);
-    let mut client = tier.connect(2, 1143);
+    let mut client = Connection::open(tier.imap(2));
     client.send(&format!("a LOGIN ben {}", tier.site.password));
     std::thread::sleep(stall);
     tier.backends[1].signal_service("auth", libc::SIGCONT);
     assert!(client.line_that_begins("a ").starts_with("OK"));
 
-    let rows = tier.json(&["backend", "list"]);
+    let rows = tier.json(ASKED, &["backend", "list"]);
     let [fast, slow] = [0, 1].map(|number| rows[number]["login_p99_us"].as_u64().expect("a time"));
     assert!(slow > fast && slow > 900_000, "{rows}");
-    let table = tier.answer(&["backend", "list"]);
+    let table = tier.answer(ASKED, &["backend", "list"]);
     let cell = line_of(&table, &tier.backend(1))
         .rsplit(' ')
         .next()
@@ -161,13 +156,13 @@ fn which_backend_is_slow() {
 
 #[test]
 fn who_uses_the_bandwidth() {
-    let tier = Tier::start();
-    let browser = tier.dashboard();
+    let tier = start();
+    let browser = dashboard(&tier);
     let (user, size) = ("ann@example.org", 1_000_000);
-    tier.place(user, 1);
-    tier.deliver(1, user, &format!("{:78}\r\n", "x").repeat(size / 80));
-    let _idle = [1, 2, 2].map(|proxy| tier.log_in(proxy, "ben@example.org"));
-    let mut downloader = tier.log_in(2, user);
+    place(&tier, user, 1);
+    deliver(&tier, 1, user, &format!("{:78}\r\n", "x").repeat(size / 80));
+    let _idle = [1, 2, 2].map(|proxy| log_in(&tier, proxy, "ben@example.org"));
+    let mut downloader = log_in(&tier, 2, user);
     downloader.imap("SELECT INBOX");
     let mut downloads = 0;
     // The session stays open: its bytes count before its end.
@@ -175,11 +170,11 @@ fn who_uses_the_bandwidth() {
         assert!(downloader.imap("FETCH 1 BODY.PEEK[]").starts_with("OK"));
         downloads += 1;
         std::thread::sleep(Duration::from_millis(300));
-        let heaviest = &tier.json(&["top"])["users"][0];
+        let heaviest = &tier.json(ASKED, &["top"])["users"][0];
         heaviest["name"] == user
             && heaviest["per_second"]["bytes_to_client"].as_f64() > Some(30_000.0)
     });
-    let view = tier.answer(&["top", "--once"]);
+    let view = tier.answer(ASKED, &["top", "--once"]);
     let first_user = view
         .lines()
         .skip_while(|line| !line.starts_with("user "))
@@ -188,7 +183,7 @@ fn who_uses_the_bandwidth() {
         first_user.is_some_and(|line| line.starts_with(user)),
         "{view}"
     );
-    let by_sessions = tier.json(&["top", "--sort", "sessions"]);
+    let by_sessions = tier.json(ASKED, &["top", "--sort", "sessions"]);
     assert_eq!(
         (
             &by_sessions["users"][0]["name"],
@@ -211,7 +206,7 @@ fn who_uses_the_bandwidth() {
             .is_some_and(|counted| (bytes..bytes + bytes / 20).contains(&(counted as usize)))
     };
     wait_until("all bytes are counted", PATIENCE, || {
-        let total = &tier.json(&["backend", "list"])[1]["traffic"]["total"];
+        let total = &tier.json(ASKED, &["backend", "list"])[1]["traffic"]["total"];
         is_near(&total["bytes_to_client"], downloads * size)
             && is_near(&total["bytes_to_backend"], size)
             && total["deliveries"] == 1
@@ -221,12 +216,12 @@ fn who_uses_the_bandwidth() {
 
 #[test]
 fn who_began_this_drain() {
-    let tier = Tier::start();
-    let browser = tier.dashboard();
+    let tier = start();
+    let browser = dashboard(&tier);
     let backend = tier.backend(0);
-    tier.place("ann", 0);
+    place(&tier, "ann", 0);
     // Half a command keeps the drain waiting.
-    let mut busy = tier.log_in(1, "ann");
+    let mut busy = log_in(&tier, 1, "ann");
     busy.send("a APPEND INBOX {100+}");
     let began = tier
         .command(2, &["backend", "drain", &backend, "--within", "2h"])
@@ -234,12 +229,12 @@ fn who_began_this_drain() {
         .unwrap();
     assert!(began.success());
 
-    let operator = format!("root at {}", tier.proxy(2));
+    let operator = format!("root at {}", tier.proxy_ip(2));
     let command = format!("{operator}: backend drain {backend} --within 2h");
-    let events = tier.answer(&["events"]);
+    let events = tier.answer(ASKED, &["events"]);
     assert_eq!(events.matches(&command).count(), 1, "{events}");
     assert!(!events.contains("HOMING-"), "{events}");
-    let list = tier.answer(&["backend", "list"]);
+    let list = tier.answer(ASKED, &["backend", "list"]);
     assert!(
         list.contains("is draining: 0 of 1 users have moved") && list.contains(&operator),
         "{list}"
@@ -247,20 +242,20 @@ fn who_began_this_drain() {
     browser.wait_text("#events", &command);
     browser.wait_text(&row_of("backends", &backend), &operator);
 
-    tier.answer(&["backend", "enable", &backend]);
-    assert_eq!(tier.json(&["backend", "list"])[0]["vhosts"], 100);
+    tier.answer(ASKED, &["backend", "enable", &backend]);
+    assert_eq!(tier.json(ASKED, &["backend", "list"])[0]["vhosts"], 100);
     no_complaints(&browser);
 }
 
 #[test]
 fn may_i_stop_this_proxy() {
-    let mut tier = Tier::start();
-    let browser = tier.dashboard();
-    let _session = tier.log_in(1, "ann");
-    let [asked, used, third] = [ASKED, 1, 2].map(|number| format!("{}:19190", tier.proxy(number)));
+    let mut tier = start();
+    let browser = dashboard(&tier);
+    let _session = log_in(&tier, 1, "ann");
+    let [asked, used, third] = [ASKED, 1, 2].map(|number| tier.proxy(number));
     let can_stop = format!("{} td:last-child", row_of("proxies", &used));
-    let host = tier.proxy(1).to_string();
-    let answer = tier.answer(&["proxy", "can-stop", &host]);
+    let host = tier.proxy_ip(1).to_string();
+    let answer = tier.answer(ASKED, &["proxy", "can-stop", &host]);
     assert!(
         answer.starts_with(&format!("Yes, {used} can stop")) && answer.contains("1 connection "),
         "{answer}"
@@ -270,31 +265,28 @@ fn may_i_stop_this_proxy() {
     tier.proxies[2].kill();
     let obstacle = "1 of 3 proxies would be left, which is no majority";
     wait_until("it is missed", PATIENCE, || {
-        tier.answer(&["proxy", "list"])
+        tier.answer(ASKED, &["proxy", "list"])
             .contains(&format!("Proxy {third}: unreachable since 2"))
     });
-    let (status, answer) = tier.ask(&["proxy", "can-stop", &host]);
-    assert!(
-        status == 75 && answer.starts_with(&format!("No, {used} is needed: {obstacle}")),
-        "{answer}"
-    );
+    let refusal = format!("No, {used} is needed: {obstacle}");
+    let answer = tier.expect(&["proxy", "can-stop", &host], 75, &refusal);
+    assert!(answer.starts_with(&refusal), "{answer}");
     browser.wait_text(&can_stop, obstacle);
     browser.wait_text(&row_of("proxies", &third), "since 2");
 
-    let (status, answer) = tier.ask(&["proxy", "drain"]);
-    assert!(status == 75 && answer.contains("--force"), "{answer}");
-    assert!(line_of(&tier.answer(&["proxy", "list"]), &asked).contains(" serving "));
-    tier.answer(&["proxy", "drain", "--force", "--wait"]);
-    assert!(line_of(&tier.answer(&["proxy", "list"]), &asked).contains(" drained "));
+    tier.expect(&["proxy", "drain"], 75, "--force");
+    assert!(line_of(&tier.answer(ASKED, &["proxy", "list"]), &asked).contains(" serving "));
+    tier.answer(ASKED, &["proxy", "drain", "--force", "--wait"]);
+    assert!(line_of(&tier.answer(ASKED, &["proxy", "list"]), &asked).contains(" drained "));
     no_complaints(&browser);
 }
 
 #[test]
 fn what_is_this_client_sending() {
-    let tier = Tier::start();
+    let tier = start();
     let user = "ann@example.org";
-    let mut running = tier.log_in(1, user);
-    let file = tier.site.path().join("trace");
+    let mut running = log_in(&tier, 1, user);
+    let file = tier.path("trace");
     let mut command = tier.command(ASKED, &["user", "trace", "Ann@example.org", "--arguments"]);
     end_with_us(&mut command);
     let mut trace = command
@@ -308,12 +300,12 @@ fn what_is_this_client_sending() {
     };
     wait_for("= session is open");
 
-    tier.log_in(2, "ben@example.org").imap("SELECT OfBen");
-    tier.deliver(2, user, "confidential");
+    log_in(&tier, 2, "ben@example.org").imap("SELECT OfBen");
+    deliver(&tier, 2, user, "confidential");
     running.imap("SELECT INBOX");
     running.imap("FETCH 1 BODY[]");
-    tier.connect(2, 1143).imap(&format!("LOGIN {user} hunter2"));
-    tier.log_in(2, user).imap("LOGOUT");
+    Connection::open(tier.imap(2)).imap(&format!("LOGIN {user} hunter2"));
+    log_in(&tier, 2, user).imap("LOGOUT");
     for text in [
         "lmtp < result: ok",
         "> SELECT (16 B) INBOX",
@@ -336,11 +328,11 @@ fn what_is_this_client_sending() {
     for hidden in [&tier.site.password, "hunter2", "confidential", "OfBen"] {
         assert!(!lines.contains(hidden), "{hidden} in:\n{lines}");
     }
-    let operator = format!("root at {}", tier.proxy(ASKED));
+    let operator = format!("root at {}", tier.proxy_ip(ASKED));
     tier.proxies[1].wait_said(&format!("{operator}, with arguments"));
     tier.proxies[1].wait_said(&format!("trace of <{user}> has ended"));
     assert!(
-        tier.answer(&["events", "--commands"])
+        tier.answer(ASKED, &["events", "--commands"])
             .contains("user trace Ann@example.org --arguments")
     );
 }

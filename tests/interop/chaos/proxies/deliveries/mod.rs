@@ -4,17 +4,17 @@
 //!
 //! | module | what it has |
 //! |---|---|
-//! | `tier` | the programs, and the operator's commands |
+//! | `rig` | the programs, and the operator's commands |
 //! | `taps` | what reaches the backends, for the judge |
 //! | `mails` | the mails, their sender, and their copies on disk |
 
 mod mails;
+mod rig;
 mod taps;
-mod tier;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::thread::{self, JoinHandle, sleep};
@@ -24,9 +24,10 @@ use nix::sys::signal::Signal;
 
 use super::client::Client;
 use homing_kit::e2e::{BACKENDS, PATIENCE, now, wait_until};
+use homing_kit::standalone::line::Line;
 use mails::{Sender, USERS};
+use rig::{MailPath, mta_address};
 use taps::Attempt;
-use tier::Tier;
 
 /// At least this many mails are sent. Every event happens once, however few they are.
 const MAILS: &str = "HOMING_MAILS";
@@ -40,10 +41,10 @@ const BACKLOG: usize = 60;
 #[test]
 fn postfix_loses_no_mail_and_only_a_kill_doubles_one() {
     let wanted = usize::try_from(crate::interop::chaos::number(MAILS, 1)).expect("a count");
-    let (begun, mut tier) = (now(), Tier::start());
+    let (begun, mut path) = (now(), MailPath::start());
     // A single round has to leave the CPUs to other tests.
     let pause = Duration::from_millis(if wanted > 1 { 10 } else { 120 });
-    let load = Load::start(&tier, pause);
+    let load = Load::start(&path, pause);
     let done = |what: &str| {
         println!(
             "{:.1?}, {} mails: {what}",
@@ -55,17 +56,17 @@ fn postfix_loses_no_mail_and_only_a_kill_doubles_one() {
     let mut kills = Vec::new();
     for round in 0.. {
         let (proxy, backend) = (round % 2, round % BACKENDS.len());
-        move_user(&tier, proxy);
+        move_user(&path, proxy);
         done("moved a user");
-        drain(&tier, proxy, backend);
+        drain(&path, proxy, backend);
         done("drained a backend");
-        upgrade(&mut tier, proxy);
+        upgrade(&mut path, proxy);
         done("upgraded a proxy");
-        kills.push(kill_backend(&mut tier, (backend + 1) % BACKENDS.len()));
+        kills.push(kill_backend(&mut path, (backend + 1) % BACKENDS.len()));
         done("killed a backend");
-        kills.push(kill_proxy(&mut tier, 1 - proxy));
+        kills.push(kill_proxy(&mut path, 1 - proxy));
         done("killed a proxy");
-        tier.taps.judge.assert_nothing_late();
+        path.taps.judge.assert_nothing_late();
         if load.mails.load(SeqCst) >= wanted {
             break;
         }
@@ -79,17 +80,17 @@ fn postfix_loses_no_mail_and_only_a_kill_doubles_one() {
     let expected: Vec<_> = (0..sent).flat_map(recipients).collect();
     // Twice, since a mail may change its directory during one look.
     wait_until("both queues are empty", PATIENCE, || {
-        tier.flush_queues() + tier.flush_queues() == 0
+        path.flush_queues() + path.flush_queues() == 0
     });
-    let logs = tier.mtas.iter().map(|mta| mta.log()).collect::<String>();
+    let logs = path.mtas.iter().map(|mta| mta.log()).collect::<String>();
     assert_eq!(logs.lines().find(|it| it.contains("status=bounced")), None);
-    let copies = mails::copies(tier.site.path());
+    let copies = mails::copies(path.tier.site.path());
     let lost: Vec<_> = (expected.iter().filter(|it| !copies.contains_key(it))).collect();
     assert!(lost.is_empty(), "lost: {lost:?}");
     assert_eq!(copies.len(), expected.len(), "mail in wrong mailboxes");
-    let doubles = count_doubles(&copies, tier.taps.attempts(), &kills);
+    let doubles = count_doubles(&copies, path.taps.attempts(), &kills);
     assert!(doubles >= kills.len(), "each kill has met a stored mail");
-    let judge = &tier.taps.judge;
+    let judge = &path.taps.judge;
     judge.assert_nothing_late();
     println!(
         "{sent} mails for {} recipients, {} kills, {doubles} doubles, {} moves, {:?} sessions and commands",
@@ -122,7 +123,7 @@ fn count_doubles(
 
 enum Victim {
     Backend(usize),
-    Proxy(IpAddr),
+    Proxy(Ipv4Addr),
 }
 
 struct Kill {
@@ -144,76 +145,76 @@ impl Kill {
 }
 
 #[track_caller]
-fn wait_deliveries(tier: &Tier) {
-    let before = tier.taps.attempt_count();
+fn wait_deliveries(path: &MailPath) {
+    let before = path.taps.attempt_count();
     wait_until("other mail is delivered", PATIENCE, || {
-        tier.taps.attempt_count() >= before + MEANWHILE
+        path.taps.attempt_count() >= before + MEANWHILE
     });
 }
 
 /// The command goes to the proxy that does not have the delivery.
-fn move_user(tier: &Tier, proxy: usize) {
-    let other = tier.proxy_address(1 - proxy);
-    let held = tier.taps.hold(move |it| it.via == other);
+fn move_user(path: &MailPath, proxy: usize) {
+    let other = path.tier.proxy_ip(1 - proxy);
+    let held = path.taps.hold(move |it| it.via == other);
     let (user, target) = (held.attempt.user.clone(), held.attempt.backend + 1);
     let target = target % BACKENDS.len();
-    let moving = tier.begin(proxy, &["move", &user, &tier.backend_address(target)]);
-    wait_deliveries(tier);
+    let moving = path.begin(proxy, &["move", &user, &path.tier.backend(target)]);
+    wait_deliveries(path);
     drop(held);
     moving.finish();
-    let next = tier.taps.hold(move |it| it.user == user);
+    let next = path.taps.hold(move |it| it.user == user);
     assert_eq!(next.attempt.backend, target);
 }
 
-fn drain(tier: &Tier, proxy: usize, backend: usize) {
-    let address = tier.backend_address(backend);
-    fill(tier, backend);
-    let held = tier.taps.hold(move |it| it.backend == backend);
-    let draining = tier.begin(proxy, &["drain", &address, "--rate", "100", "--wait"]);
-    wait_deliveries(tier);
+fn drain(path: &MailPath, proxy: usize, backend: usize) {
+    let address = path.tier.backend(backend);
+    fill(path, backend);
+    let held = path.taps.hold(move |it| it.backend == backend);
+    let draining = path.begin(proxy, &["drain", &address, "--rate", "100", "--wait"]);
+    wait_deliveries(path);
     drop(held);
     draining.finish();
-    let before = tier.taps.attempt_count();
-    wait_deliveries(tier);
-    let later = tier.taps.attempts().split_off(before);
+    let before = path.taps.attempt_count();
+    wait_deliveries(path);
+    let later = path.taps.attempts().split_off(before);
     assert!(later.iter().all(|it| it.backend != backend), "{later:#?}");
-    tier.begin(proxy, &["drain", &address, "--cancel"]).finish();
+    path.begin(proxy, &["drain", &address, "--cancel"]).finish();
 }
 
 /// Gives a backend a third of the users: an earlier event may have emptied it.
-fn fill(tier: &Tier, backend: usize) {
-    let address = tier.backend_address(backend);
+fn fill(path: &MailPath, backend: usize) {
+    let address = path.tier.backend(backend);
     let users = (backend..USERS).step_by(BACKENDS.len()).map(mails::user);
-    let moves = users.map(|user| tier.begin(0, &["move", &user, &address]));
+    let moves = users.map(|user| path.begin(0, &["move", &user, &address]));
     for moving in moves.collect::<Vec<_>>() {
         moving.finish();
     }
 }
 
-fn upgrade(tier: &mut Tier, proxy: usize) {
-    let via = tier.proxy_address(proxy);
-    let held = tier.taps.hold(move |it| it.via == via);
-    let old = tier.proxies[proxy].succeed();
+fn upgrade(path: &mut MailPath, proxy: usize) {
+    let via = path.tier.proxy_ip(proxy);
+    let held = path.taps.hold(move |it| it.via == via);
+    let old = path.tier.proxies[proxy].succeed();
     // The new process delivers while the old one waits.
-    drop(tier.taps.hold(move |it| it.via == via));
-    wait_deliveries(tier);
+    drop(path.taps.hold(move |it| it.via == via));
+    wait_deliveries(path);
     drop(held);
-    tier.proxies[proxy].wait_end(old);
-    tier.wait_ring();
+    path.tier.proxies[proxy].wait_end(old);
+    path.wait_ring();
 }
 
-fn kill_backend(tier: &mut Tier, backend: usize) -> Kill {
-    fill(tier, backend);
-    let held = tier.taps.hold(move |it| it.backend == backend);
+fn kill_backend(path: &mut MailPath, backend: usize) -> Kill {
+    fill(path, backend);
+    let held = path.taps.hold(move |it| it.backend == backend);
     let (user, begun) = (held.attempt.user.clone(), now());
-    tier.backends[backend].kill();
-    tier.taps.judge.reset_sessions(backend);
+    path.tier.backends[backend].kill();
+    path.taps.judge.reset_sessions(backend);
     drop(held);
     let ended = now();
-    tier.wait_backend(backend, "D");
-    drop(tier.taps.hold(move |it| it.user == user));
-    tier.restart_backend(backend);
-    tier.wait_backend(backend, "U");
+    path.wait_backend(backend, "D");
+    drop(path.taps.hold(move |it| it.user == user));
+    path.restart_backend(backend);
+    path.wait_backend(backend, "U");
     Kill {
         victim: Victim::Backend(backend),
         begun,
@@ -221,24 +222,23 @@ fn kill_backend(tier: &mut Tier, backend: usize) -> Kill {
     }
 }
 
-fn kill_proxy(tier: &mut Tier, proxy: usize) -> Kill {
-    let via = tier.proxy_address(proxy);
-    let held = tier.taps.hold(move |it| it.via == via);
+fn kill_proxy(path: &mut MailPath, proxy: usize) -> Kill {
+    let via = path.tier.proxy_ip(proxy);
+    let held = path.taps.hold(move |it| it.via == via);
     let (mail, begun) = (held.attempt.mail, now());
-    tier.proxies[proxy].signal(Signal::SIGKILL);
+    path.tier.proxies[proxy].signal(Signal::SIGKILL);
     wait_until("the proxy is dead", PATIENCE, || {
-        !tier.proxies[proxy].is_running()
+        !path.tier.proxies[proxy].is_running()
     });
     wait_until("Postfix fails over", PATIENCE, || {
-        let attempts = tier.taps.attempts();
+        let attempts = path.taps.attempts();
         attempts.iter().any(|it| it.mail == mail && it.at > begun)
     });
     drop(held);
     let ended = now();
-    wait_deliveries(tier);
-    tier.proxies[proxy] = tier.start_proxy(proxy);
-    tier.proxies[proxy].hear("READY=1");
-    tier.wait_ring();
+    wait_deliveries(path);
+    path.tier.proxies[proxy] = Line::start(path.tier.settings(proxy));
+    path.wait_ring();
     Kill {
         victim: Victim::Proxy(via),
         begun,
@@ -256,11 +256,11 @@ struct Load {
 
 impl Load {
     /// Returns when each user has had an IMAP session. A sender rests for `pause` after each mail.
-    fn start(tier: &Tier, pause: Duration) -> Load {
+    fn start(path: &MailPath, pause: Duration) -> Load {
         let (mails, is_over) = (Arc::<AtomicUsize>::default(), Arc::<AtomicBool>::default());
         for number in 0..USERS {
-            let proxy = SocketAddr::new(tier.proxy_address(number / 3 % 2), 143);
-            let login = format!("LOGIN {} {}", mails::user(number), tier.site.password);
+            let proxy = SocketAddr::from((path.tier.proxy_ip(number / 3 % 2), 143));
+            let login = format!("LOGIN {} {}", mails::user(number), path.tier.site.password);
             let is_over = Arc::clone(&is_over);
             thread::spawn(move || {
                 while !is_over.load(SeqCst) {
@@ -272,16 +272,16 @@ impl Load {
         }
         wait_until("the judge sees all IMAP clients", PATIENCE, || {
             let has_run = |user: String| {
-                let logins = tier.taps.judge.logins(&user);
+                let logins = path.taps.judge.logins(&user);
                 logins.iter().any(|it| !it.commands.is_empty())
             };
             (0..USERS).map(mails::user).all(has_run)
         });
         let recipients = Arc::<AtomicUsize>::default();
         let start_sender = |number: usize| {
-            let mut sender = Sender::connect(tier.mta_address(number % 2));
+            let mut sender = Sender::connect(mta_address(&path.tier.site, number % 2));
             let (mails, is_over) = (Arc::clone(&mails), Arc::clone(&is_over));
-            let (taps, recipients) = (Arc::clone(&tier.taps), Arc::clone(&recipients));
+            let (taps, recipients) = (Arc::clone(&path.taps), Arc::clone(&recipients));
             thread::spawn(move || {
                 while !is_over.load(SeqCst) {
                     if recipients.load(SeqCst) < taps.attempt_count() + BACKLOG {

@@ -26,7 +26,8 @@ const FAKETIME: &str = "/usr/lib/x86_64-linux-gnu/faketime/libfaketime.so.1";
 /// Weight, and whether it is down.
 pub type Backends = BTreeMap<Ipv4Addr, (u32, bool)>;
 
-pub struct Tier {
+/// Directors without mail listeners, each in a network namespace that can be cut off.
+pub struct Directors {
     // Before the site, which looks at the logs when it is dropped.
     processes: Vec<Option<Proc>>,
     pub network: Network,
@@ -55,21 +56,21 @@ pub fn backends() -> Backends {
         .collect()
 }
 
-impl Tier {
+impl Directors {
     /// Directors that notice soon when a neighbour stands still.
-    pub fn start() -> Tier {
-        Tier::start_with(
+    pub fn start() -> Directors {
+        Directors::start_with(
             "director_ping_idle_timeout = \"2 s\"\ndirector_ping_max_timeout = \"4 s\"\n",
         )
     }
 
     /// With further settings.
-    pub fn start_with(settings: &str) -> Tier {
+    pub fn start_with(settings: &str) -> Directors {
         let site = Site::new();
         StubAuth::start(&site.path().join("auth"));
         let sessions = Arc::new(Sessions::default());
         let network = Network::start(DIRECTORS);
-        let mut tier = Tier {
+        let mut tier = Directors {
             processes: (0..DIRECTORS).map(|_| None).collect(),
             servers: Servers::start(&network),
             network,

@@ -2,20 +2,21 @@
 //! docs/guides/delivery.md.
 
 use std::fs;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use homing_kit::e2e::config::Ports;
 use homing_kit::manual::block;
 use homing_kit::standalone::{self, line::Line};
+use homing_kit::tier::Tier;
 
 use super::taps::{Service, Taps};
 use homing_kit::e2e::{
-    self, BACKENDS, Case, DirectorKind, DirectorPlacement, Dovecot, HOMING, LoginMode, PATIENCE,
-    PostfixInstance, Site, TierSpec, Version, admin, backend_address, wait_until,
+    self, BACKENDS, Case, DirectorKind, DirectorPlacement, DirectorTierSpec, Dovecot, LoginMode,
+    PATIENCE, PostfixInstance, Site, Version, admin, backend_address, wait_until,
 };
 
 const DOVECOTS: Ports = Ports::at(10_000);
@@ -31,92 +32,61 @@ maximal_backoff_time = 1s
 queue_run_delay = 1s
 ";
 
-pub struct Tier {
+/// The way of a mail: from the MTAs through the tier to the taps before its backends.
+pub struct MailPath {
     // Dropped from first to last.
-    pub mtas: Vec<PostfixInstance>,
-    pub proxies: Vec<Line>,
-    pub backends: Vec<Dovecot>,
+    pub mtas: [PostfixInstance; 2],
+    pub tier: Tier<Dovecot, Line>,
     pub taps: Arc<Taps>,
-    pub site: Site,
 }
 
-impl Tier {
-    pub fn start() -> Tier {
-        let (site, taps) = (Site::new(), Arc::default());
-        let backends = (0..BACKENDS.len()).map(|number| start_backend(&site, &taps, number));
-        let mut tier = Tier {
-            mtas: Vec::new(),
-            proxies: Vec::new(),
-            backends: backends.collect(),
-            taps,
-            site,
-        };
-        tier.proxies = [0, 1].map(|number| tier.start_proxy(number)).into();
-        tier.mtas = [0, 1].map(|number| tier.start_mta(number)).into();
-        for proxy in &tier.proxies {
-            proxy.hear("READY=1");
-        }
-        tier.wait_ring();
-        tier
-    }
+pub fn mta_address(site: &Site, number: usize) -> SocketAddr {
+    (site.address([41, 42][number]), 2525).into()
+}
 
-    pub fn proxy_address(&self, number: usize) -> IpAddr {
-        self.site.address([21, 22][number]).into()
-    }
+/// Each prefers another proxy, as the page advises.
+fn start_mta(tier: &Tier<Dovecot, Line>, number: usize) -> PostfixInstance {
+    let [first, second] = [number, 1 - number].map(|it| tier.proxy_ip(it).to_string());
+    let lines = block("docs/guides/delivery.md", "postfix", "virtual_transport");
+    let lines = lines.replace("10.1.0.2", &first);
+    let settings = lines.replace("10.1.0.3", &second) + IMPATIENT;
+    let servers = [(mta_address(&tier.site, number), "")];
+    PostfixInstance::start(&tier.site, &format!("mta{number}"), &settings, &servers)
+}
 
-    pub fn mta_address(&self, number: usize) -> SocketAddr {
-        (self.site.address([41, 42][number]), 2525).into()
-    }
-
-    pub fn backend_address(&self, number: usize) -> String {
-        backend_address(&self.site, number).to_string()
-    }
-
-    /// It waits for nothing: a proxy is ready only when it has met the other.
-    pub fn start_proxy(&self, number: usize) -> Line {
-        let [own, first, second] = [number, 0, 1].map(|it| self.proxy_address(it));
-        let backends = [0, 2].map(|it| self.backend_address(it)).join("-");
-        let lmtp = block("docs/guides/delivery.md", "toml", ":24").replace('*', &own.to_string());
-        let site = standalone::Site::new().alone();
-        // Only a kill fails a check of TCP. A busy machine could fail any other, and a failover may double mail.
-        let (admin, checked) = (site.path("admin"), DOVECOTS.imap);
-        let site = site
-            .set("user", "\"nobody\"")
-            .set("cores", "2")
+impl MailPath {
+    pub fn start() -> MailPath {
+        let taps = Arc::default();
+        let tier = Tier::builder()
+            .proxies(2)
+            .backends(BACKENDS.len(), |site, number| {
+                start_backend(site, &taps, number)
+            })
+            .listener("imap", 143, "")
             .set("log_level", "\"info\"")
-            .set("director_servers", &format!("\"{first} {second}\""))
-            .set("director_mail_servers", &format!("{backends:?}"))
             .set("director_user_kick_delay", "0")
-            .set("login_source_ips", &format!("\"{own}\""))
             .set("imap_backend_port", &TAPS.imap.to_string())
             .set("lmtp_backend_port", &TAPS.lmtp.to_string())
             .set("health_slow_start", "0")
             .set("health_relapse_wait", "0")
-            .append(&lmtp.replace("10.3.0.0/24", "127.0.0.0/8"))
-            .append(&format!(
-                "[[listener]]\ntype = \"admin\"\npath = {admin:?}\n\
-                 [[listener]]\ntype = \"ring\"\naddress = \"{own}:9090\"\n\
-                 [[listener]]\ntype = \"health\"\naddress = \"{own}:9092\"\n\
-                 [[listener]]\ntype = \"imap\"\naddress = \"{own}:143\"\n\
-                 [[health_check]]\nprotocol = \"tcp\"\nport = {checked}\nfall = 2\nrise = 1\ninterval = \"1 s\"\n"
-            ));
-        let command = site.command();
-        Line::begin(site, command)
-    }
-
-    /// Each prefers another proxy, as the page advises.
-    fn start_mta(&self, number: usize) -> PostfixInstance {
-        let [first, second] = [number, 1 - number].map(|it| self.proxy_address(it).to_string());
-        let lines = block("docs/guides/delivery.md", "postfix", "virtual_transport");
-        let lines = lines.replace("10.1.0.2", &first);
-        let settings = lines.replace("10.1.0.3", &second) + IMPATIENT;
-        let servers = [(self.mta_address(number), "")];
-        PostfixInstance::start(&self.site, &format!("mta{number}"), &settings, &servers)
+            // Only a kill fails a check of TCP. A busy machine could fail any other, and a failover may double mail.
+            .tcp_check(DOVECOTS.imap, "fall = 2\nrise = 1")
+            .configure(|site, proxy| {
+                let own = proxy.ip.to_string();
+                let lmtp = block("docs/guides/delivery.md", "toml", ":24").replace('*', &own);
+                site.set("login_source_ips", &format!("{own:?}"))
+                    .append(&lmtp.replace("10.3.0.0/24", "127.0.0.0/8"))
+            })
+            .start_upgradable();
+        let mtas = [0, 1].map(|number| start_mta(&tier, number));
+        let path = MailPath { mtas, tier, taps };
+        path.wait_ring();
+        path
     }
 
     /// Whether both proxies have a row like this in their answer.
     fn both_list(&self, command: &str, is_it: impl Fn(&[String]) -> bool) -> bool {
-        self.proxies.iter().all(|proxy| {
+        self.tier.proxies.iter().all(|proxy| {
             let rows = admin::try_rows(&proxy.site.path("admin"), command);
             rows.unwrap_or_default().iter().any(|row| is_it(row))
         })
@@ -131,7 +101,7 @@ impl Tier {
 
     /// `state` is `U` or `D`.
     pub fn wait_backend(&self, number: usize, state: &str) {
-        let address = self.backend_address(number);
+        let address = self.tier.backend(number);
         wait_until(&format!("{address} is {state}"), PATIENCE, || {
             self.both_list("HOST-LIST", |row| row[0] == address && row[4] == state)
         });
@@ -141,16 +111,13 @@ impl Tier {
     /// comes while it is "still being delivered", which the short backoff provokes.
     pub fn flush_queues(&self) -> usize {
         let queues = ["deferred", "incoming", "active"];
-        let of_mta =
-            |mta| queues.map(|queue| self.site.path().join(format!("mta{mta}/spool/{queue}")));
+        let of_mta = |mta| queues.map(|queue| self.tier.path(&format!("mta{mta}/spool/{queue}")));
         (0..2).flat_map(of_mta).map(|it| make_due(&it)).sum()
     }
 
     /// Begins an operator's command.
     pub fn begin(&self, proxy: usize, words: &[&str]) -> RunningCommand {
-        let mut command = Command::new(HOMING);
-        let admin = self.proxies[proxy].site.path("admin");
-        command.args(words).arg("-a").arg(admin);
+        let mut command = self.tier.command(proxy, words);
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         standalone::homing::end_with_us(&mut command);
         RunningCommand(command.spawn().expect("homing"))
@@ -158,8 +125,8 @@ impl Tier {
 
     /// Starts a backend that was killed. Its locks would keep mailboxes closed for two minutes.
     pub fn restart_backend(&mut self, number: usize) {
-        remove_locks(&self.site.path().join(format!("{}.mail", BACKENDS[number])));
-        self.backends[number].run();
+        remove_locks(&self.tier.path(&format!("{}.mail", BACKENDS[number])));
+        self.tier.backends[number].run();
     }
 }
 
@@ -191,7 +158,7 @@ fn start_backend(site: &Site, taps: &Arc<Taps>, number: usize) -> Dovecot {
     ] {
         taps.serve(service, number, ports.map(|port| (address, port).into()));
     }
-    let (spec, no_relay) = (TierSpec::new(case, Vec::new()), (address, 1).into());
+    let (spec, no_relay) = (DirectorTierSpec::new(case, Vec::new()), (address, 1).into());
     e2e::start_backend(site, &spec, number, DOVECOTS, no_relay)
 }
 

@@ -1,42 +1,48 @@
 //! Three proxies with a map file each, before a Dovecot 2.3 and two of 2.4. Each Dovecot has its own disk.
 
-use std::fs::{self, File, Permissions};
+use std::fs::{self, File};
 use std::net::SocketAddr;
-use std::os::unix::fs::{PermissionsExt, chown, lchown, symlink};
+use std::ops::{Deref, DerefMut};
+use std::os::unix::fs::{chown, lchown, symlink};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::time::Duration;
 
 use homing_kit::manual::{block, dovecot_block};
-use homing_kit::standalone::{self, Homing, homing::end_with_us};
+use homing_kit::standalone::{self, homing::end_with_us};
+use homing_kit::tier::{Member, Tier};
 
 use homing_kit::e2e::clock::wait_for;
-use homing_kit::e2e::config::{Ports, login_mode, render};
+use homing_kit::e2e::config::Ports;
 use homing_kit::e2e::{
-    Dovecot, HOMING, LoginMode, PATIENCE, Site, Version, make_mail_dir, wait_until,
+    Dovecot, LoginMode, Site, Version, make_mail_dir, start_dovecot, without_userdb_and_doveadm,
 };
 
 pub const OLD: u8 = 11;
 /// The copy must go to the one at which the user then logs in.
-pub const NEW: [u8; 2] = [21, 22];
-const PROXIES: [u8; 3] = [1, 2, 3];
-/// The manual's settings bring the doveadm port.
-pub const PORTS: Ports = Ports {
-    doveadm: 0,
-    ..Ports::at(10_000)
-};
+pub const NEW: [u8; 2] = [12, 13];
+pub const PORTS: Ports = Ports::at(10_000);
 /// The UIDs of the first messages in each folder. A copy that renumbered them would show.
 pub const SEEDS: [u32; 2] = [5, 9];
 pub const SCRIPT: &str = "if size :over 90M { discard; }\n";
 /// For a whole run, on a busy machine.
 pub const RUN_LIMIT: Duration = Duration::from_secs(400);
 
-pub struct Tier {
-    // Fields are dropped from first to last, the site when all processes are gone.
-    pub proxies: [Homing; 3],
-    /// The old one first.
-    pub backends: [Dovecot; 3],
-    pub site: Site,
+/// A tier with mailboxes to migrate, and commands that may run for minutes. Backend 0 is the old one.
+pub struct Mailboxes(Tier<Dovecot>);
+
+impl Deref for Mailboxes {
+    type Target = Tier<Dovecot>;
+
+    fn deref(&self) -> &Tier<Dovecot> {
+        &self.0
+    }
+}
+
+impl DerefMut for Mailboxes {
+    fn deref_mut(&mut self) -> &mut Tier<Dovecot> {
+        &mut self.0
+    }
 }
 
 /// What a user's INBOX has had from the start.
@@ -47,50 +53,30 @@ pub fn uid_validity(number: usize) -> u32 {
 /// Prepares files for the backend at a host before it starts, and returns further lines of its configuration.
 type MoreSettings<'a> = &'a dyn Fn(&Site, u8, Version) -> String;
 
-fn start_backend(site: &Site, host: u8, more: MoreSettings<'_>) -> Dovecot {
+fn start_backend(site: &Site, number: usize, more: MoreSettings<'_>) -> Dovecot {
+    let host = [OLD, NEW[0], NEW[1]][number];
     let users = site.path().join(format!("users-{host}"));
     let users = users.display();
-    let (version, template, own) = match host {
+    let (version, own) = match host {
         OLD => (
             Version::V23,
-            include_str!("../../../kit/e2e/conf/backend-2.3.conf"),
             format!(
                 "userdb {{\ndriver = passwd-file\nargs = {users}\n}}\nplugin {{\nsieve = file:~/sieve;active=~/active.sieve\n}}\n"
             ),
         ),
         _ => (
             Version::V24,
-            include_str!("../../../kit/e2e/conf/backend-2.4.conf"),
             format!(
                 "userdb passwd-file {{\npasswd_file_path = {users}\n}}\n\
                  sieve_script personal {{\ndriver = file\npath = ~/sieve\nactive_path = ~/active.sieve\n}}\n"
             ),
         ),
     };
-    let template = template
-        .split_once("\nuserdb")
-        .expect("a userdb at the end")
-        .0;
     let recipe = dovecot_block("docs/migrate/dovecot-2.4.md", version, "doveadm_password")
         .replace("SECRET", &site.password);
     let more = more(site, host, version);
-    let mail = site.path().join(format!("mail-{host}"));
-    Dovecot::start(site, &format!("dovecot-{host}"), version, |dovecot| {
-        let mut values = dovecot.values();
-        values.extend(PORTS.values());
-        values.extend([
-            ("ADDRESS", site.address(host).to_string()),
-            ("MAIL", mail.display().to_string()),
-            ("TRUSTED", "127.0.0.0/8".to_owned()),
-            ("HAPROXY", "no".to_owned()),
-            ("PASSWORD", site.password.clone()),
-            ("DOVEADM_PASSWORD", String::new()),
-            ("RELAY_HOST", "127.0.0.1".to_owned()),
-            ("RELAY_PORT", "1".to_owned()),
-            ("LOGIN_MODE", login_mode(version, LoginMode::ManyPerProcess)),
-        ]);
-        format!("{}\n{own}{recipe}{more}", render(template, &values))
-    })
+    let edit = |template: &str| without_userdb_and_doveadm(template) + &own + &recipe + &more;
+    start_dovecot(site, number, version, LoginMode::ManyPerProcess, edit)
 }
 
 fn write_as_nobody(path: &Path, text: &str) {
@@ -144,12 +130,11 @@ pub fn write_accounts(site: &Site, users: &[String]) {
     }
 }
 
-fn start_proxy(site: &Site, host: u8) -> Homing {
-    let mut own = standalone::Site::new().alone();
-    fs::set_permissions(own.path(""), Permissions::from_mode(0o777)).expect("chmod");
+/// Gives a proxy the settings of the manual.
+fn follow_manual(mut own: standalone::Site, proxy: &Member<'_>) -> standalone::Site {
     fs::write(own.path("users"), "* old\n").expect("a map");
-    write_as_nobody(&own.path("doveadm-password"), &site.password);
-    let [me, old, first, last] = [host, OLD, NEW[0], NEW[1]].map(|host| site.address(host));
+    write_as_nobody(&own.path("doveadm-password"), &proxy.site.password);
+    let [old, first, last] = [0, 1, 2].map(|number| proxy.backend_ip(number));
     let directory = own.path("").display().to_string();
     let recipe = block(
         "docs/migrate/dovecot-2.4.md",
@@ -171,21 +156,7 @@ fn start_proxy(site: &Site, host: u8) -> Homing {
             value,
         );
     }
-    let members = PROXIES.map(|host| format!("{}:19190", site.address(host)));
-    let admin = own.path("admin");
-    own.set("cores", "2")
-        .set("user", "\"nobody\"")
-        .set("log_level", "\"info\"")
-        .set("director_servers", &format!("{:?}", members.join(" ")))
-        .set("imap_backend_port", &PORTS.imap.to_string())
-        .set("lmtp_backend_port", &PORTS.lmtp.to_string())
-        .append(&format!(
-            "[[listener]]\ntype = \"admin\"\npath = {admin:?}\n\
-             [[listener]]\ntype = \"ring\"\naddress = \"{me}:19190\"\n\
-             [[listener]]\ntype = \"imap\"\naddress = \"{me}:1143\"\n\
-             [[listener]]\ntype = \"lmtp\"\naddress = \"{me}:1024\"\nallow = [\"127.0.0.0/8\"]\n"
-        ))
-        .start()
+    own
 }
 
 /// A command that runs, and the file with all that it prints.
@@ -207,44 +178,33 @@ impl Running {
     }
 }
 
-impl Tier {
+impl Mailboxes {
     /// All `users` have their mail at the old backend.
-    pub fn start(users: &[String]) -> Tier {
-        Tier::start_with(users, &|_, _, _| String::new())
+    pub fn start(users: &[String]) -> Mailboxes {
+        Mailboxes::start_with(users, &|_, _, _| String::new())
     }
 
-    /// As [`Tier::start`], with further settings of the backends.
-    pub fn start_with(users: &[String], more: MoreSettings<'_>) -> Tier {
-        let site = Site::new();
-        write_accounts(&site, users);
-        let backends = [OLD, NEW[0], NEW[1]].map(|host| start_backend(&site, host, more));
+    /// As [`Mailboxes::start`], with further settings of the backends.
+    pub fn start_with(users: &[String], more: MoreSettings<'_>) -> Mailboxes {
+        let builder = Tier::builder();
+        write_accounts(builder.site(), users);
         for (number, user) in users.iter().enumerate() {
-            seed(&site, number, user);
+            seed(builder.site(), number, user);
         }
-        let proxies = PROXIES.map(|host| start_proxy(&site, host));
-        let tier = Tier {
-            proxies,
-            backends,
-            site,
-        };
-        tier.wait_for_ring();
-        tier
+        let tier = builder
+            .proxies(3)
+            .backends(3, |site, number| start_backend(site, number, more))
+            .imap()
+            .lmtp()
+            .set("log_level", "\"info\"")
+            .configure(follow_manual)
+            .start();
+        Mailboxes(tier)
     }
 
-    pub fn wait_for_ring(&self) {
-        wait_until("the ring is whole", PATIENCE, || {
-            let is_synced =
-                |proxy: &Homing| proxy.state().concat().contains("synced=true alone=false");
-            self.proxies.iter().all(is_synced)
-        });
-    }
-
-    pub fn path(&self, name: &str) -> PathBuf {
-        self.site.path().join(name)
-    }
-
+    /// The IMAP listeners of all proxies.
     pub fn imap(&self) -> [SocketAddr; 3] {
-        PROXIES.map(|host| (self.site.address(host), 1143).into())
+        [0, 1, 2].map(|proxy| self.0.imap(proxy))
     }
 
     /// Starts `homing` at a proxy, in the site's directory.
@@ -252,12 +212,8 @@ impl Tier {
         let mut names = (0..10_000).map(|number| self.path(&format!("command-{number}.txt")));
         let log = names.find(|name| !name.exists()).expect("a free name");
         let file = File::create(&log).expect("a log");
-        let mut command = Command::new(HOMING);
+        let mut command = self.command(proxy, &Vec::from_iter(arguments.split(' ')));
         command
-            .args(arguments.split(' '))
-            .arg("-a")
-            .arg(self.proxies[proxy].site.path("admin"))
-            .current_dir(self.site.path())
             .stdout(file.try_clone().expect("a descriptor"))
             .stderr(file);
         end_with_us(&mut command);
@@ -315,14 +271,5 @@ impl Tier {
         let mut subjects: Vec<String> = texts.filter_map(subject).collect();
         subjects.sort();
         subjects
-    }
-}
-
-impl Drop for Tier {
-    /// The site prints its logs after a failure, and searches them for the password.
-    fn drop(&mut self) {
-        for (number, proxy) in self.proxies.iter().enumerate() {
-            fs::write(self.path(&format!("homing-{number}.log")), proxy.log()).expect("a file");
-        }
     }
 }

@@ -1,7 +1,7 @@
 //! Named proxies as in pods: each process has a network namespace, a host name and an address of its own.
 //!
-//! [`Tier::new`] moves the test's thread into a network of its own, where a bridge connects it and dnsmasq to the pods.
-//! Proxy `n` is `proxy-n.example.org`. Its state is in a volume that outlasts its pods.
+//! [`Cluster::new`] moves the test's thread into a network of its own, where a bridge connects it and dnsmasq to the
+//! pods. Proxy `n` is `proxy-n.example.org`. Its state is in a volume that outlasts its pods.
 
 use std::cell::Cell;
 use std::fs::{self, File};
@@ -63,16 +63,17 @@ fn shell(script: &str) {
     assert!(status.unwrap().success(), "{script}");
 }
 
-pub struct Tier {
+/// The bridge, the name server and the volumes that pods share.
+pub struct Cluster {
     pub dns: NameServer,
     dir: TempDir,
     listed: Vec<u8>,
     pods_made: Cell<u32>,
 }
 
-impl Tier {
-    /// A tier whose settings list these proxies. DNS knows no name yet.
-    pub fn new(listed: &[u8]) -> Tier {
+impl Cluster {
+    /// A cluster whose pods list these proxies. DNS knows no name yet.
+    pub fn new(listed: &[u8]) -> Cluster {
         unshare(CloneFlags::CLONE_NEWNET).expect("a network namespace: needs root");
         // A bridge without an address of its own changes it with its ports.
         shell("ip link set lo up; ip link add name pods address 02:00:00:00:00:01 up type bridge");
@@ -83,14 +84,14 @@ impl Tier {
                 address_v6(host)
             ));
         }
-        let tier = Tier {
+        let cluster = Cluster {
             dns: NameServer::start(address(OWN_HOSTS[0]), &Zone::default()),
             dir: TempDir::new().unwrap(),
             listed: listed.to_vec(),
             pods_made: Cell::new(0),
         };
-        fs::write(tier.path("secret"), SECRET).unwrap();
-        tier
+        fs::write(cluster.path("secret"), SECRET).unwrap();
+        cluster
     }
 
     /// A file that outlasts the pods.
@@ -129,7 +130,7 @@ impl Tier {
         self.start_with(number, host, self.site(number))
     }
 
-    /// As [`Tier::start`], with other settings. The process runs then, and may still look for its ring.
+    /// As [`Cluster::start`], with other settings. The process runs then, and may still look for its ring.
     pub fn start_with(&self, number: u8, host: u8, site: Site) -> Pod {
         let network = PodNetwork::new(self.pods_made.replace(self.pods_made.get() + 1), host);
         let script = format!("echo proxy-{number} > /proc/sys/kernel/hostname && exec \"$@\"");

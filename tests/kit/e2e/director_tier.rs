@@ -1,4 +1,4 @@
-//! The usual assembly: one proxy, three backends, one director between the proxy and its auth.
+//! A Dovecot as the proxy, three backends, and a director between the proxy's login processes and its auth.
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -65,7 +65,7 @@ impl Case {
 
 /// What to assemble.
 #[derive(Clone, Debug)]
-pub struct TierSpec {
+pub struct DirectorTierSpec {
     pub case: Case,
     pub users: Vec<User>,
     /// The proxy has the address of the first backend; the ports differ.
@@ -78,7 +78,7 @@ pub struct TierSpec {
     pub shutdown_clients: bool,
     /// Further lines for the director's settings, in its own syntax; a Dovecot's only as a service. `@BASE@`
     /// is the proxy's `base_dir`, `@SITE@` the site's directory, `@ADDRESS@` the director's address, `@RING@` that of
-    /// [`Tier::ring`].
+    /// [`DirectorTier::ring`].
     pub director_settings: &'static str,
     /// lmtp is set on the proxy as Debian 13 has it, and then as our pages say.
     pub stock_lmtp: bool,
@@ -92,7 +92,7 @@ pub struct TierSpec {
     pub backend_haproxy: bool,
 }
 
-impl TierSpec {
+impl DirectorTierSpec {
     /// The plain tier with these users.
     pub fn new(case: Case, users: Vec<User>) -> Self {
         Self {
@@ -112,8 +112,8 @@ impl TierSpec {
     }
 }
 
-/// A running tier.
-pub struct Tier {
+/// A tier in which Dovecot is the proxy, and Homing only its director. [`crate::tier::Tier`] has Homing as the proxy.
+pub struct DirectorTier {
     // Order matters: fields are dropped from first to last, the site when all processes are gone.
     pub director: Director,
     other: Option<Director>,
@@ -125,9 +125,9 @@ pub struct Tier {
     address: Ipv4Addr,
 }
 
-impl Tier {
+impl DirectorTier {
     /// Starts everything.
-    pub fn start(spec: &TierSpec) -> Self {
+    pub fn start(spec: &DirectorTierSpec) -> Self {
         let site = Site::new();
         let relay = Relay::start(site.address(9));
         let backends = start_backends(&site, spec, relay.address);
@@ -339,7 +339,7 @@ fn start_other(site: &Site, director: &DirectorSpec) -> Director {
 }
 
 /// Where backends listen.
-pub fn backend_ports(spec: &TierSpec) -> Ports {
+pub fn backend_ports(spec: &DirectorTierSpec) -> Ports {
     match spec.shared_address {
         true => OTHER_PORTS,
         false => PROXY_PORTS,
@@ -347,7 +347,7 @@ pub fn backend_ports(spec: &TierSpec) -> Ports {
 }
 
 /// Starts the backends that are not the proxy itself. They send mail to `relay`.
-pub fn start_backends(site: &Site, spec: &TierSpec, relay: SocketAddr) -> Vec<Dovecot> {
+pub fn start_backends(site: &Site, spec: &DirectorTierSpec, relay: SocketAddr) -> Vec<Dovecot> {
     let first = usize::from(spec.proxy_is_backend);
     let numbers = first..BACKENDS.len();
     let start = |number| start_backend(site, spec, number, backend_ports(spec), relay);
@@ -357,7 +357,7 @@ pub fn start_backends(site: &Site, spec: &TierSpec, relay: SocketAddr) -> Vec<Do
 /// Starts one of [`BACKENDS`].
 pub fn start_backend(
     site: &Site,
-    spec: &TierSpec,
+    spec: &DirectorTierSpec,
     number: usize,
     ports: Ports,
     relay: SocketAddr,
@@ -394,7 +394,7 @@ pub fn start_backend(
 
 /// A proxy without director and backends, on the address it returns with its IMAP port.
 pub fn start_lone_proxy(site: &Site, case: Case) -> (Dovecot, Sockets, SocketAddr) {
-    let spec = TierSpec::new(case, Vec::new());
+    let spec = DirectorTierSpec::new(case, Vec::new());
     let address = site.address(21);
     let proxy = start_proxy(site, &spec, address, PROXY_PORTS, None);
     make_socket_directory(&proxy);
@@ -417,7 +417,7 @@ pub fn start_script_service(site: &Site, program: &Path, socket: &Path) -> Dovec
 /// `director`: what becomes a service of this proxy, if its placement says so.
 fn start_proxy(
     site: &Site,
-    spec: &TierSpec,
+    spec: &DirectorTierSpec,
     address: Ipv4Addr,
     backend_ports: Ports,
     director: Option<&DirectorSpec>,

@@ -4,12 +4,12 @@ use std::io::{BufRead, BufReader, ErrorKind, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 
-use homing_kit::tls_client::trusting;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConnection, StreamOwned};
 
-use homing_kit::imap_backend::Stream;
-use homing_kit::standalone::SOON;
+use super::SOON;
+use crate::imap_backend::Stream;
+use crate::tls_client::trusting;
 
 pub struct Client {
     stream: BufReader<Box<dyn Stream>>,
@@ -43,7 +43,6 @@ impl Client {
     }
 
     /// The same where TLS begins with the first byte.
-    #[cfg(feature = "interop")]
     pub fn over_tls(socket: TcpStream, name: &str) -> (Client, String) {
         socket.set_read_timeout(Some(SOON)).unwrap();
         let stream: Box<dyn Stream> = Box::new(socket.try_clone().unwrap());
@@ -97,7 +96,6 @@ impl Client {
     }
 
     /// The server's socket of this connection, as `/proc/PID/fd` names it.
-    #[cfg(feature = "interop")]
     pub fn other_end(&self) -> std::path::PathBuf {
         let (own, server) = (self.socket.local_addr(), self.socket.peer_addr());
         let filter = format!("src {} dst {}", server.unwrap(), own.unwrap());
