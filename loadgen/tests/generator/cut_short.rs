@@ -5,6 +5,8 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use homing_kit::standalone::homing::end_with_us;
+
 use crate::command::loadgen;
 use crate::scripted::{Answer, director, right};
 use crate::with_stub::Relay;
@@ -24,7 +26,9 @@ fn a_stopped_run_prints_and_writes_what_it_has_measured() {
             "run --target authreply:authreply {SMALL} --seconds 60 --interval 0.1 --json a.json --hgrm a.hgrm \
              --hlog a.hlog"
         );
-        let mut run = Command::new(env!("CARGO_BIN_EXE_loadgen"))
+        let mut command = Command::new(env!("CARGO_BIN_EXE_loadgen"));
+        end_with_us(&mut command);
+        let mut run = command
             .args(options.split_whitespace())
             .current_dir(directory.path())
             .stdout(Stdio::piped())

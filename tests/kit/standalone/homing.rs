@@ -370,11 +370,14 @@ impl Drop for Homing {
     }
 }
 
-/// The kernel ends the process when the thread that started it ends.
+/// The kernel ends the process when the thread that started it ends. SIGINT and SIGHUP reach the process even if
+/// the tests ignore them, as they do under `nohup` or in the background of a script.
 pub fn end_with_us(command: &mut Command) {
-    // SAFETY: prctl is async-signal-safe and touches no memory.
+    // SAFETY: signal and prctl are async-signal-safe and touch no memory.
     unsafe {
         command.pre_exec(|| {
+            libc::signal(libc::SIGINT, libc::SIG_DFL);
+            libc::signal(libc::SIGHUP, libc::SIG_DFL);
             libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL);
             Ok(())
         });
