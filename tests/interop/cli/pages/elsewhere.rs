@@ -136,7 +136,7 @@ const WORD_BY_WORD: [(&str, &str, &str); 27] = [
     (
         "homing failback ''",
         "tests/interop/homes/standby.rs",
-        r#"says(&["failback", "pair"]"#,
+        r#"expect(&["failback", "pair"], 0"#,
     ),
     (
         "openssl verify -crl_check_all -purpose sslclient",
