@@ -8,48 +8,46 @@ use crate::run;
 use crate::size::calm;
 use crate::world::World;
 
-/// A test for each fault, with the seeds that showed it.
+/// A test for each fault, with a seed that showed it. `make sim` runs all the others that did.
 macro_rules! mended {
-    ($($name:ident: $($seed:literal)+,)*) => {
+    ($($name:ident: $seed:literal,)*) => {
         $(
             #[test]
             fn $name() {
-                for seed in [$($seed),+] {
-                    assert_eq!(run(seed, None, false).violation, None, "seed {seed}");
-                }
+                assert_eq!(run($seed, None, false).violation, None);
             }
         )*
     };
 }
 
 mended! {
-    users_that_were_asked_about_were_never_announced_again: 14 15 22,
-    states_of_one_second_changed_places_for_ever: 2754 2663 1335 1011 1240,
-    director_lines_multiplied: 405 590 450,
-    a_move_and_the_removal_of_its_backend_met: 626 1334 613,
-    sync_lines_of_a_process_that_had_started_again_were_old_news: 393 2401 978,
-    a_confirmation_by_a_slower_clock_was_asked_for_again_and_again: 440 1034,
+    users_that_were_asked_about_were_never_announced_again: 14,
+    states_of_one_second_changed_places_for_ever: 2663,
+    director_lines_multiplied: 405,
+    a_move_and_the_removal_of_its_backend_met: 626,
+    sync_lines_of_a_process_that_had_started_again_were_old_news: 393,
+    a_confirmation_by_a_slower_clock_was_asked_for_again_and_again: 440,
     half_a_block_of_hosts_was_enough_to_ask: 673,
-    users_for_whom_a_bulk_reset_found_no_backend_took_30_s_each: 543 1310 1519,
+    users_for_whom_a_bulk_reset_found_no_backend_took_30_s_each: 543,
     sync_lines_overtook_users_placed_by_the_backends_before: 1009,
     who_lost_a_conflict_in_a_ring_of_two_was_not_told: 1523,
     a_user_whose_move_took_longer_than_users_live_was_placed_anew: 2574,
-    a_user_whose_time_began_anew_after_its_move_was_not_told_of: 210 3907,
+    a_user_whose_time_began_anew_after_its_move_was_not_told_of: 210,
     sync_lines_sent_again_in_a_slow_ring_kept_each_other_from_arriving: 612,
     a_change_waited_for_rounds_that_began_anew_until_it_was_given_up: 1415,
     a_table_that_had_been_full_was_taken_for_a_fault: 272,
     a_director_that_was_removed_late_was_never_added_again: 1212,
     a_second_move_was_passed_on_by_nobody_whose_first_had_just_ended: 1076,
-    a_user_whose_time_began_anew_was_told_of_only_at_its_next_login: 1339 1989,
+    a_user_whose_time_began_anew_was_told_of_only_at_its_next_login: 1339,
     users_heard_of_before_the_hosts_of_the_ring_were_forgotten: 2445,
     users_who_lived_on_a_backend_were_forgotten_with_those_that_none_could_take: 2266,
-    notes_that_were_lost_beside_others_were_looked_for_by_nobody: 727 2094 2497,
-    a_closed_ring_with_rounds_of_four_seconds_was_open_for_ever: 423 935,
+    notes_that_were_lost_beside_others_were_looked_for_by_nobody: 727,
+    a_closed_ring_with_rounds_of_four_seconds_was_open_for_ever: 423,
     a_move_that_another_one_had_overtaken_was_taken_for_a_copy: 1340,
     two_directors_each_took_their_own_state_of_a_backend_for_the_later_one: 1346,
     users_came_back_to_a_drained_backend_by_a_conflict: 1456,
     a_user_near_its_expiry_left_its_move_for_a_director_that_did_not_know_of_it: 637,
-    a_director_insisted_on_a_move_from_before_the_removal_of_its_backend: 2011 2480,
+    a_director_insisted_on_a_move_from_before_the_removal_of_its_backend: 2011,
     a_ring_stayed_open_after_a_second_process_had_used_higher_numbers: 1777,
     a_move_that_was_outdated_at_one_director_was_in_force_at_the_others: 3185,
     a_flush_by_a_clock_that_was_ahead_voided_new_logins: 3242,

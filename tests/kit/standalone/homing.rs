@@ -401,7 +401,7 @@ pub fn wait_end(child: &mut Child) -> ExitStatus {
 /// Runs a command that should end by itself; its exit status and what it said.
 pub fn run(mut command: Command, dir: &Path) -> (i32, String, String) {
     let (out, err) = (dir.join("stdout"), dir.join("stderr"));
-    end_with_us(&mut command);
+    // Without `end_with_us`, which would cost a fork of the whole test program for each command.
     let mut child = command
         .stdin(Stdio::null())
         .stdout(File::create(&out).unwrap())
