@@ -71,7 +71,7 @@ lint-scripts: ## shellcheck, ruff and mypy, on all scripts but those of tests/li
 	sh tests/setup.sh linters
 	PATH="/var/cache/homing/linters/bin:$$PATH" python3 tests/lint/scripts.py
 
-## What CI runs, as root
+## What .ci/run calls beside lint, as root
 
 test: ## cargo test --workspace, then test-interop and test-driver
 	$(CARGO) test --workspace --no-fail-fast

@@ -201,6 +201,7 @@ fn with_serve_the_tier_can_be_tried_beside_a_real_homing() {
         assert_eq!(demo.read("stderr"), "", "{}", demo.read("stdout"));
         Some(demo.read("stdout")).filter(|out| out.contains("curl"))
     });
+    assert!(!out.contains("lookups"), "their users hold up drains");
     let direction = |label: &str| {
         let found = out.lines().find_map(|line| line.trim().strip_prefix(label));
         found.expect(label).trim()
@@ -322,14 +323,20 @@ fn a_kill_after_an_upgrade_leaves_nothing() {
 
 #[test]
 fn without_a_directory_the_demo_names_the_remedy() {
-    let mut demo = Demo::start(HOMING.as_ref(), |command| {
-        command.env("TMPDIR", "/dev/null/tmp");
-    });
-    assert_eq!(demo.exit_code(), Some(69));
-    assert_eq!(
-        demo.read("stderr"),
-        "homing: cannot make a directory in /dev/null/tmp: Not a directory (os error 20). Set TMPDIR to a writable \
-         directory\n"
-    );
-    demo.assert_nothing_is_left();
+    let long = format!("/{}", "x".repeat(80));
+    for (base, why) in [
+        ("/dev/null/tmp", "Not a directory (os error 20)"),
+        (&long, "the path is too long for UNIX sockets"),
+    ] {
+        let mut demo = Demo::start(HOMING.as_ref(), |command| {
+            command.env("TMPDIR", base);
+        });
+        assert_eq!(demo.exit_code(), Some(69));
+        let remedy = "Set TMPDIR to a writable directory with a short path";
+        assert_eq!(
+            demo.read("stderr"),
+            format!("homing: cannot make a directory in {base}: {why}. {remedy}\n")
+        );
+        demo.assert_nothing_is_left();
+    }
 }

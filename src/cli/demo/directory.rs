@@ -13,6 +13,8 @@ use super::error::{DemoError, cannot};
 
 /// The proxies' names, which begin the names of their files.
 pub(super) const PROXIES: [&str; 3] = ["proxy1", "proxy2", "proxy3"];
+/// Bytes of the directory's path. That of a socket has at most 107, and the longest name here has 12 behind its slash.
+const MAX_PATH: usize = 94;
 /// Lines of each log that are shown after a failure.
 const LOG_LINES: usize = 5;
 /// A demo that is interrupted at its start may still add its few files.
@@ -35,6 +37,9 @@ impl Directory {
     pub(super) fn make() -> Result<Directory, DemoError> {
         let make_in = |base: &Path| -> io::Result<Directory> {
             let template = std::path::absolute(base)?.join("homing-demo-XXXXXX");
+            if template.as_os_str().len() > MAX_PATH {
+                return Err(io::Error::other("the path is too long for UNIX sockets"));
+            }
             // A configuration file cannot name other paths.
             let template = template.to_str().ok_or(io::ErrorKind::InvalidFilename)?;
             Ok(Directory(nix::unistd::mkdtemp(template)?))

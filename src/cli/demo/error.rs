@@ -44,7 +44,9 @@ pub(super) enum DemoError {
     #[error("the demo does not run as root, so start it as another user: {0}")]
     Root(#[from] PrivilegeError),
     /// No candidate for the demo's directory could be used: the last one, and why.
-    #[error("cannot make a directory in {base}: {source}. Set TMPDIR to a writable directory")]
+    #[error(
+        "cannot make a directory in {base}: {source}. Set TMPDIR to a writable directory with a short path"
+    )]
     NoDirectory { base: String, source: io::Error },
     /// The text of an error in the supervisor's process.
     #[error("{0}")]

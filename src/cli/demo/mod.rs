@@ -59,7 +59,7 @@ pub struct DemoArgs {
     /// How many users make them.
     #[arg(long, default_value_t = 50_000, value_parser = clap::value_parser!(u32).range(1..))]
     users: u32,
-    /// Then keep the tier running under light load, with its dashboard and admin sockets, until interrupted.
+    /// Make no lookups, and then keep the tier running under light load, with its dashboard and admin sockets, until interrupted.
     #[arg(long)]
     serve: bool,
 }

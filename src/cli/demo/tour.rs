@@ -222,6 +222,10 @@ impl<'a> Tour<'a> {
             speed(&logins)
         ));
 
+        // A graceful drain cannot see the sessions of users that Dovecot has looked up, and would wait for them.
+        if args.serve {
+            return Ok(());
+        }
         let lookups = load::measure(&load::lookup_plan(self.tier, args))?;
         passed(format_args!(
             "{}, as by Dovecot's proxy: {}.",
