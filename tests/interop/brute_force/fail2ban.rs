@@ -9,9 +9,9 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use crate::process::limits::silent_clients::connect_from;
-use crate::process::rig::client::Client;
 use crate::process::rig::services::{ALL, Served};
 use crate::process::rig::stage::{Stage, list, lone, order};
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::homing::{PROGRAM, end_with_us};
 use homing_kit::standalone::{Site, clock, wait_until};
 

@@ -6,6 +6,7 @@ use std::io::{self, BufRead, BufReader, Write};
 use std::net::Ipv4Addr;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,9 +14,10 @@ use crate::interop::chaos::backends::{self, Backends as Servers};
 use crate::interop::chaos::faults::Deeds;
 use crate::interop::chaos::login::{Sessions, hash};
 use crate::interop::chaos::network::{DIRECTORS, Network, address};
-use homing_kit::e2e::dovecot::HOMING;
-use homing_kit::e2e::process::{self, Proc};
-use homing_kit::e2e::{Heartbeat, PATIENCE, Site, StubAuth, admin, now, wait_until};
+use homing_kit::e2e::{Heartbeat, PATIENCE, StubAuth, admin, now, wait_until};
+use homing_kit::standalone::{Homing, Site};
+use homing_kit::tier::{HEALTH_PORT, Tier};
+use nix::sys::signal::Signal;
 
 pub const BACKENDS: u8 = 20;
 /// How soon directors agree that can reach each other again.
@@ -28,13 +30,12 @@ pub type Backends = BTreeMap<Ipv4Addr, (u32, bool)>;
 
 /// Directors without mail listeners, each in a network namespace that can be cut off.
 pub struct Directors {
-    // Before the site, which looks at the logs when it is dropped.
-    processes: Vec<Option<Proc>>,
+    /// Its backends are in `servers`.
+    tier: Tier<()>,
     pub network: Network,
     pub servers: Servers,
     pub sessions: Arc<Sessions>,
     heartbeat: Heartbeat,
-    site: Site,
 }
 
 /// One line to a director, and its answer. An order waits for the ring twice.
@@ -56,128 +57,119 @@ pub fn backends() -> Backends {
         .collect()
 }
 
+/// Runs a director in its network namespace, with a clock that is off by this many seconds.
+fn command(settings: &Site, namespace: &str, offset: i64) -> Command {
+    let mut command = Command::new("nsenter");
+    command.args([namespace, "env"]);
+    if offset != 0 {
+        command.arg(format!("LD_PRELOAD={FAKETIME}"));
+        command.arg(format!("FAKETIME={offset:+}s"));
+        command.arg("FAKETIME_DONT_FAKE_MONOTONIC=1");
+    }
+    let run = settings.command();
+    command.arg(run.get_program()).args(run.get_args());
+    command
+}
+
 impl Directors {
     /// Directors that notice soon when a neighbour stands still.
     pub fn start() -> Directors {
-        Directors::start_with(
-            "director_ping_idle_timeout = \"2 s\"\ndirector_ping_max_timeout = \"4 s\"\n",
-        )
+        Directors::start_with(&[
+            ("director_ping_idle_timeout", "\"2 s\""),
+            ("director_ping_max_timeout", "\"4 s\""),
+        ])
     }
 
-    /// With further settings.
-    pub fn start_with(settings: &str) -> Directors {
-        let site = Site::new();
-        StubAuth::start(&site.path().join("auth"));
-        let sessions = Arc::new(Sessions::default());
+    /// With further keys and their values.
+    pub fn start_with(more: &[(&str, &str)]) -> Directors {
         let network = Network::start(DIRECTORS);
-        let mut tier = Directors {
-            processes: (0..DIRECTORS).map(|_| None).collect(),
-            servers: Servers::start(&network),
+        let servers = Servers::start(&network);
+        let sessions = Arc::new(Sessions::default());
+        let builder = Tier::builder();
+        let auth = builder.site().path().join("auth");
+        StubAuth::start(&auth);
+        let mut builder = builder
+            .backends(BACKENDS.into(), |_, _| ())
+            .proxies(DIRECTORS)
+            .addresses(
+                |at| address(at).parse().expect("an address"),
+                |number| backend(number as u8 + 1),
+            )
+            .unset("user")
+            .set("auth_login_path", &format!("{auth:?}"))
+            .set("director_user_expire", "\"60 s\"")
+            .set("cores", "1")
+            .set("log_level", "\"info\"")
+            .set("kick_service", "\"ipc\"")
+            .set("health_slow_start", "\"0\"")
+            .configure(|settings, _| settings.listen_unix("login", "login-socket"))
+            .configure(|settings, _| settings.listen_unix("notify", "notify"))
+            .listener("health", HEALTH_PORT, "")
+            .append(&format!(
+                "[[health_check]]\nprotocol = \"imap\"\nport = {}\ninterval = \"1 s\"\n",
+                backends::PORT
+            ));
+        for (key, value) in more {
+            builder = builder.set(key, value);
+        }
+        let tier = builder.start_with(|settings, at| {
+            sessions.serve_ipc(at, &settings.path("ipc"));
+            settings.write();
+            let command = command(&settings, &network.namespace(at), 0);
+            Homing::start(settings, command)
+        });
+        let directors = Directors {
+            tier,
             network,
+            servers,
             sessions,
             heartbeat: Heartbeat::start(),
-            site,
         };
-        for at in 0..DIRECTORS {
-            fs::create_dir(tier.dir(at)).expect("a directory");
-            fs::write(
-                tier.dir(at).join("homing.toml"),
-                tier.settings(at, settings),
-            )
-            .expect("settings");
-            tier.sessions.serve_ipc(at, &tier.dir(at).join("ipc"));
-            tier.run(at, 0);
-        }
-        for at in 0..DIRECTORS {
-            tier.wait_synced(at);
-        }
-        tier
+        (0..DIRECTORS).for_each(|at| directors.wait_synced(at));
+        directors
     }
 
-    fn dir(&self, at: usize) -> PathBuf {
-        self.site.path().join(format!("h{at}"))
+    fn path(&self, at: usize, name: &str) -> PathBuf {
+        self.tier.proxies[at].site.path(name)
     }
 
     pub fn login(&self, at: usize) -> PathBuf {
-        self.dir(at).join("login")
+        self.tier.proxies[at].login()
     }
 
     pub fn notify(&self, at: usize) -> PathBuf {
-        self.dir(at).join("notify")
+        self.path(at, "notify")
     }
 
-    fn log(&self, at: usize) -> PathBuf {
-        self.site.path().join(format!("h{at}.log"))
-    }
-
-    fn settings(&self, at: usize, more: &str) -> String {
-        let directors: Vec<String> = (0..DIRECTORS).map(address).collect();
-        let mut text = format!(
-            "director_mail_servers = \"{}-{}\"\ndirector_servers = \"{}\"\nbase_dir = {:?}\n\
-             auth_login_path = {:?}\ndirector_user_expire = \"60 s\"\ncores = 1\nclient_limit = 200\n\
-             kick_service = \"ipc\"\nhealth_slow_start = \"0\"\n{more}",
-            backend(1),
-            backend(BACKENDS),
-            directors.join(" "),
-            self.dir(at),
-            self.site.path().join("auth"),
-        );
-        for (kind, name) in [("login", "login"), ("notify", "notify"), ("admin", "admin")] {
-            let path = self.dir(at).join(name);
-            text += &format!("[[listener]]\ntype = \"{kind}\"\npath = {path:?}\n");
-        }
-        for (kind, port) in [("ring", 9090), ("health", 9092)] {
-            let address = address(at);
-            text += &format!("[[listener]]\ntype = \"{kind}\"\naddress = \"{address}:{port}\"\n");
-        }
-        let port = backends::PORT;
-        text + &format!(
-            "[[health_check]]\nprotocol = \"imap\"\nport = {port}\ninterval = \"1 s\"\n"
-        )
-    }
-
-    /// Starts a director whose clock is off by this many seconds.
+    /// Starts a killed director again, with a clock that is off by this many seconds.
     pub fn run(&mut self, at: usize, offset: i64) {
-        let config = self.dir(at).join("homing.toml").display().to_string();
-        let namespace = self.network.namespace(at);
-        let offset = format!("FAKETIME={offset:+}s");
-        let preload = format!("LD_PRELOAD={FAKETIME}");
-        let mut words = vec![namespace.as_str(), "env"];
-        if offset != "FAKETIME=+0s" {
-            words.extend([&preload, &offset, "FAKETIME_DONT_FAKE_MONOTONIC=1"]);
-        }
-        words.extend([HOMING, "run", "--config", &config]);
-        self.processes[at] = Some(Proc::start("nsenter", &words, &self.log(at)));
-        wait_until("a director is ready", PATIENCE, || {
-            self.are_running();
-            admin::try_rows(&self.dir(at).join("admin"), "HOST-LIST").is_ok()
-        });
+        let director = &mut self.tier.proxies[at];
+        director.start_again_with(command(&director.site, &self.network.namespace(at), offset));
     }
 
+    /// Kills a director. The site keeps its log, which the next start would overwrite.
     pub fn kill(&mut self, at: usize) {
-        if let Some(mut process) = self.processes[at].take() {
-            process.kill();
-        }
+        self.tier.proxies[at].kill();
+        let name = format!("homing-{at}-earlier.log");
+        let log = self.tier.read(&name) + &self.tier.proxies[at].log();
+        fs::write(self.tier.path(&name), log).expect("a file");
     }
 
-    pub fn signal(&self, at: usize, number: i32) {
-        let process = self.processes[at].as_ref().expect("a director");
-        process::signal(process.pid(), number);
+    pub fn signal(&self, at: usize, signal: Signal) {
+        self.tier.proxies[at].signal(signal);
     }
 
     /// None has ended by itself.
     #[track_caller]
     pub fn are_running(&mut self) {
-        for (at, process) in self.processes.iter_mut().enumerate() {
-            if let Some(process) = process {
-                assert!(process.is_running(), "director {at} has ended by itself");
-            }
+        for (at, director) in self.tier.proxies.iter_mut().enumerate() {
+            assert!(director.is_running(), "director {at} has ended by itself");
         }
     }
 
     /// Where orders are given.
     pub fn admin(&self, at: usize) -> PathBuf {
-        self.dir(at).join("admin")
+        self.path(at, "admin")
     }
 
     /// An order; what the director has said.
@@ -186,7 +178,7 @@ impl Directors {
     }
 
     fn rows(&self, at: usize, command: &str) -> Vec<Vec<String>> {
-        admin::try_rows(&self.dir(at).join("admin"), command).unwrap_or_default()
+        admin::try_rows(&self.admin(at), command).unwrap_or_default()
     }
 
     /// It is in the ring with all others, and agrees with them on the backends.

@@ -10,6 +10,8 @@ use std::time::Duration;
 use crate::interop::chaos::clients::USERS;
 use homing::wire::admin::Reply;
 
+use nix::sys::signal::Signal;
+
 use crate::interop::chaos::directors::{BACKENDS, Backends, Directors, ask, backend, backends};
 use crate::interop::chaos::login::hash;
 use crate::interop::chaos::network::DIRECTORS;
@@ -154,9 +156,9 @@ impl Deeds {
             "stopped" => {
                 let time = self.dice.seconds(3, 10);
                 tier.sessions.part(time);
-                tier.signal(victim, libc::SIGSTOP);
+                tier.signal(victim, Signal::SIGSTOP);
                 sleep(time);
-                tier.signal(victim, libc::SIGCONT);
+                tier.signal(victim, Signal::SIGCONT);
                 tier.wait_synced(victim);
             }
             "cut off" => self.cut(tier, victim, Cut::Silent),

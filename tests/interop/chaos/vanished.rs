@@ -15,7 +15,7 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(40);
 /// given two seconds later, when nobody can have noticed.
 #[track_caller]
 fn serve_without(gone: &[usize]) {
-    let tier = Directors::start_with("");
+    let tier = Directors::start_with(&[]);
     for &at in gone {
         tier.network.change(at, |way| way.is_cut = true);
     }

@@ -17,10 +17,10 @@ use nix::sched::{CloneFlags, unshare};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::{Ground, lone_site};
 use homing_kit::imap_backend::{Backend, OFFER};
 use homing_kit::networks::Network;
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::homing::{PROGRAM, run};
 use homing_kit::standalone::line::Line;
 use homing_kit::standalone::{Homing, Site, wait_until};

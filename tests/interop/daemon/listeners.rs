@@ -7,9 +7,9 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::{Ground, lone, order};
 use homing_kit::imap_backend::{Backend, OFFER};
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::line::Line;
 use homing_kit::standalone::{Site, wait_until};
 

@@ -13,9 +13,9 @@ use std::time::Duration;
 use socket2::{Domain, SockRef, Socket, Type};
 
 use crate::process::limits::login_storms::address;
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::{lone, lone_site, metric, open_to_all};
 use homing_kit::networks::Network;
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::homing::PROGRAM;
 use homing_kit::standalone::{Homing, SOON, Site, many_descriptors, wait_until};
 

@@ -82,7 +82,7 @@ fn counts(case: Case) {
     let stays = idle(&tier, &mut one, "stays");
     idle(&tier, &mut two, "stays");
 
-    let target = tier.backend_address((home + 1) % BACKENDS.len());
+    let target = tier.backend((home + 1) % BACKENDS.len());
     let said = homing(&tier, &["move", "moves", &target]);
     assert_eq!(fate(&said), [Some(2), Some(0)], "{said}");
     // Dovecot compares names as they are written.
@@ -107,7 +107,7 @@ fn counts(case: Case) {
     }
     ends(&mut one, "member");
 
-    let full = tier.backend_address(stays);
+    let full = tier.backend(stays);
     homing(&tier, &["update", &full, "0"]);
     let said = homing(&tier, &["flush", &full]);
     assert_eq!(fate(&said[0]), [Some(2), Some(0)], "{said}");
@@ -123,11 +123,11 @@ fn sessions_that_survive_are_counted() {
     let tier = DirectorTier::start(&DirectorTierSpec::new(case, users.to_vec()));
     let mut client = Client::new();
     let home = idle(&tier, &mut client, "moves");
-    let emptied = tier.backend_address(idle(&tier, &mut client, "drained"));
+    let emptied = tier.backend(idle(&tier, &mut client, "drained"));
     let sockets = tier.proxy.base().join("srv.imap-login");
     chown(&sockets, Some(0), Some(0)).expect("chown");
     fs::set_permissions(&sockets, fs::Permissions::from_mode(0o700)).expect("chmod");
-    let target = tier.backend_address((home + 1) % BACKENDS.len());
+    let target = tier.backend((home + 1) % BACKENDS.len());
     // The user's new logins go elsewhere, and the old session does not end: no success.
     let said = homing_ends(&tier, &["move", "moves", &target], 70);
     assert_eq!(fate(&said), [Some(0), Some(1)], "{said}");

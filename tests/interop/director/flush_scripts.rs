@@ -195,14 +195,14 @@ impl Stage {
         let is_home = |name: &&str| home == **name;
         let home = BACKENDS.iter().position(is_home).expect("a backend");
         let target = (home + 1) % BACKENDS.len();
-        let address = self.tier.backend_address(target);
+        let address = self.tier.backend(target);
         let (said, status) = self.tier.order_director(&["move", user, &address]);
         assert_eq!(status, Some(0), "{said}");
         let end = json!({"do": "imap.wait_end", "session": user, "seconds": PATIENCE.as_secs()});
         assert_eq!(client.ask(&end)["ok"], true, "its session goes on");
         let digest = Md5::digest(user.as_bytes());
         let hash = u32::from_be_bytes([digest[0], digest[1], digest[2], digest[3]]);
-        let old = self.tier.backend_address(home);
+        let old = self.tier.backend(home);
         let wanted = format!("6: FLUSH {hash} {old} {address} up 100\n");
         wait_until("the script runs", PATIENCE, || {
             self.arguments().is_some_and(|said| said == wanted)

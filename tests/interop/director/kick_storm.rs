@@ -86,7 +86,7 @@ fn storm(case: Case, count: usize) {
         .enumerate()
         .map(|(n, (name, home))| match n % 2 {
             0 => {
-                let to = tier.backend_address(number(next(home)));
+                let to = tier.backend(number(next(home)));
                 format!("USER-MOVE\t{name}\t{to}")
             }
             _ => format!("USER-KICK\t{name}"),

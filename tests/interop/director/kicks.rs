@@ -106,7 +106,7 @@ pub(crate) fn number(backend: &str) -> usize {
 
 /// Until the director that takes the orders has the user on this backend.
 fn wait_until_known(tier: &DirectorTier, user: &str, home: &str) {
-    let wanted = format!("Current: {} ", tier.backend_address(number(home)));
+    let wanted = format!("Current: {} ", tier.backend(number(home)));
     wait_until("the ring knows the user", RING_LIMIT, || {
         tier.administer(&["status", user]).0.contains(&wanted)
     });
@@ -133,7 +133,7 @@ fn kicks(case: Case, in_ring: bool) {
 
     let heartbeat = Heartbeat::start();
     let target = (number(&home) + 1) % BACKENDS.len();
-    administer(&tier, &["move", "moves", &tier.backend_address(target)]);
+    administer(&tier, &["move", "moves", &tier.backend(target)]);
     expect_end(&heartbeat, &mut one, "moves");
     expect_end(&heartbeat, &mut two, "moves");
     assert_eq!(tier.visit(&mut two, "imap", "moves"), BACKENDS[target]);
@@ -149,7 +149,7 @@ fn kicks(case: Case, in_ring: bool) {
         expect_unharmed(client, "stays", &stayed);
     }
 
-    let address = tier.backend_address(number(&stayed));
+    let address = tier.backend(number(&stayed));
     administer(&tier, &["update", &address, "0"]);
     administer(&tier, &["flush", &address]);
     for client in [&mut one, &mut two] {
@@ -176,7 +176,7 @@ fn a_move_ends_the_session_of_a_master_user_too() {
     let mut client = Client::new();
     let homes = names.map(|name| idle(&tier, &mut client, name));
     assert_eq!(homes[0], homes[1]);
-    let target = tier.backend_address((number(&homes[0]) + 1) % BACKENDS.len());
+    let target = tier.backend((number(&homes[0]) + 1) % BACKENDS.len());
     let heartbeat = Heartbeat::start();
     let (said, status) = tier.order_director(&["move", "moves", &target]);
     assert_eq!(status, Some(0), "{said}");
@@ -204,7 +204,7 @@ fn sessions_that_cannot_be_ended_are_told_of() {
         .iter()
         .position(|name| *name != home)
         .expect("another");
-    let address = tier.backend_address(target);
+    let address = tier.backend(target);
     wait_until("the ring knows the user", RING_LIMIT, || {
         tier.administer(&["status", "moves"])
             .0
@@ -319,7 +319,7 @@ fn learns_in_ring(case: Case) {
     }
     tier.director.stop();
     let target = (number(&homes[0]) + 1) % BACKENDS.len();
-    administer(&tier, &["move", "moves", &tier.backend_address(target)]);
+    administer(&tier, &["move", "moves", &tier.backend(target)]);
     // No one ends sessions behind a director that is away.
     expect_unharmed(&mut client, "moves", &homes[0]);
     tier.director.run();

@@ -66,7 +66,7 @@ fn dialled(tier: &DirectorTier) -> usize {
         .as_u64()
         .expect("a port");
     let place = |number| {
-        let address: Ipv4Addr = tier.backend_address(number).parse().expect("an address");
+        let address: Ipv4Addr = tier.backend(number).parse().expect("an address");
         format!("{:08X}:{port:04X}", u32::from_le_bytes(address.octets()))
     };
     let places: Vec<_> = (0..BACKENDS.len()).map(place).collect();
@@ -86,7 +86,7 @@ fn late(case: Case) {
 
     // No backend lets anybody in for a while.
     let signal = |number| {
-        for backend in tier.backends() {
+        for backend in &tier.backends {
             backend.signal_service("auth", number);
         }
     };
@@ -101,7 +101,7 @@ fn late(case: Case) {
     assert_eq!(status, Some(0), "{said}");
     let home = said.split_whitespace().nth(1).expect(&said);
     let target = (tier.backend_number(home) + 1) % BACKENDS.len();
-    let address = tier.backend_address(target);
+    let address = tier.backend(target);
     let words = ["move", "moves", address.as_str()];
     assert_eq!(tier.order_director(&words).1, Some(0));
     // Who moves there already is told to wait; who is there is not.
@@ -130,7 +130,7 @@ fn back(case: Case) {
     let home = idle(&tier, &mut client, "moves");
     let at = BACKENDS.iter().position(|it| home == *it);
     let target = (at.expect("a backend") + 1) % BACKENDS.len();
-    let address = tier.backend_address(target);
+    let address = tier.backend(target);
     let moved = tier.order_director(&["move", "moves", address.as_str()]);
     assert_eq!(moved.1, Some(0), "{moved:?}");
     let end = json!({"do": "imap.wait_end", "session": "moves", "seconds": PATIENCE.as_secs()});

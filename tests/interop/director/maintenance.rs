@@ -80,7 +80,7 @@ fn drain(case: Case) {
         .partition(|name| homes[name] == drained);
     assert!(!leave.is_empty() && !stay.is_empty(), "{homes:?}");
 
-    let address = tier.backend_address(0);
+    let address = tier.backend(0);
     order(&tier, &["add", &address, "0"]);
     // A weight of 0 alone disturbs nobody: all are still waited for, and here.
     let wait = json!({"do": "imap.wait_ends", "sessions": leave, "seconds": 0});

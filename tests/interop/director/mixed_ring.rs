@@ -36,7 +36,7 @@ fn member(settings: &str) -> String {
 
 /// A proxy that needs no Dovecot.
 fn start_proxy(tier: &DirectorTier, host: u8) -> Supervised {
-    let backends = [0, 1, 2].map(|number| tier.backend_address(number));
+    let backends = [0, 1, 2].map(|number| tier.backend(number));
     let settings = format!(
         "director_mail_servers = \"{}\"\nkick_service = \"none\"\n",
         backends.join(" ")
@@ -102,7 +102,7 @@ fn one_backend(case: Case) {
     // Where no hash leads the user.
     let other = BACKENDS.iter().position(|it| *it != all[0]);
     let target = other.expect("three backends");
-    let (said, status) = tier.order_director(&["move", USERS[0], &tier.backend_address(target)]);
+    let (said, status) = tier.order_director(&["move", USERS[0], &tier.backend(target)]);
     assert_eq!(status, Some(0), "{said}");
     wait_until("every way leads to the new backend", PATIENCE, || {
         let homes = homes(&tier, &mut clients, USERS[0]);

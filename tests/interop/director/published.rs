@@ -82,7 +82,7 @@ fn commands(page: &str, heading: &str, program: &str) -> Vec<String> {
 fn commands_name_the_backend(tier: &DirectorTier) {
     let home = tier.visit(&mut Client::new(), "imap", "ann");
     let number = BACKENDS.iter().position(|name| *name == home);
-    let address = tier.backend_address(number.expect("a backend"));
+    let address = tier.backend(number.expect("a backend"));
     let settings = tier.director.settings();
     let mut told = commands(DIRECTOR, "\n## In front of Dovecot 2.4\n", "homing");
     // The rig has its own configuration file. tests/interop/cli/pages runs the command that writes one.
@@ -116,7 +116,7 @@ fn commands_name_the_backend(tier: &DirectorTier) {
 fn commands_empty_a_backend(tier: &DirectorTier) {
     let mut client = Client::new();
     let home = crate::interop::director::kicks::idle(tier, &mut client, "ann");
-    let address = tier.backend_address(crate::interop::director::kicks::number(&home));
+    let address = tier.backend(crate::interop::director::kicks::number(&home));
     let page = blocks(DIRECTOR);
     let block = page
         .iter()
@@ -166,7 +166,7 @@ fn a_move_ends_the_session(tier: &DirectorTier, order: impl Fn(&[&str]) -> (Stri
     let mut client = Client::new();
     let home = crate::interop::director::kicks::idle(tier, &mut client, "ann");
     let other = (crate::interop::director::kicks::number(&home) + 1) % 3;
-    let (said, status) = order(&["move", "ann", &tier.backend_address(other)]);
+    let (said, status) = order(&["move", "ann", &tier.backend(other)]);
     assert_eq!(status, Some(0), "{said}");
     expect_end(&mut client);
 }
@@ -187,7 +187,7 @@ fn become_a_service(tier: &mut DirectorTier) -> PathBuf {
     fs::remove_dir_all(base.join("login/director")).expect("the keeper's directory");
     let version = tier.proxy.version();
     let settings = tier.site.path().join("service.toml");
-    let backends = [0, 1, 2].map(|number| tier.backend_address(number));
+    let backends = [0, 1, 2].map(|number| tier.backend(number));
     let text = format!("director_mail_servers = \"{}\"\n", backends.join(" "));
     fs::write(&settings, text).expect("settings");
     let block = dovecot_block("docs/protocol/dovecot-service.md", version, "homing");

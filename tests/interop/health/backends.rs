@@ -1,7 +1,7 @@
 //! Backends: real Dovecots, and mocks that fail in ways of their own.
 
 use std::io::{BufRead as _, BufReader, Write as _};
-use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::thread;
@@ -10,7 +10,7 @@ use std::time::Duration;
 use homing_kit::e2e::config::{Ports, login_mode, render};
 use homing_kit::e2e::dovecot::{Dovecot, LoginMode, Version};
 use homing_kit::e2e::process::{self, descendants};
-use homing_kit::e2e::{Site, status_field};
+use homing_kit::e2e::{Site, backend_address, status_field};
 
 pub const PORTS: Ports = Ports::at(1000);
 
@@ -19,8 +19,9 @@ const NO_PENALTY: &str = "\nauth_failure_delay = 0\nservice anvil {\n  unix_list
                           anvil-auth-penalty {\n    mode = 0\n  }\n}\n";
 
 /// A Dovecot that lets any user in with the site's password. `more` is added to its configuration.
-pub fn dovecot(site: &Site, host: u8, version: Version, more: &str) -> Dovecot {
-    let name = format!("b{host}");
+pub fn dovecot(site: &Site, number: usize, version: Version, more: &str) -> Dovecot {
+    let address = backend_address(site, number);
+    let name = format!("b{number}");
     let mail = site.path().join(format!("{name}.mail"));
     std::fs::create_dir_all(&mail).unwrap();
     // Users of this site's backends are nobody.
@@ -33,10 +34,10 @@ pub fn dovecot(site: &Site, host: u8, version: Version, more: &str) -> Dovecot {
         let mut values = dovecot.values();
         values.extend(PORTS.values());
         values.extend([
-            ("ADDRESS", site.address(host).to_string()),
+            ("ADDRESS", address.to_string()),
             ("MAIL", mail.display().to_string()),
             ("PASSWORD", site.password.clone()),
-            ("RELAY_HOST", site.address(host).to_string()),
+            ("RELAY_HOST", address.to_string()),
             ("RELAY_PORT", "25".to_owned()),
             ("DOVEADM_PASSWORD", "unused".to_owned()),
             ("TRUSTED", "127.0.0.0/8".to_owned()),
@@ -86,7 +87,8 @@ const LATE: Duration = Duration::from_millis(1500);
 pub struct Mock(Arc<AtomicU8>);
 
 impl Mock {
-    pub fn start(address: Ipv4Addr) -> Mock {
+    pub fn start(site: &Site, number: usize) -> Mock {
+        let address = backend_address(site, number);
         let listener = TcpListener::bind((address, PORTS.imap)).unwrap();
         let mood = Arc::new(AtomicU8::new(Mood::Good as u8));
         let shared = Arc::clone(&mood);

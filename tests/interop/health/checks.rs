@@ -3,14 +3,15 @@
 use std::fs;
 
 use crate::interop::health::backends::{Mock, Mood, PORTS};
-use crate::interop::health::homing::{Homing, Spec};
+use crate::interop::health::rig::{Checker, directors};
 use crate::interop::health::tls::{Certified, IMAPS};
 use homing_kit::e2e::dovecot::Dovecot;
 use homing_kit::e2e::{PATIENCE, Site, Version, wait_until};
+use homing_kit::tier::Tier;
 
 /// One check of each kind, every few seconds.
-pub fn all_checks(site: &Site, certified: &Certified<'_>) -> String {
-    let tls_ca = format!("tls_ca = {:?}\n", certified.ca());
+fn all_checks(site: &Site, certified: &Certified) -> String {
+    let tls_ca = format!("tls_ca = {:?}\n", certified.ca);
     let password = site.path().join("password");
     fs::write(&password, format!("{}\n", site.password)).unwrap();
     // A busy machine takes seconds for a login.
@@ -87,15 +88,13 @@ pub const CHECKS: [&str; 12] = [
     "lmtp_tls",
 ];
 
-pub fn spec<'a>(site: &'a Site, backends: &[u8], checks: String) -> Spec<'a> {
-    Spec {
-        site,
-        address: site.address(41),
-        directors: Vec::new(),
-        backends: backends.iter().map(|&host| site.address(host)).collect(),
-        settings: "health_slow_start = \"4 s\"\n".to_owned(),
-        checks,
-    }
+/// A director with all checks before two Dovecots. `start` gets the number of each, and their authority.
+pub fn fully_checked(start: impl Fn(&Site, usize, &Certified) -> Dovecot) -> Tier<Dovecot> {
+    let builder = directors().set("health_slow_start", "\"4 s\"");
+    let certified = Certified::new(builder.site());
+    let checks = all_checks(builder.site(), &certified);
+    let builder = builder.backends(2, |site, number| start(site, number, &certified));
+    builder.append(&checks).start()
 }
 
 #[test]
@@ -109,19 +108,16 @@ fn a_2_4_that_is_stopped_is_found_out_by_each_check_and_comes_back_slowly() {
 }
 
 fn stopped(version: Version) {
-    let site = Site::new();
-    let certified = Certified::new(&site);
-    let good = certified.dovecot(11, version);
-    let mut other = certified.dovecot(12, version);
-    let checks = all_checks(&site, &certified);
-    let homing = Homing::start(&spec(&site, &[11, 12], checks));
-    let (first, second) = (site.address(11), site.address(12));
+    let mut tier =
+        fully_checked(|site, number, certified| certified.dovecot(site, number, version));
+    let homing = &tier.proxies[0];
+    let [first, second] = [0, 1].map(|number| tier.backend_ip(number));
     for check in CHECKS {
         homing.wait_state(first, check, "up");
         homing.wait_state(second, check, "up");
     }
-    homing.command(&["move", "somebody", &second.to_string()]);
-    other.stop();
+    tier.answer(0, &["move", "somebody", &second.to_string()]);
+    tier.backends[1].stop();
     for check in CHECKS {
         homing.wait_state(second, check, "down");
         let health = homing.health(second, check);
@@ -137,7 +133,7 @@ fn stopped(version: Version) {
         let hosts = homing.hosts();
         (hosts[&first].2, hosts[&second].2) == (1, 0)
     });
-    other.run();
+    tier.backends[1].run();
     homing.wait_down(second, false);
     // Its weight is at most that of a step when it is up, and all of it in the end.
     let health = homing.health(second, "imap");
@@ -146,11 +142,10 @@ fn stopped(version: Version) {
         homing.health(second, "imap").decision == "in-service"
     });
     assert_eq!(homing.hosts()[&second].1, 100);
-    let log = homing.log_text();
+    let log = homing.log();
     for step in ["20 %", "slow start"] {
         assert!(log.contains(step), "{step} is not in the log");
     }
-    drop(good);
 }
 
 #[test]
@@ -164,13 +159,14 @@ fn a_2_4_that_refuses_logins_is_found_out_by_logins_only() {
 }
 
 fn refuses(version: Version) {
-    let site = Site::new();
-    let certified = Certified::new(&site);
-    let _good = certified.dovecot(11, version);
-    let bad = dovecot_refusing(&certified, version);
-    let checks = all_checks(&site, &certified);
-    let homing = Homing::start(&spec(&site, &[11, 12], checks));
-    let second = site.address(12);
+    let tier = fully_checked(|site, number, certified| {
+        let mut dovecot = certified.dovecot(site, number, version);
+        if number == 1 {
+            change_password(site, &mut dovecot);
+        }
+        dovecot
+    });
+    let (homing, second) = (&tier.proxies[0], tier.backend_ip(1));
     for check in CHECKS {
         let is_login = check.contains('-');
         let state = if is_login { "down" } else { "up" };
@@ -181,16 +177,13 @@ fn refuses(version: Version) {
             let error = homing.health(second, check).error;
             error.starts_with("it rejects the login: ") == is_login
         });
-        homing.wait_state(site.address(11), check, "up");
+        homing.wait_state(tier.backend_ip(0), check, "up");
     }
     homing.wait_down(second, true);
-    drop(bad);
 }
 
-/// Its only password database knows another password.
-fn dovecot_refusing(certified: &Certified<'_>, version: Version) -> Dovecot {
-    let site = certified.site;
-    let mut dovecot = certified.dovecot(12, version);
+/// Gives the only password database of a Dovecot another password than the site's.
+fn change_password(site: &Site, dovecot: &mut Dovecot) {
     dovecot.stop();
     let text = fs::read_to_string(dovecot.config()).unwrap();
     assert!(text.contains(&site.password));
@@ -200,14 +193,10 @@ fn dovecot_refusing(certified: &Certified<'_>, version: Version) -> Dovecot {
     )
     .unwrap();
     dovecot.run();
-    dovecot
 }
 
 #[test]
 fn one_that_is_wedged_after_its_greeting_is_found_out() {
-    let site = Site::new();
-    let mock = Mock::start(site.address(12));
-    let _other = Mock::start(site.address(11));
     let rest = format!(
         "port = {}\ninterval = \"1 s\"\ntimeout = \"1 s\"\nfall = 2\n",
         PORTS.imap
@@ -216,8 +205,9 @@ fn one_that_is_wedged_after_its_greeting_is_found_out() {
         "[[health_check]]\nname = \"tcp\"\nprotocol = \"tcp\"\n{rest}\
          [[health_check]]\nname = \"imap\"\nprotocol = \"imap\"\n{rest}"
     );
-    let homing = Homing::start(&spec(&site, &[11, 12], checks));
-    let second = site.address(12);
+    let builder = directors().set("health_slow_start", "\"4 s\"");
+    let tier = builder.backends(2, Mock::start).append(&checks).start();
+    let (homing, mock, second) = (&tier.proxies[0], &tier.backends[1], tier.backend_ip(1));
     homing.wait_state(second, "imap", "up");
     mock.be(Mood::Wedged);
     homing.wait_state(second, "imap", "down");

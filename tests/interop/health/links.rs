@@ -6,53 +6,33 @@ use std::time::Duration;
 
 use socket2::{Domain, Socket, Type};
 
-use crate::interop::health::backends::{Mock, Mood};
-use crate::interop::health::homing::{Homing, Spec};
-use crate::interop::health::operators::quick;
+use crate::interop::health::backends::Mood;
+use crate::interop::health::rig::{Checker, checked_mocks, wait_votes};
 use homing_kit::authority::{Authority, write};
-use homing_kit::e2e::{PATIENCE, Site, wait_until};
-
-const BACKENDS: [u8; 2] = [11, 12];
-
-fn spec(site: &Site, host: u8, settings: String) -> Spec<'_> {
-    Spec {
-        site,
-        address: site.address(host),
-        directors: [41, 42].map(|host| site.address(host)).into(),
-        backends: BACKENDS.map(|host| site.address(host)).into(),
-        settings,
-        checks: quick(),
-    }
-}
+use homing_kit::e2e::{PATIENCE, wait_until};
+use homing_kit::tier::{HEALTH_PORT, RING_PORT};
 
 #[test]
 fn votes_are_told_over_tls() {
-    let site = Site::new();
-    let mocks = BACKENDS.map(|host| Mock::start(site.address(host)));
     let authority = Authority::new();
-    let homings = [41, 42].map(|host| {
-        let dir = site.path().join(format!("tls{host}"));
-        std::fs::create_dir_all(&dir).unwrap();
-        let pair = authority.give(site.address(host).into());
-        let [cert, key, ca] = write(&dir, &pair, &authority.pem());
-        let settings = format!(
-            "director_ring_tls_cert = {cert:?}\ndirector_ring_tls_key = {key:?}\n\
-             director_ring_tls_ca = {ca:?}\n"
-        );
-        Homing::start(&spec(&site, host, settings))
-    });
-    let first = site.address(11);
-    for homing in &homings {
-        wait_until("both vote", PATIENCE, || {
-            homing.health(first, "imap").good == 2
-        });
-    }
-    mocks[0].be(Mood::Busy);
-    for homing in &homings {
-        homing.wait_down(first, true);
+    let tier = checked_mocks(2)
+        .proxies(2)
+        .configure(move |settings, proxy| {
+            let pair = authority.give(proxy.ip.into());
+            let [cert, key, ca] = write(&settings.path(""), &pair, &authority.pem());
+            settings
+                .set("director_ring_tls_cert", &format!("{cert:?}"))
+                .set("director_ring_tls_key", &format!("{key:?}"))
+                .set("director_ring_tls_ca", &format!("{ca:?}"))
+        })
+        .start();
+    wait_votes(&tier, 0);
+    tier.backends[0].be(Mood::Busy);
+    for homing in &tier.proxies {
+        homing.wait_down(tier.backend_ip(0), true);
     }
     // Anyone who speaks plain is not understood, and hears nothing.
-    let mut plain = dial(site.address(42), site.address(41));
+    let mut plain = dial(tier.proxy_ip(1), tier.proxy_ip(0));
     let _ = plain.write_all(b"HOMING-HEALTH\t1\t0\t127.0.0.1\t9090\n");
     let mut said = Vec::new();
     let _ = plain.read_to_end(&mut said);
@@ -64,7 +44,7 @@ fn dial(from: Ipv4Addr, to: Ipv4Addr) -> TcpStream {
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
     socket.bind(&SocketAddr::from((from, 0)).into()).unwrap();
     socket
-        .connect(&SocketAddr::from((to, 9092)).into())
+        .connect(&SocketAddr::from((to, HEALTH_PORT)).into())
         .unwrap();
     let stream = TcpStream::from(socket);
     stream.set_read_timeout(Some(PATIENCE)).unwrap();
@@ -73,11 +53,10 @@ fn dial(from: Ipv4Addr, to: Ipv4Addr) -> TcpStream {
 
 #[test]
 fn only_directors_are_listened_to_and_only_in_their_own_name() {
-    let site = Site::new();
-    let _mocks = BACKENDS.map(|host| Mock::start(site.address(host)));
-    let homing = Homing::start(&spec(&site, 41, String::new()));
-    let first = site.address(11);
-    let (own, other, stranger) = (site.address(41), site.address(42), site.address(77));
+    let mut tier = checked_mocks(2).proxies(2).without_proxies();
+    tier.proxies.push(tier.settings(0).start());
+    let (homing, first) = (&tier.proxies[0], tier.backend_ip(0));
+    let (own, other, stranger) = (tier.proxy_ip(0), tier.proxy_ip(1), tier.site.address(77));
     homing.wait_state(first, "imap", "up");
     let rest = |mut stream: TcpStream| {
         let mut said = String::new();
@@ -86,13 +65,13 @@ fn only_directors_are_listened_to_and_only_in_their_own_name() {
         said
     };
     assert_eq!(rest(dial(stranger, own)), "", "hung up on without a word");
-    let greeting = format!("HOMING-HEALTH\t1\t3\t{own}\t9090\n");
+    let greeting = format!("HOMING-HEALTH\t1\t3\t{own}\t{RING_PORT}\n");
     for wrong in [
         "VERSION\tdirector\t1\t9\n".to_owned(),
         // In the name of whom it speaks to, or of somebody else.
         greeting.clone(),
-        format!("HOMING-HEALTH\t1\t0\t{stranger}\t9090\n"),
-        format!("HOMING-HEALTH\t2\t0\t{other}\t9090\n"),
+        format!("HOMING-HEALTH\t1\t0\t{stranger}\t{RING_PORT}\n"),
+        format!("HOMING-HEALTH\t2\t0\t{other}\t{RING_PORT}\n"),
         "x".repeat(5000),
     ] {
         let mut stream = dial(other, own);
@@ -102,7 +81,7 @@ fn only_directors_are_listened_to_and_only_in_their_own_name() {
     // One that is right has a vote as long as it is there.
     let mut stream = dial(other, own);
     // It may be of an earlier version.
-    let hello = format!("HOMING-HEALTH\t1\t0\t{other}\t9090\n");
+    let hello = format!("HOMING-HEALTH\t1\t0\t{other}\t{RING_PORT}\n");
     let vote = format!("VOTE\t{first}\tfailed\t0\tby hand\nBEAT\t7\n");
     stream
         .write_all((hello.clone() + &vote).as_bytes())

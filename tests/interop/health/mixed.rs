@@ -3,46 +3,36 @@
 use std::thread::sleep;
 use std::time::Duration;
 
-use crate::interop::health::backends::{Mock, Mood};
-use crate::interop::health::homing::{Homing, Spec};
-use crate::interop::health::operators::quick;
+use crate::interop::health::backends::Mood;
+use crate::interop::health::rig::{Checker, checked_mocks};
 use homing_kit::e2e::seat::Seat;
 use homing_kit::e2e::{
-    Director, DirectorKind, DirectorPlacement, DirectorSpec, PATIENCE, Site, Sockets, StubAuth,
+    Director, DirectorKind, DirectorPlacement, DirectorSpec, PATIENCE, Sockets, StubAuth,
     wait_until,
 };
+use homing_kit::tier::RING_PORT;
 
 /// Longer than health takes for anything.
 const A_WHILE: Duration = Duration::from_secs(10);
-const BACKENDS: [u8; 4] = [11, 12, 13, 14];
 
 #[test]
 fn with_a_dovecot_in_the_ring_it_is_only_told() {
-    let site = Site::new();
-    let mocks = BACKENDS.map(|host| Mock::start(site.address(host)));
-    let directors: Vec<_> = (41..=43).map(|host| site.address(host)).collect();
-    let backends: Vec<_> = BACKENDS.iter().map(|&host| site.address(host)).collect();
-    let homings = [41, 42].map(|host| {
-        Homing::start(&Spec {
-            site: &site,
-            address: site.address(host),
-            directors: directors.clone(),
-            backends: backends.clone(),
-            settings: String::new(),
-            checks: quick(),
-        })
-    });
-    let socket = |name: &str| site.path().join(format!("dovecot-{name}"));
+    let mut tier = checked_mocks(4).proxies(3).without_proxies();
+    tier.proxies = [0, 1].map(|number| tier.settings(number).start()).into();
+    let (homings, mocks) = (&tier.proxies, &tier.backends);
+    let socket = |name: &str| tier.path(&format!("dovecot-{name}"));
     let auth = socket("auth");
     StubAuth::start(&auth);
-    let names: Vec<String> = backends.iter().map(ToString::to_string).collect();
+    let names: Vec<String> = (0..mocks.len())
+        .map(|number| tier.backend(number))
+        .collect();
     let dovecot = Director::start(
-        &site,
+        &tier.site,
         DirectorSpec {
             kind: DirectorKind::Dovecot23,
             placement: DirectorPlacement::Standalone,
             name: "dovecot".to_owned(),
-            address: site.address(43),
+            address: tier.proxy_ip(2),
             backends: names.join(" "),
             expire: 900,
             sockets: Sockets {
@@ -55,25 +45,25 @@ fn with_a_dovecot_in_the_ring_it_is_only_told() {
             auth_userdb: auth,
             director_settings: String::new(),
             seat: Some(Seat {
-                directors: directors.clone(),
-                port: 9090,
+                directors: (0..3).map(|number| tier.proxy_ip(number)).collect(),
+                port: RING_PORT,
                 ping_idle: 30,
                 ipv6: false,
             }),
         },
     );
-    let first = backends[0];
-    let stranger = site.address(43);
+    let first = tier.backend_ip(0);
+    let stranger = tier.proxy(2);
     mocks[0].be(Mood::Wedged);
-    for homing in &homings {
+    for homing in homings {
         wait_until("it is told", PATIENCE, || {
             let health = homing.health(first, "imap");
             health.failed == 2
-                && health.reason == format!("should be down: proxy {stranger}:9090 has no vote")
+                && health.reason == format!("should be down: proxy {stranger} has no vote")
         });
     }
     sleep(A_WHILE);
-    for homing in &homings {
+    for homing in homings {
         assert!(homing.down().is_empty());
     }
     // poolmon, or an operator, does it instead.

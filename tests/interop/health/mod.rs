@@ -17,13 +17,13 @@
 mod backends;
 mod checks;
 mod fence;
-mod homing;
 mod hung;
 mod links;
 mod mixed;
 mod operators;
 mod own_network;
 mod partial;
+mod rig;
 mod three;
 mod tls;
 mod wedged;

@@ -4,51 +4,54 @@ use std::fs;
 use std::path::PathBuf;
 
 use crate::interop::health::backends::{PORTS, dovecot};
-use crate::interop::health::checks::spec;
-use crate::interop::health::homing::Homing;
+use crate::interop::health::rig::{Checker, directors};
 use homing_kit::authority::{Authority, expired};
 use homing_kit::e2e::dovecot::Dovecot;
-use homing_kit::e2e::{Site, Version};
+use homing_kit::e2e::{PATIENCE, Site, Version, backend_address, wait_until};
 
 pub const IMAPS: u16 = 1993;
 
 /// An authority, and Dovecots with certificates of it.
-pub struct Certified<'a> {
-    pub site: &'a Site,
+pub struct Certified {
     authority: Authority,
+    /// The authority's own certificate.
+    pub ca: PathBuf,
 }
 
-impl<'a> Certified<'a> {
-    pub fn new(site: &'a Site) -> Certified<'a> {
-        let certified = Certified {
-            site,
-            authority: Authority::new(),
-        };
-        fs::write(certified.ca(), certified.authority.pem()).unwrap();
-        certified
+impl Certified {
+    pub fn new(site: &Site) -> Certified {
+        let (authority, ca) = (Authority::new(), site.path().join("ca.pem"));
+        fs::write(&ca, authority.pem()).unwrap();
+        Certified { authority, ca }
     }
 
-    /// Where the authority's own certificate is.
-    pub fn ca(&self) -> PathBuf {
-        self.site.path().join("ca.pem")
+    pub fn dovecot(&self, site: &Site, number: usize, version: Version) -> Dovecot {
+        self.dovecot_known_as(site, number, number, version)
     }
 
-    pub fn dovecot(&self, host: u8, version: Version) -> Dovecot {
-        self.dovecot_known_as(host, host, version)
-    }
-
-    /// One whose certificate is that of another address, by which it is reached.
-    pub fn dovecot_known_as(&self, host: u8, known: u8, version: Version) -> Dovecot {
-        let pair = self.authority.give(self.site.address(known).into());
-        let more = with_certificate(self.site, host, version, &pair);
-        dovecot(self.site, host, version, &more)
+    /// One whose certificate is that of another backend, at whose address it is reached.
+    pub fn dovecot_known_as(
+        &self,
+        site: &Site,
+        number: usize,
+        known: usize,
+        version: Version,
+    ) -> Dovecot {
+        let pair = self.authority.give(backend_address(site, known).into());
+        let more = with_certificate(site, number, version, &pair);
+        dovecot(site, number, version, &more)
     }
 }
 
 /// Lines that give a backend a certificate.
-fn with_certificate(site: &Site, host: u8, version: Version, pair: &(String, String)) -> String {
+fn with_certificate(
+    site: &Site,
+    number: usize,
+    version: Version,
+    pair: &(String, String),
+) -> String {
     let write = |what: &str, text: &str| {
-        let path = site.path().join(format!("b{host}.{what}.pem"));
+        let path = site.path().join(format!("b{number}.{what}.pem"));
         fs::write(&path, text).unwrap();
         path.display().to_string()
     };
@@ -74,27 +77,20 @@ fn certificates_of_2_4_are_verified_unless_the_settings_say_otherwise() {
 }
 
 fn certificates_are_verified(version: Version) {
-    let site = Site::new();
+    let builder = directors();
     let authority = Authority::new();
     let other = Authority::new();
-    let address = |host| site.address(host).into();
-    let right = authority.give(address(11));
-    let of_another_address = authority.give(address(99));
-    let of_another_authority = other.give(address(13));
-    let too_old = authority.give_with(address(14), expired);
-    let pairs = [
-        (11, right),
-        (12, of_another_address),
-        (13, of_another_authority),
-        (14, too_old),
-    ];
-    let backends: Vec<_> = pairs
-        .iter()
-        .map(|(host, pair)| {
-            let more = with_certificate(&site, *host, version, pair);
-            dovecot(&site, *host, version, &more)
-        })
-        .collect();
+    let address = |number| backend_address(builder.site(), number).into();
+    let right = authority.give(address(0));
+    let of_another_address = authority.give(address(88));
+    let of_another_authority = other.give(address(2));
+    let too_old = authority.give_with(address(3), expired);
+    let pairs = [right, of_another_address, of_another_authority, too_old];
+    let builder = builder.backends(pairs.len(), |site, number| {
+        let more = with_certificate(site, number, version, &pairs[number]);
+        dovecot(site, number, version, &more)
+    });
+    let site = builder.site();
     let ca = site.path().join("ca.pem");
     fs::write(&ca, authority.pem()).unwrap();
     let password = site.path().join("password");
@@ -130,33 +126,27 @@ fn certificates_are_verified(version: Version) {
     ]
     .map(|(name, text)| format!("[[health_check]]\nname = \"{name}\"\n{text}"))
     .concat();
-    let homing = Homing::start(&spec(&site, &[11, 12, 13, 14], checks));
-    for (host, fault) in [
-        (11, ""),
-        (12, "not valid for name"),
+    let tier = builder.append(&checks).start();
+    let homing = &tier.proxies[0];
+    for (number, fault) in [
+        (0, ""),
+        (1, "not valid for name"),
         // Both authorities have one name.
-        (13, "not another of the same name"),
-        (14, "expired"),
+        (2, "not another of the same name"),
+        (3, "expired"),
     ] {
-        let ip = site.address(host);
+        let ip = tier.backend_ip(number);
         homing.wait_state(ip, "anybody", "up");
         for check in ["imaps", "imap-starttls", "pop3-stls"] {
             let state = if fault.is_empty() { "up" } else { "down" };
             homing.wait_state(ip, check, state);
             let health = homing.health(ip, check);
-            assert!(health.error.contains(fault), "{host} {check}: {health:?}");
+            assert!(health.error.contains(fault), "{ip} {check}: {health:?}");
         }
     }
     // Three of four have failed together, and two must serve: what they share may be at fault.
-    homing_kit::e2e::wait_until(
-        "health says why it does nothing",
-        homing_kit::e2e::PATIENCE,
-        || {
-            homing
-                .log_text()
-                .contains("none is taken down for check imaps")
-        },
-    );
+    wait_until("health says why it does nothing", PATIENCE, || {
+        homing.log().contains("none is taken down for check imaps")
+    });
     assert_eq!(homing.down(), Vec::<std::net::Ipv4Addr>::new());
-    drop(backends);
 }

@@ -8,10 +8,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 use crate::interop::health::backends::PORTS;
-use crate::interop::health::checks::{CHECKS, all_checks, spec};
-use crate::interop::health::homing::Homing;
-use crate::interop::health::tls::{Certified, IMAPS};
-use homing_kit::e2e::{Site, Version};
+use crate::interop::health::checks::{CHECKS, fully_checked};
+use crate::interop::health::rig::Checker;
+use crate::interop::health::tls::IMAPS;
+use homing_kit::e2e::Version;
 
 /// What stands between a Dovecot and anyone who connects to another address. Its threads end with the test program.
 struct Between(Arc<AtomicBool>);
@@ -75,14 +75,12 @@ fn a_2_4_that_is_wedged_after_its_greeting_is_found_out() {
 }
 
 fn wedged(version: Version) {
-    let site = Site::new();
-    let certified = Certified::new(&site);
-    let _good = certified.dovecot(11, version);
-    let _behind = certified.dovecot_known_as(13, 12, version);
-    let second = site.address(12);
-    let between = Between::start(second, site.address(13));
-    let checks = all_checks(&site, &certified);
-    let homing = Homing::start(&spec(&site, &[11, 12], checks));
+    // The second Dovecot listens at the address of a third backend, and the relay has its place.
+    let tier = fully_checked(|site, number, certified| {
+        certified.dovecot_known_as(site, [0, 2][number], number, version)
+    });
+    let (homing, second) = (&tier.proxies[0], tier.backend_ip(1));
+    let between = Between::start(second, tier.backend_ip(2));
     for check in CHECKS {
         homing.wait_state(second, check, "up");
     }

@@ -46,7 +46,7 @@ fn logins_and_mail(case: Case) {
         ..DirectorTierSpec::new(case.homing(DirectorPlacement::SystemdLike), users)
     });
     for (number, tag) in [(0, "one"), (1, "two")] {
-        let backend = tier.backend_address(number);
+        let backend = tier.backend(number);
         for words in [&["remove", &backend][..], &["add", "-t", tag, &backend]] {
             let mut command = Command::new(HOMING);
             command

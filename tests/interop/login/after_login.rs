@@ -100,7 +100,7 @@ fn before_dovecot(case: Case) {
     let said = imap.ask(&format!("a AUTHENTICATE PLAIN {login}\r\n{id}\r\n"), "b ");
     assert!(said.contains("b OK"), "{said}");
     let who = || -> String {
-        tier.backends()
+        tier.backends
             .iter()
             .map(|it| it.doveadm(&["who"]).0)
             .collect()

@@ -50,7 +50,7 @@ fn is_named(case: Case, settings: &str) {
         assert_eq!(visit(&tier, &mut client, action, port, "ann"), home);
     }
     let backend = BACKENDS.iter().position(|name| *name == home);
-    let backend = &tier.backends()[backend.expect("one of them")];
+    let backend = &tier.backends[backend.expect("one of them")];
     let proxy = tier.site.address(31);
     for process in ["imap", "pop3", "managesieve", "submission"] {
         let addresses = format!("rip=127.0.0.1, lip={proxy},");
@@ -63,7 +63,7 @@ fn is_named(case: Case, settings: &str) {
         });
     }
     for number in 0..BACKENDS.len() {
-        let address = tier.backend_address(number);
+        let address = tier.backend(number);
         for check in ["imap-10143", "pop3-10110", "managesieve-10419"] {
             let passed = format!("health: backend {address} passes check {check}");
             tier.director.wait_log(&passed);

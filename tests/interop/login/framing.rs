@@ -142,9 +142,9 @@ fn compressed_idling(tier: &DirectorTier) -> PlainClient {
 
 fn wake_up_lines(tier: &DirectorTier, mut compressed: PlainClient) {
     let mut plain = idling(tier, "eve");
-    let is_at_first = tier.backends()[0].log_text().contains("user=<eve>");
+    let is_at_first = tier.backends[0].log_text().contains("user=<eve>");
     let target = usize::from(is_at_first);
-    finish(begin(tier, &["move", "eve", &tier.backend_address(target)]));
+    finish(begin(tier, &["move", "eve", &tier.backend(target)]));
     assert_eq!(plain.ask("", END), WAKE_UP);
     let mut deflated = Vec::new();
     compressed.stream.read_to_end(&mut deflated).unwrap();
@@ -165,7 +165,7 @@ fn wake_up_lines(tier: &DirectorTier, mut compressed: PlainClient) {
     let said = leaving.ask("DONE\r\nc LOGOUT\r\n", END);
     assert!(said.contains("* BYE") && !said.contains(WAKE_UP), "{said}");
     let mut orphaned = idling(tier, "eve");
-    tier.backends()[target].kill_service("imap");
+    tier.backends[target].kill_service("imap");
     assert_eq!(orphaned.ask("", END), WAKE_UP);
     let mut last = idling(tier, "ann");
     finish(begin(tier, &["leave", "--gentle", "1 hours"]));

@@ -134,7 +134,7 @@ fn write_users(tier: &DirectorTier) {
         format!("proxy=y port=10143 proxy_nopipelining=y source_ip={source}"),
     ));
     for number in 0..BACKENDS.len() {
-        let host = tier.backend_address(number);
+        let host = tier.backend(number);
         let fields = format!("proxy=y host={host} port=10143");
         users.push((format!("fixed{number}"), fields));
     }

@@ -199,7 +199,7 @@ fn a_move_ends_the_session(tier: &DirectorTier, client: &mut Client) {
     let elsewhere = (0..BACKENDS.len())
         .find(|number| home != BACKENDS[*number])
         .expect("three backends");
-    let target = tier.backend_address(elsewhere);
+    let target = tier.backend(elsewhere);
     let (said, status) = tier.order_director(&["move", "ann", &target]);
     assert_eq!(status, Some(0), "{said}");
     let ended = json!({"do": "imap.wait_end", "session": "ann", "seconds": PATIENCE.as_secs()});
@@ -218,7 +218,7 @@ fn a_gentle_move_lets_a_message_be_stored(tier: &DirectorTier, client: &mut Clie
     let elsewhere = (0..BACKENDS.len())
         .find(|number| home != BACKENDS[*number])
         .expect("three backends");
-    let target = tier.backend_address(elsewhere);
+    let target = tier.backend(elsewhere);
     assert_eq!(client.session("imap.append_half", "eve")["ok"], true);
     std::thread::scope(|scope| {
         let mut command = Command::new(HOMING);

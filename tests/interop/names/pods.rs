@@ -18,9 +18,9 @@ use homing_kit::http_client::{At, Request};
 use homing_kit::name_server::{NameServer, Zone};
 use homing_kit::standalone::line::Line;
 use homing_kit::standalone::{Site, wait_until};
+use homing_kit::tier::Tier;
 use nix::sched::{CloneFlags, unshare};
 use serde_json::Value;
-use tempfile::TempDir;
 
 pub const RING_PORT: u16 = 9090;
 pub const SECRET: &str = "3f9a1c07d2b84e65a0c19b7e5d24f683\n";
@@ -66,8 +66,8 @@ fn shell(script: &str) {
 /// The bridge, the name server and the volumes that pods share.
 pub struct Cluster {
     pub dns: NameServer,
-    dir: TempDir,
-    listed: Vec<u8>,
+    /// It has no proxies, since pods come and go.
+    tier: Tier<()>,
     pods_made: Cell<u32>,
 }
 
@@ -84,19 +84,27 @@ impl Cluster {
                 address_v6(host)
             ));
         }
-        let cluster = Cluster {
+        let builder = Tier::builder();
+        let secret = builder.site().path().join("secret");
+        fs::write(&secret, SECRET).unwrap();
+        let tier = builder
+            .unset("user")
+            .set("director_mail_servers", "\"10.2.0.1-10.2.0.4\"")
+            .set("director_servers", &servers(listed))
+            .set("director_ring_secret_file", &format!("{secret:?}"))
+            .set("log_level", "\"info\"")
+            .set("cores", "1")
+            .without_proxies();
+        Cluster {
             dns: NameServer::start(address(OWN_HOSTS[0]), &Zone::default()),
-            dir: TempDir::new().unwrap(),
-            listed: listed.to_vec(),
+            tier,
             pods_made: Cell::new(0),
-        };
-        fs::write(cluster.path("secret"), SECRET).unwrap();
-        cluster
+        }
     }
 
     /// A file that outlasts the pods.
     pub fn path(&self, name: &str) -> PathBuf {
-        self.dir.path().join(name)
+        self.tier.path(name)
     }
 
     /// The settings of a proxy, with wildcard listeners for the ring and for votes.
@@ -108,21 +116,8 @@ impl Cluster {
     pub fn site_without_ring(&self, number: u8) -> Site {
         let volume = self.path(&format!("volume-{number}"));
         fs::create_dir_all(&volume).unwrap();
-        let site = Site::new().alone();
-        let listeners = format!(
-            "[[listener]]\ntype = \"admin\"\npath = {:?}\n[[listener]]\ntype = \"http\"\npath = {:?}\n",
-            site.path("admin"),
-            site.path("http")
-        );
-        site.set("director_servers", &servers(&self.listed))
-            .set(
-                "director_ring_secret_file",
-                &format!("{:?}", self.path("secret")),
-            )
-            .set("state_path", &format!("{:?}", volume.join("state")))
-            .set("log_level", "\"info\"")
-            .set("cores", "1")
-            .append(&listeners)
+        let state = format!("{:?}", volume.join("state"));
+        self.tier.settings(number.into()).set("state_path", &state)
     }
 
     /// Starts proxy `number` at a host from 10 on.

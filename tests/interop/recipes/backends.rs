@@ -41,14 +41,19 @@ impl Backend {
 /// A site whose Dovecots know these users.
 pub fn site_with(users: &[&str]) -> Site {
     let site = Site::new();
-    write_shared_files(&site);
+    add_users(&site, users);
+    site
+}
+
+/// Writes the files from which the Dovecots of a site know these users.
+pub fn add_users(site: &Site, users: &[&str]) {
+    write_shared_files(site);
     let password = &site.password;
     let mut lines = String::new();
     for user in users {
         lines += &format!("{user}:{{PLAIN}}{password}:65534:65534::/nonexistent::\n");
     }
     fs::write(site.path().join("users"), lines).expect("a file");
-    site
 }
 
 /// Runs a command of doveadm that must succeed, and returns what it prints. Blanks separate its arguments.

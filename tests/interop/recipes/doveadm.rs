@@ -5,12 +5,12 @@ use std::net::{Ipv4Addr, TcpStream};
 
 use homing_kit::authority::Authority;
 use homing_kit::manual::{block, dovecot_block};
-use homing_kit::standalone::Homing;
+use homing_kit::tier::Tier;
 
-use super::backends::{NEW, OLD, doveadm, site_with};
+use super::backends::{NEW, OLD, add_users, doveadm};
 use super::machine::{self, at_first_proxy};
 use crate::interop::rig::mixed_backends::{mail_dir, start_dovecot_with};
-use homing_kit::e2e::{Dovecot, Site, Version};
+use homing_kit::e2e::{Dovecot, Version};
 
 const ADMIN_HOST: Ipv4Addr = Ipv4Addr::new(10, 3, 0, 5);
 const USERS: [&str; 2] = ["ann", "bob"];
@@ -18,84 +18,76 @@ const API_KEY: &str = "0123456789abcdef0123456789abcdef0123456789abcdef012345678
 const EX_USAGE: i32 = 64;
 const EX_TEMPFAIL: i32 = 75;
 
-/// The proxy and the backends of the manual, at its addresses and with its settings.
-struct Hosts {
-    // Fields are dropped from first to last, the site when all processes are gone.
-    homing: Homing,
-    backends: [Dovecot; 2],
-    site: Site,
+type Hosts = Tier<Dovecot>;
+
+/// Starts the proxy and the backends of the manual, at its addresses and with its settings.
+fn start_hosts() -> Hosts {
+    machine::add_all_addresses(&ADMIN_HOST.to_string());
+    let builder = Tier::builder();
+    add_users(builder.site(), &USERS);
+    machine::install("/etc/homing/doveadm-password", &builder.site().password);
+    let settings = at_first_proxy(&block("docs/guides/doveadm.md", "toml", "[[listener]]"));
+    builder
+        .backends(2, |site, number| [OLD, NEW][number].start(site, ""))
+        .start_with(|_, _| machine::start_homing(&[&settings]))
 }
 
-impl Hosts {
-    fn start() -> Hosts {
-        machine::add_all_addresses(&ADMIN_HOST.to_string());
-        let site = site_with(&USERS);
-        let backends = [OLD, NEW].map(|backend| backend.start(&site, ""));
-        machine::install("/etc/homing/doveadm-password", &site.password);
-        let settings = at_first_proxy(&block("docs/guides/doveadm.md", "toml", "[[listener]]"));
-        Hosts {
-            homing: machine::start_homing(&[&settings]),
-            backends,
-            site,
-        }
-    }
+/// How many backends have this file or directory in their mail directory.
+fn holders(hosts: &Hosts, path: &str) -> usize {
+    let backends = [OLD, NEW].into_iter();
+    backends
+        .filter(|backend| backend.has(&hosts.site, path))
+        .count()
+}
 
-    /// How many backends have this file or directory in their mail directory.
-    fn holders(&self, path: &str) -> usize {
-        let backends = [OLD, NEW].into_iter();
-        backends
-            .filter(|backend| backend.has(&self.site, path))
-            .count()
+/// Runs a block of commands with the doveadm of `client`. Its purge must reach each user on exactly one backend.
+fn run_with_purge(hosts: &Hosts, client: &Dovecot, commands: &str) {
+    let message = hosts.site.path().join("message");
+    fs::write(&message, "Subject: expunged\n\n").expect("a file");
+    for backend in &hosts.backends {
+        doveadm(backend, &format!("save -u ann {}", message.display()));
+        doveadm(backend, &format!("save -u bob {}", message.display()));
+        doveadm(backend, "expunge -A mailbox INBOX all");
     }
+    let unpurged = || USERS.map(|user| holders(hosts, &format!("{user}/storage/m.1")));
+    assert_eq!(unpurged(), [2, 2]);
+    for line in commands.lines() {
+        doveadm(client, line.strip_prefix("doveadm ").expect("a command"));
+    }
+    assert_eq!(unpurged(), [1, 1]);
+}
 
-    /// Runs a block of commands with the doveadm of `client`. Its purge must reach each user on exactly one backend.
-    fn run_with_purge(&self, client: &Dovecot, commands: &str) {
-        let message = self.site.path().join("message");
-        fs::write(&message, "Subject: expunged\n\n").expect("a file");
-        for backend in &self.backends {
-            doveadm(backend, &format!("save -u ann {}", message.display()));
-            doveadm(backend, &format!("save -u bob {}", message.display()));
-            doveadm(backend, "expunge -A mailbox INBOX all");
-        }
-        let unpurged = || USERS.map(|user| self.holders(&format!("{user}/storage/m.1")));
-        assert_eq!(unpurged(), [2, 2]);
-        for line in commands.lines() {
-            doveadm(client, line.strip_prefix("doveadm ").expect("a command"));
-        }
-        assert_eq!(unpurged(), [1, 1]);
-    }
-
-    /// The admin host with its HTTP API. Dovecot 2.4 sees only the site's directory, so its files are there.
-    fn start_admin_host(&self, version: Version) -> Dovecot {
-        let directory = self.site.path();
-        let authority = Authority::new();
-        let (certificate, key) = authority.give(ADMIN_HOST.into());
-        fs::write(directory.join("api.pem"), certificate).expect("a file");
-        fs::write(directory.join("api.key"), key).expect("a file");
-        fs::write(directory.join("ca.pem"), authority.pem()).expect("a file");
-        let published = dovecot_block("docs/guides/doveadm.md", version, "doveadm_port")
-            + &dovecot_block("docs/rules/doveadm.md", version, "doveadm_api_key");
-        let published = published
-            .replace("/etc/dovecot", &directory.display().to_string())
-            .replace("= SECRET", &format!("= {}", self.site.password))
-            .replace("= KEY", &format!("= {API_KEY}"));
-        Dovecot::start(&self.site, "admin-host", version, |dovecot| {
-            format!(
-                "{published}base_dir = {base}\nstate_dir = {base}/state\nlog_path = {log}\n",
-                base = dovecot.base().display(),
-                log = dovecot.log().display(),
-            )
-        })
-    }
+/// The admin host with its HTTP API. Dovecot 2.4 sees only the site's directory, so its files are there.
+fn start_admin_host(hosts: &Hosts, version: Version) -> Dovecot {
+    let directory = hosts.site.path();
+    let authority = Authority::new();
+    let (certificate, key) = authority.give(ADMIN_HOST.into());
+    fs::write(directory.join("api.pem"), certificate).expect("a file");
+    fs::write(directory.join("api.key"), key).expect("a file");
+    fs::write(directory.join("ca.pem"), authority.pem()).expect("a file");
+    let published = dovecot_block("docs/guides/doveadm.md", version, "doveadm_port")
+        + &dovecot_block("docs/rules/doveadm.md", version, "doveadm_api_key");
+    let published = published
+        .replace("/etc/dovecot", &directory.display().to_string())
+        .replace("= SECRET", &format!("= {}", hosts.site.password))
+        .replace("= KEY", &format!("= {API_KEY}"));
+    Dovecot::start(&hosts.site, "admin-host", version, |dovecot| {
+        format!(
+            "{published}base_dir = {base}\nstate_dir = {base}/state\nlog_path = {log}\n",
+            base = dovecot.base().display(),
+            log = dovecot.log().display(),
+        )
+    })
 }
 
 fn commands_name_the_proxy(version: Version) {
-    let hosts = Hosts::start();
+    let hosts = start_hosts();
     let client = start_dovecot_with(&hosts.site, version, 31, "");
     for backend in &hosts.backends {
         doveadm(backend, "mailbox create -u ann Synced");
     }
-    hosts.run_with_purge(
+    run_with_purge(
+        &hosts,
         &client,
         &block("docs/guides/doveadm.md", "bash", "purge -S"),
     );
@@ -109,13 +101,14 @@ fn commands_name_the_proxy(version: Version) {
 }
 
 fn admin_host_passes_commands_on(version: Version) {
-    let mut hosts = Hosts::start();
-    let admin_host = hosts.start_admin_host(version);
-    hosts.run_with_purge(
+    let mut hosts = start_hosts();
+    let admin_host = start_admin_host(&hosts, version);
+    run_with_purge(
+        &hosts,
         &admin_host,
         &block("docs/guides/doveadm.md", "bash", "purge -A"),
     );
-    assert_eq!(hosts.holders("ann/mailboxes/Archive"), 1);
+    assert_eq!(holders(&hosts, "ann/mailboxes/Archive"), 1);
     api_passes_commands_on(&hosts);
 
     // It accepts any password, so nothing may ask it about one.
@@ -124,7 +117,7 @@ fn admin_host_passes_commands_on(version: Version) {
         assert!(TcpStream::connect((ADMIN_HOST, port)).is_err(), "{port}");
     }
 
-    hosts.homing.kill();
+    hosts.proxies[0].kill();
     let (said, status) = admin_host.doveadm(&["purge", "-u", "ann"]);
     assert!(
         status == Some(EX_TEMPFAIL) && said.contains("10.1.0.2"),
@@ -142,11 +135,11 @@ fn api_passes_commands_on(hosts: &Hosts) {
     assert!(said.contains("error: 401"), "{refused:?}");
     let without_tls = script(API_KEY, &request.replace("https:", "http:"));
     assert!(!machine::try_shell(&without_tls).status.success());
-    assert_eq!(hosts.holders("ann/mailboxes/Invoices"), 0);
+    assert_eq!(holders(hosts, "ann/mailboxes/Invoices"), 0);
 
     let answer = machine::shell(&script(API_KEY, &request));
     assert_eq!(answer, r#"[["doveadmResponse",[],"1"]]"#);
-    assert_eq!(hosts.holders("ann/mailboxes/Invoices"), 1);
+    assert_eq!(holders(hosts, "ann/mailboxes/Invoices"), 1);
 
     let (curl, _) = request.split_once(" -d ").expect("a body");
     let ask = |command: &str| {
@@ -154,7 +147,7 @@ fn api_passes_commands_on(hosts: &Hosts) {
         machine::shell(&script(API_KEY, &request))
     };
     ask(r#""mailboxRename", {"user": "ann", "mailbox": "Invoices", "newName": "Paid"}"#);
-    assert_eq!(hosts.holders("ann/mailboxes/Paid"), 1);
+    assert_eq!(holders(hosts, "ann/mailboxes/Paid"), 1);
     for (command, expected) in [
         (r#""mailboxList", {"user": "ann"}"#, "Paid"),
         (

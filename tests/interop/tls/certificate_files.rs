@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::{Stage, lone, lone_site, open_to_all, order};
 use crate::process::tls::certificates::{make, with_certificates};
 use homing_kit::networks::Network;
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::homing::{PROGRAM, run};
 use homing_kit::standalone::line::Line;
 use homing_kit::standalone::{Site, wait_until};

@@ -8,10 +8,10 @@ use homing_kit::authority::Authority;
 
 use crate::interop::tls::policy::{openssl, s_client};
 use crate::process::login::auth_server::Server;
-use crate::process::rig::client::Client;
 use crate::process::rig::services::{ALL, Service};
 use crate::process::rig::stage::{Ground, http, lone, open_to_all, order};
 use homing_kit::imap_backend::{Backend, OFFER};
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::homing::{PROGRAM, run};
 use homing_kit::standalone::{Homing, Site, wait_until};
 

@@ -7,10 +7,10 @@ use std::process::Command;
 use homing_kit::authority::Authority;
 use nix::sys::signal::Signal;
 
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::{Stage, lone, open_to_all, order};
 use crate::process::tls::routed_tls::demanding;
 use homing_kit::imap_backend::{Backend, OFFER};
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::homing::{PROGRAM, run};
 use homing_kit::standalone::{Site, wait_until};
 

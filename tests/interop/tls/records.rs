@@ -9,10 +9,10 @@ use std::{fs, thread};
 
 use homing_kit::nonce_ledger::{self, NonceLedger};
 
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::{Ground, http, lone};
 use crate::process::tls::certificates::make;
 use homing_kit::imap_backend::{Backend, OFFER};
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::homing::end_with_us;
 use homing_kit::standalone::{Homing, SOON, Site, wait_until};
 

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::ops::Deref;
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -15,10 +16,11 @@ use super::director::{Director, DirectorKind, DirectorPlacement, DirectorSpec, S
 use super::dovecot::{Dovecot, LoginMode, Version};
 use super::published;
 use super::seat::Seat;
-use super::site::Site;
+use super::site::{Site, assert_root};
 use super::smtp_sink::Relay;
 use super::stub_auth::StubAuth;
 use super::users::{self, PassdbPorts, User};
+use crate::tier::Tier;
 
 /// Names of the backends, in the order of their addresses.
 pub const BACKENDS: [&str; 3] = ["backend-1", "backend-2", "backend-3"];
@@ -112,32 +114,54 @@ impl DirectorTierSpec {
     }
 }
 
-/// A tier in which Dovecot is the proxy, and Homing only its director. [`crate::tier::Tier`] has Homing as the proxy.
+/// A Dovecot as the proxy and its director, before the backends of a [`Tier`] that has no proxies of its own.
 pub struct DirectorTier {
     // Order matters: fields are dropped from first to last, the site when all processes are gone.
     pub director: Director,
     other: Option<Director>,
     pub proxy: Dovecot,
-    backends: Vec<Dovecot>,
-    pub site: Site,
+    /// Its backends are those that are not the proxy itself.
+    tier: Tier<Dovecot>,
     /// Where the backends send what they are given to send.
     pub relay: Relay,
     address: Ipv4Addr,
 }
 
+impl Deref for DirectorTier {
+    type Target = Tier<Dovecot>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.tier
+    }
+}
+
 impl DirectorTier {
     /// Starts everything.
     pub fn start(spec: &DirectorTierSpec) -> Self {
-        let site = Site::new();
-        let relay = Relay::start(site.address(9));
-        let backends = start_backends(&site, spec, relay.address);
+        assert_root();
+        let builder = Tier::builder();
+        let relay = Relay::start(builder.site().address(9));
+        let first = usize::from(spec.proxy_is_backend);
+        let start = |site: &Site, number| {
+            start_backend(
+                site,
+                spec,
+                first + number,
+                backend_ports(spec),
+                relay.address,
+            )
+        };
+        let tier = builder
+            .backends(BACKENDS.len() - first, start)
+            .without_proxies();
+        let site = &tier.site;
         let address = match spec.shared_address || spec.proxy_is_backend {
-            true => backend_address(&site, 0),
+            true => backend_address(site, 0),
             false => site.address(21),
         };
         let placement = spec.case.placement;
         let numbers = 0..BACKENDS.len();
-        let mail_servers = numbers.map(|number| backend_address(&site, number).to_string());
+        let mail_servers = numbers.map(|number| tier.backend(number));
         let base = site.path().join("proxy");
         let director = DirectorSpec {
             kind: spec.case.director,
@@ -161,7 +185,7 @@ impl DirectorTier {
                 .replace("@BASE@", &base.display().to_string())
                 .replace("@SITE@", &site.path().display().to_string())
                 .replace("@ADDRESS@", &site.address(31).to_string())
-                .replace("@RING@", &ring(&site)),
+                .replace("@RING@", &ring(site)),
             seat: spec.in_ring.then(|| Seat {
                 directors: vec![site.address(31), site.address(32)],
                 port: RING_PORT,
@@ -169,28 +193,27 @@ impl DirectorTier {
                 ipv6: false,
             }),
         };
-        let other = spec.in_ring.then(|| start_other(&site, &director));
-        let proxy = start_proxy(&site, spec, address, backend_ports(spec), Some(&director));
+        let other = spec.in_ring.then(|| start_other(site, &director));
+        let proxy = start_proxy(site, spec, address, backend_ports(spec), Some(&director));
         let director = match placement {
-            DirectorPlacement::DovecotService => Director::of(&site, &proxy, director),
+            DirectorPlacement::DovecotService => Director::of(site, &proxy, director),
             DirectorPlacement::Standalone => {
                 make_socket_directory(&proxy);
-                Director::start(&site, director)
+                Director::start(site, director)
             }
             DirectorPlacement::Unprivileged => {
                 let owner = owner(&director.auth_login);
                 chown(make_socket_directory(&proxy), Some(owner), None).expect("chown");
-                Director::start(&site, director)
+                Director::start(site, director)
             }
             // The keeper makes the directory.
-            DirectorPlacement::SystemdLike => Director::start(&site, director),
+            DirectorPlacement::SystemdLike => Director::start(site, director),
         };
         Self {
             director,
             other,
             proxy,
-            backends,
-            site,
+            tier,
             relay,
             address,
         }
@@ -255,16 +278,6 @@ impl DirectorTier {
         }
     }
 
-    /// The backends that are not the proxy itself.
-    pub fn backends(&self) -> &[Dovecot] {
-        &self.backends
-    }
-
-    /// Address of a backend.
-    pub fn backend_address(&self, number: usize) -> String {
-        backend_address(&self.site, number).to_string()
-    }
-
     /// Delivers one message, marked with `token`, to several users by LMTP in one transaction.
     pub fn deliver(&self, client: &mut Client, to: &[&str], token: &str) -> Value {
         let mut order = self.order("lmtp.deliver", "");
@@ -278,8 +291,7 @@ impl DirectorTier {
     /// Which backend has this address.
     pub fn backend_number(&self, address: &str) -> usize {
         let mut numbers = 0..BACKENDS.len();
-        let found =
-            numbers.find(|number| backend_address(&self.site, *number).to_string() == address);
+        let found = numbers.find(|number| self.backend(*number) == address);
         found.unwrap_or_else(|| panic!("{address} is no backend"))
     }
 

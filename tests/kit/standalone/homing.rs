@@ -51,8 +51,29 @@ impl Site {
     }
 
     pub fn change(&mut self, key: &str, value: &str) {
-        self.settings.retain(|(known, _)| known != key);
+        self.remove(key);
         self.settings.push((key.to_owned(), value.to_owned()));
+    }
+
+    /// Gives a setting its default again.
+    pub fn remove(&mut self, key: &str) {
+        self.settings.retain(|(known, _)| known != key);
+    }
+
+    /// Replaces all tables of a kind, such as `health_check`.
+    pub fn replace_tables(&mut self, kind: &str, tables: &str) {
+        let heading = format!("[[{kind}]]");
+        let mut kept = String::new();
+        let mut is_replaced = false;
+        for line in self.more.split_inclusive('\n') {
+            if line.starts_with('[') {
+                is_replaced = line.trim_end() == heading;
+            }
+            if !is_replaced {
+                kept.push_str(line);
+            }
+        }
+        self.more = kept + tables;
     }
 
     pub fn arg(mut self, arg: &str) -> Site {
@@ -176,11 +197,16 @@ impl Homing {
 
     /// Ends it without a warning, if it has not ended, and starts it with the settings as they are now.
     pub fn start_again(&mut self) {
+        self.start_again_with(self.site.command());
+    }
+
+    /// As [`Homing::start_again`], by a special command.
+    pub fn start_again_with(&mut self, command: Command) {
         self.kill();
         // The keeper of the one before removes what it made.
         wait_until("the sockets are gone", || !self.login().exists());
         self.site.write();
-        self.child = spawn(&self.site, self.site.command());
+        self.child = spawn(&self.site, command);
         self.wait_log("ready: ");
     }
 
@@ -200,6 +226,10 @@ impl Homing {
 
     pub fn pid(&self) -> u32 {
         self.child.id()
+    }
+
+    pub fn is_running(&mut self) -> bool {
+        self.child.try_wait().is_ok_and(|status| status.is_none())
     }
 
     pub fn log(&self) -> String {
@@ -357,7 +387,7 @@ fn spawn(site: &Site, mut command: Command) -> Child {
 
 impl Drop for Homing {
     fn drop(&mut self) {
-        if self.child.try_wait().is_ok_and(|status| status.is_none()) {
+        if self.is_running() {
             // It may just have ended.
             let _ = self.child.kill();
             let _ = self.child.wait();

@@ -4,14 +4,15 @@ use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 
 use super::{HEALTH_PORT, IMAP_BACKEND_PORT, IMAP_PORT, LMTP_BACKEND_PORT, LMTP_PORT, RING_PORT};
-use super::{Proxy, Tier, proxy_ip};
+use super::{Proxy, Tier};
 use crate::e2e::{self, Dovecot, LoginMode, Version, backend_address};
 use crate::imap_backend::{Backend, OFFER};
 use crate::standalone::Site;
 use crate::standalone::homing::{open_to_all, without_root};
 use crate::standalone::line::Line;
 
-/// A tier before its proxies start. Settings apply in the order of the calls, so a later value replaces an earlier one.
+/// A tier before its proxies start. The configuration follows the order of the calls, so a later value replaces an
+/// earlier one.
 #[must_use]
 pub struct Builder<B> {
     backends: Vec<B>,
@@ -27,6 +28,7 @@ impl Builder<()> {
             template: Template {
                 proxies: 1,
                 backends: 0,
+                addresses: None,
                 steps: Vec::new(),
             },
         }
@@ -74,6 +76,12 @@ impl<B> Builder<B> {
         self
     }
 
+    /// For hosts in network namespaces: the address of each proxy and of each backend, by its number.
+    pub fn addresses(mut self, proxy: AddressOf, backend: AddressOf) -> Self {
+        self.template.addresses = Some(Addresses { proxy, backend });
+        self
+    }
+
     /// Changes the settings of each proxy in any way. The other methods for settings are short forms of this one.
     pub fn configure(
         mut self,
@@ -87,6 +95,14 @@ impl<B> Builder<B> {
     pub fn set(self, key: &str, value: &str) -> Self {
         let (key, value) = (key.to_owned(), value.to_owned());
         self.configure(move |settings, _| settings.set(&key, &value))
+    }
+
+    /// Leaves out a key that the builder sets, such as `user`.
+    pub fn unset(self, key: &'static str) -> Self {
+        self.configure(move |mut settings, _| {
+            settings.remove(key);
+            settings
+        })
     }
 
     /// Sets a key to the path of `name` in each proxy's own directory.
@@ -192,6 +208,7 @@ pub struct Member<'a> {
     pub number: usize,
     pub ip: Ipv4Addr,
     pub site: &'a e2e::Site,
+    template: &'a Template,
 }
 
 impl Member<'_> {
@@ -201,25 +218,49 @@ impl Member<'_> {
     }
 
     pub fn backend_ip(&self, backend: usize) -> Ipv4Addr {
-        backend_address(self.site, backend)
+        self.template.backend_ip(self.site, backend)
     }
 }
 
 type Step = Box<dyn Fn(Site, &Member<'_>) -> Site + Send + Sync>;
+type AddressOf = fn(usize) -> Ipv4Addr;
+
+struct Addresses {
+    proxy: AddressOf,
+    backend: AddressOf,
+}
 
 /// All that the settings of any proxy are made from.
 pub(super) struct Template {
     proxies: usize,
     backends: usize,
+    /// Without them the hosts are on the site's loopback network.
+    addresses: Option<Addresses>,
     steps: Vec<Step>,
 }
 
 impl Template {
+    pub(super) fn proxy_ip(&self, site: &e2e::Site, proxy: usize) -> Ipv4Addr {
+        if let Some(addresses) = &self.addresses {
+            return (addresses.proxy)(proxy);
+        }
+        assert!(proxy < 10, "the backends have the addresses from 11 on");
+        site.address(1 + proxy as u8)
+    }
+
+    pub(super) fn backend_ip(&self, site: &e2e::Site, backend: usize) -> Ipv4Addr {
+        match &self.addresses {
+            Some(addresses) => (addresses.backend)(backend),
+            None => backend_address(site, backend),
+        }
+    }
+
     pub(super) fn settings(&self, site: &e2e::Site, number: usize) -> Site {
         let member = Member {
             number,
-            ip: proxy_ip(site, number),
+            ip: self.proxy_ip(site, number),
             site,
+            template: self,
         };
         let backends = list(self.backends, |other| member.backend_ip(other).to_string());
         let mut settings = without_root(Site::new())
@@ -230,7 +271,7 @@ impl Template {
             .listen_unix("http", "http");
         open_to_all(&settings);
         if self.proxies > 1 {
-            let in_ring = |other| format!("{}:{RING_PORT}", proxy_ip(site, other));
+            let in_ring = |other| format!("{}:{RING_PORT}", self.proxy_ip(site, other));
             settings = settings
                 .set("director_servers", &list(self.proxies, in_ring))
                 .listen("ring", member.at(RING_PORT), "");

@@ -76,11 +76,11 @@ impl<B, P: Proxy> Tier<B, P> {
     }
 
     pub fn proxy_ip(&self, proxy: usize) -> Ipv4Addr {
-        proxy_ip(&self.site, proxy)
+        self.template.proxy_ip(&self.site, proxy)
     }
 
     pub fn backend_ip(&self, backend: usize) -> Ipv4Addr {
-        e2e::backend_address(&self.site, backend)
+        self.template.backend_ip(&self.site, backend)
     }
 
     /// A proxy as commands and logs name it: by its address in the ring.
@@ -182,9 +182,4 @@ impl<B, P: Proxy> Drop for Tier<B, P> {
             fs::copy(proxy.site().path("log"), copy).expect("a copy of the log");
         }
     }
-}
-
-fn proxy_ip(site: &e2e::Site, proxy: usize) -> Ipv4Addr {
-    assert!(proxy < 10, "the backends have the addresses from 11 on");
-    site.address(1 + proxy as u8)
 }

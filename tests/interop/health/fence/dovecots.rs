@@ -2,7 +2,7 @@
 
 use std::fs::{self, Permissions};
 use std::io::{BufRead as _, BufReader, Write as _};
-use std::net::{Ipv4Addr, TcpStream};
+use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt;
 use std::thread::sleep;
 use std::time::Duration;
@@ -12,25 +12,19 @@ use homing_kit::standalone::peer::host;
 use homing_kit::standalone::{EchoAuth, Peer};
 
 use super::{Commands, PROXIES, SUCCESSOR, VICTIM};
-use super::{command_path, start_proxies, wait_reason, work_dir, write_program};
+use super::{
+    command_path, wait_all_votes, wait_reason, with_fence_commands, work_dir, write_program,
+};
 use crate::interop::health::backends::{PORTS, dovecot, freeze};
-use crate::interop::health::homing::Homing;
-use homing_kit::e2e::{Dovecot, PATIENCE, Site, Version, wait_until};
+use crate::interop::health::rig::{Checker, directors, quick};
+use homing_kit::e2e::{Dovecot, PATIENCE, Site, Version, backend_address, wait_until};
+use homing_kit::tier::{Builder, Tier};
 
 /// A user that the hash ring places at the successor, but who lives at the victim.
 struct Resident {
     name: String,
     /// A session through the first proxy.
     session: Client,
-}
-
-/// The backend that fails, the one that gets its users, and the proxies with the fence command.
-struct Failover {
-    // Fields are dropped from first to last, the site when all processes are gone.
-    proxies: [Homing; 3],
-    victim: Dovecot,
-    successor: Dovecot,
-    site: Site,
 }
 
 struct Client(BufReader<TcpStream>);
@@ -48,121 +42,105 @@ impl Client {
     }
 }
 
-fn mail_listeners(address: Ipv4Addr) -> String {
-    let listener = |kind: &str, port: u16| {
-        format!(
-            "[[listener]]\ntype = \"{kind}\"\naddress = \"{address}:{port}\"\nallow = [\"127.0.0.0/8\"]\n"
-        )
-    };
-    listener("imap", PORTS.imap)
-        + &listener("lmtp", PORTS.lmtp)
-        + &listener("doveadm", PORTS.doveadm)
+/// Mail proxies with fence commands, before a victim and a successor of these versions.
+fn fenced(versions: [Version; 2]) -> Builder<Dovecot> {
+    const ALLOW: &str = "allow = [\"127.0.0.0/8\"]";
+    let builder = directors().backends(2, |site, number| {
+        dovecot(site, number, versions[number], "")
+    });
+    with_fence_commands(builder)
+        .set("imap_backend_port", &PORTS.imap.to_string())
+        .set("lmtp_backend_port", &PORTS.lmtp.to_string())
+        .set_file("doveadm_password_file", "doveadm-password", "unused\n")
+        .listener("imap", PORTS.imap, ALLOW)
+        .listener("lmtp", PORTS.lmtp, ALLOW)
+        .listener("doveadm", PORTS.doveadm, ALLOW)
+        .append(&quick())
 }
 
-impl Failover {
-    fn start(site: Site, victim: Version, successor: Version, settings: &str) -> Failover {
-        let password = site.path().join("doveadm-password");
-        fs::write(&password, "unused\n").unwrap();
-        let settings = format!(
-            "user = \"nobody\"\nimap_backend_port = {}\nlmtp_backend_port = {}\n\
-             doveadm_password_file = {password:?}\n{settings}",
-            PORTS.imap, PORTS.lmtp,
-        );
-        Failover {
-            victim: dovecot(&site, VICTIM, victim, ""),
-            successor: dovecot(&site, SUCCESSOR, successor, ""),
-            proxies: start_proxies(&site, &settings, mail_listeners),
-            site,
-        }
-    }
+fn connect(tier: &Tier<Dovecot>, proxy: usize, port: u16) -> Client {
+    let stream = TcpStream::connect((tier.proxy_ip(proxy), port)).unwrap();
+    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    let mut client = Client(BufReader::new(stream));
+    client.reply("");
+    client
+}
 
-    fn connect(&self, proxy: u8, port: u16) -> Client {
-        let stream = TcpStream::connect((self.site.address(proxy), port)).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
-        let mut client = Client(BufReader::new(stream));
-        client.reply("");
-        client
-    }
+/// Does not wait for the reply.
+fn begin_login(tier: &Tier<Dovecot>, proxy: usize, user: &str) -> Client {
+    let mut client = connect(tier, proxy, PORTS.imap);
+    client.send(&format!("a LOGIN {user} {}\r\n", tier.site.password));
+    client
+}
 
-    /// Does not wait for the reply.
-    fn begin_login(&self, proxy: u8, user: &str) -> Client {
-        let mut client = self.connect(proxy, PORTS.imap);
-        client.send(&format!("a LOGIN {user} {}\r\n", self.site.password));
-        client
-    }
+#[track_caller]
+fn log_in(tier: &Tier<Dovecot>, proxy: usize, user: &str) -> Client {
+    let mut client = begin_login(tier, proxy, user);
+    let reply = client.reply("a ");
+    assert!(reply.starts_with("a OK"), "{reply}");
+    client
+}
 
-    #[track_caller]
-    fn log_in(&self, proxy: u8, user: &str) -> Client {
-        let mut client = self.begin_login(proxy, user);
-        let reply = client.reply("a ");
-        assert!(reply.starts_with("a OK"), "{reply}");
-        client
-    }
+fn resident(tier: &Tier<Dovecot>) -> Resident {
+    let successor = tier.backend(SUCCESSOR);
+    let is_hashed_there =
+        |name: &String| tier.json(0, &["status", name])[0]["hashed"] == *successor;
+    let mut names = (0..100).map(|number| format!("user{number}x"));
+    let name = names.find(is_hashed_there).expect("such a user");
+    tier.answer(0, &["move", &name, &tier.backend(VICTIM)]);
+    let mut session = log_in(tier, PROXIES[0], &name);
+    session.send("b SELECT INBOX\r\n");
+    assert!(session.reply("b ").starts_with("b OK"));
+    Resident { name, session }
+}
 
-    fn resident(&self) -> Resident {
-        let successor = self.site.address(SUCCESSOR).to_string();
-        let is_hashed_there = |name: &String| {
-            let said = self.proxies[0].command(&["status", name, "--json"]);
-            let place: serde_json::Value = serde_json::from_str(&said).unwrap();
-            place[0]["hashed"] == *successor
-        };
-        let mut names = (0..100).map(|number| format!("user{number}x"));
-        let name = names.find(is_hashed_there).expect("such a user");
-        self.proxies[0].command(&["move", &name, &self.site.address(VICTIM).to_string()]);
-        let mut session = self.log_in(PROXIES[0], &name);
-        session.send("b SELECT INBOX\r\n");
-        assert!(session.reply("b ").starts_with("b OK"));
-        Resident { name, session }
-    }
+#[track_caller]
+fn assert_not_at_successor(tier: &Tier<Dovecot>, user: &str) {
+    let log = tier.backends[SUCCESSOR].log_text();
+    assert!(!log.contains(user), "{log}");
+    assert!(tier.proxies.iter().all(|proxy| proxy.down().is_empty()));
+}
 
-    #[track_caller]
-    fn assert_not_at_successor(&self, user: &str) {
-        let log = self.successor.log_text();
-        assert!(!log.contains(user), "{log}");
-        assert!(self.proxies.iter().all(|proxy| proxy.down().is_empty()));
-    }
+#[track_caller]
+fn wait_at_successor(tier: &Tier<Dovecot>, user: &str) {
+    let victim = tier.backend_ip(VICTIM);
+    wait_until("the users have left", PATIENCE, || {
+        tier.proxies
+            .iter()
+            .all(|proxy| proxy.hosts()[&victim].2 == 0)
+    });
+    log_in(tier, PROXIES[2], user);
+    wait_until("the successor has the login", PATIENCE, || {
+        tier.backends[SUCCESSOR]
+            .log_text()
+            .contains(&format!("user=<{user}>"))
+    });
+}
 
-    #[track_caller]
-    fn wait_at_successor(&self, user: &str) {
-        let victim = self.site.address(VICTIM);
-        wait_until("the users have left", PATIENCE, || {
-            self.proxies
-                .iter()
-                .all(|proxy| proxy.hosts()[&victim].2 == 0)
-        });
-        self.log_in(PROXIES[2], user);
-        wait_until("the successor has the login", PATIENCE, || {
-            self.successor
-                .log_text()
-                .contains(&format!("user=<{user}>"))
-        });
-    }
-
-    /// Logins, deliveries and doveadm fail temporarily at this proxy.
-    #[track_caller]
-    fn assert_temporary_failures(&self, proxy: u8, user: &str) {
-        let mut client = self.begin_login(proxy, user);
-        let mut mta = self.connect(proxy, PORTS.lmtp);
-        mta.send(&format!(
-            "LHLO mta.example\r\nMAIL FROM:<>\r\nRCPT TO:<{user}>\r\n"
-        ));
-        let server = format!("{}:{}", self.site.address(proxy), PORTS.doveadm);
-        let words = ["mailbox", "list", "-S", &server, "-u", user];
-        let (said, status) = self.successor.doveadm(&words);
-        assert_eq!(status, Some(75), "EX_TEMPFAIL: {said}");
-        let login = client.reply("a ");
-        assert!(login.starts_with("a NO [UNAVAILABLE]"), "{login}");
-        mta.reply("250 2.1.0");
-        let delivery = mta.reply("");
-        assert!(delivery.starts_with("451"), "{delivery}");
-    }
+/// Logins, deliveries and doveadm fail temporarily at this proxy.
+#[track_caller]
+fn assert_temporary_failures(tier: &Tier<Dovecot>, proxy: usize, user: &str) {
+    let mut client = begin_login(tier, proxy, user);
+    let mut mta = connect(tier, proxy, PORTS.lmtp);
+    mta.send(&format!(
+        "LHLO mta.example\r\nMAIL FROM:<>\r\nRCPT TO:<{user}>\r\n"
+    ));
+    let server = format!("{}:{}", tier.proxy_ip(proxy), PORTS.doveadm);
+    let words = ["mailbox", "list", "-S", &server, "-u", user];
+    let (said, status) = tier.backends[SUCCESSOR].doveadm(&words);
+    assert_eq!(status, Some(75), "EX_TEMPFAIL: {said}");
+    let login = client.reply("a ");
+    assert!(login.starts_with("a NO [UNAVAILABLE]"), "{login}");
+    mta.reply("250 2.1.0");
+    let delivery = mta.reply("");
+    assert!(delivery.starts_with("451"), "{delivery}");
 }
 
 /// Installs the script of docs/guides/nfs.md at all proxies. Its `ipmitool` notes its arguments in the file `ipmi`, and
 /// shows the state in the file `power`.
 fn install_manuals_script(site: &Site) {
     let script = block("docs/guides/nfs.md", "bash", "ipmitool");
-    let script = script.replace("10.2.0.11", &site.address(VICTIM).to_string());
+    let script = script.replace("10.2.0.11", &backend_address(site, VICTIM).to_string());
     let work = work_dir(site);
     let dir = work.display();
     for proxy in PROXIES {
@@ -179,65 +157,65 @@ fn install_manuals_script(site: &Site) {
 
 #[test]
 fn no_user_of_a_frozen_backend_reaches_the_successor_before_the_power_is_off() {
-    let site = Site::new();
-    install_manuals_script(&site);
-    let work = work_dir(&site);
-    let mut failover = Failover::start(site, Version::V24, Version::V23, "");
-    let victim = failover.site.address(VICTIM);
-    let resident = failover.resident();
-    freeze(&failover.victim, true);
-    wait_reason(
-        &failover.proxies,
-        victim,
-        "not fenced: the fence command runs at",
-    );
-    let _waiting = PROXIES.map(|proxy| failover.begin_login(proxy, &resident.name));
+    let builder = fenced([Version::V24, Version::V23]);
+    install_manuals_script(builder.site());
+    let work = work_dir(builder.site());
+    let mut tier = builder.start();
+    wait_all_votes(&tier);
+    let resident = resident(&tier);
+    freeze(&tier.backends[VICTIM], true);
+    wait_reason(&tier, "not fenced: the fence command runs at");
+    let _waiting = PROXIES.map(|proxy| begin_login(&tier, proxy, &resident.name));
     let ipmi = || fs::read_to_string(work.join("ipmi")).unwrap_or_default();
     // The script asks once a second. Without it the users would have moved by now.
     wait_until("the script has asked again and again", PATIENCE, || {
         ipmi().matches("power status").count() >= 5
     });
     assert_eq!(ipmi().matches("power off").count(), 1);
-    failover.assert_not_at_successor(&resident.name);
-    failover.victim.kill();
+    assert_not_at_successor(&tier, &resident.name);
+    tier.backends[VICTIM].kill();
     fs::write(work.join("power"), "off").unwrap();
-    failover.wait_at_successor(&resident.name);
+    wait_at_successor(&tier, &resident.name);
 }
 
 #[test]
 fn users_fail_temporarily_and_do_not_expire_until_an_operator_overrules() {
     const EXPIRE: Duration = Duration::from_secs(10);
-    let site = Site::new();
-    let commands = Commands::install(&site);
+    let builder = fenced([Version::V23, Version::V24])
+        .set(
+            "director_user_expire",
+            &format!("\"{} s\"", EXPIRE.as_secs()),
+        )
+        .set("mail_backend_wait", "0");
+    let commands = Commands::install(builder.site());
     commands.answer("echo the controller does not answer\nexit 3\n");
-    let expire = EXPIRE.as_secs();
-    let settings = format!("director_user_expire = \"{expire} s\"\nmail_backend_wait = 0\n");
-    let mut failover = Failover::start(site, Version::V23, Version::V24, &settings);
-    let victim = failover.site.address(VICTIM);
-    let Resident { name, session } = failover.resident();
-    freeze(&failover.victim, true);
+    let mut tier = builder.start();
+    wait_all_votes(&tier);
+    let victim = tier.backend_ip(VICTIM);
+    let Resident { name, session } = resident(&tier);
+    freeze(&tier.backends[VICTIM], true);
     let reason = "exit status: 3: the controller does not answer";
-    wait_reason(&failover.proxies, victim, reason);
-    for proxy in &failover.proxies {
-        assert!(proxy.command(&["health", "--wide"]).contains(reason));
-        let status = proxy.errors_of(&["status"]);
+    wait_reason(&tier, reason);
+    for proxy in PROXIES {
+        assert!(tier.answer(proxy, &["health", "--wide"]).contains(reason));
+        let (_, _, status) = tier.run(proxy, &["status"]);
         assert!(status.contains(reason), "{status}");
         assert!(status.contains(&format!("homing backend health overrule {victim}")));
     }
-    failover.victim.kill();
+    tier.backends[VICTIM].kill();
     drop(session);
     sleep(EXPIRE + Duration::from_secs(1));
-    failover.assert_temporary_failures(PROXIES[1], &name);
+    assert_temporary_failures(&tier, PROXIES[1], &name);
     // A login process of Dovecot is sent to the failed backend too.
-    let auth = failover.proxies[2].path("auth-login");
+    let auth = tier.proxies[2].site.path("auth-login");
     EchoAuth::spawn(&auth, false);
     fs::set_permissions(&auth, Permissions::from_mode(0o666)).unwrap();
-    let mut login_process = Peer::login(&failover.proxies[2].path("login"));
+    let mut login_process = Peer::login(&tier.proxies[2].login());
     let reply = login_process.ask(1, &format!("user={name}|proxy"));
     assert_eq!(host(&reply), Some(&*victim.to_string()), "{reply}");
-    failover.assert_not_at_successor(&name);
+    assert_not_at_successor(&tier, &name);
     assert_ne!(commands.wait_run(1).proxy, commands.wait_run(2).proxy);
 
-    failover.proxies[2].command(&["health", "overrule", &victim.to_string()]);
-    failover.wait_at_successor(&name);
+    tier.answer(2, &["health", "overrule", &victim.to_string()]);
+    wait_at_successor(&tier, &name);
 }

@@ -9,19 +9,18 @@ mod dovecots;
 mod proxies;
 
 use std::fs::{self, Permissions};
-use std::net::Ipv4Addr;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use crate::interop::health::homing::{Homing, Spec};
-use crate::interop::health::operators::quick;
+use crate::interop::health::rig::{Checker, wait_votes};
 use homing_kit::e2e::{PATIENCE, Site, wait_until};
+use homing_kit::tier::{Builder, Proxy, Tier};
 
-const PROXIES: [u8; 3] = [41, 42, 43];
+const PROXIES: [usize; 3] = [0, 1, 2];
 /// The backend that fails.
-const VICTIM: u8 = 11;
+const VICTIM: usize = 0;
 /// The backend that gets its users.
-const SUCCESSOR: u8 = 12;
+const SUCCESSOR: usize = 1;
 
 fn write_program(path: &Path, text: &str) {
     fs::write(path, text).unwrap();
@@ -29,7 +28,7 @@ fn write_program(path: &Path, text: &str) {
 }
 
 /// Where a proxy has its fence command.
-fn command_path(site: &Site, proxy: u8) -> PathBuf {
+fn command_path(site: &Site, proxy: usize) -> PathBuf {
     site.path().join(format!("fence-{proxy}"))
 }
 
@@ -41,35 +40,27 @@ fn work_dir(site: &Site) -> PathBuf {
     dir
 }
 
-/// Starts three proxies, and waits until they hear each other. `tables` makes further tables for a proxy's address.
-fn start_proxies(site: &Site, settings: &str, tables: fn(Ipv4Addr) -> String) -> [Homing; 3] {
-    let proxies = PROXIES.map(|host| {
-        let command = command_path(site, host);
-        Homing::start(&Spec {
-            site,
-            address: site.address(host),
-            directors: PROXIES.map(|host| site.address(host)).into(),
-            backends: vec![site.address(VICTIM), site.address(SUCCESSOR)],
-            settings: format!("health_fence_command = {command:?}\n{settings}"),
-            checks: quick() + &tables(site.address(host)),
-        })
-    });
-    for proxy in &proxies {
-        for backend in [VICTIM, SUCCESSOR] {
-            wait_until("all three vote", PATIENCE, || {
-                proxy.health(site.address(backend), "imap").good == 3
-            });
-        }
-    }
-    proxies
+/// Three proxies, each with a fence command of its own. The test installs these.
+fn with_fence_commands<B>(builder: Builder<B>) -> Builder<B> {
+    builder.proxies(PROXIES.len()).configure(|settings, proxy| {
+        let command = command_path(proxy.site, proxy.number);
+        settings.set("health_fence_command", &format!("{command:?}"))
+    })
 }
 
-/// Waits until each proxy says this of the backend.
+/// Waits until the proxies hear each other about both backends.
+fn wait_all_votes<B, P: Proxy>(tier: &Tier<B, P>) {
+    wait_votes(tier, VICTIM);
+    wait_votes(tier, SUCCESSOR);
+}
+
+/// Waits until each proxy says this of the victim.
 #[track_caller]
-fn wait_reason(proxies: &[Homing], backend: Ipv4Addr, text: &str) {
-    for proxy in proxies {
+fn wait_reason<B, P: Proxy>(tier: &Tier<B, P>, text: &str) {
+    let victim = tier.backend_ip(VICTIM);
+    for proxy in &tier.proxies {
         wait_until(text, PATIENCE, || {
-            proxy.health(backend, "imap").reason.contains(text)
+            proxy.health(victim, "imap").reason.contains(text)
         });
     }
 }
@@ -77,7 +68,7 @@ fn wait_reason(proxies: &[Homing], backend: Ipv4Addr, text: &str) {
 /// One start of the command.
 #[derive(Clone, Debug)]
 struct Run {
-    proxy: u8,
+    proxy: usize,
     pid: u32,
     arguments: String,
 }

@@ -3,146 +3,120 @@
 
 use std::fs;
 
-use super::{Commands, PROXIES, Run, SUCCESSOR, VICTIM, command_path, start_proxies, wait_reason};
-use crate::interop::health::backends::{Mock, Mood};
-use crate::interop::health::homing::Homing;
-use homing_kit::e2e::{PATIENCE, Site, process, wait_until};
+use nix::sys::signal::Signal;
 
-/// The victim has failed, and the first command hangs.
-struct Hanging {
-    // Fields are dropped from first to last, the site when all processes are gone.
-    proxies: Vec<Homing>,
-    commands: Commands,
-    first_run: Run,
-    site: Site,
+use super::{Commands, PROXIES, Run, VICTIM, command_path};
+use super::{wait_all_votes, wait_reason, with_fence_commands};
+use crate::interop::health::backends::{Mock, Mood};
+use crate::interop::health::rig::{Checker, checked_mocks, reload};
+use homing_kit::e2e::{PATIENCE, wait_until};
+use homing_kit::tier::{Builder, Proxy, Tier};
+
+/// Proxies before two mock backends, and their commands. `start` is one of the builder's.
+fn fenced<P: Proxy>(
+    timeout: &str,
+    start: fn(Builder<Mock>) -> Tier<Mock, P>,
+) -> (Tier<Mock, P>, Commands) {
+    let builder =
+        with_fence_commands(checked_mocks(2)).set("health_fence_timeout", &format!("{timeout:?}"));
+    let commands = Commands::install(builder.site());
+    let tier = start(builder);
+    wait_all_votes(&tier);
+    (tier, commands)
 }
 
-impl Hanging {
-    fn start(timeout: &str) -> Hanging {
-        let site = Site::new();
-        let [victim, _] = [VICTIM, SUCCESSOR].map(|host| Mock::start(site.address(host)));
-        let commands = Commands::install(&site);
-        let settings = format!("health_fence_timeout = \"{timeout}\"\n");
-        let proxies = start_proxies(&site, &settings, |_| String::new());
-        victim.be(Mood::Wedged);
-        let first_run = commands.wait_run(1);
-        assert_eq!(first_run.arguments, site.address(VICTIM).to_string());
-        Hanging {
-            proxies: proxies.into(),
-            commands,
-            first_run,
-            site,
-        }
-    }
+/// Lets the victim fail, and returns the first command, which hangs.
+fn fail_victim<P: Proxy>(tier: &Tier<Mock, P>, commands: &Commands) -> Run {
+    tier.backends[VICTIM].be(Mood::Wedged);
+    let first_run = commands.wait_run(1);
+    assert_eq!(first_run.arguments, tier.backend(VICTIM));
+    first_run
+}
 
-    /// Takes the proxy of the first command out of the list.
-    fn take_runner(&mut self) -> Homing {
-        let index = PROXIES
-            .iter()
-            .position(|host| *host == self.first_run.proxy);
-        self.proxies.remove(index.unwrap())
-    }
-
-    /// The backend is up until a further command succeeds. Returns the proxy of the second command.
-    #[track_caller]
-    fn second_run_succeeds(&self) -> u8 {
-        self.first_run.wait_end();
-        let second_run = self.commands.wait_run(2);
-        assert!(self.proxies.iter().all(|proxy| proxy.down().is_empty()));
-        self.commands.answer("exit 0\n");
-        wait_reason(&self.proxies, self.site.address(VICTIM), "down by health");
-        second_run.proxy
-    }
+/// The backend is up until a further command succeeds. Returns the proxy of the second command.
+#[track_caller]
+fn second_run_succeeds<P: Proxy>(tier: &Tier<Mock, P>, commands: &Commands) -> usize {
+    commands.wait_run(1).wait_end();
+    let second_run = commands.wait_run(2);
+    assert!(tier.proxies.iter().all(|proxy| proxy.down().is_empty()));
+    commands.answer("exit 0\n");
+    wait_reason(tier, "down by health");
+    second_run.proxy
 }
 
 #[test]
 fn a_command_is_killed_at_its_time_limit_and_the_next_proxy_tries() {
-    let tier = Hanging::start("2 s");
-    wait_reason(
-        &tier.proxies,
-        tier.site.address(VICTIM),
-        "killed at its time limit",
-    );
-    assert_ne!(tier.second_run_succeeds(), tier.first_run.proxy);
+    let (tier, commands) = fenced("2 s", Builder::start);
+    let first_run = fail_victim(&tier, &commands);
+    wait_reason(&tier, "killed at its time limit");
+    assert_ne!(second_run_succeeds(&tier, &commands), first_run.proxy);
 }
 
 #[test]
 fn the_command_of_a_stalled_proxy_ends_before_another_proxy_takes_over() {
-    let mut tier = Hanging::start("4 s");
-    let stalled = tier.take_runner();
-    stalled.signal(libc::SIGSTOP);
-    tier.first_run.wait_end();
-    let second_run = tier.commands.wait_run(2);
-    stalled.signal(libc::SIGCONT);
-    tier.proxies.push(stalled);
-    assert_ne!(second_run.proxy, tier.first_run.proxy);
-    tier.second_run_succeeds();
+    let (tier, commands) = fenced("4 s", Builder::start);
+    let first_run = fail_victim(&tier, &commands);
+    let stalled = &tier.proxies[first_run.proxy];
+    stalled.signal(Signal::SIGSTOP);
+    first_run.wait_end();
+    let second_run = commands.wait_run(2);
+    stalled.signal(Signal::SIGCONT);
+    assert_ne!(second_run.proxy, first_run.proxy);
+    second_run_succeeds(&tier, &commands);
 }
 
 #[test]
 fn the_command_dies_with_its_proxy_and_runs_again_after_the_restart() {
-    let mut tier = Hanging::start("10 min");
-    let mut runner = tier.take_runner();
+    let (mut tier, commands) = fenced("10 min", Builder::start);
+    let first_run = fail_victim(&tier, &commands);
+    let runner = &mut tier.proxies[first_run.proxy];
     runner.kill();
-    tier.first_run.wait_end();
-    runner.run();
-    tier.proxies.push(runner);
-    tier.second_run_succeeds();
+    first_run.wait_end();
+    runner.start_again();
+    second_run_succeeds(&tier, &commands);
 }
 
 #[test]
 fn an_upgrade_kills_the_command_and_it_runs_again() {
-    process::adopt_orphans();
-    let mut tier = Hanging::start("10 min");
-    let mut runner = tier.take_runner();
-    runner.upgrade();
-    tier.proxies.push(runner);
-    tier.second_run_succeeds();
+    let (mut tier, commands) = fenced("10 min", Builder::start_upgradable);
+    let first_run = fail_victim(&tier, &commands);
+    tier.proxies[first_run.proxy].upgrade();
+    second_run_succeeds(&tier, &commands);
 }
 
 #[test]
 fn a_backend_that_recovers_stays_in_service_when_the_command_is_missing() {
-    let site = Site::new();
-    let [victim, _] = [VICTIM, SUCCESSOR].map(|host| Mock::start(site.address(host)));
-    Commands::install(&site);
-    let proxies = start_proxies(&site, "", |_| String::new());
+    let (tier, _) = fenced("10 min", Builder::start);
     for proxy in PROXIES {
-        fs::remove_file(command_path(&site, proxy)).unwrap();
+        fs::remove_file(command_path(&tier.site, proxy)).unwrap();
     }
-    victim.be(Mood::Busy);
-    wait_reason(&proxies, site.address(VICTIM), "No such file or directory");
-    victim.be(Mood::Good);
-    for proxy in &proxies {
+    tier.backends[VICTIM].be(Mood::Busy);
+    wait_reason(&tier, "No such file or directory");
+    tier.backends[VICTIM].be(Mood::Good);
+    for proxy in &tier.proxies {
         wait_until("it is in service", PATIENCE, || {
-            proxy.health(site.address(VICTIM), "imap").decision == "in-service"
+            proxy.health(tier.backend_ip(VICTIM), "imap").decision == "in-service"
         });
-        assert!(!proxy.log_text().contains("health orders"));
+        assert!(!proxy.log().contains("health orders"));
     }
 }
 
 #[test]
 fn a_proxy_that_a_reload_leaves_without_the_setting_waits_for_the_others() {
-    let site = Site::new();
-    let [victim, _] = [VICTIM, SUCCESSOR].map(|host| Mock::start(site.address(host)));
-    let commands = Commands::install(&site);
-    let proxies = start_proxies(&site, "", |_| String::new());
-    let config = proxies[0].path("homing.toml");
-    let text = fs::read_to_string(&config).unwrap();
-    fs::write(&config, text.replace("health_fence_command", "#")).unwrap();
-    proxies[0].signal(libc::SIGHUP);
-    let warning = format!(
-        "health_fence_command is missing at {}:9090",
-        site.address(PROXIES[0])
-    );
-    for proxy in &proxies {
+    let (mut tier, commands) = fenced("10 min", Builder::start);
+    reload(&mut tier.proxies[0], |settings| {
+        settings.remove("health_fence_command")
+    });
+    let warning = format!("health_fence_command is missing at {}", tier.proxy(0));
+    for proxy in PROXIES {
         wait_until(&warning, PATIENCE, || {
-            proxy.errors_of(&["status"]).contains(&warning)
+            tier.run(proxy, &["status"]).2.contains(&warning)
         });
     }
-    victim.be(Mood::Busy);
-    assert_ne!(commands.wait_run(1).proxy, PROXIES[0]);
-    wait_reason(&proxies, site.address(VICTIM), "the fence command runs at");
-    assert!(proxies[0].down().is_empty());
+    tier.backends[VICTIM].be(Mood::Busy);
+    assert_ne!(commands.wait_run(1).proxy, 0);
+    wait_reason(&tier, "the fence command runs at");
+    assert!(tier.proxies[0].down().is_empty());
     commands.answer("exit 0\n");
-    proxies[0].wait_down(site.address(VICTIM), true);
+    tier.proxies[0].wait_down(tier.backend_ip(VICTIM), true);
 }
