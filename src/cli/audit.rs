@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use ipnet::IpNet;
 
+use crate::shell;
 use homing_daemon::start::faults::{programs, unprivileged_user};
 use homing_net::chain::CertificateFacts;
 use homing_net::container;
@@ -444,11 +445,6 @@ fn is_open_to_others(file: &Path, permissions: u32) -> bool {
     })
 }
 
-/// The path as one word of a shell command.
-fn quoted(file: &Path) -> String {
-    format!("'{}'", file.display().to_string().replace('\'', "'\\''"))
-}
-
 fn is_sticky(directory: &Path) -> bool {
     fs::metadata(directory).is_ok_and(|metadata| metadata.mode() & 0o1000 != 0)
 }
@@ -473,7 +469,10 @@ fn of_files(config: &Config, file: &Path, pairs: &[Content], findings: &mut Find
                 "{} holds a secret, and is open to every local user",
                 secret.display()
             ),
-            format!("chmod o= {}  (and replace the secret)", quoted(secret)),
+            format!(
+                "chmod o= {}  (and replace the secret)",
+                shell::quoted(secret)
+            ),
         );
     }
     let sockets = sockets(config);
@@ -487,7 +486,7 @@ fn of_files(config: &Config, file: &Path, pairs: &[Content], findings: &mut Find
         findings.add(
             true,
             format!("every local user can change {}", path.display()),
-            format!("chmod o-w {}", quoted(&path)),
+            format!("chmod o-w {}", shell::quoted(&path)),
         );
     }
 }

@@ -8,7 +8,7 @@
 //! | `operator` | the commands for operators |
 //! | `import`, `example`, `demo` | `homing import-dovecot`, `example` and `demo` |
 //! | `guide`, `leading` | completions and manual pages; options before the command |
-//! | `print` | what commands print |
+//! | `print`, `shell` | what commands print, and paths in printed commands |
 
 // First, since its macros are for all others.
 #[macro_use]
@@ -24,6 +24,7 @@ mod guide;
 mod import;
 mod leading;
 mod operator;
+mod shell;
 mod state;
 
 use std::path::{Path, PathBuf};

@@ -1,5 +1,6 @@
 //! `--serve`: after the tour the tier goes on under light load, for a look at the dashboard and for trying commands.
 
+use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use super::error::{DemoError, cannot};
 use super::load::{self, LIGHT_USERS};
 use super::tier::Tier;
 use super::tour::ANN;
+use crate::shell;
 use homing_net::threads::{self, Cpus};
 
 /// Between two deliveries, and between two runs of the load generator.
@@ -45,29 +47,11 @@ fn print_directions(tier: &Tier, dashboard: &Dashboard) {
     println!("   Its token  {}", dashboard.token());
     println!(
         "   Commands   {} -c {} status",
-        shell_word(&program.to_string_lossy()),
-        shell_word(&proxy.config().to_string_lossy())
+        shell::word(Path::new(&program)),
+        shell::word(&proxy.config())
     );
     println!(
         "   A client   curl -u {ANN}:{PASSWORD} 'imap://{}/INBOX;MAILINDEX=1'",
         proxy.imap()
     );
-}
-
-/// A path as it must be typed in a shell.
-fn shell_word(path: &str) -> String {
-    let is_plain = |character: char| character.is_alphanumeric() || "/._-+".contains(character);
-    match path.chars().all(is_plain) {
-        true => path.to_owned(),
-        false => format!("'{}'", path.replace('\'', r"'\''")),
-    }
-}
-
-#[test]
-fn paths_are_quoted_where_a_shell_needs_it() {
-    assert_eq!(
-        shell_word("/tmp/demo-1/proxy1.toml"),
-        "/tmp/demo-1/proxy1.toml"
-    );
-    assert_eq!(shell_word("/tmp/ann's files"), r"'/tmp/ann'\''s files'");
 }
