@@ -68,15 +68,12 @@ impl SecondLook<'_> {
 
 #[cfg(test)]
 mod tests {
-    use std::net::IpAddr;
     use std::sync::Arc;
 
     use homing_kit::user_table::with_backends;
-    use homing_mail::Protocol;
-    use homing_wire::identity::BackendId;
 
     use super::*;
-    use crate::registry::SessionInfo;
+    use crate::registry::tests::about;
 
     /// A move may end between a login's choice of a backend and its entry in the registry. No kick finds that login.
     #[test]
@@ -95,19 +92,9 @@ mod tests {
             panic!("the user has no backend");
         };
         let present = place.address.id();
-        for backend in [1, 2].map(|host| BackendId::from([10, 0, 0, host])) {
-            let about = SessionInfo {
-                protocol: Protocol::Imap.into(),
-                hash: user.hash,
-                tag: Some(Box::default()),
-                is_relayed: false,
-                user: b"ann".as_slice().into(),
-                follows_rules: true,
-                client: IpAddr::from([192, 0, 2, 7]),
-                backend,
-                port: 143,
-                tls: true,
-            };
+        for host in [1, 2] {
+            let about = about("ann", user.hash.0, host);
+            let backend = about.backend;
             let entry = placement.registry.enter((0, 1), about, "SID", Mono(1));
             let look = SecondLook {
                 entered: entry.live(),

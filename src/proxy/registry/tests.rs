@@ -52,7 +52,7 @@ fn with_threads() -> (Arc<Registry>, impl Fn() -> Vec<(usize, KickCommand)>) {
     (registry, kicks)
 }
 
-fn about(user: &str, hash: u32, backend: u8) -> SessionInfo {
+pub(crate) fn about(user: &str, hash: u32, backend: u8) -> SessionInfo {
     SessionInfo {
         protocol: Protocol::Imap.into(),
         hash: UserHash(hash),

@@ -4,8 +4,8 @@ use std::io::{ErrorKind, Read};
 use std::net::{Ipv4Addr, SocketAddr};
 
 use crate::process::limits::silent_clients::connect_from;
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::{Stage, give, list, lone, order};
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::{Homing, SOON, Site, wait_until};
 use homing_kit::tier::Tier;
 

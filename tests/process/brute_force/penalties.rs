@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use crate::process::limits::login_storms::address;
 use crate::process::limits::silent_clients::connect_from;
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::{Stage, lone, open_to_all};
 use homing_kit::imap_backend::OFFER;
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::{SOON, clock, wait_until};
 
 /// Sends a login from one of the addresses. When it returns, the proxy has read it.

@@ -12,9 +12,9 @@ use std::time::Duration;
 use crate::process::brute_force::penalties::{least_time_for, send};
 use crate::process::limits::login_storms::address;
 use crate::process::limits::silent_clients::connect_from;
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::{Ground, lone};
 use homing_kit::imap_backend::{Backend, OFFER};
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::homing::PROGRAM;
 use homing_kit::standalone::{Homing, clock, many_descriptors, wait_until};
 

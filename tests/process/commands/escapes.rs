@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::{Stage, list, lone, order};
+use homing_kit::standalone::client::Client;
 
 const NAME: &str = "ann\u{202e}\u{2028}\u{2066}\u{9b}";
 

@@ -6,8 +6,8 @@ use std::process::Command;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::{Stage, list, lone, order};
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::homing::PROGRAM;
 use homing_kit::standalone::wait_until;
 use homing_kit::tier::Tier;

@@ -11,12 +11,12 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::{
     BACKEND_PORT, Ground, Stage, http, lone, lone_site, metric, open_to_all, order, without_root,
 };
 use homing_kit::imap_backend::{Backend, OFFER};
 use homing_kit::networks::Network;
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::{Homing, Site, wait_until};
 
 /// A client that disconnects after this long has waited in vain.

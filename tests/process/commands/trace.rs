@@ -11,9 +11,9 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use homing_kit::base64::base64;
 use homing_kit::tier::Tier;
 
-use crate::process::rig::client::Client;
 use crate::process::rig::services::{ALL, Served};
 use crate::process::rig::stage::{Stage, lone, order};
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::homing::{PROGRAM, end_with_us};
 use homing_kit::standalone::{Site, wait_until};
 

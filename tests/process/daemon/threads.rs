@@ -10,11 +10,11 @@ use nix::sched::{CpuSet, sched_getaffinity};
 use nix::sys::stat::Mode;
 use nix::unistd::{Pid, mkfifo};
 
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::{Ground, Stage, lone, lone_site, open_to_all};
 use crate::process::tls::backend_verification::Authority;
 use homing_kit::imap_backend::Backend;
 use homing_kit::networks::Network;
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::line::Line;
 use homing_kit::standalone::{Site, wait_until};
 

@@ -11,12 +11,12 @@ use homing_kit::base64::base64;
 use homing_kit::socketmap::{Behaviour, SocketmapServer};
 use serde_json::Value;
 
-use crate::process::rig::client::Client;
 use crate::process::rig::lmtp_backend::{
     Fault, LmtpBackend, connect, deliver, envelope, hang, lmtp_tier, wait_metric,
 };
 use crate::process::rig::stage::{http, order};
 use homing_kit::imap_backend::{Backend, OFFER};
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::line::Line;
 use homing_kit::standalone::{EchoAuth, Peer, Site, clock, wait_until};
 use homing_kit::tier::{IMAP_BACKEND_PORT, Tier};

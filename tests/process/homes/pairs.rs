@@ -7,10 +7,10 @@ use std::os::unix::fs::PermissionsExt;
 use homing_kit::manual::block;
 use socket2::{Domain, Socket, Type};
 
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::{begin_order, give, list, order};
 use homing_kit::e2e::{Site, backend_address};
 use homing_kit::imap_backend::{Backend, OFFER};
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::wait_until;
 use homing_kit::tier::{HEALTH_PORT, IMAP_BACKEND_PORT, Tier};
 

@@ -8,9 +8,9 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::{Ground, http, lone, open_to_all, order};
 use homing_kit::imap_backend::{Backend, OFFER};
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::homing::{PROGRAM, run};
 use homing_kit::standalone::line::Line;
 use homing_kit::standalone::{Heartbeat, Site, clock, wait_until};

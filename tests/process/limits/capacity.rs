@@ -3,9 +3,9 @@
 use std::process::Command;
 
 use crate::process::limits::silent_clients::start_small;
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::{Ground, http, lone, order};
 use homing_kit::imap_backend::{Backend, OFFER};
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::homing::{PROGRAM, run};
 
 fn ground() -> Ground {

@@ -4,9 +4,9 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::thread;
 
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::Stage;
 use homing_kit::imap_backend::Backend;
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::{SOON, wait_until};
 
 /// What nobody may make Homing need, in KiB.

@@ -6,10 +6,10 @@ use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpStream};
 use nix::sys::signal::Signal;
 
 use crate::process::limits::silent_clients::{connect_from, is_open, start_small};
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::{Ground, Stage, lone};
 use crate::process::tls::key_exchange::client_hello;
 use homing_kit::imap_backend::{Backend, OFFER};
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::{Homing, SOON, Site, many_descriptors, wait_until};
 
 /// An address for each client.

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use socket2::{Domain, Socket, Type};
 
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::{Ground, Stage, lone, open_to_all};
 use homing_kit::imap_backend::{Backend, OFFER};
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::homing::PROGRAM;
 use homing_kit::standalone::{Homing, Site, many_descriptors};
 

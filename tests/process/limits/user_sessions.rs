@@ -3,10 +3,10 @@
 use std::net::Ipv4Addr;
 
 use crate::process::limits::silent_clients::connect_from;
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::{Stage, lone, lone_site};
 use homing_kit::imap_backend::{Backend, OFFER};
 use homing_kit::networks::Network;
+use homing_kit::standalone::client::Client;
 
 #[test]
 fn a_user_has_a_limit_of_sessions_from_each_address() {

@@ -7,12 +7,12 @@ use std::os::unix::net::UnixStream;
 use nix::sys::signal::Signal;
 use socket2::{Domain, Socket, Type};
 
-use crate::process::rig::client::Client;
 use crate::process::rig::lmtp_backend::{
     Fault, codes, connect, deliver, envelope, hang, hello, home, lmtp_ring, lmtp_tier, send,
     wait_metric,
 };
 use crate::process::rig::stage::{give, list, order};
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::{SOON, wait_until};
 
 const DUPLICATES: &str = "homing_lmtp_possible_duplicates_total";

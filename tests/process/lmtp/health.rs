@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use crate::process::lmtp::volume::serve;
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::{Stage, give, lone, order};
 use homing_kit::imap_backend::{Backend, OFFER};
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::wait_until;
 
 /// It waits for three probes, which are ten seconds apart.

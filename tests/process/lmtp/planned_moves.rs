@@ -6,10 +6,10 @@ use std::sync::mpsc::{Receiver, channel};
 
 use serde_json::Value;
 
-use crate::process::rig::client::Client;
 use crate::process::rig::lmtp_backend::{
     Fault, LmtpBackend, codes, connect, deliver, hang, lmtp_ring, send,
 };
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::line::Line;
 use homing_kit::standalone::{SOON, wait_until};
 use homing_kit::tier::Tier;

@@ -5,11 +5,11 @@ use std::time::Duration;
 use homing_kit::e2e::wait_gone;
 use nix::sys::signal::Signal;
 
-use crate::process::rig::client::Client;
 use crate::process::rig::lmtp_backend::{
     Fault, LmtpBackend, codes, connect, deliver, envelope, hang, home, lmtp_tier, send, wait_metric,
 };
 use crate::process::rig::stage::{give, metric};
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::wait_until;
 use homing_kit::tier::{IMAP_PORT, Tier};
 

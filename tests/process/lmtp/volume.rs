@@ -10,7 +10,7 @@ use std::thread;
 use homing_kit::e2e::{Site, backend_address, status_field};
 use parking_lot::Mutex;
 
-use crate::process::rig::client::Client;
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::{Homing, many_descriptors};
 use homing_kit::tier::{LMTP_BACKEND_PORT, Tier};
 

@@ -1,8 +1,8 @@
 //! After its login a client has none of the proxy's rights, and stays the same user.
 
-use crate::process::rig::client::Client;
 use crate::process::rig::services::{MANAGESIEVE, POP3, SUBMISSION, Served};
 use crate::process::rig::stage::Stage;
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::wait_until;
 
 #[test]

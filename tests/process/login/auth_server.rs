@@ -10,10 +10,10 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::{Ground, Stage, lone, open_to_all, order};
 use crate::process::tls::backend_verification::Authority;
 use homing_kit::imap_backend::{Backend, OFFER, Stream};
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::line::Line;
 use homing_kit::standalone::{Site, wait_until};
 

@@ -8,9 +8,9 @@ use nix::sys::signal::Signal;
 
 use crate::process::limits::login_storms::address;
 use crate::process::limits::silent_clients::connect_from;
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::{Stage, give, lone};
 use homing_kit::imap_backend::OFFER;
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::wait_until;
 
 const LIMIT: usize = 4;

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::{BACKEND_PORT, Ground, Stage, give, lone, metric};
 use homing_kit::imap_backend::{Backend, OFFER};
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::{Site, clock, wait_until};
 
 /// A backend that says to each client that it shuts down.

@@ -7,9 +7,9 @@ use std::process::Command;
 
 use homing_kit::manual::block;
 
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::{Stage, give, http, lone, order};
 use homing_kit::standalone::SOON;
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::homing::PROGRAM;
 use homing_kit::tier::Tier;
 

@@ -5,8 +5,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use crate::process::limits::silent_clients::connect_from;
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::Stage;
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::{SOON, Site, wait_until};
 
 /// The address of the load balancer in the stage's network.

@@ -2,9 +2,9 @@
 
 use homing_kit::base64::base64;
 
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::{Ground, Stage, give, lone, open_to_all, order};
 use homing_kit::imap_backend::{Backend, OFFER};
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::line::Line;
 use homing_kit::standalone::wait_until;
 

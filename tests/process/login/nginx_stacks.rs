@@ -12,10 +12,10 @@ use homing_kit::manual::block;
 use parking_lot::Mutex;
 
 use crate::process::login::auth_server::{SASL_ERROR, Server};
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::{Stage, lone_site};
 use homing_kit::imap_backend::OFFER;
 use homing_kit::networks::Network;
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::homing::{PROGRAM, run};
 use homing_kit::standalone::{Site, clock, wait_until};
 

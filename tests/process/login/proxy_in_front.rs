@@ -4,10 +4,10 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::thread;
 
 use crate::process::limits::silent_clients::connect_from;
-use crate::process::rig::client::Client;
 use crate::process::rig::services::{ALL, Spoken};
 use crate::process::rig::stage::{Stage, lone, lone_site, order};
 use homing_kit::networks::Network;
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::{Homing, Site, wait_until};
 
 /// Where proxies of this machine connect from.

@@ -6,10 +6,10 @@ use std::net::SocketAddr;
 use nix::sys::signal::Signal;
 
 use crate::process::login::dovecot_auth as auth;
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::{Ground, lone, open_to_all, order};
 use crate::process::tls::backend_verification::Authority;
 use homing_kit::imap_backend::{Backend, OFFER};
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::line::Line;
 use homing_kit::standalone::{Site, wait_until};
 

@@ -7,8 +7,8 @@ use serde_json::Value;
 
 use homing_kit::base64::base64;
 
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::{Stage, list, lone, open_to_all, order};
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::wait_until;
 
 #[test]

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::http;
 use homing_kit::e2e::backend_address;
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::{SOON, Site, wait_until};
 use homing_kit::tier::{Builder, LMTP_BACKEND_PORT, LMTP_PORT, Proxy, Tier};
 

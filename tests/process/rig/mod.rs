@@ -4,5 +4,3 @@ pub mod busy_sessions;
 pub mod lmtp_backend;
 pub mod services;
 pub mod stage;
-
-pub use homing_kit::standalone::client;

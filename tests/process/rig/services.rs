@@ -8,9 +8,9 @@ use std::thread;
 use homing_kit::base64::base64;
 use parking_lot::Mutex;
 
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::{http, lone, order};
 use homing_kit::networks::Network;
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::{Homing, Site};
 
 /// What the tests need to know of a protocol.

@@ -8,9 +8,9 @@ use std::thread::JoinHandle;
 
 use serde_json::Value;
 
-use crate::process::rig::client::Client;
 use homing_kit::imap_backend::{Backend, OFFER};
 use homing_kit::networks::Network;
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::homing::run;
 use homing_kit::standalone::{Homing, SOON, Site, clock};
 

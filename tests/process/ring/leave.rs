@@ -4,8 +4,8 @@ use std::fs::{self, Permissions};
 use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt;
 
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::{Stage, lone, open_to_all, order};
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::peer::host;
 use homing_kit::standalone::{EchoAuth, Peer, wait_until};
 

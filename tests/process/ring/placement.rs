@@ -2,18 +2,18 @@
 
 use serde_json::Value;
 
-use crate::process::rig::client::Client;
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::wait_until;
 use homing_kit::tier::Tier;
 
 /// Sends a login to proxy 0, and waits until this backend has the password.
 fn begin_at(tier: &Tier, backend: usize, name: &str) -> Client {
-    let reader = tier.begin_login(0, name);
+    let client = tier.begin_login(0, name);
     let login = format!("LOGIN \"{name}\" ");
     wait_until("the backend has the password", || {
         tier.backends[backend].has_read(&login)
     });
-    reader
+    client
 }
 
 /// What proxy 0 knows of a user.
@@ -21,11 +21,11 @@ fn place(tier: &Tier, name: &str) -> Value {
     tier.json(0, &["status", name])[0].take()
 }
 
-/// The backend that has let the reader in. There is one answer: what follows is that to the next command.
-fn home(reader: &mut Client) -> usize {
-    let answer = reader.line();
+/// The backend that has let the client in. There is one answer: what follows is that to the next command.
+fn home(client: &mut Client) -> usize {
+    let answer = client.line();
     assert!(answer.starts_with("a OK"), "{answer}");
-    assert_eq!(reader.say("b NOOP"), "b OK done NOOP");
+    assert_eq!(client.say("b NOOP"), "b OK done NOOP");
     let (_, number) = answer.rsplit_once(" at ").expect("its number");
     number.parse().expect("a number")
 }

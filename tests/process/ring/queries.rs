@@ -5,9 +5,9 @@ use std::net::TcpListener;
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::{http, list};
 use homing_kit::e2e::backend_address;
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::{wait_for, wait_until};
 use homing_kit::tier::Tier;
 

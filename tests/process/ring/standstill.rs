@@ -7,9 +7,9 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::{Ground, http, lone, order};
 use homing_kit::imap_backend::{Backend, OFFER};
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::line::Line;
 use homing_kit::standalone::{Homing, Site, wait_for, wait_until};
 use homing_kit::tier::{RING_PORT, Tier};

@@ -5,9 +5,9 @@ use std::net::TcpStream;
 use homing_kit::base64::base64;
 use std::io::Write as _;
 
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::{Ground, open_to_all};
 use homing_kit::imap_backend::{Backend, OFFER};
+use homing_kit::standalone::client::Client;
 
 #[test]
 fn proxy_list_has_every_session_and_proxy_kick_ends_those_of_a_user() {

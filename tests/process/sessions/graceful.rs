@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::{Stage, lone, order};
 use homing_kit::imap_backend::LAST;
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::wait_until;
 use homing_kit::tier::Tier;
 

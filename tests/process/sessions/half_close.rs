@@ -1,9 +1,9 @@
 //! One side says that nothing more comes, by TCP or by TLS, and goes on reading.
 
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::{Stage, list, lone};
 use crate::process::tls::backend_verification::Authority;
 use homing_kit::imap_backend::{Backend, LAST, OFFER};
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::wait_until;
 
 /// With each driver, without TLS and with it on both sides. No session may be left.

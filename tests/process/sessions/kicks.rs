@@ -11,8 +11,8 @@ use rustls::ClientConnection;
 use rustls::pki_types::ServerName;
 use serde_json::Value;
 
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::{Stage, give, lone, order};
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::wait_until;
 
 /// Readers are all that there is: no Dovecot has sessions that would have to be ended.

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::{give, http, list};
 use homing_kit::e2e::{Site, backend_address};
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::{Homing, SOON, wait_until};
 use homing_kit::tier::{IMAP_BACKEND_PORT, Tier};
 

@@ -9,9 +9,9 @@ use rcgen::{CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use rustls::ServerConfig;
 use rustls::pki_types::PrivatePkcs8KeyDer;
 
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::{Stage, lone, open_to_all};
 use homing_kit::imap_backend::Backend;
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::wait_until;
 
 pub struct Authority(CertifiedIssuer<'static, KeyPair>);

@@ -8,11 +8,11 @@ use std::process::Command;
 
 use homing_kit::authority::Pem;
 
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::{Stage, lone, lone_site, open_to_all, without_root};
 use crate::process::tls::backend_verification::Authority;
 use homing_kit::imap_backend::Backend;
 use homing_kit::networks::Network;
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::homing::{PROGRAM, run};
 use homing_kit::standalone::{Site, wait_until};
 

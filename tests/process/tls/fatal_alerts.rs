@@ -18,10 +18,10 @@ use rustls::{
     StreamOwned,
 };
 
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::{Stage, lone_site, without_root};
 use homing_kit::imap_backend::OFFER;
 use homing_kit::networks::Network;
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::{SOON, wait_until};
 
 const ILLEGAL_PARAMETER: u8 = 47;

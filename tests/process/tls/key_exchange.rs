@@ -14,10 +14,10 @@ use rustls::{
     SupportedProtocolVersion,
 };
 
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::Stage;
 use crate::process::tls::certificates::{make, with_certificates};
 use homing_kit::imap_backend::{Backend, OFFER};
+use homing_kit::standalone::client::Client;
 
 const NAME: &str = "imap.example.org";
 

@@ -9,13 +9,13 @@ use homing_kit::authority::Authority;
 use homing_kit::base64::base64;
 use rustls::{ServerConnection, StreamOwned};
 
-use crate::process::rig::client::Client;
 use crate::process::rig::lmtp_backend::{Fault, connect, deliver, envelope, hello, lmtp_tier};
 use crate::process::rig::stage::{lone, open_to_all, without_root};
 use homing::net::key_exchange::allowed_by;
 use homing::net::pem;
 use homing::wire::tls::TlsPolicy;
 use homing_kit::networks::Network;
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::{Homing, Site, wait_until};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig};

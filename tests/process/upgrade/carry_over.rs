@@ -6,9 +6,9 @@ use std::thread::JoinHandle;
 
 use serde_json::Value;
 
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::{Ground, begin_order, http, lone, open_to_all, order};
 use homing_kit::imap_backend::{Backend, OFFER};
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::line::Line;
 use homing_kit::standalone::{Site, wait_until};
 

@@ -5,11 +5,11 @@ use std::thread::JoinHandle;
 
 use serde_json::Value;
 
-use crate::process::rig::client::Client;
 use crate::process::rig::lmtp_backend::{
     Fault, LmtpBackend, codes, connect, deliver, hang, home, lmtp_ring,
 };
 use crate::process::rig::stage::begin_order;
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::line::Line;
 use homing_kit::standalone::wait_until;
 use homing_kit::tier::Tier;

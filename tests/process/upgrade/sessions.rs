@@ -9,11 +9,11 @@ use homing_kit::nonce_ledger::{self, NonceLedger};
 use nix::sys::signal::Signal;
 
 use crate::process::rig::busy_sessions::{MESSAGE, Seen, Session, start_backend};
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::http;
 use crate::process::tls::backend_verification::Authority;
 use homing_kit::e2e::{self, backend_address};
 use homing_kit::imap_backend::Backend;
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::line::Line;
 use homing_kit::standalone::wait_until;
 use homing_kit::tier::{IMAP_BACKEND_PORT, IMAP_PORT, Tier};

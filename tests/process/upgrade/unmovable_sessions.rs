@@ -9,10 +9,10 @@ use std::thread;
 
 use nix::sys::signal::Signal;
 
-use crate::process::rig::client::Client;
 use crate::process::rig::stage::{Ground, Stage, lone, order};
 use crate::process::tls::certificates::make;
 use homing_kit::imap_backend::{Backend, OFFER};
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::line::Line;
 use homing_kit::standalone::{Site, wait_until};
 
