@@ -17,6 +17,8 @@ CORRUPTION = re.compile(r"[Cc]orrupted|Inconsistency|fscking")
 # Warnings that say nothing about a mailbox: of a kicked process, and of a machine that a busy host has held up.
 HARMLESS = re.compile(r"Warning: (Killed with signal 15|Time moved forwards) ")
 KICKED = re.compile(r"\((\d+)\): Warning: Killed with signal 15 ")
+# Dovecot logs a signal in its main loop. A process whose FETCH the signal has failed may end before that.
+KICKED_IN_FETCH = re.compile(r"<(\d+)>: Info: Disconnected: FETCH failed: .*: Interrupted system call")
 # The signal of a kick ends a wait for a lock. The process has not got the lock, so it has written nothing.
 INTERRUPTED_WAIT = re.compile(r"<(\d+)>: Error: .*(F_SETLKW|wait_lock).*: Interrupted system call$")
 
@@ -80,7 +82,7 @@ class Judge:
 
 def problems_in(log: str) -> list[str]:
     """The errors and warnings in the log of one backend."""
-    kicked = set(KICKED.findall(log))
+    kicked = {*KICKED.findall(log), *KICKED_IN_FETCH.findall(log)}
 
     def is_excused(line: str) -> bool:
         wait = INTERRUPTED_WAIT.search(line)
