@@ -18,6 +18,7 @@ use homing::api::requests::ApiRequest;
 use homing::core::Mono;
 use homing::wire::admin::Host;
 use homing::wire::metrics::{Exposition, Format, Kind};
+use homing::wire::secret_file;
 use libfuzzer_sys::fuzz_target;
 use serde::de::DeserializeOwned;
 
@@ -42,12 +43,13 @@ fn tokens(data: &[u8]) {
         Ok(tokens) => {
             assert_eq!(tokens.find(b"no such token, since it has blanks"), None);
             // What is read is found by its last word, unless only its digest is there.
-            for line in data.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii) {
+            for line in secret_file::entries(data) {
                 let last = line
+                    .trimmed()
                     .rsplit(u8::is_ascii_whitespace)
                     .next()
                     .unwrap_or_default();
-                if !line.is_empty() && line[0] != b'#' && !last.starts_with(b"sha256:") {
+                if !last.starts_with(b"sha256:") {
                     assert!(tokens.find(last).is_some());
                 }
             }
