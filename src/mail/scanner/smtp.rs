@@ -285,6 +285,12 @@ impl SmtpScanner {
 
     /// Reads up to the next CR or LF, and that. Returns the number of bytes.
     fn command(&mut self, bytes: &[u8]) -> Result<usize, Violation> {
+        let follows_bare_cr = self.has_bare_cr && bytes[0] != b'\n';
+        if follows_bare_cr && self.phase == Phase::Commands && begins_with_word(&self.head, b"DATA")
+        {
+            // The message may begin here, or behind the LF.
+            self.begin_doubt(Some(Doubt::behind_data()));
+        }
         let end = memchr2(b'\r', b'\n', bytes);
         let piece = &bytes[..end.map_or(bytes.len(), |at| at + 1)];
         let text = piece.strip_suffix(b"\n").unwrap_or(piece);

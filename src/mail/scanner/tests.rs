@@ -259,6 +259,9 @@ fn no_message_hides_a_command() {
         "DATA\r\n.\r\nDATA\r\n|354 Go on\r\n|",
         "D\\ATA\r\n.\r\nDATA\r\n|354 Go on\r\n|",
         "NOOP\rNOOP\rDATA\r\n.\r\nDATA\r\n|250 Ok\r\n250 Ok\r\n354 Go on\r\n|",
+        "DATA\rx y\r\n.\r\nDATA\r\n|354 Go on\r\n554 Spam\r\n503 No MAIL\r\n|",
+        // A server that ends lines at CR has read a whole message.
+        "DATA\r.\r\n|354 Go on\r\n250 Queued\r\n|",
     ];
     for before in messages.iter().map(String::as_str).chain(others) {
         let session = format!("{before}{XCLIENT}");
@@ -345,6 +348,8 @@ fn the_backend_ends_a_doubt() {
         format!("{DATA}x\n.\nmore\r\ntext\r\n.\r\n|554 Spam\r\n|"),
         "DATA\r\nearly\r\n.\r\n|354 Go on\r\n250 Queued\r\n|".to_owned(),
         " NOOP\r\n|500 What\r\n|".to_owned(),
+        format!("DATA\r\r\n|354 Go on\r\n|{XCLIENT}.\r\n|250 Queued\r\n|"),
+        "DATA\r\r\n|554 No recipients\r\n|".to_owned(),
     ] {
         for message in [
             format!("{DATA}{XCLIENT}BDAT 5\r\n.\r\n"),
