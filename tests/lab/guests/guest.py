@@ -28,9 +28,11 @@ ENVIRONMENT = {
     "LD_LIBRARY_PATH": f"{LIBRARIES}:{EMULATOR}/lib/x86_64-linux-gnu",
     "QEMU_MODULE_DIR": f"{LIBRARIES}/qemu",
 }
-# The emulator with its options, and the console. KVM is used where this machine has it.
+# Some virtual machines have a /dev/kvm without the CPU's support. A stock kernel hangs there, before its first line.
+KVM = "-accel kvm" if {"vmx", "svm"} & set(Path("/proc/cpuinfo").read_text().split()) else ""
+# The emulator with its options, and the console.
 MACHINES = {
-    "amd64": ("qemu-system-x86_64 -accel kvm -accel tcg -cpu max", "ttyS0"),
+    "amd64": (f"qemu-system-x86_64 {KVM} -accel tcg -cpu max", "ttyS0"),
     "arm64": ("qemu-system-aarch64 -accel tcg -machine virt -cpu neoverse-n1", "ttyAMA0"),
 }
 # Without no_timer_check a busy host fails the boot.
@@ -103,7 +105,11 @@ class Guest:
         with self.console.open("w") as console:
             self._qemu = subprocess.Popen(self._command, env=ENVIRONMENT, stdin=subprocess.DEVNULL, stdout=console,
                                           stderr=console)
-        wait_until("the guest has booted", lambda: self._qemu.poll() is not None or accepts(GUEST, SHELL_PORT))
+        try:
+            wait_until("the guest has booted", lambda: self._qemu.poll() is not None or accepts(GUEST, SHELL_PORT))
+        except GuestError as error:
+            self.__exit__()
+            raise GuestError(f"{error}. Its console:\n{self.console.read_text()[-2000:]}") from None
         if self._qemu.poll() is not None:
             raise GuestError(f"the guest went off during its boot:\n{self.console.read_text()[-2000:]}")
         return self
