@@ -126,7 +126,7 @@ sim-digests: ## whether simulated proxies still write and log what tests/golden/
 sim-size: ## what rings of 2 to 30 proxies cost, simulated
 	$(CARGO) test --workspace --test sim -- --nocapture size::
 
-# The tests of the kernel's timeouts beside them take ten minutes.
+# The tests of the kernel's timeouts beside them take a quarter of an hour.
 chaos: old-program ## random faults for CHAOS=600 seconds, by SEED=1; as root
 	sh tests/setup.sh
 	HOMING_CHAOS_SECONDS=$(CHAOS) HOMING_CHAOS_SEED=$(SEED) $(INTEGRATION) --nocapture --test-threads 5 \
