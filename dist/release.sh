@@ -13,7 +13,9 @@ fail() {
 for program in git podman helm; do
     command -v "$program" > /dev/null || fail "$program is missing: install it"
 done
-[ -z "$(git status --porcelain)" ] || fail "the files would name a commit that they are not built from: commit your changes"
+# `make release-check` writes its record as it goes, and nothing is built from that.
+[ -z "$(git status --porcelain -- . ':!tests/lab/release-check.txt')" ] ||
+    fail "the files would name a commit that they are not built from: commit your changes"
 [ "${1:-}" != --check ] || exit 0
 
 commit=$(git rev-parse HEAD | cut -c 1-8)
