@@ -56,6 +56,7 @@ impl Health {
         };
         if let Stage::Running { until } = attempt.stage
             && self.is_current(attempt)
+            && !self.is_overruled(attempt, now)
         {
             // After a stall the backend may have rebooted, or another director may have taken over.
             let result = match after(until, KILLED_WITHIN) <= now {
@@ -113,6 +114,13 @@ impl Health {
         let mark = self.marks.entry(attempt.backend);
         self.fence.lock.holder() == self.me
             && mark.is_some_and(|mark| mark.version == attempt.mark_version)
+    }
+
+    /// The command may end before it is killed for an overruling. Its failure must not undo that.
+    fn is_overruled(&self, attempt: Attempt, now: Mono) -> bool {
+        let view = self.view.as_ref();
+        let backend = view.and_then(|view| view.backends.get(&attempt.backend));
+        backend.is_some_and(|backend| self.is_fenced(attempt.backend, backend, now))
     }
 
     /// The director that runs the command need not be the one that decides.

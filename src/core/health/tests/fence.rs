@@ -161,6 +161,17 @@ fn an_operator_overrules_at_any_director_and_the_command_is_killed() {
 }
 
 #[test]
+fn a_command_that_fails_right_after_an_overruling_does_not_undo_it() {
+    let mut world = hanging();
+    let health = &mut world.nodes[0].health;
+    health.overrule_fence(ip(1), world.now);
+    health.fence_ended(Err("no route".to_owned()), world.now);
+    world.commands.kill(0);
+    world.run(3);
+    assert_eq!((world.down(0), world.runners()), (vec![1], vec![0]));
+}
+
+#[test]
 fn overruling_in_advance_counts_for_nothing() {
     let mut world = tier(3, 4);
     world.nodes[0].health.overrule_fence(ip(1), world.now);
