@@ -17,8 +17,9 @@ CORRUPTION = re.compile(r"[Cc]orrupted|Inconsistency|fscking")
 # Warnings that say nothing about a mailbox: of a kicked process, and of a machine that a busy host has held up.
 HARMLESS = re.compile(r"Warning: (Killed with signal 15|Time moved forwards) ")
 KICKED = re.compile(r"\((\d+)\): Warning: Killed with signal 15 ")
-# Dovecot logs a signal in its main loop. A process whose FETCH the signal has failed may end before that.
-KICKED_IN_FETCH = re.compile(r"<(\d+)>: Info: Disconnected: FETCH failed: .*: Interrupted system call")
+# Dovecot logs a signal in its main loop. A process whose FETCH the signal has failed may end before that, so its kick
+# is not in the log. The alarm of a lock's timeout is no such signal: Dovecot logs it as "Timed out".
+INTERRUPTED_FETCH = re.compile(r"<(\d+)>: Info: Disconnected: FETCH failed: .*: Interrupted system call")
 # The signal of a kick ends a wait for a lock. The process has not got the lock, so it has written nothing.
 INTERRUPTED_WAIT = re.compile(r"<(\d+)>: Error: .*(F_SETLKW|wait_lock).*: Interrupted system call$")
 
@@ -82,10 +83,10 @@ class Judge:
 
 def problems_in(log: str) -> list[str]:
     """The errors and warnings in the log of one backend."""
-    kicked = {*KICKED.findall(log), *KICKED_IN_FETCH.findall(log)}
+    signalled = {*KICKED.findall(log), *INTERRUPTED_FETCH.findall(log)}
 
     def is_excused(line: str) -> bool:
         wait = INTERRUPTED_WAIT.search(line)
-        return bool(HARMLESS.search(line)) or (wait is not None and wait[1] in kicked)
+        return bool(HARMLESS.search(line)) or (wait is not None and wait[1] in signalled)
 
     return [line for line in log.splitlines() if PROBLEM.search(line) and not is_excused(line)]
