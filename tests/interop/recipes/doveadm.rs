@@ -13,6 +13,8 @@ use crate::interop::rig::mixed_backends::{mail_dir, start_dovecot_with};
 use homing_kit::e2e::{Dovecot, Version};
 
 const ADMIN_HOST: Ipv4Addr = Ipv4Addr::new(10, 3, 0, 5);
+const PROXY: Ipv4Addr = Ipv4Addr::new(10, 1, 0, 2);
+const BACKENDS: [Ipv4Addr; 2] = [Ipv4Addr::new(10, 2, 0, 11), Ipv4Addr::new(10, 2, 0, 21)];
 const USERS: [&str; 2] = ["ann", "bob"];
 const API_KEY: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 const EX_USAGE: i32 = 64;
@@ -20,7 +22,8 @@ const EX_TEMPFAIL: i32 = 75;
 
 type Hosts = Tier<Dovecot>;
 
-/// Starts the proxy and the backends of the manual, at its addresses and with its settings.
+/// Starts the proxy and the backends of the manual, at its addresses. The proxy has the manual's settings alone, and
+/// none of the builder's.
 fn start_hosts() -> Hosts {
     machine::add_all_addresses(&ADMIN_HOST.to_string());
     let builder = Tier::builder();
@@ -28,6 +31,7 @@ fn start_hosts() -> Hosts {
     machine::install("/etc/homing/doveadm-password", &builder.site().password);
     let settings = at_first_proxy(&block("docs/guides/doveadm.md", "toml", "[[listener]]"));
     builder
+        .addresses(|_| PROXY, |number| BACKENDS[number])
         .backends(2, |site, number| [OLD, NEW][number].start(site, ""))
         .start_with(|_, _| machine::start_homing(&[&settings]))
 }
@@ -95,7 +99,7 @@ fn commands_name_the_proxy(version: Version) {
     assert!(synced.exists());
 
     for command in ["kick", "who", "user"] {
-        let (said, status) = client.doveadm(&[command, "-S", "10.1.0.2:24245", "ann"]);
+        let (said, status) = client.doveadm(&[command, "-S", &format!("{PROXY}:24245"), "ann"]);
         assert_eq!(status, Some(EX_USAGE), "{command} takes -S: {said}");
     }
 }
@@ -120,7 +124,7 @@ fn admin_host_passes_commands_on(version: Version) {
     hosts.proxies[0].kill();
     let (said, status) = admin_host.doveadm(&["purge", "-u", "ann"]);
     assert!(
-        status == Some(EX_TEMPFAIL) && said.contains("10.1.0.2"),
+        status == Some(EX_TEMPFAIL) && said.contains(&PROXY.to_string()),
         "{status:?}: {said}"
     );
 }

@@ -141,19 +141,8 @@ impl DirectorTier {
         assert_root();
         let builder = Tier::builder();
         let relay = Relay::start(builder.site().address(9));
-        let first = usize::from(spec.proxy_is_backend);
-        let start = |site: &Site, number| {
-            start_backend(
-                site,
-                spec,
-                first + number,
-                backend_ports(spec),
-                relay.address,
-            )
-        };
-        let tier = builder
-            .backends(BACKENDS.len() - first, start)
-            .without_proxies();
+        let backends = start_backends(builder.site(), spec, relay.address);
+        let tier = builder.running_backends(backends).without_proxies();
         let site = &tier.site;
         let address = match spec.shared_address || spec.proxy_is_backend {
             true => backend_address(site, 0),

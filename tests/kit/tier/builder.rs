@@ -11,8 +11,8 @@ use crate::standalone::Site;
 use crate::standalone::homing::{open_to_all, without_root};
 use crate::standalone::line::Line;
 
-/// A tier before its proxies start. The configuration follows the order of the calls, so a later value replaces an
-/// earlier one.
+/// Collects the backends and the settings of a [`Tier`], and starts its proxies. The configuration follows the order
+/// of the calls, so a later value replaces an earlier one.
 #[must_use]
 pub struct Builder<B> {
     backends: Vec<B>,
@@ -53,13 +53,19 @@ impl Builder<()> {
 
     /// Starts backends of any kind. `start` gets the number of each, which must listen at its [`backend_address`].
     pub fn backends<B>(self, count: usize, start: impl Fn(&e2e::Site, usize) -> B) -> Builder<B> {
+        let backends = (0..count).map(|number| start(&self.site, number)).collect();
+        self.running_backends(backends)
+    }
+
+    /// Takes backends that the test has started on [`Builder::site`].
+    pub fn running_backends<B>(self, backends: Vec<B>) -> Builder<B> {
         Builder {
-            backends: (0..count).map(|number| start(&self.site, number)).collect(),
-            site: self.site,
             template: Template {
-                backends: count,
+                backends: backends.len(),
                 ..self.template
             },
+            backends,
+            site: self.site,
         }
     }
 }
