@@ -4,7 +4,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use crate::interop::health::backends::Mood;
-use crate::interop::health::rig::{Checker, checked_mocks, reload};
+use crate::interop::health::rig::{Checker, checked_mocks};
 use homing_kit::e2e::{PATIENCE, wait_until};
 
 /// Longer than health takes for anything.
@@ -55,7 +55,8 @@ fn rows_say_what_is_so() {
     wait_until("it says so", PATIENCE, || {
         homing.health(first, "imap").decision == "down"
     });
-    let (_, text, _) = tier.run(0, &["health"]);
+    let (code, text, _) = tier.run(0, &["health"]);
+    assert_eq!(code, 0, "{text}");
     let lines: Vec<&str> = text.lines().collect();
     assert_eq!(lines.len(), 5, "{text}");
     for word in ["down by health", "* BYE", "1 bad, 0 good of 1"] {
@@ -69,8 +70,9 @@ fn rows_say_what_is_so() {
         status.contains("  down by\n") && row.ends_with("  health"),
         "{status}"
     );
-    let json: serde_json::Value =
-        serde_json::from_str(&tier.run(0, &["health", "--json"]).1).unwrap();
+    let (code, json, _) = tier.run(0, &["health", "--json"]);
+    assert_eq!(code, 0, "{json}");
+    let json: serde_json::Value = serde_json::from_str(&json).unwrap();
     let row = &json[0];
     assert_eq!(row["address"], first.to_string());
     assert_eq!(
@@ -107,7 +109,7 @@ fn a_slow_start_never_makes_its_weight_the_operators() {
     assert!(said.starts_with("nothing to do"), "{said}");
     assert_eq!(homing.hosts()[&first].1, 20, "it goes on");
     let homing = &mut tier.proxies[0];
-    reload(homing, |settings| settings.change("health_act", "false"));
+    homing.reload_with(|settings| settings.change("health_act", "false"));
     wait_until("it has the operator's weight", PATIENCE, || {
         homing.hosts()[&first] == (false, 100, 0)
     });
@@ -123,11 +125,9 @@ fn a_reload_changes_checks_and_limits() {
         homing.health(first, "imap").reason == "should be down: health_act is off"
     });
     assert!(!homing.is_down(first));
-    reload(homing, |settings| settings.remove("health_act"));
+    homing.reload_with(|settings| settings.remove("health_act"));
     homing.wait_down(first, true);
-    reload(homing, |settings| {
-        settings.replace_tables("health_check", "")
-    });
+    homing.reload_with(|settings| settings.replace_tables("health_check", ""));
     wait_until("nothing is checked", PATIENCE, || {
         homing.health(first, "imap").state.is_empty()
     });

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use crate::interop::health::backends::{Mock, Mood};
-use crate::interop::health::rig::{Checker, checked_mocks, quick, reload};
+use crate::interop::health::rig::{Checker, checked_mocks, quick};
 use homing_kit::e2e::{Heartbeat, PATIENCE, now, wait_until};
 use homing_kit::tier::Tier;
 
@@ -41,7 +41,7 @@ fn reason(tier: &Tier<Mock>, at: usize, check: &str) -> String {
 }
 
 fn reload_checks(tier: &mut Tier<Mock>, may_act: bool, checks: &str) {
-    reload(&mut tier.proxies[0], |settings| {
+    tier.proxies[0].reload_with(|settings| {
         settings.change("health_act", &may_act.to_string());
         settings.replace_tables("health_check", checks);
     });
@@ -161,9 +161,9 @@ fn settings_and_orders_that_would_leave_a_backend_out() {
     tier.proxies[0].wait_state(tier.backend_ip(3), "imap", "up");
     tier.backends[2].be(Mood::Busy);
     tier.proxies[0].wait_down(tier.backend_ip(2), true);
-    let (_, _, said) = tier.run(0, &["down", &fourth]);
+    let (status, _, said) = tier.run(0, &["down", &fourth]);
     let expected = "this leaves no backend with tag b in service";
-    assert!(said.contains(expected), "{said}");
+    assert!(status == 0 && said.contains(expected), "{status}: {said}");
     wait_until("the log says it", PATIENCE, || {
         let log = tier.proxies[0].log();
         log.contains("no backend of tag b is in service")

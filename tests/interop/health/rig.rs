@@ -6,9 +6,7 @@ use std::net::Ipv4Addr;
 use std::os::unix::net::UnixStream;
 
 use homing_kit::e2e::{PATIENCE, admin, wait_until};
-use homing_kit::standalone::{Homing, Site};
 use homing_kit::tier::{Builder, HEALTH_PORT, Proxy, Tier};
-use nix::sys::signal::Signal;
 
 use super::backends::{Mock, PORTS};
 
@@ -35,13 +33,6 @@ pub fn quick() -> String {
          timeout = \"1 s\"\nrise = 1\nfall = 2\n",
         PORTS.imap
     )
-}
-
-/// Changes the settings of a proxy, and tells it to reload them. Does not wait.
-pub fn reload(proxy: &mut Homing, change: impl FnOnce(&mut Site)) {
-    change(&mut proxy.site);
-    proxy.site.write();
-    proxy.signal(Signal::SIGHUP);
 }
 
 /// Waits until each proxy has a good vote of every proxy for a backend.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::interop::health::backends::{Mock, Mood};
 use crate::interop::health::own_network::{cut, enter};
-use crate::interop::health::rig::{Checker, directors, quick, reload, wait_votes};
+use crate::interop::health::rig::{Checker, directors, quick, wait_votes};
 use homing_kit::e2e::dovecot::HOMING;
 use homing_kit::e2e::{Heartbeat, PATIENCE, now, wait_until};
 use homing_kit::standalone::Homing;
@@ -168,17 +168,13 @@ fn a_quorum_and_the_floor_are_kept() {
 #[test]
 fn one_directors_settings_do_not_switch_health_off() {
     let mut tier = start(three_directors());
-    reload(&mut tier.proxies[0], |settings| {
-        settings.change("health_act", "false")
-    });
+    tier.proxies[0].reload_with(|settings| settings.change("health_act", "false"));
     wait_until("it is reloaded", PATIENCE, || {
         tier.proxies[0].log().contains("reload: done")
     });
     tier.backends[1].be(Mood::Busy);
     wait_down(&tier, &[0, 1, 2], &[1]);
-    reload(&mut tier.proxies[0], |settings| {
-        settings.replace_tables("health_check", "")
-    });
+    tier.proxies[0].reload_with(|settings| settings.replace_tables("health_check", ""));
     wait_until("it has no checks", PATIENCE, || {
         tier.proxies[0]
             .health(tier.backend_ip(3), "imap")

@@ -36,14 +36,11 @@ pub fn s_client(site: &Site, to: SocketAddr, options: &str, input: &str) -> Stri
 }
 
 fn reload(stage: &mut Stage, settings: &[(&str, &str)]) {
-    for (key, value) in settings {
-        stage.homing.site.change(key, &format!("{value:?}"));
-    }
-    stage.homing.site.write();
-    let count = || stage.homing.log().matches("reload: done").count();
-    let before = count();
-    stage.homing.signal(Signal::SIGHUP);
-    wait_until("the reload", || count() > before);
+    stage.homing.reload_with(|site| {
+        for (key, value) in settings {
+            site.change(key, &format!("{value:?}"));
+        }
+    });
 }
 
 /// Threads get the new policy a moment after the log has the reload.

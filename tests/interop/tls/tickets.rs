@@ -5,13 +5,11 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
 
-use nix::sys::signal::Signal;
-
 use crate::interop::tls::policy::openssl;
 use crate::process::rig::stage::{Stage, lone, open_to_all};
 use homing_kit::imap_backend::OFFER;
+use homing_kit::standalone::Site;
 use homing_kit::standalone::homing::{PROGRAM, run};
-use homing_kit::standalone::{Site, wait_until};
 
 const OLD: &str = "0123456789abcdef0123456789abcdef";
 const NEW: &str = "fedcba9876543210fedcba9876543210";
@@ -58,11 +56,8 @@ fn with_secret(site: Site, text: &[u8]) -> Site {
 }
 
 fn reload(stage: &Stage, text: &str, result: &str) {
-    let count = || stage.homing.log().matches(result).count();
-    let before = count();
     fs::write(stage.homing.site.path("ticket-secret"), text).unwrap();
-    stage.homing.signal(Signal::SIGHUP);
-    wait_until(result, || count() > before);
+    stage.homing.reload_until(result);
 }
 
 #[test]

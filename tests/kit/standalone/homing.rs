@@ -262,6 +262,29 @@ impl Homing {
         nix::sys::signal::kill(pid, signal).unwrap();
     }
 
+    /// Sends SIGHUP, waits until the reload is done, and returns what was logged meanwhile.
+    #[track_caller]
+    pub fn reload(&self) -> String {
+        self.reload_until("reload: done")
+    }
+
+    /// As [`Homing::reload`], for a reload that ends with another text, such as a refusal.
+    #[track_caller]
+    pub fn reload_until(&self, result: &str) -> String {
+        let seen = self.log().len();
+        self.signal(nix::sys::signal::Signal::SIGHUP);
+        wait_until(result, || self.log()[seen..].contains(result));
+        self.log().split_off(seen)
+    }
+
+    /// Changes the settings, writes them, and reloads.
+    #[track_caller]
+    pub fn reload_with(&mut self, change: impl FnOnce(&mut Site)) {
+        change(&mut self.site);
+        self.site.write();
+        self.reload();
+    }
+
     /// The lines that SIGUSR1 makes it log, newest only.
     pub fn state(&self) -> Vec<String> {
         let seen = self.log().len();

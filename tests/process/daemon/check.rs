@@ -126,15 +126,6 @@ fn the_directory_of_the_state_is_made_for_whoever_runs() {
     homing.stop();
 }
 
-fn reload(homing: &Homing) -> String {
-    let seen = homing.log().len();
-    homing.signal(Signal::SIGHUP);
-    wait_until("the reload", || {
-        homing.log()[seen..].contains("reload: done")
-    });
-    homing.log()[seen..].to_owned()
-}
-
 #[test]
 fn what_needs_a_restart_is_said_by_every_reload_and_done_by_none() {
     let mut homing = Site::new().set("auth_login_path", "\"auth-login\"").start();
@@ -144,7 +135,7 @@ fn what_needs_a_restart_is_said_by_every_reload_and_done_by_none() {
     homing.site.change("log_format", "\"json\"");
     homing.site.write();
     for _ in 0..2 {
-        let said = reload(&homing);
+        let said = homing.reload();
         for key in ["base_dir", "log_format"] {
             let line = said.lines().find(|line| line.contains(&format!("{key}: ")));
             assert!(

@@ -7,7 +7,7 @@ use nix::sys::signal::Signal;
 
 use homing_kit::standalone::homing::{PROGRAM, run};
 use homing_kit::standalone::peer::{HELLO, host};
-use homing_kit::standalone::{EchoAuth, Homing, Peer, Site, clock, wait_until};
+use homing_kit::standalone::{EchoAuth, Peer, Site, clock, wait_until};
 
 const CONFIG: i32 = 78;
 
@@ -91,13 +91,6 @@ fn what_cannot_be_served_is_refused_before_anything_listens() {
     assert!(err.contains("director_servers"), "{err}");
 }
 
-fn reload(homing: &mut Homing, done: &str) -> String {
-    let seen = homing.log().len();
-    homing.signal(Signal::SIGHUP);
-    wait_until("the reload", || homing.log()[seen..].contains(done));
-    homing.log()[seen..].to_owned()
-}
-
 #[test]
 fn sighup_changes_what_can_be_changed_and_names_the_rest() {
     let mut homing = Site::new().with_nowhere().arg("--cores=1").start();
@@ -105,7 +98,7 @@ fn sighup_changes_what_can_be_changed_and_names_the_rest() {
     EchoAuth::spawn(&homing.site.path("auth-login"), false);
     let mut client = Peer::login(&homing.login());
     assert!(host(&client.ask(1, "user=ann|proxy")).is_some());
-    let said = reload(&mut homing, "reload: done");
+    let said = homing.reload();
     assert!(said.contains("reload: done, 0 differences"), "{said}");
 
     let other = homing.site.path("auth-other");
@@ -118,7 +111,7 @@ fn sighup_changes_what_can_be_changed_and_names_the_rest() {
     site.change("client_limit", "400");
     site.change("director_mail_servers", "\"10.2.0.1 10.9.9.9\"");
     site.write();
-    let said = reload(&mut homing, "reload: done");
+    let said = homing.reload();
     for name in ["lookup_timeout", "auth_login_path", "user_table_limit"] {
         let line = said.lines().find(|line| line.contains(name));
         assert!(
@@ -150,7 +143,7 @@ fn sighup_changes_what_can_be_changed_and_names_the_rest() {
     assert!(begin.elapsed() < Duration::from_secs(24), "not 25 s");
 
     // What needs a restart is told about again and again, what was taken over is not.
-    let said = reload(&mut homing, "reload: done");
+    let said = homing.reload();
     assert!(
         said.contains("client_limit") && !said.contains("lookup_timeout"),
         "{said}"
@@ -165,13 +158,13 @@ fn a_broken_file_changes_nothing() {
     homing.site.change("user_table_limit", "1");
     homing.site.change("lookup_timeout", "\"never\"");
     homing.site.write();
-    let said = reload(&mut homing, "nothing was changed");
+    let said = homing.reload_until("nothing was changed");
     assert!(
         said.contains("homing.toml:") && said.contains("lookup_timeout"),
         "{said}"
     );
     std::fs::remove_file(homing.site.config()).unwrap();
-    reload(&mut homing, "nothing was changed");
+    homing.reload_until("nothing was changed");
     let mut client = Peer::login(&homing.login());
     for id in 1..5 {
         assert!(host(&client.ask(id, &format!("user=u{id}|proxy"))).is_some());

@@ -198,8 +198,8 @@ fn users_fail_temporarily_and_do_not_expire_until_an_operator_overrules() {
     wait_reason(&tier, reason);
     for proxy in PROXIES {
         assert!(tier.answer(proxy, &["health", "--wide"]).contains(reason));
-        let (_, _, status) = tier.run(proxy, &["status"]);
-        assert!(status.contains(reason), "{status}");
+        let (code, _, status) = tier.run(proxy, &["status"]);
+        assert!(code == 0 && status.contains(reason), "{code}: {status}");
         assert!(status.contains(&format!("homing backend health overrule {victim}")));
     }
     tier.backends[VICTIM].kill();

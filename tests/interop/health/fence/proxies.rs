@@ -8,7 +8,7 @@ use nix::sys::signal::Signal;
 use super::{Commands, PROXIES, Run, VICTIM, command_path};
 use super::{wait_all_votes, wait_reason, with_fence_commands};
 use crate::interop::health::backends::{Mock, Mood};
-use crate::interop::health::rig::{Checker, checked_mocks, reload};
+use crate::interop::health::rig::{Checker, checked_mocks};
 use homing_kit::e2e::{PATIENCE, wait_until};
 use homing_kit::tier::{Builder, Proxy, Tier};
 
@@ -104,13 +104,13 @@ fn a_backend_that_recovers_stays_in_service_when_the_command_is_missing() {
 #[test]
 fn a_proxy_that_a_reload_leaves_without_the_setting_waits_for_the_others() {
     let (mut tier, commands) = fenced("10 min", Builder::start);
-    reload(&mut tier.proxies[0], |settings| {
-        settings.remove("health_fence_command")
-    });
+    tier.proxies[0].reload_with(|settings| settings.remove("health_fence_command"));
     let warning = format!("health_fence_command is missing at {}", tier.proxy(0));
     for proxy in PROXIES {
         wait_until(&warning, PATIENCE, || {
-            tier.run(proxy, &["status"]).2.contains(&warning)
+            let (code, _, warnings) = tier.run(proxy, &["status"]);
+            assert_eq!(code, 0, "{warnings}");
+            warnings.contains(&warning)
         });
     }
     tier.backends[VICTIM].be(Mood::Busy);

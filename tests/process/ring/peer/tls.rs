@@ -5,8 +5,6 @@ use std::io::{Read, Write};
 use std::net::{IpAddr, TcpStream};
 use std::time::Duration;
 
-use nix::sys::signal::Signal;
-
 use super::neighbour::{Neighbour, PORT, Ring, at, connect_from};
 use super::{hash, ring_line};
 use homing_kit::authority::{Authority, expired, write};
@@ -56,13 +54,6 @@ fn is_one(homings: &[Homing], name: &str) {
     }
 }
 
-fn reload(homing: &Homing, done: &str) -> String {
-    let seen = homing.log().len();
-    homing.signal(Signal::SIGHUP);
-    wait_until("the reload", || homing.log()[seen..].contains(done));
-    homing.log()[seen..].to_owned()
-}
-
 #[test]
 fn three_directors_are_one_ring_and_a_renewed_certificate_is_taken() {
     let authority = Authority::new();
@@ -89,16 +80,16 @@ fn three_directors_are_one_ring_and_a_renewed_certificate_is_taken() {
     let both = authority.pem() + &next.pem();
     for (homing, own) in homings.iter().zip(ips) {
         write(&homing.site.path(""), &authority.give(own), &both);
-        reload(homing, "reload: done");
+        homing.reload();
     }
     for (homing, own) in homings.iter().zip(ips) {
         write(&homing.site.path(""), &next.give(own), &both);
-        reload(homing, "reload: done");
+        homing.reload();
     }
     assert!(homings.iter().all(whole), "nothing was interrupted");
     for (homing, own) in homings.iter().zip(ips) {
         write(&homing.site.path(""), &next.give(own), &next.pem());
-        reload(homing, "reload: done");
+        homing.reload();
     }
     homings.pop().unwrap().stop();
     let given = next.give(ips[2]);
@@ -110,10 +101,7 @@ fn three_directors_are_one_ring_and_a_renewed_certificate_is_taken() {
     // Files that cannot be used change nothing.
     let path = homings[0].site.path("");
     write(&path, &next.give(ips[1]), &next.pem());
-    let said = reload(
-        &homings[0],
-        "the certificates cannot be used, nothing was changed",
-    );
+    let said = homings[0].reload_until("the certificates cannot be used, nothing was changed");
     assert!(said.contains("director_ring_tls_cert: "), "{said}");
     assert!(
         said.contains("its subjectAltName lacks the proxy's address"),
@@ -272,7 +260,7 @@ fn an_expired_certificate_is_refused_until_it_is_renewed() {
         wait_until("each is alone", || ring_line(homing).contains("alone=true"));
     }
     write(&homings[0].site.path(""), &authority.give(own), &ca);
-    reload(&homings[0], "reload: done");
+    homings[0].reload();
     wait_until("a ring", || homings.iter().all(whole));
     is_one(&homings, "ann");
     for homing in homings {
