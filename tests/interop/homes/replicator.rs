@@ -32,7 +32,11 @@ fn start_backend(site: &Site, side: usize) -> Dovecot {
         "userdb {{\ndriver = passwd-file\nargs = {}\n}}\n",
         users.display()
     );
-    let edit = |template: &str| without_userdb_and_doveadm(template) + &userdb + &recipe;
+    // dsync locks a user at the host whose name sorts first. With equal names, two runs at once wait for each other.
+    let host_name =
+        format!("import_environment = $import_environment DOVECOT_HOSTDOMAIN=side{side}\n");
+    let edit =
+        |template: &str| without_userdb_and_doveadm(template) + &userdb + &host_name + &recipe;
     start_dovecot(site, side, Version::V23, LoginMode::ManyPerProcess, edit)
 }
 
@@ -128,10 +132,9 @@ fn a_pair_with_the_replicator_fails_over_and_back_and_loses_no_mail() {
             panic!("the page has two steps: {steps}");
         };
         wait_until("the copies are merged", PATIENCE, || {
-            backends[0]
-                .doveadm(&Vec::from_iter(sync.split(' ').skip(1)))
-                .1
-                == Some(0)
+            let (said, status) = backends[0].doveadm(&Vec::from_iter(sync.split(' ').skip(1)));
+            eprint!("{said}");
+            status == Some(0)
         });
         wait_until("the failback succeeds", PATIENCE, || {
             tier.run(0, &Vec::from_iter(failback.split(' ').skip(1))).0 == 0
