@@ -14,6 +14,7 @@ use super::{Answer, Answers, Ticket};
 use crate::program::running::{Handle, Running, register};
 use crate::program::{Invocation, ProgramError};
 use homing_core::Mono;
+use homing_core::ip_text::parse_lenient;
 use homing_core::locators::Locators;
 use homing_core::ring::{Flush, FlushResult};
 use homing_net::clock;
@@ -221,7 +222,12 @@ fn connect_unix(path: &str) -> io::Result<Socket> {
 
 fn connect_tcp(host: &str, port: u16) -> io::Result<Socket> {
     let mut last = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
-    for address in (host, port).to_socket_addrs()? {
+    // The C library would read `10.2.0.011` as 10.2.0.9.
+    let addresses = match parse_lenient(host) {
+        Some(ip) => (ip, port).to_socket_addrs()?.collect(),
+        None => Vec::from_iter((host, port).to_socket_addrs()?),
+    };
+    for address in addresses {
         match TcpStream::connect_timeout(&address, CONNECT_LIMIT) {
             Ok(stream) => return Ok(stream.into()),
             Err(error) => last = error,

@@ -89,8 +89,12 @@ pub struct SystemNetwork;
 
 impl Network for SystemNetwork {
     fn addresses(&self, host: &str) -> io::Result<Vec<IpAddr>> {
+        // The C library would read `10.2.0.011` as 10.2.0.9.
+        if let Some(address) = crate::grammar::address::parse_address(host) {
+            return Ok(vec![address]);
+        }
         let Ok(name) = host.parse() else {
-            // An address in one of the C library's spellings, or an error in its words.
+            // An IPv6 address with its interface, or an error in the C library's words.
             let found = (host, 0).to_socket_addrs()?;
             return Ok(found.map(|address| address.ip()).collect());
         };
