@@ -48,6 +48,16 @@ enum Transaction {
     Unknown,
 }
 
+/// Whether HELO has switched CHUNKING off, so that EHLO can switch it on again.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Helo {
+    #[default]
+    NoEffect,
+    HasEndedChunking,
+    /// The same, and the client's last line is an EHLO. The backend may still reject it.
+    FollowedByEhlo,
+}
+
 /// An upgrade does not carry the fields that serde skips, so the format of a moved session stays that of earlier
 /// releases. Without them the scanner is as strict as those releases.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -77,6 +87,8 @@ pub(crate) struct SmtpScanner {
     /// See [`BackendExtensions::has_chunking_after_helo`].
     #[serde(skip)]
     has_chunking_after_helo: bool,
+    #[serde(skip)]
+    helo: Helo,
     /// The way out of [`Phase::Unknown`]. `None` in that phase: it lasts for the rest of the session.
     #[serde(skip)]
     doubt: Option<Doubt>,
@@ -105,6 +117,7 @@ impl SmtpScanner {
             reply_length: 0,
             is_reply_continued: false,
             has_chunking_after_helo: backend.has_chunking_after_helo,
+            helo: Helo::NoEffect,
             doubt: None,
             has_bare_cr: false,
             long_bdat: BdatLine::default(),
@@ -267,6 +280,13 @@ impl SmtpScanner {
         if let Some(doubt) = &mut self.doubt {
             doubt.replied(is_positive, is_last);
         }
+        if is_last && self.helo == Helo::FollowedByEhlo {
+            self.has_chunking = is_positive;
+            self.helo = match is_positive {
+                true => Helo::NoEffect,
+                false => Helo::HasEndedChunking,
+            };
+        }
         if is_last && (self.phase == Phase::AwaitingReply || self.is_among_commands()) {
             self.phase = Phase::Commands;
             self.doubt = None;
@@ -354,7 +374,10 @@ impl SmtpScanner {
         if let Some(name) = FORBIDDEN.into_iter().find(is_name) {
             return Err(Violation::Command(name));
         }
-        self.has_chunking &= name != b"HELO" || self.has_chunking_after_helo;
+        if name == b"HELO" && self.has_chunking && !self.has_chunking_after_helo {
+            self.has_chunking = false;
+            self.helo = Helo::HasEndedChunking;
+        }
         self.expects_command &= !CONTINUED.iter().any(is_name);
         let is_plain = begins_with_word(&self.head, name) && !self.has_bare_cr;
         if !is_plain && self.phase == Phase::Commands {
@@ -380,6 +403,7 @@ impl SmtpScanner {
         let head = &head[..length.min(HEAD)];
         let long_bdat = std::mem::take(&mut self.long_bdat);
         self.follow_transaction(head);
+        self.follow_helo(head);
         self.expect_reply();
         if begins_with_word(head, b"BDAT") {
             let line = match length <= HEAD {
@@ -416,6 +440,16 @@ impl SmtpScanner {
             (Some(b"NOOP"), Transaction::Unknown) => Transaction::None,
             (Some(b"BURL"), _) => Transaction::Unknown,
             (_, same) => same,
+        };
+    }
+
+    /// `head`: the start of a command, in upper case. Only an EHLO counts that every server reads as one.
+    fn follow_helo(&mut self, head: &[u8]) {
+        let is_command = self.phase == Phase::Commands && self.expects_command;
+        self.helo = match self.helo {
+            Helo::NoEffect => Helo::NoEffect,
+            _ if is_command && head.starts_with(b"EHLO ") => Helo::FollowedByEhlo,
+            _ => Helo::HasEndedChunking,
         };
     }
 

@@ -314,6 +314,33 @@ fn a_doubtful_bdat_ends_the_session() {
 }
 
 #[test]
+fn only_an_accepted_ehlo_allows_bdat_again_after_helo() {
+    let postfix = BackendExtensions {
+        has_chunking_after_helo: false,
+        ..DOVECOT
+    };
+    let chunk = format!("BDAT {}\r\n{XCLIENT}", XCLIENT.len());
+    let bdat_after = |backend, dialogue: &str| {
+        relayed(Protocol::Submission, backend, &format!("{dialogue}{chunk}")).map(drop)
+    };
+    let accepted = "HELO a\r\n|250 me\r\n|ehlo a\r\n|250-me\r\n250 CHUNKING\r\n|";
+    assert_eq!(bdat_after(postfix, accepted), Ok(()));
+    assert_eq!(bdat_after(CYRUS, accepted), Err(Violation::DoubtfulChunk));
+    for dialogue in [
+        "HELO a\r\n|250 me\r\n|EHLO a\r\n",
+        "HELO a\r\n|250 me\r\n|EHLO a\r\n|501 Bad name\r\n|",
+        "HELO a\r\nEHLO a\r\n|250 me\r\n|",
+        "HELO a\r\n|250 me\r\n|EHLO a\r\nNOOP\r\n|501 Bad name\r\n250 Ok\r\n|",
+        "HELO a\r\n|250 me\r\n|EHLO a\r\nHELO a\r\n|250 me\r\n250 me\r\n|",
+        "HELO a\r\n|250 me\r\n|EHLO a\rHELO a\r\n|250 me\r\n250 me\r\n|",
+        &format!("{accepted}HELO a\r\n|250 me\r\n|"),
+    ] {
+        let verdict = bdat_after(postfix, dialogue);
+        assert_eq!(verdict, Err(Violation::DoubtfulChunk), "{dialogue:?}");
+    }
+}
+
+#[test]
 fn every_bdat_that_dovecot_accepts_has_its_chunk_skipped() {
     for line in [
         "BDAT 22\n",
