@@ -318,6 +318,35 @@ fn no_line_within_a_literal_is_a_response() {
 }
 
 #[test]
+fn a_managesieve_failure_without_a_code_is_told_from_a_wrong_password_by_its_text() {
+    let limit =
+        "Maximum number of connections from user+IP exceeded (mail_max_userip_connections=1)";
+    let internal = "Internal error occurred. Refer to server log for more information.";
+    let temporary = "Temporary authentication failure. [host:2026-01-01 00:00:00]";
+    for (text, expected) in [
+        (limit, crate::denial::other(b"TRYLATER", limit.as_bytes())),
+        (internal, Refusal::Temporary(Some(internal.into()))),
+        (temporary, Refusal::Temporary(Some(temporary.into()))),
+        ("Plaintext authentication disabled.", Refusal::Broken),
+        ("Authentication failed.", Refusal::Credentials),
+        ("No such user here", Refusal::Credentials),
+    ] {
+        let greeting = (
+            "\"SASL\" \"PLAIN\"|OK|",
+            "AUTHENTICATE \"PLAIN\" \"$plain\"|",
+        );
+        let end = play(
+            &mut ann(ManageSieve),
+            &[greeting, (&format!("NO \"{text}\"|"), "")],
+        );
+        assert!(
+            matches!(&end, Outcome::Refused(it, _) if *it == expected),
+            "{text}: {end:?}"
+        );
+    }
+}
+
+#[test]
 fn all_lines_of_an_smtp_refusal_reach_the_client() {
     let script = [
         (

@@ -1,12 +1,12 @@
 //! The login at a ManageSieve backend.
 
 use super::{Status, is_string, status};
-use crate::Refusal;
 use crate::backend_dialogue::{LoginMethod, sasl_messages};
 use crate::dialogue::Welcome;
 use crate::dialogue::backend::{LoginContext, LoginDialogue, Outcome};
 use crate::imap::command::{quoted, text};
 use crate::text::{clean, shown};
+use crate::{Protocol, Refusal};
 
 /// Longest quoted string (RFC 5804, section 4). Tokens may be longer, and go as literals.
 const MAX_QUOTED: usize = 1024;
@@ -129,7 +129,8 @@ fn refused(words: &[u8]) -> Outcome {
             .all(|it| it.is_ascii_alphanumeric() || b"-/".contains(it))
     };
     let refusal = match class.to_ascii_uppercase().as_slice() {
-        b"" | b"TRANSITION-NEEDED" => Refusal::Credentials,
+        b"" => refusal_without_code(said),
+        b"TRANSITION-NEEDED" => Refusal::Credentials,
         b"TRYLATER" => Refusal::Temporary(Some(said).filter(|said| !said.is_empty())),
         b"ENCRYPT-NEEDED" | b"AUTH-TOO-WEAK" => Refusal::Broken,
         // To follow a referral would bring the user to a second backend.
@@ -141,4 +142,26 @@ fn refused(words: &[u8]) -> Outcome {
         },
     };
     Outcome::Refused(refusal, words.to_vec())
+}
+
+/// Dovecot gives no response code for some failures that say nothing about the password. Only their texts tell them
+/// from a wrong one.
+fn refusal_without_code(said: Vec<u8>) -> Refusal {
+    let begins = |starts: &[&str]| starts.iter().any(|it| said.starts_with(it.as_bytes()));
+    if begins(&["Maximum number of connections"]) {
+        let code = Protocol::ManageSieve.descriptor().limit_code.to_vec();
+        Refusal::Other { code, text: said }
+    } else if begins(&[
+        "Internal error occurred",
+        "Temporary authentication failure",
+    ]) {
+        Refusal::Temporary(Some(said))
+    } else if begins(&[
+        "Plaintext authentication dis",
+        "Cleartext authentication dis",
+    ]) {
+        Refusal::Broken
+    } else {
+        Refusal::Credentials
+    }
 }

@@ -2,6 +2,7 @@
 
 pub mod after_login;
 pub mod backend_haproxy;
+pub mod backend_limits;
 pub mod backend_restart;
 pub mod behind_dovecot;
 pub mod differential;
