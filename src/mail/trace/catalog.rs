@@ -141,6 +141,14 @@ pub(super) fn command(protocol: Protocol, line: &[u8]) -> Option<KnownCommand<'_
         })
 }
 
+/// Whether a text has an IMAP URL that grants access to a message (RFC 4467). The CATENATE of APPEND and REPLACE may
+/// have one, and the response BADURL repeats it.
+pub(super) fn has_access_token(text: &[u8]) -> bool {
+    const KEY: &[u8] = b"urlauth=";
+    text.windows(KEY.len())
+        .any(|it| it.eq_ignore_ascii_case(KEY))
+}
+
 /// The name of an untagged response. `line`: what stands behind its `* `.
 pub(super) fn unsolicited(line: &[u8]) -> &'static str {
     let digits = line.iter().take_while(|byte| byte.is_ascii_digit()).count();

@@ -62,8 +62,8 @@ enum ClientInput {
     AwaitedLiteral,
     /// Whatever comes until an authentication has its final response.
     Credentials,
-    /// The message of DATA, of which this many bytes have come.
-    MailData(u64),
+    /// The message of DATA, of which `size` bytes have come.
+    MailData { size: u64, follows_crlf: bool },
 }
 
 /// A command that has no final response yet.
@@ -191,7 +191,8 @@ impl Tracer {
 
     /// The only way by which text of the dialogue gets into a step.
     fn arguments(&self, secrecy: Secrecy, text: &[u8]) -> Option<String> {
-        let is_shown = secrecy == Secrecy::Plain && !self.has_seen_credentials && !text.is_empty();
+        let is_private = secrecy != Secrecy::Plain || catalog::has_access_token(text);
+        let is_shown = !is_private && !self.has_seen_credentials && !text.is_empty();
         is_shown.then(|| escape_controls(&String::from_utf8_lossy(text)).replace('\t', "\\t"))
     }
 
@@ -199,15 +200,7 @@ impl Tracer {
         let position = &mut self.position;
         match position.input {
             ClientInput::Credentials => drop(position.client.finish()),
-            ClientInput::MailData(size) => {
-                let line = position.client.finish();
-                position.input = ClientInput::MailData(size + line.size);
-                if line.text == b"." {
-                    position.input = ClientInput::Command;
-                    self.push_sized(TraceSource::Client, "message", size + line.size);
-                    self.await_response(OpenCommand::plain("message", now));
-                }
-            }
+            ClientInput::MailData { size, follows_crlf } => self.mail_line(size, follows_crlf, now),
             ClientInput::Command | ClientInput::AwaitedLiteral => {
                 let has_literals = matches!(self.protocol, Protocol::Imap | Protocol::ManageSieve);
                 match has_literals
@@ -224,8 +217,27 @@ impl Tracer {
         }
     }
 
+    /// A line of the message of DATA is complete. `before`: the bytes of the earlier ones.
+    fn mail_line(&mut self, before: u64, follows_crlf: bool, now: Duration) {
+        let line = self.position.client.finish();
+        let size = before + line.size;
+        if line.text != b"." {
+            let follows_crlf = line.has_crlf;
+            self.position.input = ClientInput::MailData { size, follows_crlf };
+            return;
+        }
+        self.push_sized(TraceSource::Client, "message", size);
+        if follows_crlf && line.has_crlf {
+            self.position.input = ClientInput::Command;
+            self.await_response(OpenCommand::plain("message", now));
+        } else {
+            // Only some servers end a message at a dot beside a bare LF.
+            self.lose_step();
+        }
+    }
+
     fn end_command(&mut self, now: Duration) {
-        let Message { text, size } = self.position.client.finish();
+        let Message { text, size, .. } = self.position.client.finish();
         self.position.input = ClientInput::Command;
         let (tag, line) = match self.protocol {
             Protocol::Imap if text.eq_ignore_ascii_case(b"DONE") => {
@@ -259,7 +271,12 @@ impl Tracer {
             (Protocol::Pop3, Some("LANG" | "LIST" | "UIDL")) => {
                 open.has_body = arguments.is_empty()
             }
-            (Protocol::Submission, Some("DATA")) => self.position.input = ClientInput::MailData(0),
+            (Protocol::Submission, Some("DATA")) => {
+                self.position.input = ClientInput::MailData {
+                    size: 0,
+                    follows_crlf: true,
+                }
+            }
             (Protocol::Submission, Some("BDAT")) => match chunk_size(arguments) {
                 Some(chunk) => {
                     self.position.client.ignore(chunk);
@@ -301,7 +318,7 @@ impl Tracer {
         {
             return;
         }
-        let Message { text, size } = reader.finish();
+        let Message { text, size, .. } = reader.finish();
         self.position.response_bytes += size;
         if self.position.body.is_some() {
             if let Some((step, sent)) = self.position.body.take_if(|_| text == b".") {
@@ -365,10 +382,11 @@ impl Tracer {
         if is_authentication || command.name == Some("DATA") && status.word != "354" {
             self.position.input = ClientInput::Command;
         }
-        // Commands behind an authentication went unread. An unknown command of POP3 may have a multi-line response.
-        if self.is_logged_in
-            && (is_authentication || command.name.is_none() && status.word == "+OK")
-        {
+        // Commands behind an authentication went unread. A multi-line response may follow an unknown command of POP3,
+        // and a message an odd spelling of DATA.
+        let begins_text = command.name.is_none() && status.word == "+OK"
+            || command.name != Some("DATA") && status.word == "354";
+        if self.is_logged_in && (is_authentication || begins_text) {
             self.lose_step();
         }
     }

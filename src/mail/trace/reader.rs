@@ -15,6 +15,8 @@ pub(super) struct Message {
     pub text: Vec<u8>,
     /// All its bytes.
     pub size: u64,
+    /// Its last line has ended with CR LF, not with a bare LF.
+    pub has_crlf: bool,
 }
 
 /// The command or response that is being read. Its memory is bounded.
@@ -22,6 +24,7 @@ pub(super) struct Message {
 pub(super) struct MessageReader {
     text: Vec<u8>,
     line_end: Vec<u8>,
+    has_crlf: bool,
     size: u64,
     /// Bytes of a literal that are still to come.
     literal: u64,
@@ -45,6 +48,7 @@ impl MessageReader {
         self.line_end
             .drain(..self.line_end.len().saturating_sub(MAX_ANNOUNCEMENT));
         if end.is_some() {
+            self.has_crlf = self.line_end.ends_with(b"\r\n");
             trim_line_end(&mut self.text);
             trim_line_end(&mut self.line_end);
         }
@@ -67,8 +71,17 @@ impl MessageReader {
 
     /// Ends the message, also within a literal.
     pub fn finish(&mut self) -> Message {
-        let MessageReader { text, size, .. } = take(self);
-        Message { text, size }
+        let MessageReader {
+            text,
+            size,
+            has_crlf,
+            ..
+        } = take(self);
+        Message {
+            text,
+            size,
+            has_crlf,
+        }
     }
 
     /// The next `count` bytes are a chunk of BDAT.

@@ -162,6 +162,48 @@ fn submission_shows_messages_and_chunks_by_their_size() {
     assert_session(Protocol::Submission, &dialogue, &expected);
 }
 
+/// Whether a trace with arguments shows this text, however the dialogue is split.
+fn shows(protocol: Protocol, dialogue: &Dialogue, text: &str) -> bool {
+    let mut steps = [1, 2, 7, usize::MAX]
+        .into_iter()
+        .flat_map(|piece| trace(protocol, true, dialogue, piece, 0));
+    steps.any(|step| line(&step).contains(text))
+}
+
+#[test]
+fn a_message_stays_private_wherever_the_server_ends_it() {
+    for (data, dot) in [
+        ("DATA", "\n.\n"),
+        ("DATA", "\r\n.\n"),
+        ("DATA", "\n.\r\n"),
+        ("DATA\t", "\r\n"),
+    ] {
+        let dialogue = vec![
+            client(format!("{data}\r\n")),
+            server("354 go\r\n"),
+            client(format!("Dear Ben,{dot}Help me with the biopsy\r\n.\r\n")),
+            server("250 queued\r\n"),
+        ];
+        assert!(
+            !shows(Protocol::Submission, &dialogue, "biopsy"),
+            "{data:?} {dot:?}"
+        );
+    }
+    let command = vec![client("Help me with the biopsy\r\n")];
+    assert!(shows(Protocol::Submission, &command, "biopsy"));
+}
+
+#[test]
+fn the_token_of_a_url_stays_private_in_a_command_and_in_its_response() {
+    let url = "imap://ann@example.org/INBOX/;uid=1;URLAUTH=anonymous:internal:91354a47";
+    let dialogue = vec![
+        client(format!("a APPEND Sent CATENATE (URL \"{url}\")\r\n")),
+        server(format!("a NO [BADURL {url}] Not found\r\n")),
+    ];
+    assert!(shows(Protocol::Imap, &dialogue, "NO APPEND"));
+    assert!(!shows(Protocol::Imap, &dialogue, "91354a47"));
+}
+
 #[test]
 fn managesieve_shows_no_script() {
     let dialogue = vec![
