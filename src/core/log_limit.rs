@@ -3,6 +3,9 @@
 use crate::Mono;
 use crate::words::counted;
 
+/// The target of the lines about operators' commands and traces. They are logged at every `log_level`.
+pub const AUDIT: &str = "homing_audit";
+
 const SECOND: u64 = 1_000_000_000;
 
 /// The limit of one cause on one core; lines beyond it are counted and told about later.

@@ -14,6 +14,7 @@ use crate::dovecot_log;
 use crate::journal;
 use crate::log_queue::{self, LogQueue};
 use crate::text_log::{TextLayer, Utc};
+use homing_core::log_limit::AUDIT;
 use homing_director::executor;
 use homing_settings::{LogFormat, log_level};
 
@@ -37,7 +38,9 @@ fn parse(filter: &str) -> Targets {
     let (filter, _) = log_level::filter(filter);
     let info = || Targets::new().with_default(LevelFilter::INFO);
     let targets = filter.parse().unwrap_or_else(|_| info());
-    targets.with_target(executor::LOG_TARGET, LevelFilter::OFF)
+    targets
+        .with_target(executor::LOG_TARGET, LevelFilter::OFF)
+        .with_target(AUDIT, LevelFilter::INFO)
 }
 
 /// Waits for the last lines, a moment at most. `false`: nobody takes them, nor whatever else is written there.
@@ -155,6 +158,21 @@ mod tests {
         let allows = |target: &str| parse("trace").would_enable(target, &tracing::Level::WARN);
         assert!(!allows(&format!("{}::sys::uring", executor::LOG_TARGET)));
         assert!(allows("homing_director::executor"));
+    }
+
+    #[test]
+    fn no_filter_hides_the_commands_of_operators() {
+        for filter in ["off", "warning", "homing=off", "homing_audit=off"] {
+            let filter = parse(filter);
+            assert!(
+                filter.would_enable(AUDIT, &tracing::Level::INFO),
+                "{filter}"
+            );
+            assert!(
+                !filter.would_enable("homing_proxy", &tracing::Level::INFO),
+                "{filter}"
+            );
+        }
     }
 
     #[test]

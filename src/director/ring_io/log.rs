@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 
 use homing_core::Mono;
-use homing_core::log_limit::LogLimit;
+use homing_core::log_limit::{AUDIT, LogLimit, left_out};
 use homing_core::ring::{Event, Level};
 use homing_core::say;
 use homing_wire::ring::MemberId;
@@ -43,7 +43,10 @@ impl Log {
                 _ => None,
             };
             let text = format!("{event}{}", reason.unwrap_or_default());
-            say!(event.level(), text, more);
+            match event {
+                Event::OrderedAt(..) => tracing::info!(target: AUDIT, "{text}{}", left_out(more)),
+                _ => say!(event.level(), text, more),
+            }
         }
     }
 

@@ -9,6 +9,7 @@ use homing_api::requests::ApiRequest;
 use homing_api::session::log_words;
 use homing_api::{Fault, Response, Whose, json_command, rows};
 use homing_core::UserHash;
+use homing_core::log_limit::AUDIT;
 use homing_core::ring::{Request, Ticket, Whereabouts};
 use homing_director::messages::{health, ring};
 use homing_net::{clock, known_names, resolver};
@@ -152,7 +153,7 @@ impl AdminIo {
     /// Logs a change with its operator. There is no rate limit: an audit may look for any one of them.
     pub(super) fn log_change(&self, id: u32, words: &str) {
         let text = format!("{}: {words}", self.operator(id));
-        tracing::info!("admin client {text}");
+        tracing::info!(target: AUDIT, "admin client {text}");
         self.setup.daemon.ring.send(ring::Message::Ordered(text));
     }
 

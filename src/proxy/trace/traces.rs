@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use homing_core::Mono;
+use homing_core::log_limit::AUDIT;
 use homing_mail::log::shown;
 use homing_net::clock::nanos;
 use homing_wire::identity::BackendId;
@@ -138,6 +139,7 @@ impl Traces {
                     ""
                 };
                 tracing::info!(
+                    target: AUDIT,
                     "trace of <{}> begins for {}{arguments}",
                     shown(&mailbox),
                     shown(order.operator.as_bytes())
@@ -163,6 +165,7 @@ impl Traces {
         let mut all = self.all.lock();
         for ended in all.extract_if(.., |trace| now >= trace.ends) {
             tracing::info!(
+                target: AUDIT,
                 "trace of <{}> has ended for {}",
                 shown(&ended.mailbox),
                 shown(ended.order.operator.as_bytes())

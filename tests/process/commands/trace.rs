@@ -120,6 +120,26 @@ fn arguments_are_shown_only_on_request_and_cross_no_plain_ring() {
 }
 
 #[test]
+fn traces_and_commands_are_logged_at_every_level_by_all_proxies() {
+    // The test needs the daemon's line that it is ready.
+    let tier = Tier::builder()
+        .proxies(2)
+        .imap_backends(2)
+        .set("log_level", "\"off,homing_daemon=info\"")
+        .start();
+    let _trace = Trace::start(&tier.proxies[0].site, &[], false);
+    tier.answer(0, &["down", &tier.backend(1)]);
+    for proxy in &tier.proxies {
+        proxy.wait_said("trace of <ann> begins");
+        wait_until("the command is logged", || {
+            let is_it =
+                |line: &str| line.contains("admin client") && line.contains(&tier.backend(1));
+            proxy.log().lines().any(is_it)
+        });
+    }
+}
+
+#[test]
 fn a_stalled_terminal_loses_lines_with_a_count_and_the_user_goes_on() {
     const COMMANDS: usize = 5000;
     let stage = Stage::start(lone);
