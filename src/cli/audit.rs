@@ -14,7 +14,7 @@ use homing_net::container;
 use homing_net::trust::read_secret;
 use homing_proxy::certificate_files::{self, Content};
 use homing_settings::mail::{asks_dovecot, serves_mail, serves_only_mail};
-use homing_settings::mail_auth::{AuthServerAddress, MailAuth};
+use homing_settings::mail_auth::{AuthServerAddress, MailAuth, without_query};
 use homing_settings::user_map::{SocketmapAddress, UserMapSource};
 use homing_settings::{
     BackendTls, CheckTls, Clients, Config, FlushUri, ListenAddress, Listener, ListenerKind,
@@ -214,7 +214,11 @@ fn of_clients(config: &Config, findings: &mut Findings) {
         findings.add(
             !tls && !addresses.iter().all(|it| it.ip().is_loopback()),
             "passwords go to the auth server in clear text",
-            format!("mail_auth = \"https://{}{}\"", server.host, server.path),
+            format!(
+                "mail_auth = \"https://{}{}\"",
+                server.host,
+                without_query(&server.path)
+            ),
         );
     }
 }
@@ -343,6 +347,25 @@ fn secret_files(config: &Config, pairs: &[Content]) -> BTreeSet<PathBuf> {
     keys.chain(others).chain(password_files(config)).collect()
 }
 
+/// Whether the configuration file itself has what may be a key for the auth server. A value from the environment is
+/// not in the file.
+fn has_auth_server_key(config: &Config, file: &Path) -> bool {
+    const WORDS: [&str; 6] = ["authorization", "cookie", "key", "pass", "secret", "token"];
+    let headers = config.listeners.iter().flat_map(|it| &it.mail_auth_headers);
+    let keys = headers.filter_map(|header| {
+        let (name, value) = header.split_once(':')?;
+        let name = name.to_ascii_lowercase();
+        WORDS
+            .iter()
+            .any(|word| name.contains(word))
+            .then_some(value.trim())
+    });
+    let bytes = fs::read(file).unwrap_or_default();
+    let text = String::from_utf8_lossy(&bytes);
+    let is_in_file = |key| !text.contains("${") || text.contains(key);
+    keys.chain(config.mail_auth.query()).any(is_in_file)
+}
+
 /// Secrets that are in use, and that a stranger could guess.
 fn of_secrets(config: &Config, findings: &mut Findings) {
     for file in password_files(config) {
@@ -459,7 +482,10 @@ fn open_directories(file: &Path) -> Vec<PathBuf> {
 }
 
 fn of_files(config: &Config, file: &Path, pairs: &[Content], findings: &mut Findings) {
-    let secrets = secret_files(config, pairs);
+    let mut secrets = secret_files(config, pairs);
+    if has_auth_server_key(config, file) {
+        secrets.insert(file.to_owned());
+    }
     let mut trusted = trusted_files(config, pairs);
     trusted.insert(file.to_owned());
     for secret in &secrets {

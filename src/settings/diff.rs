@@ -79,6 +79,11 @@ pub fn diff(old: &Config, new: &Config) -> Vec<Change> {
         Reload::Restart,
         mail_services(old, new),
     );
+    if old.mail_auth.query() != live.mail_auth.query() {
+        // The value as it is shown has no query.
+        let line = "the URL has another query".to_owned();
+        add(key::mail_auth.name, Reload::Live, vec![line]);
+    }
     let tags = old.tags.iter().chain(&new.tags);
     for tag in BTreeSet::from_iter(tags.map(|it| it.name.as_str())) {
         add("tag", Reload::Live, of_tag(tag, old, &live));

@@ -32,13 +32,13 @@ pub enum MailAuth {
 /// An auth server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuthServer {
-    /// As it was written.
+    /// For messages: as it was written, but [`without_query`].
     pub url: String,
     /// Where it is.
     pub place: AuthServerAddress,
     /// For its `Host` header, and its certificate.
     pub host: String,
-    /// Path and query.
+    /// Path and query. The query may be a key, so this is for the request alone.
     pub path: String,
 }
 
@@ -66,7 +66,23 @@ impl fmt::Display for MailAuth {
     }
 }
 
+/// A URL or a path as the log and commands may show it. Sites put the auth server's key into the query.
+pub fn without_query(url: &str) -> String {
+    match url.split_once(['?', '#']) {
+        Some((start, _)) => format!("{start}?..."),
+        None => url.to_owned(),
+    }
+}
+
 impl MailAuth {
+    /// The query in the URL of an auth server. It may be a secret.
+    pub fn query(&self) -> Option<&str> {
+        match self {
+            MailAuth::Server(server) => Some(server.path.split_once('?')?.1),
+            MailAuth::Backend | MailAuth::Dovecot => None,
+        }
+    }
+
     /// Looks up the host name of an auth server.
     pub(crate) fn of(
         document: &Document,
@@ -111,7 +127,7 @@ impl MailAuth {
 /// The server of this address, and its TCP port. Its host is not looked up yet.
 fn server(text: &str) -> Result<(AuthServer, u16), InvalidValue> {
     let server = |place, host: &str, path: &str| AuthServer {
-        url: text.to_owned(),
+        url: without_query(text),
         place,
         host: host.to_owned(),
         path: path.to_owned(),
@@ -120,18 +136,24 @@ fn server(text: &str) -> Result<(AuthServer, u16), InvalidValue> {
         // As nginx writes it: unix:SOCKET:PATH.
         let (socket, path) = place.split_once(':').unwrap_or((place, "/"));
         if !socket.starts_with('/') {
-            return Err(format!("'{socket}' is not an absolute path").into());
+            return Err(format!("'{}' is not an absolute path", without_query(socket)).into());
         }
         if socket.len() > MAX_SOCKET_PATH {
+            let socket = without_query(socket);
             return Err(format!("The path {socket} has more than {MAX_SOCKET_PATH} bytes").into());
         }
         if !path.starts_with('/') || path.parse::<Uri>().is_err() {
-            return Err(format!("'{path}' is not a valid URL path").into());
+            return Err(format!("'{}' is not a valid URL path", without_query(path)).into());
         }
         let place = AuthServerAddress::Unix(socket.into());
         return Ok((server(place, "localhost", path), 0));
     }
-    let unknown = || InvalidValue::from(format!("Unknown value '{text}'"));
+    let has_user = || InvalidValue::from("An auth server's address has no user");
+    let unknown = || match without_query(text) {
+        // A password may stand before it.
+        shown if shown.contains('@') => has_user(),
+        shown => InvalidValue::from(format!("Unknown value '{shown}'")),
+    };
     let uri: Uri = text.parse().map_err(|_| unknown())?;
     let tls = match uri.scheme_str() {
         Some("https") => true,
@@ -140,7 +162,7 @@ fn server(text: &str) -> Result<(AuthServer, u16), InvalidValue> {
     };
     let authority = uri.authority().ok_or_else(unknown)?;
     if authority.as_str().contains('@') {
-        return Err("An auth server's address has no user".into());
+        return Err(has_user());
     }
     let host = authority.host().trim_matches(['[', ']']);
     if host.is_empty() {
@@ -151,4 +173,28 @@ fn server(text: &str) -> Result<(AuthServer, u16), InvalidValue> {
     let addresses = Vec::new();
     let place = AuthServerAddress::Tcp { addresses, tls };
     Ok((server(place, host, path), port))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_is_sent_and_never_shown() {
+        let (found, _) = server("https://auth.example.org/mail?key=sesame").unwrap();
+        assert_eq!(found.path, "/mail?key=sesame");
+        let auth = MailAuth::Server(found);
+        assert_eq!(auth.to_string(), "https://auth.example.org/mail?...");
+        for mistake in [
+            "htps://auth.example.org/mail?key=sesame",
+            "htps://homing:sesame@auth.example.org/mail",
+            "https://homing:sesame@auth.example.org/mail",
+            "https://auth.example.org/mail?key=open sesame",
+            "unix:/run/auth:mail?key=sesame",
+            "unix:auth?key=sesame",
+        ] {
+            let error = server(mistake).unwrap_err().what;
+            assert!(!error.contains("sesame"), "{error}");
+        }
+    }
 }

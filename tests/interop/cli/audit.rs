@@ -170,6 +170,28 @@ fn a_socketmap_on_another_machine_is_named() {
 }
 
 #[test]
+fn a_configuration_with_a_key_for_the_auth_server_must_not_be_readable() {
+    let site = Hardened::run_by("dovecot");
+    let with_auth = |query: &str, header: &str| {
+        let listener = format!("type = \"imap\"\nmail_auth_headers = [{header:?}]\n");
+        let rest = site.text.replacen("type = \"imap\"\n", &listener, 1);
+        assert_ne!(rest, site.text, "the example has an IMAP listener");
+        format!("mail_auth = \"http://127.0.0.1:8000/mail{query}\"\n{rest}")
+    };
+    site.audit(&with_auth("", "Auth-Port: 143")).ok();
+    for settings in [
+        with_auth("?k=sesame", "Auth-Port: 143"),
+        with_auth("", "X-Auth-Key: sesame"),
+    ] {
+        site.chmod("homing.toml", 0o644);
+        site.assert_finds(&settings, "homing.toml holds a secret", "chmod o= ");
+        chown(site.path("homing.toml"), None, Some(site.group)).unwrap();
+        site.chmod("homing.toml", 0o640);
+        assert!(!site.audit(&settings).ok().contains("sesame"));
+    }
+}
+
+#[test]
 fn the_group_root_is_named() {
     let site = Hardened::run_by("dovecot");
     for file in fs::read_dir(site.path("")).unwrap() {

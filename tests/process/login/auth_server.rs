@@ -158,9 +158,9 @@ fn the_server_decides_and_homing_places() {
 #[test]
 fn a_refusal_without_a_time_ends_the_connection() {
     let server = Server::default();
-    let stage = Stage::start(|site| {
+    let mut stage = Stage::start(|site| {
         let url = server.on_unix(&site);
-        site.set("mail_auth", &url)
+        lone(site).set("mail_auth", &url)
     });
     let (mut reader, refused) = log_in(&stage, "last", "x");
     assert_eq!(refused, "a NO No more");
@@ -172,7 +172,22 @@ fn a_refusal_without_a_time_ends_the_connection() {
     );
     stage
         .homing
-        .wait_said("/http-auth:/mail?from=homing: connection closed");
+        .wait_said("/http-auth:/mail?...: connection closed");
+
+    // The query may be a key.
+    let url = format!(
+        "'unix:{}:/mail?from=elsewhere'",
+        stage.homing.site.path("http-auth").display()
+    );
+    stage
+        .homing
+        .reload_with(|site| site.change("mail_auth", &url));
+    stage
+        .homing
+        .wait_said("mail_auth: the URL has another query");
+    let (_, shown) = order(&stage.homing.site, &["config", "show"]);
+    assert!(shown.contains(":/mail?..."), "{shown}");
+    assert!(!(shown + &stage.homing.log()).contains("from="));
 }
 
 #[test]
