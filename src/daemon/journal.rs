@@ -6,6 +6,7 @@
 use std::fmt::{Debug, Write};
 use std::io;
 use std::os::unix::net::UnixDatagram;
+use std::path::PathBuf;
 
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
@@ -18,16 +19,20 @@ use homing_wire::escape::escape_controls;
 
 const SOCKET: &str = "/run/systemd/journal/socket";
 
-/// What sends datagrams to the journal.
+/// What sends datagrams to the journal. Does not wait for a journal that is stalled.
 ///
 /// # Errors
 /// There is none, or it does not listen.
 pub fn connect() -> io::Result<impl FnMut(&[u8]) -> io::Result<()> + Send + 'static> {
+    connect_to(SOCKET.into())
+}
+
+fn connect_to(path: PathBuf) -> io::Result<impl FnMut(&[u8]) -> io::Result<()> + Send + 'static> {
+    // Fails if nobody listens. Unlike a datagram it needs no room in the journal's queue.
+    UnixDatagram::unbound()?.connect(&path)?;
     let socket = UnixDatagram::unbound()?;
-    // An empty one is nothing to it.
-    socket.send_to(&[], SOCKET)?;
     // By its path each time: the journal may be started again.
-    Ok(move |datagram: &[u8]| socket.send_to(datagram, SOCKET).map(drop))
+    Ok(move |datagram: &[u8]| socket.send_to(datagram, &path).map(drop))
 }
 
 /// The layer that makes a datagram of each event.
@@ -103,6 +108,24 @@ mod tests {
     use tracing_subscriber::layer::SubscriberExt;
 
     use super::*;
+
+    #[test]
+    fn a_stalled_journal_does_not_block_the_start() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("socket");
+        assert!(connect_to(path.clone()).is_err(), "there is no journal");
+        let _journal = UnixDatagram::bind(&path).unwrap();
+        // The queue is full when not even a new sender, whose own buffer is empty, can send.
+        let is_full = (0..100_000).any(|_| {
+            let service = UnixDatagram::unbound().unwrap();
+            service.set_nonblocking(true).unwrap();
+            service.send_to(b"MESSAGE=x", &path).is_err()
+        });
+        assert!(is_full);
+        let (sender, connected) = crossbeam::channel::unbounded();
+        std::thread::spawn(move || sender.send(connect_to(path).is_ok()));
+        assert_eq!(connected.recv_timeout(Duration::from_secs(60)), Ok(true));
+    }
 
     #[test]
     fn an_event_has_its_fields() {
