@@ -213,11 +213,6 @@ impl Answers {
         self.0.values().all(|it| matches!(it, Progress::Over(_)))
     }
 
-    /// Expects no answer but that of `director`.
-    pub fn expect_only(&mut self, director: MemberId) {
-        self.0.retain(|expected, _| *expected == director);
-    }
-
     /// The directors whose answers are still expected.
     pub fn awaited(&self) -> impl Iterator<Item = MemberId> {
         let awaited = self

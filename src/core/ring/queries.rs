@@ -13,7 +13,8 @@ use homing_wire::ring::{AnswerPart, Command, HOMING_QUERY, MemberId, Query, Quer
 
 /// How long the way back is remembered: longer than an asker waits.
 const ROUTE_LIFETIME: Duration = Duration::from_secs(5);
-/// Most queries within [`ROUTE_LIFETIME`]. Further ones are dropped, which bounds the work that they cause.
+/// Most queries of one asker within [`ROUTE_LIFETIME`]. Further ones are dropped, which bounds the work that they cause.
+/// A busy asker takes nothing from another.
 const MAX_ROUTES: usize = 256;
 /// No useful ring has more directors.
 const MAX_HOPS: u32 = 64;
@@ -31,24 +32,32 @@ struct QueryRoute {
     since: Mono,
 }
 
-/// The queries that have passed lately, the oldest first.
+/// The queries that have passed lately: of each asker, the oldest first.
 #[derive(Debug, Default)]
-struct QueryRoutes(VecDeque<QueryRoute>);
+struct QueryRoutes(BTreeMap<MemberId, VecDeque<QueryRoute>>);
+
+impl QueryRoute {
+    fn has_expired(&self, now: Mono) -> bool {
+        now.duration_since(self.since) >= ROUTE_LIFETIME
+    }
+}
 
 impl QueryRoutes {
-    fn get(&mut self, id: QueryId, now: Mono) -> Option<&QueryRoute> {
-        let old = self
-            .0
-            .partition_point(|route| now.duration_since(route.since) >= ROUTE_LIFETIME);
-        self.0.drain(..old);
-        self.0.iter().rfind(|route| route.id == id)
+    fn get(&self, id: QueryId, now: Mono) -> Option<&QueryRoute> {
+        let mut routes = self.0.get(&id.asker)?.iter();
+        routes.rfind(|route| route.id == id && !route.has_expired(now))
     }
 
-    /// Returns false if the query was here before, or there are too many.
+    /// Returns false if the query was here before, or its asker has too many.
     fn admit(&mut self, id: QueryId, back: Option<ConnId>, since: Mono) -> bool {
-        let is_new = self.get(id, since).is_none() && self.0.len() < MAX_ROUTES;
+        self.0.retain(|_, routes| {
+            routes.drain(..routes.partition_point(|route| route.has_expired(since)));
+            !routes.is_empty()
+        });
+        let routes = self.0.entry(id.asker).or_default();
+        let is_new = routes.len() < MAX_ROUTES && routes.iter().all(|route| route.id != id);
         if is_new {
-            self.0.push_back(QueryRoute { id, back, since });
+            routes.push_back(QueryRoute { id, back, since });
         }
         is_new
     }
@@ -66,6 +75,7 @@ impl Queries {
     pub fn handle(&mut self, input: QueryInput<'_>, mesh: &mut Mesh) {
         match input {
             QueryInput::Ask(number, question) => self.ask_all(number, question, mesh),
+            QueryInput::AskSelf(number, question) => ask_self(number, question, mesh),
             QueryInput::Answer(id, answer) => self.answer(id, answer, mesh),
         }
     }
@@ -116,7 +126,10 @@ impl Queries {
                 is_last: more.is_empty(),
                 bytes: bytes.to_vec(),
             };
-            self.route_answer(part, mesh);
+            match id.asker == mesh.me() {
+                true => tell_driver(QueryEvent::Part(part), mesh),
+                false => self.route_answer(part, mesh),
+            }
             if more.is_empty() {
                 return;
             }
@@ -163,6 +176,17 @@ impl Queries {
             false
         });
     }
+}
+
+fn ask_self(number: u64, question: &[u8], mesh: &mut Mesh) {
+    let asker = mesh.me();
+    tell_driver(QueryEvent::Sent(number, vec![(asker, true)]), mesh);
+    let query = Query {
+        id: QueryId { asker, number },
+        hops: 0,
+        question: question.to_vec(),
+    };
+    tell_driver(QueryEvent::Asked(query, asker), mesh);
 }
 
 fn reads_queries(peer: &PeerConnection) -> bool {

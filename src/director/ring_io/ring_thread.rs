@@ -278,6 +278,9 @@ impl<M: Machine> RingIo<M> {
                     requests.push((ticket, request));
                 }
                 Message::Ordered(text) => self.ordered(&text),
+                Message::AskSelf(number, question) => {
+                    self.handle(Input::Query(QueryInput::AskSelf(number, &question)));
+                }
                 Message::Ask(number, question) => {
                     self.handle(Input::Query(QueryInput::Ask(number, &question)));
                 }

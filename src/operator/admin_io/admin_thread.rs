@@ -13,6 +13,7 @@ use super::typed_replies::ReplyForm;
 use super::user_tags::AwaitsTag;
 use super::{AdminIo, SessionWatch, Setup};
 use crate::lazy_thread::LazyThread;
+use homing_api::http::tokens::Role;
 use homing_api::requests::ApiRequest;
 use homing_api::user_tag::UserTag;
 use homing_api::{Response, SessionCount, Uncounted, UserList, Whose, rows};
@@ -70,6 +71,8 @@ pub enum LocalRequest {
 pub struct LocalCall {
     /// Who has sent it, for the log.
     pub operator: String,
+    /// What its token allows.
+    pub role: Role,
     /// The command, for the log.
     pub words: String,
     /// The caller's earlier count of sessions. It comes back with the response.

@@ -103,6 +103,7 @@ pub struct AdminIo {
     jobs: Jobs,
     /// By their numbers.
     queries: BTreeMap<u64, ring_queries::PendingQuery>,
+    read_rate: ring_queries::ReadRate,
     /// What handlers have asked of the ring thread, until it answers.
     changes: BTreeMap<Ticket, typed_replies::PendingChange>,
     left: bool,
@@ -138,6 +139,7 @@ impl AdminIo {
             again: VecDeque::new(),
             jobs,
             queries: BTreeMap::new(),
+            read_rate: ring_queries::ReadRate::default(),
             changes: BTreeMap::new(),
             left: false,
             looked: now,

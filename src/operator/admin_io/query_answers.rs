@@ -25,6 +25,7 @@ const MAX_DELIVERIES: usize = 20;
 pub(super) fn answer(setup: &Setup, jobs: &Jobs, query: &Query, me: MemberId) {
     let is_own = query.id.asker == me;
     let answer = match serde_json::from_slice::<RingQuery>(&query.question) {
+        // Up to 1.0.1 a local query went round the ring too.
         Ok(question) if question.is_local() && !is_own => return,
         Ok(RingQuery::Sessions(request)) => json!(sessions_report(setup, &request, me)).to_string(),
         Ok(RingQuery::Why(request)) => json!(failures_report(setup, &request, me)).to_string(),

@@ -1,9 +1,11 @@
 //! Typed requests that go to all directors of the ring: sends them, and collects the answers.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use super::{AdminIo, query_answers};
 use homing_api::Response;
+use homing_api::http::tokens::Role;
 use homing_api::outcome::RingQuery;
 use homing_api::requests::ApiError;
 use homing_api::ring_report::Answers;
@@ -19,11 +21,35 @@ const ANSWER_TIMEOUT: u64 = 3 * Mono::SECOND;
 const UNREACHABLE_TIMEOUT: u64 = Mono::SECOND / 2;
 /// Most queries under way, as many as HTTP can have. Each holds the answers of all directors.
 const MAX_QUERIES: usize = 32;
+/// Most of them for `read` tokens. The others are kept for operators, whom no monitoring may lock out.
+const MAX_READ_QUERIES: usize = 24;
+/// The ring follows 256 queries of one director in this time.
+const RATE_WINDOW: u64 = 5 * Mono::SECOND;
+/// Most of those for `read` tokens.
+const MAX_READ_RATE: usize = 192;
+
+/// When `read` tokens have lately asked all directors, the oldest first.
+#[derive(Default)]
+pub(super) struct ReadRate(VecDeque<Mono>);
+
+impl ReadRate {
+    /// Whether one more query may be sent, which is then counted.
+    fn allow(&mut self, now: Mono) -> bool {
+        let old = self
+            .0
+            .partition_point(|sent| now.since(*sent) >= RATE_WINDOW);
+        self.0.drain(..old);
+        let has_room = self.0.len() < MAX_READ_RATE;
+        self.0.extend(has_room.then_some(now));
+        has_room
+    }
+}
 
 /// A query of ours that is under way.
 pub(super) struct PendingQuery {
     ticket: Ticket,
     query: RingQuery,
+    role: Role,
     sent: Mono,
     /// `None` until the ring thread has sent the query.
     answers: Option<Answers>,
@@ -36,26 +62,42 @@ fn too_many() -> ApiError {
 }
 
 impl AdminIo {
-    /// Sends a query to all directors. The response follows when all have answered, or at the deadline.
+    /// Sends a query to all directors, unless it is local. The response follows when all have answered, or at the deadline.
     pub(super) fn ask_ring(&mut self, id: u32, query: RingQuery) {
         let question = serde_json::json!(query).to_string().into_bytes();
         if Segment::room_for(&question) < question.len() {
             let error = ApiError::Invalid("the user name is too long for the ring".to_owned());
             return self.respond(id, Response::Api(Err(error)));
         }
-        if self.queries.len() >= MAX_QUERIES {
+        let role = self.calls.get(&id).map_or(Role::Admin, |call| call.role);
+        let is_local = query.is_local();
+        if !self.admit_query(role, is_local) {
             return self.respond(id, Response::Api(Err(too_many())));
         }
         let pending = PendingQuery {
             ticket: self.ticket(id),
             query,
+            role,
             sent: clock::mono(),
             answers: None,
             asker: None,
         };
         let number = random::seed();
         self.queries.insert(number, pending);
-        self.setup.daemon.ring.send(Message::Ask(number, question));
+        self.setup.daemon.ring.send(match is_local {
+            true => Message::AskSelf(number, question),
+            false => Message::Ask(number, question),
+        });
+    }
+
+    fn admit_query(&mut self, role: Role, is_local: bool) -> bool {
+        let of_readers = self.queries.values().filter(|it| it.role == Role::Read);
+        match role {
+            _ if self.queries.len() >= MAX_QUERIES => false,
+            Role::Admin => true,
+            Role::Read if of_readers.count() >= MAX_READ_QUERIES => false,
+            Role::Read => is_local || self.read_rate.allow(clock::mono()),
+        }
     }
 
     /// Handles what the ring thread reports about a query, be it ours or another director's.
@@ -68,13 +110,6 @@ impl AdminIo {
                     .filter(|_| query.id.asker == me)
                 {
                     pending.asker = Some(me);
-                    if let Some(answers) = pending
-                        .answers
-                        .as_mut()
-                        .filter(|_| pending.query.is_local())
-                    {
-                        answers.expect_only(me);
-                    }
                 }
                 query_answers::answer(&self.setup, &self.jobs, &query, me);
             }
@@ -141,4 +176,14 @@ impl AdminIo {
             self.finish_query(number);
         }
     }
+}
+
+#[test]
+fn read_tokens_get_their_share_of_each_window() {
+    let mut rate = ReadRate::default();
+    let mut allowed = |at| (0..300).filter(|_| rate.allow(Mono(at))).count();
+    assert_eq!(
+        [0, RATE_WINDOW - 1, RATE_WINDOW].map(&mut allowed),
+        [192, 0, 192]
+    );
 }

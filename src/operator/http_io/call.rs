@@ -180,7 +180,7 @@ impl Call {
 
     /// Speaks with the director on behalf of the caller.
     pub(super) async fn director(&self) -> Result<AdminCalls, Problem> {
-        self.app.admin.open(&self.caller.text).await
+        self.app.admin.open(&self.caller).await
     }
 }
 

@@ -5,12 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::{sleep, timeout};
 
+use super::call::Caller;
 use crate::admin_io::SessionWatch;
 use crate::admin_io::admin_thread::{AdminHandle, LocalCall, LocalRequest, Message};
 use homing_api::http::problem::{Fault, Problem};
+use homing_api::http::tokens::Role;
 use homing_api::operator::Conversation;
 use homing_api::requests::ApiRequest;
 use homing_api::session::log_words;
@@ -19,6 +21,8 @@ use homing_wire::admin::{Command, MAX_LINE};
 
 /// Conversations at a time; more wait.
 const SESSIONS_MAX: usize = 32;
+/// Those of them that `read` tokens may have. The others are kept for commands.
+const READ_SESSIONS_MAX: usize = 24;
 /// How long a place among them is waited for.
 const PLACE_LIMIT: Duration = Duration::from_secs(5);
 /// A command may wait 30 s to run and 30 s more for its OK (docs/protocol/admin.md, waiting).
@@ -30,38 +34,50 @@ const LONG_LIMIT: Duration = Duration::from_secs(10);
 pub(super) struct AdminLink {
     admin: AdminHandle,
     places: Arc<Semaphore>,
+    /// A `read` token needs one of these first.
+    read_places: Arc<Semaphore>,
 }
 
 /// The commands of one HTTP request, one at a time.
 pub(super) struct AdminCalls {
     admin: AdminHandle,
-    /// Who has sent the request, for the log.
-    operator: String,
+    caller: Caller,
     watch: SessionWatch,
     pending: Option<oneshot::Receiver<(Response, SessionWatch)>>,
-    _place: OwnedSemaphorePermit,
+    _places: Vec<OwnedSemaphorePermit>,
 }
 
 impl AdminLink {
     pub(super) fn new(admin: AdminHandle) -> AdminLink {
-        let places = Arc::new(Semaphore::new(SESSIONS_MAX));
-        AdminLink { admin, places }
+        AdminLink {
+            admin,
+            places: Arc::new(Semaphore::new(SESSIONS_MAX)),
+            read_places: Arc::new(Semaphore::new(READ_SESSIONS_MAX)),
+        }
     }
 
     /// Begins a conversation on behalf of an operator.
-    pub(super) async fn open(&self, operator: &str) -> Result<AdminCalls, Problem> {
-        let place = timeout(PLACE_LIMIT, Arc::clone(&self.places).acquire_owned()).await;
-        let Ok(Ok(place)) = place else {
-            let what = format!("{SESSIONS_MAX} commands are already in progress; try again later");
+    pub(super) async fn open(&self, caller: &Caller) -> Result<AdminCalls, Problem> {
+        let Ok(Ok(places)) = timeout(PLACE_LIMIT, self.take_places(caller.role)).await else {
+            let what = "too many commands and queries are already in progress; try again later";
             return Err(Problem::new(503, Fault::State, what));
         };
         Ok(AdminCalls {
             admin: self.admin.clone(),
-            operator: operator.to_owned(),
+            caller: caller.clone(),
             watch: SessionWatch::default(),
             pending: None,
-            _place: place,
+            _places: places,
         })
+    }
+
+    async fn take_places(&self, role: Role) -> Result<Vec<OwnedSemaphorePermit>, AcquireError> {
+        let mut places = Vec::new();
+        if role == Role::Read {
+            places.push(Arc::clone(&self.read_places).acquire_owned().await?);
+        }
+        places.push(Arc::clone(&self.places).acquire_owned().await?);
+        Ok(places)
     }
 }
 
@@ -141,7 +157,8 @@ impl AdminCalls {
         }
         let (respond_to, pending) = oneshot::channel();
         let call = LocalCall {
-            operator: self.operator.clone(),
+            operator: self.caller.text.clone(),
+            role: self.caller.role,
             words: log_words(&line),
             watch: std::mem::take(&mut self.watch),
             respond_to,

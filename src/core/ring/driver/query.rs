@@ -7,6 +7,8 @@ use homing_wire::ring::{AnswerPart, MemberId, Query, QueryId};
 pub enum QueryInput<'a> {
     /// Asks all directors, this one included. The question must fit [`homing_wire::ring::Segment::room_for`].
     Ask(u64, &'a [u8]),
+    /// Asks this director alone. No line is sent, and no limit applies.
+    AskSelf(u64, &'a [u8]),
     /// This director's answer to [`QueryEvent::Asked`], without NUL bytes.
     Answer(QueryId, &'a [u8]),
 }

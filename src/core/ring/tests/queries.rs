@@ -56,6 +56,29 @@ fn a_query_is_followed_once_and_answers_go_back_its_way() {
         s.say(left, &from("QUERY", 31, number, "63\twho"));
     }
     assert_eq!(s.queries.len(), 1 + 256);
+    // Another asker has its own limit.
+    s.say(right, &from("QUERY", 33, 7, "63\twho"));
+    assert_eq!(s.queries.len(), 1 + 256 + 1);
+}
+
+#[test]
+fn a_local_query_sends_no_line_and_has_no_limit() {
+    let (mut s, left, right) = ring_with_right(HOMING_QUERY);
+    for number in 0..300 {
+        s.input(Input::Query(QueryInput::AskSelf(number, b"who")));
+        let id = QueryId {
+            asker: d(32),
+            number,
+        };
+        s.input(Input::Query(QueryInput::Answer(id, b"me")));
+        let answer = s.queries.last();
+        assert!(
+            matches!(answer, Some(QueryEvent::Part(part)) if part.id == id),
+            "{answer:?}"
+        );
+    }
+    assert_eq!(s.queries[0], QueryEvent::Sent(0, vec![(d(32), true)]));
+    assert!(s.read(left).is_empty() && s.read(right).is_empty());
 }
 
 #[test]
