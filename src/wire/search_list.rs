@@ -183,6 +183,18 @@ pub fn is_in_hosts(text: &str, name: &DnsName) -> bool {
     names.any(|listed| listed.eq_ignore_ascii_case(name.as_str()))
 }
 
+/// Whether the C library asks a name server for hosts, by the text of `nsswitch.conf`. Without a `hosts` line it does.
+pub fn asks_dns(nsswitch: &str) -> bool {
+    let mut entries = nsswitch
+        .lines()
+        .filter_map(|line| line.split('#').next()?.split_once(':'));
+    let hosts = entries.rfind(|(database, _)| database.trim() == "hosts");
+    hosts.is_none_or(|(_, sources)| {
+        let mut words = sources.split(|it: char| it.is_whitespace() || it == '[');
+        words.any(|source| matches!(source, "dns" | "resolve"))
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -318,6 +330,24 @@ mod tests {
             let scope = || Scope::Confirmed(locator);
             assert_eq!(look_up("imap.mail.svc", scope(), &zone), found);
             assert_eq!(look_up("imap.mail.svc", scope(), &[]).0, [0; 0]);
+        }
+    }
+
+    #[test]
+    fn only_a_hosts_line_without_dns_keeps_the_name_server_out() {
+        for text in [
+            "",
+            "passwd: files\n",
+            "hosts:\tfiles dns myhostname\n",
+            "hosts: resolve[!UNAVAIL=return] files",
+        ] {
+            assert!(asks_dns(text), "{text}");
+        }
+        for text in [
+            "hosts: files # dns\n",
+            "# hosts: dns\nhosts: files mdns4\nnetworks: dns\n",
+        ] {
+            assert!(!asks_dns(text), "{text}");
         }
     }
 

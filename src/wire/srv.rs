@@ -1,4 +1,4 @@
-//! The targets in a name server's answer to an SRV query (RFC 1035, section 4; RFC 2782).
+//! A name server's answer: the targets of its SRV records, and which other types it has (RFC 1035, section 4; RFC 2782).
 //!
 //! The C library's resolver sends the query and matches the answer to it, but returns the message as it came.
 
@@ -26,10 +26,26 @@ pub struct MalformedAnswer;
 /// # Errors
 /// The message is malformed.
 pub fn targets(message: &[u8]) -> Result<BTreeSet<DnsName>, MalformedAnswer> {
-    read(&mut Reader { message, at: 0 }).ok_or(MalformedAnswer)
+    let mut targets = BTreeSet::new();
+    for mut data in records(message, TYPE_SRV).ok_or(MalformedAnswer)? {
+        // Behind the priority, the weight and the port.
+        let labels = data.take(6).and_then(|_| data.name());
+        targets.extend(host_name(&labels.ok_or(MalformedAnswer)?));
+    }
+    Ok(targets)
 }
 
-fn read(reader: &mut Reader<'_>) -> Option<BTreeSet<DnsName>> {
+/// Whether a record of this type is among the answers. For an alias there may be only its CNAME.
+///
+/// # Errors
+/// The message is malformed.
+pub fn has_record(message: &[u8], kind: u16) -> Result<bool, MalformedAnswer> {
+    Ok(!records(message, kind).ok_or(MalformedAnswer)?.is_empty())
+}
+
+/// Where the data of each answer of this type begins.
+fn records(message: &[u8], wanted: u16) -> Option<Vec<Reader<'_>>> {
+    let mut reader = Reader { message, at: 0 };
     // The id and the flags.
     reader.take(4)?;
     let questions = reader.number()?;
@@ -41,22 +57,19 @@ fn read(reader: &mut Reader<'_>) -> Option<BTreeSet<DnsName>> {
         // The type and the class.
         reader.take(4)?;
     }
-    let mut targets = BTreeSet::new();
+    let mut found = Vec::new();
     for _ in 0..answers {
         reader.name()?;
         let kind = reader.number()?;
         // The class and the TTL.
         reader.take(6)?;
         let length = reader.number()?;
-        let mut data = *reader;
-        reader.take(length.into())?;
-        if kind == TYPE_SRV {
-            // The priority, the weight and the port.
-            data.take(6)?;
-            targets.extend(host_name(&data.name()?));
+        if kind == wanted {
+            found.push(reader);
         }
+        reader.take(length.into())?;
     }
-    Some(targets)
+    Some(found)
 }
 
 fn host_name(labels: &[&[u8]]) -> Option<DnsName> {
@@ -123,6 +136,13 @@ mod tests {
             message.extend(*target);
         }
         message
+    }
+
+    #[test]
+    fn an_alias_alone_is_no_record_of_another_type() {
+        let alias = message(&[(5, b"\x05alias\0")]);
+        assert_eq!(has_record(&alias, 5), Ok(true));
+        assert_eq!(has_record(&alias, TYPE_SRV), Ok(false));
     }
 
     fn mixed() -> Vec<u8> {

@@ -28,6 +28,13 @@ impl Zone {
         self
     }
 
+    /// Makes each query for this name fail, unless the zone has a record of its type.
+    pub fn failing(mut self, name: &str) -> Zone {
+        // It is to ask the usual servers, and there are none.
+        writeln!(self.0, "server=/{name}/#").unwrap();
+        self
+    }
+
     /// Adds an SRV record.
     pub fn service(mut self, name: &str, target: &str, port: u16) -> Zone {
         writeln!(self.0, "srv-host={name},{target},{port}").unwrap();
@@ -51,8 +58,19 @@ impl NameServer {
         };
         let resolver = format!("nameserver {address}\noptions timeout:1 attempts:1\n");
         fs::write(server.resolver_file(), resolver).unwrap();
+        server.set_sources("files dns");
         server.serve(zone);
         server
+    }
+
+    /// Gives programs this `hosts` line in nsswitch.conf.
+    pub fn set_sources(&self, sources: &str) {
+        let text = format!("passwd: files\ngroup: files\nhosts: {sources}\n");
+        fs::write(self.sources_file(), text).unwrap();
+    }
+
+    fn sources_file(&self) -> PathBuf {
+        self.dir.path().join("nsswitch.conf")
     }
 
     /// Gives programs these search domains, which they try first, as in a pod.
@@ -92,10 +110,11 @@ impl NameServer {
 
     /// Returns `command` with this server as its only one. Its program, arguments and environment are kept.
     pub fn resolving(&self, command: &Command) -> Command {
-        let script = "mount --bind \"$0\" /etc/resolv.conf && exec \"$@\"";
+        let script = "mount --bind \"$0\" /etc/resolv.conf && mount --bind \"$1\" /etc/nsswitch.conf \
+                      && shift && exec \"$@\"";
         let mut wrapped = Command::new("unshare");
         wrapped.args(["--mount", "sh", "-c", script]);
-        wrapped.arg(self.resolver_file());
+        wrapped.arg(self.resolver_file()).arg(self.sources_file());
         wrapped.arg(command.get_program()).args(command.get_args());
         for (name, value) in command.get_envs() {
             match value {

@@ -82,7 +82,13 @@ struct Service {
     tag: Vec<u8>,
     /// The targets in its last answer.
     targets: BTreeSet<DnsName>,
-    /// The removed ones among them, which the log has named.
+    /// The most targets that one answer has had.
+    longest: usize,
+    /// The backends that its answers have had since this process began.
+    seen: BTreeSet<DnsName>,
+    /// Those of `seen` that a whole answer has lacked, and no answer has had since.
+    left: BTreeSet<DnsName>,
+    /// The removed targets that the log has named.
     removed: BTreeSet<DnsName>,
     /// The log has said that targets were not added for [`MAX_NAMED`].
     is_full: bool,
@@ -94,8 +100,6 @@ pub struct BackendLookups {
     services: BTreeMap<DnsName, Service>,
     watches: BTreeMap<Query, Watch>,
     list: BackendList,
-    /// The backends that an SRV answer has had since this process began.
-    were_targets: BTreeSet<DnsName>,
     steps: Vec<Step>,
 }
 
@@ -126,7 +130,10 @@ impl BackendLookups {
             let query = Query::Addresses(name.clone());
             self.watches.entry(query).or_default();
         }
-        self.were_targets.retain(|name| list.named.contains(name));
+        for service in self.services.values_mut() {
+            service.seen.retain(|name| list.named.contains(name));
+            service.left.retain(|name| list.named.contains(name));
+        }
         self.list = list;
     }
 
@@ -202,10 +209,8 @@ impl BackendLookups {
                 Query::Addresses(name) if watch.is_empty => Some(name),
                 _ => None,
             });
-        let former_targets = self
-            .were_targets
-            .iter()
-            .filter(|name| !self.is_target(name));
+        let left = self.services.values().flat_map(|service| &service.left);
+        let former_targets = left.filter(|name| !self.is_target(name));
         let all = without_address.chain(former_targets);
         all.map(BackendId::of_name).collect()
     }
@@ -219,10 +224,8 @@ impl BackendLookups {
         let Some(service) = self.services.get_mut(name) else {
             return;
         };
-        service.targets = targets;
         let list = &self.list;
-        let listed = service.targets.intersection(&list.named);
-        self.were_targets.extend(listed.cloned());
+        service.take_answer(targets, &list.named);
         if !list.is_synced {
             return;
         }
@@ -238,7 +241,9 @@ impl BackendLookups {
                 format!("{target} stays removed. To add it: homing backend add name:{target}");
             say(Level::Info, text);
         }
-        service.removed = removed;
+        let is_removed = |target: &DnsName| list.removed.contains(&BackendId::of_name(target));
+        service.removed.retain(is_removed);
+        service.removed.extend(removed);
         let room = MAX_NAMED.saturating_sub(list.named.len());
         let is_full = new.len() > room;
         if is_full && !service.is_full {
@@ -262,6 +267,23 @@ impl BackendLookups {
         let tag = service.tag.clone();
         let order = Order::Discover { names, tag };
         self.steps.push(Step::Ask(Request::Order(order)));
+    }
+}
+
+impl Service {
+    /// Takes the targets of an answer. `named`: the backends in the ring's list.
+    ///
+    /// A name server may give only a sample of a set, as Consul gives three records by default. Nothing in the answer
+    /// says so. But samples have the server's full size and change from answer to answer. So an answer counts as whole
+    /// if it is shorter than an earlier one, and the same as the last.
+    fn take_answer(&mut self, targets: BTreeSet<DnsName>, named: &BTreeSet<DnsName>) {
+        self.seen.extend(targets.intersection(named).cloned());
+        if targets.len() < self.longest && targets == self.targets {
+            self.left.clone_from(&self.seen);
+        }
+        self.left.retain(|name| !targets.contains(name));
+        self.longest = self.longest.max(targets.len());
+        self.targets = targets;
     }
 }
 

@@ -100,11 +100,29 @@ fn only_an_answer_says_that_a_backend_is_missing() {
     lookups.ended(&query, Err("timeout"), at(0));
     assert_eq!(lookups.missing(), [].into());
     answer(&mut lookups, &["a"]);
+    assert_eq!(lookups.missing(), [].into(), "one answer may be truncated");
+    answer(&mut lookups, &["a"]);
     assert_eq!(lookups.missing(), [id("b")].into());
     answer(&mut lookups, &["a", "b"]);
     lookups.ended(&query, Ok::<_, &str>(Found::Addresses(Vec::new())), at(0));
     lookups.ended(&query, Err("timeout"), at(0));
     assert_eq!(lookups.missing(), [id("c")].into());
+}
+
+#[test]
+fn samples_of_a_set_say_nothing_about_the_other_targets() {
+    let mut lookups = with_service(list(&["a", "b", "c", "d"]));
+    // A cache repeats a sample, and a server that fills one packet has room for fewer long names.
+    for sample in [
+        &["a", "b", "c"][..],
+        &["b", "c", "d"],
+        &["b", "c", "d"],
+        &["a", "d"],
+        &["a", "c"],
+    ] {
+        answer(&mut lookups, sample);
+        assert_eq!(lookups.missing(), [].into(), "{sample:?}");
+    }
 }
 
 #[test]

@@ -3,14 +3,16 @@
 //! | module | what it does |
 //! |---|---|
 //! | `system` | asks the C library |
+//! | `dual_stack` | keeps the addresses of a family whose query fails |
 //!
 //! [`homing_wire::search_list`] has the rules. One table serves the whole process, since a name must mean the same host
 //! in the configuration, in a command and in the ring. A lookup blocks, opens files and loads modules. So it needs a
 //! thread of its own, outside the sandbox.
 
+mod dual_stack;
 mod system;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::Path;
 use std::{env, fs};
@@ -18,12 +20,16 @@ use std::{env, fs};
 use homing_wire::dns_name::DnsName;
 use homing_wire::full_names::FullNames;
 use homing_wire::named_member::DamagedLine;
-use homing_wire::search_list::{SearchList, is_in_hosts};
+use homing_wire::search_list::{Answer, SearchList, asks_dns, is_in_hosts};
 use parking_lot::Mutex;
 
+use dual_stack::Addresses;
+use system::Family;
 pub use system::LookupError;
 
 static FULL_NAMES: Mutex<FullNames> = Mutex::new(FullNames::new());
+/// The last result for each name that has addresses of both families.
+static DUAL_STACK: Mutex<BTreeMap<DnsName, Addresses>> = Mutex::new(BTreeMap::new());
 
 /// Notes a name that an operator has written. Without a final dot it may be searched. Does not block.
 pub fn admit(name: &DnsName) {
@@ -52,7 +58,48 @@ pub fn backend_addresses(
     if is_in_hosts(&text_of("/etc/hosts"), name) {
         return system::addresses(&name.to_relative());
     }
-    look_up(name, locator, system::addresses)
+    if !asks_dns(&text_of("/etc/nsswitch.conf")) {
+        return Ok(look_up(name, locator, system::addresses)?.records);
+    }
+    let answer = look_up(name, locator, addresses_or_confirmed_absence)?;
+    let last = DUAL_STACK.lock().get(name).map(|last| last.all.clone());
+    // After a start only the ring knows an address.
+    let known = last.unwrap_or_else(|| Vec::from_iter(locator));
+    let full_name = answer.full_name.as_ref().unwrap_or(name);
+    let addresses = Addresses::new(answer.records, &known, |family| {
+        system::confirm_absence(full_name, family)
+    });
+    let all = addresses.all.clone();
+    remember(name, addresses);
+    Ok(all)
+}
+
+/// The result is empty only if DNS says so for both families.
+fn addresses_or_confirmed_absence(name: &DnsName) -> Result<Vec<IpAddr>, LookupError> {
+    let found = system::addresses(name)?;
+    if found.is_empty() {
+        system::confirm_absence(name, Family::IPv4)?;
+        system::confirm_absence(name, Family::IPv6)?;
+    }
+    Ok(found)
+}
+
+/// Keeps a result for the next lookup. Logs when the queries for one family begin to fail, and when that ends.
+fn remember(name: &DnsName, addresses: Addresses) {
+    let mut names = DUAL_STACK.lock();
+    let failure_before = names.remove(name).and_then(|last| last.unanswered);
+    match (failure_before, &addresses.unanswered) {
+        (None, Some((family, error))) => {
+            tracing::warn!(
+                "{name}: DNS lookup failed for {family:?}, so it keeps those addresses: {error}"
+            );
+        }
+        (Some((family, _)), None) => tracing::info!("{name}: DNS responds for {family:?} again"),
+        _ => {}
+    }
+    if addresses.has_both_families() {
+        names.insert(name.clone(), addresses);
+    }
 }
 
 /// The targets of a name's SRV records. Empty: the name does not exist, or has none.
@@ -61,14 +108,15 @@ pub fn backend_addresses(
 /// There is no answer, or it is malformed.
 pub fn service_targets(service: &DnsName) -> Result<BTreeSet<DnsName>, LookupError> {
     admit(service);
-    look_up(service, None, system::service_targets).map(BTreeSet::from_iter)
+    let answer = look_up(service, None, system::service_targets)?;
+    Ok(BTreeSet::from_iter(answer.records))
 }
 
 fn look_up<T: PartialEq>(
     name: &DnsName,
     known_record: Option<T>,
     ask: fn(&DnsName) -> Result<Vec<T>, LookupError>,
-) -> Result<Vec<T>, LookupError> {
+) -> Result<Answer<T>, LookupError> {
     let scope = FULL_NAMES.lock().scope(name, known_record);
     let answer = search_list().look_up(name, scope, ask)?;
     if let Some(full_name) = &answer.full_name {
@@ -77,7 +125,7 @@ fn look_up<T: PartialEq>(
             tracing::info!("{name} is found as {full_name}, and keeps that search domain");
         }
     }
-    Ok(answer.records)
+    Ok(answer)
 }
 
 /// Read for each lookup, as the C library does: DHCP may change the file. Two variables override it.

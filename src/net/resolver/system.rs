@@ -32,12 +32,31 @@ unsafe extern "C" {
     fn __h_errno_location() -> *mut c_int;
 }
 
+/// An address family. Its number is that of its record type, A or AAAA.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Family {
+    IPv4 = 1,
+    IPv6 = 28,
+}
+
+impl Family {
+    pub fn of(address: IpAddr) -> Family {
+        match address {
+            IpAddr::V4(_) => Family::IPv4,
+            IpAddr::V6(_) => Family::IPv6,
+        }
+    }
+}
+
 /// Why a lookup has no answer. It says nothing about the name.
 #[derive(Debug, thiserror::Error)]
 pub enum LookupError {
     /// The query has timed out, or was refused.
     #[error("no name server has responded")]
     NoAnswer,
+    /// A query has failed once, or `nsswitch.conf` ends the lookup before DNS.
+    #[error("DNS has an address that the system's resolver has not returned")]
+    Incomplete,
     /// Another failure, in the words of the C library.
     #[error("{0}")]
     Resolver(String),
@@ -93,7 +112,27 @@ pub(super) fn addresses(name: &DnsName) -> Result<Vec<IpAddr>, LookupError> {
 /// # Errors
 /// There is no answer, or it is malformed.
 pub(super) fn service_targets(service: &DnsName) -> Result<Vec<DnsName>, LookupError> {
-    let name = c_name(service);
+    match query(service, TYPE_SRV)? {
+        Some(answer) => Ok(Vec::from_iter(srv::targets(&answer)?)),
+        None => Ok(Vec::new()),
+    }
+}
+
+/// Makes sure that DNS has no address of this family for a name. [`addresses`] does not show that: the C library hides
+/// a failed query behind the other family's answer, and behind any later source of `nsswitch.conf`.
+///
+/// # Errors
+/// There is no answer, or there is such an address.
+pub(super) fn confirm_absence(name: &DnsName, family: Family) -> Result<(), LookupError> {
+    match query(name, family as u16)? {
+        Some(answer) if srv::has_record(&answer, family as u16)? => Err(LookupError::Incomplete),
+        _ => Ok(()),
+    }
+}
+
+/// The name server's message. `None`: the name does not exist, or has no record of this type.
+fn query(name: &DnsName, kind: u16) -> Result<Option<Vec<u8>>, LookupError> {
+    let name = c_name(name);
     let mut answer = vec![0; MAX_MESSAGE];
     let room = MAX_MESSAGE as c_int;
     // SAFETY: the name ends in NUL, and the buffer has the room that is given. The resolver's state is the thread's own.
@@ -101,18 +140,18 @@ pub(super) fn service_targets(service: &DnsName) -> Result<Vec<DnsName>, LookupE
         res_search(
             name.as_ptr(),
             CLASS_IN,
-            TYPE_SRV.into(),
+            kind.into(),
             answer.as_mut_ptr(),
             room,
         )
     };
     if let Ok(length) = usize::try_from(length) {
         answer.truncate(length);
-        return Ok(Vec::from_iter(srv::targets(&answer)?));
+        return Ok(Some(answer));
     }
     // SAFETY: it points to this thread's `h_errno`.
     match unsafe { *__h_errno_location() } {
-        HOST_NOT_FOUND | NO_DATA => Ok(Vec::new()),
+        HOST_NOT_FOUND | NO_DATA => Ok(None),
         _ => Err(LookupError::NoAnswer),
     }
 }

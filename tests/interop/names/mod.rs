@@ -2,6 +2,7 @@
 
 mod backend_rig;
 mod backends;
+mod failed_queries;
 mod locators;
 mod members;
 mod name_server;
