@@ -72,6 +72,7 @@ macro_rules! names {
 names! {
     Vec<StoredBan>: "bans",
     Vec<StoredLocator>: "locators",
+    Vec<crate::ring::RecordLine>: "records",
     PenaltyShard<'_>: "penalties",
     PenaltyShardWithPasswords<'_>: "penalties",
     Vec<Attack>: "attacks",
@@ -610,6 +611,25 @@ mod tests {
         write(&locators, &mut written);
         assert_eq!(**written, *golden);
         assert_eq!(sections(golden).next().unwrap().read(), Some(locators));
+    }
+
+    #[test]
+    fn the_form_of_records_stays() {
+        let golden = include_bytes!("../../tests/golden/takeover/records.section");
+        let record = |key: &str, stamp, value| crate::ring::RecordLine {
+            kind: 0,
+            key: key.into(),
+            stamp,
+            value,
+        };
+        let records = vec![
+            record("ann", 7, Some((9, "why".to_owned()))),
+            record("ben", 8, None),
+        ];
+        let mut written = Secret::default();
+        write(&records, &mut written);
+        assert_eq!(**written, *golden);
+        assert_eq!(sections(golden).next().unwrap().read(), Some(records));
     }
 
     #[test]

@@ -164,6 +164,13 @@ impl Records {
         self.saved < self.version
     }
 
+    /// The changes of a kind that are not on disk yet, lifted records included.
+    pub fn unsaved_lines(&self, kind: RecordKind) -> impl Iterator<Item = RecordLine> {
+        let keys = self.kinds[kind as usize].keys.iter();
+        let unsaved = keys.filter(|(_, state)| state.version > self.saved);
+        unsaved.map(move |(key, state)| state.line(kind, key))
+    }
+
     /// The file has this version now.
     pub fn set_saved(&mut self, version: u64) {
         self.saved = self.saved.max(version.min(self.version));
@@ -178,12 +185,10 @@ impl Records {
     pub fn lines(&self) -> impl Iterator<Item = RecordLine> {
         let kinds = RecordKind::ALL.into_iter().zip(&self.kinds);
         kinds.flat_map(|(kind, of_kind)| {
-            of_kind.keys.iter().map(move |(key, state)| RecordLine {
-                kind: kind as u32,
-                key: key.to_vec(),
-                stamp: state.stamp,
-                value: (state.record.as_ref()).map(|it| (it.since.0, it.text.to_string())),
-            })
+            of_kind
+                .keys
+                .iter()
+                .map(move |(key, state)| state.line(kind, key))
         })
     }
 
@@ -279,6 +284,15 @@ impl Records {
 }
 
 impl KeyState {
+    fn line(&self, kind: RecordKind, key: &[u8]) -> RecordLine {
+        RecordLine {
+            kind: kind as u32,
+            key: key.to_vec(),
+            stamp: self.stamp,
+            value: (self.record.as_ref()).map(|it| (it.since.0, it.text.to_string())),
+        }
+    }
+
     /// When a ban expires, and until when its record is kept.
     fn ban_times(&self) -> (Wall, Wall) {
         let (expires, kept, _) = bans::parts(self.record.as_ref().map_or("", |it| &it.text));

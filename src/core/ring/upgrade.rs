@@ -17,7 +17,7 @@ use crate::{Mono, UserHash, bans};
 use homing_wire::carry_over::{
     GracefulAction, RingKnowledge, StoredBan, StoredLocator, WaitingCommand,
 };
-use homing_wire::ring::MemberId;
+use homing_wire::ring::{MemberId, RecordLine};
 
 /// A resumed move may wait at least this long, so that a lost question can be repeated.
 const SHORTEST_WAIT: Duration = Duration::from_secs(5);
@@ -74,6 +74,16 @@ impl Ring {
             self.records.take(&line, None, &mut self.tier);
         }
         self.tier.builder.records()
+    }
+
+    /// Takes the records that the process before could not save, and publishes them. Before any input.
+    pub fn inherit_records<T: Table>(&mut self, lines: &[RecordLine], table: &mut T) {
+        for line in lines {
+            self.records.take(line, None, &mut self.tier);
+        }
+        if !lines.is_empty() {
+            self.tier.refresh(table);
+        }
     }
 
     /// Takes [`super::stored_locators`] of the process before, and publishes them. Before any input.

@@ -5,12 +5,13 @@ use std::mem::take;
 use super::{Control, Shared};
 use crate::takeover::give::{HandoverError, NewProcess};
 use homing_core::bans;
+use homing_core::records::RecordKind;
 use homing_core::ring::{Input, stored_locators};
 use homing_mail::Secret;
 use homing_net::clock;
 use homing_wire::carry_over::{GracefulCommand, NamedMembers, WaitingCommand, write};
 
-/// The new process, before its threads start: gives the lease, the bans, the locators and the waiting commands to the ring.
+/// The new process, before its threads start: gives the lease, the records and the waiting commands to the ring.
 pub(super) fn inherit(control: &mut Control) {
     let Some(before) = &mut control.origin.before else {
         return;
@@ -21,6 +22,7 @@ pub(super) fn inherit(control: &mut Control) {
     control
         .driver
         .inherit_locators(&take(&mut carried.locators));
+    control.driver.inherit_records(&take(&mut carried.records));
     let has_left = carried.proxy.leave.is_some() && control.mail.is_some();
     let commands = take(&mut carried.commands);
     control.driver.inherit_commands(commands, has_left);
@@ -64,15 +66,20 @@ impl Shared {
         if let Some(votes) = self.ring.votes() {
             write(&votes, &mut payload);
         }
-        let bans = bans::list(&self.lookups.user_table().snapshot().records, clock::wall());
+        let snapshot = self.lookups.user_table().snapshot();
+        let bans = bans::list(&snapshot.records, clock::wall());
         write(
             &Vec::from_iter(bans.into_iter().map(|it| it.1)),
             &mut payload,
         );
-        let locators = stored_locators(&self.lookups.user_table().snapshot());
+        let locators = stored_locators(&snapshot);
         // An older program would log the section that it skips.
         if !locators.is_empty() {
             write(&locators, &mut payload);
+        }
+        let suspensions = Vec::from_iter(snapshot.records.unsaved_lines(RecordKind::Suspension));
+        if !suspensions.is_empty() {
+            write(&suspensions, &mut payload);
         }
         payload
     }

@@ -9,7 +9,7 @@ use homing_proxy::carry_over::InheritedProxy;
 use homing_wire::carry_over::{
     GracefulCommand, NamedMembers, RingKnowledge, StoredLocator, WaitingCommand, sections,
 };
-use homing_wire::ring::SavedVotes;
+use homing_wire::ring::{RecordLine, SavedVotes};
 
 /// Commands of an older process have no tickets. Theirs are above those of operators, and below those of host names.
 const FIRST_UNATTENDED_TICKET: u64 = 1 << 62;
@@ -23,6 +23,8 @@ pub struct CarriedOver {
     pub commands: Vec<WaitingCommand>,
     /// The addresses of named backends.
     pub locators: Vec<StoredLocator>,
+    /// Suspensions, and their ends, that are not in the file.
+    pub records: Vec<RecordLine>,
     /// The named directors, in their stored form. `None` in a ring of addresses.
     pub members: Option<String>,
     /// A named director's votes so far.
@@ -64,6 +66,8 @@ impl CarriedOver {
                     .collect();
             } else if let Some(locators) = section.read() {
                 self.locators = locators;
+            } else if let Some(records) = section.read() {
+                self.records = records;
             } else if let Some(NamedMembers(text)) = section.read() {
                 self.members = Some(text.to_owned());
             } else if !self.proxy.read(section) && self.skipped != section.name {

@@ -25,8 +25,8 @@ use homing_user_table::UserTable;
 use homing_wire::carry_over::{RingKnowledge, StoredBan, StoredLocator, WaitingCommand};
 use homing_wire::dns_name::DnsName;
 use homing_wire::identity::BackendId;
-use homing_wire::ring::SavedVotes;
 use homing_wire::ring::{HomeQuestion, LoginNews, MemberId, QuietTest};
+use homing_wire::ring::{RecordLine, SavedVotes};
 use homing_wire::words::counted;
 
 /// The configuration in the units of the ring's state machine, which cannot read [`Config`] itself.
@@ -363,6 +363,11 @@ impl Driver {
     /// See [`Ring::inherit_bans`]. They are in force before the first client is accepted.
     pub fn inherit_bans(&mut self, stored: &[StoredBan]) {
         self.table.mail.follow_bans(self.ring.inherit_bans(stored));
+    }
+
+    /// See [`Ring::inherit_records`]. They are in force before the first client is accepted.
+    pub fn inherit_records(&mut self, lines: &[RecordLine]) {
+        self.ring.inherit_records(lines, &mut self.table);
     }
 
     /// See [`Ring::inherit_locators`]. They are in use before the first client is accepted.

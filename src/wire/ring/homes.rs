@@ -1,5 +1,7 @@
 //! `RECORD` and `HOMES` (docs/protocol/ring.md, records).
 
+use serde::{Deserialize, Serialize};
+
 use super::fields::{Fields, u64_of};
 use super::query::{push_director, push_field, push_text};
 use super::{MemberId, RingError};
@@ -11,8 +13,8 @@ const ROOM_FOR_RECORD: usize = 940;
 /// The room for the questions of one `HOMES` line, behind the longest addresses and numbers.
 pub const ROOM_FOR_QUESTIONS: usize = 780;
 
-/// A `RECORD` line: the state of one record.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// A `RECORD` line: the state of one record. An upgrade carries it over too, so its fields are a stored format.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordLine {
     /// What the record is about. A director ignores kinds that it does not know.
     pub kind: u32,

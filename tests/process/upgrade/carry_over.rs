@@ -50,6 +50,35 @@ fn upgrade_under(line: &mut Line, commands: &[&[&str]]) -> Vec<JoinHandle<Output
 }
 
 #[test]
+fn a_suspension_and_a_resume_that_cannot_be_saved_outlast_upgrades() {
+    let (site, ground) = prepare(1);
+    let state = site.path("var/state");
+    let mut line = Line::start(site.set("state_path", &format!("{state:?}")));
+    let logs_in = |user: &str| {
+        let (mut client, _) = Client::connect(ground.imap);
+        client
+            .ask(&format!("a LOGIN {user} secret"))
+            .starts_with("a OK")
+    };
+    give(&line.site, &["user", "suspend", "ben"]);
+    // The file is written under this name first, so each write fails now.
+    std::fs::create_dir(state.with_extension("records.new")).unwrap();
+    // Both are in force, although the commands cannot report that they are on disk.
+    order(&line.site, &["user", "suspend", "ann", "--timeout", "1"]);
+    order(&line.site, &["user", "resume", "ben"]);
+    assert_eq!(["ann", "ben"].map(logs_in), [false, true]);
+    for _ in 0..2 {
+        line.succeed();
+        assert_eq!(["ann", "ben"].map(logs_in), [false, true]);
+    }
+    let saved = std::fs::read_to_string(state.with_extension("records")).unwrap();
+    assert!(
+        saved.contains("\tben\t") && !saved.contains("\tann\t"),
+        "{saved}"
+    );
+}
+
+#[test]
 fn a_proxy_that_has_left_stays_out_until_it_joins() {
     let (site, ground) = prepare(1);
     let mut line = Line::start(site.set("shutdown_timeout", "\"1 hour\""));
