@@ -36,7 +36,7 @@ pub enum Message {
     /// No longer accept from a listener.
     Unlisten(usize),
     /// Carry out a command of HTTP.
-    Call(LocalRequest, LocalCall),
+    Call(LocalRequest, Box<LocalCall>),
     /// A list of users, which was expected to have this many.
     Users(Ticket, UserList, usize),
     /// Whose sessions were asked for, and those that are there; or why that is not known.
@@ -194,7 +194,7 @@ impl AdminIo {
             match message {
                 Message::Listen(number, fd, gate) => self.listen(number, fd, gate),
                 Message::Unlisten(number) => self.unlisten(number),
-                Message::Call(request, call) => self.call(request, call),
+                Message::Call(request, call) => self.call(request, *call),
                 Message::Users(ticket, list, about) => {
                     self.jobs.list_is_made(about, list.len());
                     self.users(ticket, list);

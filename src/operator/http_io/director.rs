@@ -163,7 +163,7 @@ impl AdminCalls {
             watch: std::mem::take(&mut self.watch),
             respond_to,
         };
-        self.admin.send(Message::Call(request, call));
+        self.admin.send(Message::Call(request, Box::new(call)));
         self.pending = Some(pending);
         Ok(())
     }
