@@ -5,6 +5,8 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use homing_wire::ip_text::parse_lenient;
 
+use crate::loading::problem::Problems;
+
 /// Reads an address as commands do; `None` when the text is none (then it may be a host name).
 pub fn parse_address(text: &str) -> Option<IpAddr> {
     // In a command a blank ends the address. In a setting the rest of the item would be lost.
@@ -31,6 +33,18 @@ pub(crate) fn split_host_port(item: &str) -> Option<(&str, Option<&str>)> {
 /// True when the address is written the way it is usually written, so that no reader is surprised.
 pub fn is_plain(text: &str) -> bool {
     text.contains(':') || text.parse::<Ipv4Addr>().is_ok()
+}
+
+/// Says how an address is read that is not [plain](is_plain). Other programs may read it otherwise.
+pub(crate) fn warn_if_unusual(
+    text: &str,
+    at: Option<usize>,
+    key: &str,
+    problems: &mut Problems<'_>,
+) {
+    if let Some(ip) = parse_address(text).filter(|_| !is_plain(text)) {
+        problems.warning(at, key, format!("'{text}' is read as the address {ip}"));
+    }
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use super::document::Document;
 use super::problem::Problems;
-use crate::grammar::address::split_host_port;
+use crate::grammar::address::{split_host_port, warn_if_unusual};
 use crate::grammar::kinds;
 use crate::grammar::log_level;
 use crate::listening::listener;
@@ -296,9 +296,13 @@ impl Check<'_, '_> {
             return None;
         }
         let is_script = first.name == key::director_flush_script.name;
-        flush_uri(self.document.text(first), &s.base_dir, is_script)
+        let uri = flush_uri(self.document.text(first), &s.base_dir, is_script)
             .map_err(|error| self.error(first, error.to_string(), &first.accepts()))
-            .ok()
+            .ok()?;
+        if let FlushUri::Tcp(host, _) = &uri {
+            warn_if_unusual(host, self.document.place(first), first.name, self.problems);
+        }
+        Some(uri)
     }
 
     fn ring_tls(&mut self, s: &Config) {

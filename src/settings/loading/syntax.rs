@@ -34,6 +34,12 @@ pub(crate) fn tell(text: &str, check: CheckSetting<'_>, problems: &mut Problems<
             line = line_at(text, at);
             slip = without_quotes(text[line.clone()].trim(), is_in_array(&text[..line.start]));
             slip = slip.map(|(what, right)| check(&right).unwrap_or((what, right)));
+            if may_have_secret(&text[line.clone()]) {
+                let what =
+                    "The value is not a TOML string. It is not shown, since it may have a key";
+                let right = "text in straight double quotes, without ; behind it";
+                slip = slip.map(|_| (what.to_owned(), right.to_owned()));
+            }
             is_told = slip.is_some();
         } else if is_told && at.is_some_and(|at| line.contains(&at)) {
             continue;
@@ -42,6 +48,13 @@ pub(crate) fn tell(text: &str, check: CheckSetting<'_>, problems: &mut Problems<
             slip.unwrap_or_else(|| (first_line(fault.message()), "TOML, see toml.io".to_owned()));
         problems.error(at, "", what, right);
     }
+}
+
+/// Whether a line may have a key for the auth server. Advice repeats the line, and a reload logs the advice.
+fn may_have_secret(line: &str) -> bool {
+    let line = line.trim_start();
+    line.starts_with("mail_auth_headers")
+        || line.starts_with("mail_auth") && line.contains(['?', '&'])
 }
 
 /// What is wrong with a table in single brackets, and what would be right.

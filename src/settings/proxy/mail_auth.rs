@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use http::Uri;
 
+use crate::grammar::address::warn_if_unusual;
 use crate::listening::listener::MAX_SOCKET_PATH;
 use crate::loading::document::Document;
 use crate::loading::problem::Problems;
@@ -68,8 +69,9 @@ impl fmt::Display for MailAuth {
 
 /// A URL or a path as the log and commands may show it. Sites put the auth server's key into the query.
 pub fn without_query(url: &str) -> String {
-    match url.split_once(['?', '#']) {
-        Some((start, _)) => format!("{start}?..."),
+    // A query may begin with `&` by mistake.
+    match url.find(['?', '&', '#']) {
+        Some(at) => format!("{}...", &url[..=at]),
         None => url.to_owned(),
     }
 }
@@ -104,6 +106,7 @@ impl MailAuth {
         };
         if let AuthServerAddress::Tcp { addresses, tls } = &mut server.place {
             let host = &server.host;
+            warn_if_unusual(host, at, KEY, problems);
             let ips = match host.parse() {
                 Ok(ip) => vec![ip],
                 Err(_) => network.addresses(host).unwrap_or_else(|error| {
@@ -192,6 +195,7 @@ mod tests {
             "https://auth.example.org/mail?key=open sesame",
             "unix:/run/auth:mail?key=sesame",
             "unix:auth?key=sesame",
+            "htps://auth.example.org/mail&key=sesame",
         ] {
             let error = server(mistake).unwrap_err().what;
             assert!(!error.contains("sesame"), "{error}");

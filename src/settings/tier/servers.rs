@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use super::network::Network;
-use crate::grammar::address::{is_plain, parse_address, split_host_port};
+use crate::grammar::address::{parse_address, split_host_port, warn_if_unusual};
 use crate::grammar::kinds;
 use crate::grammar::ranges::{self, ends_of_range};
 use crate::grammar::written::mail_server;
@@ -101,7 +101,7 @@ pub(crate) fn director_entries<'i>(
         match director_item(&item.text, network) {
             Ok((ips, item_port)) => {
                 let host = host_part(&item.text);
-                unusual(host, item.at, DIRECTORS, problems);
+                warn_if_unusual(host, Some(item.at), DIRECTORS, problems);
                 for ip in ips {
                     // Neighbours are known by the address that their packets come from.
                     let address = SocketAddr::new(ip.to_canonical(), item_port.unwrap_or(port));
@@ -221,16 +221,6 @@ pub(crate) fn by_hosts_file(name: &str, ip: IpAddr) -> String {
     format!("{name} is {ip} here (take that line out of /etc/hosts, or write the address)")
 }
 
-fn unusual(text: &str, at: usize, key: &str, problems: &mut Problems<'_>) {
-    if let Some(ip) = parse_address(text).filter(|_| !is_plain(text)) {
-        problems.warning(
-            Some(at),
-            key,
-            format!("'{text}' is read as the address {ip}"),
-        );
-    }
-}
-
 pub(crate) fn one_family(entries: &[Entry<'_>], problems: &mut Problems<'_>) -> bool {
     let odd = entries
         .iter()
@@ -333,7 +323,11 @@ pub(crate) fn mail_servers(
         let (place, tag) = item.text.split_once('@').unwrap_or((&item.text, ""));
         match mail_item(place, network) {
             Ok((ips, name)) => {
-                unusual(place, item.at, BACKENDS, problems);
+                let ends =
+                    ranges::ends_of_range(place).map(|ends| ends.map(|(text, _)| text).to_vec());
+                for text in ends.unwrap_or_else(|| vec![place]) {
+                    warn_if_unusual(text, Some(item.at), BACKENDS, problems);
+                }
                 for ip in ips {
                     last_tags.insert(ip, tag);
                     add_backend(ip, tag, name, item.at, &mut found, problems);

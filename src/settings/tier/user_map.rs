@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use super::network::Network;
-use crate::grammar::address::split_host_port;
+use crate::grammar::address::{split_host_port, warn_if_unusual};
 use crate::grammar::kinds;
 use crate::key;
 use crate::listening::listener::MAX_SOCKET_PATH;
@@ -65,6 +65,7 @@ impl UserMapSource {
         let (key, at) = (key::user_map.name, document.place(key::user_map));
         let text = Some(document.text(key::user_map)).filter(|it| !it.is_empty())?;
         let look_up = |host: &str| {
+            warn_if_unusual(host, at, key, problems);
             network.addresses(host).unwrap_or_else(|error| {
                 let what = format!("'{host}' is not found: {error}");
                 problems.bearable(at, key, what, "a name that can be looked up");

@@ -649,3 +649,17 @@ fn the_file_itself() {
         format!("{shown}: The configuration file is longer than 4194304 bytes")
     );
 }
+
+#[test]
+fn advice_on_quotes_does_not_repeat_a_key_for_the_auth_server() {
+    for line in [
+        "mail_auth = http://127.0.0.1/mail?key=sesame",
+        "mail_auth = \"http://127.0.0.1/mail?key=sesame\";",
+        "mail_auth_headers = [X-Auth-Key: sesame]",
+    ] {
+        check(
+            line,
+            "The value is not a TOML string. It is not shown, since it may have a key",
+        );
+    }
+}

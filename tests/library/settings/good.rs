@@ -353,6 +353,14 @@ fn every_warning() {
             "t.toml:1: director_mail_servers: this-host is 127.0.1.1 here (take that line out of /etc/hosts, or write the address), which other machines do not know",
         ),
         (
+            "director_mail_servers = '10.2.0.1-10.2.0.012'",
+            "t.toml:1: director_mail_servers: '10.2.0.012' is read as the address 10.2.0.12",
+        ),
+        (
+            "director_mail_servers = '::1'\ndirector_flush_socket = 'tcp:10.2.0.011:99'",
+            "t.toml:2: director_flush_socket: '10.2.0.011' is read as the address 10.2.0.11",
+        ),
+        (
             "director_mail_servers = '10.1'",
             "t.toml:1: director_mail_servers: '10.1' is read as the address 10.0.0.1",
         ),
