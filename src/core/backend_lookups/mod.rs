@@ -86,7 +86,7 @@ struct Service {
     longest: usize,
     /// The backends that its answers have had since this process began.
     seen: BTreeSet<DnsName>,
-    /// Those of `seen` that a whole answer has lacked, and no answer has had since.
+    /// The backends that have left the SRV set: a whole answer has lacked them, and no answer has had them since.
     left: BTreeSet<DnsName>,
     /// The removed targets that the log has named.
     removed: BTreeSet<DnsName>,

@@ -57,7 +57,7 @@ pub enum Message {
     Ordered(String),
     /// An operator asks all directors: the number of the query, and the question.
     Ask(u64, Vec<u8>),
-    /// The same for this director alone.
+    /// An operator asks only this director: the number of the query, and the question.
     AskSelf(u64, Vec<u8>),
     /// This director's answer to a query.
     AnswerQuery(QueryId, Vec<u8>),

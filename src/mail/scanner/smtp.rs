@@ -54,7 +54,7 @@ enum Helo {
     #[default]
     NoEffect,
     HasEndedChunking,
-    /// The same, and the client's last line is an EHLO. The backend may still reject it.
+    /// HELO has switched CHUNKING off, and the client's last command is an EHLO. The backend may still reject that.
     FollowedByEhlo,
 }
 

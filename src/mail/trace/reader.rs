@@ -15,7 +15,7 @@ pub(super) struct Message {
     pub text: Vec<u8>,
     /// All its bytes.
     pub size: u64,
-    /// Its last line has ended with CR LF, not with a bare LF.
+    /// Whether the last line of the command or response has ended with CR LF, not with a bare LF.
     pub has_crlf: bool,
 }
 

@@ -21,11 +21,11 @@ const ANSWER_TIMEOUT: u64 = 3 * Mono::SECOND;
 const UNREACHABLE_TIMEOUT: u64 = Mono::SECOND / 2;
 /// Most queries under way, as many as HTTP can have. Each holds the answers of all directors.
 const MAX_QUERIES: usize = 32;
-/// Most of them for `read` tokens. The others are kept for operators, whom no monitoring may lock out.
+/// Most queries under way for `read` tokens. The rest of `MAX_QUERIES` is kept for operators.
 const MAX_READ_QUERIES: usize = 24;
 /// The ring follows 256 queries of one director in this time.
 const RATE_WINDOW: u64 = 5 * Mono::SECOND;
-/// Most of those for `read` tokens.
+/// Most queries to all directors that `read` tokens may send within `RATE_WINDOW`.
 const MAX_READ_RATE: usize = 192;
 
 /// When `read` tokens have lately asked all directors, the oldest first.

@@ -21,7 +21,7 @@ use homing_wire::admin::{Command, MAX_LINE};
 
 /// Conversations at a time; more wait.
 const SESSIONS_MAX: usize = 32;
-/// Those of them that `read` tokens may have. The others are kept for commands.
+/// Conversations at a time for `read` tokens. The rest of `SESSIONS_MAX` is kept for commands.
 const READ_SESSIONS_MAX: usize = 24;
 /// How long a place among them is waited for.
 const PLACE_LIMIT: Duration = Duration::from_secs(5);
