@@ -4,10 +4,11 @@
 //! has `EXPIRES` 0. The record stays until `KEPT`, when every earlier ban of the network has expired too. So a director
 //! that was away cannot bring one back, and no record outlives its use.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use ipnet::IpNet;
+use rpds::RedBlackTreeMapSync;
 
 use crate::Wall;
 use crate::records::{Record, RecordChange, RecordKind, Records};
@@ -64,29 +65,44 @@ pub(crate) fn carried_over(ban: &StoredBan) -> Option<RecordLine> {
     })
 }
 
-/// The bans of one version of the records. A search takes one step for each length of prefix among them.
-#[derive(Debug, Default)]
+fn network_of(key: &[u8]) -> Option<IpNet> {
+    str::from_utf8(key).ok()?.parse().ok()
+}
+
+/// The bans of one version of the records. A search takes one step for each length of prefix among them, and a clone
+/// shares their memory.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Bans {
     /// When the ban of each network expires.
-    networks: BTreeMap<IpNet, Wall>,
-    lengths: BTreeSet<u8>,
+    networks: RedBlackTreeMapSync<IpNet, Wall>,
+    /// How many networks have each length of prefix.
+    lengths: BTreeMap<u8, usize>,
 }
 
 impl Bans {
-    /// Those that are not lifted.
-    pub fn of(records: &Records) -> Bans {
-        let all = in_force(records, Wall(1));
-        let networks = BTreeMap::from_iter(all.map(|(network, it)| (network, parts(&it.text).0)));
-        Bans {
-            lengths: networks.keys().map(IpNet::prefix_len).collect(),
-            networks,
+    /// Adds the record with this key, which must not be here yet. A lifted ban is left out.
+    pub(crate) fn insert(&mut self, key: &[u8], expires: Wall) {
+        if let Some(network) = network_of(key).filter(|_| expires > Wall(0)) {
+            self.networks.insert_mut(network, expires);
+            *self.lengths.entry(network.prefix_len()).or_default() += 1;
+        }
+    }
+
+    /// Removes the record with this key, if it is here.
+    pub(crate) fn remove(&mut self, key: &[u8]) {
+        if let Some(network) = network_of(key)
+            && self.networks.remove_mut(&network)
+        {
+            let length = self.lengths.entry(network.prefix_len());
+            length.and_modify(|count| *count -= 1);
+            self.lengths.retain(|_, count| *count > 0);
         }
     }
 
     /// Whether this client is banned. It asks for the time only if the client is in a listed network.
     pub fn has(&self, client: IpAddr, now: impl Fn() -> Wall) -> bool {
         let client = client.to_canonical();
-        let mut ends = self.lengths.iter().filter_map(|&length| {
+        let mut ends = self.lengths.keys().filter_map(|&length| {
             let network = IpNet::new(client, length).ok()?;
             self.networks.get(&network.trunc())
         });
@@ -97,7 +113,7 @@ impl Bans {
 fn in_force(records: &Records, now: Wall) -> impl Iterator<Item = (IpNet, &Record)> {
     let all = records.all(RecordKind::Ban);
     let live = all.filter(move |(_, it)| now <= parts(&it.text).0);
-    live.filter_map(|(key, it)| Some((str::from_utf8(key).ok()?.parse().ok()?, it)))
+    live.filter_map(|(key, it)| Some((network_of(key)?, it)))
 }
 
 /// Whether exactly this network is banned.
@@ -149,7 +165,7 @@ mod tests {
     }
 
     fn has(records: &Records, client: &str, now: u64) -> bool {
-        Bans::of(records).has(client.parse().unwrap(), || Wall(now))
+        records.bans().has(client.parse().unwrap(), || Wall(now))
     }
 
     #[test]

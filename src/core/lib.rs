@@ -28,6 +28,7 @@
 //! | [`bans`] | which networks are banned |
 //! | [`suspension`] | the reason of a suspension, and who has given it |
 //! | [`home_records`] | the homes that Homing has changed |
+//! | [`appended_file`] | the files to which changes of records are appended |
 //! | [`homes`] | what the ring knows of the user maps of its directors |
 //! | [`sessions`] | how sessions are ended |
 //! | [`failures`] | which logins have failed, and why |
@@ -46,6 +47,7 @@
 use std::fmt;
 
 pub mod admission;
+pub mod appended_file;
 pub mod availability;
 pub mod backend_lookups;
 pub mod backends;

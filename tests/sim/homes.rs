@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use homing_core::home_records::{FileHead, HomeChange, HomeRecords};
+use homing_core::home_records::{HomeChange, HomeRecords};
 use homing_core::ring::{Input, Request};
 use homing_core::snapshot::Snapshot;
 
@@ -51,9 +51,10 @@ impl World {
             return;
         };
         let file = node.homes_file.get_or_insert_default();
-        if let Some(update) =
-            records.file_update(FileHead::parse(file).ok(), writer.written.as_deref())
-        {
+        if let Some(update) = records.file_update(
+            HomeRecords::FORMAT.parse_head(file).ok(),
+            writer.written.as_deref(),
+        ) {
             update.apply_to(file);
         }
         let version = records.version();

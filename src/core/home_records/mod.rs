@@ -25,7 +25,6 @@ use siphasher::sip::SipHasher13;
 use thiserror::Error;
 
 use crate::Wall;
-pub use file::{FileHead, FileUpdate};
 use group::{Entry, Group};
 use homing_wire::home::GROUPS;
 use homing_wire::ring::{HomeLine, MAX_HOME_TAG, MAX_RECORD_KEY};

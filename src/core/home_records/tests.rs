@@ -1,6 +1,7 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::appended_file::FileUpdate;
 use crate::records::RecordFileError;
 
 const NOW: Wall = Wall(1_800_000_000);
@@ -62,7 +63,7 @@ fn a_record_takes_at_most_100_bytes_and_a_change_copies_and_writes_few() {
     set(&mut records, "ann@example.org", Some("new"));
     let pairs = records.groups.iter().zip(&before.groups);
     assert_eq!(pairs.filter(|(new, old)| !Arc::ptr_eq(new, old)).count(), 1);
-    let update = records.file_update(FileHead::parse(&file).ok(), None);
+    let update = records.file_update(HomeRecords::FORMAT.parse_head(&file).ok(), None);
     assert!(matches!(update, Some(FileUpdate::Append { lines, .. }) if lines.len() < 100));
 }
 
@@ -71,13 +72,13 @@ fn a_file_that_is_cut_or_changed_is_rejected_and_an_unconfirmed_tail_is_ignored(
     let mut records = many(3);
     let mut file = records.to_file();
     set(&mut records, "a\tb\n@x", Some("old"));
-    let update = records.file_update(FileHead::parse(&file).ok(), None);
+    let update = records.file_update(HomeRecords::FORMAT.parse_head(&file).ok(), None);
     update.unwrap().apply_to(&mut file);
     for length in 0..file.len() {
         assert!(HomeRecords::from_file(&file[..length]).is_err(), "{length}");
     }
     let mut changed = file.clone();
-    changed[FileHead::SIZE + 30] ^= 1;
+    changed[HomeRecords::FORMAT.head_size() + 30] ^= 1;
     assert_eq!(
         HomeRecords::from_file(&changed).err(),
         Some(RecordFileError::Damaged)
@@ -90,7 +91,7 @@ fn a_file_that_is_cut_or_changed_is_rejected_and_an_unconfirmed_tail_is_ignored(
 #[test]
 fn a_missing_or_outdated_file_is_replaced() {
     let mut records = many(2);
-    let backup = FileHead::parse(&records.to_file()).ok();
+    let backup = HomeRecords::FORMAT.parse_head(&records.to_file()).ok();
     set(&mut records, "ann", Some("new"));
     for found in [None, backup] {
         let update = records.file_update(found, Some(&records));
@@ -143,7 +144,7 @@ proptest! {
                 }
             }
             if first.3 {
-                if let Some(update) = forward.file_update(FileHead::parse(&file).ok(), written.as_ref()) {
+                if let Some(update) = forward.file_update(HomeRecords::FORMAT.parse_head(&file).ok(), written.as_ref()) {
                     update.apply_to(&mut file);
                 }
                 forward.set_saved(forward.version());
@@ -176,7 +177,7 @@ fn restored_records_keep_their_homes_and_are_written_without_the_mark() {
     let mut file = include_bytes!("../../../tests/golden/state/home-records-1").to_vec();
     let mut records = HomeRecords::from_file(&file).unwrap();
     records.treat_as_restored();
-    let update = records.file_update(FileHead::parse(&file).ok(), None);
+    let update = records.file_update(HomeRecords::FORMAT.parse_head(&file).ok(), None);
     update.unwrap().apply_to(&mut file);
     let read = HomeRecords::from_file(&file).unwrap();
     assert_eq!(tag(&read, "ann@example.org"), Some("new"));

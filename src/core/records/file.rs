@@ -1,17 +1,42 @@
-//! The records in bytes, for the file beside `state_path`.
+//! The records in bytes, for the files beside `state_path`. Every release reads the whole file:
 //!
 //! ```text
 //! HOMING-RECORDS 1
 //! RECORD …             any number, as on the ring
 //! END <CRC-32 of all bytes before this line>
 //! ```
+//!
+//! Where the records are many, later bans and suspensions go to a journal. That is an
+//! [appended file](crate::appended_file) of RECORD lines, whose digest is the CRC-32 of the whole file that it continues.
 
 use thiserror::Error;
 
-use super::Records;
-use homing_wire::ring::{Command, Context, HOMING, Line, MINOR, Role, Stage, Versions, parse};
+use super::{RecordKind, Records};
+use crate::appended_file::{FileFormat, FileHead, FileUpdate, read_lines, write_line};
+use homing_wire::ring::Command;
 
 const HEAD: &[u8] = b"HOMING-RECORDS\t1\n";
+/// A whole file of up to this many records costs about as much as its syncs, and needs no journal.
+const FEW_RECORDS: usize = 200;
+/// What comes in masses. Any other change rewrites the whole file, so that 1.0 finds a failover there after a crash.
+const JOURNALED: [RecordKind; 2] = [RecordKind::Suspension, RecordKind::Ban];
+
+/// Tells one whole file from another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct WholeFile {
+    digest: u64,
+    lines: u64,
+}
+
+impl WholeFile {
+    /// The file with this content.
+    pub fn of(bytes: &[u8]) -> WholeFile {
+        WholeFile {
+            digest: crc32fast::hash(bytes).into(),
+            lines: memchr::memchr_iter(b'\n', bytes).count() as u64,
+        }
+    }
+}
 
 /// Why bytes are no records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -29,17 +54,14 @@ fn last_line(before: &[u8]) -> String {
 }
 
 impl Records {
-    /// The content of the file.
+    /// The format of the journal.
+    pub const JOURNAL: FileFormat = FileFormat("HOMING-RECORDS-JOURNAL\t1");
+
+    /// The content of the whole file.
     pub fn to_file(&self) -> Vec<u8> {
-        let versions = Versions {
-            peer: MINOR,
-            ring: MINOR,
-            homing: HOMING,
-        };
         let mut out = HEAD.to_vec();
         for line in self.lines() {
-            let written = Command::Record(line).write(versions, &mut out);
-            debug_assert!(written.is_ok(), "keys and texts are bounded");
+            write_line(&Command::Record(line), &mut out);
         }
         let end = last_line(&out);
         [out, end.into_bytes()].concat()
@@ -58,19 +80,59 @@ impl Records {
         if last != last_line(before).as_bytes() {
             return Err(RecordFileError::Damaged);
         }
-        let context = Context {
-            stage: Stage::Established,
-            role: Role::Acceptor,
-            peer_minor: MINOR,
-        };
         let mut records = Records::default();
-        for line in before[HEAD.len()..].split_inclusive(|it| *it == b'\n') {
-            match parse(&line[..line.len() - 1], context) {
-                Ok(Line::Command(Command::Record(line))) => records.take(&line),
+        records.read_lines(&before[HEAD.len()..])?;
+        Ok(records)
+    }
+
+    /// Adds the changes of a journal to the records of `whole`. They count as saved. A journal that continues another
+    /// file is a leftover, and is ignored. Returns whether this one was used.
+    ///
+    /// # Errors
+    /// See [`RecordFileError`].
+    pub fn read_journal(
+        &mut self,
+        whole: WholeFile,
+        journal: &[u8],
+    ) -> Result<bool, RecordFileError> {
+        let head = Records::JOURNAL.parse_head(journal)?;
+        match head.digest == whole.digest {
+            true => self.read_lines(head.lines_of(journal)?).map(|()| true),
+            false => Ok(false),
+        }
+    }
+
+    fn read_lines(&mut self, lines: &[u8]) -> Result<(), RecordFileError> {
+        for command in read_lines(lines) {
+            match command {
+                Some(Command::Record(line)) => self.take(&line),
                 _ => return Err(RecordFileError::Damaged),
             }
         }
-        records.set_saved(records.version());
-        Ok(records)
+        self.set_saved(self.version());
+        Ok(())
+    }
+
+    /// What brings the journal of `whole` from the version `written` to this one. `journal`: its head, if there is one
+    /// yet. `None`: the whole file must be rewritten instead, which the changes since its last rewrite have paid for.
+    pub fn journal_update(
+        &self,
+        whole: WholeFile,
+        journal: Option<FileHead>,
+        written: u64,
+    ) -> Option<FileUpdate> {
+        let needs_rewrite = |kind| !JOURNALED.contains(&kind) && self.version_of(kind) > written;
+        if self.line_count() <= FEW_RECORDS
+            || journal.is_some_and(|head| head.lines > whole.lines)
+            || RecordKind::ALL.into_iter().any(needs_rewrite)
+        {
+            return None;
+        }
+        let changes = self.kinds.iter().flat_map(|kind| kind.lines_since(written));
+        let changes = changes.map(Command::Record);
+        Some(match journal {
+            Some(head) => head.append(whole.digest, changes),
+            None => FileUpdate::Replace(Records::JOURNAL.new_file(whole.digest, changes)),
+        })
     }
 }

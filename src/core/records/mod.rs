@@ -5,21 +5,23 @@
 //!
 //! | module | what it does |
 //! |---|---|
+//! | `of_kind` | the records of one kind in memory |
 //! | `file` | the records in bytes |
 
 mod file;
+mod of_kind;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
-
 use thiserror::Error;
 
-use crate::{Wall, bans};
-pub use file::RecordFileError;
+use crate::Wall;
+use crate::bans::{self, Bans};
+pub use file::{RecordFileError, WholeFile};
 use homing_wire::ring::{MAX_RECORD_KEY, RecordLine};
+use of_kind::{KeyState, RecordsOfKind};
 
-/// Most records of a kind that an operator can set. Each is in every handshake, and in every write of the file.
+/// Most records of a kind that an operator can set. Each is in every handshake.
 pub const MAX_RECORDS: usize = 10_000;
 /// Most records of bans, lifted ones included. The ban that expires first makes room.
 pub const MAX_BANS: usize = 20_000;
@@ -94,25 +96,8 @@ pub enum RecordError {
     TooManyBans,
 }
 
+/// All records of one director. A clone costs the same however many they are.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct KeyState {
-    stamp: u64,
-    /// `None`: it is lifted.
-    record: Option<Record>,
-    /// The [`Records::version`] that has brought this state.
-    version: u64,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct RecordsOfKind {
-    keys: BTreeMap<Box<[u8]>, KeyState>,
-    in_force: usize,
-    /// The [`Records::version`] of the last change.
-    version: u64,
-}
-
-/// All records of one director.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Records {
     kinds: [RecordsOfKind; RecordKind::ALL.len()],
     highest_stamp: u64,
@@ -120,22 +105,38 @@ pub struct Records {
     saved: u64,
 }
 
+impl Default for Records {
+    fn default() -> Records {
+        Records {
+            kinds: RecordKind::ALL.map(RecordsOfKind::new),
+            highest_stamp: 0,
+            version: 0,
+            saved: 0,
+        }
+    }
+}
+
 impl Records {
     /// The record of a key, if it is in force.
     pub fn get(&self, kind: RecordKind, key: &[u8]) -> Option<&Record> {
-        self.kinds[kind as usize].keys.get(key)?.record.as_ref()
+        self.kinds[kind as usize].get(key)?.record.as_ref()
     }
 
     /// The stamp of a key's last change, also if that has lifted it. 0: none is known.
     pub fn stamp(&self, kind: RecordKind, key: &[u8]) -> u64 {
-        let state = self.kinds[kind as usize].keys.get(key);
+        let state = self.kinds[kind as usize].get(key);
         state.map_or(0, |state| state.stamp)
     }
 
     /// Those of a kind that are in force, in the order of their keys.
     pub fn all(&self, kind: RecordKind) -> impl Iterator<Item = (&[u8], &Record)> {
-        let keys = self.kinds[kind as usize].keys.iter();
-        keys.filter_map(|(key, state)| Some((&**key, state.record.as_ref()?)))
+        let keys = self.kinds[kind as usize].iter();
+        keys.filter_map(|(key, state)| Some((key, state.record.as_ref()?)))
+    }
+
+    /// The banned networks, for the search by a client's address.
+    pub fn bans(&self) -> &Bans {
+        &self.kinds[RecordKind::Ban as usize].bans
     }
 
     /// How many of a kind are in force.
@@ -145,7 +146,7 @@ impl Records {
 
     /// Whether the present state of a key, in force or not, is on this director's disk.
     pub fn is_saved(&self, kind: RecordKind, key: &[u8]) -> bool {
-        let state = self.kinds[kind as usize].keys.get(key);
+        let state = self.kinds[kind as usize].get(key);
         state.is_none_or(|it| it.version <= self.saved)
     }
 
@@ -166,9 +167,7 @@ impl Records {
 
     /// The changes of a kind that are not on disk yet, lifted records included.
     pub fn unsaved_lines(&self, kind: RecordKind) -> impl Iterator<Item = RecordLine> {
-        let keys = self.kinds[kind as usize].keys.iter();
-        let unsaved = keys.filter(|(_, state)| state.version > self.saved);
-        unsaved.map(move |(key, state)| state.line(kind, key))
+        self.kinds[kind as usize].lines_since(self.saved)
     }
 
     /// The file has this version now.
@@ -178,18 +177,12 @@ impl Records {
 
     /// How many [`Records::lines`] there are.
     pub fn line_count(&self) -> usize {
-        self.kinds.iter().map(|it| it.keys.len()).sum()
+        self.kinds.iter().map(RecordsOfKind::len).sum()
     }
 
     /// All that another director, or the next process, needs to know.
     pub fn lines(&self) -> impl Iterator<Item = RecordLine> {
-        let kinds = RecordKind::ALL.into_iter().zip(&self.kinds);
-        kinds.flat_map(|(kind, of_kind)| {
-            of_kind
-                .keys
-                .iter()
-                .map(move |(key, state)| state.line(kind, key))
-        })
+        self.kinds.iter().flat_map(RecordsOfKind::lines)
     }
 
     /// The line of a change that is made here and now. It is later than all that this director knows.
@@ -225,19 +218,19 @@ impl Records {
             return false;
         };
         let (of_kind, record) = (&self.kinds[kind as usize], record_of(line));
-        match of_kind.keys.get(&*line.key) {
+        match of_kind.get(&line.key) {
             // A lifted ban has a text too, which says how long it is remembered.
             _ if kind == RecordKind::Ban && record.is_none() => false,
             // With equal stamps a record in force wins, which is the safe side.
             Some(known) => (line.stamp, &record) > (known.stamp, &known.record),
             None if kind == RecordKind::Ban => record.is_some_and(|new| {
-                let new = (bans::parts(&new.text).0, &*line.key);
-                of_kind.ban_to_drop(1).is_none_or(|first| first < new)
+                let new = (bans::parts(&new.text).0.0, &*line.key);
+                of_kind.next_to_drop(1).is_none_or(|first| first < new)
             }),
             // Twice the limit, for two parts of a ring that meet.
             None if record.is_some() => of_kind.in_force < 2 * MAX_RECORDS,
             // One that would be forgotten at once must not go round for ever.
-            None => of_kind.next_to_forget(1).is_none_or(|it| it.0 < line.stamp),
+            None => of_kind.next_to_drop(1).is_none_or(|it| it.0 < line.stamp),
         }
     }
 
@@ -253,67 +246,26 @@ impl Records {
             record: record_of(line),
             version: self.version,
         };
-        let of_kind = &mut self.kinds[kind as usize];
-        of_kind.in_force += usize::from(state.record.is_some());
-        let before = of_kind.keys.insert(line.key.as_slice().into(), state);
-        of_kind.in_force -= usize::from(before.is_some_and(|it| it.record.is_some()));
-        of_kind.version = self.version;
-        let surplus = match kind {
-            RecordKind::Ban => of_kind.ban_to_drop(0).map(|it| it.1),
-            _ => of_kind.next_to_forget(0).map(|it| it.1),
-        };
-        if let Some(key) = surplus.map(<[u8]>::to_vec) {
-            let dropped = of_kind.keys.remove(&*key).and_then(|it| it.record);
-            of_kind.in_force -= usize::from(dropped.is_some());
-        }
+        self.kinds[kind as usize].set(&line.key, state);
     }
 
     /// Whether [`Records::forget_expired`] would change something.
     pub fn has_expired(&self, now: Wall) -> bool {
-        let mut states = self.kinds[RecordKind::Ban as usize].keys.values();
-        states.any(|it| it.ban_times().1 < now)
+        self.expired(now).next().is_some()
     }
 
     /// Removes the records of bans that are of no use any more. Each director does that by its own clock.
     pub fn forget_expired(&mut self, now: Wall) {
         self.version += 1;
-        let of_kind = &mut self.kinds[RecordKind::Ban as usize];
-        of_kind.keys.retain(|_, it| now <= it.ban_times().1);
-        (of_kind.in_force, of_kind.version) = (of_kind.keys.len(), self.version);
-    }
-}
-
-impl KeyState {
-    fn line(&self, kind: RecordKind, key: &[u8]) -> RecordLine {
-        RecordLine {
-            kind: kind as u32,
-            key: key.to_vec(),
-            stamp: self.stamp,
-            value: (self.record.as_ref()).map(|it| (it.since.0, it.text.to_string())),
-        }
+        let expired = Vec::from_iter(self.expired(now).map(<[u8]>::to_vec));
+        let bans = &mut self.kinds[RecordKind::Ban as usize];
+        expired.iter().for_each(|key| bans.remove(key));
+        bans.version = self.version;
     }
 
-    /// When a ban expires, and until when its record is kept.
-    fn ban_times(&self) -> (Wall, Wall) {
-        let (expires, kept, _) = bans::parts(self.record.as_ref().map_or("", |it| &it.text));
-        (expires, kept)
-    }
-}
-
-impl RecordsOfKind {
-    /// The ban that expires first, if there are too many with this many `more`.
-    fn ban_to_drop(&self, more: usize) -> Option<(Wall, &[u8])> {
-        let all = (self.keys.len() + more > MAX_BANS).then(|| self.keys.iter())?;
-        all.map(|(key, it)| (it.ban_times().0, &**key)).min()
-    }
-
-    /// The oldest lifted record, if there are too many with this many `more`.
-    fn next_to_forget(&self, more: usize) -> Option<(u64, &[u8])> {
-        if self.keys.len() - self.in_force + more <= MAX_LIFTED {
-            return None;
-        }
-        let lifted = self.keys.iter().filter(|it| it.1.record.is_none());
-        lifted.map(|(key, state)| (state.stamp, &**key)).min()
+    fn expired(&self, now: Wall) -> impl Iterator<Item = &[u8]> {
+        let bans = self.kinds[RecordKind::Ban as usize].iter();
+        bans.filter_map(move |(key, state)| (state.ban_times().1 < now).then_some(key))
     }
 }
 

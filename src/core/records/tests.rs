@@ -95,6 +95,43 @@ fn the_first_format_of_the_file_opens_whole_and_is_written_the_same() {
 }
 
 #[test]
+fn the_first_format_of_the_journal_opens_whole() {
+    let file = include_bytes!("../../../tests/golden/state/records-1");
+    let journal = include_bytes!("../../../tests/golden/state/records-journal-1");
+    let mut records = Records::from_file(file).unwrap();
+    records.read_journal(WholeFile::of(file), journal).unwrap();
+    let suspended = Vec::from_iter(records.all(Suspension).map(|(key, it)| (key, &*it.text)));
+    assert_eq!(suspended, [(&b"cat@example.org"[..], "root: spam")]);
+    assert!(records.bans().has([192, 0, 2, 7].into(), || Wall(1)));
+}
+
+#[test]
+fn the_bytes_that_a_change_writes_do_not_grow_with_the_records() {
+    let mut records = Records::default();
+    let (mut whole, mut journal) = (WholeFile::of(&records.to_file()), Vec::new());
+    let mut written = [0; 2];
+    for number in 0..4000 {
+        let version = records.version();
+        change(&mut records, &format!("user{number:04}"), Some("why"), 1);
+        let head = Records::JOURNAL.parse_head(&journal).ok();
+        let before = journal.len();
+        written[number / 2000] += match records.journal_update(whole, head, version) {
+            Some(update) => {
+                update.apply_to(&mut journal);
+                journal.len() - before
+            }
+            None => {
+                let file = records.to_file();
+                (whole, journal) = (WholeFile::of(&file), Vec::new());
+                file.len()
+            }
+        };
+    }
+    let line = records.to_file().len() / 4000;
+    assert!(written[1] < 2000 * 4 * line, "{written:?}, {line} a line");
+}
+
+#[test]
 fn every_truncation_and_every_changed_byte_of_the_file_is_found() {
     let file = include_bytes!("../../../tests/golden/state/records-1");
     for at in 0..file.len() {

@@ -77,9 +77,16 @@ impl Shared {
         if !locators.is_empty() {
             write(&locators, &mut payload);
         }
-        let suspensions = Vec::from_iter(snapshot.records.unsaved_lines(RecordKind::Suspension));
-        if !suspensions.is_empty() {
-            write(&suspensions, &mut payload);
+        // Bans and locators have their own sections.
+        let kinds = [
+            RecordKind::Suspension,
+            RecordKind::Failover,
+            RecordKind::Promotion,
+        ];
+        let unsaved = kinds.map(|kind| snapshot.records.unsaved_lines(kind));
+        let unsaved = Vec::from_iter(unsaved.into_iter().flatten());
+        if !unsaved.is_empty() {
+            write(&unsaved, &mut payload);
         }
         payload
     }

@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
+use super::appended::{read_head, write_update};
 use super::records::{UnreadRecords, read_file};
-use homing_core::home_records::{FileHead, FileUpdate, HomeRecords, StampFile};
-use homing_shared::files::kept_file;
+use homing_core::home_records::{HomeRecords, StampFile};
 
 const CONTENT: &str = "the homes of migrated users";
 const STAMP_CONTENT: &str = "the last change of the home records";
@@ -55,7 +55,10 @@ pub fn read_home_records(state_path: &Path) -> Result<HomeRecords, UnreadRecords
 /// There is a file, and it cannot be read.
 pub fn check_home_records(state_path: &Path) -> Result<(), UnreadRecords> {
     read_file(path_of(state_path), CONTENT, |file| {
-        FileHead::parse(file)?.lines_of(file).map(drop)
+        HomeRecords::FORMAT
+            .parse_head(file)?
+            .lines_of(file)
+            .map(drop)
     })
 }
 
@@ -73,39 +76,17 @@ impl HomesFile {
             return Ok(false);
         }
         let path = path_of(state_path);
-        let file = OpenOptions::new().read(true).write(true).open(&path).ok();
-        let found = file.as_ref().and_then(head_of);
-        match (records.file_update(found, self.written.as_deref()), file) {
-            (Some(FileUpdate::Replace(bytes)), _) => kept_file::write(&path, &bytes, 0o600)?,
-            (
-                Some(FileUpdate::Append {
-                    offset,
-                    lines,
-                    head,
-                }),
-                Some(file),
-            ) => {
-                file.write_all_at(&lines, offset)?;
-                file.sync_data()?;
-                file.write_all_at(&head, 0)?;
-                file.sync_data()?;
-            }
+        let found = read_head(&path, HomeRecords::FORMAT);
+        match records.file_update(found, self.written.as_deref()) {
+            Some(update) => write_update(&path, &update)?,
             // An earlier attempt may have failed at this last step.
-            (None, Some(file)) if records.has_unsaved() => file.sync_data()?,
-            _ => {}
+            None if records.has_unsaved() => File::open(&path)?.sync_data()?,
+            None => {}
         }
         save_stamp(&stamp_path_of(state_path), records)?;
         let before = self.written.replace(Arc::clone(records));
         Ok(before.map_or(0, |old| old.version()) != records.version())
     }
-}
-
-/// `None`: the file is damaged, or shorter than its head says.
-fn head_of(file: &File) -> Option<FileHead> {
-    let mut bytes = [0; FileHead::SIZE];
-    file.read_exact_at(&mut bytes, 0).ok()?;
-    let head = FileHead::parse(&bytes).ok()?;
-    (file.metadata().ok()?.len() >= head.file_size()).then_some(head)
 }
 
 /// Rewrites the file in place, so that it keeps its time of creation. Only a new file is synced: an old stamp that a

@@ -5,8 +5,9 @@
 //! | `read` | at the start: read within a time, or not at all |
 //! | `write` | one whole file in the place of the one before |
 //! | `state_thread` | the thread that writes now and then, and at the end |
-//! | `records` | the file of suspensions and failovers |
+//! | `records` | the files of suspensions, bans and failovers |
 //! | `homes` | the file of the home records |
+//! | `appended` | appends to that file, and to the journal of the records |
 //! | `votes` | the file with a named director's vote |
 //! | `disk` | whether the files can be written, for the status |
 //! | `place` | the directory, and what is wrong with it |
@@ -17,6 +18,7 @@ use std::sync::atomic::AtomicBool;
 use homing_core::state::SavedUser;
 use homing_wire::identity::BackendId;
 
+mod appended;
 mod disk;
 mod homes;
 mod place;

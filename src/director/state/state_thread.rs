@@ -10,7 +10,7 @@ use crossbeam::channel::{Receiver, RecvTimeoutError, Sender, bounded, unbounded}
 
 use super::disk::{self, DiskAccess, StateDisk};
 use super::homes::HomesFile;
-use super::records::write_records;
+use super::records::RecordsFile;
 use super::write::write;
 use crate::messages::health::HealthHandle;
 use crate::messages::ring;
@@ -89,7 +89,7 @@ impl StateThread {
             limit: LogLimit::rare(),
             disk: Arc::clone(disk),
             ring,
-            records_written: 0,
+            records_file: RecordsFile::default(),
             homes_file: HomesFile::default(),
         };
         let own = mailbox.clone();
@@ -151,8 +151,7 @@ struct Writer {
     limit: LogLimit,
     disk: Arc<StateDisk>,
     ring: Arc<Mailbox<ring::Message>>,
-    /// Their version in the file, which the snapshot learns later.
-    records_written: u64,
+    records_file: RecordsFile,
     homes_file: HomesFile,
 }
 
@@ -178,7 +177,8 @@ impl Writer {
                     due = self.next();
                 }
                 Ok(Message::Leave(done)) => {
-                    self.save_records(false);
+                    // The next start may be that of a release without the journal.
+                    self.save_records(RecordsFile::has_journal(&self.setup.path));
                     self.write(true);
                     // Anyone who waits may have given up.
                     let _ = done.send(());
@@ -203,7 +203,7 @@ impl Writer {
         had_failed && error.is_none()
     }
 
-    /// Writes the records if they have changed, and with `again` also if there are any. False: that has failed.
+    /// Writes the records if they have changed, and with `again` all of them if there are any. False: that has failed.
     fn save_records(&mut self, again: bool) -> bool {
         // The homes first: a user must not be resumed on disk before the new home is there.
         let snapshot = self.user_table.snapshot();
@@ -235,13 +235,17 @@ impl Writer {
     }
 
     fn save_other_records(&mut self, records: &Records, again: bool) -> bool {
-        let is_new = records.has_unsaved() && records.version() > self.records_written;
+        let is_new = self.records_file.is_behind(records);
         if !is_new && (!again || records.line_count() == 0) {
             self.disk
                 .note(DiskAccess::WriteRecords, &self.setup.path, None);
             return true;
         }
-        let error = write_records(&self.setup.path, records).err();
+        let saved = match again {
+            true => self.records_file.rewrite(&self.setup.path, records),
+            false => self.records_file.save(&self.setup.path, records),
+        };
+        let error = saved.err();
         self.disk
             .note(DiskAccess::WriteRecords, &self.setup.path, error.as_ref());
         if let Some(error) = error {
@@ -251,7 +255,6 @@ impl Writer {
             }
             return false;
         }
-        self.records_written = records.version();
         let saved = Input::RecordsSaved(records.version());
         self.ring.send(ring::Message::Input(saved));
         true

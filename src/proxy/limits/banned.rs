@@ -43,7 +43,7 @@ impl Banned {
     pub fn follow(&self, records: &Records) {
         let version = records.version_of(RecordKind::Ban);
         if version != self.version() {
-            self.bans.store(Arc::new((version, Bans::of(records))));
+            self.bans.store(Arc::new((version, records.bans().clone())));
         }
     }
 
