@@ -210,6 +210,13 @@ groups:
         annotations:
           summary: "Backend {{ $labels.backend }} fails, and stays in service"
           description: "Too few others of its tag would be left, or too few proxies agree: homing backend health has the reason."
+      - alert: HomingBackendNotAccepting
+        expr: max by (backend, tag) (max_over_time(homing_backend_not_accepting[2m])) == 1
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: "Backend {{ $labels.backend }} serves its sessions, but greets no new client"
+          description: "New logins of its users fail temporarily. Look for process_limit in Dovecot's log, and raise it."
       - alert: HomingFenceCommandFails
         expr: max by (backend, tag) (homing_backend_fence_failed) == 1
         for: 1m

@@ -82,15 +82,20 @@ enum State {
     Down,
 }
 
-/// Puts the operators' weights in the place of those that backends have for a while during a slow start.
+/// Puts the operators' weights in the place of those that backends have for a while: during a slow start, or
+/// while they are not accepting.
 pub fn with_operators_weights(mut hosts: Vec<Host>, health: &[HealthRow]) -> Vec<Host> {
     let slow = health.iter().filter(|row| row.weight != row.vhosts);
     let weights: BTreeMap<BackendId, u32> = slow.map(|row| (row.ip, row.weight)).collect();
+    let is_withdrawn = |host: &Host| {
+        let mut rows = health.iter().filter(|row| row.ip == host.ip);
+        host.vhosts == 0 && rows.any(|row| row.set_by == "auto")
+    };
     for host in &mut hosts {
         // The rows may be a moment older than what an operator has just changed.
         let weight = weights.get(&host.ip);
         host.vhosts = match weight {
-            Some(&weight) if is_step(weight, host.vhosts) => weight,
+            Some(&weight) if is_step(weight, host.vhosts) || is_withdrawn(host) => weight,
             _ => host.vhosts,
         };
     }

@@ -73,7 +73,7 @@ impl DaemonHandles {
             UnreachableBackend {
                 ip,
                 passes_elsewhere: others.good,
-                fails_elsewhere: others.failed,
+                fails_elsewhere: others.failed + others.not_accepting,
             }
         };
         let mut timed_out = self.mail.unreachable.backends();
@@ -91,6 +91,7 @@ impl DaemonHandles {
             map_refusal: self.user_map.status().refusal,
             standbys: homing_core::availability::of_standbys(&snapshot, view.as_ref(), &checks),
             locators: homing_core::availability::of_locators(&snapshot),
+            full_backends: homing_core::availability::of_full_backends(&checks),
             fence_command: FenceCommandFacts::of(&checks, without_fence_command),
             no_quorum: self.health.no_quorum(),
             unreachable: timed_out.into_iter().map(unreachable).collect(),

@@ -1,6 +1,7 @@
 //! What the director's threads ask of the mail proxy in their process. A process without mail listeners has one too,
 //! which has no sessions.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use homing_core::records::Records;
@@ -89,6 +90,12 @@ pub trait LocalProxy: SessionKicks {
 
     /// Applies what the proxy `origin` has learnt of wrong passwords.
     fn apply_login_news(&self, origin: MemberId, news: &LoginNews);
+
+    /// Has a few sessions at a backend find out whether it still completes commands.
+    fn probe_sessions(&self, backend: BackendId);
+
+    /// The backends that have passed [`LocalProxy::probe_sessions`] since the last call, and when.
+    fn take_passed_session_probes(&self) -> BTreeMap<BackendId, Mono>;
 
     /// Begins to kick the users of a backend who live elsewhere, while it is still down. Without a doveadm port the
     /// check is over at once.

@@ -178,7 +178,7 @@ pub fn health(
             check: row.check.clone(),
             state: row.state.word().to_owned(),
             since: row.since.0,
-            votes_failed: row.tally.failed,
+            votes_failed: row.tally.failed + row.tally.not_accepting,
             votes_good: row.tally.good,
             quorum: row.quorum,
             decision: row.decision.word().to_owned(),

@@ -200,6 +200,7 @@ mod tests {
             certificate_expires: Some(Wall(NOW.wall.0 - 1)),
             handshaked: true,
             joined: true,
+            drained: BTreeSet::new(),
             names: BTreeMap::new(),
         };
         // The second votes late, and is heard all the same. The ninth was removed.

@@ -6,6 +6,7 @@ mod fence_command;
 mod homes;
 mod locators;
 mod logins;
+mod not_accepting;
 mod pairs;
 mod spellings;
 mod split;
@@ -26,6 +27,7 @@ pub use fence_command::FenceCommandFacts;
 pub use homes::{HomesFacts, MapOutage};
 pub use locators::{is_about_locators, of_locators};
 pub use logins::{LONG_WAIT, WaitingLogins};
+pub use not_accepting::{is_about_full_backend, of_full_backends};
 pub use pairs::{is_about_standby, of_standbys};
 pub use spellings::{TWO_SPELLINGS, spelling_warning};
 pub use split::is_about_split;
@@ -130,6 +132,8 @@ pub struct Facts {
     pub standbys: Vec<Objection>,
     /// From [`of_locators`].
     pub locators: Vec<Objection>,
+    /// From [`of_full_backends`].
+    pub full_backends: Vec<Objection>,
     /// Backends that are not fenced yet.
     pub fence_command: FenceCommandFacts,
     /// Failed backends cannot be taken down.
@@ -197,6 +201,7 @@ pub fn judge(facts: &Facts) -> Availability {
     let mut objections: Vec<Objection> = ring
         .chain(facts.fence_command.objections())
         .chain(facts.ring.fencing.as_ref().and_then(unfenced::objection))
+        .chain(facts.full_backends.iter().cloned())
         .chain(unreachable.map(|it| it.objection(facts.ring.directors)))
         .chain(facts.locators.iter().cloned())
         .chain(of_tags(&facts.tags))

@@ -1,11 +1,12 @@
 //! What was already sent to another director, so that only news go out.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Health, Verdict};
 use crate::Wall;
 use homing_wire::health::{
-    DefaultCheck, FenceLock, FenceResult, KNOWS_ACTS, KNOWS_CHECKS, KNOWS_FENCE, Line, MINOR,
+    DefaultCheck, FenceLock, FenceResult, KNOWS_ACTS, KNOWS_CHECKS, KNOWS_FENCE,
+    KNOWS_NOT_ACCEPTING, Line, MINOR,
 };
 use homing_wire::identity::BackendId;
 
@@ -17,6 +18,7 @@ pub struct AlreadySent {
     acts: Option<bool>,
     greeted: bool,
     votes: BTreeMap<BackendId, (Verdict, Wall)>,
+    alive: BTreeSet<BackendId>,
     marks: BTreeMap<BackendId, (u64, homing_wire::ring::MemberId)>,
     has_fence_command: Option<bool>,
     fence_lock: Option<FenceLock>,
@@ -57,21 +59,13 @@ impl AlreadySent {
             }
         }
         for &ip in view.backends.keys() {
-            let (verdict, since, why) = health.verdict(ip);
-            if self.votes.insert(ip, (verdict, since)) != Some((verdict, since)) {
-                Line::Vote {
-                    ip,
-                    verdict,
-                    since: since.0,
-                    why: why.to_owned(),
-                }
-                .write(out);
-            }
+            self.say_of_backend(ip, health, out);
         }
         let gone = self
             .votes
             .extract_if(.., |ip, _| !view.backends.contains_key(ip));
         for (ip, _) in gone {
+            self.alive.remove(&ip);
             Line::Gone(ip).write(out);
         }
         let acts = health.acts();
@@ -101,6 +95,31 @@ impl AlreadySent {
         }
         self.beat += 1;
         Line::Beat(self.beat).write(out);
+    }
+
+    fn say_of_backend(&mut self, ip: BackendId, health: &Health, out: &mut Vec<u8>) {
+        let knows_full = self.minor >= KNOWS_NOT_ACCEPTING;
+        let (verdict, since, why) = match health.verdict(ip) {
+            (Verdict::NotAccepting, since, why) if !knows_full => (Verdict::Unknown, since, why),
+            vote => vote,
+        };
+        if self.votes.insert(ip, (verdict, since)) != Some((verdict, since)) {
+            Line::Vote {
+                ip,
+                verdict,
+                since: since.0,
+                why: why.to_owned(),
+            }
+            .write(out);
+        }
+        let is_alive = knows_full && health.sees_life(ip);
+        let is_news = match is_alive {
+            true => self.alive.insert(ip),
+            false => self.alive.remove(&ip),
+        };
+        if is_news {
+            Line::Alive(ip, is_alive).write(out);
+        }
     }
 
     fn say_default_checks(&mut self, checks: &[DefaultCheck], out: &mut Vec<u8>) {

@@ -16,6 +16,15 @@ pub enum State {
     Down,
 }
 
+/// Why a probe has failed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Failure {
+    /// For the log and for operators.
+    pub why: String,
+    /// The backend has neither greeted nor refused the connection, as when its listen queue waits for a free process.
+    pub lacks_greeting: bool,
+}
+
 /// How often a check is made, and what counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rhythm {
@@ -67,6 +76,12 @@ pub struct Watch {
     history: u64,
     /// This many of them there were.
     results: u32,
+    /// The last failures, the latest in the lowest bit; 1: it was not a missing greeting.
+    other_failures: u64,
+    /// When the backend has last shown in another way that it works.
+    sign_of_life: Option<Mono>,
+    /// The failed probes that have begun since then. `None`: there was no sign during the present trouble.
+    failures_since_sign: Option<u32>,
     /// When the last probe began that has ended, or could not be made.
     pub probed: Option<Mono>,
     /// When the last probe began.
@@ -92,6 +107,9 @@ impl Watch {
             by_share: false,
             history: 0,
             results: 0,
+            other_failures: 0,
+            sign_of_life: None,
+            failures_since_sign: None,
             probed: None,
             begun: now,
             next: now.after(random % rhythm.interval.max(1)),
@@ -139,6 +157,43 @@ impl Watch {
         self.failing.or(self.probed.filter(|_| self.by_share))
     }
 
+    /// Whether something is wrong, and at least half of the last `fall` failures were missing greetings. A full backend
+    /// also fails a probe in other ways now and then: it greets just before the timeout, or drops the client for another.
+    pub fn lacks_only_greeting(&self, rhythm: Rhythm) -> bool {
+        let count = rhythm.fall.clamp(1, HISTORY);
+        let others = (self.other_failures & (u64::MAX >> (HISTORY - count))).count_ones();
+        self.in_trouble().is_some() && 2 * others <= count
+    }
+
+    /// Whether the backend has shown that it works, during one of the last `fall` failed probes or after it.
+    pub fn has_sign_of_life(&self, rhythm: Rhythm) -> bool {
+        self.failures_since_sign
+            .is_some_and(|failures| failures < rhythm.fall)
+    }
+
+    /// Whether a probe has lacked its greeting, or is about to fail, and no sign of life is younger than that probe.
+    pub fn needs_sign_of_life(&self, rhythm: Rhythm, now: Mono) -> bool {
+        let is_overdue = self.running && now.since(self.begun) >= rhythm.timeout / 2;
+        is_overdue && self.sign_of_life < Some(self.begun)
+            || self.lacks_only_greeting(rhythm) && self.sign_of_life < self.probed
+    }
+
+    /// The backend has completed a command, or has greeted at another port.
+    pub fn note_sign_of_life(&mut self, at: Mono) {
+        self.sign_of_life = self.sign_of_life.max(Some(at));
+        if self.in_trouble().is_some() && self.sign_of_life >= self.probed {
+            self.failures_since_sign = Some(0);
+        }
+    }
+
+    fn count_failure(&mut self, failure: &Failure) {
+        self.other_failures = self.other_failures << 1 | u64::from(!failure.lacks_greeting);
+        self.failures_since_sign = match self.sign_of_life >= Some(self.begun) {
+            true => Some(0),
+            false => self.failures_since_sign.map(|it| it.saturating_add(1)),
+        };
+    }
+
     /// Whether too many of the last probes have failed, in whatever order.
     fn fails_often(&self, rhythm: Rhythm) -> bool {
         let window = rhythm.window();
@@ -152,7 +207,7 @@ impl Watch {
     /// A probe has ended. `true`: the state is another one now.
     pub fn ended(
         &mut self,
-        result: Result<(), String>,
+        result: Result<(), Failure>,
         rhythm: Rhythm,
         now: Mono,
         wall: Wall,
@@ -165,7 +220,12 @@ impl Watch {
             true => None,
             false => self.failing.or(Some(now)),
         };
-        self.error = result.err();
+        match &result {
+            Err(failure) => self.count_failure(failure),
+            Ok(()) if !self.by_share => self.failures_since_sign = None,
+            Ok(()) => {}
+        }
+        self.error = result.err().map(|failure| failure.why);
         self.history = self.history << 1 | u64::from(!good);
         self.results = self.results.saturating_add(1);
         let (new, needed) = match good {
@@ -217,8 +277,11 @@ mod tests {
         Watch::new(RHYTHM, 0, Mono(0), Wall(7))
     }
 
-    fn bad() -> Result<(), String> {
-        Err("refused".to_owned())
+    fn bad() -> Result<(), Failure> {
+        Err(Failure {
+            why: "refused".to_owned(),
+            lacks_greeting: false,
+        })
     }
 
     /// Letters are results: `+` good, `-` bad. What the state is after each of them.

@@ -158,7 +158,8 @@ impl Health {
                 continue;
             }
             let capacity = capacities.entry(&backend.tag).or_default();
-            if takes_users(backend) && self.is_being_fenced(ip) {
+            let is_withdrawn = self.marks.get(ip).withdrawn_weight().is_some();
+            if is_withdrawn || takes_users(backend) && self.is_being_fenced(ip) {
                 capacity.by_health += 1;
             } else if takes_users(backend) {
                 capacity.serving += 1;
@@ -182,7 +183,7 @@ impl Health {
             let Some(backend) = view.backends.get(&probe.ip) else {
                 continue;
             };
-            if self.has_vanished(probe.ip, backend) {
+            if self.has_vanished(probe.ip, backend) || self.is_full(*probe, watch) {
                 continue;
             }
             let is_held = self.marks.get(probe.ip).kind == Kind::Held;
@@ -265,7 +266,7 @@ impl Health {
         let excuse = |(&probe, watch): (&Probe, &Watch)| {
             let backend = view.backends.get(&probe.ip);
             let backend = backend.filter(|it| PairRole::serves(it.role))?;
-            if self.has_vanished(probe.ip, backend) {
+            if self.has_vanished(probe.ip, backend) || self.is_full(probe, watch) {
                 return None;
             }
             let group = (probe.check, backend.tag.clone());

@@ -6,7 +6,7 @@
 //! the list of backends, and asked for again when it does not show: whether an order was lost, timed out or its
 //! director died makes no difference.
 
-use super::votes::{Tally, Voter};
+use super::votes::{Insight, Tally, Voter};
 use super::weights::{is_step, share, update};
 use super::{Backend, Decision, FenceStatus, Health, Kind, Mark, Obstacle, Step, Verdict, View};
 use crate::Mono;
@@ -51,8 +51,13 @@ impl Health {
 
     /// What all directors say of a backend whose votes count here, this one included.
     pub(super) fn tally(&self, ip: BackendId, now: Mono) -> Tally {
-        let mut tally = self.votes.tally(ip, self.is_left_out(ip), now);
-        tally.add(self.verdict(ip).0);
+        let own = self.verdict(ip).0;
+        let insight = Insight {
+            is_shared: self.is_left_out(ip),
+            is_full: own == Verdict::NotAccepting,
+        };
+        let mut tally = self.votes.tally(ip, insight, now);
+        tally.add(own);
         tally
     }
 
@@ -62,6 +67,7 @@ impl Health {
         match tally {
             _ if tally.failed >= quorum => Verdict::Failed,
             _ if tally.good >= quorum => Verdict::Good,
+            _ if tally.failed + tally.not_accepting >= quorum => Verdict::NotAccepting,
             _ => Verdict::Unknown,
         }
     }
@@ -158,6 +164,7 @@ impl Health {
     fn tell_decision(&mut self, ip: BackendId, decision: &Decision) {
         let level = match decision {
             Decision::Floor { .. }
+            | Decision::NotAccepting { .. }
             | Decision::Kept(_)
             | Decision::Unfenced(_)
             | Decision::Falling
@@ -246,6 +253,9 @@ impl Health {
         view: &View,
         now: Mono,
     ) -> Decision {
+        if let Some(decision) = self.judge_acceptance(ip, backend, consensus, view, now) {
+            return decision;
+        }
         if matches!(
             self.obstacle,
             None | Some(Obstacle::Other(_) | Obstacle::OnlyReports)
@@ -272,6 +282,11 @@ impl Health {
             || self.fails_left_out(ip).is_some()
     }
 
+    /// Whether a check of any director concerns a backend.
+    pub(super) fn is_checked(&self, ip: BackendId, now: Mono) -> bool {
+        self.watches_of(ip).next().is_some() || self.tally(ip, now).is_any()
+    }
+
     /// What to say of a backend that health has taken down.
     fn why_down(
         &self,
@@ -281,9 +296,8 @@ impl Health {
         view: &View,
         now: Mono,
     ) -> Decision {
-        let is_checked = self.watches_of(ip).next().is_some() || self.tally(ip, now).is_any();
         match &self.obstacle {
-            _ if !is_checked => Decision::Stays(Obstacle::Unchecked),
+            _ if !self.is_checked(ip, now) => Decision::Stays(Obstacle::Unchecked),
             _ if consensus != Verdict::Good => Decision::Down,
             _ if self.is_behind(backend, view, now) => Decision::Behind,
             None | Some(Obstacle::Other(_)) => match self.must_wait(ip, backend, view, now) {
@@ -336,8 +350,9 @@ impl Health {
         }
         match consensus {
             Verdict::Good if backend.down => self.begin(ip, Kind::Down, now),
-            Verdict::Good | Verdict::Unknown if !backend.down => self.keep_in_service(ip, now),
-            _ => Decision::Unfenced(status),
+            Verdict::Failed => Decision::Unfenced(status),
+            _ if backend.down => Decision::Unfenced(status),
+            _ => self.keep_in_service(ip, now),
         }
     }
 
@@ -407,7 +422,12 @@ impl Health {
         view: &View,
         now: Mono,
     ) {
-        if consensus == Verdict::Failed || self.is_behind(backend, view, now) {
+        let is_full = consensus == Verdict::NotAccepting;
+        if is_full && !backend.down && self.withdraw(ip, backend, view, now) {
+            return;
+        }
+        let has_failed = consensus == Verdict::Failed || is_full && backend.down;
+        if has_failed || self.is_behind(backend, view, now) {
             // One that is still down takes nobody's place.
             if backend.down {
                 self.begin(ip, self.mark_when_down(backend), now);
@@ -462,23 +482,25 @@ impl Health {
 
     /// Why a backend must stay in service, if it must: too few of its tag would be left. Counted are those
     /// that no operator has taken out, and that have not vanished. One that has vanished stays only as the last.
-    fn floor(&self, ip: BackendId, view: &View, now: Mono) -> Option<Decision> {
+    pub(super) fn floor(&self, ip: BackendId, view: &View, now: Mono) -> Option<Decision> {
         let backend = view.backends.get(&ip)?;
         if !PairRole::serves(backend.role) || self.agrees_on_failover(&backend.tag, view, now) {
             return None;
         }
         let is_beside = |it: &Backend| it.tag == backend.tag && PairRole::serves(it.role);
         let (mut serving, mut by_health) = (0u32, 0u32);
+        let mut is_serving = false;
         for (&other, it) in view.backends.iter().filter(|(_, it)| is_beside(it)) {
             let is_failed = || self.consensus(other, view, now) == Verdict::Failed;
             if self.has_vanished(other, it) || it.is_missing_from_dns && is_failed() {
                 continue;
             }
             let mark = self.marks.get(other);
-            let is_falling = mark.kind == Kind::Falling;
-            if !it.down && it.vhosts > 0 && !is_falling {
+            let is_leaving = mark.kind == Kind::Falling || mark.withdrawn_weight().is_some();
+            if !it.down && it.vhosts > 0 && !is_leaving {
                 serving += 1;
-            } else if is_falling || it.down && mark.is_down_by_health() {
+                is_serving |= other == ip;
+            } else if is_leaving || it.down && mark.is_down_by_health() {
                 by_health += 1;
             }
         }
@@ -489,7 +511,7 @@ impl Health {
             });
         }
         let needed = needed(serving + by_health, self.policy.floor);
-        let left = serving - u32::from(!backend.down && backend.vhosts > 0);
+        let left = serving - u32::from(is_serving);
         (left < needed).then_some(Decision::Floor { serving, needed })
     }
 }

@@ -29,6 +29,11 @@ pub enum Decision {
     /// There is nothing to do: it is in service.
     #[default]
     InService,
+    /// It serves its sessions, and greets no new client.
+    NotAccepting {
+        /// It has kept its weight, for the floor or because nothing is ordered.
+        gets_new_users: bool,
+    },
     /// It should be taken down, but for this.
     Kept(Obstacle),
     /// It should be taken down, but too few of its tag would be left.
@@ -91,6 +96,13 @@ impl fmt::Display for Decision {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Decision::InService => f.write_str("in service"),
+            Decision::NotAccepting { gets_new_users } => {
+                let users = match gets_new_users {
+                    true => "still go there",
+                    false => "go elsewhere",
+                };
+                write!(f, "not accepting: its sessions stay, new users {users}")
+            }
             Decision::Kept(why) => write!(f, "should be down: {why}"),
             Decision::Floor { serving, needed } => write!(
                 f,
@@ -139,6 +151,7 @@ impl Decision {
     pub fn word(&self) -> &'static str {
         match self {
             Decision::InService => "in-service",
+            Decision::NotAccepting { .. } => "not-accepting",
             Decision::Kept(_) => "kept",
             Decision::Floor { .. } | Decision::Together { .. } => "floor",
             Decision::Unfenced(status) if status.is_failure() => "fence-failed",

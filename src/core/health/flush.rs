@@ -75,7 +75,7 @@ impl Health {
             Kind::Auto | Kind::Down | Kind::Rising(_) => {}
         }
         match self.consensus(other, view, now) {
-            Verdict::Good => false,
+            Verdict::Good | Verdict::NotAccepting => false,
             Verdict::Failed => true,
             // A failure that begins later is another one: else somebody would always be in doubt in a large tier.
             Verdict::Unknown => {

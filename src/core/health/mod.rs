@@ -13,6 +13,7 @@
 //! | `fence` | the fence command, which must succeed before a backend goes down |
 //! | [`weights`] | the weights of a slow start, and how the operator's comes back |
 //! | `common_failures` | checks that fail at too many backends at once |
+//! | `not_accepting` | backends that are full, and keep their sessions |
 //! | `flush` | when the users of a backend that is down leave it |
 //! | `standby` | when a standby lifts the floor |
 //! | `relapse` | backends that go up and down |
@@ -21,6 +22,7 @@
 //! | [`already_sent`] | what another director was told already |
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use super::pairs::PairRole;
@@ -39,6 +41,7 @@ mod decision;
 mod fence;
 mod flush;
 pub mod marks;
+mod not_accepting;
 mod recalled;
 mod relapse;
 pub mod rows;
@@ -49,7 +52,7 @@ pub mod weights;
 #[cfg(test)]
 mod tests;
 
-pub use check::{Rhythm, State, Watch};
+pub use check::{Failure, Rhythm, State, Watch};
 pub use decision::{Decision, Obstacle};
 pub use fence::FenceStatus;
 pub use marks::Marks;
@@ -63,6 +66,10 @@ pub struct Plan {
     pub name: String,
     /// How often, and what counts.
     pub rhythm: Rhythm,
+    /// The backends' port.
+    pub port: u16,
+    /// Whether it needs a greeting. A bare connection does not show that a process works.
+    pub awaits_greeting: bool,
     /// Backends of this tag; `None`: of all tags.
     pub tag: Option<Vec<u8>>,
     /// But not the backends of these tags.
@@ -103,7 +110,9 @@ pub struct Backend {
     pub vhosts: u32,
     /// Out of service.
     pub down: bool,
-    /// When that last changed; 0: never, or not known.
+    /// An operator's drain keeps its weight at 0.
+    pub is_drained: bool,
+    /// When `down` last changed; 0: never, or not known.
     pub changed: Wall,
     /// Users that it has; may count some that have just expired.
     pub users: u64,
@@ -159,6 +168,14 @@ pub struct Probe {
     pub check: usize,
 }
 
+impl Probe {
+    /// All probes of a backend, as a range of keys.
+    fn all_of(ip: BackendId) -> RangeInclusive<Probe> {
+        let of = |check| Probe { ip, check };
+        of(0)..=of(usize::MAX)
+    }
+}
+
 /// Most backends whose votes or marks of others are kept: more than there can be.
 pub const MAX_BACKENDS: usize = super::backends::MAX_BACKENDS;
 
@@ -168,6 +185,8 @@ pub struct Health {
     policy: Policy,
     me: Option<MemberId>,
     view: Option<View>,
+    /// The time of the last [`Health::look`].
+    now: Mono,
     watches: BTreeMap<Probe, Watch>,
     votes: Votes,
     marks: Marks,
@@ -198,6 +217,7 @@ impl Health {
             policy,
             me: None,
             view: None,
+            now: Mono(0),
             watches: BTreeMap::new(),
             votes: Votes::default(),
             marks: Marks::default(),
@@ -296,14 +316,22 @@ impl Health {
     }
 
     /// A probe has ended.
-    pub fn probed(&mut self, probe: Probe, result: Result<(), String>, now: Mono, wall: Wall) {
+    pub fn probed(&mut self, probe: Probe, result: Result<(), Failure>, now: Mono, wall: Wall) {
+        if let Some(plan) = self.policy.checks.get(probe.check)
+            && result.is_ok()
+            && plan.awaits_greeting
+            && !self.probes_host_only(probe)
+        {
+            self.note_sign_of_life(probe.ip, Some(plan.port), now);
+        }
         let Some(watch) = self.watches.get_mut(&probe) else {
             return;
         };
         let plan = &self.policy.checks[probe.check];
-        let said = watch.says();
+        let says = |watch: &Watch| (watch.says(), watch.has_sign_of_life(plan.rhythm));
+        let said = says(watch);
         let changed = watch.ended(result, plan.rhythm, now, wall);
-        if watch.says() != said {
+        if says(watch) != said {
             self.news += 1;
         }
         if !changed {
@@ -336,26 +364,25 @@ impl Health {
 
     /// The checks of a backend that have a part in votes.
     fn watches_of(&self, ip: BackendId) -> impl Iterator<Item = (&Probe, &Watch)> {
-        let from = Probe { ip, check: 0 };
-        let to = Probe {
-            ip,
-            check: usize::MAX,
-        };
-        let all = self.watches.range(from..=to);
+        let all = self.watches.range(Probe::all_of(ip));
         all.filter(|(probe, _)| self.policy.checks[probe.check].failover)
     }
 
     /// Our own verdict about a backend, since when, and why. Checks that fail at too many backends have no part in it.
     pub fn verdict(&self, ip: BackendId) -> (Verdict, Wall, &str) {
         let (mut good, mut since) = (None, Wall::default());
+        let mut full = None;
         for (&probe, watch) in self.watches_of(ip) {
             since = since.max(watch.since);
             if self.common_failures.leaves_out(probe) {
                 continue;
             }
+            let why = watch.error.as_deref().unwrap_or_default();
             match watch.says() {
+                Verdict::Failed if self.is_full(probe, watch) => {
+                    full = Some((Verdict::NotAccepting, watch.since, why));
+                }
                 Verdict::Failed if !self.common_failures.is_early(probe) => {
-                    let why = watch.error.as_deref().unwrap_or_default();
                     return (Verdict::Failed, watch.since, why);
                 }
                 says => good = Some(says == Verdict::Good && good != Some(false)),
@@ -365,7 +392,7 @@ impl Health {
             Some(true) => Verdict::Good,
             _ => Verdict::Unknown,
         };
-        (verdict, since, "")
+        full.unwrap_or((verdict, since, ""))
     }
 
     /// A director has said something on a connection whose first line told that it is `from`.
@@ -420,6 +447,13 @@ impl Health {
             let Some(backend) = view.backends.get(&ip) else {
                 continue;
             };
+            if wish == Kind::Held {
+                self.restore_for_operator(ip, backend);
+            } else if self.recalled.has(ip) {
+                // The saved mark would undo the release.
+                self.wishes.push((ip, wish));
+                continue;
+            }
             let mark = self.marks.get(ip);
             let kind = match (wish, mark.kind, backend.down) {
                 (Kind::Held, ..) => Kind::Held,
@@ -458,6 +492,7 @@ impl Health {
         now: Mono,
         wall: Wall,
     ) -> Vec<Step> {
+        self.now = now;
         self.watch_backends(&view, &mut random, now, wall);
         self.votes.forget_strangers(&view.directors);
         let is_there = |ip: BackendId| view.backends.contains_key(&ip);

@@ -27,6 +27,11 @@ impl Recalled {
         !self.marks.is_empty()
     }
 
+    /// Whether a mark of this backend is kept aside.
+    pub(super) fn has(&self, ip: BackendId) -> bool {
+        self.marks.iter().any(|line| line.ip == ip)
+    }
+
     /// Those that must be taken now.
     fn due(&mut self, handshaked: bool, now: Mono) -> Vec<MarkLine> {
         if !handshaked || self.marks.is_empty() {

@@ -1,7 +1,7 @@
 //! What an operator is shown: one row for each check of each backend. The commands, the HTTP interface and
 //! metrics show the same.
 
-use super::votes::Tally;
+use super::votes::{Insight, Tally};
 use super::{Decision, Health, Kind, Mark, MarkLine, Probe, State, Watch};
 use crate::times::Took;
 use crate::{Mono, Wall};
@@ -43,10 +43,11 @@ pub struct Row {
 }
 
 impl Health {
-    /// Whether health has taken a backend down, or is bringing one back: it must be shown, and go on.
+    /// Whether health has taken a backend down, is bringing one back, or keeps its weight: it must be shown, and go on.
     pub fn has_taken_down(&self) -> bool {
         let marks = self.all_marks();
-        marks.iter().any(|line| line.mark.is_down_by_health())
+        let is_changed = |mark: Mark| mark.is_down_by_health() || mark.withdrawn_weight().is_some();
+        marks.iter().any(|line| is_changed(line.mark))
     }
 
     /// All rows, by backend and in the order of the settings' checks. A backend that health has taken down, and that no
@@ -68,7 +69,7 @@ impl Health {
                 took: watch.and_then(|watch| watch.times.took()),
                 is_failing: watch.is_some_and(|watch| watch.in_trouble().is_some()),
                 tally: self.tally(ip, now),
-                others: self.votes.tally(ip, false, now),
+                others: self.votes.tally(ip, Insight::default(), now),
                 quorum,
                 decision: self.decisions.get(&ip).cloned().unwrap_or_default(),
                 mark: self.known_mark(ip),

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{MAX_BACKENDS, Verdict};
 use crate::Mono;
-use homing_wire::health::{DefaultCheck, KNOWS_FENCE, Line};
+use homing_wire::health::{DefaultCheck, KNOWS_FENCE, KNOWS_NOT_ACCEPTING, Line};
 use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
 
@@ -21,6 +21,8 @@ struct Peer {
     /// When all that it had to say was said last; `None`: not on this connection.
     beat: Option<Mono>,
     votes: BTreeMap<BackendId, Verdict>,
+    /// Backends that do not greet it, and that it sees work.
+    alive: BTreeSet<BackendId>,
     joined: bool,
     neighbours: Vec<(MemberId, bool)>,
     /// Of its version of the protocol.
@@ -63,6 +65,8 @@ pub struct Votes {
     peers: BTreeMap<MemberId, Peer>,
     /// What each has said last, on whichever connection.
     default_checks: BTreeMap<MemberId, Vec<DefaultCheck>>,
+    /// When a director has last said that it sees a backend work, unless one has taken that back since.
+    last_alive: BTreeMap<BackendId, Mono>,
 }
 
 /// How many directors say what.
@@ -72,6 +76,17 @@ pub struct Tally {
     pub failed: u32,
     /// It is good.
     pub good: u32,
+    /// It works, but is not accepting.
+    pub not_accepting: u32,
+}
+
+/// What this director knows of a failure, and older ones cannot see.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Insight {
+    /// The backend fails with too many others.
+    pub is_shared: bool,
+    /// The backend is only not accepting.
+    pub is_full: bool,
 }
 
 impl Votes {
@@ -91,7 +106,17 @@ impl Votes {
                     peer.votes.insert(*ip, *verdict);
                 }
             }
-            Line::Gone(ip) => drop(peer.votes.remove(ip)),
+            Line::Alive(ip, true) if peer.votes.contains_key(ip) => drop(peer.alive.insert(*ip)),
+            Line::Alive(ip, _) => {
+                if peer.alive.remove(ip) {
+                    self.last_alive.remove(ip);
+                }
+            }
+            Line::Gone(ip) => {
+                peer.votes.remove(ip);
+                peer.alive.remove(ip);
+                self.last_alive.remove(ip);
+            }
             Line::Ring { joined, neighbours } => {
                 peer.joined = *joined;
                 peer.neighbours.clone_from(neighbours);
@@ -107,6 +132,7 @@ impl Votes {
             }
             Line::Beat(_) => {
                 peer.beat = Some(now);
+                (self.last_alive).extend(peer.alive.iter().map(|ip| (*ip, now)));
                 if let Some(checks) = peer.arriving_checks.take() {
                     self.default_checks.insert(from, checks);
                 }
@@ -178,16 +204,27 @@ impl Votes {
         self.peers.contains_key(&id)
     }
 
-    /// What those whose votes count say of a backend. `together`: it fails here with too many others, which directors
-    /// of version 1.0 do not look at: they do not say that it has failed then.
-    pub fn tally(&self, ip: BackendId, together: bool, now: Mono) -> Tally {
+    /// What those whose votes count say of a backend. The `failed` of a director whose version lacks this one's `insight`
+    /// counts as this one would vote.
+    pub fn tally(&self, ip: BackendId, insight: Insight, now: Mono) -> Tally {
         let mut tally = Tally::default();
         for (_, peer) in self.fresh(now) {
-            let vote = peer.votes.get(&ip).copied().unwrap_or_default();
-            let is_blind = together && peer.minor == 0 && vote == Verdict::Failed;
-            tally.add(if is_blind { Verdict::Unknown } else { vote });
+            tally.add(match peer.votes.get(&ip).copied().unwrap_or_default() {
+                Verdict::Failed if insight.is_shared && peer.minor == 0 => Verdict::Unknown,
+                Verdict::Failed if insight.is_full && peer.minor < KNOWS_NOT_ACCEPTING => {
+                    Verdict::NotAccepting
+                }
+                vote => vote,
+            });
         }
         tally
+    }
+
+    /// Whether a director whose votes count sees a backend work that does not greet it. The word of one that has fallen
+    /// silent, as in an upgrade, lasts for `grace` nanoseconds.
+    pub fn any_sees_life(&self, ip: BackendId, grace: u64, now: Mono) -> bool {
+        self.fresh(now).any(|(_, peer)| peer.alive.contains(&ip))
+            || (self.last_alive.get(&ip)).is_some_and(|at| now.since(*at) < grace)
     }
 
     /// The neighbours of those whose votes count, and whether they have said that they are Homing.
@@ -200,7 +237,7 @@ impl Votes {
 impl Tally {
     /// Whether anybody says anything.
     pub fn is_any(self) -> bool {
-        self.failed + self.good > 0
+        self.failed + self.good + self.not_accepting > 0
     }
 
     /// One more vote.
@@ -208,6 +245,7 @@ impl Tally {
         match verdict {
             Verdict::Failed => self.failed += 1,
             Verdict::Good => self.good += 1,
+            Verdict::NotAccepting => self.not_accepting += 1,
             Verdict::Unknown => {}
         }
     }
@@ -234,24 +272,36 @@ mod tests {
     fn a_vote_counts_from_the_first_beat_until_five_seconds_after_the_last() {
         let mut votes = Votes::default();
         let ip = [10, 1, 0, 1].into();
-        let failed = Tally { failed: 1, good: 0 };
+        let failed = Tally {
+            failed: 1,
+            ..Tally::default()
+        };
         votes.heard(director(1), &vote(Verdict::Failed), Mono(0));
         assert_eq!(
-            votes.tally(ip, false, Mono(0)),
+            votes.tally(ip, Insight::default(), Mono(0)),
             Tally::default(),
             "it has not said all yet"
         );
         votes.heard(director(1), &Line::Beat(1), Mono(10));
-        assert_eq!(votes.tally(ip, false, Mono(10)), failed);
-        assert_eq!(votes.tally(ip, false, Mono(9 + FRESH)), failed);
+        assert_eq!(votes.tally(ip, Insight::default(), Mono(10)), failed);
+        assert_eq!(votes.tally(ip, Insight::default(), Mono(9 + FRESH)), failed);
         let silent = |votes: &Votes, now| votes.silent(FRESH, Mono(now)).collect::<Vec<_>>();
         assert_eq!(silent(&votes, 9 + FRESH), []);
         assert_eq!(silent(&votes, 10 + FRESH), [director(1)]);
-        assert_eq!(votes.tally(ip, false, Mono(10 + FRESH)), Tally::default());
+        assert_eq!(
+            votes.tally(ip, Insight::default(), Mono(10 + FRESH)),
+            Tally::default()
+        );
         votes.heard(director(1), &Line::Beat(2), Mono(11 + FRESH));
-        assert_eq!(votes.tally(ip, false, Mono(11 + FRESH)), failed);
+        assert_eq!(
+            votes.tally(ip, Insight::default(), Mono(11 + FRESH)),
+            failed
+        );
         votes.lost(director(1));
-        assert_eq!(votes.tally(ip, false, Mono(11 + FRESH)), Tally::default());
+        assert_eq!(
+            votes.tally(ip, Insight::default(), Mono(11 + FRESH)),
+            Tally::default()
+        );
         assert!(votes.has_voted(director(1)));
         votes.forget_strangers(&BTreeSet::new());
         assert!(!votes.has_voted(director(1)));
@@ -294,6 +344,29 @@ mod tests {
     }
 
     #[test]
+    fn an_earlier_release_cannot_tell_a_full_backend_from_a_dead_one() {
+        let mut votes = Votes::default();
+        for (from, minor) in [(1, KNOWS_NOT_ACCEPTING - 1), (2, KNOWS_NOT_ACCEPTING)] {
+            let me = director(from);
+            for line in [
+                Line::Hello { minor, me },
+                vote(Verdict::Failed),
+                Line::Beat(0),
+            ] {
+                votes.heard(me, &line, Mono(0));
+            }
+        }
+        for (is_full, expected) in [(false, (2, 0)), (true, (1, 1))] {
+            let insight = Insight {
+                is_full,
+                ..Insight::default()
+            };
+            let tally = votes.tally([10, 1, 0, 1].into(), insight, Mono(0));
+            assert_eq!((tally.failed, tally.not_accepting), expected);
+        }
+    }
+
+    #[test]
     fn a_new_connection_begins_anew() {
         let mut votes = Votes::default();
         let ip = [10, 1, 0, 1].into();
@@ -310,13 +383,22 @@ mod tests {
         ] {
             votes.heard(director(1), &line, Mono(0));
         }
-        assert_eq!(votes.tally(ip, false, Mono(0)), Tally::default());
+        assert_eq!(
+            votes.tally(ip, Insight::default(), Mono(0)),
+            Tally::default()
+        );
         votes.heard(director(1), &vote(Verdict::Good), Mono(0));
         assert_eq!(
-            votes.tally(ip, false, Mono(0)),
-            Tally { failed: 0, good: 1 }
+            votes.tally(ip, Insight::default(), Mono(0)),
+            Tally {
+                good: 1,
+                ..Tally::default()
+            }
         );
         votes.heard(director(1), &Line::Gone(ip), Mono(0));
-        assert_eq!(votes.tally(ip, false, Mono(0)), Tally::default());
+        assert_eq!(
+            votes.tally(ip, Insight::default(), Mono(0)),
+            Tally::default()
+        );
     }
 }

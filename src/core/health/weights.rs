@@ -33,15 +33,18 @@ pub(super) fn update(ip: BackendId, vhosts: u32) -> Order {
 
 impl Health {
     /// An operator wants a backend to have this weight, by whatever tool: once it has, a slow start is over, even if
-    /// the weight is that of one of its steps. Weight 0, a drain, only stops it.
+    /// the weight is that of one of its steps. Weight 0, a drain, only stops it. Any weight replaces the one that a
+    /// backend is to get back when it accepts clients again.
     pub fn weighed(&mut self, ip: BackendId, vhosts: u32) {
-        if vhosts > 0 && self.is_rising(ip) {
+        if self.yields_to(ip, vhosts) {
             self.weighed.insert(ip, vhosts);
         }
     }
 
-    fn is_rising(&self, ip: BackendId) -> bool {
-        matches!(self.marks.get(ip).kind, Kind::Rising(_))
+    /// Whether health has changed a backend's weight, and gives that up for this one of an operator.
+    fn yields_to(&self, ip: BackendId, vhosts: u32) -> bool {
+        let mark = self.marks.get(ip);
+        vhosts > 0 && matches!(mark.kind, Kind::Rising(_)) || mark.withdrawn_weight().is_some()
     }
 
     /// The order may have been refused or have to wait: what counts is the weight that the backend has. If it only
@@ -49,7 +52,7 @@ impl Health {
     pub(super) fn heed_weights(&mut self, view: &View, now: Mono) {
         for (ip, vhosts) in std::mem::take(&mut self.weighed) {
             match view.backends.get(&ip) {
-                Some(backend) if self.is_rising(ip) => {
+                Some(backend) if self.yields_to(ip, vhosts) => {
                     if backend.vhosts == vhosts {
                         self.end_slow_start(ip, backend, now);
                     } else {
@@ -107,6 +110,9 @@ impl Health {
             return;
         };
         let mark = self.marks.get(ip);
+        if let Some(weight) = mark.withdrawn_weight().filter(|_| backend.vhosts == 0) {
+            return self.restore(ip, backend, weight, now);
+        }
         match mark.kind {
             Kind::Rising(_) if backend.down => {
                 self.begin(ip, Kind::Down, now);

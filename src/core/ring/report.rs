@@ -71,6 +71,7 @@ impl Ring {
             vote_obstacle: self.tier.votes.obstacle(mesh).filter(|_| needs_vote),
             overdue_moves: self.moves.held_longer_than(LONG_WAIT, mesh.now().mono),
             other_standbys: other_standbys(&self.tier),
+            drained: self.tier.drains.backends().collect(),
             names: named.collect(),
         }
     }

@@ -65,6 +65,8 @@ pub struct RingView {
     pub overdue_moves: usize,
     /// A neighbour whose `standby` settings differ.
     pub other_standbys: Option<MemberId>,
+    /// Backends whose drain is under way or done, and was not cancelled.
+    pub drained: BTreeSet<BackendId>,
     /// Host names of backends.
     pub names: BTreeMap<BackendId, String>,
 }

@@ -24,8 +24,9 @@ use crate::messages::ring;
 use crate::ring_history::RingHistory;
 use homing_core::Mono;
 use homing_core::availability::SILENT;
-use homing_core::health::{Backend, Health, Plan, Policy, Probe, Rhythm, View};
+use homing_core::health::{Backend, Failure, Health, Plan, Policy, Probe, Rhythm, View};
 use homing_core::log_limit::{LogLimit, left_out};
+use homing_mail::health_check::Protocol;
 use homing_net::clock;
 use homing_net::driver::{self, Event, take_turns};
 use homing_net::mailbox::Mailbox;
@@ -44,6 +45,8 @@ use homing_wire::health::MarkLine;
 const TICK: u64 = Mono::SECOND / 4;
 /// How often the others are told, if nothing is new.
 const HEARTBEAT_INTERVAL: u64 = Mono::SECOND;
+/// How often the sessions at a backend without a greeting are probed, until one passes.
+const SESSION_PROBE_INTERVAL: u64 = Mono::SECOND / 2;
 /// An older view of the ring does not count: its thread may stand still.
 const RING_VIEW_LIMIT: u64 = 5 * Mono::SECOND;
 /// Probes under way at a time; each is a descriptor. With a timeout of 5 s, 50 hanging backends are
@@ -127,6 +130,8 @@ fn policy(config: &Config, checks: &[HealthCheck]) -> Policy {
             fall: check.fall,
             fall_share: check.fall_share,
         },
+        port: check.port,
+        awaits_greeting: check.protocol != Protocol::Tcp,
         tag: check.tag.clone().map(String::into_bytes),
         except_tags: (check.except_tags.iter().cloned().map(String::into_bytes)).collect(),
         backends: check.backends.clone(),
@@ -167,6 +172,7 @@ impl Worker {
             asked: None,
             next_tick: now,
             next_beat: now,
+            next_session_probe: now,
             no_quorum_since: None,
             last_news: 0,
             ticket: FIRST_TICKET,
@@ -341,6 +347,10 @@ impl Worker {
     fn tick(&mut self) {
         self.refresh_ring_view();
         self.follow_proxies();
+        self.probe_sessions();
+        for probing in self.probing.values_mut() {
+            probing.prompt_if_late(self.now, &mut *self.io);
+        }
         let Some(view) = self.view() else {
             return;
         };
@@ -375,6 +385,20 @@ impl Worker {
         let lacking = Arc::new(self.health.directors_without_fence_command(now));
         self.setup.handle.without_fence_command.store(lacking);
         self.show_quorum();
+    }
+
+    /// Finds out whether backends without a greeting still serve their sessions.
+    fn probe_sessions(&mut self) {
+        for (backend, at) in self.setup.registry.take_passed_session_probes() {
+            self.health.session_passed(backend, at);
+        }
+        if self.now < self.next_session_probe {
+            return;
+        }
+        for backend in self.health.backends_in_doubt(self.now) {
+            self.next_session_probe = self.now.after(SESSION_PROBE_INTERVAL);
+            self.setup.registry.probe_sessions(backend);
+        }
     }
 
     /// After a start the others need a moment to dial this director, and that is no fault.
@@ -427,6 +451,7 @@ impl Worker {
                 tag: tag.unwrap_or_default().to_vec(),
                 vhosts: shown.vhosts,
                 down: shown.down,
+                is_drained: ring_view.drained.contains(&backend.ip),
                 changed: shown.last_updown_change,
                 role: shown.role,
                 is_dormant: shown.is_dormant,
@@ -495,7 +520,12 @@ impl Worker {
         } else if is_refused && self.health.probes_host_only(probe) {
             self.passed(probe);
         } else {
-            self.failed(probe, without_errno(error));
+            let failure = Failure {
+                why: without_errno(error),
+                // A full listen queue drops the connection's first packet.
+                lacks_greeting: error.kind() == io::ErrorKind::TimedOut,
+            };
+            self.failed(probe, failure);
         }
     }
 
@@ -517,11 +547,11 @@ impl Worker {
         let Some(result) = result else {
             return;
         };
-        let result = result.map_err(|error| (probing.explain(&error), error));
+        let result = result.map_err(|error| (probing.failure(&error), error));
         self.end_probe(token);
         match result {
             Err((_, UpstreamError::Connect(error))) => self.not_connected(probe, &error),
-            Err((why, _)) => self.failed(probe, why),
+            Err((failure, _)) => self.failed(probe, failure),
             Ok(()) => self.passed(probe),
         }
     }
@@ -543,21 +573,21 @@ impl Worker {
             .iter()
             .filter(|(_, it)| it.running.deadline <= now);
         let late: Vec<_> = late
-            .map(|(token, it)| (*token, it.probe, it.explain(&UpstreamError::TimedOut)))
+            .map(|(token, it)| (*token, it.probe, it.failure(&UpstreamError::TimedOut)))
             .collect();
-        for (token, probe, why) in late {
+        for (token, probe, failure) in late {
             self.end_probe(token);
-            self.failed(probe, why);
+            self.failed(probe, failure);
         }
     }
 
-    /// `why` is the reason that `homing health` shows.
-    fn failed(&mut self, probe: Probe, why: String) {
+    fn failed(&mut self, probe: Probe, failure: Failure) {
         self.setup
             .user_table
             .backend_dns
             .connection_failed(probe.ip);
-        self.health.probed(probe, Err(why), self.now, clock::wall());
+        self.health
+            .probed(probe, Err(failure), self.now, clock::wall());
     }
 
     /// A number for a new socket.

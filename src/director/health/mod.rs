@@ -74,6 +74,8 @@ struct Worker {
     asked: Option<Receiver<RingView>>,
     next_tick: Mono,
     next_beat: Mono,
+    /// When sessions may be probed again.
+    next_session_probe: Mono,
     /// Since when the votes are too few for a failover.
     no_quorum_since: Option<Mono>,
     /// What of [`Health::news`] all were told.

@@ -3,11 +3,14 @@
 use std::io;
 use std::time::Duration;
 
+use homing_mail::backend_dialogue::Inquiry;
 use homing_mail::health_check::HealthDialogue;
 use homing_net::TlsPeer;
+use homing_net::driver::Driver;
 use homing_shared::backend::{RunningInquiry, UpstreamError};
 
-use homing_core::health::Probe;
+use homing_core::Mono;
+use homing_core::health::{Failure, Probe};
 
 /// A probe that is under way.
 pub(super) struct Probing {
@@ -17,8 +20,37 @@ pub(super) struct Probing {
 }
 
 impl Probing {
+    /// Speaks first if half of the timeout has passed without a greeting, to tell a hung backend from a full one.
+    pub fn prompt_if_late(&mut self, now: Mono, io: &mut dyn Driver) {
+        let RunningInquiry {
+            upstream,
+            inquiry,
+            deadline,
+        } = &mut self.running;
+        let is_late = now + self.timeout / 2 >= *deadline;
+        if is_late && upstream.is_connected() && !upstream.is_handshaking() {
+            inquiry.prompt_greeting();
+            let output = inquiry.take_output();
+            if !output.is_empty() {
+                upstream.send(output, io);
+            }
+        }
+    }
+
+    /// The failure that this error of its connection means.
+    pub fn failure(&self, error: &UpstreamError) -> Failure {
+        let is_silence = matches!(
+            error,
+            UpstreamError::Closed | UpstreamError::TimedOut | UpstreamError::NoGreeting
+        );
+        Failure {
+            why: self.explain(error),
+            lacks_greeting: is_silence && self.running.inquiry.awaits_greeting(),
+        }
+    }
+
     /// Why it has failed, for the log and `homing health`.
-    pub fn explain(&self, error: &UpstreamError) -> String {
+    fn explain(&self, error: &UpstreamError) -> String {
         let RunningInquiry {
             upstream, inquiry, ..
         } = &self.running;

@@ -187,6 +187,8 @@ pub struct BackendDialogue {
     line_start: usize,
     /// Set by the first line that was refused. Nothing is written after it.
     unsafe_line: Option<UnsafeLine>,
+    /// The tag of a command that was sent before the greeting. Its response is skipped.
+    early_tag: Option<&'static str>,
 }
 
 impl BackendDialogue {
@@ -210,6 +212,7 @@ impl BackendDialogue {
             consumed: 0,
             line_start: 0,
             unsafe_line: None,
+            early_tag: None,
         }
     }
 
@@ -231,6 +234,10 @@ impl BackendDialogue {
             self.consumed += length;
             if self.consumed > MAX_DIALOGUE {
                 return Err(DialogueError::Flood);
+            }
+            if (self.early_tag).is_some_and(|tag| line.starts_with(tag.as_bytes())) {
+                self.input.discard(length);
+                continue;
             }
             let awaited = match self.phase {
                 Phase::Awaiting(awaited) => awaited,
@@ -405,6 +412,14 @@ impl BackendDialogue {
     pub(crate) fn command(&mut self, command: &CheckCommand) {
         self.say(&[&command.line]);
         self.phase = Phase::Awaiting(command.awaits);
+    }
+
+    /// Sends a tagged command that does not wait for the greeting, unless one was sent already.
+    pub(crate) fn say_early(&mut self, command: &'static str) {
+        if self.early_tag.is_none() {
+            self.early_tag = Some(split_tag(command).0);
+            self.say(&[command.as_bytes()]);
+        }
     }
 
     /// Writes a line. One with CR, LF or NUL in it fails the next step.

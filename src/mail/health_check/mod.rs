@@ -44,6 +44,23 @@ impl HealthDialogue {
         }
     }
 
+    /// Whether the backend has not greeted yet. That includes the time before the connection, and before implicit TLS.
+    pub fn awaits_greeting(&self) -> bool {
+        let backend = self.backend.as_ref();
+        backend.is_none_or(|backend| backend.awaits_greeting() && !backend.is_secured())
+    }
+
+    /// Asks an IMAP server whose greeting is late whether a process has the connection. A Dovecot that waits for its auth
+    /// process says so at once, which counts as a greeting. One at its process limit stays silent.
+    pub fn prompt_greeting(&mut self) {
+        if self.awaits_greeting()
+            && let Some(backend) = &mut self.backend
+            && backend.syntax.name == Protocol::Imap.name()
+        {
+            backend.say_early("w NOOP");
+        }
+    }
+
     /// What is missing if the check ends now.
     pub fn waits_for(&self) -> String {
         let Some(backend) = &self.backend else {

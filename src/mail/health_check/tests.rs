@@ -63,6 +63,27 @@ fn a_check_goes_on_after_preauth_and_stops_at_an_answer_out_of_turn() {
 }
 
 #[test]
+fn a_late_imap_greeting_is_prompted_once_and_the_response_is_skipped() {
+    let prompt = |dialogue: &mut Dialogue| {
+        dialogue.prompt_greeting();
+        answer(dialogue, b"").unwrap()
+    };
+    assert_eq!(prompt(&mut Dialogue::new(Protocol::Pop3, false, None)), "");
+    let mut dialogue = Dialogue::new(Protocol::Imap, false, None);
+    assert_eq!(prompt(&mut dialogue), "w NOOP|");
+    assert_eq!(prompt(&mut dialogue), "");
+    talk(
+        dialogue,
+        &[
+            ("* OK Waiting for authentication process", "h NOOP|"),
+            (GREETING, ""),
+            ("w OK NOOP completed.", ""),
+            ("h OK NOOP completed.", "<done h LOGOUT>"),
+        ],
+    );
+}
+
+#[test]
 fn a_banner_is_a_greeting_and_an_answer() {
     talk(
         Dialogue::new(Protocol::Imap, false, None),

@@ -60,6 +60,10 @@ impl CommandScanner {
         Ok(count)
     }
 
+    pub fn is_imap(&self) -> bool {
+        self.protocol == Protocol::Imap
+    }
+
     pub fn scan_backend(&mut self, bytes: &[u8]) {
         if self.exchange.scan_backend(self.protocol, bytes) {
             (self.literal, self.command) = (0, new_line(self.protocol));

@@ -17,6 +17,7 @@
 //! | `responses` | the responses of those protocols, and their literals |
 //! | `line` | the command name and the last bytes of a line of those protocols |
 //! | `message_end` | submission: the end of DATA, also where servers differ on it |
+//! | `probe` | a command of the proxy's own, which shows that the backend still works |
 //! | `smtp` | submission: commands, replies, transactions, DATA and BDAT |
 
 use std::time::Duration;
@@ -25,6 +26,7 @@ use serde::{Deserialize, Serialize};
 
 use self::commands::CommandScanner;
 pub(crate) use self::commands::UNAUTHENTICATE;
+pub use self::probe::{Filtered, SessionProbe};
 use self::smtp::SmtpScanner;
 use crate::Protocol;
 use crate::dialogue::BackendExtensions;
@@ -34,6 +36,7 @@ mod commands;
 mod exchange;
 mod line;
 mod message_end;
+mod probe;
 mod responses;
 mod smtp;
 

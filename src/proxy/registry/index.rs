@@ -28,6 +28,8 @@ use super::session::{ListPosition, LiveSession, SessionProtocol};
 
 /// Locks, so that threads seldom wait for each other.
 pub(super) const SHARDS: usize = 16;
+/// The sessions that a sample takes of each shard.
+const SAMPLE_OF_SHARD: usize = 32;
 
 /// Sessions by a hash. An entry takes two words. No entry has `None`, which stands before the sessions of its hash.
 #[derive(Default)]
@@ -383,6 +385,17 @@ impl SessionIndex {
         for shard in &self.shards {
             let shard = shard.lock();
             found.extend(shard.backends(host).flatten().map(|it| Arc::clone(&it.0)));
+        }
+        found
+    }
+
+    /// Some of the sessions at a backend, and all if they are few. The cost does not grow with their number.
+    pub(super) fn sample_at(&self, backend: BackendId) -> Vec<Arc<LiveSession>> {
+        let mut found = Vec::new();
+        for shard in &self.shards {
+            let shard = shard.lock();
+            let sessions = shard.backends(Some(backend)).flatten();
+            found.extend(sessions.take(SAMPLE_OF_SHARD).map(|it| Arc::clone(&it.0)));
         }
         found
     }

@@ -1,11 +1,12 @@
 //! The registry as the director's threads see it.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-use homing_core::UserHash;
 use homing_core::records::Records;
 use homing_core::ring::{Kick, LocalTask};
 use homing_core::snapshot::Snapshot;
+use homing_core::{Mono, UserHash};
 use homing_net::clock;
 use homing_shared::local_proxy::{KickedSessions, LocalProxy, ReturnCheck, SessionKicks};
 use homing_user_table::homes::{UserMap, Wake};
@@ -132,6 +133,14 @@ impl LocalProxy for Registry {
 
     fn apply_login_news(&self, origin: MemberId, news: &LoginNews) {
         self.hear(origin, news);
+    }
+
+    fn probe_sessions(&self, backend: BackendId) {
+        self.begin_session_probes(backend);
+    }
+
+    fn take_passed_session_probes(&self) -> BTreeMap<BackendId, Mono> {
+        self.session_probes.take_passes()
     }
 
     fn check_before_return(&self, backend: BackendId, snapshot: &Snapshot) -> ReturnCheck {

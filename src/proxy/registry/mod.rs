@@ -9,6 +9,7 @@ mod local_proxy;
 mod logins;
 mod named;
 mod owner;
+mod probes;
 mod quiet;
 mod relocated;
 mod session;
@@ -57,6 +58,7 @@ pub use inquiries::QuietInquiries;
 pub(crate) use logins::LoginGuard;
 use logins::PendingLogins;
 pub(crate) use owner::SessionOwner;
+use probes::SessionProbes;
 use quiet::QuietMarks;
 use session::GracefulEnd;
 pub(crate) use session::{Extras, PENDING_LOGIN};
@@ -86,6 +88,8 @@ pub struct Registry {
     pub presence: Maintenance,
     /// Backends that this proxy cannot connect to.
     pub unreachable: Arc<Unreachable>,
+    /// Backends without a greeting that still complete commands.
+    pub(crate) session_probes: SessionProbes,
     /// The limits and the metrics of LMTP, doveadm and quota-status.
     pub(crate) routed: Arc<RoutedCounts>,
     /// The process before this one.

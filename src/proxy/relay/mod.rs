@@ -8,6 +8,7 @@
 //! | `traffic` | passes bytes on, by copy or by splice |
 //! | `delivery` | watches whether the backend acknowledges them |
 //! | `observation` | counts them, and traces them |
+//! | `probing` | whether a backend without a greeting still completes commands |
 //! | `place` | whether the session is still where its user lives |
 //! | `graceful`, `graceful_step` | when it may end without disturbing its user |
 //! | `ending` | why and how it ends |
@@ -20,6 +21,7 @@ mod graceful_step;
 mod moving;
 mod observation;
 mod place;
+mod probing;
 mod session;
 mod traffic;
 

@@ -8,14 +8,14 @@ use std::sync::Arc;
 use homing_core::Mono;
 use homing_mail::Secret;
 use homing_mail::sasl::{Mechanism, Passed};
-use homing_mail::scanner::Scanner;
+use homing_mail::scanner::{Scanner, SessionProbe};
 use homing_net::Stream;
 use homing_net::driver::{Detached, Driver};
 use homing_wire::takeover::{Fault, Kind, decode, encode};
 use serde::{Deserialize, Serialize};
 
 use super::delivery::DeliveryWatch;
-use super::session::{BackendClose, ClientFlow, PlaceState, Relay};
+use super::session::{BackendClose, ClientFlow, PlaceState, Relay, RelayExtras};
 use crate::config::Service;
 use crate::connection::buffers::{Buffers, Width};
 use crate::connection::client_end::ClientEnd;
@@ -64,8 +64,13 @@ pub(crate) struct Departing {
 }
 
 impl Relay {
-    /// Whether another process can go on with it. One that is about to end stays.
+    /// Whether another process can go on with it now.
     pub fn can_move(&self) -> bool {
+        self.will_move() && self.probe().is_none_or(SessionProbe::is_passive)
+    }
+
+    /// Whether it can move now, or when its probe is over. One that is about to end stays.
+    pub fn will_move(&self) -> bool {
         !self.client.has_finished()
             && !self.ends_gracefully
             && !self.entered.is_kicked()
@@ -126,7 +131,7 @@ impl Relay {
             backend,
             delivery: DeliveryWatch::default(),
             user: context.placement.user_of(about),
-            typed: moved.typed.map(|name| Box::new(name.into())),
+            extras: moved.typed.map(|name| RelayExtras::with_typed(name.into())),
             mechanism: mechanism(moved.mechanism),
             local: moved.local,
             refreshed: moved.refreshed,
@@ -208,13 +213,14 @@ impl Departing {
             return None;
         }
         let width = relay.client.buffers.width();
+        let typed = relay.typed().map(<[u8]>::to_vec);
         let streams = [relay.client.stream.export()?, relay.backend.export()?];
         let state = encode(&MovedSession {
             ends: [
                 MovedEnd::of(&streams[0], &client),
                 MovedEnd::of(&streams[1], &backend),
             ],
-            typed: relay.typed.as_deref().map(|name| &**name),
+            typed: typed.as_deref(),
             mechanism: relay.mechanism.name(),
             local: relay.local,
             refreshed: relay.refreshed,

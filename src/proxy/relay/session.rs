@@ -9,7 +9,7 @@ use homing_core::{Mono, UserKey};
 use homing_mail::Secret;
 use homing_mail::log::Who;
 use homing_mail::sasl::Mechanism;
-use homing_mail::scanner::Scanner;
+use homing_mail::scanner::{Scanner, SessionProbe};
 use homing_net::Stream;
 use homing_net::clock::{self, nanos};
 use homing_net::driver::Driver;
@@ -96,6 +96,28 @@ pub(super) enum PlaceState {
     Overdue,
 }
 
+/// What few sessions have. It takes one word of the others.
+#[derive(Debug, Default)]
+pub(super) struct RelayExtras {
+    /// The name that has logged in, if it is not the mailbox's.
+    typed: Option<Box<[u8]>>,
+    pub probe: Option<SessionProbe>,
+}
+
+impl RelayExtras {
+    /// Those of a session that has logged in by another name than its mailbox's.
+    pub fn with_typed(name: Box<[u8]>) -> Box<RelayExtras> {
+        Box::new(RelayExtras {
+            typed: Some(name),
+            probe: None,
+        })
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.typed.is_none() && self.probe.is_none()
+    }
+}
+
 /// A client that is logged in. It is this one value: it points into no other connection and no task, and its timer and
 /// its sockets are numbers.
 pub(crate) struct Relay {
@@ -116,8 +138,7 @@ pub(crate) struct Relay {
     pub(super) names_seen: u32,
     /// It ends when nothing is under way, and its thread looks after that.
     pub(super) ends_gracefully: bool,
-    /// The name that has logged in, if it is not the mailbox's. That is rare, so it takes one word here.
-    pub(super) typed: Option<Box<Box<[u8]>>>,
+    pub(super) extras: Option<Box<RelayExtras>>,
     pub(super) mechanism: Mechanism,
     /// Where the client has connected to.
     pub(super) local: IpAddr,
@@ -141,13 +162,18 @@ impl Relay {
             refreshed: clock::wall().0 as u32,
             names_seen: 0,
             ends_gracefully: false,
-            typed: login.typed.map(Box::new),
+            extras: login.typed.map(RelayExtras::with_typed),
             mechanism: login.mechanism,
             local: login.local,
             counted: [0; 2],
             trace: None,
         };
         (relay, login.pipelined)
+    }
+
+    /// The name that has logged in, if it is not the mailbox's.
+    pub(super) fn typed(&self) -> Option<&[u8]> {
+        self.extras.as_ref()?.typed.as_deref()
     }
 
     pub fn client_mut(&mut self) -> &mut ClientEnd {
@@ -236,7 +262,7 @@ impl Relay {
     pub(super) fn log_line(&self, event: fmt::Arguments<'_>) -> String {
         let live = self.entered.live();
         let who = Who {
-            user: self.typed.as_deref().unwrap_or(&live.about.user),
+            user: self.typed().unwrap_or(&live.about.user),
             mechanism: Some(self.mechanism),
             client: live.about.client,
             local: self.local,

@@ -43,17 +43,13 @@ impl Relay {
         side: Side,
         context: &mut SessionContext<'_>,
     ) -> ControlFlow<RelayEnd> {
+        if self.probe().is_some() || side == Side::Client && self.scanner.held_until().is_some() {
+            return self.received_in_copy(side, context);
+        }
         let client = &mut self.client.stream;
         let sent_before = self.backend.sent + client.sent;
         let mut verdict = Ok(());
         let passed = match side {
-            Side::Client if self.scanner.held_until().is_some() => match client.open(context.io) {
-                Ok(plain) => {
-                    self.pass_plain(plain, context)?;
-                    Ok(())
-                }
-                Err(fault) => Err(fault),
-            },
             Side::Client => client.pass_to(&mut self.backend, context.io, |said| {
                 self.client_flow = ClientFlow::Open;
                 trace_bytes(&mut self.trace, &self.scanner, side, said, context.now);
@@ -77,6 +73,25 @@ impl Relay {
         }
     }
 
+    /// Gives what came from one side to the other, where a hold or a probe may keep a part of it.
+    #[cold]
+    fn received_in_copy(
+        &mut self,
+        side: Side,
+        context: &mut SessionContext<'_>,
+    ) -> ControlFlow<RelayEnd> {
+        let stream = match side {
+            Side::Client => &mut self.client.stream,
+            Side::Backend => &mut self.backend,
+        };
+        match (stream.open(context.io), side) {
+            (Ok(plain), Side::Client) => self.pass_plain(plain, context)?,
+            (Ok(plain), Side::Backend) => self.pass_probed(&plain, context)?,
+            (Err(fault), _) => return self.ended(side, Some(&io::Error::other(fault)), context),
+        }
+        self.pass_half_close(context)
+    }
+
     /// Gives the backend plain text of the client, as far as it is not held.
     pub(super) fn pass_plain(
         &mut self,
@@ -95,6 +110,8 @@ impl Relay {
                 plain.truncate(count);
                 self.trace
                     .take_if(|trace| !trace.record(Side::Client, &plain, context.now));
+                let skipped = self.probe_mut().map_or(0, |it| it.skip_client(&plain));
+                plain.drain(..skipped);
                 self.backend.send(plain, context.io);
                 self.note_activity(context.now);
                 Continue(())
@@ -152,6 +169,7 @@ impl Relay {
             _ if self.client.stream.has_tls() || self.backend.has_tls() || self.trace.is_some() => {
                 0
             }
+            _ if self.probe().is_some() => 0,
             Side::Client => self.scanner.opaque_from_client(),
             Side::Backend => self.scanner.opaque_from_backend(),
         };

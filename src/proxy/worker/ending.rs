@@ -206,7 +206,7 @@ impl Worker {
         };
         let grace = drain.grace();
         let moves =
-            self.state.departures_mut().is_some() && self.relay(key).is_some_and(Relay::can_move);
+            self.state.departures_mut().is_some() && self.relay(key).is_some_and(Relay::will_move);
         let step = match cause {
             DrainCause::Leave => self.step_towards_end(key, &grace, Relay::kick_for_leave, now),
             DrainCause::Exit if moves => GracefulStep::GoOn,

@@ -63,6 +63,8 @@ pub(crate) enum ThreadCommand {
     CheckPlace(Option<Token>),
     /// Trace the session with this key, if its user is traced.
     Trace(usize),
+    /// Probe the session with this key, if it is at this backend.
+    Probe(usize, BackendId),
     /// Close the connections of routed clients to this backend, whose address has changed.
     LeaveAddress(BackendId),
     /// End a connection before its login: another thread needs room for a client that has arrived at this time.

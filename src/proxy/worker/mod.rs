@@ -582,6 +582,13 @@ impl Worker {
                     self.plan_check(None);
                 }
                 ThreadCommand::Trace(key) => self.with_relay(key, clock::mono(), Relay::join_trace),
+                // A probe would hold up the session's move to the next process.
+                ThreadCommand::Probe(..) if self.state.departures_mut().is_some() => {}
+                ThreadCommand::Probe(key, backend) => {
+                    self.with_relay(key, clock::mono(), |relay, context| {
+                        relay.begin_probe(backend, context)
+                    });
+                }
                 ThreadCommand::LeaveAddress(backend) => {
                     self.routed
                         .leave_address(backend, &mut self.thread, clock::mono());

@@ -26,8 +26,8 @@ pub enum UpstreamError {
     TimedOut,
     /// The time is over, and the backend has not greeted on a connection without TLS.
     #[error(
-        "it accepts connections and sends no greeting: it hangs, or this port has TLS from the first byte and needs \
-         mail_backend_tls = \"implicit\""
+        "it accepts connections and sends no greeting: it hangs, is at its process_limit, or this port has TLS from the \
+         first byte and needs mail_backend_tls = \"implicit\""
     )]
     NoGreeting,
     /// TLS has failed.

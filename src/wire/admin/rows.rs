@@ -109,7 +109,7 @@ pub struct HealthRow {
     pub votes_good: u32,
     /// Proxies that must agree.
     pub quorum: u32,
-    /// `in-service`, `kept`, `floor`, `fence-pending`, `fence-failed`, `falling`, `down`, `rising`, `held` or `down-by-hand`.
+    /// `in-service`, `not-accepting`, `kept`, `floor`, `fence-pending`, `fence-failed`, `falling`, `down`, `rising`, `held` or `down-by-hand`.
     pub decision: String,
     /// The same in words.
     pub reason: String,

@@ -26,13 +26,15 @@ pub use fence::{FenceLock, FenceOutcome, FenceResult};
 /// Major version; another one is refused.
 pub const MAJOR: u32 = 1;
 /// Minor version; another one is understood.
-pub const MINOR: u32 = 3;
+pub const MINOR: u32 = 4;
 /// Minor version from which on a director understands [`Line::Acts`].
 pub const KNOWS_ACTS: u32 = 1;
 /// Minor version from which on a director knows the fence command and its lines.
 pub const KNOWS_FENCE: u32 = 2;
 /// Minor version from which on a director knows [`Line::Checks`] and [`Line::Check`].
 pub const KNOWS_CHECKS: u32 = 3;
+/// Minor version from which on a director knows [`Verdict::NotAccepting`] and [`Line::Alive`].
+pub const KNOWS_NOT_ACCEPTING: u32 = 4;
 /// Most bytes of a line, LF included.
 pub const MAX_LINE: usize = 1024;
 /// Most bytes of an error's text; the rest is cut off.
@@ -52,6 +54,8 @@ pub enum Verdict {
     Good,
     /// One of its checks is bad.
     Failed,
+    /// It greets no new client, but is known to work otherwise.
+    NotAccepting,
 }
 
 /// Who has set the state of a backend, and what is under way.
@@ -74,7 +78,7 @@ pub enum Kind {
 pub struct Mark {
     /// Who, and what.
     pub kind: Kind,
-    /// The weight that it is to have, where slow start has given it another one.
+    /// The weight that it is to have, where health has given it another one.
     pub weight: Option<u32>,
     /// Since when it is up or down by health, as the ring has it, seconds since 1970; 0: not said.
     pub at: u64,
@@ -87,6 +91,11 @@ impl Mark {
         weight: None,
         at: 0,
     };
+
+    /// The operator's weight of a backend to which health gives weight 0, because it is not accepting.
+    pub fn withdrawn_weight(self) -> Option<u32> {
+        self.weight.filter(|_| self.kind == Kind::Auto)
+    }
 
     /// Whether health has taken the backend down, or is about to.
     pub fn is_down_by_health(self) -> bool {
@@ -128,6 +137,8 @@ pub enum Line {
         /// Why it failed; empty otherwise.
         why: String,
     },
+    /// Whether a backend that does not greet the sender completes its sessions' commands, or greets it at another port.
+    Alive(BackendId, bool),
     /// The sender says nothing of a backend any more.
     Gone(BackendId),
     /// What is remembered of a backend.
@@ -194,6 +205,11 @@ impl Line {
                 text(verdict.word(), out);
                 push(*since, out);
                 text(cut(why), out);
+            }
+            Line::Alive(ip, is_alive) => {
+                out.extend_from_slice(b"ALIVE");
+                address(ip.released_form(), out);
+                push(u64::from(*is_alive), out);
             }
             Line::Gone(ip) => {
                 out.extend_from_slice(b"GONE");
@@ -270,6 +286,7 @@ impl Line {
                 since: fields.number()?,
                 why: cut(&fields.text()?).to_owned(),
             },
+            "ALIVE" => Line::Alive(BackendId::new(fields.address()?), fields.flag()?),
             "GONE" => Line::Gone(BackendId::new(fields.address()?)),
             "MARK" => Line::Mark(fields.mark()?),
             "RING" => fields.ring()?,
@@ -297,9 +314,10 @@ impl Line {
     }
 }
 
-const WORDS: [&str; 13] = [
+const WORDS: [&str; 14] = [
     "HOMING-HEALTH",
     "VOTE",
+    "ALIVE",
     "GONE",
     "MARK",
     "RING",
@@ -314,12 +332,21 @@ const WORDS: [&str; 13] = [
 ];
 
 impl Verdict {
+    /// Every verdict.
+    pub const ALL: [Verdict; 4] = [
+        Verdict::Unknown,
+        Verdict::Good,
+        Verdict::Failed,
+        Verdict::NotAccepting,
+    ];
+
     /// Its name in lines and in tables.
     pub fn word(self) -> &'static str {
         match self {
             Verdict::Unknown => "unknown",
             Verdict::Good => "good",
             Verdict::Failed => "failed",
+            Verdict::NotAccepting => "not-accepting",
         }
     }
 }
@@ -407,9 +434,10 @@ impl Fields<'_> {
     }
 
     fn verdict(&mut self) -> Result<Verdict, HealthError> {
-        let all = [Verdict::Unknown, Verdict::Good, Verdict::Failed];
         let word = self.next()?;
-        let found = all.into_iter().find(|it| it.word().as_bytes() == word);
+        let found = Verdict::ALL
+            .into_iter()
+            .find(|it| it.word().as_bytes() == word);
         found.ok_or_else(|| self.wrong())
     }
 

@@ -57,7 +57,7 @@ fn any_check_line() -> impl Strategy<Value = Line> {
 }
 
 fn any_line() -> impl Strategy<Value = Line> {
-    let verdict = prop::sample::select(vec![Verdict::Unknown, Verdict::Good, Verdict::Failed]);
+    let verdict = prop::sample::select(Verdict::ALL.to_vec());
     let kind = prop_oneof![
         Just(Kind::Auto),
         Just(Kind::Held),
@@ -76,7 +76,10 @@ fn any_line() -> impl Strategy<Value = Line> {
                 why
             }
         ),
-        any::<BackendId>().prop_map(Line::Gone),
+        prop_oneof![
+            any::<BackendId>().prop_map(Line::Gone),
+            any::<(BackendId, bool)>().prop_map(|(ip, is_alive)| Line::Alive(ip, is_alive)),
+        ],
         (
             any::<BackendId>(),
             any::<u64>(),
@@ -130,7 +133,7 @@ fn the_lines_of_the_page() {
     };
     let me = MemberId::new([10, 1, 0, 2].into(), 9090);
     let hello = Line::Hello { minor: MINOR, me };
-    assert_eq!(bytes(&hello), "HOMING-HEALTH\t1\t3\t10.1.0.2\t9090\n");
+    assert_eq!(bytes(&hello), "HOMING-HEALTH\t1\t4\t10.1.0.2\t9090\n");
     assert_eq!(bytes(&Line::Acts(true)), "ACTS\t1\n");
     let mark = MarkLine {
         ip: [10, 2, 0, 11].into(),

@@ -17,6 +17,7 @@
 mod backends;
 mod checks;
 mod fence;
+mod full;
 mod hung;
 mod links;
 mod mixed;

@@ -29,6 +29,19 @@ impl Certified {
         self.dovecot_known_as(site, number, number, version)
     }
 
+    /// One with further lines in its configuration.
+    pub fn dovecot_with(
+        &self,
+        site: &Site,
+        number: usize,
+        version: Version,
+        more: &str,
+    ) -> Dovecot {
+        let pair = self.authority.give(backend_address(site, number).into());
+        let tls = with_certificate(site, number, version, &pair);
+        dovecot(site, number, version, &(tls + more))
+    }
+
     /// One whose certificate is that of another backend, at whose address it is reached.
     pub fn dovecot_known_as(
         &self,

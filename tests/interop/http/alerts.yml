@@ -867,6 +867,19 @@ tests:
         eval_time: 20m
         exp_samples:
           - {labels: '{alertname="HomingBackendKept"}', value: 1}
+  - name: HomingBackendNotAccepting
+    interval: 1m
+    input_series:
+      - {series: 'up{job="homing",instance="d1:8080"}', values: '1x60'}
+      - {series: 'homing_backend_not_accepting{job="homing",instance="d1:8080",backend="10.0.0.1",tag=""}', values: '0x10 1 0 1 0 1 0 1x50'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate='firing'})
+        eval_time: 10m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertstate='firing'})
+        eval_time: 16m
+        exp_samples:
+          - {labels: '{alertname="HomingBackendNotAccepting"}', value: 1}
   - name: HomingFenceCommandFails
     interval: 1m
     input_series:

@@ -78,6 +78,11 @@ fn decisions(rows: &[HealthRow], out: &mut Exposition) {
     each("homing_backend_kept", help, |it| {
         matches!(it.decision.as_str(), "kept" | "floor").into()
     });
+    let help =
+        "1: the backend serves its sessions, but greets no new client, as at its process limit.";
+    each("homing_backend_not_accepting", help, |row| {
+        (row.decision == "not-accepting").into()
+    });
     let help = "1: the backend has failed and keeps its users, because the fence command fails or cannot run.";
     each("homing_backend_fence_failed", help, |row| {
         (row.decision == "fence-failed").into()

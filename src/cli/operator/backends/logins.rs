@@ -7,7 +7,7 @@ use crate::operator::display::output;
 use crate::operator::failure::Failure;
 use homing_core::availability::{
     CertificateWarning, FenceCommandFacts, HomesFacts, MAP_REFUSED, PROMISE_VOID, StateFault,
-    UnreachableBackend, is_about_locators, is_about_split, is_about_standby,
+    UnreachableBackend, is_about_full_backend, is_about_locators, is_about_split, is_about_standby,
 };
 use homing_wire::admin::{Command, LoginsRow};
 
@@ -36,6 +36,7 @@ pub(crate) fn warn_of_hidden_faults(client: &mut Client) {
             || CertificateWarning::is_subject_of(&row.text)
             || FenceCommandFacts::is_subject_of(&row.text)
             || StateFault::is_subject_of(&row.text)
+            || is_about_full_backend(&row.text)
             || is_about_split(&row.text)
             || is_about_standby(&row.text)
             || is_about_locators(&row.text)

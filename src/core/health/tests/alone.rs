@@ -399,11 +399,9 @@ fn checks_are_for_their_tag_and_their_backends() {
     policy.checks[0].tag = Some(b"a".to_vec());
     policy.checks.push(Plan {
         name: "only".to_owned(),
-        rhythm: RHYTHM,
         tag: None,
-        except_tags: [].into(),
         backends: [ip(4)].into(),
-        failover: true,
+        ..policy.checks[0].clone()
     });
     let mut world = World::new(1, 6, &policy);
     for n in 1..=2 {

@@ -19,6 +19,7 @@ use homing_wire::line::Splitter;
 
 mod alone;
 mod fence;
+mod full;
 mod partly;
 mod settings;
 mod standby;
@@ -41,6 +42,8 @@ fn policy() -> Policy {
         checks: vec![Plan {
             name: "imap".to_owned(),
             rhythm: RHYTHM,
+            port: 143,
+            awaits_greeting: true,
             tag: None,
             except_tags: BTreeSet::new(),
             backends: BTreeSet::new(),
@@ -71,6 +74,10 @@ struct Node {
     blind: BTreeSet<BackendId>,
     /// This many of a hundred of its probes of a backend fail.
     partly: BTreeMap<BackendId, u64>,
+    /// Backends that do not greet its first check.
+    ungreeted: BTreeSet<BackendId>,
+    /// Backends that complete the commands of its sessions.
+    sessions: BTreeSet<BackendId>,
     /// The second check fails at all backends.
     no_login: bool,
     /// Its version of the protocol is 1.0.
@@ -111,6 +118,7 @@ impl World {
                     tag: Vec::new(),
                     vhosts: 100,
                     down: false,
+                    is_drained: false,
                     changed: Wall(0),
                     users: 10,
                     role: None,
@@ -124,6 +132,8 @@ impl World {
             list: list.clone(),
             blind: BTreeSet::new(),
             partly: BTreeMap::new(),
+            ungreeted: BTreeSet::new(),
+            sessions: BTreeSet::new(),
             no_login: false,
             is_old: false,
             ignores_kills: false,
@@ -214,11 +224,19 @@ impl World {
             let fails = node.blind.contains(&probe.ip)
                 || next() % 100 < part
                 || node.no_login && probe.check == 1;
-            let result = match fails {
-                true => Err("refused".to_owned()),
+            let lacks_greeting = !fails && probe.check == 0 && node.ungreeted.contains(&probe.ip);
+            let why = "refused".to_owned();
+            let result = match fails || lacks_greeting {
+                true => Err(Failure {
+                    why,
+                    lacks_greeting,
+                }),
                 false => Ok(()),
             };
             node.health.probed(probe, result, now, wall);
+        }
+        for ip in &node.health.backends_in_doubt(now) & &node.sessions {
+            node.health.session_passed(ip, now);
         }
         for step in steps {
             match step {

@@ -59,6 +59,12 @@ impl Drains {
             .filter(move |drain| drain.shown.ip == backend)
     }
 
+    /// The backends that a drain keeps without a weight.
+    pub fn backends(&self) -> impl Iterator<Item = BackendId> {
+        let in_force = self.0.iter().filter(|drain| !drain.is_over);
+        in_force.map(|drain| drain.shown.ip)
+    }
+
     /// Whether this director is moving users away from this backend.
     pub fn is_active(&self, backend: BackendId) -> bool {
         self.0

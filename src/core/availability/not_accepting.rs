@@ -1,0 +1,38 @@
+//! Backends that serve their sessions, and greet no new client.
+
+use std::collections::BTreeMap;
+
+use super::{CanLogIn, HEALTH, Objection};
+use crate::health::{Decision, Row};
+use crate::ip_text::ip_text;
+
+/// Follows the backend in the text of each objection.
+const PREDICATE: &str = "is not accepting";
+
+/// One objection for each backend that is not accepting.
+pub fn of_full_backends(checks: &[Row]) -> Vec<Objection> {
+    let full = checks.iter().filter_map(|row| match row.decision {
+        Decision::NotAccepting { gets_new_users } => Some((row.ip, gets_new_users)),
+        _ => None,
+    });
+    let objection = |(ip, gets_new_users)| Objection {
+        everybody: CanLogIn::Partly,
+        text: format!(
+            "backend {} {PREDICATE}: its sessions work, but new logins get no greeting, and new users {}. \
+             In Dovecot, raise process_limit of the login services, or let each process serve many clients",
+            ip_text(ip),
+            match gets_new_users {
+                true => "still go there",
+                false => "go elsewhere",
+            }
+        ),
+        look: HEALTH,
+    };
+    let backends = BTreeMap::from_iter(full);
+    backends.into_iter().map(objection).collect()
+}
+
+/// Whether the text of an objection is one of [`of_full_backends`].
+pub fn is_about_full_backend(text: &str) -> bool {
+    text.starts_with("backend ") && text.contains(PREDICATE)
+}

@@ -1,0 +1,207 @@
+//! A backend that serves its sessions and greets no new client, as Dovecot does at its `process_limit`
+//! (docs/rules/failover.md, a full backend).
+//!
+//! A failover would end working sessions and fill the next backend. So it stays up, and only loses its weight. Its mark
+//! is then `auto` with the operator's weight, which earlier releases pass on and otherwise ignore. Every other state
+//! begins with a weight above 0 again, since they take 0 for a drain.
+
+use std::collections::BTreeSet;
+
+use super::decide::AGAIN;
+use super::weights::{is_step, share, update};
+use super::{Backend, Decision, Health, Kind, Mark, Obstacle, Probe, Step, Verdict, View, Watch};
+use crate::Mono;
+use crate::pairs::PairRole;
+use crate::ring::Request;
+use homing_wire::health::STEPS;
+use homing_wire::identity::BackendId;
+
+impl Health {
+    /// The backends whose sessions should be probed now: a greeting is missing, and no sign of life is as recent.
+    pub fn backends_in_doubt(&self, now: Mono) -> BTreeSet<BackendId> {
+        let Some(view) = &self.view else {
+            return BTreeSet::new();
+        };
+        let is_in_doubt = |(probe, watch): &(&Probe, &Watch)| {
+            let plan = &self.policy.checks[probe.check];
+            let is_up = || view.backends.get(&probe.ip).is_some_and(|it| !it.down);
+            plan.failover && watch.needs_sign_of_life(plan.rhythm, now) && is_up()
+        };
+        let watches = self.watches.iter().filter(is_in_doubt);
+        watches.map(|(probe, _)| probe.ip).collect()
+    }
+
+    /// A backend has completed a command of a session at this time.
+    pub fn session_passed(&mut self, ip: BackendId, at: Mono) {
+        self.note_sign_of_life(ip, None, at);
+    }
+
+    /// `port`: where the backend has greeted. That says nothing for the checks of the same port.
+    pub(super) fn note_sign_of_life(&mut self, ip: BackendId, port: Option<u16>, at: Mono) {
+        let before = self.sees_life(ip);
+        for (probe, watch) in self.watches.range_mut(Probe::all_of(ip)) {
+            if Some(self.policy.checks[probe.check].port) != port {
+                watch.note_sign_of_life(at);
+            }
+        }
+        self.news += u64::from(self.sees_life(ip) != before);
+    }
+
+    /// Whether a greeting is missing here, while this director itself sees the backend work.
+    pub(super) fn sees_life(&self, ip: BackendId) -> bool {
+        self.watches_of(ip).any(|(probe, watch)| {
+            let rhythm = self.policy.checks[probe.check].rhythm;
+            watch.lacks_only_greeting(rhythm) && watch.has_sign_of_life(rhythm)
+        })
+    }
+
+    /// Whether a check fails only because its backend is full. A witness has no sessions, so any director's sign counts.
+    pub(super) fn is_full(&self, probe: Probe, watch: &Watch) -> bool {
+        let rhythm = self.policy.checks[probe.check].rhythm;
+        // A director's next process needs a failed probe of its own before it reports a sign.
+        let grace = (u64::from(rhythm.fall) + 1) * (rhythm.interval + rhythm.timeout);
+        let others_see_life = || self.votes.any_sees_life(probe.ip, grace, self.now);
+        watch.lacks_only_greeting(rhythm) && (watch.has_sign_of_life(rhythm) || others_see_life())
+    }
+
+    /// The decision about a backend in service that is not accepting, or has lost its weight for that. `None`: neither.
+    pub(super) fn judge_acceptance(
+        &mut self,
+        ip: BackendId,
+        backend: &Backend,
+        consensus: Verdict,
+        view: &View,
+        now: Mono,
+    ) -> Option<Decision> {
+        let mark = self.marks.get(ip);
+        let gets_new_users = backend.vhosts > 0;
+        if let Some(weight) = mark.withdrawn_weight() {
+            if consensus == Verdict::Failed {
+                return self.restore_before_failover(ip, backend, weight, view, now);
+            }
+            if self.obstacle.is_none() {
+                self.tend_withdrawal(ip, backend, weight, consensus, now);
+            }
+            // A drain keeps the mark beyond the overload.
+            return Some(match consensus {
+                Verdict::Good => Decision::InService,
+                _ => Decision::NotAccepting { gets_new_users },
+            });
+        }
+        let counts_alone = !matches!(self.obstacle, None | Some(Obstacle::Other(_)));
+        let verdict = match consensus {
+            Verdict::Unknown if counts_alone => self.verdict(ip).0,
+            agreed => agreed,
+        };
+        if verdict != Verdict::NotAccepting {
+            return None;
+        }
+        if self.obstacle.is_none() && self.withdraw(ip, backend, view, now) {
+            return Some(Decision::NotAccepting {
+                gets_new_users: false,
+            });
+        }
+        Some(Decision::NotAccepting { gets_new_users })
+    }
+
+    /// Marks a backend to lose its weight, and returns whether it may. A standby keeps its own: it could not take over
+    /// without.
+    pub(super) fn withdraw(
+        &mut self,
+        ip: BackendId,
+        backend: &Backend,
+        view: &View,
+        now: Mono,
+    ) -> bool {
+        let gets_new_users = backend.vhosts > 0 && PairRole::serves(backend.role);
+        if !gets_new_users || self.floor(ip, view, now).is_some() {
+            return false;
+        }
+        let mark = self.marks.get(ip);
+        let mark = Mark {
+            kind: Kind::Auto,
+            weight: mark.weight.or(Some(backend.vhosts)),
+            ..mark
+        };
+        self.set_whole_mark(ip, mark, now);
+        true
+    }
+
+    /// Keeps the weight at 0 until the backend is good, and then begins a slow start.
+    fn tend_withdrawal(
+        &mut self,
+        ip: BackendId,
+        backend: &Backend,
+        weight: u32,
+        consensus: Verdict,
+        now: Mono,
+    ) {
+        if backend.vhosts > 0 && !is_step(weight, backend.vhosts) {
+            // An operator has given it.
+            return self.end_slow_start(ip, backend, now);
+        }
+        if consensus != Verdict::Good && self.is_checked(ip, now) {
+            if backend.vhosts > 0 && consensus == Verdict::NotAccepting {
+                self.ask(ip, update(ip, 0), now);
+            }
+            return;
+        }
+        let Some(step) = (0..STEPS).rfind(|step| share(weight, *step) == backend.vhosts) else {
+            let first = match self.policy.slow_start {
+                0 => weight,
+                _ => share(weight, 0),
+            };
+            return self.restore(ip, backend, first, now);
+        };
+        if !self.is_withdrawal_under_way(ip, now) {
+            self.begin(ip, Kind::Rising(step), now);
+        }
+    }
+
+    /// It has failed after all. `None`: it has a weight again, and fails over like any other.
+    fn restore_before_failover(
+        &mut self,
+        ip: BackendId,
+        backend: &Backend,
+        weight: u32,
+        view: &View,
+        now: Mono,
+    ) -> Option<Decision> {
+        let has_weight = backend.vhosts > 0 && !self.is_withdrawal_under_way(ip, now);
+        if has_weight || backend.is_drained || self.obstacle.is_some() {
+            return None;
+        }
+        if let Some(kept) = self.floor(ip, view, now) {
+            return Some(kept);
+        }
+        if backend.vhosts == 0 {
+            self.restore(ip, backend, weight, now);
+        }
+        Some(Decision::Falling)
+    }
+
+    /// Orders a weight, which would end an operator's drain.
+    pub(super) fn restore(&mut self, ip: BackendId, backend: &Backend, weight: u32, now: Mono) {
+        if !backend.is_drained {
+            self.ask(ip, update(ip, weight), now);
+        }
+    }
+
+    /// An operator holds the backend. The director that learns of it orders the weight, as no later mark says that 0 was
+    /// health's.
+    pub(super) fn restore_for_operator(&mut self, ip: BackendId, backend: &Backend) {
+        if let Some(weight) = self.marks.get(ip).withdrawn_weight()
+            && backend.vhosts == 0
+            && !backend.is_drained
+        {
+            let order = Request::Order(update(ip, weight));
+            self.steps.push(Step::Ask(order));
+        }
+    }
+
+    /// Whether weight 0 was ordered lately, and may still arrive.
+    fn is_withdrawal_under_way(&self, ip: BackendId, now: Mono) -> bool {
+        let asked = self.asked.get(&ip);
+        asked.is_some_and(|(order, at)| *order == update(ip, 0) && now.since(*at) < AGAIN)
+    }
+}

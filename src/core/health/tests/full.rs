@@ -1,0 +1,228 @@
+//! Backends that greet no new client, with and without sessions that work.
+
+use super::*;
+
+const NOT_ACCEPTING: &str = "not accepting: its sessions stay, new users go elsewhere";
+const KEEPS_WEIGHT: &str = "not accepting: its sessions stay, new users still go there";
+
+impl World {
+    /// The backend greets nobody, and has working sessions at the last director only.
+    fn fill(&mut self, backend: u8) {
+        self.freeze(backend);
+        let last = self.nodes.last_mut().unwrap();
+        last.sessions.insert(ip(backend));
+    }
+
+    fn freeze(&mut self, backend: u8) {
+        for node in &mut self.nodes {
+            node.ungreeted.insert(ip(backend));
+            node.sessions.remove(&ip(backend));
+        }
+    }
+
+    fn greet(&mut self, backend: u8) {
+        for node in &mut self.nodes {
+            node.ungreeted.remove(&ip(backend));
+        }
+    }
+
+    /// Three directors, whose second backend has lost its weight.
+    fn with_full_backend(policy: &Policy) -> World {
+        let mut world = World::new(3, 4, policy);
+        world.run(4);
+        world.fill(2);
+        world.run(SOON);
+        assert_eq!((world.weight(2), world.down(0)), (0, vec![]));
+        world
+    }
+
+    fn ticks_until_down(&mut self, backend: u8) -> u64 {
+        let is_down = |_: &u64| {
+            self.run_ticks(1);
+            self.down(0) == [backend]
+        };
+        (1..100).find(is_down).expect("it goes down")
+    }
+}
+
+#[test]
+fn a_full_backend_loses_only_its_weight_and_starts_slowly() {
+    let mut world = World::with_full_backend(&Policy {
+        fence_limit: Some(Duration::from_secs(9)),
+        ..slow(20)
+    });
+    world.run(120);
+    assert_eq!(world.orders(), 1);
+    for at in 0..3 {
+        assert_eq!(world.decision(at, 2), NOT_ACCEPTING);
+        assert_eq!(world.nodes[at].health.unfenced_backends(world.now), []);
+    }
+    world.greet(2);
+    world.run(5);
+    assert_eq!(world.weight(2), 20);
+    world.fill(2);
+    world.run(SOON);
+    assert_eq!(world.weight(2), 0);
+    world.greet(2);
+    world.run(40);
+    assert_eq!(
+        (world.weight(2), &*world.decision(0, 2)),
+        (100, "in service")
+    );
+}
+
+#[test]
+fn a_frozen_backend_goes_down_as_fast_as_one_that_refuses() {
+    let ticks = |fault: fn(&mut World, u8)| {
+        let mut world = World::with_full_backend(&policy());
+        // The signs of life of an earlier overload do not count.
+        world.greet(2);
+        world.run(70);
+        fault(&mut world, 2);
+        world.ticks_until_down(2)
+    };
+    assert_eq!(ticks(World::freeze), ticks(World::fail));
+}
+
+#[test]
+fn a_full_backend_that_fails_goes_down_and_returns_with_its_weight() {
+    for fault in [World::freeze, World::fail] {
+        let mut world = World::with_full_backend(&policy());
+        fault(&mut world, 2);
+        assert!(world.ticks_until_down(2) < SOON * 4);
+        world.mend(2);
+        world.greet(2);
+        world.run(SOON);
+        assert_eq!((world.weight(2), world.down(0)), (100, vec![]));
+    }
+}
+
+#[test]
+fn an_upgrade_of_the_director_with_the_sessions_is_no_failover() {
+    let mut world = World::with_full_backend(&policy());
+    world.kill(2);
+    world.run(1);
+    world.start(2, 0);
+    world.run(SOON);
+    assert_eq!((world.orders(), world.down(0)), (1, vec![]));
+
+    world.kill(2);
+    world.run(4 * SOON);
+    assert_eq!(world.down(0), [2], "nobody sees it work any more");
+}
+
+#[test]
+fn a_release_right_after_a_start_wins_over_the_saved_mark() {
+    let mut world = World::new(1, 2, &policy());
+    world.nodes[0].health.hold(ip(2));
+    world.run(4);
+    world.power_cut();
+    world.nodes[0].health.release(ip(2));
+    world.run(SOON);
+    assert_eq!(world.decision(0, 2), "in service");
+}
+
+#[test]
+fn one_other_failure_among_missing_greetings_is_no_failover() {
+    let mut world = World::with_full_backend(&policy());
+    world.fail(2);
+    world.run_ticks(3);
+    world.mend(2);
+    world.run(SOON);
+    assert_eq!(world.orders(), 1);
+}
+
+#[test]
+fn the_floor_keeps_the_weight_of_further_full_backends() {
+    let mut world = World::with_full_backend(&policy());
+    for backend in [1, 3, 4] {
+        world.fill(backend);
+        world.run(SOON);
+    }
+    assert_eq!([1, 2, 3, 4].map(|it| world.weight(it)), [0, 0, 100, 100]);
+    assert_eq!(world.decision(0, 4), KEEPS_WEIGHT);
+    assert_eq!(world.orders(), 2);
+}
+
+#[test]
+fn a_greeting_at_another_port_is_a_sign_of_life() {
+    for (port, down) in [(24, vec![]), (143, vec![2])] {
+        let mut policy = policy();
+        policy.checks.push(Plan {
+            port,
+            failover: false,
+            ..policy.checks[0].clone()
+        });
+        let mut world = World::new(1, 4, &policy);
+        world.run(4);
+        world.freeze(2);
+        world.run(SOON);
+        assert_eq!(world.down(0), down);
+    }
+}
+
+#[test]
+fn a_full_primary_is_not_replaced_by_its_standby() {
+    let mut world = World::new(1, 2, &policy());
+    for (backend, role) in [(1, PairRole::Primary), (2, PairRole::Standby)] {
+        world.nodes[0].list.get_mut(&ip(backend)).unwrap().role = Some(role);
+    }
+    world.run(4);
+    world.fill(1);
+    world.run(60);
+    assert_eq!((world.orders(), &*world.decision(0, 1)), (0, KEEPS_WEIGHT));
+}
+
+#[test]
+fn the_weight_comes_back_when_health_stops_deciding() {
+    let ends: [fn(&mut World); 3] = [
+        |world| world.nodes[1].health.hold(ip(2)),
+        |world| set_policy(world, |policy| policy.act = false),
+        |world| {
+            world.power_cut();
+            world.greet(2);
+        },
+    ];
+    for end in ends {
+        let mut world = World::with_full_backend(&policy());
+        end(&mut world);
+        world.run(2 * SOON);
+        assert_eq!(world.weight(2), 100);
+        assert_eq!(world.nodes[0].health.marks().get(ip(2)).weight, None);
+    }
+}
+
+fn set_policy(world: &mut World, change: fn(&mut Policy)) {
+    for node in &mut world.nodes {
+        let mut policy = node.health.policy().clone();
+        change(&mut policy);
+        node.health.set_policy(policy);
+    }
+}
+
+#[test]
+fn an_operators_drain_or_weight_outlasts_the_overload() {
+    let change = |world: &mut World, change: &dyn Fn(&mut Backend)| {
+        for node in &mut world.nodes {
+            change(node.list.get_mut(&ip(2)).unwrap());
+        }
+        world.run(SOON);
+    };
+    let mut world = World::with_full_backend(&policy());
+    change(&mut world, &|backend| backend.is_drained = true);
+    world.greet(2);
+    world.run(SOON);
+    assert_eq!((world.weight(2), &*world.decision(0, 2)), (0, "in service"));
+    change(&mut world, &|backend| backend.is_drained = false);
+    assert_eq!(world.weight(2), 100);
+
+    for weight in [0, 20, 55] {
+        let mut world = World::with_full_backend(&policy());
+        world.nodes[0].health.weighed(ip(2), weight);
+        change(&mut world, &|backend| backend.vhosts = weight);
+        assert_eq!(world.weight(2), 0);
+        world.greet(2);
+        world.run(SOON);
+        assert_eq!(world.weight(2), weight);
+    }
+}

@@ -1,0 +1,66 @@
+//! Asks a few sessions whether their backend still completes commands (docs/rules/failover.md, a full backend).
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use homing_core::Mono;
+use homing_mail::Protocol;
+use homing_wire::identity::BackendId;
+use parking_lot::Mutex;
+
+use super::{LiveSession, Registry, SessionOwner, SessionProtocol};
+use crate::worker::link::ThreadCommand;
+use crate::worker::token::Token;
+
+/// The sessions among which the probes rotate, so that a few hung processes do not speak for their backend. A frozen
+/// backend leaves no more than these with an open probe.
+const CANDIDATES: usize = 8;
+/// The sessions that are probed at a time.
+const AT_A_TIME: usize = 2;
+
+/// What the probes of sessions have found.
+#[derive(Debug, Default)]
+pub(crate) struct SessionProbes {
+    /// When each backend has last passed one, until the health thread takes that.
+    passes: Mutex<BTreeMap<BackendId, Mono>>,
+    turn: AtomicUsize,
+}
+
+impl SessionProbes {
+    pub fn note_pass(&self, backend: BackendId, now: Mono) {
+        self.passes.lock().insert(backend, now);
+    }
+
+    pub(super) fn take_passes(&self) -> BTreeMap<BackendId, Mono> {
+        std::mem::take(&mut self.passes.lock())
+    }
+}
+
+/// Lower is better. IMAP can be asked, and the others must be waited for. A command would restart the autologout timer
+/// of an abandoned session, so those in IDLE and the active ones come first.
+fn rank(live: &LiveSession) -> impl Ord + use<> {
+    let is_imap = live.about.protocol == SessionProtocol::Login(Protocol::Imap);
+    (!is_imap, !live.is_idling(), Reverse(live.active()))
+}
+
+impl Registry {
+    /// Begins probes in some sessions at a backend. A session ignores a probe while it has an open one.
+    pub(super) fn begin_session_probes(&self, backend: BackendId) {
+        let mut sessions = self.sessions.sample_at(backend);
+        sessions.retain(|live| !live.about.protocol.is_task() && !live.is_kicked());
+        sessions.sort_by_cached_key(|live| rank(live));
+        sessions.truncate(CANDIDATES);
+        let probes = &self.session_probes;
+        let first = probes.turn.fetch_add(AT_A_TIME, Ordering::Relaxed) % sessions.len().max(1);
+        for live in sessions.iter().cycle().skip(first).take(AT_A_TIME) {
+            if let SessionOwner::Thread {
+                thread,
+                client: Token::Client(key),
+            } = live.owner()
+            {
+                self.command(thread, ThreadCommand::Probe(key, backend));
+            }
+        }
+    }
+}
