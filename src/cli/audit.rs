@@ -209,8 +209,9 @@ fn of_clients(config: &Config, findings: &mut Findings) {
         );
     }
     if let MailAuth::Server(server) = &config.mail_auth
-        && let AuthServerAddress::Tcp { addresses, tls } = &server.place
+        && let AuthServerAddress::Tcp { server: at, tls } = &server.place
     {
+        let addresses = at.addresses();
         findings.add(
             !tls && !addresses.iter().all(|it| it.ip().is_loopback()),
             "passwords go to the auth server in clear text",
@@ -275,8 +276,9 @@ fn of_checks(config: &Config, findings: &mut Findings) {
 /// The services that Homing asks, and whose answers decide where a password goes.
 fn of_services(config: &Config, findings: &mut Findings) {
     if let Some(UserMapSource::Socketmap(server)) = &config.user_map
-        && let SocketmapAddress::Tcp(addresses) = &server.address
+        && let SocketmapAddress::Tcp(at) = &server.address
     {
+        let addresses = at.addresses();
         findings.add(
             addresses.is_empty() || !addresses.iter().all(|address| address.ip().is_loopback()),
             "the socketmap is asked over the network without TLS: a man in the middle can read names and change homes",

@@ -6,7 +6,8 @@
 //! | [`ring_io`], [`director_tls`], [`ring_history`] | the ring thread, and what it did |
 //! | [`health`], [`host_names`], [`named_backends`], [`messages`] | backends are checked, and their names looked up |
 //! | [`member_names`] | the addresses of named directors |
-//! | [`search_domains`], `saved_file` | the domains of host names, kept for the next start |
+//! | [`named_servers`] | looks up the auth server, the socketmap and relays again |
+//! | [`resolver_files`], `saved_file` | the domains and addresses of host names, kept for the next start |
 //! | [`sessions`], [`privileges`] | sessions at Dovecot's login processes; the user that ends them |
 //! | `program` | runs an operator's program: a flush script, or the fence command |
 //! | [`user_map`] | the homes of users, from a file or a socketmap |
@@ -22,13 +23,14 @@ pub mod lookup_service;
 pub mod member_names;
 pub mod messages;
 pub mod named_backends;
+pub mod named_servers;
 pub mod pause;
 pub mod privileges;
 mod program;
+pub mod resolver_files;
 pub mod ring_history;
 pub mod ring_io;
 mod saved_file;
-pub mod search_domains;
 mod serving_core;
 pub mod sessions;
 pub mod state;

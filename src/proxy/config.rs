@@ -277,7 +277,12 @@ fn names_with_warnings(settings: &Config) -> Result<Rules, SetupError> {
 }
 
 fn pools(settings: &Config) -> BTreeMap<SocketAddr, Arc<Pool>> {
-    let pool = |it: &Listener| Some((it.place.tcp()?, Arc::new(Pool::of(&it.backends)?)));
+    let pool = |it: &Listener| {
+        Some((
+            it.place.tcp()?,
+            Arc::new(Pool::of(&it.backends, &settings.relays)?),
+        ))
+    };
     settings.listeners.iter().filter_map(pool).collect()
 }
 

@@ -55,8 +55,8 @@ declare_settings! {
         accepting("address, first-last, host name, name:HOST or srv:NAME, each optionally with @tag"),
         shown_by(|config, _| named_backends::show(config));
 
-    /// How often host names of backends, and named proxies, are looked up again; 0: never. A named
-    /// proxy is also looked up when a connection to it fails. It does not apply to named backends.
+    /// How often host names of backends, relays, mail_auth and user_map, and named proxies, are looked up again;
+    /// 0: never. A named proxy is also looked up when a connection to it fails. It does not apply to named backends.
     resolve_interval: Duration = "60 s", Live, range(0, 86_400);
 
     /// How long a user stays on its backend after its last activity. Must be the same on all proxies.
@@ -226,7 +226,7 @@ declare_settings! {
 
     /// What checks the passwords at the proxy: backend, the user's backend; dovecot, Dovecot's auth
     /// at auth_login_path; or an HTTP auth server for nginx's mail module, such as https://auth.example.org/mail or
-    /// unix:/run/auth.sock. Its host name is looked up at the start and at every reload.
+    /// unix:/run/auth.sock. Its host name is looked up again, see resolve_interval.
     mail_auth: MailAuth = "backend" by resolve, Live;
 
     /// File with extra headers for the auth server, one on each line, such as X-Auth-Key: SECRET to authenticate the

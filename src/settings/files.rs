@@ -9,12 +9,21 @@ use crate::Config;
 impl Config {
     /// Where the search domains of host names are kept: beside `state_path`, or else in the service's directory.
     pub fn full_names_file(&self) -> Option<PathBuf> {
+        self.names_file("names")
+    }
+
+    /// Where the last addresses of host names are kept: beside `state_path`, or else in the service's directory.
+    pub fn last_addresses_file(&self) -> Option<PathBuf> {
+        self.names_file("hosts")
+    }
+
+    fn names_file(&self, extension: &str) -> Option<PathBuf> {
         let of_service = || {
             let directory = env::split_paths(&env::var_os("STATE_DIRECTORY")?).next()?;
             directory.is_absolute().then(|| directory.join("state"))
         };
         let state = self.state_path.clone().or_else(of_service)?;
-        Some(state.with_added_extension("names"))
+        Some(state.with_added_extension(extension))
     }
 
     /// The files of passwords, tokens and keys that no thread watches by itself, with the certificates of those keys.

@@ -47,7 +47,9 @@ pub use in_force::{InForce, in_force};
 pub use listening::listener::MAX_LISTENERS;
 pub use listening::listener_kind::{Clients, ListenerKind, Transport};
 pub use listening::own_backends::OwnBackend;
-pub use loading::load::{Loaded, certificates, listeners, load, load_with, parse, read};
+pub use loading::load::{
+    Attempt, Loaded, attempt, certificates, listeners, load, load_with, parse, read,
+};
 pub use loading::problem::{Problem, describe_problems};
 pub use loading::resolve::Sockets;
 pub use loading::unknown::suggestion;
@@ -56,6 +58,7 @@ pub use proxy::tls_policy::{CertificateDemand, MinProtocol, SslOptions, TlsList,
 pub use schema::reference::{manual_page, reference};
 pub use shared::{ConfigCache, SharedConfig};
 pub use tier::named_backends::MailService;
+pub use tier::server_address::{FollowError, ServerAddress, ServerRole};
 pub use tier::tags::TagSettings;
 
 use std::collections::BTreeSet;
@@ -458,6 +461,12 @@ impl Config {
     pub fn in_place_of(mut self, old: &Config) -> Config {
         self.move_to(&old.base_dir);
         self.keep_fixed(old);
+        if let Some(user_map::UserMapSource::Socketmap(map)) = &mut self.user_map
+            && let user_map::SocketmapAddress::Tcp(server) = &mut map.address
+            && let Some(running) = old.socketmap_server()
+        {
+            server.continue_from(running);
+        }
         // Logins go on to the ports that they have.
         if self.has_usual_checks {
             let has_names = self.has_named_backends();

@@ -10,7 +10,8 @@ use crate::tasks::sleep;
 use crate::watchdog::Watchdog;
 use homing_core::ring::Input;
 use homing_core::users::SHARDS;
-use homing_director::search_domains::SearchDomainsFile;
+use homing_director::named_servers::NamedServersThread;
+use homing_director::resolver_files::ResolverFile;
 use homing_net::clock;
 use homing_proxy::capacity::KernelLimits;
 
@@ -28,17 +29,18 @@ pub(super) async fn watch_kernel_limits(shared: Rc<Shared>) {
     }
 }
 
-/// Forgets users whose time is over, a few shards at a time. It also notices the first named backend, and new search
-/// domains of host names.
+/// Forgets users whose time is over, a few shards at a time. It also notices the first named backend or server,
+/// and what the resolver has learnt of host names.
 pub(super) async fn sweep(shared: Rc<Shared>) {
     let mut swept = 0;
-    let mut domains = SearchDomainsFile::new(&shared.lookups.user_table().config().current());
+    let config = shared.lookups.user_table().config();
+    let mut resolver_files = ResolverFile::all(&config.current());
+    let named_servers = NamedServersThread::new(config.clone());
     while !shared.stop.get() {
         sleep(SWEEP_PAUSE).await;
         shared.named_backends.start_if_needed();
-        if let Some(file) = &mut domains {
-            file.update();
-        }
+        named_servers.start_if_needed();
+        resolver_files.iter_mut().for_each(ResolverFile::update);
         let user_table = shared.lookups.user_table();
         let shards = SHARDS.div_ceil(SWEEP_ROUNDS);
         user_table.sweep(shards, clock::wall());

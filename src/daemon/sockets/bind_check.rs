@@ -28,6 +28,13 @@ pub fn bind_obstacle(listener: &Listener) -> Option<BindError> {
     }
 }
 
+/// The fault of a listener whose address this machine does not have, or not yet.
+pub(crate) fn missing_address(listener: &Listener) -> Option<BindError> {
+    let address = listener.place.tcp()?;
+    let error = UdpSocket::bind((address.ip(), 0)).err()?;
+    (error.kind() == io::ErrorKind::AddrNotAvailable).then(|| BindError::tcp(address, &error))
+}
+
 /// Why `listener` could not be made even if the listeners `leaving`, which have its port or its path, were gone.
 pub(crate) fn obstacle_beside(
     listener: &Listener,

@@ -102,6 +102,13 @@ impl DefaultAdmin {
         Some(self.claim(bound))
     }
 
+    /// Makes it for a start that waits, unless another process listens there. Its owner must remove it again.
+    pub(crate) fn make_briefly(&self) -> Option<Bound> {
+        let bound = bind_now(&self.listener()).ok()?;
+        self.write_link();
+        Some(bound)
+    }
+
     /// Other listeners wait for Dovecot to make a missing directory. Here it matters why Homing cannot make it.
     fn explain(&self, error: BindError) -> BindError {
         let directory = directory_of(&self.path);
@@ -141,6 +148,11 @@ impl DefaultAdmin {
     }
 
     fn claim(&self, bound: Bound) -> OwnedFd {
+        self.write_link();
+        bound.fd
+    }
+
+    fn write_link(&self) {
         let link = link(&self.path);
         // There may be none.
         let _ = fs::remove_file(&link);
@@ -148,7 +160,6 @@ impl DefaultAdmin {
             let link = link.display();
             tracing::warn!("cannot make {link}: {error}. Commands need -a instead of -c");
         }
-        bound.fd
     }
 
     /// Closes the socket for good, and removes it.

@@ -29,7 +29,7 @@ use homing_net::{BACKLOG, clock};
 use homing_settings::{ListenAddress, Listener, ListenerKind};
 
 pub use bind_check::bind_obstacle;
-pub(crate) use bind_check::{access_obstacle, obstacle_beside};
+pub(crate) use bind_check::{access_obstacle, missing_address, obstacle_beside};
 pub use error::{BindClass, BindError};
 pub use node::FileId;
 use node::Node;

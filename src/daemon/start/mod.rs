@@ -5,6 +5,7 @@
 //! | [`run`], `takeover` | `homing run`, and the same in the place of a running process |
 //! | [`direct`] | starts the threads; what a reload changes |
 //! | [`ring`], `admin`, [`http`] | what the ring, admin and HTTP listeners need of the configuration |
+//! | `waiting` | waits for DNS and for this machine's addresses |
 //! | `adopted` | descriptors that systemd hands over |
 //! | `state` | the state on disk |
 //! | [`log`], `log_filter` | where the log goes |
@@ -21,6 +22,7 @@ pub mod ring;
 pub mod run;
 mod state;
 mod takeover;
+mod waiting;
 
 use std::path::PathBuf;
 use std::process::ExitCode;

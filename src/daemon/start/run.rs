@@ -12,6 +12,7 @@ use super::direct::{
 use super::faults::{self, Subject};
 use super::log::{self, Level};
 use super::takeover::{succession, take_over};
+use super::waiting::{self, Waited};
 use super::{RunOptions, http, refuse, state};
 use crate::control::{Handed, Origin};
 use crate::dovecot_log;
@@ -28,45 +29,78 @@ use homing_director::sessions;
 use homing_settings::network::SystemNetwork;
 use homing_settings::{self as settings, Config, ListenerKind, Loaded, Problem, Sockets};
 
+/// Why `homing run` ends early.
+enum Failure {
+    /// The configuration file has errors.
+    Invalid(Vec<Problem>),
+    Refused(Refused),
+}
+
+impl From<Refused> for Failure {
+    fn from(refused: Refused) -> Failure {
+        Failure::Refused(refused)
+    }
+}
+
 /// Runs as a process of its own.
 pub fn run(args: &RunOptions) -> ExitCode {
     privileges::forbid_dumps();
     // Before anything is opened: these descriptors have fixed numbers.
     let adopted = systemd::adopted();
-    let mut old = match args.take_over.then(OldProcess::at_stdin).transpose() {
+    let old = match args.take_over.then(OldProcess::at_stdin).transpose() {
         Ok(old) => old,
         Err(error) => {
             eprintln!("homing: {OPTION} is for a running proxy to start another one: {error}");
             return ExitCode::from(super::USAGE);
         }
     };
-    let loaded = match load(args, &Sockets::FromSettings) {
-        Ok(loaded) => loaded,
-        Err(problems) => {
-            if let (Some(old), Some(first)) = (&mut old, problems.first()) {
-                old.refuse(&first.to_string());
-            }
-            return refuse(&problems);
-        }
+    let ended = match old {
+        Some(old) => upgrade(args, old),
+        None => start_when_ready(args, adopted),
     };
-    let level = log::start(&loaded.settings.log_level, loaded.settings.log_format);
-    let ended = level.map_err(no_log).and_then(|level| {
-        log_start(&loaded.warnings);
-        match old {
-            Some(old) => take_over(args, loaded.settings, old, level),
-            None => start(args, loaded.settings, adopted, level),
-        }
-    });
     let is_read = log::flush();
     match ended {
         Ok(()) => ExitCode::SUCCESS,
-        Err(refused) => {
+        Err(Failure::Invalid(problems)) => refuse(&problems),
+        Err(Failure::Refused(refused)) => {
             if is_read {
                 eprintln!("homing: {}", refused.sentence);
             }
             ExitCode::from(refused.exit.code())
         }
     }
+}
+
+/// Does not wait for the network: the old process serves on, and the operator waits for the result.
+fn upgrade(args: &RunOptions, mut old: OldProcess) -> Result<(), Failure> {
+    let loaded = load(args, &Sockets::FromSettings).map_err(|problems| {
+        if let Some(first) = problems.first() {
+            old.refuse(&first.to_string());
+        }
+        Failure::Invalid(problems)
+    })?;
+    let level = start_log(&loaded.settings)?;
+    warn(&loaded.warnings);
+    Ok(take_over(args, loaded.settings, old, level)?)
+}
+
+fn start_when_ready(args: &RunOptions, adopted: Vec<(String, OwnedFd)>) -> Result<(), Failure> {
+    let first = waiting::attempt(&args.file, &adopted).map_err(Failure::Invalid)?;
+    let level = start_log(&first.loaded.settings)?;
+    let mut loaded = match waiting::wait_for_network(&args.file, first, &adopted)? {
+        Waited::Ready(loaded) => *loaded,
+        Waited::Invalid(problems) => return Err(Failure::Invalid(problems)),
+    };
+    override_cores(&mut loaded.settings, args.cores);
+    level.set(&loaded.settings.log_level);
+    warn(&loaded.warnings);
+    Ok(start(args, loaded.settings, adopted, level)?)
+}
+
+fn start_log(settings: &Config) -> Result<Level, Refused> {
+    let level = log::start(&settings.log_level, settings.log_format).map_err(no_log)?;
+    log_start();
+    Ok(level)
 }
 
 /// Runs in place of Dovecot's own director.
@@ -104,7 +138,8 @@ pub fn dovecot_service(args: &RunOptions) -> ExitCode {
     loaded.settings.move_to(&service.base_dir);
     let level = log::to_dovecot(&loaded.settings.log_level);
     let ended = level.map_err(no_log).and_then(|level| {
-        log_start(&loaded.warnings);
+        log_start();
+        warn(&loaded.warnings);
         start_service(args, loaded.settings, sockets, service, level)
     });
     match ended {
@@ -116,10 +151,9 @@ pub fn dovecot_service(args: &RunOptions) -> ExitCode {
     }
 }
 
-/// The first lines of the log.
-fn log_start(warnings: &[impl std::fmt::Display]) {
+/// The first line of the log.
+fn log_start() {
     tracing::info!("homing {} starts", homing_net::release::name());
-    warn(warnings);
 }
 
 fn no_log(error: std::io::Error) -> Refused {

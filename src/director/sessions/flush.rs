@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, Write};
-use std::net::{Shutdown, TcpStream, ToSocketAddrs};
+use std::net::{Shutdown, TcpStream};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,13 +14,13 @@ use super::{Answer, Answers, Ticket};
 use crate::program::running::{Handle, Running, register};
 use crate::program::{Invocation, ProgramError};
 use homing_core::Mono;
-use homing_core::ip_text::parse_lenient;
 use homing_core::locators::Locators;
 use homing_core::ring::{Flush, FlushResult};
 use homing_net::clock;
 use homing_net::io::read_until;
 use homing_net::{known_names, sandbox};
 use homing_settings::FlushUri;
+use homing_settings::network::{Network, SystemNetwork};
 use homing_wire::script::{Arguments, UnsafeBackendName, arguments, expand, request};
 
 /// Scripts that run at a time. Each costs a thread, and perhaps a program.
@@ -222,13 +222,8 @@ fn connect_unix(path: &str) -> io::Result<Socket> {
 
 fn connect_tcp(host: &str, port: u16) -> io::Result<Socket> {
     let mut last = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
-    // The C library would read `10.2.0.011` as 10.2.0.9.
-    let addresses = match parse_lenient(host) {
-        Some(ip) => (ip, port).to_socket_addrs()?.collect(),
-        None => Vec::from_iter((host, port).to_socket_addrs()?),
-    };
-    for address in addresses {
-        match TcpStream::connect_timeout(&address, CONNECT_LIMIT) {
+    for ip in SystemNetwork.addresses(host)? {
+        match TcpStream::connect_timeout(&(ip, port).into(), CONNECT_LIMIT) {
             Ok(stream) => return Ok(stream.into()),
             Err(error) => last = error,
         }

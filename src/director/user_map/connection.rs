@@ -23,7 +23,7 @@ pub(super) fn deadline() -> Mono {
 /// Why a socketmap has named no home.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SocketmapError {
-    #[error("its host name was not found: reload when it can be looked up")]
+    #[error("its host name has not been found yet")]
     NoAddress,
     #[error("cannot connect: {0}")]
     Connect(io::Error),
@@ -75,6 +75,7 @@ impl<'s> SocketmapConnection<'s> {
     ) -> Result<Option<Vec<u8>>, SocketmapError> {
         let request = socketmap::request(&self.server.map, key);
         let kept = self.socket.take().filter(is_silent);
+        let kept = kept.filter(|socket| !has_moved(&self.server.address, socket));
         let (socket, reply) = match kept.map(|it| exchange(it, &request, deadline)) {
             // A server may close an idle connection at any moment.
             None | Some(Err(SocketmapError::Closed | SocketmapError::Lost(_))) => {
@@ -97,6 +98,15 @@ fn is_silent(socket: &Socket) -> bool {
     read.is_err_and(|it| it.kind() == ErrorKind::WouldBlock)
 }
 
+/// Whether the server's name has left the address to which `socket` is connected.
+fn has_moved(address: &SocketmapAddress, socket: &Socket) -> bool {
+    let SocketmapAddress::Tcp(server) = address else {
+        return false;
+    };
+    let peer = socket.peer_addr().ok().and_then(|peer| peer.as_socket());
+    peer.is_some_and(|peer| !server.addresses().contains(&peer))
+}
+
 fn time_left(deadline: Mono) -> Result<Duration, SocketmapError> {
     // To a socket less than a microsecond means no limit.
     let left = Duration::from_nanos(deadline.0.saturating_sub(clock::mono().0));
@@ -114,7 +124,7 @@ fn connect(address: &SocketmapAddress, deadline: Mono) -> Result<Socket, Socketm
         SocketmapAddress::Unix(path) => {
             vec![SockAddr::unix(path).map_err(SocketmapError::Connect)?]
         }
-        SocketmapAddress::Tcp(all) => all.iter().map(|&it| it.into()).collect(),
+        SocketmapAddress::Tcp(server) => server.addresses().iter().map(|&it| it.into()).collect(),
     };
     let mut failure = SocketmapError::NoAddress;
     for (tried, address) in addresses.iter().enumerate() {

@@ -4,12 +4,14 @@
 //! |---|---|
 //! | `system` | asks the C library |
 //! | `dual_stack` | keeps the addresses of a family whose query fails |
+//! | `last_addresses` | keeps the addresses of all names for a start without DNS |
 //!
 //! [`homing_wire::search_list`] has the rules. One table serves the whole process, since a name must mean the same host
 //! in the configuration, in a command and in the ring. A lookup blocks, opens files and loads modules. So it needs a
 //! thread of its own, outside the sandbox.
 
 mod dual_stack;
+mod last_addresses;
 mod system;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,12 +26,14 @@ use homing_wire::search_list::{Answer, SearchList, asks_dns, is_in_hosts};
 use parking_lot::Mutex;
 
 use dual_stack::Addresses;
+use last_addresses::LastAddresses;
 use system::Family;
 pub use system::LookupError;
 
 static FULL_NAMES: Mutex<FullNames> = Mutex::new(FullNames::new());
 /// The last result for each name that has addresses of both families.
 static DUAL_STACK: Mutex<BTreeMap<DnsName, Addresses>> = Mutex::new(BTreeMap::new());
+static LAST_ADDRESSES: Mutex<LastAddresses> = Mutex::new(LastAddresses::new());
 
 /// Notes a name that an operator has written. Without a final dot it may be searched. Does not block.
 pub fn admit(name: &DnsName) {
@@ -43,7 +47,26 @@ pub fn admit(name: &DnsName) {
 /// There is no answer.
 pub fn addresses(name: &DnsName) -> Result<Vec<IpAddr>, LookupError> {
     admit(name);
-    backend_addresses(name, None)
+    let found = backend_addresses(name, None)?;
+    LAST_ADDRESSES.lock().note(&name.to_string(), &found);
+    Ok(found)
+}
+
+/// What [`addresses`] has last returned for a name, also in an earlier process. Empty: nothing is known.
+pub fn last_addresses(name: &DnsName) -> Vec<IpAddr> {
+    LAST_ADDRESSES.lock().of(&name.to_string())
+}
+
+/// Takes over the last addresses that an earlier process has saved, if this user can read its file.
+pub fn recall_addresses(file: &Path) {
+    if file.is_file() {
+        LAST_ADDRESSES.lock().recall(&text_of(file));
+    }
+}
+
+/// The text for [`recall_addresses`], if it has changed since the call that has set `seen`. Begin with 0.
+pub fn changed_addresses(seen: &mut u64) -> Option<String> {
+    LAST_ADDRESSES.lock().changed_text(seen)
 }
 
 /// As [`addresses`], for a backend of the ring's list. Unless its name was [admitted](admit), a search domain counts only

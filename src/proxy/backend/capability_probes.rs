@@ -35,6 +35,7 @@ use homing_net::sandbox::{self, Files};
 use homing_net::threads::{self, Cpus};
 use homing_net::{TlsPeer, clock};
 use homing_settings::BackendTls;
+use homing_settings::OwnBackend;
 use homing_shared::backend::{InquiryResult, UpstreamError, inquire_all};
 use homing_user_table::{SnapshotCache, UserTable};
 
@@ -265,9 +266,9 @@ impl Worker {
     }
 
     fn backends(&mut self, group: &Group) -> Vec<Target> {
-        let (protocol, own) = (group.0, &group.1);
-        if !own.is_empty() {
-            return own.iter().map(|to| (protocol, *to)).collect();
+        let protocol = group.0;
+        if let Some(pool) = self.listeners.groups().remove(group).flatten() {
+            return pool.addresses().map(|to| (protocol, to)).collect();
         }
         let (link, snapshot) = (self.listeners.link(), Arc::clone(self.snapshot.load()));
         let port = |ip| link.to(ip, &snapshot).config().backend_port(protocol);
@@ -289,10 +290,8 @@ impl Worker {
     fn link_to(&mut self, address: BackendService) -> Arc<BackendLink> {
         let general = self.listeners.link();
         let is_pooled = || {
-            self.listeners
-                .groups()
-                .keys()
-                .any(|it| it.1.contains(&address))
+            let mut pools = self.listeners.groups().into_values().flatten();
+            pools.any(|pool| pool.addresses().any(|it| it == address))
         };
         let own = general.own(address.id(), self.snapshot.load()).cloned();
         own.filter(|_| !is_pooled()).unwrap_or(general)
@@ -502,7 +501,7 @@ fn expects_haproxy(link: &BackendLink, protocol: Protocol, address: BackendServi
     let mut own = config
         .listeners
         .iter()
-        .flat_map(|listener| &listener.backends);
+        .flat_map(|listener| OwnBackend::present(&listener.backends, &config.relays));
     let own = own.find(|backend| backend.address == address);
     config.probes_with_haproxy(protocol, own.map(|backend| backend.address))
 }

@@ -1,16 +1,18 @@
 //! The backends of one listener alone. Their users are not in the user table: any backend that answers will do.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use homing_mail::Protocol;
 use homing_mail::log::{BackendFailureKind, Event};
 
 use homing_core::Mono;
-use homing_settings::{Haproxy, OwnBackend};
+use homing_settings::{Haproxy, OwnBackend, ServerAddress};
 use homing_wire::identity::BackendId;
 use homing_wire::identity::BackendService;
+use parking_lot::Mutex;
 
 /// How long one that has not answered is left out while others are there.
 const REST: u64 = 30 * Mono::SECOND;
@@ -18,7 +20,12 @@ const REST: u64 = 30 * Mono::SECOND;
 /// See the module.
 #[derive(Debug)]
 pub(crate) struct Pool {
-    all: Vec<Member>,
+    /// As they were at the start.
+    configured: Vec<OwnBackend>,
+    /// The present addresses of their host names.
+    relays: Vec<ServerAddress>,
+    /// Until when each one is left out.
+    rests: Mutex<BTreeMap<BackendService, Mono>>,
     /// How often one was chosen.
     turn: AtomicUsize,
 }
@@ -45,7 +52,8 @@ pub(crate) struct ListenerSpec {
     pub auth_headers: Vec<String>,
 }
 
-/// Backends that must offer the same: a protocol's, and which ones if they are not the director's.
+/// Backends that must offer the same: a protocol's, and which ones if they are not the director's. Those are named
+/// by their addresses at the start, so a group outlasts a change in DNS.
 pub(crate) type Group = (Protocol, Vec<BackendService>);
 
 impl ListenerSpec {
@@ -56,47 +64,35 @@ impl ListenerSpec {
 }
 
 pub(crate) fn group_of(protocol: Protocol, pool: Option<&Pool>) -> Group {
-    (
-        protocol,
-        pool.into_iter().flat_map(Pool::addresses).collect(),
-    )
-}
-
-#[derive(Debug)]
-struct Member {
-    backend: OwnBackend,
-    /// It is left out until then, in monotonic nanoseconds.
-    rests_until: AtomicU64,
+    let configured = pool.into_iter().flat_map(|pool| &pool.configured);
+    (protocol, configured.map(|it| it.address).collect())
 }
 
 impl Pool {
-    /// `None`: the listener has none of its own.
-    pub fn of(backends: &[OwnBackend]) -> Option<Pool> {
-        let member = |backend: &OwnBackend| Member {
-            backend: backend.clone(),
-            rests_until: AtomicU64::new(0),
-        };
+    /// `None`: the listener has none of its own. `relays`: those of the configuration.
+    pub fn of(backends: &[OwnBackend], relays: &[ServerAddress]) -> Option<Pool> {
         (!backends.is_empty()).then(|| Pool {
-            all: backends.iter().map(member).collect(),
+            configured: backends.to_vec(),
+            relays: relays.to_vec(),
+            rests: Mutex::default(),
             turn: AtomicUsize::new(0),
         })
     }
 
     /// The next in turn of those that answer; if none does, the one that has rested longest.
     pub fn choose(&self, now: Mono) -> Option<BackendService> {
-        let rests = |it: &Member| it.rests_until.load(Ordering::Relaxed);
-        let turn = self.turn.fetch_add(1, Ordering::Relaxed) % self.all.len().max(1);
-        let (before, after) = self.all.split_at(turn);
-        let in_turn = || after.iter().chain(before);
-        let chosen = in_turn().find(|it| rests(it) <= now.0);
-        let chosen = chosen.or_else(|| in_turn().min_by_key(|it| rests(it)));
-        chosen.map(|it| it.backend.address)
+        let mut all = Vec::from_iter(self.addresses());
+        let turn = self.turn.fetch_add(1, Ordering::Relaxed) % all.len().max(1);
+        all.rotate_left(turn);
+        let mut rests = self.rests.lock();
+        rests.retain(|_, until| now < *until);
+        all.into_iter().min_by_key(|it| rests.get(it))
     }
 
     /// Learns from what has become of a login.
     pub fn note(&self, event: &Event, now: Mono) {
         let (backend, until) = match event {
-            Event::Started { backend, .. } => (backend, 0),
+            Event::Started { backend, .. } => (backend, now),
             Event::Again {
                 backend, trouble, ..
             }
@@ -107,26 +103,28 @@ impl Pool {
                 BackendFailureKind::Placement | BackendFailureKind::Other
             ) =>
             {
-                (backend, now.after(REST).0)
+                (backend, now.after(REST))
             }
             _ => return,
         };
-        let mut members = self.all.iter();
-        if let Some(it) = members.find(|it| Some(it.backend.address) == *backend) {
-            it.rests_until.store(until, Ordering::Relaxed);
+        if let Some(backend) = backend {
+            self.rests.lock().insert(*backend, until);
         }
     }
 
-    /// Where they are.
-    pub fn addresses(&self) -> impl Iterator<Item = BackendService> + '_ {
-        self.all.iter().map(|it| it.backend.address)
+    /// Where they are now.
+    pub fn addresses(&self) -> impl Iterator<Item = BackendService> + use<> {
+        self.present().map(|it| it.address)
     }
 
     /// The name by which an address was configured.
     pub fn host_name(&self, ip: BackendId) -> Option<Box<str>> {
-        let mut members = self.all.iter();
-        let found = members.find(|it| it.backend.address.id() == ip)?;
-        found.backend.name.as_deref().map(Box::from)
+        let found = self.present().find(|it| it.address.id() == ip)?;
+        found.name.map(Box::from)
+    }
+
+    fn present(&self) -> impl Iterator<Item = OwnBackend> + use<> {
+        OwnBackend::present(&self.configured, &self.relays).into_iter()
     }
 }
 
@@ -141,7 +139,7 @@ mod tests {
             address,
             name: None,
         });
-        let pool = Pool::of(&backends).unwrap();
+        let pool = Pool::of(&backends, &[]).unwrap();
         let [one, two, three] = addresses;
         let next = |seconds: u64| pool.choose(Mono(seconds * Mono::SECOND)).unwrap();
         assert_eq!([next(1), next(1), next(1), next(1)], [one, two, three, one]);
@@ -159,7 +157,6 @@ mod tests {
         fail(one, 3);
         fail(three, 4);
         assert_eq!([next(5), next(5)], [two, two], "it has rested longest");
-        assert_eq!(next(33), one, "its rest is over");
         let started = Event::Started {
             backend: Some(three),
             after: std::time::Duration::ZERO,
@@ -167,5 +164,7 @@ mod tests {
         };
         pool.note(&started, Mono(5 * Mono::SECOND));
         assert_eq!([next(6), next(6)], [three, three]);
+        fail(three, 6);
+        assert_eq!(next(33), one, "its rest is over");
     }
 }

@@ -70,6 +70,8 @@ fn find(
         let ip = it.address.ip();
         Some((it.name?, ip)).filter(|_| ip.is_loopback() && !is_all_loopback)
     });
+    // This machine's address may be late.
+    let is_temporary = own.is_empty();
     let (what, accepted) = match (own.as_slice(), hidden) {
         (_, Some((name, ip))) => (
             servers::by_hosts_file(name, ip),
@@ -88,7 +90,7 @@ fn find(
             "one entry for each machine, or an address in the ring listener",
         ),
     };
-    problems.error(Some(items[0].at), DIRECTORS, what, accepted);
+    problems.network_error(is_temporary, Some(items[0].at), DIRECTORS, what, accepted);
     None
 }
 

@@ -11,8 +11,8 @@ use crate::grammar::ranges;
 use crate::loading::problem::Problems;
 use crate::schema::keys;
 use crate::schema::value::InvalidValue;
-use crate::tier::network::Network;
-use crate::{Config, Listener};
+use crate::tier::network::{Network, is_temporary};
+use crate::{Config, Listener, ServerAddress};
 use homing_wire::identity::BackendService;
 
 /// A backend of one listener alone.
@@ -22,6 +22,29 @@ pub struct OwnBackend {
     pub address: BackendService,
     /// The host name that it was given by.
     pub name: Option<String>,
+}
+
+impl OwnBackend {
+    /// The `configured` backends of a listener at their present addresses, which [`Config::relays`] has.
+    pub fn present(configured: &[OwnBackend], relays: &[ServerAddress]) -> Vec<OwnBackend> {
+        let mut all = Vec::new();
+        for backend in configured {
+            let is_its = |relay: &&ServerAddress| {
+                Some(relay.host()) == backend.name.as_deref()
+                    && relay.port() == backend.address.port()
+            };
+            match relays.iter().find(is_its) {
+                Some(relay) => all.extend(relay.addresses().iter().map(|address| OwnBackend {
+                    address: BackendService::named(*address),
+                    name: backend.name.clone(),
+                })),
+                None => all.push(backend.clone()),
+            }
+        }
+        all.sort();
+        all.dedup();
+        all
+    }
 }
 
 /// One as it was written.
@@ -85,11 +108,11 @@ pub(crate) fn resolve<'l>(
     }
 }
 
-/// Problems name the place `at`.
+/// Adds the host names to [`Config::relays`]. Problems name the place `at`.
 fn look_up(
     written: &[Written],
     usual_port: u16,
-    config: &Config,
+    config: &mut Config,
     network: &dyn Network,
     at: usize,
     problems: &mut Problems<'_>,
@@ -101,15 +124,25 @@ fn look_up(
             Some(ip) => (vec![ip], None),
             None => match network.addresses(host) {
                 Ok(found) if !found.is_empty() => (found, Some(host.clone())),
-                _ => {
+                failed => {
                     let what = format!("'{host}' is not found");
-                    problems.error(Some(at), key, what, "hosts that can be found");
+                    let may_pass = failed.as_ref().is_err_and(is_temporary);
+                    problems.network_error(
+                        may_pass,
+                        Some(at),
+                        key,
+                        what,
+                        "hosts that can be found",
+                    );
                     continue;
                 }
             },
         };
-        for ip in found {
-            let address = SocketAddr::new(ip, port.unwrap_or(usual_port));
+        let relay = ServerAddress::new(host, port.unwrap_or(usual_port), &found);
+        if name.is_some() && !config.relays.contains(&relay) {
+            config.relays.push(relay.clone());
+        }
+        for &address in relay.addresses().iter() {
             if is_here(address, config, network) {
                 let what = format!("{address} is this proxy itself: it has a listener there");
                 problems.error(Some(at), key, what, "another host or port");
@@ -127,7 +160,7 @@ fn look_up(
 }
 
 /// Whether clients are served there: each login would come back.
-fn is_here(address: SocketAddr, config: &Config, network: &dyn Network) -> bool {
+pub(crate) fn is_here(address: SocketAddr, config: &Config, network: &dyn Network) -> bool {
     let for_mail = config
         .listeners
         .iter()

@@ -10,7 +10,7 @@ use crate::loading::problem::Problems;
 use crate::proxy::mail_auth::MailAuth;
 use crate::schema::keys::string;
 use crate::schema::value::InvalidValue;
-use crate::{Config, Listener, key};
+use crate::{Config, Listener, OwnBackend, key};
 
 /// Bytes of all headers of one listener: servers take no more.
 const MAX_HEADERS: usize = 4096;
@@ -46,7 +46,10 @@ impl Config {
         own_backend: Option<BackendService>,
     ) -> bool {
         let leads_there = |listener: &&Listener| match own_backend {
-            Some(address) => listener.backends.iter().any(|own| own.address == address),
+            Some(address) => {
+                let present = OwnBackend::present(&listener.backends, &self.relays);
+                present.iter().any(|own| own.address == address)
+            }
             None => listener.backends.is_empty(),
         };
         let listeners = self.listeners.iter();

@@ -24,6 +24,26 @@ pub struct Loaded {
     pub warnings: Vec<Problem>,
 }
 
+/// A configuration that may have been read before the network was ready.
+#[derive(Clone, Debug)]
+pub struct Attempt {
+    /// While anything is missing, its lists of hosts are incomplete. No user may be placed by them.
+    pub loaded: Loaded,
+    /// The errors that may pass by themselves.
+    pub missing: Vec<Problem>,
+    /// All errors, in order of the file.
+    errors: Vec<Problem>,
+}
+
+impl Attempt {
+    fn complete(self) -> Result<Loaded, Vec<Problem>> {
+        match self.errors.is_empty() {
+            true => Ok(self.loaded),
+            false => Err(self.errors),
+        }
+    }
+}
+
 /// Reads and checks a configuration file. Names are looked up and own addresses recognised by the
 /// system. Errors: all problems, in order of the file; never an empty list.
 pub fn load(path: &Path) -> Result<Loaded, Vec<Problem>> {
@@ -36,12 +56,22 @@ pub fn load_with(
     network: &dyn Network,
     sockets: &Sockets,
 ) -> Result<Loaded, Vec<Problem>> {
+    attempt(path, network, sockets)?.complete()
+}
+
+/// As [`load_with`], but also succeeds while the network is not ready. Any other error may follow from that, and shows
+/// only when nothing is missing.
+pub fn attempt(
+    path: &Path,
+    network: &dyn Network,
+    sockets: &Sockets,
+) -> Result<Attempt, Vec<Problem>> {
     let text = read(path).map_err(|what| {
         let mut problems = Problems::new(path, "");
         problems.error(None, "", format!("The configuration file {what}"), "");
         problems.errors
     })?;
-    parse(path, &text, network, sockets)
+    attempt_text(path, &text, network, sockets)
 }
 
 /// The certificates for mail clients that a configuration file names. No other machine is asked for anything. `None`:
@@ -86,6 +116,15 @@ pub fn parse(
     network: &dyn Network,
     sockets: &Sockets,
 ) -> Result<Loaded, Vec<Problem>> {
+    attempt_text(file, text, network, sockets)?.complete()
+}
+
+fn attempt_text(
+    file: &Path,
+    text: &str,
+    network: &dyn Network,
+    sockets: &Sockets,
+) -> Result<Attempt, Vec<Problem>> {
     let mut problems = Problems::new(file, text);
     let settings = document::read(text, &mut problems).map(|(document, config)| {
         resolve::resolve(document, config, network, sockets, &mut problems)
@@ -96,12 +135,17 @@ pub fn parse(
     variables::suggest_flag(&mut problems);
     problems.use_written_names();
     problems.sort();
+    let Problems {
+        errors, warnings, ..
+    } = problems;
+    let missing = Vec::from_iter(errors.iter().filter(|it| it.is_temporary).cloned());
     match settings {
-        Some(settings) if problems.errors.is_empty() => Ok(Loaded {
-            settings,
-            warnings: problems.warnings,
+        Some(settings) if errors.is_empty() || !missing.is_empty() => Ok(Attempt {
+            loaded: Loaded { settings, warnings },
+            missing,
+            errors,
         }),
-        _ => Err(problems.errors),
+        _ => Err(errors),
     }
 }
 

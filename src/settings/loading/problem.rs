@@ -25,6 +25,8 @@ pub struct Problem {
     pub accepted: String,
     /// Among the warnings: a fault with which the director starts nevertheless. `homing check` refuses it.
     pub is_fault: bool,
+    /// Among the errors: DNS or an address of this machine is missing, which may pass by itself.
+    pub is_temporary: bool,
 }
 
 impl Problem {
@@ -38,6 +40,7 @@ impl Problem {
             what,
             accepted: String::new(),
             is_fault: true,
+            is_temporary: false,
         }
     }
 }
@@ -146,7 +149,23 @@ impl<'a> Problems<'a> {
         self.errors.push(problem);
     }
 
-    /// The same for one with which the director starts nevertheless.
+    /// Adds an error that the network has caused. `is_temporary`: it may pass by itself, so a start waits.
+    pub(crate) fn network_error(
+        &mut self,
+        is_temporary: bool,
+        at: Option<usize>,
+        key: &str,
+        what: String,
+        accepted: &str,
+    ) {
+        let problem = self.problem(at, key, what, accepted.to_owned());
+        self.errors.push(Problem {
+            is_temporary,
+            ..problem
+        });
+    }
+
+    /// Adds an error with which the director starts nevertheless.
     pub(crate) fn bearable(&mut self, at: Option<usize>, key: &str, what: String, accepted: &str) {
         let problem = self.problem(at, key, what, accepted.to_owned());
         self.warnings.push(problem);
@@ -171,6 +190,7 @@ impl<'a> Problems<'a> {
             what,
             accepted,
             is_fault: true,
+            is_temporary: false,
         }
     }
 

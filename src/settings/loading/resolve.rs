@@ -63,6 +63,9 @@ pub(crate) fn resolve(
         );
         problems.warning(document.place(key::state_path), key::state_path.name, what);
     }
+    if let Some(file) = s.last_addresses_file() {
+        network.recall_addresses(&file);
+    }
     let lists = [key::director_servers, key::director_mail_servers].map(|key| document.list(key));
     let network = &CachedNetwork::new(network, servers::host_names(lists[0], lists[1]));
     let are_named = named_directors::are_named(lists[0]);
@@ -141,6 +144,10 @@ pub(crate) fn resolve(
         is_service,
         problems,
     );
+    for (host, error) in network.substituted() {
+        let what = format!("'{host}' is not found, so its last addresses apply: {error}");
+        problems.warning(None, "", what);
+    }
     s
 }
 

@@ -1,18 +1,19 @@
 //! `mail_auth`: who checks the passwords of mail clients at Homing itself.
 
 use std::fmt;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::path::PathBuf;
 
 use http::Uri;
 
 use crate::grammar::address::warn_if_unusual;
+use crate::grammar::kinds;
 use crate::listening::listener::MAX_SOCKET_PATH;
 use crate::loading::document::Document;
 use crate::loading::problem::Problems;
 use crate::schema::value::InvalidValue;
 use crate::tier::network::Network;
-use crate::{Config, key};
+use crate::{Config, ServerAddress, key};
 
 const KEY: &str = key::mail_auth.name;
 const ACCEPTED: &str =
@@ -48,10 +49,10 @@ pub struct AuthServer {
 pub enum AuthServerAddress {
     /// A unix socket; absolute.
     Unix(PathBuf),
-    /// All its addresses, as they were when the configuration was read; empty: its name was not found.
+    /// A host and a port.
     Tcp {
-        /// In the order of the resolver.
-        addresses: Vec<SocketAddr>,
+        /// Its present addresses.
+        server: ServerAddress,
         /// Whether it speaks TLS.
         tls: bool,
     },
@@ -99,13 +100,11 @@ impl MailAuth {
             "dovecot" => return MailAuth::Dovecot,
             _ => {}
         }
-        let Ok((mut server, port)) =
-            server(text).map_err(|it| problems.error(at, KEY, it.what, ACCEPTED))
-        else {
+        let Ok(auth) = server(text).map_err(|it| problems.error(at, KEY, it.what, ACCEPTED)) else {
             return MailAuth::Backend;
         };
-        if let AuthServerAddress::Tcp { addresses, tls } = &mut server.place {
-            let host = &server.host;
+        if let AuthServerAddress::Tcp { server, tls } = &auth.place {
+            let host = server.host();
             warn_if_unusual(host, at, KEY, problems);
             let ips = match host.parse() {
                 Ok(ip) => vec![ip],
@@ -115,20 +114,25 @@ impl MailAuth {
                     Vec::new()
                 }),
             };
-            let is_here = |ip: &IpAddr| ip.is_loopback() || network.is_local(*ip);
+            let is_here = |ip: &IpAddr| is_on_this_machine(*ip, network);
             if !*tls && config.mail_auth_tls_required && !ips.iter().all(is_here) {
                 let what = "Passwords would cross the network in clear text";
                 let accepted = "https://, or mail_auth_tls_required = false";
                 problems.error(at, KEY, what, accepted);
             }
-            addresses.extend(ips.into_iter().map(|ip| SocketAddr::new(ip, port)));
+            server.set(&ips);
         }
-        MailAuth::Server(server)
+        MailAuth::Server(auth)
     }
 }
 
-/// The server of this address, and its TCP port. Its host is not looked up yet.
-fn server(text: &str) -> Result<(AuthServer, u16), InvalidValue> {
+/// Whether passwords reach this address without crossing the network.
+pub(crate) fn is_on_this_machine(ip: IpAddr, network: &dyn Network) -> bool {
+    ip.is_loopback() || network.is_local(ip)
+}
+
+/// The server of this address. Its host is not looked up yet.
+fn server(text: &str) -> Result<AuthServer, InvalidValue> {
     let server = |place, host: &str, path: &str| AuthServer {
         url: without_query(text),
         place,
@@ -149,7 +153,7 @@ fn server(text: &str) -> Result<(AuthServer, u16), InvalidValue> {
             return Err(format!("'{}' is not a valid URL path", without_query(path)).into());
         }
         let place = AuthServerAddress::Unix(socket.into());
-        return Ok((server(place, "localhost", path), 0));
+        return Ok(server(place, "localhost", path));
     }
     let has_user = || InvalidValue::from("An auth server's address has no user");
     let unknown = || match without_query(text) {
@@ -171,11 +175,18 @@ fn server(text: &str) -> Result<(AuthServer, u16), InvalidValue> {
     if host.is_empty() {
         return Err(unknown());
     }
-    let port = authority.port_u16().unwrap_or(if tls { 443 } else { 80 });
+    // The library takes a port that is out of range for none.
+    let port = match authority.as_str()[authority.host().len()..].strip_prefix(':') {
+        Some(port) if !port.is_empty() => kinds::port(port)?,
+        _ if tls => 443,
+        _ => 80,
+    };
     let path = uri.path_and_query().map_or("/", |path| path.as_str());
-    let addresses = Vec::new();
-    let place = AuthServerAddress::Tcp { addresses, tls };
-    Ok((server(place, host, path), port))
+    let place = AuthServerAddress::Tcp {
+        server: ServerAddress::new(host, port, &[]),
+        tls,
+    };
+    Ok(server(place, host, path))
 }
 
 #[cfg(test)]
@@ -184,7 +195,7 @@ mod tests {
 
     #[test]
     fn a_key_is_sent_and_never_shown() {
-        let (found, _) = server("https://auth.example.org/mail?key=sesame").unwrap();
+        let found = server("https://auth.example.org/mail?key=sesame").unwrap();
         assert_eq!(found.path, "/mail?key=sesame");
         let auth = MailAuth::Server(found);
         assert_eq!(auth.to_string(), "https://auth.example.org/mail?...");
@@ -195,6 +206,7 @@ mod tests {
             "https://auth.example.org/mail?key=open sesame",
             "unix:/run/auth:mail?key=sesame",
             "unix:auth?key=sesame",
+            "https://auth.example.org:99999/mail?key=sesame",
             "htps://auth.example.org/mail&key=sesame",
         ] {
             let error = server(mistake).unwrap_err().what;

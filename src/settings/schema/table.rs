@@ -31,6 +31,8 @@ macro_rules! declare_settings {
             pub director_mail_services: Vec<$crate::MailService>,
             /// The `[[listener]]` tables. Empty when Dovecot's master hands the sockets over.
             pub listeners: Vec<Listener>,
+            /// The host names among the `backends` of listeners.
+            pub relays: Vec<$crate::ServerAddress>,
             /// How backends are checked; empty: they are not.
             pub health_checks: Vec<HealthCheck>,
             /// The file has no `[[health_check]]`, so the checks follow the mail listeners.
@@ -72,6 +74,7 @@ macro_rules! declare_settings {
                     director_names: Default::default(),
                     director_mail_services: Vec::new(),
                     listeners: Vec::new(),
+                    relays: Vec::new(),
                     health_checks: Vec::new(),
                     has_usual_checks: false,
                     has_lmtp_backend_timeout: false,
@@ -92,6 +95,7 @@ macro_rules! declare_settings {
                 self.director_names.clone_from(&running.director_names);
                 self.director_mail_services.clone_from(&running.director_mail_services);
                 self.listeners.clone_from(&running.listeners);
+                self.relays.clone_from(&running.relays);
             }
         }
     };

@@ -10,8 +10,9 @@ use std::thread::Builder;
 use std::time::Duration;
 
 use crossbeam::channel::{after, unbounded};
+use parking_lot::Mutex;
 
-use super::network::Network;
+use super::network::{Network, is_temporary};
 use homing_wire::dns_name::DnsName;
 
 /// Names that are asked for at a time.
@@ -19,12 +20,14 @@ const AT_A_TIME: usize = 64;
 /// After this time no further name is asked for. The resolver gives up a name after some ten seconds by itself.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-type Found = Result<Vec<IpAddr>, String>;
+type Found = io::Result<Vec<IpAddr>>;
 
-/// A network of which some names have been asked.
+/// A network of which some names have been asked. While DNS fails, a name has its last addresses.
 pub(crate) struct CachedNetwork<'n> {
     network: &'n dyn Network,
     answers: BTreeMap<String, Found>,
+    /// The names that have got their last addresses, each with its error.
+    substituted: Mutex<BTreeMap<String, String>>,
 }
 
 impl<'n> CachedNetwork<'n> {
@@ -54,8 +57,10 @@ impl<'n> CachedNetwork<'n> {
                 let ask = move || {
                     for name in next {
                         let answer = match given_up.load(Ordering::Relaxed) {
-                            true => Err("not asked: the name servers take too long".to_owned()),
-                            false => network.addresses(name).map_err(|error| error.to_string()),
+                            true => Err(io::Error::other(
+                                "not asked: the name servers take too long",
+                            )),
+                            false => network.addresses(name),
                         };
                         let _ = found.send((name, answer));
                     }
@@ -64,7 +69,7 @@ impl<'n> CachedNetwork<'n> {
             };
             if (0..threads).take_while(begin).count() == 0 {
                 for name in next.try_iter() {
-                    let answer = Err("not asked: cannot create a thread".to_owned());
+                    let answer = Err(io::Error::other("not asked: cannot create a thread"));
                     let _ = found.send((name, answer));
                 }
             }
@@ -80,17 +85,37 @@ impl<'n> CachedNetwork<'n> {
                 }
             }
         });
-        CachedNetwork { network, answers }
+        CachedNetwork {
+            network,
+            answers,
+            substituted: Mutex::default(),
+        }
+    }
+
+    /// The names for which the last addresses have stood in, each with its error.
+    pub(crate) fn substituted(&self) -> BTreeMap<String, String> {
+        self.substituted.lock().clone()
     }
 }
 
 impl Network for CachedNetwork<'_> {
     fn addresses(&self, host: &str) -> io::Result<Vec<IpAddr>> {
-        match self.answers.get(host) {
+        let answer = match self.answers.get(host) {
             Some(Ok(ips)) => Ok(ips.clone()),
-            Some(Err(error)) => Err(io::Error::other(error.clone())),
+            Some(Err(error)) => Err(io::Error::new(error.kind(), error.to_string())),
             None => self.network.addresses(host),
+        };
+        let error = match answer {
+            Err(error) if is_temporary(&error) => error,
+            answer => return answer,
+        };
+        let last = self.network.last_addresses(host);
+        if last.is_empty() {
+            return Err(error);
         }
+        let mut substituted = self.substituted.lock();
+        substituted.insert(host.to_owned(), error.to_string());
+        Ok(last)
     }
 
     fn admit_name(&self, name: &DnsName) {
@@ -171,7 +196,10 @@ mod tests {
         let names = names.iter().map(String::as_str).collect();
         let slow = Slow(Duration::from_millis(50));
         let asked = CachedNetwork::within(Duration::from_millis(1), &slow, names);
-        let told = |answer: &&Found| answer.as_ref().is_err_and(|it| it.contains("not asked"));
+        let told = |answer: &&Found| {
+            let error = answer.as_ref().err();
+            error.is_some_and(|error| error.to_string().contains("not asked"))
+        };
         assert_eq!(asked.answers.len(), 10_000);
         assert!(asked.answers.values().filter(told).count() > 1000);
     }

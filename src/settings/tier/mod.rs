@@ -2,6 +2,7 @@
 //!
 //! | module | what |
 //! |---|---|
+//! | `server_address` | the auth server, the socketmap and relays, as DNS has them now |
 //! | `servers` | the two server lists |
 //! | `named_directors` | a list of directors that are known by name |
 //! | `lookups` | their host names, looked up side by side |
@@ -19,6 +20,7 @@ pub(crate) mod lookups;
 pub(crate) mod named_backends;
 pub(crate) mod named_directors;
 pub mod network;
+pub(crate) mod server_address;
 pub(crate) mod servers;
 pub(crate) mod tags;
 pub mod user_map;

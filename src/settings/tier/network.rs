@@ -15,12 +15,21 @@ use nix::unistd::{Group, Uid, User};
 
 /// Name resolution and knowledge of this machine's own addresses.
 pub trait Network: Sync {
-    /// All addresses of a host name, in any order; may block. Errors: what the resolver says.
+    /// All addresses of a host name, in any order; may block. Errors: what the resolver says. Its kind is
+    /// `NotFound` if the name surely has no address.
     fn addresses(&self, host: &str) -> io::Result<Vec<IpAddr>>;
 
     /// Takes over the search domains that an earlier process has saved in `file`. Errors: a line is damaged.
     fn recall_names(&self, _file: &Path) -> Result<(), DamagedLine> {
         Ok(())
+    }
+
+    /// Takes over the last addresses of host names that an earlier process has saved in `file`.
+    fn recall_addresses(&self, _file: &Path) {}
+
+    /// The addresses that a host name had when DNS last answered. Empty: none are known.
+    fn last_addresses(&self, _host: &str) -> Vec<IpAddr> {
+        Vec::new()
     }
 
     /// Notes a name of the configuration that is looked up later: with a final dot or without.
@@ -62,6 +71,11 @@ pub trait Network: Sync {
     }
 }
 
+/// Whether an error of [`Network::addresses`] may pass by itself.
+pub(crate) fn is_temporary(error: &io::Error) -> bool {
+    error.kind() != io::ErrorKind::NotFound
+}
+
 /// A network that is not asked: for settings of which only the text can be wrong.
 pub(crate) struct Anything;
 
@@ -95,7 +109,8 @@ impl Network for SystemNetwork {
         }
         let Ok(name) = host.parse() else {
             // An IPv6 address with its interface, or an error in the C library's words.
-            let found = (host, 0).to_socket_addrs()?;
+            let found = (host, 0).to_socket_addrs();
+            let found = found.map_err(|error| io::Error::new(io::ErrorKind::NotFound, error))?;
             return Ok(found.map(|address| address.ip()).collect());
         };
         match resolver::addresses(&name).map_err(io::Error::other)? {
@@ -109,6 +124,16 @@ impl Network for SystemNetwork {
 
     fn recall_names(&self, file: &Path) -> Result<(), DamagedLine> {
         resolver::recall(file)
+    }
+
+    fn recall_addresses(&self, file: &Path) {
+        resolver::recall_addresses(file);
+    }
+
+    fn last_addresses(&self, host: &str) -> Vec<IpAddr> {
+        let name = host.parse().ok();
+        name.as_ref()
+            .map_or_else(Vec::new, resolver::last_addresses)
     }
 
     fn admit_name(&self, name: &DnsName) {

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use super::network::Network;
+use super::network::{Network, is_temporary};
 use crate::grammar::address::{parse_address, split_host_port, warn_if_unusual};
 use crate::grammar::kinds;
 use crate::grammar::ranges::{self, ends_of_range};
@@ -12,6 +12,7 @@ use crate::grammar::written::mail_server;
 use crate::key;
 use crate::loading::document::Item;
 use crate::loading::problem::{Problem, Problems};
+use crate::schema::table::Spec;
 use crate::{Listener, ListenerKind, MailServer};
 use homing_wire::identity::{BackendId, MemberId};
 use homing_wire::named_member::NamedMember;
@@ -112,7 +113,7 @@ pub(crate) fn director_entries<'i>(
                     });
                 }
             }
-            Err((what, accepted)) => problems.error(Some(item.at), DIRECTORS, what, accepted),
+            Err(wrong) => wrong.report(item, key::director_servers, problems),
         }
     }
     if entries.len() > MAX_DIRECTORS {
@@ -133,21 +134,48 @@ pub(crate) fn director_entries<'i>(
     entries
 }
 
-type Wrong = (String, String);
+/// Why an item gives no addresses.
+struct Wrong {
+    what: String,
+    /// DNS has not answered.
+    is_temporary: bool,
+}
+
+impl From<String> for Wrong {
+    fn from(what: String) -> Wrong {
+        Wrong {
+            what,
+            is_temporary: false,
+        }
+    }
+}
+
+impl Wrong {
+    fn reworded(self, words: impl FnOnce(&str) -> String) -> Wrong {
+        Wrong {
+            what: words(&self.what),
+            ..self
+        }
+    }
+
+    fn report(self, item: &Item, key: &Spec, problems: &mut Problems<'_>) {
+        let (at, accepted) = (Some(item.at), key.accepts());
+        problems.network_error(self.is_temporary, at, key.name, self.what, &accepted);
+    }
+}
 
 fn director_item(item: &str, network: &dyn Network) -> Result<(Vec<IpAddr>, Option<u16>), Wrong> {
-    let accepts = || key::director_servers.accepts();
-    let invalid = || (format!("Invalid proxy host:port in '{item}'"), accepts());
+    let invalid = || format!("Invalid proxy host:port in '{item}'");
     let (host, port) = split_host_port(item).ok_or_else(invalid)?;
     if let Some(what) = ranges::refusal(host) {
-        return Err((what, accepts()));
+        return Err(what.into());
     }
     let port = port.map(kinds::port).transpose().map_err(|_| invalid())?;
     let ips = addresses_of(host, network)
-        .map_err(|why| (format!("Unknown proxy host: {item}{why}"), accepts()))?;
+        .map_err(|wrong| wrong.reworded(|why| format!("Unknown proxy host: {item}{why}")))?;
     if let Some(ip) = ips.iter().find(|ip| MemberId::new(**ip, 0).is_named()) {
         let what = format!("{ip} is in 100::/64, which is reserved for the ids of named proxies");
-        return Err((what, accepts()));
+        return Err(what.into());
     }
     Ok((ips, port))
 }
@@ -157,21 +185,24 @@ fn host_part(item: &str) -> &str {
 }
 
 /// All addresses of an address or a name. The error is the reason in brackets, or nothing.
-fn addresses_of(host: &str, network: &dyn Network) -> Result<Vec<IpAddr>, String> {
+fn addresses_of(host: &str, network: &dyn Network) -> Result<Vec<IpAddr>, Wrong> {
     if let Some(ip) = parse_address(host) {
         return Ok(vec![ip]);
     }
     if !is_name(host) {
-        return Err(ranges::odd_dash(host));
+        return Err(ranges::odd_dash(host).into());
     }
     match network.addresses(host) {
-        Ok(ips) if ips.is_empty() => Err(" (the name has no address)".to_owned()),
+        Ok(ips) if ips.is_empty() => Err(" (the name has no address)".to_owned().into()),
         Ok(mut ips) => {
             ips.sort();
             ips.dedup();
             Ok(ips)
         }
-        Err(e) => Err(format!(" ({e})")),
+        Err(error) => Err(Wrong {
+            what: format!(" ({error})"),
+            is_temporary: is_temporary(&error),
+        }),
     }
 }
 
@@ -271,7 +302,10 @@ fn ourselves(
         what = format!("{what}: {}", by_hosts_file(name, ip));
     }
     let accepted = "all proxies, with the address and port of this one's ring listener";
-    problems.error(entries.first().map(|e| e.at), DIRECTORS, what, accepted);
+    // With a wildcard listener, this machine's address may be late.
+    let is_temporary = me.is_none() && hidden.is_none();
+    let at = entries.first().map(|e| e.at);
+    problems.network_error(is_temporary, at, DIRECTORS, what, accepted);
     None
 }
 
@@ -333,7 +367,7 @@ pub(crate) fn mail_servers(
                     add_backend(ip, tag, name, item.at, &mut found, problems);
                 }
             }
-            Err(what) => problems.error(Some(item.at), BACKENDS, what, &accepts),
+            Err(wrong) => wrong.report(item, key::director_mail_servers, problems),
         }
         if found.len() > MAX_BACKENDS {
             let accepted = format!("at most {MAX_BACKENDS} backends");
@@ -438,29 +472,29 @@ fn one_tag_each(
 fn mail_item<'i>(
     place: &'i str,
     network: &dyn Network,
-) -> Result<(Vec<IpAddr>, Option<&'i str>), String> {
+) -> Result<(Vec<IpAddr>, Option<&'i str>), Wrong> {
     if let Some([(first, first_ip), (last, last_ip)]) = ends_of_range(place) {
-        return ranges::range(first_ip, last_ip, first, last).map(|ips| (ips, None));
+        return Ok((ranges::range(first_ip, last_ip, first, last)?, None));
     }
     if let Some(ip) = parse_address(place) {
         return Ok((vec![ip], None));
     }
     if ranges::is_part(place) {
         let what = "A range is two addresses with a hyphen between them, and no spaces";
-        return Err(format!("{what}: '{place}' is a part of one"));
+        return Err(format!("{what}: '{place}' is a part of one").into());
     }
     match addresses_of(place, network) {
         Ok(ips) => Ok((ips, Some(place))),
-        Err(why) => {
+        Err(wrong) => Err(wrong.reworded(|why| {
             let port = split_host_port(place).is_some_and(|(host, port)| {
                 port.is_some() && (parse_address(host).is_some() || !host.contains(':'))
             });
             let hint = if port {
                 " (a backend has no port here: set imap_backend_port, lmtp_backend_port and so on)"
             } else {
-                &why
+                why
             };
-            Err(format!("Unknown mail host: {place}{hint}"))
-        }
+            format!("Unknown mail host: {place}{hint}")
+        })),
     }
 }

@@ -1,17 +1,16 @@
 //! `user_map`: where the homes of users are written.
 
 use std::fmt;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use super::network::Network;
 use crate::grammar::address::{split_host_port, warn_if_unusual};
 use crate::grammar::kinds;
-use crate::key;
 use crate::listening::listener::MAX_SOCKET_PATH;
 use crate::loading::document::Document;
 use crate::loading::problem::Problems;
 use crate::schema::value::InvalidValue;
+use crate::{ServerAddress, key};
 
 /// What the setting takes.
 pub(crate) const ACCEPTED: &str =
@@ -42,8 +41,8 @@ pub struct SocketmapServer {
 pub enum SocketmapAddress {
     /// A unix socket; absolute.
     Unix(PathBuf),
-    /// Its addresses when the configuration was read, in the order of the resolver. Empty: its name was not found.
-    Tcp(Vec<SocketAddr>),
+    /// A host and a port.
+    Tcp(ServerAddress),
 }
 
 impl fmt::Display for UserMapSource {
@@ -107,7 +106,7 @@ fn parse(
             };
             let port = kinds::port(port)?;
             let ips = host.parse().map_or_else(|_| look_up(host), |ip| vec![ip]);
-            SocketmapAddress::Tcp(ips.into_iter().map(|ip| (ip, port).into()).collect())
+            SocketmapAddress::Tcp(ServerAddress::new(host, port, &ips))
         }
         _ => return Err(incomplete()),
     };
@@ -127,7 +126,12 @@ mod tests {
     fn the_forms_of_postfix_are_taken_and_others_are_named() {
         let read = |text| match parse(text, |_| vec![[192, 0, 2, 1].into()]) {
             Ok(UserMapSource::File(path)) => format!("{path:?}"),
-            Ok(UserMapSource::Socketmap(it)) => format!("{:?} {}", it.address, it.map),
+            Ok(UserMapSource::Socketmap(it)) => match &it.address {
+                SocketmapAddress::Tcp(server) => {
+                    format!("Tcp({:?}) {}", server.addresses(), it.map)
+                }
+                unix => format!("{unix:?} {}", it.map),
+            },
             Err(invalid) => invalid.what,
         };
         for (text, result) in [

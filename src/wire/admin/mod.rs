@@ -15,6 +15,7 @@ mod network;
 mod pair_role;
 mod replies;
 mod rows;
+mod waiting;
 
 pub use arguments::{TextArg, User, Weight, Whose};
 pub use command::{Command, handshake, parse};
@@ -28,6 +29,7 @@ pub use rows::{
     BanRow, DrainRow, FailureRow, HealthRow, Host, LoginsRow, MailSessionRow, RemovedHost,
     TrustRow, UserRow,
 };
+pub use waiting::{waiting_causes, waiting_line};
 
 /// Said before anything is read. poolmon compares it with exactly this.
 pub const GREETING: &[u8] = b"VERSION\tdirector-doveadm\t1\t0\n";

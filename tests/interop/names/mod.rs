@@ -3,6 +3,7 @@
 mod backend_rig;
 mod backends;
 mod failed_queries;
+mod late_network;
 mod locators;
 mod members;
 mod name_server;

@@ -125,8 +125,17 @@ fn passwords_are_checked_by_one_of_three() {
         let MailAuth::Server(server) = of(url) else {
             panic!("{url} is a server");
         };
-        let addresses = vec![address.parse().unwrap()];
-        assert_eq!(server.place, AuthServerAddress::Tcp { addresses, tls });
+        let AuthServerAddress::Tcp {
+            server: at,
+            tls: has_tls,
+        } = &server.place
+        else {
+            panic!("{url} is no socket");
+        };
+        assert_eq!(
+            (at.addresses()[0].to_string(), *has_tls),
+            (address.to_owned(), tls)
+        );
         assert_eq!((server.path.as_str(), server.url.as_str()), (path, url));
     }
 }

@@ -6,6 +6,7 @@ use std::process::Command;
 use nix::sys::signal::Signal;
 
 use homing_kit::standalone::homing::{PROGRAM, run};
+use homing_kit::standalone::line::Line;
 use homing_kit::standalone::peer::{HELLO, host};
 use homing_kit::standalone::{EchoAuth, Homing, Peer, SOON, Site, wait_until};
 
@@ -54,7 +55,15 @@ fn what_check_accepts_run_starts_with() {
     let elsewhere = "[[listener]]\ntype = \"login\"\naddress = \"192.0.2.1:4555\"\n";
     let site = Site::new().append(elsewhere);
     site.write();
-    both_refuse(&site, "no interface of this machine has that address");
+    let fault = "no interface of this machine has that address";
+    let (status, _, err) = check(&site, &["--can-start"]);
+    assert_eq!((status, err.contains(fault)), (78, true), "{err}");
+    // A start waits for the address, until it is stopped.
+    let command = site.command();
+    let waiting = Line::begin(site, command);
+    let told = waiting.hear("STATUS=waits for the network: ");
+    assert!(told.contains(fault), "{told}");
+    assert!(!waiting.stop().contains("ready:"));
 }
 
 #[test]

@@ -22,7 +22,7 @@ use homing_api::requests::{ApiError, TypedRequest};
 use homing_api::response::{ReadError, Response, Row};
 use homing_net::{clock, known_names};
 use homing_wire::admin::{
-    Command, FAILED, GREETING, Host, MAX_LINE, Peer, REQUESTS, User, handshake,
+    Command, FAILED, GREETING, Host, MAX_LINE, Peer, REQUESTS, User, handshake, waiting_causes,
 };
 use homing_wire::name_text::may_have_id;
 
@@ -65,6 +65,13 @@ impl Client {
             let what = "disconnected before its greeting: see its log";
             return Err(Failure::temporary(format!("{} {what}", client.place)));
         };
+        if let Some(causes) = waiting_causes(&line) {
+            let causes = String::from_utf8_lossy(causes);
+            return Err(Failure::temporary(format!(
+                "the proxy serves nobody yet. Its start waits for the network: {}",
+                output::safe(&causes)
+            )));
+        }
         if handshake(&line).is_err() {
             return Err(Failure::protocol(format!(
                 "{} is not the admin socket of a proxy: it says \"{}\"",

@@ -234,9 +234,10 @@ impl<'a> Source<'a> {
     }
 }
 
+/// Commands need no list of hosts, so they also work while DNS is down.
 fn load(file: &Path) -> Result<Config, Failure> {
-    let problems = match settings::load(file) {
-        Ok(loaded) => return Ok(loaded.settings),
+    let problems = match settings::attempt(file, &SystemNetwork, &Sockets::FromSettings) {
+        Ok(attempt) => return Ok(attempt.loaded.settings),
         Err(problems) => problems,
     };
     if problems

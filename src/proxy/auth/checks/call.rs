@@ -1,5 +1,6 @@
 //! One question to an auth server of nginx's kind, over a connection of its own.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use homing_mail::Secret;
@@ -36,6 +37,8 @@ pub(super) struct Call {
     owner: u32,
     end: Option<Stream>,
     is_asked: bool,
+    /// The server's addresses when the call began. Empty for a unix socket.
+    addresses: Arc<Vec<SocketAddr>>,
     /// Which of the server's addresses is next.
     address: usize,
     until: Option<Mono>,
@@ -54,6 +57,10 @@ impl Call {
         (credentials, attempt): (Arc<Credentials>, u32),
         owner: u32,
     ) -> Call {
+        let addresses = match &server.address.place {
+            AuthServerAddress::Tcp { server, .. } => server.addresses(),
+            AuthServerAddress::Unix(_) => Arc::default(),
+        };
         Call {
             ticket,
             service,
@@ -64,6 +71,7 @@ impl Call {
             owner,
             end: None,
             is_asked: false,
+            addresses,
             address: 0,
             until: None,
             answer: Secret::default(),
@@ -88,9 +96,9 @@ impl Call {
                     Err(error) => self.fail(&refused(&error), io),
                 }
             }
-            AuthServerAddress::Tcp { addresses, .. } => {
-                let mut why = "its name was not found when the configuration was read".to_owned();
-                while let Some(&to) = addresses.get(self.address) {
+            AuthServerAddress::Tcp { .. } => {
+                let mut why = "its name has not been found yet".to_owned();
+                while let Some(&to) = self.addresses.get(self.address) {
                     self.address += 1;
                     let dialled = homing_net::socket(None, to)
                         .and_then(|fd| io.dial(fd, to, now.after(DIAL_LIMIT), self.owner));
@@ -109,10 +117,7 @@ impl Call {
             Event::Connected(_) => self.connected(io),
             Event::Received(_) => self.received(io, now),
             Event::WriteClosed(_) | Event::Ended(..) if self.verdict.is_none() => {
-                let has_more = match &self.server.address.place {
-                    AuthServerAddress::Tcp { addresses, .. } => self.address < addresses.len(),
-                    _ => false,
-                };
+                let has_more = self.address < self.addresses.len();
                 match !self.is_asked && has_more {
                     true => {
                         self.hang_up(io);
@@ -154,14 +159,10 @@ impl Call {
             return;
         };
         io.read(end.sock);
-        if let AuthServerAddress::Tcp {
-            addresses,
-            tls: true,
-        } = &self.server.address.place
-        {
+        if let AuthServerAddress::Tcp { tls: true, .. } = &self.server.address.place {
             match self
                 .server
-                .tls(addresses[self.address - 1].ip(), &self.service.link)
+                .tls(self.addresses[self.address - 1].ip(), &self.service.link)
             {
                 Ok(tls) => end.begin_tls(tls, io),
                 Err(error) => return self.fail(&error.to_string(), io),
