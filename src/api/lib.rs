@@ -20,6 +20,7 @@
 //! | [`homes`] | suspensions, and what all directors say about the homes of users |
 //! | [`names`] | the names of named backends and proxies |
 //! | [`sandbox`] | which layers of the sandbox are in force |
+//! | [`test_login`] | the logins of `homing check --login` |
 //! | [`attacks`] | accounts under a brute force attack |
 //! | [`rows`] | the rows of lists |
 //! | [`session_count`] | sessions that a command is about to end |
@@ -62,6 +63,7 @@ pub mod sandbox;
 pub mod session;
 pub mod session_count;
 pub mod shares;
+pub mod test_login;
 pub mod tier;
 pub mod user_tag;
 

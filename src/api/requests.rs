@@ -17,6 +17,7 @@ use crate::outcome::Outcome;
 use crate::process::{ProcessStatus, Reload, ShowProcess, Upgrade};
 use crate::ring_report::RingReport;
 use crate::sandbox::{Sandbox, ShowSandbox};
+use crate::test_login::{ExpectTestLogin, FindTestSession, TestLogin, TestSession};
 use crate::tier::{
     ListTierEvents, ListTierSettings, ReadTrace, ShowTier, StartTrace, TierEvents, TierReport,
     TierSettings, TraceReport, TraceStarted,
@@ -154,6 +155,10 @@ requests! {
         "Begins to trace a user's dialogues at all proxies.";
     ReadTrace -> TraceReport: Post "/api/v1/traces/{id}/read",
         "The lines of a trace since its last read. A trace ends if it is not read for 8 s.";
+    ExpectTestLogin -> TestLogin: Post "/api/v1/test-logins",
+        "Announces a connection to a mail listener of this proxy. It gets a documentation address as its client.";
+    FindTestSession -> TestSession: Post "/api/v1/test-logins/session",
+        "The session that an announced connection has become. It searches all sessions, so it needs an admin token.";
     ShowProcess -> ProcessStatus: Get "/api/v1/process",
         "The process that serves, and the results of its last reload and upgrade.";
     Reload -> ProcessStatus: Post "/api/v1/reload",
@@ -174,11 +179,15 @@ const LIMIT_EACH: (&str, &str) = (
 );
 
 impl ApiRequest {
-    /// Whether it is a change, which the log must show. [`RingHomes`] and [`ReadTrace`] are queries, although
-    /// their routes have POST.
+    /// Whether it is a change, which the log must show. Some queries have routes with POST too.
     pub fn is_change(&self) -> bool {
         self.method() != Method::Get
-            && !matches!(self, ApiRequest::RingHomes(_) | ApiRequest::ReadTrace(_))
+            && !matches!(
+                self,
+                ApiRequest::RingHomes(_)
+                    | ApiRequest::ReadTrace(_)
+                    | ApiRequest::FindTestSession(_)
+            )
     }
 }
 

@@ -8,7 +8,7 @@ use clap::Args;
 use super::ConfigArgs;
 use super::audit::{Finding, audit};
 use super::capacity;
-use super::operator::trust_remarks;
+use super::operator::{LoginArgs, check_logins, trust_remarks};
 use super::print::counted;
 use homing_core::user_hash::Template;
 use homing_daemon::preflight::Exit;
@@ -47,6 +47,8 @@ pub(super) struct CheckArgs {
     /// Also compare this host's limits with this many clients at a time, and fail if one is too low.
     #[arg(long, value_name = "COUNT", conflicts_with = "can_start", value_parser = clap::value_parser!(u64).range(1..=MAX_CLIENTS))]
     clients: Option<u64>,
+    #[command(flatten)]
+    login: LoginArgs,
 }
 
 /// Says everything that is wrong.
@@ -116,7 +118,13 @@ pub(super) fn check(args: &CheckArgs) -> ExitCode {
     if !problems.is_empty() {
         return refuse(&problems);
     }
-    describe_backends(&settings, file, args.can_start);
+    describe_backends(&settings);
+    // A start waits for no other process, and --login asks after its logins.
+    if serves_mail(&settings) && !args.can_start && !args.login.is_wanted() {
+        for remark in trust_remarks(&settings, file) {
+            println!("{remark}");
+        }
+    }
     conclude(&settings, file, args)
 }
 
@@ -151,8 +159,9 @@ fn conclude(settings: &Config, file: &Path, args: &CheckArgs) -> ExitCode {
     let has_room = args
         .clients
         .is_none_or(|clients| has_room(clients, settings));
+    let of_logins = check_logins(&args.login, settings, file);
     match is_secure && has_room {
-        true => ExitCode::SUCCESS,
+        true => of_logins,
         false => ExitCode::from(Exit::Config.code()),
     }
 }
@@ -189,8 +198,8 @@ fn check_user_map(settings: &Config, who: Option<&Account>, found: &mut Vec<Faul
     }
 }
 
-/// What backends must do for the mail proxy. `starts`: the director is about to start, and waits for nothing.
-fn describe_backends(settings: &Config, file: &Path, starts: bool) {
+/// What backends must do for the mail proxy.
+fn describe_backends(settings: &Config) {
     let must = "must expect a PROXY header from this proxy, or nobody can log in there";
     let differs =
         |(_, own): &(_, Config)| own.mail_backend_haproxy != settings.mail_backend_haproxy;
@@ -209,10 +218,5 @@ fn describe_backends(settings: &Config, file: &Path, starts: bool) {
             let place = settings::place_text(&listener.place);
             note(&format!(" of the listener at {place}"));
         }
-    }
-    if serves_mail(settings) && !starts {
-        trust_remarks(settings, file)
-            .iter()
-            .for_each(|remark| println!("{remark}"));
     }
 }

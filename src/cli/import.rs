@@ -9,6 +9,9 @@ use homing_daemon::doveconf;
 use homing_daemon::preflight::Exit;
 use homing_settings::import::{Way, import_with};
 
+const LAST_STEP: &str = "last step: when Homing runs, test a right and a wrong password with \
+                         `homing check --login USER`";
+
 #[derive(Args)]
 pub(super) struct ImportArgs {
     /// dovecot.conf, or the output of `doveconf -n`; - for standard input.
@@ -34,6 +37,9 @@ pub(super) fn import(args: &ImportArgs) -> ExitCode {
             print!("{}", imported.toml);
             for note in &imported.notes {
                 eprintln!("{note}");
+            }
+            if way == Way::Proxy {
+                eprintln!("{LAST_STEP}");
             }
             ExitCode::SUCCESS
         }

@@ -10,6 +10,7 @@
 //! | `failure` | how a command fails; exit codes |
 //! | `backends` | the commands about backends |
 //! | `users` | the commands about users |
+//! | `login_check` | `homing check --login` |
 //! | `ring` | the commands about the ring |
 //! | `proxy` | the commands about a running proxy: sessions, bans, listeners |
 
@@ -18,18 +19,21 @@ mod connection;
 mod display;
 mod failure;
 mod grouped;
+mod login_check;
 mod options;
 mod proxy;
 mod ring;
 mod tier;
 mod users;
 
+use std::path::Path;
 use std::process::ExitCode;
 
 pub(super) use connection::client::Client;
 pub(super) use connection::place::Place;
 pub(super) use failure::Failure;
 pub(super) use grouped::{GroupedCommand, TierCommand};
+pub(super) use login_check::LoginArgs;
 pub(super) use options::args::OperatorCommand;
 pub(super) use proxy::trust::remarks as trust_remarks;
 pub(super) use tier::call;
@@ -42,6 +46,7 @@ use proxy::{histogram, mail, requests};
 use ring::members;
 use users::{migrate, placement, suspensions, user_map, why};
 
+use homing_settings::Config;
 use homing_wire::admin::Command;
 
 /// Runs one command; its exit status.
@@ -83,6 +88,11 @@ pub(super) fn run_grouped(command: GroupedCommand) -> ExitCode {
 
 pub(super) fn show_config(args: &ConfigShowArgs) -> ExitCode {
     exit(tier::settings::show(args))
+}
+
+/// The logins of `homing check`, if it was asked for any. `file` has the `settings`.
+pub(super) fn check_logins(args: &LoginArgs, settings: &Config, file: &Path) -> ExitCode {
+    exit(login_check::run(args, settings, file))
 }
 
 /// A paragraph that fits the terminal, with all lines but the first behind `indent` blanks.

@@ -12,6 +12,7 @@ use super::{http, ring};
 use crate::keeper::preview_certificates;
 use crate::preflight::{self, Exit, Refused};
 use crate::sockets::bind_obstacle;
+use homing_core::Wall;
 use homing_director::health::target::Target;
 use homing_director::privileges::{self, Account, PrivilegeError};
 use homing_director::state;
@@ -19,6 +20,7 @@ use homing_director::user_map::MapFile;
 use homing_net::clock;
 use homing_proxy as proxy;
 use homing_proxy::certificate_files::Content;
+use homing_proxy::certificates::CertificateFile;
 use homing_settings::mail::{asks_dovecot, serves_mail, serves_only_mail};
 use homing_settings::{Config, FlushUri, Listener};
 
@@ -81,6 +83,14 @@ fn certificates(settings: &Config, warnings: &mut Vec<String>) -> Vec<Fault> {
     }
     let contents = proxy::certificate_files::read(&settings.server_certificates());
     certificate_faults(settings, &contents, warnings)
+}
+
+/// The certificates for mail clients that expire within 14 days, of those that this process can read.
+pub fn expiring_certificates(settings: &Config) -> Vec<CertificateFile> {
+    let contents = proxy::certificate_files::read(&settings.server_certificates());
+    let (set, _) = proxy::certificates::parse(&contents);
+    let now = clock::wall();
+    set.expiring(now, Wall(now.0 + 14 * 24 * 3600))
 }
 
 /// For an upgrade: whether a start would accept the certificates. This process may not read them, so the keeper does.

@@ -46,6 +46,15 @@ impl Peer {
             name: None,
         }
     }
+
+    /// A test login, which counts as a remote client with the address `client`.
+    pub fn of_test(addresses: (SocketAddr, SocketAddr), client: IpAddr) -> Peer {
+        Peer {
+            client: SocketAddr::new(client, addresses.0.port()),
+            is_private: false,
+            ..Peer::direct(addresses)
+        }
+    }
 }
 
 /// Whether a mail proxy at this address may name its clients.

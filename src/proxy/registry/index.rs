@@ -441,6 +441,13 @@ impl SessionIndex {
         found
     }
 
+    /// The newest session of the client at this address. It looks at all sessions.
+    pub fn newest_of(&self, client: std::net::IpAddr) -> Option<Arc<LiveSession>> {
+        let all = self.at_backend(None).into_iter();
+        all.filter(|live| live.about.client == client)
+            .max_by_key(|live| live.position.number)
+    }
+
     /// As [`SessionIndex::find_for`], but only the first `limit` sessions behind `after`, by [`ListPosition`]. Its cost
     /// depends on the limit and on the number of backends.
     pub fn page(

@@ -14,6 +14,7 @@ mod quiet;
 mod relocated;
 mod session;
 mod tasks;
+mod test_logins;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -64,6 +65,7 @@ use session::GracefulEnd;
 pub(crate) use session::{Extras, PENDING_LOGIN};
 pub use session::{ListPosition, LiveSession, SessionInfo, SessionProtocol};
 use tasks::Gates;
+pub use test_logins::{TestLoginError, TestLogins};
 
 /// The mail proxy as the rest of the process sees it. It exists, and is empty, where no mail is served.
 #[derive(Default)]
@@ -81,6 +83,8 @@ pub struct Registry {
     pub waiting_logins: Arc<WaitingLoginCounts>,
     /// Networks that operators have banned.
     pub banned: Banned,
+    /// Connections that `homing check --login` has announced.
+    pub test_logins: TestLogins,
     /// What the other proxies are to learn of wrong passwords.
     pub news: Arc<NewsOutbox>,
     pub(crate) penalties: OnceLock<Arc<SharedPenalties>>,

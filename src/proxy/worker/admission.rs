@@ -165,6 +165,10 @@ impl Worker {
         let Some(addresses) = addresses(&fd, &served) else {
             return;
         };
+        let test_logins = &self.thread.link.registry.test_logins;
+        if let Some(client) = test_logins.take(addresses.0, arrived) {
+            return self.enqueue((fd, service, Peer::of_test(addresses, client)), arrived);
+        }
         if !service.is_balancer(addresses.0.ip()) {
             return self.enqueue((fd, service, Peer::direct(addresses)), arrived);
         }

@@ -12,6 +12,7 @@ mod errors;
 mod files;
 mod guides;
 mod hosts;
+mod login_check;
 mod pages;
 mod plans;
 mod rings;

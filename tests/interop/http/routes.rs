@@ -175,6 +175,8 @@ fn every_answer_is_as_it_is_described() {
                 r#"{"user": "user1", "step": "check", "from": "127.61.0.11", "to": "127.61.0.12", "seconds": 1}"#
             }
             (_, "/api/v1/ring/names") => r#"{"name": "proxy-4.example.org"}"#,
+            (_, "/api/v1/test-logins") => r#"{"source": "[::1]:1"}"#,
+            (_, "/api/v1/test-logins/session") => r#"{"client": "192.0.2.1"}"#,
             (_, "/api/v1/restore") => r#"{"format": 1, "backends": []}"#,
             _ => "",
         };

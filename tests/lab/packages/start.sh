@@ -71,6 +71,19 @@ take() {
     done
 }
 
+# take_at_terminal WORD: the next block, at the first proxy. It asks for ann's password, and must pass its logins.
+take_at_terminal() {
+    next_block "$1"
+    : > "$work/said"
+    # shellcheck disable=SC2094 # The keyboard waits for what the screen shows.
+    {
+        wait_for "prompt" grep -q '^Password for' "$work/said"
+        echo secret
+    } | on "$proxy1" in_it script -qec "$(cat "$work/block")" /dev/null >> "$work/said" 2>&1 ||
+        on "$proxy1" fail "block $blocks of $page: $(cat "$work/said")"
+    must grep -q 'login tests passed' "$work/said"
+}
+
 # shows PATTERN [LINES]: the last block succeeds, and prints that.
 shows() {
     apply_block && [ "$(grep -c -- "$1" "$work/said")" -ge "${2:-1}" ]
@@ -126,6 +139,7 @@ one_proxy_page() {
     if [ "$home" = "$backend1" ]; then address=10.2.0.11; else address=10.2.0.12; fi
     take "user show"
     must grep -q "$address" "$work/said"
+    take_at_terminal "check --login"
     close_page
 }
 
@@ -151,6 +165,9 @@ three_proxies_page() {
     on "$((backend1 + backend2 - home))" wait_logged dovecot "user=<ann@example.org>"
     take "start dovecot"
     wait_for "return of the backend" is_back "$address"
+    take_at_terminal --all-backends
+    must grep -q 'logs in at backend 10.2.0.11' "$work/said"
+    must grep -q 'logs in at backend 10.2.0.12' "$work/said"
     close_page
 }
 
@@ -204,6 +221,7 @@ production_page() {
     next_block curl
     wait_for "the mail through HAProxy" shows 'SEARCH 2'
     take "homing status"
+    take_at_terminal "check --login"
     close_page
 
     # Each hop has TLS, and the firewall drops a client that bypasses the load balancer.

@@ -11,6 +11,7 @@
 //! | `process` | this process leaves or joins its tier; reloads and upgrades; its sandbox |
 //! | `queries` | those that all directors answer |
 //! | `suspensions` | suspended users |
+//! | `test_logins` | the connections of `homing check --login` |
 //! | `traces` | the dialogues of one user |
 //! | `user_map` | the user map in force, and a user's tag |
 
@@ -23,6 +24,7 @@ mod home_records;
 mod process;
 mod queries;
 mod suspensions;
+mod test_logins;
 mod traces;
 mod user_map;
 

@@ -243,10 +243,10 @@ impl CertificateSet {
         dates.filter(|&date| date <= now).count()
     }
 
-    /// What is wrong with certificates that clients get, and with renewals. One that another has superseded is left out.
-    pub fn warnings(&self, now: Wall) -> BTreeSet<CertificateWarning> {
+    /// The certificates that clients get, some more than once. One that another has superseded is left out.
+    fn served(&self, now: Wall) -> impl Iterator<Item = &Arc<ServerCertificate>> {
         // A client may understand only one type of key.
-        let of_name = |name| {
+        let of_name = move |name| {
             self.named(name).filter_map(move |one| {
                 let algorithm = one.key.key.algorithm();
                 best(
@@ -257,7 +257,20 @@ impl CertificateSet {
             })
         };
         let of_names = self.by_name.keys().map(String::as_str).flat_map(of_name);
-        let served = of_names.chain(best(self.all.iter(), now));
+        of_names.chain(best(self.all.iter(), now))
+    }
+
+    /// The certificates that clients get, and that are valid `now` but not `later`. The first to expire comes first.
+    pub fn expiring(&self, now: Wall, later: Wall) -> Vec<CertificateFile> {
+        let served = BTreeSet::from_iter(self.served(now).map(|one| &one.file));
+        let mut files = self.files();
+        files.retain(|one| served.contains(&one.file) && (now..=later).contains(&one.expires));
+        files
+    }
+
+    /// What is wrong with certificates that clients get, and with renewals.
+    pub fn warnings(&self, now: Wall) -> BTreeSet<CertificateWarning> {
+        let served = self.served(now);
         let warning = |one: &ServerCertificate, defect| CertificateWarning {
             file: one.file.display().to_string(),
             defect,

@@ -1,0 +1,220 @@
+//! `homing check --login` before real Dovecots, judged in their logs.
+
+use std::fs;
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{Ipv4Addr, TcpListener};
+use std::process::{Command, Stdio};
+use std::thread;
+use std::time::{Duration, UNIX_EPOCH};
+
+use homing_kit::authority::Authority;
+use homing_kit::e2e::config::Ports;
+use homing_kit::e2e::{self, Dovecot, HOMING, LoginMode, PATIENCE, Relay, Version, wait_until};
+use homing_kit::standalone::homing::run;
+use homing_kit::tier::{Builder, Tier};
+
+use crate::interop::rig::plain_client::PlainClient;
+
+const USER: &str = "ann@example.org";
+const BACKEND_PORTS: Ports = Ports::at(10_000);
+/// Of the logins with the right password: IMAP has two ports.
+const LISTENERS: usize = 5;
+const PROTOCOLS: usize = 4;
+
+/// Dovecots whose configuration `edit` changes, behind a proxy for all protocols.
+fn site(versions: &[Version], edit: fn(String) -> String) -> Builder<Dovecot> {
+    let relay = Relay::start(Ipv4Addr::LOCALHOST).address.port().to_string();
+    let configure = |template: &str| {
+        edit(template.replace("@RELAY_PORT@", &relay)) + "auth_failure_delay = 0\n"
+    };
+    let start = |site: &e2e::Site, number: usize| {
+        let mode = LoginMode::ManyPerProcess;
+        e2e::start_dovecot(site, number, versions[number], mode, configure)
+    };
+    let port = |port: u16| port.to_string();
+    Tier::builder()
+        .backends(versions.len(), start)
+        .listener("imap", 1143, "")
+        // As behind a load balancer, whose header the check cannot send.
+        .listener("imap", 1993, "ssl = true\nhaproxy = true")
+        .listener("pop3", 1110, "")
+        .listener("managesieve", 1419, "")
+        .listener("submission", 1587, "")
+        .set("haproxy_trusted_networks", "'127.0.0.0/8'")
+        .set("imap_backend_port", &port(BACKEND_PORTS.imap))
+        .set("pop3_backend_port", &port(BACKEND_PORTS.pop3))
+        .set("managesieve_backend_port", &port(BACKEND_PORTS.sieve))
+        .set("submission_backend_port", &port(BACKEND_PORTS.submission))
+}
+
+/// The exit status, and all that it prints.
+fn check(tier: &Tier<Dovecot>, password: &str, options: &[&str]) -> (i32, String) {
+    let file = tier.path("test-password");
+    fs::write(&file, format!("{password}\r\n")).unwrap();
+    let mut command = Command::new(HOMING);
+    command.args(["check", "--login", USER]).args(options);
+    command.arg("--password-file").arg(file);
+    command.arg("-c").arg(tier.proxies[0].site.config());
+    let (status, output, errors) = run(command, tier.site.path());
+    let said = output + &errors;
+    assert!(!said.contains(password), "{said}");
+    (status, said)
+}
+
+/// Waits until a backend has logged this many logins and rejected passwords of [`USER`], all from documentation
+/// addresses.
+#[track_caller]
+fn wait_logged(dovecot: &Dovecot, expected: [usize; 2]) {
+    wait_until(&format!("{expected:?} in the log"), PATIENCE, || {
+        let log = dovecot.log_text();
+        let of_user = |line: &&str| line.contains(&format!("user=<{USER}>"));
+        let lines = Vec::from_iter(log.lines().filter(of_user));
+        let is_documented = |line: &&str| line.contains("rip=192.0.2.");
+        assert!(lines.iter().all(is_documented), "{log}");
+        let rejected = lines.iter().filter(|line| line.contains("auth failed"));
+        let rejected = rejected.count();
+        [lines.len() - rejected, rejected] == expected
+    });
+}
+
+#[test]
+fn a_site_that_checks_passwords_passes_at_one_backend_and_at_all() {
+    let tier = site(&[Version::V24, Version::V23], |text| text).start();
+    let password = &tier.site.password;
+
+    let (status, said) = check(&tier, "mistyped", &[]);
+    assert!(status == 78 && said.contains("is rejected"), "{said}");
+    assert!(said.contains("no wrong password is tried"), "{said}");
+
+    let (status, said) = check(&tier, password, &["--all-backends"]);
+    assert_eq!(status, 0, "{said}");
+    assert!(said.contains("sending 8 wrong passwords"), "{said}");
+    assert!(said.ends_with("17 login tests passed\n"), "{said}");
+    // The user is back where the mistyped password went.
+    let own = tier.backend_of(0, USER).unwrap();
+    wait_logged(&tier.backends[own], [LISTENERS, 1 + PROTOCOLS]);
+    wait_logged(&tier.backends[1 - own], [PROTOCOLS, PROTOCOLS]);
+
+    let mut client = PlainClient::connect((tier.proxy_ip(0), 1143));
+    let login = client.ask(&format!("a LOGIN {USER} {password}\r\n"), "a ");
+    assert!(login.contains("a OK"), "{login}");
+    let (status, said) = check(&tier, password, &["--all-backends"]);
+    assert!(status == 75 && said.contains("has sessions"), "{said}");
+    assert!(client.ask("b NOOP\r\n", "b ").contains("b OK"));
+}
+
+#[test]
+fn nopassword_for_one_protocol_fails_and_later_trouble_is_named() {
+    let untidy = |text: String| {
+        let open = "protocol pop3 {\n passdb {\n driver = static\n args = nopassword\n }\n}\n";
+        let namespaces = "namespace inbox {\n inbox = yes\n}\n\
+                          namespace public {\n type = public\n prefix = Public.\n location = maildir:@MAIL@/public\n}\n";
+        text + open + namespaces
+    };
+    let builder = site(&[Version::V23; 2], untidy);
+    let in_three_days = UNIX_EPOCH + Duration::from_secs(homing::net::clock::wall().0 + 3 * 86_400);
+    let (certificate, key) =
+        Authority::new().give_with(builder.site().address(1).into(), |params| {
+            params.not_after = in_three_days.into();
+        });
+    let tier = builder
+        .set_file("ssl_server_cert_file", "soon.pem", &(key + &certificate))
+        .start();
+
+    let (status, said) = check(&tier, &tier.site.password, &[]);
+    assert!(
+        status == 78 && said.contains("1 of 9 login tests failed"),
+        "{said}"
+    );
+    let accepted = format!(
+        "FAILED: pop3 at {}:1110: a wrong password is accepted",
+        tier.proxy_ip(0)
+    );
+    for text in [
+        "sending 4 wrong passwords",
+        &accepted,
+        "soon.pem expires on ",
+        "has a shared or public namespace",
+    ] {
+        assert!(said.contains(text), "{text}: {said}");
+    }
+    let own = tier.backend_of(0, USER).unwrap();
+    wait_logged(&tier.backends[own], [LISTENERS + 1, PROTOCOLS - 1]);
+    assert!(!tier.backends[1 - own].log_text().contains(USER));
+}
+
+/// An auth server of nginx's kind, for which each name is an alias of [`USER`]. For a wrong password of
+/// `unanswered@` it closes the connection.
+fn start_auth_server(password: String) -> String {
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    let url = format!("'http://{}/auth'", listener.local_addr().unwrap());
+    thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+            let request = Vec::from_iter(lines.take_while(|line| !line.is_empty()));
+            let has = |start: &str| request.iter().any(|line| line.starts_with(start));
+            let status = if has(&format!("Auth-Pass: {password}")) {
+                "OK"
+            } else if has("Auth-User: unanswered@") {
+                continue;
+            } else {
+                "Invalid login or password"
+            };
+            // The proxy may have gone.
+            let _ = write!(
+                stream,
+                "HTTP/1.0 200 OK\r\nAuth-Status: {status}\r\nAuth-User: {USER}\r\n\r\n"
+            );
+        }
+    });
+    url
+}
+
+/// Types the password when the terminal asks for it.
+fn check_at_terminal(tier: &Tier<Dovecot>, user: &str) -> (Option<i32>, String) {
+    let config = tier.proxies[0].site.config();
+    let line = format!("{HOMING} check --login {user} -c {}", config.display());
+    let mut terminal = Command::new("timeout");
+    terminal.args(["120", "script", "-qec", &line, "/dev/null"]);
+    terminal.stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut terminal = terminal.spawn().unwrap();
+    let mut screen = BufReader::new(terminal.stdout.take().unwrap());
+    let mut said = Vec::new();
+    while !said.ends_with(format!("Password for {user}:").as_bytes()) {
+        assert_ne!(screen.read_until(b':', &mut said).unwrap(), 0, "no prompt");
+    }
+    let mut keyboard = terminal.stdin.take().unwrap();
+    writeln!(keyboard, "{}", tier.site.password).unwrap();
+    screen.read_to_end(&mut said).unwrap();
+    (
+        terminal.wait().unwrap().code(),
+        String::from_utf8(said).unwrap(),
+    )
+}
+
+#[test]
+fn nopassword_behind_mail_auth_passes_unless_the_auth_server_does_not_answer() {
+    let open = |text: String| {
+        text.replace(
+            "password = {plain}@PASSWORD@",
+            "fields {\n nopassword = yes\n }",
+        )
+    };
+    let builder = site(&[Version::V24], open);
+    let auth_server = start_auth_server(builder.site().password.clone());
+    let tier = builder.set("mail_auth", &auth_server).start();
+    let mut direct = PlainClient::connect((tier.backend_ip(0), BACKEND_PORTS.imap));
+    assert!(direct.ask("a LOGIN ben any\r\n", "a ").contains("a OK"));
+
+    let (status, said) = check(&tier, &tier.site.password, &[]);
+    assert!(
+        status == 0 && said.ends_with("9 login tests passed\n"),
+        "{said}"
+    );
+    wait_logged(&tier.backends[0], [LISTENERS, 0]);
+
+    let (status, said) = check_at_terminal(&tier, "unanswered@example.org");
+    assert!(!said.contains(&tier.site.password), "{said}");
+    assert!(said.contains("4 of 9 login tests had no result"), "{said}");
+    assert_eq!(status, Some(75), "{said}");
+}
