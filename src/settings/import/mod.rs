@@ -9,6 +9,7 @@
 //! | `password_check`, `auth` | whether its auth may check logins, and how Homing then asks it |
 //! | `routed` | its services lmtp, doveadm and quota-status |
 //! | `certificates` | which certificates they show |
+//! | `namespaces` | warns of shared and public folders |
 //! | `unread` | names the settings of a proxy that are left |
 //! | `write` | writes the configuration file |
 
@@ -20,6 +21,7 @@ mod files;
 mod line;
 mod listeners;
 mod login;
+mod namespaces;
 mod password_check;
 mod ports;
 mod routed;
@@ -406,6 +408,7 @@ fn import(name: &str, conf: &Conf, way: Way, source: Source<'_>) -> Result<Impor
         auth::import(&mut import, source.files().into_iter().chain([conf]));
         import.notes.extend(unread_notes(name, conf, source));
     }
+    namespaces::warn(&mut import);
     // Dovecot's director has no such file. The package's settings do.
     let state = write::string("/var/lib/homing/state");
     import.settings.push(("state_path", state));

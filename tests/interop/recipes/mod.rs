@@ -9,6 +9,7 @@
 //! | `load_balancers` | HAProxy, and the probes of Kubernetes |
 //! | `monitoring` | Prometheus |
 //! | `settings` | every block of settings; the dump |
+//! | `shared_folders` | a shared namespace by `imapc`, and the direct one as its control |
 
 mod backends;
 mod delivery;
@@ -17,3 +18,4 @@ mod load_balancers;
 mod machine;
 mod monitoring;
 mod settings;
+mod shared_folders;

@@ -98,6 +98,18 @@ class Backend:
             connection.sendall(f"{command}; exit\n".encode())
             return connection.makefile(errors="replace").read()
 
+    def enable_sharing(self) -> None:
+        """Adds the recipe for shared folders to Dovecot's configuration, until the next boot."""
+        old_logins = self._login_processes()
+        said = self.shell("cd /etc/dovecot && cat sharing.conf >>dovecot.conf && doveadm reload 2>&1 && echo reloaded")
+        if "reloaded" not in said:
+            raise Void(f"{self.address} rejects the recipe for shared folders: {said}")
+        wait_until(f"{self.address} has reloaded", lambda: old_logins.isdisjoint(self._login_processes()))
+        self.flush_log()
+
+    def _login_processes(self) -> set[str]:
+        return set(self.shell("pidof imap-login").split())
+
     def end_sessions(self) -> None:
         """Ends the processes that users still have, and waits for their end."""
         self.shell("doveadm kick '*@*' 2>&1")

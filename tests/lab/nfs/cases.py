@@ -52,6 +52,7 @@ class Case:
     least_events: int
     is_failover: bool = False
     has_fence_command: bool = False
+    has_guests: bool = False
 
     def settings(self, fence_command: Path) -> str:
         """What the proxies get on top of the manual's first block."""
@@ -61,6 +62,8 @@ class Case:
             settings += manual.HOMING_FENCE.replace(published_path, str(fence_command))
         if self.is_failover:
             settings += QUICK_HEALTH
+        if self.has_guests:
+            settings += manual.SHARING_HOMING
         return settings
 
 
@@ -73,6 +76,8 @@ CASES = {
     "frozen": Case(Tier.freeze, least_events=2, is_failover=True, has_fence_command=True),
     "unfenced": Case(Tier.cut_without_fence, least_events=2, is_failover=True),
     "crash": Case(Tier.freeze_at_any_moment, least_events=2, is_failover=True, has_fence_command=True),
+    # Last, since it changes the backends' configuration.
+    "shared": Case(Tier.move, least_events=4, has_guests=True),
 }
 
 
@@ -131,6 +136,9 @@ def run_case(name: str, rig: Rig, least_load: Mapping[Storage, int]) -> Outcome:
     case = CASES[name]
     outcome = Outcome(name)
     users = [User(name, storage, manual.PROXIES) for storage in STORAGES]
+    if case.has_guests:
+        for backend in rig.backends:
+            backend.enable_sharing()
     judge = Judge(rig.backends)
     ring = Ring(rig.program, case.settings(rig.fence_command), rig.directory / name)
 
@@ -140,6 +148,8 @@ def run_case(name: str, rig: Rig, least_load: Mapping[Storage, int]) -> Outcome:
     try:
         ring.wait_for_start()
         tier = Tier(ring, rig.backends, users)
+        if case.has_guests:
+            tier.invite_guests()
         tier.start_load()
         while outcome.events < case.least_events or lacks_load():
             if outcome.events == MOST_EVENTS:

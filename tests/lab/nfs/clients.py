@@ -46,18 +46,27 @@ class User:
         self.appends = 0
         self.deliveries = 0
         self.is_idling = False
+        # Other users who write to the mailbox, each with the number of its mails.
+        self.guests: dict[str, int] = {}
         self._servers = servers
         self._serials = itertools.count(1)
         self._stop = threading.Event()
         self._clients: list[Future[None]] = []
+
+    def invite(self, guest: str) -> None:
+        """Shares the mailbox with a guest. The guests take the place of the owner's second writer."""
+        with Session(self._servers[0], self.name) as session:
+            session.share(guest)
+            session.logout()
+        self.guests[guest] = 0
 
     def start(self) -> None:
         """Starts all clients. They may be started again after `stop`."""
         self._stop.clear()
         threads = ThreadPoolExecutor()
         self._clients = [
-            threads.submit(self._write, self._servers[0]),
-            threads.submit(self._write, self._servers[1]),
+            threads.submit(self._write, self._servers[0], self.name),
+            *(threads.submit(self._write, self._servers[1], writer) for writer in self.guests or [self.name]),
             threads.submit(self._idle, self._servers[-1]),
             threads.submit(self._deliver),
         ]
@@ -72,14 +81,17 @@ class User:
         for client in self._clients:
             client.result()
 
-    def _write(self, server: str) -> None:
+    def _write(self, server: str, writer: str) -> None:
+        folder = "INBOX" if writer == self.name else f"Shared/{self.name}/INBOX"
         while not self._stop.wait(RECONNECT_PAUSE):
             expected = self.ledger.expected()
-            with contextlib.suppress(*FAILURES), Session(server, self.name) as session:
+            with contextlib.suppress(*FAILURES), Session(server, writer, folder) as session:
                 self.ledger.listed(expected, session.uids())
                 for number in range(1, APPENDS_PER_SESSION + 1):
                     started = time.monotonic()
                     self._append(session, is_kept=number % EXPUNGE_EVERY != 0)
+                    if writer in self.guests:
+                        self.guests[writer] += 1
                     self._pause(started)
                     if self._stop.is_set():
                         break

@@ -24,6 +24,17 @@ class Tier:
         self._users = users
         self._current, self._other = backends
 
+    def invite_guests(self) -> None:
+        """Gives each user a guest at each backend, so that one guest is always on another backend than the owner."""
+        for number, backend in enumerate((self._current, self._other)):
+            for user in self._users:
+                guest = user.name.replace("@", f"-guest{number}@")
+                self._ring.command("move", guest, backend.address)
+                try:
+                    user.invite(guest)
+                except FAILURES as failure:
+                    raise Void(f"{user.name} cannot share its mailbox: {failure}") from failure
+
     def start_load(self) -> None:
         """Places all users on one backend, and returns when all their clients work there."""
         with self._arrival():
@@ -140,13 +151,16 @@ class Tier:
         wait_until(f"{backend.address} logs IMAP and LMTP of {user.name}", has_arrived)
 
     def _wait_for_work(self) -> None:
-        before = [(user, user.appends, user.deliveries) for user in self._users]
+        before = [(user, user.appends, user.deliveries, dict(user.guests)) for user in self._users]
 
         def all_work() -> bool:
             return all(
-                user.appends > appends and user.deliveries > deliveries and user.is_idling
-                for user, appends, deliveries in before
+                user.appends > appends
+                and user.deliveries > deliveries
+                and user.is_idling
+                and all(user.guests[guest] > mails for guest, mails in guests.items())
+                for user, appends, deliveries, guests in before
             )
 
         time.sleep(DWELL)
-        wait_until("every user saves mail by IMAP and LMTP, and has a client in IDLE", all_work)
+        wait_until("every user and guest saves mail, LMTP delivers, and a client is in IDLE", all_work)

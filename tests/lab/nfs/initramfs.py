@@ -66,6 +66,9 @@ def add_dovecot(root: Path) -> None:
     for path in libraries.union(files):
         copy(path, root / path.relative_to("/"))
     (root / "etc/dovecot/dovecot.conf").write_text((HERE / "dovecot.conf").read_text() + manual.DOVECOT)
+    # The recipe's userdb is only an example, and dovecot.conf has its field.
+    sharing = manual.SHARING_DOVECOT.partition("userdb {")[0].replace("/srv/mail/", "/srv/nfs4/")
+    (root / "etc/dovecot/sharing.conf").write_text(sharing)
     (root / "etc/passwd").write_text("".join(f"{name}:x:{uid}:{uid}::/:/bin/sh\n" for name, uid in USERS.items()))
     (root / "etc/group").write_text("".join(f"{name}:x:{gid}:\n" for name, gid in USERS.items()))
 

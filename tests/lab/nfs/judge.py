@@ -16,6 +16,8 @@ PROBLEM = re.compile(r"\b(Warning|Error|Fatal|Panic): ")
 CORRUPTION = re.compile(r"[Cc]orrupted|Inconsistency|fscking")
 # Warnings that say nothing about a mailbox: of a kicked process, and of a machine that a busy host has held up.
 HARMLESS = re.compile(r"Warning: (Killed with signal 15|Time moved forwards) ")
+# A move of the owner has closed the connection of a guest's backend, which has no file of the mailbox open.
+GUEST_DISCONNECTED = re.compile(r"-guest\d@.*imapc.*(Server disconnected unexpectedly|Disconnected from server)")
 KICKED = re.compile(r"\((\d+)\): Warning: Killed with signal 15 ")
 # Dovecot logs a signal in its main loop. A process whose FETCH the signal has failed may end before that, so its kick
 # is not in the log. The alarm of a lock's timeout is no such signal: Dovecot logs it as "Timed out".
@@ -87,6 +89,7 @@ def problems_in(log: str) -> list[str]:
 
     def is_excused(line: str) -> bool:
         wait = INTERRUPTED_WAIT.search(line)
-        return bool(HARMLESS.search(line)) or (wait is not None and wait[1] in signalled)
+        is_harmless = HARMLESS.search(line) or GUEST_DISCONNECTED.search(line)
+        return bool(is_harmless) or (wait is not None and wait[1] in signalled)
 
     return [line for line in log.splitlines() if PROBLEM.search(line) and not is_excused(line)]

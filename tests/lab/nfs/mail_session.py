@@ -1,4 +1,4 @@
-"""An IMAP session in a user's INBOX, and the text of the test's mails."""
+"""An IMAP session in one folder, and the text of the test's mails."""
 
 import contextlib
 import imaplib
@@ -28,13 +28,14 @@ def accepted(reply: tuple[str, list[Any]]) -> list[Any]:
 
 
 class Session:
-    """A context manager that logs in and selects INBOX. Its end closes the connection without LOGOUT."""
+    """A context manager that logs in and selects a folder. Its end closes the connection without LOGOUT."""
 
-    def __init__(self, server: str, user: str) -> None:
+    def __init__(self, server: str, user: str, folder: str = "INBOX") -> None:
+        self._folder = folder
         self._imap = imaplib.IMAP4(server, timeout=PATIENCE)
         try:
             self._imap.login(user, "secret")
-            accepted(self._imap.select())
+            accepted(self._imap.select(folder))
         except FAILURES:
             self.__exit__()
             raise
@@ -53,16 +54,23 @@ class Session:
 
     def append(self, subject: str) -> Sighting:
         """Saves a new mail."""
-        reply = accepted(self._imap.append("INBOX", "", "", message(subject)))[-1]
+        reply = accepted(self._imap.append(self._folder, "", "", message(subject)))[-1]
         code = re.search(rb"APPENDUID (\d+) (\d+)", reply)
         if code is None:
             raise imaplib.IMAP4.error(f"no APPENDUID in {reply!r}")
         return Sighting(subject, uid_validity=int(code[1]), uid=int(code[2]))
 
+    def share(self, guest: str) -> None:
+        """Lets a guest read, save and expunge mails."""
+        accepted(self._imap.setacl(self._folder, guest, "lrswite"))
+
     def expunge(self, uid: int) -> None:
         """Removes one mail."""
         accepted(self._imap.uid("STORE", str(uid), "+FLAGS", r"(\Deleted)"))
         accepted(self._imap.uid("EXPUNGE", str(uid)))
+        # Dovecot reports a failure of imapc's connection by an untagged NO, before its OK.
+        if (warning := self._imap.response("NO")[1][0]) is not None:
+            raise imaplib.IMAP4.error(f"* NO {warning!r}")
 
     def read(self, uids: str) -> set[Sighting]:
         """Fetches a set of UIDs, which marks the mails as seen. Returns those whose text is intact."""

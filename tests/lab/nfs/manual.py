@@ -1,4 +1,4 @@
-"""The settings that docs/guides/nfs.md recommends. The test runs with these."""
+"""The settings that the guides on NFS and on shared folders recommend. The test runs with these."""
 
 import re
 import sys
@@ -21,6 +21,8 @@ FSTAB = block("docs/guides/nfs.md", "fstab", "nfs")
 DOVECOT = block("docs/guides/nfs.md", "dovecot-2.3", "mmap_disable")
 HOMING = block("docs/guides/nfs.md", "toml", "backends =")
 HOMING_FENCE = block("docs/guides/nfs.md", "toml", "health_fence_command")
+SHARING_DOVECOT = block("docs/guides/shared-folders.md", "dovecot-2.3", "imapc")
+SHARING_HOMING = block("docs/guides/shared-folders.md", "toml", "login_plain_networks")
 
 NFS_SERVER = FSTAB.partition(":")[0]
 BACKENDS = value(HOMING, "backends").split()

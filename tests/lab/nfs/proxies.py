@@ -44,7 +44,7 @@ class Proxy:
         self.admin_socket = base / "admin"
         self._log = directory / f"{address}.log"
         file = directory / f"{address}.toml"
-        own = f'base_dir = "{base}"\nstate_path = "{base}/state"\nlogin_plain_networks = "10.1.0.0/24"\n'
+        own = f'base_dir = "{base}"\nstate_path = "{base}/state"\n'
         file.write_text(own + settings + LISTENERS.format(address=address))
         with self._log.open("w") as log:
             self._first_process = subprocess.Popen(

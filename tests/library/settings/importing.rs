@@ -476,3 +476,25 @@ fn listeners_without_a_name_may_share_a_port() {
         }
     }
 }
+
+#[test]
+fn a_namespace_that_opens_other_users_files_gets_a_warning() {
+    let namespace = |lines: &str| format!("namespace {{\n{lines}\n}}\n");
+    let shared = namespace("type = shared\nlocation = maildir:%%h/Maildir");
+    for (text, line) in [
+        (shared.clone(), Some(3)),
+        (format!("protocol imap {{\n{shared}}}\n"), Some(4)),
+        (namespace("type = public"), Some(3)),
+        (namespace("type = private"), None),
+        (namespace("type = shared\nlocation = imapc:~/shared"), None),
+        (namespace("type = shared\nmail_driver = imapc"), None),
+        (namespace("type = shared\ndisabled = yes"), None),
+    ] {
+        let imported = import_text("dovecot.conf", &format!("{ONE}{text}")).unwrap();
+        let mut notes = imported.notes.iter().map(|note| &note.text);
+        let warning = notes.find(|note| note.contains("docs/guides/shared-folders.md"));
+        let place = warning.and_then(|warning| warning.split(": ").next());
+        let expected = line.map(|line| format!("dovecot.conf:{line}"));
+        assert_eq!(place, expected.as_deref(), "{text}");
+    }
+}
