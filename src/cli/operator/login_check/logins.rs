@@ -100,7 +100,8 @@ impl<'a> Logins<'a> {
             let verdict = Verdict::of_wrong_password(&login);
             let text = match (&login, verdict) {
                 (Ok(()), _) => format!("a wrong password is accepted{at}"),
-                (_, Verdict::Passed) => format!("a wrong password is rejected{at}"),
+                // The proxy's auth service may have done that, and no backend.
+                (_, Verdict::Passed) => "a wrong password is rejected".to_owned(),
                 (Err(error), _) => format!("a wrong password got no clear answer{at}: {error}"),
             };
             self.report(verdict, &format!("{listener}: {text}"))?;

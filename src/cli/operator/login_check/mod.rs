@@ -124,14 +124,10 @@ fn password(user: &str, file: Option<&Path>) -> Result<Secret, Failure> {
 
 /// With the right password, and with a random one.
 fn credentials(user: &str, password: &[u8]) -> Result<[Credentials; 2], Failure> {
+    let invalid = "--login: the name is empty, or it or the password has a control character";
     let with = |password: &[u8]| {
-        Credentials::of_password(Mechanism::Plain, b"", user.as_bytes(), password).ok_or_else(
-            || {
-                Failure::usage(
-                    "--login: the name is empty, or it or the password has a control character",
-                )
-            },
-        )
+        Credentials::of_password(Mechanism::Plain, b"", user.as_bytes(), password)
+            .ok_or_else(|| Failure::usage(invalid))
     };
     let wrong = format!("wrong-{:016x}", random::seed());
     Ok([with(password)?, with(wrong.as_bytes())?])
@@ -158,7 +154,8 @@ fn try_wrong_passwords(
     tour.map_or(Ok(()), |tour| tour.make(logins, &on_tour))
 }
 
-/// Certificates near their end, shared folders, backends without trust, and what `homing status` objects to. None of it fails the check.
+/// Certificates near their end, shared folders, backends without trust, and what `homing status` objects to. None of it
+/// fails the check.
 fn warn_of_later_trouble(
     logins: &mut Logins<'_>,
     settings: &Config,
@@ -178,7 +175,7 @@ fn warn_of_later_trouble(
     if logins.has_seen_shared_namespace {
         output::print(SHARED_NAMESPACE)?;
     }
-    // The logins may have shown it.
+    // Only a login shows whether some backends trust the proxy.
     for remark in super::trust_remarks(settings, file) {
         output::print(&format!("{remark}\n"))?;
     }
