@@ -216,7 +216,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Backend {{ $labels.backend }} serves its sessions, but greets no new client"
-          description: "New logins of its users fail temporarily. Look for process_limit in Dovecot's log, and raise it."
+          description: "New logins of its users fail temporarily. Dovecot's log names the process limit to raise."
       - alert: HomingFenceCommandFails
         expr: max by (backend, tag) (homing_backend_fence_failed) == 1
         for: 1m

@@ -8,6 +8,7 @@
 use std::collections::BTreeSet;
 
 use super::decide::AGAIN;
+use super::votes::Insight;
 use super::weights::{is_step, share, update};
 use super::{Backend, Decision, Health, Kind, Mark, Obstacle, Probe, Step, Verdict, View, Watch};
 use crate::Mono;
@@ -25,10 +26,22 @@ impl Health {
         let is_in_doubt = |(probe, watch): &(&Probe, &Watch)| {
             let plan = &self.policy.checks[probe.check];
             let is_up = || view.backends.get(&probe.ip).is_some_and(|it| !it.down);
-            plan.failover && watch.needs_sign_of_life(plan.rhythm, now) && is_up()
+            plan.failover
+                && watch.needs_sign_of_life(plan.rhythm, now)
+                && is_up()
+                // With one probe to the verdict, the others' votes would change too late.
+                && (plan.rhythm.fall == 1 || self.may_get_quorum(probe.ip, view, now))
         };
         let watches = self.watches.iter().filter(is_in_doubt);
         watches.map(|(probe, _)| probe.ip).collect()
+    }
+
+    /// Whether too few others find a backend good to outvote a failure. Otherwise only this director's path to it may be
+    /// cut. A probe would then end a silent session, which outlasts the cut if nothing is sent.
+    fn may_get_quorum(&self, ip: BackendId, view: &View, now: Mono) -> bool {
+        let good = self.votes.tally(ip, Insight::default(), now).good;
+        let all = u32::try_from(view.directors.len().max(1)).unwrap_or(u32::MAX);
+        all.saturating_sub(good) >= self.quorum(view)
     }
 
     /// A backend has completed a command of a session at this time.

@@ -98,6 +98,28 @@ fn a_full_backend_that_fails_goes_down_and_returns_with_its_weight() {
 }
 
 #[test]
+fn sessions_are_not_probed_while_the_others_get_a_greeting() {
+    let mut world = World::new(3, 4, &policy());
+    world.run(4);
+    world.nodes[2].ungreeted.insert(ip(2));
+    world.run(SOON);
+    assert!(
+        world.nodes[2]
+            .health
+            .backends_in_doubt(world.now)
+            .is_empty()
+    );
+    world.nodes[1].ungreeted.insert(ip(2));
+    world.run(2);
+    assert!(
+        !world.nodes[2]
+            .health
+            .backends_in_doubt(world.now)
+            .is_empty()
+    );
+}
+
+#[test]
 fn an_upgrade_of_the_director_with_the_sessions_is_no_failover() {
     let mut world = World::with_full_backend(&policy());
     world.kill(2);

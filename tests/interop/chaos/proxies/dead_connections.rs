@@ -25,6 +25,11 @@ fn a_proxy_that_has_lost_a_backend_ends_its_sessions_and_refuses_logins_until_th
     let (mut busy, login) = rig.log_in_at(2, lost, "busy");
     let (mut idle, _) = rig.log_in_at(2, lost, "idle");
     let (mut elsewhere, _) = rig.log_in_at(2, next_backend(lost), "elsewhere");
+    // Without the others' good votes the backend might be full, and a probe would wake the idle session.
+    let passes = format!("backend {} passes check", imap(lost).ip());
+    wait_until("the others' checks", PATIENCE, || {
+        (0..2).all(|proxy| rig.log(proxy).contains(&passes))
+    });
     rig.cut(2, &[lost]);
     let cut = now();
     busy.send_append(100).unwrap();
