@@ -16,7 +16,7 @@ use nix::unistd::{Group, Uid, User};
 /// Name resolution and knowledge of this machine's own addresses.
 pub trait Network: Sync {
     /// All addresses of a host name, in any order; may block. Errors: what the resolver says. Its kind is
-    /// `NotFound` if the name surely has no address.
+    /// `NotFound` if the name surely has no address, and `InvalidData` if only a wildcard answers for it.
     fn addresses(&self, host: &str) -> io::Result<Vec<IpAddr>>;
 
     /// Takes over the search domains that an earlier process has saved in `file`. Errors: a line is damaged.
@@ -73,7 +73,7 @@ pub trait Network: Sync {
 
 /// Whether an error of [`Network::addresses`] may pass by itself.
 pub(crate) fn is_temporary(error: &io::Error) -> bool {
-    error.kind() != io::ErrorKind::NotFound
+    ![io::ErrorKind::NotFound, io::ErrorKind::InvalidData].contains(&error.kind())
 }
 
 /// A network that is not asked: for settings of which only the text can be wrong.
@@ -113,7 +113,11 @@ impl Network for SystemNetwork {
             let found = found.map_err(|error| io::Error::new(io::ErrorKind::NotFound, error))?;
             return Ok(found.map(|address| address.ip()).collect());
         };
-        match resolver::addresses(&name).map_err(io::Error::other)? {
+        let with_kind = |error| match error {
+            resolver::LookupError::Wildcard(_) => io::Error::new(io::ErrorKind::InvalidData, error),
+            _ => io::Error::other(error),
+        };
+        match resolver::addresses(&name).map_err(with_kind)? {
             found if found.is_empty() => Err(io::Error::new(
                 io::ErrorKind::NotFound,
                 "the name does not exist, or has no address",

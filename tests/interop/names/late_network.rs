@@ -36,6 +36,8 @@ fn a_start_waits_for_dns_once_and_then_uses_the_saved_addresses() {
         .serve(&Zone::default().address("imap.test", second));
     proxy.wait_log("ready: ");
     proxy.wait_column("address", &format!("{first} {second}"));
+    let saved = world.path("state-21/state.hosts");
+    wait_until("the saved addresses", PATIENCE, || saved.exists());
     proxy.stop();
 
     world.dns.stop();
