@@ -1,13 +1,14 @@
 //! `mail_backend_wait`: logins wait for a backend that is absent, judged at the backends.
 
 use std::io::Write;
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{Shutdown, SocketAddr, TcpListener};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::thread::{self, JoinHandle};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::thread;
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
+use socket2::SockRef;
 
 use crate::process::rig::stage::{BACKEND_PORT, Ground, Stage, give, lone, metric};
 use homing_kit::imap_backend::{Backend, OFFER};
@@ -16,32 +17,25 @@ use homing_kit::standalone::{Site, clock, wait_until};
 
 /// A backend that says to each client that it shuts down.
 struct ShuttingDown {
-    address: SocketAddr,
+    listener: TcpListener,
     connections: Arc<AtomicU64>,
-    is_over: Arc<AtomicBool>,
-    thread: JoinHandle<()>,
 }
 
 impl ShuttingDown {
     fn start(address: SocketAddr) -> ShuttingDown {
         let listener = TcpListener::bind(address).unwrap();
         let connections = Arc::<AtomicU64>::default();
-        let is_over = Arc::<AtomicBool>::default();
-        let count = Arc::clone(&connections);
-        let ends = Arc::clone(&is_over);
-        let thread = thread::spawn(move || {
-            let sockets = listener.incoming().flatten();
-            for mut socket in sockets.take_while(|_| !ends.load(Ordering::SeqCst)) {
+        let (arrivals, count) = (listener.try_clone().unwrap(), Arc::clone(&connections));
+        thread::spawn(move || {
+            for mut socket in arrivals.incoming().map_while(Result::ok) {
                 count.fetch_add(1, Ordering::SeqCst);
                 // The proxy may have gone.
                 let _ = socket.write_all(b"* BYE Server shutting down.\r\n");
             }
         });
         ShuttingDown {
-            address,
+            listener,
             connections,
-            is_over,
-            thread,
         }
     }
 
@@ -49,11 +43,10 @@ impl ShuttingDown {
         self.connections.load(Ordering::SeqCst)
     }
 
+    /// Frees the port at once. A close would not, while a child that another test has just forked holds the socket.
     fn stop(self) {
-        self.is_over.store(true, Ordering::SeqCst);
-        // It wakes the thread, unless a probe has.
-        let _ = TcpStream::connect(self.address);
-        self.thread.join().unwrap();
+        let listener = SockRef::from(&self.listener);
+        listener.shutdown(Shutdown::Both).unwrap();
     }
 }
 
