@@ -20,6 +20,7 @@ use homing_net::{Tls, clock, trust};
 
 /// For all of one connection. It is longer than the proxy's default patience with a backend, whose failure says more.
 const TIME_LIMIT: Duration = Duration::from_secs(45);
+const CONNECT_LIMIT: Duration = Duration::from_secs(10);
 /// Most bytes of the response to one command.
 const MAX_RESPONSE: usize = 1 << 20;
 
@@ -28,6 +29,11 @@ const MAX_RESPONSE: usize = 1 << 20;
 pub(super) enum MailError {
     #[error("no response within {} s", TIME_LIMIT.as_secs())]
     Timeout,
+    #[error(
+        "no connection within {} s: a firewall must let this machine reach its own ports",
+        CONNECT_LIMIT.as_secs()
+    )]
+    NoConnection,
     /// With the proxy's words.
     #[error("the response is \"{1}\"")]
     Refused(Refusal, String),
@@ -84,9 +90,12 @@ impl MailClient {
         client: IpAddr,
     ) -> Result<(), MailError> {
         let address = self.listener.address.into();
-        match self.socket.connect_timeout(&address, TIME_LIMIT) {
+        match self.socket.connect_timeout(&address, CONNECT_LIMIT) {
             Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
                 return Err(MailError::NotHoming("connection refused".to_owned()));
+            }
+            Err(error) if error.kind() == io::ErrorKind::TimedOut => {
+                return Err(MailError::NoConnection);
             }
             connected => connected?,
         }

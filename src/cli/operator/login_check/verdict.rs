@@ -25,7 +25,9 @@ impl Verdict {
     /// For an error with the right password.
     pub fn of_error(error: &MailError) -> Verdict {
         match error {
-            MailError::Timeout | MailError::Refused(Refusal::Temporary(_), _) => Verdict::Unknown,
+            MailError::Timeout
+            | MailError::NoConnection
+            | MailError::Refused(Refusal::Temporary(_), _) => Verdict::Unknown,
             MailError::Refused(..) | MailError::Broken(_) | MailError::NotHoming(_) => {
                 Verdict::Failed
             }
