@@ -3,6 +3,8 @@
 use std::fs;
 use std::io::ErrorKind;
 use std::net::TcpListener;
+use std::thread::sleep;
+use std::time::Duration;
 
 use homing_kit::name_server::Zone;
 
@@ -127,6 +129,13 @@ fn a_proxy_whose_name_has_vanished_keeps_its_address() {
     tier.dns.serve(&wildcard);
     for (pod, kept) in pods.iter().zip([12, 11]) {
         let address = pods::address(kept);
-        pod.wait_log(&format!("keeping {address}: the name does not exist"));
+        let keeps = format!("keeping {address}: ");
+        pod.wait_log(&keeps);
+        // The log has only the first cause, which may be the name server's restart. The next lookup comes after 5 s.
+        if !pod.log().contains(&(keeps + "the name does not exist")) {
+            sleep(Duration::from_secs(7));
+        }
+        let redirected = format!("is at {}", pods::address(STRANGER));
+        assert!(!pod.log().contains(&redirected));
     }
 }
