@@ -4,6 +4,7 @@ import imaplib
 import signal
 import socket
 import subprocess
+import time
 import uuid
 from pathlib import Path
 
@@ -14,6 +15,8 @@ from waiting import PATIENCE, Void, wait_until
 
 # A shell in the guest. Only the test's network namespace reaches it.
 SHELL_PORT = 2323
+# Linux tries an NFS 4 lock again after 30 s at most.
+SECONDS_TO_END = 35
 # Without no_timer_check a busy host fails the boot.
 # Without norandmaps each new process has its libraries elsewhere, and qemu translates their code again.
 KERNEL_OPTIONS = "console=ttyS0 quiet panic=-1 no_timer_check mitigations=off norandmaps"
@@ -111,7 +114,14 @@ class Backend:
         return set(self.shell("pidof imap-login").split())
 
     def end_sessions(self) -> None:
-        """Ends the processes that users still have, and waits for their end."""
+        """Ends the processes that users still have, and waits for their end.
+
+        They first get time to end by themselves. A kick would interrupt a wait for a lock, and that logs an error.
+        """
+        for _ in range(SECONDS_TO_END):
+            if "@" not in self.shell("doveadm who"):
+                return
+            time.sleep(1)
         self.shell("doveadm kick '*@*' 2>&1")
         wait_until(f"{self.address} has no session", lambda: "@" not in self.shell("doveadm who"))
 
