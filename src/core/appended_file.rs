@@ -102,7 +102,7 @@ impl FileHead {
     /// The lines of the file that has this head.
     ///
     /// # Errors
-    /// They are cut off, or do not match the checksum.
+    /// The lines are cut off, or do not match the checksum.
     pub fn lines_of(self, file: &[u8]) -> Result<&[u8], RecordFileError> {
         let end = usize::try_from(self.file_size()).map_err(|_| RecordFileError::Damaged)?;
         file.get(self.format.head_size()..end)

@@ -152,6 +152,11 @@ impl Protocol {
         self.syntax().tls_port
     }
 
+    /// Whether TLS begins with the first byte at a listener with this port. `ssl` is the listener's own setting.
+    pub fn has_implicit_tls(self, port: u16, ssl: Option<bool>) -> bool {
+        ssl.unwrap_or(self.tls_port() == Some(port))
+    }
+
     /// After a silence of this length nothing is under way in a session that seems to be answered.
     pub fn pause(self) -> Duration {
         self.descriptor().pause

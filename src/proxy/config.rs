@@ -432,7 +432,7 @@ impl ServiceBuilder {
             return false;
         };
         let chosen = self.listener(address).and_then(|it| it.ssl);
-        chosen.unwrap_or(protocol.tls_port() == Some(address.port()))
+        protocol.has_implicit_tls(address.port(), chosen)
     }
 
     /// The backends of the listener at this address, if it has its own.

@@ -29,9 +29,9 @@ pub enum Decision {
     /// There is nothing to do: it is in service.
     #[default]
     InService,
-    /// It serves its sessions, and greets no new client.
+    /// The backend serves its sessions, and greets no new client.
     NotAccepting {
-        /// It has kept its weight, for the floor or because nothing is ordered.
+        /// The backend has kept its weight, for the floor or because nothing is ordered.
         gets_new_users: bool,
     },
     /// It should be taken down, but for this.

@@ -171,7 +171,7 @@ impl Health {
         }
     }
 
-    /// It has failed after all. `None`: it has a weight again, and fails over like any other.
+    /// Gives a full backend that has failed its weight back. `None`: it fails over now, like any other.
     fn restore_before_failover(
         &mut self,
         ip: BackendId,

@@ -76,7 +76,7 @@ pub struct Tally {
     pub failed: u32,
     /// It is good.
     pub good: u32,
-    /// It works, but is not accepting.
+    /// The votes that the backend works, but is not accepting.
     pub not_accepting: u32,
 }
 

@@ -122,7 +122,8 @@ fn the_bytes_that_a_change_writes_do_not_grow_with_the_records() {
             }
             None => {
                 let file = records.to_file();
-                (whole, journal) = (WholeFile::of(&file), Vec::new());
+                whole = WholeFile::of(&file);
+                journal = Vec::new();
                 file.len()
             }
         };

@@ -135,7 +135,8 @@ impl RecordsFile {
         };
         write_update(&journal_path, &update)?;
         written.journal = read_head(&journal_path, Records::JOURNAL);
-        (self.version, self.written) = (records.version(), written.journal.map(|_| written));
+        self.version = records.version();
+        self.written = written.journal.is_some().then_some(written);
         Ok(())
     }
 

@@ -131,7 +131,8 @@ impl SessionProbe {
     /// Whether the backend has completed a command since the last call. Ask when `scanner` has seen the filtered bytes.
     pub fn take_pass(&mut self, scanner: &Scanner) -> bool {
         if self.step == Step::Watching && scanner.activity() != Activity::Busy {
-            (self.step, self.has_passed) = (Step::Over, true);
+            self.step = Step::Over;
+            self.has_passed = true;
         }
         std::mem::take(&mut self.has_passed)
     }
@@ -150,12 +151,14 @@ impl SessionProbe {
                 self.step = Step::Status;
             }
             (Step::StatusData | Step::Status, _) if is_tagged && has_own_tag => {
-                (self.step, self.has_passed) = (Step::Over, kind == Response::Accepted);
+                self.step = Step::Over;
+                self.has_passed = kind == Response::Accepted;
             }
             (Step::Done, _) if is_tagged => {
                 to_backend.extend_from_slice(first_word(&self.response));
                 to_backend.extend_from_slice(b" IDLE\r\n");
-                (self.step, self.has_passed) = (Step::Idle, kind == Response::Accepted);
+                self.step = Step::Idle;
+                self.has_passed = kind == Response::Accepted;
             }
             (Step::Idle, Response::Continue) => self.step = Step::Over,
             // The backend refuses a new IDLE, and the client must learn that its own has ended.

@@ -105,7 +105,7 @@ pub(super) struct RelayExtras {
 }
 
 impl RelayExtras {
-    /// Those of a session that has logged in by another name than its mailbox's.
+    /// The extras of a session that has logged in by another name than its mailbox's.
     pub fn with_typed(name: Box<[u8]>) -> Box<RelayExtras> {
         Box::new(RelayExtras {
             typed: Some(name),

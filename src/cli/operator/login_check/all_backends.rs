@@ -63,15 +63,15 @@ fn require_no_sessions(admin: &mut Client, user: &str) -> Result<(), Failure> {
 
 /// The backends that are visited after the user's own.
 pub(super) struct Tour {
-    /// The user's.
+    /// The user's hash.
     hash: u32,
     own: BackendId,
     pub others: Vec<BackendId>,
 }
 
 impl Tour {
-    /// Plans it after the logins at the user's own backend, and names the backends that are left out. `None`: the user
-    /// cannot be moved, and the output says why.
+    /// Plans the visits after the logins at the user's own backend, and names the backends that are left out. `None`:
+    /// the user cannot be moved, and the output says why.
     pub fn plan(logins: &mut Logins<'_>, hash: u32) -> Result<Option<Tour>, Failure> {
         let hosts = logins.admin.hosts()?;
         let session = logins.last_session.as_ref().filter(|row| !row.is_fixed);

@@ -18,7 +18,7 @@ pub(super) struct MailListener {
     pub has_implicit_tls: bool,
     /// No login succeeds without a client certificate.
     pub needs_certificate: bool,
-    /// Its logins go to relays of its own, and to no backend of the tier.
+    /// The listener sends logins to its own relays, and to no backend of the tier.
     pub has_own_backends: bool,
     /// Equal for listeners whose passwords the same servers check, with the same protocol and headers.
     route: usize,
@@ -37,11 +37,10 @@ pub(super) fn of(settings: &Config) -> Vec<MailListener> {
                     && other.backends == listener.backends
                     && other.mail_auth_headers == listener.mail_auth_headers
             };
-            let is_tls_port = protocol.tls_port() == Some(address.port());
             listeners.push(MailListener {
                 protocol,
                 address: reachable(*address),
-                has_implicit_tls: listener.ssl.unwrap_or(is_tls_port),
+                has_implicit_tls: protocol.has_implicit_tls(address.port(), listener.ssl),
                 needs_certificate: listener.client_certificate == CertificateDemand::Required,
                 has_own_backends: !listener.backends.is_empty(),
                 route: (settings.listeners.iter().position(has_same_route)).unwrap_or_default(),

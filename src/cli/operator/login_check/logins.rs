@@ -30,7 +30,7 @@ pub(super) struct Logins<'a> {
     pub admin: Client,
     pub user: &'a str,
     right: Arc<Credentials>,
-    /// The same for all logins: a repeated password counts as one guess, in Homing and in Dovecot's penalty.
+    /// One wrong password for all logins, since Homing and Dovecot count a repeated one as one guess.
     wrong: Arc<Credentials>,
     /// Of each line so far.
     pub verdicts: Vec<Verdict>,

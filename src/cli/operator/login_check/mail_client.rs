@@ -178,7 +178,7 @@ impl MailClient {
         }
     }
 
-    /// Only the name for EHLO is sent of this.
+    /// What the login dialogue needs to know of its client. Only the name for EHLO is sent.
     fn origin(&self, client: IpAddr) -> Origin {
         let own = match client {
             IpAddr::V4(ip) => format!("[{ip}]"),
