@@ -130,7 +130,7 @@ class Imap(Connection):
             elif status[2] == b"OK":
                 return responses
             else:
-                raise Rejected(f"{text}: {line!r}")
+                raise Rejected(f"{text}: {line.decode(errors='replace').strip()}")
         raise ConnectionError(f"the answer to {text} has no end")
 
     def ask(self, text: str, word: str) -> list[Response]:

@@ -31,6 +31,8 @@ class Settings:
     automatic: tuple[str, ...] = ()
     # Whether the userdb names home directories. Without them the mail has a place, but Sieve has none.
     has_homes: bool = True
+    # A place for Sieve scripts that needs no home. Without either, dsync of 2.4 cannot read a mailbox, even by imapc.
+    has_script_directory: bool = False
     has_acl: bool = False
     has_metadata: bool = False
     # The namespace Shared, with the folders of other users. It needs ACLs and homes.
@@ -152,4 +154,6 @@ def _for_24(settings: Settings, directory: Path) -> list[str]:
     if settings.has_homes:
         lines.append(section("sieve_script personal", "path = ~/sieve", "active_path = ~/.dovecot.sieve"))
         lines.append(section("protocol lmtp", section("mail_plugins", "sieve = yes")))
+    elif settings.has_script_directory:
+        lines.append(section("sieve_script personal", f"path = {home}/sieve", f"active_path = {home}/active.sieve"))
     return lines

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 
-from clients import MAX_LINES, TIMEOUT, Imap, Login, Response, Sieve, folder_argument, folder_name, quoted
+from clients import MAX_LINES, TIMEOUT, Imap, Login, Rejected, Response, Sieve, folder_argument, folder_name, quoted
 
 # The levels of a folder's name, without the prefix of the INBOX's namespace: INBOX.Work.2024 is ("Work", "2024").
 FolderPath = tuple[str, ...]
@@ -95,7 +95,16 @@ class ImapReader:
 
     def folders(self) -> dict[FolderPath, Folder]:
         listed = self._list("LIST", {b"\\noselect", b"\\nonexistent"})
-        return {path: self._folder(name) for name, path in listed.items() if self._is_personal(name)}
+        parents = {path[:length] for path in listed.values() for length in range(1, len(path))}
+        folders = {}
+        for name in filter(self._is_personal, listed):
+            try:
+                folders[listed[name]] = self._folder(name)
+            except Rejected as error:
+                # In a Maildir, Dovecot lists a deleted parent without \Noselect.
+                if listed[name] not in parents or "doesn't exist" not in str(error):
+                    raise
+        return folders
 
     def subscriptions(self) -> set[FolderPath]:
         """Also those of shared folders, and of folders that do not exist."""
