@@ -174,7 +174,17 @@ def append(file: Path, text: str) -> None:
         out.write(text)
 
 
-def start_cyrus(address: str) -> None:
+def configure_cyrus(settings: dict[str, str]) -> Path:
+    """Changes these settings in imapd.conf, and returns that file."""
+    file = ROOT / "etc/imapd.conf"
+    # It refuses a file that has a setting twice.
+    lines = [line for line in file.read_text().splitlines() if line.partition(":")[0] not in settings]
+    lines += [f"{name}: {value}" for name, value in settings.items()]
+    file.write_text("\n".join(lines) + "\n")
+    return file
+
+
+def start_cyrus(address: str, users: tuple[User, ...] = USERS) -> None:
     """Cyrus with Debian's settings but for these, and with users in a file."""
     make = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2 -subj /CN=backend.example"
     files = ["-keyout", f"{ROOT}/etc/mail.key", "-out", f"{ROOT}/etc/mail.pem"]
@@ -191,11 +201,7 @@ def start_cyrus(address: str) -> None:
         # Else it would hide a mail that comes twice.
         "duplicatesuppression": "no",
     }
-    file = ROOT / "etc/imapd.conf"
-    # It refuses a file that has a setting twice.
-    lines = [line for line in file.read_text().splitlines() if line.partition(":")[0] not in settings]
-    lines += [f"{name}: {value}" for name, value in settings.items()]
-    file.write_text("\n".join(lines) + "\n")
+    file = configure_cyrus(settings)
     (ROOT / "etc/no-plain.conf").write_text(file.read_text().replace("PLAIN LOGIN", "LOGIN"))
     places = [*((backend, "") for backend in backends(address)), (no_plain(address), " -C /etc/no-plain.conf")]
     # With -a Cyrus takes deliveries without AUTH.
@@ -214,7 +220,7 @@ SERVICES {{
 }}
 """
     )
-    for user in (*USERS, ADMIN):
+    for user in (*users, ADMIN):
         name, _, domain = user.name.partition("@")
         in_root(ROOT, "saslpasswd2", "-p", "-c", "-u", domain or "backend.example", name, text=user.password)
     in_root(ROOT, "chown", "cyrus", "/etc/mail.key", "/etc/sasldb2")
@@ -222,7 +228,7 @@ SERVICES {{
     in_root(ROOT, "cyrmaster", "-d")
 
 
-def start_courier(address: str) -> None:
+def start_courier(address: str, users: tuple[User, ...] = USERS) -> None:
     """Courier as it is installed, but for its address, and for users in a file."""
     settings = ROOT / "etc/courier"
     for kind, port in (("imapd", 143), ("pop3d", 110)):
@@ -231,7 +237,7 @@ def start_courier(address: str) -> None:
         append(settings / kind, f"PORT={ports}\nMAXPERIP=40\n")
     append(settings / "authdaemonrc", 'authmodulelist="authuserdb"\n')
     lines = ""
-    for user in USERS:
+    for user in users:
         home = f"/srv/{user.name}"
         command = ["openssl", "passwd", "-6", "-stdin"]
         digest = subprocess.run(command, input=user.password, capture_output=True, text=True, check=True).stdout.strip()
@@ -255,7 +261,10 @@ def start_courier(address: str) -> None:
 SERVERS = {
     "cyrus": Server("127.0.0.11", "cyrus-exim", "exim4-daemon-light cyrus-imapd cyrus-pop3d sasl2-bin", start_cyrus),
     "courier": Server(
-        "127.0.0.12", "courier", "msmtp-mta courier-imap courier-pop courier-authlib-userdb", start_courier
+        "127.0.0.12",
+        "courier-pipe",
+        "msmtp-mta courier-imap courier-pop courier-authlib-userdb courier-authlib-pipe",
+        start_courier,
     ),
 }
 
