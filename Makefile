@@ -142,8 +142,14 @@ test-deliveries: ## messages of 250 MB, 500 connections, and MAILS=10000 from Po
 	HOMING_FULL_SIZE=1 $(INTEGRATION) --nocapture --test-threads 1 lmtp::volume::
 	HOMING_MAILS=$(MAILS) $(INTEGRATION) --nocapture chaos::proxies::deliveries::
 
-test-migration: ## 200 users migrate from Dovecot 2.3 to 2.4 and back under load; as root
+# Other sites: make test-migration SITES=51-100
+test-migration: ## 50 untidy sites, Cyrus and Courier as sources, and 200 users under load; as root
 	sh tests/setup.sh
+	$(CARGO) test --workspace --features interop --test integration --no-run
+	tests/lab/migration/control.py
+	tests/watch_sandbox.sh tests/lab/migration/run.py --seeds $(or $(SITES),1-50)
+	tests/watch_sandbox.sh tests/lab/migration/remedies.py
+	tests/watch_sandbox.sh tests/lab/migration/imap_sources.py
 	HOMING_FULL_SIZE=1 $(INTEGRATION) --nocapture migration::users_migrate
 
 test-upgrades: ## upgrades in a row under 5,000 sessions and under lookups, by both drivers; as root

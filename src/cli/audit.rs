@@ -323,7 +323,12 @@ fn with_tags(config: &Config) -> impl Iterator<Item = Config> {
 
 /// The files that have a password or a shared secret on a line.
 fn password_files(config: &Config) -> BTreeSet<PathBuf> {
-    let backends = with_tags(config).map(|own| own.doveadm_backend_password_file);
+    let backends = with_tags(config).flat_map(|own| {
+        [
+            own.doveadm_backend_password_file,
+            own.migration_password_file,
+        ]
+    });
     let checks = config.health_checks.iter();
     let checks = checks.map(|check| check.password_file.clone());
     let single = [

@@ -27,6 +27,7 @@
 //! | [`sasl`] | mechanisms, and the credentials that they carry |
 //! | [`capability_probe`], [`features`] | what a backend offers |
 //! | [`health_check`] | how a backend is tried |
+//! | [`mailbox_client`], [`inventory`] | what a user has at a backend, and how a copy differs from it |
 //! | [`name`] | the name by which a mailbox is placed |
 //! | [`user_map`] | the homes of users: a map file, and the socketmap protocol |
 //! | [`hello`] | which versions of TLS a client knows |
@@ -55,9 +56,11 @@ mod forwarded;
 pub mod front;
 pub mod health_check;
 pub mod hello;
+pub mod inventory;
 pub mod lmtp;
 pub mod log;
 pub mod login_slots;
+pub mod mailbox_client;
 pub mod name;
 pub mod nginx;
 pub mod origin;

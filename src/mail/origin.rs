@@ -49,6 +49,29 @@ pub struct Hello {
 }
 
 impl Origin {
+    /// For a login of Homing's own, which tells the server nothing but this name for EHLO.
+    pub fn of_homing(name: String) -> Origin {
+        let nowhere = SocketAddr::from(([0, 0, 0, 0], 0));
+        Origin {
+            client: nowhere,
+            local: nowhere,
+            socket: [nowhere; 2],
+            proxy_header: None,
+            session: Default::default(),
+            ttl: 0,
+            tls: true,
+            is_private: true,
+            suite: None,
+            certificate: Default::default(),
+            name: None,
+            hello: Hello {
+                own: name,
+                ..Hello::default()
+            },
+            forward: Vec::new(),
+        }
+    }
+
     /// That of a reader without TLS, for tests.
     #[cfg(test)]
     pub(crate) fn sample() -> Origin {

@@ -19,6 +19,7 @@ use parking_lot::Mutex;
 use crate::auth::doveadm_passwords::{doveadm_passwords, doveadm_warning};
 use crate::auth::password_check::PasswordCheck;
 use crate::auth::penalties::SharedPenalties;
+use crate::backend::copies::migration_login_warning;
 use crate::backend::link::BackendLink;
 use crate::backend::pool::{Group, ListenerSpec, Pool, group_of};
 use crate::backend::secured::{self, Secured};
@@ -235,6 +236,7 @@ pub fn own_certificate_file(settings: &Config) -> Option<PathBuf> {
 /// One cannot be used: which, and why.
 pub fn check_auth(settings: &Config) -> Result<Vec<String>, SetupError> {
     let mut warnings = Vec::from_iter(doveadm_warning(settings));
+    warnings.extend(migration_login_warning(settings));
     if !serves_mail(settings) {
         return Ok(warnings);
     }

@@ -266,6 +266,14 @@ declare_settings! {
     /// doveadm_password_file.
     doveadm_backend_password_file: Option<PathBuf> = "", Live, per_tag();
 
+    /// The master user as whom a migration opens mailboxes by IMAP, POP3 and ManageSieve. Empty: the password of
+    /// migration_password_file is valid for every user.
+    migration_master_user: Option<String> = "", Live, per_tag();
+
+    /// File with the password by which a migration opens mailboxes. If the old and the new backends have one, a migration compares mailboxes
+    /// as clients see them, and can copy from any IMAP server.
+    migration_password_file: Option<PathBuf> = "", Live, per_tag();
+
     /// Where backends listen for the requests of listeners of type quota-status. 0: at the listener's port.
     quota_status_backend_port: u16 = "0", Restart, per_tag();
 

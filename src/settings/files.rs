@@ -40,10 +40,12 @@ impl Config {
             &self.mail_auth_header_file,
             &self.doveadm_password_file,
             &self.doveadm_backend_password_file,
+            &self.migration_password_file,
         ];
         let mut files: BTreeSet<PathBuf> = single.into_iter().flatten().cloned().collect();
         for (_, own) in self.own_tags() {
             files.extend(own.doveadm_backend_password_file);
+            files.extend(own.migration_password_file);
         }
         for check in &self.health_checks {
             files.extend(check.password_file.clone());

@@ -1,4 +1,4 @@
-//! The work that a proxy does at the doveadm ports of backends for a migration (docs/migrate/dovecot-2.4.md).
+//! The work that a proxy does at backends for a migration (docs/migrate/dovecot-2.4.md).
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -11,12 +11,80 @@ use crate::identity::BackendId;
 pub enum CopyStep {
     /// Only checks that no auth service names the user's tag or backend.
     Auth,
-    /// Only checks the ports, TLS, the passwords and the rules for names of both backends.
+    /// Only checks the ports, TLS, the passwords and the rules for names of both backends. It opens no user's mailbox.
     Check,
+    /// Only checks that both backends know the user, and finds with whom the user shares folders.
+    Inspect,
+    /// Tries the logins with the user's mailbox. imapc also copies the INBOX.
+    Trial,
     /// Copies while the user works.
     First,
     /// Copies the rest while a migration has the user suspended, and compares.
     Last,
+}
+
+/// Who copies the mail.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum CopyMethod {
+    /// The new Dovecot pulls it from the doveadm port of the old one.
+    Dsync,
+    /// The new Dovecot 2.4 pulls it by IMAP.
+    Imapc,
+    /// A command of the operator copies it, and the last step only compares.
+    Command,
+}
+
+/// A way in which a copy can differ from its original.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum DifferenceKind {
+    /// A folder has another name, or only one side has an empty folder.
+    Folders,
+    /// Only one side has a message.
+    Messages,
+    /// UIDVALIDITY, UIDNEXT or UIDs.
+    Uids,
+    /// The sizes of messages.
+    Sizes,
+    /// The arrival dates of messages.
+    Dates,
+    /// Flags and keywords.
+    Flags,
+    /// The UIDLs of POP3.
+    Uidls,
+    /// The subscribed folders.
+    Subscriptions,
+    /// Sieve scripts, and which one is active.
+    Sieve,
+    /// The ACLs of folders.
+    Acl,
+    /// METADATA that users have set.
+    Metadata,
+}
+
+impl DifferenceKind {
+    /// Each kind, with its word for `--accept`.
+    pub const ALL: [(DifferenceKind, &str); 11] = [
+        (DifferenceKind::Folders, "folders"),
+        (DifferenceKind::Messages, "messages"),
+        (DifferenceKind::Uids, "uids"),
+        (DifferenceKind::Sizes, "sizes"),
+        (DifferenceKind::Dates, "dates"),
+        (DifferenceKind::Flags, "flags"),
+        (DifferenceKind::Uidls, "uidls"),
+        (DifferenceKind::Subscriptions, "subscriptions"),
+        (DifferenceKind::Sieve, "sieve"),
+        (DifferenceKind::Acl, "acl"),
+        (DifferenceKind::Metadata, "metadata"),
+    ];
+
+    /// The word for `--accept`.
+    pub fn name(self) -> &'static str {
+        DifferenceKind::ALL[self as usize].1
+    }
 }
 
 /// Begins a step. It runs in the background.
@@ -46,6 +114,15 @@ pub struct StartCopy {
     /// From the first copy. While the new backend is still in that state, it is not searched for other mail again.
     #[serde(default)]
     pub target_state: Option<String>,
+    /// Who copies; null: dsync if the old backend has a doveadm port, and otherwise imapc.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub method: Option<CopyMethod>,
+    /// The differences that do not fail the user.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub accept: Vec<DifferenceKind>,
+    /// From the check: what the old backend has no service for. Any other closed port fails the user.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unserved: Vec<DifferenceKind>,
 }
 
 /// Begins to list the users of a backend's userdb.
@@ -95,8 +172,32 @@ pub struct CopyStatus {
     pub state: CopyState,
     /// Why it was rejected or has failed.
     pub detail: String,
-    /// The messages at the new backend after a copy.
+    /// The messages at the new backend, so far or after a copy.
     pub messages: u64,
+    /// The messages at the old backend, during the first copy.
+    #[serde(default)]
+    pub total_messages: u64,
+    /// From the check and the last copy: who copies; null: nothing can be compared.
+    #[serde(default)]
+    pub method: Option<CopyMethod>,
+    /// From the check: both backends have a login for migrations.
+    #[serde(default)]
+    pub has_logins: bool,
+    /// From the check: what the old backend has no service for.
+    #[serde(default)]
+    pub unserved: Vec<DifferenceKind>,
+    /// The accounts with which the user shares folders.
+    #[serde(default)]
+    pub shares_with: Vec<String>,
+    /// Groups and public folders, whose users cannot be named.
+    #[serde(default)]
+    pub shares_with_groups: Vec<String>,
+    /// What the last copy could not compare, each with its reason.
+    #[serde(default)]
+    pub not_compared: Vec<String>,
+    /// The differences that the last copy has found, and that were accepted.
+    #[serde(default)]
+    pub accepted: Vec<DifferenceKind>,
     /// For the last copy.
     pub target_state: Option<String>,
     /// A part of the listed users.

@@ -12,6 +12,16 @@ pub fn counted(count: impl Display, one: &str) -> String {
     }
 }
 
+/// The first five items, and how many more there are: `a, b, c, d, e, and 2 more`.
+pub fn first_few(items: &[impl Display], separator: &str) -> String {
+    const NAMED: usize = 5;
+    let mut parts = Vec::from_iter(items.iter().take(NAMED).map(ToString::to_string));
+    if items.len() > NAMED {
+        parts.push(format!("and {} more", items.len() - NAMED));
+    }
+    parts.join(separator)
+}
+
 /// An age in one unit: `90 s`, `15 min`, `3 hours`.
 pub fn rough_duration(seconds: u64) -> String {
     match seconds {

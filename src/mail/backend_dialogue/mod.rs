@@ -108,6 +108,18 @@ pub enum Progress<T> {
     Done(T),
 }
 
+impl<T, E> Progress<Result<T, E>> {
+    /// For an inquiry with errors of its own, each of which is its last answer.
+    pub(crate) fn or_failure(step: Result<Progress<T>, E>) -> Self {
+        match step {
+            Ok(Progress::Pending) => Progress::Pending,
+            Ok(Progress::StartTls) => Progress::StartTls,
+            Ok(Progress::Done(answer)) => Progress::Done(Ok(answer)),
+            Err(error) => Progress::Done(Err(error)),
+        }
+    }
+}
+
 /// Who talks to the backend. That decides which capabilities are asked for, and which responses are tolerated.
 #[derive(Debug)]
 pub(crate) enum Purpose {

@@ -1,4 +1,4 @@
-//! Homing as the client of a backend's doveadm port: one `who`, then any number of `kick`s; or one other command.
+//! Homing as the client of a backend's doveadm port: one `who`, then any number of `kick`s; or other commands.
 //!
 //! A connection never has a second `who`. Dovecot 2.4 may send the value of a kick behind its status, where it would
 //! shift the columns of the next answer.
@@ -21,10 +21,10 @@ use crate::text::shown;
 /// Most bytes that a backend may send in one connection. `who` needs about 60 a user, so half a million users fit.
 const MAX_RECEIVED: usize = 32 << 20;
 
-/// The same for another command: the flags of three million messages, or the names of ten million users.
+/// Most bytes of the answer to another command: the states of two million messages, or the names of ten million users.
 const MAX_ANSWER: usize = 256 << 20;
 /// Bytes of log lines that are kept. The first ones name the cause.
-const MAX_LOG: usize = 1024;
+const MAX_LOG: usize = 8192;
 
 /// Why a backend's doveadm is of no use. The connection must end.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -50,7 +50,9 @@ pub enum DoveadmReply {
     Users(UserList),
     /// The user's processes have been told to end, or there were none. Only a later `who` shows that they are gone.
     Kicked,
-    /// The command of [`DoveadmClient::with_command`] has ended, in whatever way.
+    /// The login of [`DoveadmClient::for_commands`] has succeeded.
+    LoggedIn,
+    /// The command of [`DoveadmClient::command`] has ended, in whatever way.
     Answer(CommandAnswer),
 }
 
@@ -71,10 +73,23 @@ impl CommandAnswer {
         self.status == "+"
     }
 
-    /// The first error in the log lines, else the status.
+    /// Whether the backend lacks the command, as without its plugin.
+    pub fn is_unknown_command(&self) -> bool {
+        self.status == "-" && self.mentions("unknown command")
+    }
+
+    /// Whether the log lines have these words.
+    pub fn mentions(&self, words: &str) -> bool {
+        memchr::memmem::find(&self.log, words.as_bytes()).is_some()
+    }
+
+    /// The first error in the log lines, else the first warning, else the status.
     pub fn error(&self) -> String {
-        let mut lines = self.log.split(|byte| *byte == b'\n');
-        let error = lines.find(|line| line.first().is_some_and(|level| (3..=6).contains(level)));
+        let first_of = |levels: &[u8]| {
+            let mut lines = self.log.split(|byte| *byte == b'\n');
+            lines.find(|line| line.first().is_some_and(|level| levels.contains(level)))
+        };
+        let error = first_of(&[4, 5, 6]).or_else(|| first_of(&[3]));
         let error = error.map(|line| {
             // Behind the name of the process.
             let start = memchr::memmem::find(line, b": ").map_or(1, |at| at + 2);
@@ -103,8 +118,8 @@ pub struct DoveadmClient {
     passwords: Arc<DoveadmPasswords>,
     frames: FrameReader,
     answer: AnswerReader,
-    /// The line that is sent in place of `who`.
-    command: Option<Vec<u8>>,
+    /// `who` follows the login.
+    lists_users: bool,
     received: usize,
     output: Secret,
 }
@@ -122,26 +137,50 @@ impl DoveadmClient {
             passwords,
             frames: FrameReader::default(),
             answer: AnswerReader::default(),
-            command: None,
+            lists_users: true,
             received: 0,
             output: Secret::default(),
         }
     }
 
-    /// Sends this command in place of `who`. `user` is empty for a command of the whole server.
+    /// Sends no `who`, and waits for [`DoveadmClient::command`] after the login.
     #[must_use]
-    pub fn with_command(mut self, user: &[u8], words: &[&str]) -> DoveadmClient {
-        let mut line = Vec::new();
-        for field in [user]
+    pub fn for_commands(mut self) -> DoveadmClient {
+        self.lists_users = false;
+        self
+    }
+
+    /// Whether the backend is a Dovecot 2.3. Call it only after a [`DoveadmReply`].
+    pub fn is_dovecot_23(&self) -> bool {
+        self.login.minor < MINOR_OF_24
+    }
+
+    /// Sends a command. Call it only after a [`DoveadmReply`]. `user` is empty for a command of the whole server.
+    pub fn command(&mut self, user: &str, words: &[impl AsRef<[u8]>]) {
+        let mut line = Secret::default();
+        for field in [user.as_bytes()]
             .into_iter()
-            .chain(words.iter().map(|word| word.as_bytes()))
+            .chain(words.iter().map(AsRef::as_ref))
         {
             line.push(b'\t');
             escape_into(field, &mut line);
         }
         line.push(b'\n');
-        self.command = Some(line);
-        self
+        self.send(&line);
+        self.received = 0;
+        self.answer = AnswerReader::default();
+        self.stage = ClientStage::Answering(CommandAnswer::default());
+    }
+
+    /// Sends the data behind a command such as `sieve put`.
+    pub fn input(&mut self, data: &[u8]) {
+        for line in data.split_inclusive(|byte| *byte == b'\n') {
+            if line.starts_with(b".") {
+                self.send(b".");
+            }
+            self.send(line);
+        }
+        self.send(b"\r\n.\r\n");
     }
 
     /// Kicks a user. Call it only after a [`DoveadmReply`].
@@ -166,7 +205,11 @@ impl DoveadmClient {
 
     fn advance(&mut self, bytes: &[u8]) -> Result<Progress<DoveadmReply>, DoveadmError> {
         self.received += bytes.len();
-        let most = self.command.as_ref().map_or(MAX_RECEIVED, |_| MAX_ANSWER);
+        let most = if self.lists_users {
+            MAX_RECEIVED
+        } else {
+            MAX_ANSWER
+        };
         if self.received > most {
             return Err(DoveadmError::TooLong(most));
         }
@@ -193,16 +236,15 @@ impl DoveadmClient {
                 Ok(Progress::StartTls)
             }
             LoginStep::StartTls(_) => Err(DoveadmError::Garbled),
-            LoginStep::Done(behind) => {
-                append(
-                    &mut self.output,
-                    self.command.as_deref().unwrap_or(b"\t\twho\n"),
-                );
-                self.stage = match self.command {
-                    Some(_) => ClientStage::Answering(CommandAnswer::default()),
-                    None => ClientStage::Listing(WhoReader::default()),
-                };
+            LoginStep::Done(behind) if self.lists_users => {
+                self.send(b"\t\twho\n");
+                self.stage = ClientStage::Listing(WhoReader::default());
                 self.read_answer(&behind)
+            }
+            LoginStep::Done(behind) => {
+                self.stage = ClientStage::Idle;
+                self.read_answer(&behind)?;
+                Ok(Progress::Done(DoveadmReply::LoggedIn))
             }
         }
     }
@@ -238,8 +280,7 @@ impl DoveadmClient {
         let stage = std::mem::replace(&mut self.stage, ClientStage::Idle);
         match (stage, status) {
             (ClientStage::Listing(reader), b"+") => {
-                let is_dovecot_23 = self.login.minor < MINOR_OF_24;
-                reader.finish(is_dovecot_23).map(DoveadmReply::Users)
+                reader.finish(self.is_dovecot_23()).map(DoveadmReply::Users)
             }
             (ClientStage::Kicking, b"+" | b"-NOTFOUND") => Ok(DoveadmReply::Kicked),
             (ClientStage::Answering(answer), _) => Ok(DoveadmReply::Answer(CommandAnswer {
@@ -255,12 +296,7 @@ impl Inquiry for DoveadmClient {
     type Answer = Result<DoveadmReply, DoveadmError>;
 
     fn receive(&mut self, bytes: &[u8]) -> Result<Progress<Self::Answer>, DialogueError> {
-        Ok(match self.advance(bytes) {
-            Ok(Progress::Pending) => Progress::Pending,
-            Ok(Progress::StartTls) => Progress::StartTls,
-            Ok(Progress::Done(reply)) => Progress::Done(Ok(reply)),
-            Err(error) => Progress::Done(Err(error)),
-        })
+        Ok(Progress::or_failure(self.advance(bytes)))
     }
 
     fn dialogue(&mut self) -> Option<&mut BackendDialogue> {

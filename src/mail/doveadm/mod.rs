@@ -14,7 +14,6 @@
 //! | `frames` | frames, answers, and the data behind a command |
 //! | `output` | what the client is sent |
 //! | `client` | Homing's own commands at a backend |
-//! | [`inventory`] | what a user has at a backend, and how two backends differ |
 //! | `who` | the users that a backend lists, and which of them a kick would hit |
 //! | `mask` | which names `kick` reads as the name of one user |
 
@@ -24,7 +23,6 @@ mod client;
 mod command;
 mod frames;
 mod handshake;
-pub mod inventory;
 mod job;
 mod mask;
 mod options;

@@ -87,9 +87,37 @@ impl<'l> Columns<'l> {
 
     /// Whether the first column is a title such as "User name". Any other word may be a user whose tag is mistyped.
     pub fn has_title(&self) -> bool {
-        let is_title = |word: &str| TITLES.iter().any(|it| it.eq_ignore_ascii_case(word));
-        let mut words = self.name.split([' ', '_', '-', '"']);
-        !self.text.contains('@') && words.any(is_title)
+        !self.text.contains('@') && Columns::is_title(self.name)
+    }
+
+    /// Whether a text could head the column of user names.
+    pub fn is_title(text: &str) -> bool {
+        let mut words = text.split([' ', '_', '-', '"']);
+        words.any(|word| TITLES.iter().any(|title| title.eq_ignore_ascii_case(word)))
+    }
+
+    /// All columns without their quotes, as a spreadsheet has saved them. There is at least one.
+    pub fn cells(&self) -> Vec<&'l str> {
+        let outside_quotes = |is_wanted: &dyn Fn(char) -> bool| {
+            let mut is_quoted = false;
+            let cells = self.text.split(|character| {
+                is_quoted ^= character == '"';
+                !is_quoted && is_wanted(character)
+            });
+            Vec::from_iter(cells.map(|cell| unquoted(cell.strip_suffix(':').unwrap_or(cell))))
+        };
+        // A comma may be part of a name or a number where the file has another separator.
+        for separator in [';', '|', '\t', ','] {
+            let mut cells = outside_quotes(&|character| character == separator);
+            let is_alignment =
+                separator == '\t' && cells.iter().filter(|cell| !cell.is_empty()).count() == 2;
+            cells.retain(|cell| !is_alignment || !cell.is_empty());
+            if cells.len() > 1 && !cells[0].ends_with(is_separator) {
+                return cells;
+            }
+        }
+        let further = self.tag.split(is_blank).filter(|cell| !cell.is_empty());
+        [self.name].into_iter().chain(further).collect()
     }
 
     /// Whether the line is [`REQUIRE_RECORDS`], in any letter case and with any separators.

@@ -14,7 +14,7 @@ use homing_core::snapshot::Snapshot;
 use homing_mail::check::Route;
 use homing_net::sandbox::run_unconfined;
 use homing_net::trust::certificates;
-use homing_settings::mail::{serves_mail, uses_backend_doveadm};
+use homing_settings::mail::{administers_backends, serves_mail};
 use homing_settings::{BackendTls, Config};
 
 use super::tls_choice::tls_mode;
@@ -83,7 +83,7 @@ fn authorities(config: &Config) -> Authorities<'_> {
 
 /// Whether a link is used at all. If not, its files are not read.
 fn dials_backends(config: &Config) -> bool {
-    serves_mail(config) || uses_backend_doveadm(config)
+    serves_mail(config) || administers_backends(config)
 }
 
 fn has_same_tls(one: &Config, other: &Config) -> bool {

@@ -31,6 +31,14 @@ pub fn uses_backend_doveadm(settings: &Config) -> bool {
         || tags.any(|(_, own)| own.doveadm_backend_port > 0)
 }
 
+/// Whether Homing itself logs in at any backend: at its doveadm port, or for a migration.
+pub fn administers_backends(settings: &Config) -> bool {
+    let mut tags = settings.own_tags();
+    uses_backend_doveadm(settings)
+        || settings.migration_password_file.is_some()
+        || tags.any(|(_, own)| own.migration_password_file.is_some())
+}
+
 /// Whether there is a listener of type doveadm.
 pub fn serves_doveadm(settings: &Config) -> bool {
     let mut listeners = settings.listeners.iter();

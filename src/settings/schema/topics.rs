@@ -145,6 +145,8 @@ pub(super) static TOPICS: [Topic; 16] = [
             key::doveadm_backend_tls_port,
             key::doveadm_password_file,
             key::doveadm_backend_password_file,
+            key::migration_master_user,
+            key::migration_password_file,
         ],
     },
     Topic {

@@ -17,9 +17,6 @@ use super::dialer::{DialOptions, Dialer};
 use super::plan::DialPlan;
 use super::upstream::{Opening, Upstream, UpstreamError};
 
-/// Between two questions whether inquiries are still wanted.
-const LONGEST_WAIT: Duration = Duration::from_millis(100);
-
 /// An inquiry that is under way. Its owner closes the socket, and ends it at its deadline.
 pub struct RunningInquiry<T> {
     /// The connection.
@@ -142,19 +139,6 @@ pub fn inquire_all<T: Inquiry>(
     dialer: Dialer<'_>,
     limit: Duration,
 ) -> io::Result<Vec<InquiryResult<T::Answer>>> {
-    inquire_while(inquiries, dialer, limit, || true)
-}
-
-/// As [`inquire_all`], but the time is also over when `is_wanted` returns false. That is asked ten times a second at least.
-///
-/// # Errors
-/// Out of descriptors or memory: nothing is known of the backends.
-pub fn inquire_while<T: Inquiry>(
-    inquiries: impl IntoIterator<Item = (T, DialPlan)>,
-    dialer: Dialer<'_>,
-    limit: Duration,
-    mut is_wanted: impl FnMut() -> bool,
-) -> io::Result<Vec<InquiryResult<T::Answer>>> {
     // Epoll needs no locked memory, which the serving threads may be short of.
     let wake = Wake::new()?;
     let io = &mut *driver::by_epoll(wake.as_fd())?;
@@ -171,8 +155,8 @@ pub fn inquire_while<T: Inquiry>(
             Err(error) => UpstreamError::Connect(error),
         }));
     }
-    while !running.is_empty() && clock::mono() < deadline && is_wanted() {
-        io.wait(Duration::from_nanos(deadline.since(clock::mono())).min(LONGEST_WAIT))?;
+    while !running.is_empty() && clock::mono() < deadline {
+        io.wait(Duration::from_nanos(deadline.since(clock::mono())))?;
         while let Some(event) = io.next() {
             let (Event::Connected(token)
             | Event::Received(token)

@@ -19,7 +19,7 @@ mod tests;
 mod upstream;
 
 pub use dialer::{CONNECT_TIMEOUT, DialError, DialOptions, Dialer, FENCED};
-pub use inquiry::{InquiryResult, RunningInquiry, inquire_all, inquire_while};
+pub use inquiry::{InquiryResult, RunningInquiry, inquire_all};
 pub use plan::{DialPlan, ProxyHeader, TlsPlan, UpstreamTls};
 pub use sources::SourceAddresses;
 pub use upstream::{Opening, Upstream, UpstreamError, UpstreamInput};

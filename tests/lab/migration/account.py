@@ -3,11 +3,10 @@
 from datetime import datetime, timedelta, timezone
 from random import Random
 
+from clients import Imap, Login, Sieve, folder_argument
 from dovecot_settings import Settings
 from plan import DOMAIN, Change, Leftover, UserPlan
 from snapshot import INBOX, FolderPath
-
-from clients import Imap, Login, Sieve, folder_argument
 
 FLAGS = ("\\Seen", "\\Answered", "\\Flagged", "\\Draft", "\\Deleted", "$Forwarded", "$Label1", "NonJunk", "to-do")
 # This name is no account, so an ACL for it shares nothing.

@@ -13,10 +13,9 @@ from pathlib import Path
 
 import isolation
 from account import message
-from dovecot_settings import Namespace, Settings
-
 from clients import Imap, Sieve
 from dovecot import Dovecot
+from dovecot_settings import Namespace, Settings
 from judge import KINDS, differences, lost_mail, read_mailbox
 
 NAMESPACES = (Namespace("Hidden", is_hidden=True), Namespace("Unlisted", listing="no"))

@@ -13,10 +13,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Self
 
+from clients import Login
 from dovecot_settings import Settings
 from isolation import NOBODY, PATIENCE, ROOT_24, Void, is_listening, make_directory, wait_until
-
-from clients import Login
 
 # The password of every user.
 PASSWORD = "made-up-for-users"

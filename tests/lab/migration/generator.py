@@ -41,8 +41,8 @@ def draw_site(seed: int) -> SitePlan:
     old_version, new_version, is_by_imapc = WAYS.get(seed % 10, UPGRADE)
     has_login = is_by_imapc or dice.random() < 0.5
     has_sharing = not is_by_imapc and dice.random() < 0.25
-    # Only IMAP reveals a namespace with `list = no`.
-    visible = [space for space in FURTHER_NAMESPACES if has_login or space.listing != "no"]
+    # Only IMAP reveals a namespace with `list = no`, and only dsync can copy it.
+    visible = [space for space in FURTHER_NAMESPACES if (has_login and not is_by_imapc) or space.listing != "no"]
     common = Settings(
         old_version,
         namespaces=tuple(space for space in visible if dice.random() < 0.25),

@@ -20,19 +20,19 @@ from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
 
-import isolation
 import other_servers
-from dovecot_settings import DOVEADM_PASSWORD, Settings
-from isolation import SITE, Void, wait_until
-from mail_programs import Downloads, Postfix, message, run, subjects
 from other_servers import ROOT, SERVERS, Failure, User, in_root, must_be
 from page_blocks import block
-from snapshot import INBOX, Scripts
 
+import isolation
 from clients import Imap, Login, Rejected, Sieve, folder_argument
 from dovecot import PASSWORD, Dovecot
+from dovecot_settings import DOVEADM_PASSWORD, Settings
+from isolation import SITE, Void, wait_until
 from judge import Mailbox, differences, read_mailbox
+from mail_programs import Downloads, Postfix, message, run, subjects
 from proxy import Proxy, Run, secret_file
+from snapshot import INBOX, Scripts
 
 PROXY, DEAD_PROXY, OLD, NEW = "127.0.1.1", "127.0.1.2", "127.0.0.11", "127.0.2.21"
 USERS = ["ann@example.org", "ben@example.org"]

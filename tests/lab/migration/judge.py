@@ -12,9 +12,8 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from snapshot import Folder, FolderPath, Mailbox, read_mailbox
-
 from clients import Login
+from snapshot import Folder, FolderPath, Mailbox, read_mailbox
 
 __all__ = ["KINDS", "Difference", "Login", "Mailbox", "differences", "lost_mail", "read_mailbox"]
 

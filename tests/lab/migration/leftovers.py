@@ -7,11 +7,10 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from account import MAIN_SCRIPT, message
-from isolation import NOBODY, make_directory, mount
-from plan import Leftover, UserPlan
-
 from clients import TIMEOUT, Imap, Sieve, folder_argument
 from dovecot import Dovecot
+from isolation import NOBODY, make_directory, mount
+from plan import Leftover, UserPlan
 
 FOREIGN_FOLDER = ("Stray",)
 # Room for the indexes and for some of a user's large messages, but not for all.

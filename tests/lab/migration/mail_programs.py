@@ -11,9 +11,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 
-from isolation import PATIENCE, Void, is_listening, mount, wait_until
-
 from clients import Login
+from isolation import PATIENCE, Void, is_listening, mount, wait_until
 
 MTA = "127.0.3.1"
 # Seconds between two mails of a stream, and the most that it sends.

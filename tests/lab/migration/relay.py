@@ -15,6 +15,8 @@ from isolation import POLL_INTERVAL
 
 # A command has flags, a user, a name and arguments. Newer versions have a field of options before the user.
 DSYNC = re.compile(rb"\t([^\t\n]+)\t(?:backup|sync)\t[^\n]*\n")
+# The trial copy before a run names a folder.
+TRIAL = b"\t-m\t"
 STATUS = re.compile(rb"\n(\+|-[^\n]*)\n")
 # A connection ends after this many seconds of silence, or this many reads.
 IDLE_TIMEOUT = 300.0
@@ -61,7 +63,7 @@ def _forward(client: socket.socket, backend: socket.socket, actions: Actions) ->
             return
         if ready[0] is client:
             commands += data
-            if dsync := DSYNC.search(commands):
+            if (dsync := DSYNC.search(commands)) and TRIAL not in dsync[0]:
                 user = dsync[1].decode()
                 commands = answer = b""
             backend.sendall(data)

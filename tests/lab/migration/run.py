@@ -19,13 +19,14 @@ import traceback
 from dataclasses import replace
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+
 import isolation
+from clients import Rejected
 from generator import USERS, draw_site
 from plan import DOMAIN, SitePlan
 from servers import Servers, start
 from trial import Trial
-
-from clients import Rejected
 
 # Lines of a backend's errors that a failed seed prints. A full disk causes hundreds.
 SHOWN_ERRORS = 40

@@ -7,14 +7,15 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from dovecot_settings import DOVEADM_PASSWORD, DOVEADM_PORT
+from page_blocks import block
+
+from dovecot import MASTER_PASSWORD, MASTER_USER, Dovecot
+from dovecot_settings import DOVEADM_PASSWORD, DOVEADM_PORT, section
 from isolation import NOBODY, SITE, make_directory
 from leftovers import small_disk
 from plan import Leftover, SitePlan
-from relay import Actions, relay
-
-from dovecot import MASTER_PASSWORD, MASTER_USER, Dovecot
 from proxy import PORTS, Proxy, secret_file
+from relay import Actions, relay
 
 PROXY, OLD, NEW = "127.0.1.1", "127.0.2.11", "127.0.2.21"
 PORT_BEHIND_RELAY = 24250
@@ -38,7 +39,7 @@ def start(plan: SitePlan) -> Iterator[Servers]:
     with ExitStack() as stack:
         stack.callback(shutil.rmtree, directory, ignore_errors=True)
         old = stack.enter_context(Dovecot(directory / "old", OLD, plan.old, names))
-        behind_relay = replace(plan.new, doveadm_port=PORT_BEHIND_RELAY)
+        behind_relay = replace(plan.new, doveadm_port=PORT_BEHIND_RELAY, more=_recipes(plan))
         new = stack.enter_context(Dovecot(directory / "new", NEW, behind_relay, names))
         actions = stack.enter_context(relay(NEW, DOVEADM_PORT, PORT_BEHIND_RELAY))
         for user in plan.users:
@@ -48,6 +49,26 @@ def start(plan: SitePlan) -> Iterator[Servers]:
         protocols = [protocol for protocol in PORTS if protocol != "managesieve" or plan.old.has_homes]
         proxy = stack.enter_context(Proxy(directory / "proxy", PROXY, _proxy_settings(plan, directory), protocols))
         yield Servers(old, new, proxy, actions)
+
+
+def _recipes(plan: SitePlan) -> str:
+    """What the manual adds to the new backend of such a site."""
+    old = plan.old
+    lines = []
+    if plan.new.version == "2.4":
+        preparation = block("docs/migrate/dovecot-2.4.md", "dovecot-2.4", "fs posix")
+        lines.append(preparation[preparation.index("dict_server") : preparation.index("service doveadm")])
+    if plan.is_by_imapc:
+        pulling = block("docs/migrate/imap-server.md", "dovecot-2.4", "pop3_migration")
+        lines.append(pulling[pulling.index("dsync_features") :])
+    elif (old.prefix, old.separator) != (plan.new.prefix, plan.new.separator):
+        names = block("docs/rules/migration.md", "dovecot-2.4", "protocol doveadm")
+        separator = f"separator = {old.separator}"
+        lines.append(names.replace("INBOX.", old.prefix).replace("separator = .", separator))
+        for space in old.namespaces:
+            further = section(f"namespace {space.name.lower()}", f"prefix = {space.name}{old.separator}", separator)
+            lines.append(section("protocol doveadm", further))
+    return "\n".join(lines)
 
 
 def _backdate(old: Dovecot, user: str) -> None:

@@ -7,14 +7,13 @@ from unicodedata import normalize
 
 import leftovers
 from account import SHARED_FOLDER, Account
-from dovecot_settings import DOVEADM_PASSWORD
-from plan import DOMAIN, Leftover, Remedy, SitePlan, UserPlan
-from servers import Servers
-
 from clients import Imap, Login, Rejected, folder_name
 from dovecot import MASTER_PASSWORD
+from dovecot_settings import DOVEADM_PASSWORD
 from judge import Mailbox, differences, lost_mail, read_mailbox
+from plan import DOMAIN, Leftover, Remedy, SitePlan, UserPlan
 from proxy import Run
+from servers import Servers
 
 REPORT_FIELDS = {"user", "tag", "result", "detail", "time", "not_compared"}
 FIELDS_OF_SUCCESS = REPORT_FIELDS | {"messages", "suspended_ms"}
@@ -85,7 +84,7 @@ class Trial:
 
     def _migrate(self, *arguments: str) -> Run:
         accept = ["--accept", ",".join(self._plan.accepted)] if self._plan.accepted else []
-        run = self._servers.proxy.migrate(*arguments, "--to", "new", *accept)
+        run = self._servers.proxy.migrate(*arguments, "--to", "new", "--yes", *accept)
         is_success = all(line["result"] in ("migrated", "skipped") for line in run.report.values())
         if run.report and run.status != (0 if is_success else TEMPORARY_FAILURE):
             self.faults.append(f"the exit code {run.status} does not fit the report of: {' '.join(arguments)}")

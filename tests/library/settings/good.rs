@@ -122,6 +122,8 @@ fn the_shipped_file_loads_and_shows_the_defaults() {
         "ssl_ticket_secret_file",
         "doveadm_password_file",
         "doveadm_backend_password_file",
+        "migration_master_user",
+        "migration_password_file",
         "mail_backend_tls_name",
         "mail_backends_without_tls",
         "mail_unlimited_networks",

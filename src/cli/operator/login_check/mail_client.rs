@@ -12,7 +12,7 @@ use homing_core::Mono;
 use homing_mail::back::BackendLogin;
 use homing_mail::dialogue::backend::{BackendQuirks, Outcome, StartTls};
 use homing_mail::log::BackendFailureKind;
-use homing_mail::origin::{Hello, Origin};
+use homing_mail::origin::Origin;
 use homing_mail::sasl::Credentials;
 use homing_mail::{Protocol, Refusal};
 use homing_net::key_exchange::all_groups;
@@ -108,7 +108,11 @@ impl MailClient {
             is_stepwise: true,
             ..BackendQuirks::default()
         };
-        let (protocol, origin) = (self.listener.protocol, Arc::new(self.origin(client)));
+        let origin = Arc::new(Origin::of_homing(match client {
+            IpAddr::V4(ip) => format!("[{ip}]"),
+            IpAddr::V6(ip) => format!("[IPv6:{ip}]"),
+        }));
+        let protocol = self.listener.protocol;
         let mut login = BackendLogin::new(protocol, Arc::clone(credentials), origin, starttls)
             .with(quirks, &[]);
         // The deadline ends it.
@@ -175,33 +179,6 @@ impl MailClient {
         };
         if self.send(command.as_bytes()).is_ok() {
             while self.receive().is_ok() {}
-        }
-    }
-
-    /// What the login dialogue needs to know of its client. Only the name for EHLO is sent.
-    fn origin(&self, client: IpAddr) -> Origin {
-        let own = match client {
-            IpAddr::V4(ip) => format!("[{ip}]"),
-            IpAddr::V6(ip) => format!("[IPv6:{ip}]"),
-        };
-        let (client, local) = (self.source, self.listener.address);
-        Origin {
-            client,
-            local,
-            socket: [client, local],
-            proxy_header: None,
-            session: Default::default(),
-            ttl: 0,
-            tls: true,
-            is_private: true,
-            suite: None,
-            certificate: Default::default(),
-            name: None,
-            hello: Hello {
-                own,
-                ..Hello::default()
-            },
-            forward: Vec::new(),
         }
     }
 

@@ -1,30 +1,37 @@
-//! Commands at the doveadm ports of backends. Each has a connection of its own, and those of one call run side by side.
+//! The backends of a step, and the ways in which each can be reached.
 
 use std::fmt;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use homing_core::Mono;
 use homing_mail::check::Route;
-use homing_mail::doveadm::{CommandAnswer, DoveadmError, DoveadmReply};
-use homing_net::{TlsPeer, clock};
-use homing_shared::backend::{TlsPlan, UpstreamError, inquire_while};
+use homing_net::clock;
+use homing_shared::backend::TlsPlan;
 use homing_wire::identity::BackendId;
 
 use super::hold::PlaceHold;
+use super::login::MigrationLogin;
 use super::privacy::{BackendPrivacy, PortTls};
 use super::{CopyError, Tier};
 use crate::backend::kicks::{DoveadmAccess, tag_of};
 
-/// Between two renewals of the holds.
-const RENEWAL: u64 = Mono::SECOND / 10;
-
-/// A backend whose doveadm port is configured.
+/// A backend that takes part in a copy.
 pub(super) struct CopyBackend {
     pub id: BackendId,
     pub tag: Box<[u8]>,
-    pub port: u16,
+    pub address: IpAddr,
+    pub logins_need_tls: bool,
+    /// `None`: its tag has no doveadm port, or no password for it.
+    pub doveadm: Option<DoveadmPort>,
+    /// `None`: its tag has no `migration_password_file`.
+    pub login: Option<MigrationLogin>,
+}
+
+/// The doveadm listener of a backend.
+pub(super) struct DoveadmPort {
+    pub number: u16,
     tls: PortTls,
     /// How another backend's dsync reaches it.
     pub location: String,
@@ -37,43 +44,41 @@ impl fmt::Display for CopyBackend {
 }
 
 impl CopyBackend {
-    pub fn failure(&self, why: impl fmt::Display) -> CopyError {
-        CopyError::Failed(format!("{self}, doveadm port {}: {why}", self.port))
+    /// Fails if none is configured.
+    pub fn doveadm_port(&self) -> Result<&DoveadmPort, CopyError> {
+        self.doveadm.as_ref().ok_or_else(|| {
+            CopyError::Failed(format!(
+                "{self}: its tag needs doveadm_backend_port, and a doveadm password"
+            ))
+        })
     }
 
-    /// The values of a command that has succeeded.
-    pub fn values<'a>(&self, answer: &'a CommandAnswer) -> Result<&'a [u8], CopyError> {
-        match answer.is_ok() {
-            true => Ok(&answer.values),
-            false => Err(self.failure(answer.error())),
-        }
+    /// Fails if none is configured.
+    pub fn migration_login(&self) -> Result<&MigrationLogin, CopyError> {
+        self.login.as_ref().ok_or_else(|| {
+            CopyError::Failed(format!(
+                "{self}: its tag needs migration_password_file, since Homing compares both sides by IMAP"
+            ))
+        })
     }
 
-    /// Gives `read` the values of a command that has succeeded.
-    pub fn read<T>(
-        &self,
-        answer: &CommandAnswer,
-        read: impl FnOnce(&[u8]) -> Result<T, DoveadmError>,
-    ) -> Result<T, CopyError> {
-        read(self.values(answer)?).map_err(|error| self.failure(error))
+    /// The TLS that its doveadm port needs and has.
+    pub fn privacy(&self) -> Result<BackendPrivacy, CopyError> {
+        Ok(BackendPrivacy {
+            id: self.id,
+            logins_need_tls: self.logins_need_tls,
+            port: self.doveadm_port()?.tls,
+        })
     }
 }
 
-/// One command.
-pub(super) struct Call<'a> {
-    pub backend: &'a CopyBackend,
-    /// Empty: it is about the whole server.
-    pub user: &'a str,
-    pub words: &'a [&'a str],
-}
-
-/// Runs the commands of one step.
+/// What all connections of one step share.
 pub(super) struct Caller<'t> {
-    tier: &'t Tier,
-    access: Arc<DoveadmAccess>,
+    pub tier: &'t Tier,
+    pub access: Arc<DoveadmAccess>,
     deadline: Mono,
     /// A command is given up when one of them is lost.
-    pub holds: Vec<PlaceHold>,
+    holds: Vec<PlaceHold>,
 }
 
 impl<'t> Caller<'t> {
@@ -87,55 +92,59 @@ impl<'t> Caller<'t> {
         Ok(Caller {
             tier,
             access,
-            deadline: clock::mono().after(clock::nanos(limit)),
+            deadline: clock::mono() + limit,
             holds: Vec::new(),
         })
     }
 
-    pub fn backend(&self, id: BackendId) -> Result<CopyBackend, CopyError> {
-        let failure = |why: &str| CopyError::Failed(format!("backend {id}: {why}"));
-        let snapshot = self.tier.user_table.snapshot();
-        let tag = tag_of(id, &snapshot).ok_or_else(|| failure("there is no such backend"))?;
-        let dial = self.access.dial_for_copy(id, tag, &snapshot);
-        let dial = dial
-            .map_err(|_| failure("its tag needs doveadm_backend_port, and a doveadm password"))?;
-        let address = snapshot
-            .locators
-            .of(id)
-            .ok_or_else(|| failure("it has no address"))?;
-        let address = SocketAddr::new(address, dial.plan.port);
-        let location = match &dial.plan.tls {
-            TlsPlan::Implicit(tls) => match &tls.name {
-                Some(name) => format!("tcps:{name}:{}", address.port()),
-                None => format!("tcps:{address}"),
-            },
-            TlsPlan::Never | TlsPlan::OnRequest(_) => format!("tcp:{address}"),
-        };
-        let tls = match dial.plan.tls {
-            TlsPlan::Implicit(_) => PortTls::Implicit,
-            _ if dial.has_tls => PortTls::StartTls,
-            _ => PortTls::Never,
-        };
-        Ok(CopyBackend {
-            id,
-            tag: tag.into(),
-            port: address.port(),
-            tls,
-            location,
-        })
+    /// When the step has failed.
+    pub fn deadline(&self) -> Mono {
+        self.deadline
     }
 
     /// `route`: what the auth service says of the user.
-    pub fn privacy(&self, backend: &CopyBackend, route: Option<&Route>) -> BackendPrivacy {
-        BackendPrivacy {
-            id: backend.id,
-            logins_need_tls: self.access.logins_need_tls(backend.id, &backend.tag, route),
-            port: backend.tls,
-        }
+    pub fn backend(&self, id: BackendId, route: Option<&Route>) -> Result<CopyBackend, CopyError> {
+        let failure = |why: &str| CopyError::Failed(format!("backend {id}: {why}"));
+        let snapshot = self.tier.user_table.snapshot();
+        let tag = tag_of(id, &snapshot).ok_or_else(|| failure("there is no such backend"))?;
+        let address = (snapshot.locators.of(id)).ok_or_else(|| failure("it has no address"))?;
+        let doveadm = self
+            .access
+            .dial_for_copy(id, tag, &snapshot)
+            .ok()
+            .map(|dial| {
+                let listener = SocketAddr::new(address, dial.plan.port);
+                DoveadmPort {
+                    number: listener.port(),
+                    location: match &dial.plan.tls {
+                        TlsPlan::Implicit(tls) => match &tls.name {
+                            Some(name) => format!("tcps:{name}:{}", listener.port()),
+                            None => format!("tcps:{listener}"),
+                        },
+                        TlsPlan::Never | TlsPlan::OnRequest(_) => format!("tcp:{listener}"),
+                    },
+                    tls: match dial.plan.tls {
+                        TlsPlan::Implicit(_) => PortTls::Implicit,
+                        _ if dial.has_tls => PortTls::StartTls,
+                        _ => PortTls::Never,
+                    },
+                }
+            });
+        Ok(CopyBackend {
+            id,
+            tag: tag.into(),
+            address,
+            logins_need_tls: self.access.logins_need_tls(id, tag, route),
+            doveadm,
+            login: MigrationLogin::read(self.access.config(tag))
+                .map_err(|error| failure(&error.to_string()))?,
+        })
     }
 
-    pub fn have_same_password(&self, one: &CopyBackend, other: &CopyBackend) -> bool {
-        self.access.have_same_password(&one.tag, &other.tag)
+    /// Keeps a user at a backend until the step ends.
+    pub fn hold(&mut self, user: &str, backend: &CopyBackend) -> Result<(), CopyError> {
+        self.holds.push(PlaceHold::take(self.tier, user, backend)?);
+        Ok(())
     }
 
     /// Fails if the step must not go on.
@@ -146,68 +155,5 @@ impl<'t> Caller<'t> {
             ));
         }
         self.holds.iter().try_for_each(|hold| hold.renew(self.tier))
-    }
-
-    /// The answers, in the order of the calls. A command that has failed has one too.
-    pub fn call<const COUNT: usize>(
-        &self,
-        calls: [Call<'_>; COUNT],
-    ) -> Result<[CommandAnswer; COUNT], CopyError> {
-        self.check()?;
-        let snapshot = self.tier.user_table.snapshot();
-        let (mut inquiries, mut dialer) = (Vec::new(), None);
-        for Call {
-            backend,
-            user,
-            words,
-        } in &calls
-        {
-            let dial = self
-                .access
-                .dial_for_copy(backend.id, &backend.tag, &snapshot);
-            let dial = dial.map_err(|error| backend.failure(error))?;
-            inquiries.push((dial.client.with_command(user.as_bytes(), words), dial.plan));
-            dialer = Some(dial.dialer);
-        }
-        let mut answers = std::array::from_fn(|_| CommandAnswer::default());
-        let Some(dialer) = dialer else {
-            return Ok(answers);
-        };
-        let mut renewed = clock::mono();
-        let is_wanted = || {
-            let now = clock::mono();
-            if now.since(renewed) < RENEWAL {
-                return true;
-            }
-            renewed = now;
-            self.check().is_ok()
-        };
-        let limit = Duration::from_nanos(self.deadline.since(clock::mono()));
-        let results = inquire_while(inquiries, dialer, limit, is_wanted)
-            .map_err(|error| CopyError::Failed(format!("this proxy cannot connect: {error}")))?;
-        self.check()?;
-        for ((call, result), answer) in calls.iter().zip(results).zip(&mut answers) {
-            *answer = match result.map(|(reply, _)| reply) {
-                Ok(Ok(DoveadmReply::Answer(answer))) => answer,
-                Ok(Ok(_)) => return Err(call.backend.failure(DoveadmError::Garbled)),
-                Ok(Err(error)) => return Err(call.backend.failure(error)),
-                Err(error) => return Err(call.backend.failure(explain(&error, call.words[0]))),
-            };
-        }
-        Ok(answers)
-    }
-}
-
-fn explain(error: &UpstreamError, command: &str) -> String {
-    match error {
-        UpstreamError::Connect(error) => format!("cannot connect: {error}"),
-        UpstreamError::Closed => {
-            format!(
-                "it has closed the connection during `{command}`: see its log, and doveadm_allowed_commands"
-            )
-        }
-        UpstreamError::TimedOut => format!("`{command}` has not ended within the time limit"),
-        UpstreamError::Tls(error) => error.explain(TlsPeer::Backend),
-        other => other.to_string(),
     }
 }

@@ -64,7 +64,7 @@ impl PlaceHold {
             follows_rules: false,
             client: Ipv4Addr::LOCALHOST.into(),
             backend: backend.id,
-            port: backend.port,
+            port: backend.doveadm.as_ref().map_or(0, |port| port.number),
             tls: false,
         };
         let name = format!("copy of {mailbox}");

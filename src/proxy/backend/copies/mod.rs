@@ -1,22 +1,33 @@
-//! Has a backend pull a user's mail from another one by dsync, for `homing user migrate` (docs/migrate/dovecot-2.4.md).
+//! Has a backend pull a user's mail from another one, and compares both, for `homing user migrate` (docs/migrate/dovecot-2.4.md).
 //!
 //! The command line decides when each step runs. A step has a thread of its own, which waits for the backends.
 //!
 //! | module | what it does |
 //! |---|---|
-//! | `auth` | what an auth service says of the user |
-//! | `backends` | commands at the doveadm ports |
-//! | `hold` | keeps the user's place at both backends |
-//! | `privacy` | whether a copy has TLS where logins need it |
 //! | `steps` | what each step does |
-//! | `survey` | reads what the user has at both backends |
+//! | `transfer` | the two passes to one target |
+//! | `mirror` | the command by which the target copies |
+//! | `findings` | compares, corrects, and gives the verdict |
+//! | `sharing` | with whom the user shares folders |
+//! | `account` | reads what the user has at a backend |
+//! | `backends`, `login`, `connection` | how the backends are reached |
+//! | `privacy` | whether a copy has TLS where logins need it |
+//! | `auth`, `home` | where an auth service and the map place the user |
+//! | `hold` | keeps the user's place at both backends |
 
+mod account;
 mod auth;
 mod backends;
+mod connection;
+mod findings;
 mod hold;
+mod home;
+mod login;
+mod mirror;
 mod privacy;
+mod sharing;
 mod steps;
-mod survey;
+mod transfer;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,6 +43,7 @@ use homing_wire::identity::BackendId;
 use parking_lot::Mutex;
 
 use crate::registry::Registry;
+pub(crate) use login::migration_login_warning;
 
 /// Most steps at a time: twice the highest `--parallel`.
 const MAX_RUNNING: usize = 512;
@@ -51,10 +63,21 @@ pub enum CopyError {
     Failed(String),
 }
 
+impl CopyError {
+    /// Adds a sentence.
+    fn with_remedy(mut self, remedy: &str) -> CopyError {
+        let (CopyError::Refused(text) | CopyError::Failed(text)) = &mut self;
+        *text = format!("{}. {remedy}", text.trim_end_matches('.'));
+        self
+    }
+}
+
 struct CopyJob {
     /// The key of the mailbox that is being copied.
     mailbox: Option<Vec<u8>>,
+    /// Without the listed users.
     status: CopyStatus,
+    users: Vec<String>,
     /// When it has ended, or was last read.
     touched: Mono,
 }
@@ -79,15 +102,11 @@ impl Copies {
         let mut jobs = self.0.lock();
         let job = jobs.get_mut(id)?;
         job.touched = clock::mono();
-        let status = &job.status;
-        let end = first.saturating_add(PART).min(status.users.len());
+        let end = first.saturating_add(PART).min(job.users.len());
         Some(CopyStatus {
-            state: status.state,
-            detail: status.detail.clone(),
-            messages: status.messages,
-            target_state: status.target_state.clone(),
-            users: status.users.get(first..end).unwrap_or_default().to_vec(),
-            next: (end < status.users.len()).then(|| end.to_string()),
+            users: job.users.get(first..end).unwrap_or_default().to_vec(),
+            next: (end < job.users.len()).then(|| end.to_string()),
+            ..job.status.clone()
         })
     }
 
@@ -108,6 +127,7 @@ impl Copies {
         let job = CopyJob {
             mailbox,
             status: CopyStatus::default(),
+            users: Vec::new(),
             touched: now,
         };
         jobs.insert(id.clone(), job);
@@ -120,7 +140,7 @@ impl Copies {
             detail,
             ..CopyStatus::default()
         };
-        let status = match result {
+        let mut status = match result {
             Ok(status) => CopyStatus {
                 state: CopyState::Done,
                 ..status
@@ -130,6 +150,7 @@ impl Copies {
         };
         let job = CopyJob {
             mailbox: None,
+            users: std::mem::take(&mut status.users),
             status,
             touched: clock::mono(),
         };
@@ -141,6 +162,17 @@ impl Copies {
 struct Tier {
     registry: Arc<Registry>,
     user_table: Arc<UserTable>,
+    /// The id of the step.
+    job: String,
+}
+
+impl Tier {
+    /// Changes the status that is shown while the step runs.
+    fn show_progress(&self, change: impl FnOnce(&mut CopyStatus)) {
+        if let Some(job) = self.registry.copies.0.lock().get_mut(&self.job) {
+            change(&mut job.status);
+        }
+    }
 }
 
 impl Registry {
@@ -153,7 +185,10 @@ impl Registry {
         user_table: &Arc<UserTable>,
         request: StartCopy,
     ) -> Result<String, CopyError> {
-        let copies = matches!(request.step, CopyStep::First | CopyStep::Last);
+        let copies = matches!(
+            request.step,
+            CopyStep::Trial | CopyStep::First | CopyStep::Last
+        );
         let mailbox = copies.then(|| home_key(request.user.as_bytes()).into_owned());
         self.start_job(user_table, mailbox, move |tier| steps::run(tier, &request))
     }
@@ -182,13 +217,13 @@ impl Registry {
         let tier = Tier {
             registry: Arc::clone(self),
             user_table: Arc::clone(user_table),
+            job: id.clone(),
         };
-        let own_id = id.clone();
         let spawned = sandbox::spawn_unconfined("copy", move || {
             wipe_freed_memory();
             sandbox::confine(Files::None, None);
             let result = work(&tier);
-            tier.registry.copies.end(&own_id, result);
+            tier.registry.copies.end(&tier.job, result);
         });
         if let Err(error) = spawned {
             let failure = CopyError::Failed(format!("cannot start a thread: {error}"));

@@ -39,6 +39,11 @@ pub(super) enum ClearText {
          backend {REMEDIES}"
     )]
     Commands(BackendId),
+    #[error(
+        "logins at backend {old} need TLS, but Homing would send their password to backend {new} in clear text: give \
+         that backend {REMEDIES}"
+    )]
+    Password { old: BackendId, new: BackendId },
 }
 
 const REMEDIES: &str =
@@ -61,6 +66,36 @@ pub(super) fn check(source: BackendPrivacy, target: BackendPrivacy) -> Result<()
         }
     }
     Ok(())
+}
+
+/// As [`check`], for a copy by IMAP. The target's doveadm port gets the password of the `source`.
+pub(super) fn check_imapc(
+    source: BackendId,
+    source_needs_tls: bool,
+    target: BackendPrivacy,
+) -> Result<(), ClearText> {
+    match target.port {
+        PortTls::Never if target.logins_need_tls => Err(ClearText::Commands(target.id)),
+        PortTls::Never if source_needs_tls => Err(ClearText::Password {
+            old: source,
+            new: target.id,
+        }),
+        _ => Ok(()),
+    }
+}
+
+#[test]
+fn the_password_for_imapc_needs_tls_if_either_backend_demands_it() {
+    let id = [10, 0, 0, 1].into();
+    let target = |logins_need_tls, port| BackendPrivacy {
+        id,
+        logins_need_tls,
+        port,
+    };
+    assert!(check_imapc(id, false, target(false, PortTls::Never)).is_ok());
+    assert!(check_imapc(id, true, target(true, PortTls::StartTls)).is_ok());
+    assert!(check_imapc(id, true, target(false, PortTls::Never)).is_err());
+    assert!(check_imapc(id, false, target(true, PortTls::Never)).is_err());
 }
 
 #[test]

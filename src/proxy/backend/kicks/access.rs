@@ -3,13 +3,14 @@
 use std::io;
 use std::sync::Arc;
 
+use homing_mail::Protocol;
 use homing_mail::check::Route;
 use homing_mail::dialogue::backend::StartTls;
 use homing_mail::doveadm::{DoveadmClient, DoveadmPasswords};
 use homing_mail::routed::RoutedProtocol;
 use homing_mail::session::Destination;
 use homing_settings::Config;
-use homing_settings::mail::uses_backend_doveadm;
+use homing_settings::mail::administers_backends;
 
 use crate::auth::doveadm_passwords::doveadm_passwords;
 use crate::backend::link::{BackendLink, Caller};
@@ -38,13 +39,13 @@ pub(in crate::backend) struct DoveadmDial<'a> {
 }
 
 impl DoveadmAccess {
-    /// `None`: no backend has a doveadm port.
+    /// `None`: no backend has a doveadm port, or a login for migrations.
     pub fn new(
         link: &Arc<BackendLink>,
         passwords: &Arc<DoveadmPasswords>,
         secured: &Arc<Secured>,
     ) -> Option<DoveadmAccess> {
-        uses_backend_doveadm(link.config()).then(|| DoveadmAccess {
+        administers_backends(link.config()).then(|| DoveadmAccess {
             link: Arc::clone(link),
             passwords: Arc::clone(passwords),
             secured: Arc::clone(secured),
@@ -58,7 +59,7 @@ impl DoveadmAccess {
 
     /// For a director without mail listeners. A file that cannot be used is logged.
     pub fn read(config: &Config) -> Option<DoveadmAccess> {
-        if !uses_backend_doveadm(config) {
+        if !administers_backends(config) {
             return None;
         }
         let link = BackendLink::of(config)
@@ -132,6 +133,36 @@ impl DoveadmAccess {
         Ok(self.dial_by(link, plan, StartTls::Never, snapshot))
     }
 
+    /// The settings for the backends of a tag.
+    pub(in crate::backend) fn config(&self, tag: &[u8]) -> &Config {
+        self.link.of_tag(str::from_utf8(tag).ok()).config()
+    }
+
+    /// The dialer of all these connections.
+    pub(in crate::backend) fn dialer<'a>(&'a self, snapshot: &'a Snapshot) -> Dialer<'a> {
+        self.link.inquiry_dialer(&snapshot.locators)
+    }
+
+    /// How a migration reaches a mail protocol of a backend: as a client's login does. `needs_tls`: whether any does.
+    pub(in crate::backend) fn plan_login(
+        &self,
+        backend: BackendId,
+        protocol: Protocol,
+        needs_tls: bool,
+        snapshot: &Snapshot,
+    ) -> (DialPlan, StartTls) {
+        let link = self.link.to(backend, snapshot);
+        let place = Destination {
+            address: BackendService::new(backend, link.config().backend_port(protocol)),
+            starttls: if needs_tls {
+                StartTls::Required
+            } else {
+                StartTls::IfOffered
+            },
+        };
+        plan(link, place, snapshot)
+    }
+
     /// Whether a login fails at this backend without TLS. `route`: what the auth service says of the user.
     pub(in crate::backend) fn logins_need_tls(
         &self,
@@ -139,7 +170,7 @@ impl DoveadmAccess {
         tag: &[u8],
         route: Option<&Route>,
     ) -> bool {
-        let config = self.link.of_tag(str::from_utf8(tag).ok()).config();
+        let config = self.config(tag);
         // TLS in one protocol counts for all, so the port does not matter.
         let usual = self
             .secured
@@ -153,9 +184,7 @@ impl DoveadmAccess {
         place: Destination,
         snapshot: &'a Snapshot,
     ) -> DoveadmDial<'a> {
-        let Destination { address, starttls } = with_starttls(None, link.config(), place);
-        let name = || link.name(snapshot.host_name(address.id()));
-        let plan = link.plan(address, Caller::Homing, name);
+        let (plan, starttls) = plan(link, place, snapshot);
         self.dial_by(link, plan, starttls, snapshot)
     }
 
@@ -168,7 +197,7 @@ impl DoveadmAccess {
     ) -> DoveadmDial<'a> {
         DoveadmDial {
             client: DoveadmClient::new(Arc::clone(&self.passwords), link.tag(), starttls),
-            dialer: self.link.inquiry_dialer(&snapshot.locators),
+            dialer: self.dialer(snapshot),
             has_tls: starttls == StartTls::Required || matches!(plan.tls, TlsPlan::Implicit(_)),
             plan,
         }
@@ -183,6 +212,12 @@ impl DoveadmAccess {
         let has_password = !self.passwords.of_backend(link.tag()).is_empty();
         has_password.then_some((link, port))
     }
+}
+
+fn plan(link: &BackendLink, place: Destination, snapshot: &Snapshot) -> (DialPlan, StartTls) {
+    let Destination { address, starttls } = with_starttls(None, link.config(), place);
+    let name = || link.name(snapshot.host_name(address.id()));
+    (link.plan(address, Caller::Homing, name), starttls)
 }
 
 fn unconfigured() -> io::Error {

@@ -105,7 +105,7 @@ impl Round {
         match self.running.handle(event, io)? {
             Err(error) => return Some(Err(error.into())),
             Ok(Err(error)) => return Some(Err(error.into())),
-            Ok(Ok(DoveadmReply::Kicked | DoveadmReply::Answer(_))) => {}
+            Ok(Ok(DoveadmReply::Kicked | DoveadmReply::LoggedIn | DoveadmReply::Answer(_))) => {}
             Ok(Ok(DoveadmReply::Users(list))) => {
                 queue.listed(&list, self.began, places, clock::mono());
                 // A long list has taken its time.

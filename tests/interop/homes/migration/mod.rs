@@ -7,6 +7,7 @@ mod refusals;
 mod rig;
 mod suspension;
 mod traffic;
+mod untidy_sites;
 
 use std::fs;
 use std::sync::atomic::Ordering::Relaxed;

@@ -1,5 +1,5 @@
 //! A migration sees the mail of every personal namespace, or refuses the user. A further namespace with `list = no`
-//! cannot be seen, and stays as it is at both backends. The userdb gives each user other namespaces, so that one start
+//! cannot be seen without a login, and stays as it is at both backends. The userdb gives each user other namespaces, so that one start
 //! of the backends serves all cases.
 
 use std::fs;
@@ -122,33 +122,19 @@ fn foreign_mail_stays(tier: &Mailboxes, home: &str, target: &str, folder: &str) 
     }
 }
 
-/// The user of a second namespace is refused in both directions, and each printed remedy works.
-fn second_namespace_needs_a_remedy(tier: &Mailboxes, first_run: &str) {
-    let left = "a namespace that dsync does not copy (folder Archive.2020: 2 messages)";
-    assert!(
-        result_of(first_run, "archive").contains(left),
-        "{first_run}"
-    );
+/// The user of a second namespace has migrated with it. On the way back `--exclude` leaves it behind.
+fn second_namespace_can_be_left_out(tier: &Mailboxes) {
     let user = "archive@example.org";
     let host = super::new_backend(tier, user);
-    let backend = &tier.backends[1 + usize::from(host == NEW[1])];
-    let printed = result_of(first_run, "archive")
-        .split('`')
-        .nth(1)
-        .expect("a command");
-    let command = printed.replace("USER", user).replace("PREFIX", "Archive.");
-    let (said, status) = backend.doveadm(&Vec::from_iter(command.split(' ').skip(1)));
-    assert_eq!(status, Some(0), "{said}");
-    tier.expect(
-        &format!("user migrate {user} --to new --json"),
-        0,
-        "\"messages\": 8",
-    );
-
     let server = (tier.site.address(host), PORTS.imap).into();
-    imap(tier, server, "archive", &["CREATE Archive.2021".to_owned()]);
+    let examined = imap(
+        tier,
+        server,
+        "archive",
+        &["EXAMINE Archive.2020".to_owned()],
+    );
+    assert!(examined.contains("* 2 EXISTS"), "{examined}");
     let back = format!("user migrate {user} --to old");
-    tier.expect(&back, 75, "does not copy (folder Archive.2021: 0 messages)");
     tier.expect(
         &format!("{back} --exclude Archive.* --json"),
         0,
@@ -185,7 +171,7 @@ fn every_personal_namespace_is_seen_or_its_user_is_refused() {
     let said = tier.expect(
         "user migrate --all-of old --to new --report report",
         75,
-        "4 migrated, 5 refused",
+        "5 migrated, 4 refused",
     );
     let report = fs::read_to_string(tier.path("report")).expect("a report");
     assert_eq!(report.matches("\"messages\":6").count(), 4, "{report}");
@@ -198,7 +184,11 @@ fn every_personal_namespace_is_seen_or_its_user_is_refused() {
         assert!(result_of(&said, user).contains(why), "{said}");
     }
     assert!(unseen.iter().all(|message| message.exists()));
-    second_namespace_needs_a_remedy(&tier, &said);
+    assert!(
+        said.contains("could not compare any namespace with list = no"),
+        "{said}"
+    );
+    second_namespace_can_be_left_out(&tier);
 
     fs::write(tier.path("prefixes"), users[..PREFIXES.len()].join("\n")).expect("a list");
     foreign_mail_stays(&tier, "old", "new", "Contracts");

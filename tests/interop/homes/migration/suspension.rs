@@ -51,7 +51,7 @@ fn the_report_has_the_length_of_each_suspension() {
         .ok()
         .map(|text| text.parse().expect("a number"));
     let sizes = if rounds.is_some() {
-        &[100, 10_000][..]
+        &[100, 10_000, 60_000][..]
     } else {
         &[100]
     };

@@ -1,4 +1,4 @@
-//! Who copies a user's mail: the proxy by dsync, or the operator's command.
+//! Who copies a user's mail: the new backend at the proxy's command, or the operator's command.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ pub(super) enum RunningCopy {
 
 /// How a copy has ended.
 pub(super) enum CopyEnd {
-    Done(CopyStatus),
+    Done(Box<CopyStatus>),
     /// This user must not be copied, for this reason.
     Refused(String),
     Failed(String),
@@ -36,6 +36,14 @@ pub(super) enum CopyEnd {
     Lost(String),
 }
 
+/// How far a first pass is.
+#[derive(Clone, Copy, Default)]
+pub(super) struct MessageCount {
+    pub copied: u64,
+    /// 0: it is not known.
+    pub total: u64,
+}
+
 /// A step at the proxy.
 pub(super) struct ProxyCopy {
     id: String,
@@ -43,6 +51,8 @@ pub(super) struct ProxyCopy {
     silent_since: Option<Mono>,
     /// How long that may last, in nanoseconds.
     patience: u64,
+    /// How far the step was at the last question.
+    pub(super) count: MessageCount,
 }
 
 impl ProxyCopy {
@@ -55,6 +65,7 @@ impl ProxyCopy {
             id: link.call(request)?.id,
             silent_since: None,
             patience,
+            count: MessageCount::default(),
         })
     }
 
@@ -77,9 +88,13 @@ impl ProxyCopy {
             }
         };
         self.silent_since = None;
+        self.count = MessageCount {
+            copied: status.messages,
+            total: status.total_messages,
+        };
         match status.state {
             CopyState::Running => None,
-            CopyState::Done => Some(CopyEnd::Done(status)),
+            CopyState::Done => Some(CopyEnd::Done(Box::new(status))),
             CopyState::Refused => Some(CopyEnd::Refused(status.detail)),
             CopyState::Failed => Some(CopyEnd::Failed(status.detail)),
         }
@@ -100,7 +115,7 @@ impl RunningCopy {
             return None;
         };
         Some(match status {
-            Ok(status) if status.success() => CopyEnd::Done(CopyStatus::default()),
+            Ok(status) if status.success() => CopyEnd::Done(Box::default()),
             Ok(_) if is_late => {
                 CopyEnd::Failed("the command was killed at --copy-timeout".to_owned())
             }
@@ -115,13 +130,21 @@ pub(super) fn finish_at_proxy(
     client: &mut Client,
     request: impl TypedRequest<Reply = CopyStarted>,
 ) -> Result<CopyStatus, Failure> {
+    try_at_proxy(client, request)?.map_err(|why| {
+        Failure::temporary(format!(
+            "{}: this Homing may be too old to copy mail: {why}",
+            client.place()
+        ))
+    })
+}
+
+/// As [`finish_at_proxy`]. The inner error: the proxy does not understand the request.
+pub(super) fn try_at_proxy(
+    client: &mut Client,
+    request: impl TypedRequest<Reply = CopyStarted>,
+) -> Result<Result<CopyStatus, ApiError>, Failure> {
     let id = match client.call(request)? {
-        Err(ApiError::Invalid(why)) => {
-            let place = client.place();
-            return Err(Failure::temporary(format!(
-                "{place}: this Homing may be too old to copy mail: {why}"
-            )));
-        }
+        Err(error @ ApiError::Invalid(_)) => return Ok(Err(error)),
         other => other?.id,
     };
     let (mut users, mut cursor) = (Vec::new(), None);
@@ -135,7 +158,7 @@ pub(super) fn finish_at_proxy(
         match (status.state, &cursor) {
             (CopyState::Running, _) => std::thread::sleep(PAUSE),
             (_, Some(_)) => {}
-            (_, None) => return Ok(CopyStatus { users, ..status }),
+            (_, None) => return Ok(Ok(CopyStatus { users, ..status })),
         }
     }
 }

@@ -1,12 +1,19 @@
 //! `migrate --dry-run`.
 
+use std::collections::BTreeMap;
+
 use serde::Serialize;
 
-use super::preflight::Plan;
+use super::MigrateArgs;
+use super::backend_checks::BackendChecks;
+use super::preflight::{Plan, PlannedUser, find_home};
 use crate::operator::Done;
-use crate::operator::connection::source::AdminOptions;
+use crate::operator::connection::client::Client;
 use crate::operator::display::output::{self, Table};
-use crate::operator::failure::Outcome;
+use crate::operator::failure::{Failure, Outcome};
+use homing_mail::name::home_key;
+use homing_wire::copy::{CopyState, CopyStep};
+use homing_wire::words::first_few;
 
 #[derive(Serialize)]
 struct PlannedMigration<'w> {
@@ -18,14 +25,36 @@ struct PlannedMigration<'w> {
     action: String,
 }
 
-pub(super) fn show(plan: &Plan, common: &AdminOptions) -> Done {
+/// `checks`: their failure is that of each user who would move.
+pub(super) fn show(
+    plan: &Plan,
+    checks: &Result<BackendChecks<'_>, Failure>,
+    client: &mut Client,
+    args: &MigrateArgs,
+) -> Done {
+    let common = &args.common;
+    let moving = plan.users.iter().filter(|user| user.must_move());
+    let new_tags = BTreeMap::from_iter(moving.map(|user| {
+        (
+            home_key(user.home.user.as_bytes()).into_owned(),
+            &user.wanted.tag,
+        )
+    }));
     let mut rows = Vec::new();
+    let mut is_unchecked = false;
     for planned in &plan.users {
-        let (wanted, home) = (&planned.wanted, &planned.home);
-        let action = match home.problem().or_else(|| planned.refusal()) {
-            Some(problem) => format!("fails: {problem}"),
-            None if home.gives(wanted.tag.as_bytes()) => "stays".to_owned(),
-            None => "migrates".to_owned(),
+        let PlannedUser { wanted, home, .. } = planned;
+        let [old_tag, new_tag] = planned.tags();
+        let action = match (home.problem().or_else(|| planned.refusal()), checks) {
+            (Some(problem), _) => format!("fails: {problem}"),
+            _ if old_tag == new_tag => "stays".to_owned(),
+            _ if planned.is_repeated => "listed twice".to_owned(),
+            (None, Err(failure)) => format!("fails: {}", failure.text),
+            (None, Ok(checks)) if args.run.is_some() && !checks.can_inspect(&old_tag, &new_tag) => {
+                is_unchecked = true;
+                "migrates".to_owned()
+            }
+            (None, Ok(checks)) => inspect(planned, checks, &new_tags, client, args)?,
         };
         rows.push(PlannedMigration {
             user: &wanted.user,
@@ -33,6 +62,11 @@ pub(super) fn show(plan: &Plan, common: &AdminOptions) -> Done {
             to: &wanted.tag,
             action,
         });
+    }
+    if is_unchecked {
+        eprintln!(
+            "homing: it is not known whether these users exist: with --run that needs migration_password_file"
+        );
     }
     output::list(common.json, &rows, || {
         let mut table = Table::new(&["user", "from", "to", "action"]).wide(common.wide);
@@ -47,4 +81,40 @@ pub(super) fn show(plan: &Plan, common: &AdminOptions) -> Done {
         table
     })?;
     Ok(Outcome::default())
+}
+
+/// Asks the backends about a user. `new_tags`: where each mailbox of the run would go.
+fn inspect(
+    user: &PlannedUser,
+    checks: &BackendChecks<'_>,
+    new_tags: &BTreeMap<Vec<u8>, &String>,
+    client: &mut Client,
+    args: &MigrateArgs,
+) -> Result<String, Failure> {
+    let status = checks.finish_step(CopyStep::Inspect, user, client)?;
+    if status.state != CopyState::Done {
+        return Ok(format!("fails: {}", status.detail));
+    }
+    let mut outsiders = status.shares_with_groups;
+    let mut partners = Vec::new();
+    for name in &status.shares_with {
+        let home = find_home(client, name)?;
+        match new_tags.get(&*home_key(home.user.as_bytes())) {
+            _ if home.tag != user.home.tag => {}
+            Some(tag) if **tag == user.wanted.tag => partners.push(home.user),
+            _ => outsiders.push(home.user),
+        }
+    }
+    Ok(match (outsiders.is_empty(), partners.is_empty()) {
+        (false, _) if !args.split_shared => {
+            format!(
+                "fails: the user shares folders with {}, who would stay behind",
+                first_few(&outsiders, ", ")
+            )
+        }
+        (_, false) if !args.split_shared => {
+            format!("migrates together with {}", first_few(&partners, ", "))
+        }
+        _ => "migrates".to_owned(),
+    })
 }

@@ -3,11 +3,11 @@
 //! Each step is decided by a report of all directors that was asked for after the step before. A job may be killed at
 //! any point: the user then stays suspended, and the [`Note`] tells the next run what to do.
 
-use std::collections::BTreeSet;
-
 use super::MigrateArgs;
-use super::copier::{CopyEnd, ProxyCopy, RunningCopy};
+use super::backend_checks::BackendChecks;
+use super::copier::{CopyEnd, MessageCount, ProxyCopy, RunningCopy};
 use super::copy_command::{CopyCommand, Route};
+use super::groups::{Membership, Phase};
 use super::link::{LinkError, ReconnectingClient};
 use super::note::{Note, Owner, session_member};
 use super::preflight::Plan;
@@ -16,14 +16,11 @@ use homing_api::home_records::ChangeHomes;
 use homing_api::homes::{HomesReport, Obstacle, Placement};
 use homing_api::requests::ApiError;
 use homing_core::Mono;
-use homing_mail::name::home_key;
 use homing_mail::user_map::REQUIRE_RECORDS;
 use homing_net::clock;
-use homing_wire::copy::{CopyStep, StartCopy};
+use homing_wire::copy::{CopyStatus, CopyStep, StartCopy};
 
 const BY_HAND: &str = "check the copy and the map, then run `homing user resume`";
-/// The last copy by dsync takes at most this many seconds, since the user is suspended meanwhile.
-const LAST_COPY_LIMIT: u32 = 900;
 /// How often a copy begins again because the proxy has restarted.
 const MAX_REPETITIONS: u32 = 3;
 
@@ -33,10 +30,9 @@ pub(super) struct Shared<'a> {
     args: &'a MigrateArgs,
     /// The new homes become records. Otherwise the command of `--run` must change the map.
     uses_records: bool,
-    /// The step at the proxy before a user is suspended.
-    preparation: Option<CopyStep>,
-    /// The keys of the mailboxes that have had a job. Two names of the list may be one mailbox.
-    seen: BTreeSet<Vec<u8>>,
+    /// Dovecot's auth may name a place that would win over such a record.
+    checks_auth: bool,
+    checks: BackendChecks<'a>,
     /// Another user may begin now.
     pub(super) has_room: bool,
 }
@@ -47,16 +43,14 @@ impl<'a> Shared<'a> {
         link: ReconnectingClient<'a>,
         uses_records: bool,
         plan: &Plan,
+        checks: BackendChecks<'a>,
     ) -> Shared<'a> {
         Shared {
             link,
             args,
             uses_records,
-            preparation: match args.run {
-                None => Some(CopyStep::First),
-                Some(_) => (uses_records && plan.auth_may_override()).then_some(CopyStep::Auth),
-            },
-            seen: BTreeSet::new(),
+            checks_auth: uses_records && plan.auth_may_override(),
+            checks,
             has_room: false,
         }
     }
@@ -70,12 +64,14 @@ enum Stage {
     /// The command of an earlier run has this session, and still runs.
     Orphan(i32),
     /// The proxy makes the first copy, while the user works.
-    Preparing(ProxyCopy),
+    Preparing(ProxyCopy, Route),
     /// That has succeeded, and the job keeps its room.
     Prepared,
     /// The suspension is sent, and the copy waits for its confirmation. `None`: the proxy copies.
     Suspending(Option<CopyCommand>, Route),
     Running(RunningCopy, Route),
+    /// The operator's command has succeeded, and the proxy is to compare.
+    Unchecked(Route),
     /// The copy has succeeded.
     Copied(Route),
     /// It has failed, in these words.
@@ -103,6 +99,7 @@ pub(super) struct Job {
     pub(super) asked: Mono,
     /// Since when it waits in this stage.
     pub(super) waits_since: Option<Mono>,
+    pub(super) membership: Membership,
     stage: Stage,
     is_known: bool,
     /// The suspension that this job has made or taken over.
@@ -114,8 +111,10 @@ pub(super) struct Job {
     repetitions: u32,
     /// What that step has said of the new backend.
     target_state: Option<String>,
-    /// Those of the last copy by dsync.
-    messages: Option<u64>,
+    /// The messages of that step.
+    count: MessageCount,
+    /// What the proxy has found in its comparison.
+    comparison: Option<Box<CopyStatus>>,
     /// When this job has suspended the user, and when it has lifted that.
     suspended: Option<Mono>,
     resumed: Option<Mono>,
@@ -138,7 +137,7 @@ fn over(verdict: Verdict, text: impl Into<String>) -> Step {
 }
 
 impl Job {
-    pub(super) fn new(user: String, tag: String) -> Job {
+    pub(super) fn new(user: String, tag: String, membership: Membership) -> Job {
         Job {
             user,
             tag,
@@ -151,7 +150,9 @@ impl Job {
             is_prepared: false,
             repetitions: 0,
             target_state: None,
-            messages: None,
+            membership,
+            count: MessageCount::default(),
+            comparison: None,
             suspended: None,
             resumed: None,
         }
@@ -159,7 +160,19 @@ impl Job {
 
     /// Whether it counts for `--parallel`.
     pub(super) fn is_busy(&self) -> bool {
-        !matches!(self.stage, Stage::Checking | Stage::Queued)
+        match self.stage {
+            Stage::Checking | Stage::Queued => false,
+            Stage::Prepared => !self.membership.is_held() || self.suspended.is_some(),
+            _ => true,
+        }
+    }
+
+    /// How far the first pass is.
+    pub(super) fn count(&self) -> MessageCount {
+        match &self.stage {
+            Stage::Preparing(copy, _) => copy.count,
+            _ => self.count,
+        }
     }
 
     pub(super) fn is_queued(&self) -> bool {
@@ -168,10 +181,13 @@ impl Job {
 
     /// Whether its next step needs a report.
     pub(super) fn needs_report(&self) -> bool {
-        !matches!(
-            self.stage,
-            Stage::Orphan(_) | Stage::Preparing(_) | Stage::Running(..)
-        )
+        match self.stage {
+            Stage::Orphan(_) | Stage::Preparing(..) | Stage::Running(..) => false,
+            Stage::Prepared | Stage::Suspending(..) | Stage::Copied(_) => {
+                !self.membership.is_held()
+            }
+            _ => true,
+        }
     }
 
     /// Whether this run has changed nothing for the user.
@@ -196,32 +212,60 @@ impl Job {
     pub(super) fn with_figures(&self, mut ending: Ending) -> Ending {
         let times = self.suspended.zip(self.resumed);
         ending.suspended_ms = times.map(|(from, to)| to.since(from) / 1_000_000);
-        ending.messages = self
-            .messages
-            .filter(|_| ending.verdict == Verdict::Migrated);
+        match &self.comparison {
+            _ if ending.verdict != Verdict::Migrated => {}
+            Some(status) => ending.add_comparison(status),
+            None if self.suspended.is_none() => {
+                ending.not_compared =
+                    vec!["the mailboxes that an earlier run has copied".to_owned()];
+            }
+            None => {
+                ending.not_compared = vec![
+                    "anything (after --run Homing needs migration_password_file for that)"
+                        .to_owned(),
+                ];
+            }
+        }
         ending
     }
 
     /// Looks at the copy. `None`: there is none, or it still runs.
     pub(super) fn poll(&mut self, shared: &mut Shared<'_>) -> Option<Step> {
+        if let Some(step) = self.heed_objection() {
+            return Some(step);
+        }
         let next = match &mut self.stage {
             Stage::Orphan(session) if session_member(*session).is_none() => Stage::Checking,
-            Stage::Preparing(copy) => match copy.poll(&mut shared.link)? {
+            Stage::Preparing(copy, route) => match copy.poll(&mut shared.link)? {
                 CopyEnd::Done(status) => {
+                    if !shared.args.split_shared {
+                        self.membership.learn(&status, route);
+                    }
+                    self.membership.reach(Phase::Prepared);
                     self.is_prepared = true;
+                    self.count = copy.count;
                     self.target_state = status.target_state;
                     Stage::Prepared
                 }
-                CopyEnd::Refused(why) => return Some(over(Verdict::Refused, why)),
+                CopyEnd::Refused(why) => {
+                    return Some(self.withdraw(Ending::new(Verdict::Refused, why)));
+                }
                 CopyEnd::Forgotten(_) if self.repetitions < MAX_REPETITIONS => self.repeat(),
                 CopyEnd::Failed(why) | CopyEnd::Forgotten(why) | CopyEnd::Lost(why) => {
-                    return Some(over(Verdict::Failed, why));
+                    return Some(self.withdraw(Ending::new(Verdict::Failed, why)));
                 }
             },
             Stage::Running(copy, route) => match copy.poll(&mut shared.link)? {
                 CopyEnd::Done(status) => {
-                    self.messages = shared.args.run.is_none().then_some(status.messages);
-                    Stage::Copied(route.clone())
+                    self.comparison = matches!(copy, RunningCopy::AtProxy(_)).then_some(status);
+                    if self.comparison.is_none()
+                        && shared.checks.can_inspect(&route.old_tag, &self.tag)
+                    {
+                        Stage::Unchecked(route.clone())
+                    } else {
+                        self.membership.reach(Phase::Copied);
+                        Stage::Copied(route.clone())
+                    }
                 }
                 CopyEnd::Refused(why) => Stage::NotCopied(Ending::new(Verdict::Refused, why)),
                 CopyEnd::Forgotten(_) if self.repetitions < MAX_REPETITIONS => self.repeat(),
@@ -233,6 +277,25 @@ impl Job {
             _ => return None,
         };
         Some(self.enter(next))
+    }
+
+    /// Keeps the user at the old tag for the sake of shared folders. A step that runs is waited for.
+    fn heed_objection(&mut self) -> Option<Step> {
+        let why = self.membership.objection()?;
+        let is_due = matches!(
+            self.stage,
+            Stage::Queued | Stage::Prepared | Stage::Suspending(..) | Stage::Copied(_)
+        );
+        let ending = is_due.then(|| Ending::new(Verdict::Refused, why))?;
+        Some(self.withdraw(ending))
+    }
+
+    /// Ends the job without a new home. A suspended user is resumed if the map still has the old one.
+    fn withdraw(&mut self, ending: Ending) -> Step {
+        match self.note {
+            Some(_) => self.enter(Stage::NotCopied(ending)),
+            None => Step::Over(ending),
+        }
     }
 
     /// The next check begins the step again.
@@ -259,6 +322,7 @@ impl Job {
     pub(super) fn give_up(&mut self, why: &str) -> Step {
         match &self.stage {
             Stage::Suspending(..) => self.undo(Ending::new(Verdict::Failed, why)),
+            Stage::Unchecked(_) => self.withdraw(Ending::new(Verdict::Failed, why)),
             Stage::NotCopied(first) => {
                 over(Verdict::Suspended, format!("{}, and {why}", first.or("")))
             }
@@ -287,6 +351,7 @@ impl Job {
         let step = match &self.stage {
             Stage::Checking | Stage::Queued | Stage::Prepared => self.check(report, index, shared),
             Stage::Suspending(..) => self.confirm(report, index, shared),
+            Stage::Unchecked(route) => self.begin_last_step(route.clone(), shared),
             Stage::Copied(route) => self.verify_copy(report, index, &route.clone(), shared),
             Stage::NotCopied(ending) => self.verify_failure(report, index, &ending.clone(), shared),
             Stage::Doubtful(why) => {
@@ -294,7 +359,7 @@ impl Job {
                 self.mark_failed(shared).map(|()| ending)
             }
             Stage::Resuming(ending) => self.resume(report, index, ending.clone(), shared),
-            Stage::Orphan(_) | Stage::Preparing(_) | Stage::Running(..) => Ok(Step::Advanced),
+            Stage::Orphan(_) | Stage::Preparing(..) | Stage::Running(..) => Ok(Step::Advanced),
         };
         step.unwrap_or_else(|early| early)
     }
@@ -317,13 +382,8 @@ impl Job {
         shared: &mut Shared<'_>,
     ) -> Result<Step, Step> {
         if let Some((_, home)) = report.user(index).next().filter(|_| !self.is_known) {
-            (self.user, self.is_known) = (home.user.clone(), true);
-            if !shared
-                .seen
-                .insert(home_key(self.user.as_bytes()).into_owned())
-            {
-                return Ok(over(Verdict::Skipped, "listed twice"));
-            }
+            self.user.clone_from(&home.user);
+            self.is_known = true;
         }
         let why = report.user(index).find_map(|it| it.1.suspension.as_deref());
         let note = why.and_then(Note::parse);
@@ -361,17 +421,24 @@ impl Job {
             _ if !has_room => Ok(self.enter(Stage::Queued)),
             _ => {
                 let route = self.route(tag, placement)?;
-                match shared
-                    .preparation
-                    .filter(|_| !self.is_prepared && !self.is_inherited)
-                {
+                match self.preparation(&route, shared) {
                     Some(step) => {
                         let copy = self.start_at_proxy(step, &route, shared)?;
-                        Ok(self.enter(Stage::Preparing(copy)))
+                        Ok(self.enter(Stage::Preparing(copy, route)))
                     }
                     None => self.suspend(route, shared),
                 }
             }
+        }
+    }
+
+    /// The step at the proxy before the user is suspended. `None`: there is none, or it is done.
+    fn preparation(&self, route: &Route, shared: &Shared<'_>) -> Option<CopyStep> {
+        match shared.args.run {
+            _ if self.is_prepared => None,
+            None if !self.is_inherited => Some(CopyStep::First),
+            _ if shared.checks.can_inspect(&route.old_tag, &self.tag) => Some(CopyStep::Inspect),
+            _ => (shared.checks_auth && !self.is_inherited).then_some(CopyStep::Auth),
         }
     }
 
@@ -417,18 +484,8 @@ impl Job {
     ) -> Result<ProxyCopy, LinkError> {
         let args = shared.args;
         let request = StartCopy {
-            user: self.user.clone(),
-            step,
-            from: route.old_backend,
-            to: route.new_backend,
-            seconds: match step {
-                CopyStep::Last => args.copy_timeout.get().min(LAST_COPY_LIMIT),
-                _ => args.copy_timeout.get(),
-            },
-            overwrite: args.overwrite,
-            allow_clear_text: args.allow_clear_text,
-            exclude: args.exclude.clone(),
             target_state: self.target_state.clone(),
+            ..shared.checks.request(step, &self.user, route)
         };
         ProxyCopy::start(
             request,
@@ -462,6 +519,7 @@ impl Job {
             command.as_ref().map(CopyCommand::session),
         );
         let change = (self.own_reason(), Some(note.to_string()));
+        self.membership.reach(Phase::Suspending);
         self.suspended.get_or_insert_with(clock::mono);
         match shared.link.change(&self.user, change) {
             Err(LinkError::Refused(error)) => Err(self.give_up(&error.to_string())),
@@ -501,17 +559,27 @@ impl Job {
             // The next check finds this job's own note.
             return Ok(self.enter(Stage::Prepared));
         }
+        if !self.membership.reach(Phase::Suspended) {
+            self.waits_since = None;
+            return Ok(Step::Advanced);
+        }
+        self.membership.reach(Phase::Copying);
         let route = route.clone();
-        let copy = match command.take() {
-            Some(mut command) => {
-                command.release();
-                let limit = u64::from(shared.args.copy_timeout.get()) * Mono::SECOND;
-                let deadline = clock::mono().after(limit);
-                RunningCopy::Command { command, deadline }
-            }
-            None => RunningCopy::AtProxy(self.start_at_proxy(CopyStep::Last, &route, shared)?),
+        let Some(mut command) = command.take() else {
+            return self.begin_last_step(route, shared);
         };
-        Ok(self.enter(Stage::Running(copy, route)))
+        command.release();
+        let deadline =
+            clock::mono().after(u64::from(shared.args.copy_timeout.get()) * Mono::SECOND);
+        Ok(self.enter(Stage::Running(
+            RunningCopy::Command { command, deadline },
+            route,
+        )))
+    }
+
+    fn begin_last_step(&mut self, route: Route, shared: &mut Shared<'_>) -> Result<Step, Step> {
+        let copy = self.start_at_proxy(CopyStep::Last, &route, shared)?;
+        Ok(self.enter(Stage::Running(RunningCopy::AtProxy(copy), route)))
     }
 
     /// The copy counts only if the user was suspended all the time.
@@ -586,6 +654,7 @@ impl Job {
         shared: &mut Shared<'_>,
     ) -> Result<Step, Step> {
         self.expect_own_suspension(report, index)?;
+        self.membership.reach(Phase::Switching);
         // A record that the user has would win over a changed map.
         if shared.uses_records || report.user(index).any(|(_, home)| home.record.is_some()) {
             self.record_home(report, index, route, shared)?;

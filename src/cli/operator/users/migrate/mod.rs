@@ -4,20 +4,23 @@
 //! |---|---|
 //! | `user_list` | the users of `--from` |
 //! | `selection` | the users of `--domain` and `--all-of` |
-//! | `preflight` | what is checked before the first user |
+//! | `preflight`, `backend_checks` | what is checked before the first user |
 //! | `dry_run` | what a migration would do |
 //! | `run` | which users are migrated when |
 //! | `interruption` | the signals that stop a run |
 //! | `job` | the steps for one user |
+//! | `groups` | users who share folders, and so migrate together |
 //! | `note` | what a suspension says about its migration |
 //! | `copier` | who copies the mail: the proxy, or the operator's command |
 //! | `copy_command` | the operator's command |
 //! | `link` | the connection to the director |
 //! | `progress`, `report` | what is printed, and what is written to a file |
 
+mod backend_checks;
 mod copier;
 mod copy_command;
 mod dry_run;
+mod groups;
 mod interruption;
 mod job;
 mod link;
@@ -32,15 +35,18 @@ mod user_list;
 use std::num::NonZeroU32;
 use std::path::PathBuf;
 
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, value_parser};
 
 use crate::operator::connection::source::AdminOptions;
 use crate::operator::failure::Failure;
 use crate::operator::options::values;
 use crate::operator::{Done, connect};
+use backend_checks::BackendChecks;
 use homing_core::Mono;
 use homing_mail::user_map::KnownTags;
 use homing_net::clock;
+use homing_wire::copy::DifferenceKind;
 use link::ReconnectingClient;
 use note::{Note, Owner};
 use progress::Progress;
@@ -64,7 +70,7 @@ pub(crate) struct MigrateArgs {
     /// Migrate the users whose home is this tag. Its backends list them.
     #[arg(long, value_name = "TAG", conflicts_with_all = ["from", "user"], requires = "to")]
     all_of: Option<String>,
-    /// Migrate the users of this file, one on each line; - is standard input. A second column overrides TAG.
+    /// Migrate the users of this file, one on each line; - is standard input. A second column of tags overrides TAG.
     #[arg(long, value_name = "FILE")]
     from: Option<PathBuf>,
     /// Copy by this shell command, and not by dsync. Its environment has HOMING_USER, HOMING_OLD_TAG, HOMING_NEW_TAG,
@@ -88,12 +94,21 @@ pub(crate) struct MigrateArgs {
     #[arg(long, value_name = "TIME", default_value = "6h", value_parser = values::seconds)]
     copy_timeout: NonZeroU32,
     /// Neither copy nor compare the folders that fit this pattern, such as 'shared/*'. May be repeated.
-    #[arg(long, value_name = "PATTERN", conflicts_with = "run")]
+    #[arg(long, value_name = "PATTERN")]
     exclude: Vec<String>,
+    /// Migrate a user although the copy differs in these ways.
+    #[arg(long, value_name = "KIND", value_delimiter = ',', value_parser = difference_kind())]
+    accept: Vec<DifferenceKind>,
+    /// Migrate users without those with whom they share folders.
+    #[arg(long)]
+    split_shared: bool,
+    /// Copy by IMAP, although the old backends have a doveadm port.
+    #[arg(long, conflicts_with = "run")]
+    imapc: bool,
     /// Delete mail at the new backend that the old one never had.
     #[arg(long, conflicts_with = "run")]
     overwrite: bool,
-    /// Let dsync send the mail and the doveadm password in clear text, although logins at the backends need TLS.
+    /// Let the copy send mail and passwords in clear text, although logins at the backends need TLS.
     #[arg(long, conflicts_with = "run")]
     allow_clear_text: bool,
     /// Append a line of JSON for each user to this file. With --domain and --all-of: migration-TIME.jsonl.
@@ -116,6 +131,15 @@ pub(crate) struct MigrateArgs {
 /// The next moment at which the clock shows this time.
 fn moment(text: &str) -> Result<Mono, values::TimeOfDayError> {
     Ok(clock::mono().after(values::seconds_until(text)? * Mono::SECOND))
+}
+
+fn difference_kind() -> impl TypedValueParser<Value = DifferenceKind> {
+    PossibleValuesParser::new(DifferenceKind::ALL.map(|(_, name)| name)).map(|name| {
+        let found = DifferenceKind::ALL
+            .into_iter()
+            .find(|(_, known)| *known == name);
+        found.expect("clap has checked the name").0
+    })
 }
 
 /// The forms of the command with this name, for its help.
@@ -146,13 +170,20 @@ pub(crate) fn run(args: &MigrateArgs) -> Done {
     let plan = preflight::Plan::of(&mut client, users)?;
     if args.dry_run {
         plan.tell_renamed();
-        return dry_run::show(&plan, &args.common);
+        let checks = BackendChecks::run(&plan, &mut client, &hosts, args);
+        return dry_run::show(&plan, &checks, &mut client, args);
     }
     let uses_records = preflight::check_records(&mut client, &ring, args)?;
     plan.confirm(args, uses_records)?;
-    if args.run.is_none() {
-        plan.check_backends(&mut client, &hosts, args)?;
-    }
+    let nobody = |failure: Failure| {
+        Failure::new(
+            failure.code,
+            format!("nobody was migrated: {}", failure.text),
+        )
+    };
+    let checks = BackendChecks::run(&plan, &mut client, &hosts, args).map_err(nobody)?;
+    checks.confirm()?;
+    checks.trial(&plan, &mut client).map_err(nobody)?;
     let report = Report::open(args, selection.is_some())?;
     let mut progress = Progress::new(&args.common, plan.users.len(), report);
     let shared = job::Shared::new(
@@ -160,9 +191,10 @@ pub(crate) fn run(args: &MigrateArgs) -> Done {
         ReconnectingClient::new(&args.common, client),
         uses_records,
         &plan,
+        checks,
     );
-    let users = plan.into_users(&mut progress);
-    run::Run::new(args, shared, &mut progress, users).complete();
+    let jobs = plan.into_jobs(&mut progress);
+    run::Run::new(args, shared, &mut progress, jobs).complete();
     if let Some(selection) = &mut selection {
         selection.name_latecomers(&args.common, &mut progress);
     }

@@ -1,12 +1,12 @@
 //! What would fail for every user, or surprise the operator, is found before anybody is suspended.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::IsTerminal;
 
 use super::MigrateArgs;
-use super::copier::finish_at_proxy;
+use super::groups::Membership;
+use super::job::Job;
 use super::progress::{Ending, Progress, Verdict};
-use super::selection::is_in_service;
 use super::user_list::Wanted;
 use crate::operator::connection::client::Client;
 use crate::operator::display::output::safe;
@@ -15,8 +15,6 @@ use crate::operator::users::{home_records, suspensions};
 use homing_api::homes::{HomesReport, RingHomes};
 use homing_api::user_tag::{FindTag, UserTag};
 use homing_mail::name::home_key;
-use homing_wire::admin::Host;
-use homing_wire::copy::{CopyState, CopyStep, StartCopy};
 use homing_wire::words::counted;
 
 /// Most changed names that are shown.
@@ -74,11 +72,21 @@ pub(super) struct PlannedUser {
     pub home: UserTag,
     /// Another account of the old backend that Homing takes for the same mailbox.
     twin: Option<String>,
+    /// Another new tag that the list gives the same mailbox.
+    other_tag: Option<String>,
+    /// An earlier line of the list names the same mailbox.
+    pub is_repeated: bool,
 }
 
 impl PlannedUser {
     /// Why the user is not migrated.
     pub(super) fn refusal(&self) -> Option<String> {
+        if let Some(other) = &self.other_tag {
+            return Some(format!(
+                "the list gives this mailbox two tags, {} and {other}: remove one",
+                self.wanted.tag
+            ));
+        }
         let (twin, mailbox) = (self.twin.as_ref()?, &self.home.user);
         Some(format!(
             "the backend also has the account {twin}, and both are the mailbox {mailbox} for Homing, so one would lose \
@@ -90,11 +98,21 @@ impl PlannedUser {
         self.home.user.to_lowercase() != self.wanted.user.trim().to_lowercase()
     }
 
-    fn must_move(&self) -> bool {
-        self.home
-            .tag
-            .as_ref()
-            .is_some_and(|tag| *tag != self.wanted.tag)
+    /// The old and the new tag.
+    pub(super) fn tags(&self) -> [String; 2] {
+        [
+            self.home.tag.clone().unwrap_or_default(),
+            self.wanted.tag.clone(),
+        ]
+    }
+
+    pub(super) fn must_move(&self) -> bool {
+        self.refusal().is_none()
+            && self
+                .home
+                .tag
+                .as_ref()
+                .is_some_and(|tag| *tag != self.wanted.tag)
     }
 }
 
@@ -106,18 +124,30 @@ pub(super) struct Plan {
 impl Plan {
     pub(super) fn of(client: &mut Client, users: Vec<Wanted>) -> Result<Plan, Failure> {
         let mut planned: Vec<PlannedUser> = Vec::new();
-        let mut accounts = BTreeMap::new();
+        let mut first_lines = BTreeMap::new();
         for wanted in users {
             let home = find_home(client, &wanted.user)?;
-            let mut twin = None;
-            if wanted.is_account {
-                let key = home_key(home.user.as_bytes()).into_owned();
-                if let Some(earlier) = accounts.insert(key, planned.len()) {
-                    planned[earlier].twin = Some(wanted.user.clone());
-                    twin = Some(planned[earlier].wanted.user.clone());
+            let key = home_key(home.user.as_bytes()).into_owned();
+            let first = *first_lines.entry(key).or_insert(planned.len());
+            let mut user = PlannedUser {
+                wanted,
+                home,
+                twin: None,
+                other_tag: None,
+                is_repeated: first < planned.len(),
+            };
+            match planned.get_mut(first) {
+                Some(earlier) if user.wanted.is_account => {
+                    earlier.twin = Some(user.wanted.user.clone());
+                    user.twin = Some(earlier.wanted.user.clone());
                 }
+                Some(earlier) if earlier.wanted.tag != user.wanted.tag => {
+                    earlier.other_tag = Some(user.wanted.tag.clone());
+                    user.other_tag = Some(earlier.wanted.tag.clone());
+                }
+                _ => {}
             }
-            planned.push(PlannedUser { wanted, home, twin });
+            planned.push(user);
         }
         Ok(Plan { users: planned })
     }
@@ -129,8 +159,7 @@ impl Plan {
 
     /// Names the users whose mailbox has another name than the one that was given. Returns whether there are any.
     pub(super) fn tell_renamed(&self) -> bool {
-        let is_meant =
-            |user: &&PlannedUser| user.is_renamed() && user.twin.is_none() && user.must_move();
+        let is_meant = |user: &&PlannedUser| user.is_renamed() && user.must_move();
         let renamed = Vec::from_iter(self.users.iter().filter(is_meant));
         for user in renamed.iter().take(NAMED) {
             let text = format!(
@@ -162,73 +191,34 @@ impl Plan {
         Ok(())
     }
 
-    /// Tries each backend of the tags that users leave or go to, with the name of one such user.
-    pub(super) fn check_backends(
-        &self,
-        client: &mut Client,
-        hosts: &[Host],
-        args: &MigrateArgs,
-    ) -> Result<(), Failure> {
-        let of_tag = |tag: &str| {
-            let hosts = hosts
-                .iter()
-                .filter(|host| host.tag == tag.as_bytes() && is_in_service(host));
-            Vec::from_iter(hosts.map(|host| host.ip))
-        };
-        let mut checked = BTreeSet::new();
-        for user in self.users.iter().filter(|user| user.must_move()) {
-            let tags = [
-                user.home.tag.as_deref().unwrap_or_default(),
-                &user.wanted.tag,
-            ];
-            if !checked.insert(tags) {
-                continue;
-            }
-            let [old, new] = tags.map(of_tag);
-            let pairs = old.iter().cycle().zip(new.iter().cycle());
-            for (&from, &to) in pairs.take(old.len().max(new.len())) {
-                let check = StartCopy {
-                    user: user.home.user.clone(),
-                    step: CopyStep::Check,
-                    from,
-                    to,
-                    seconds: args.timeout.get(),
-                    overwrite: false,
-                    allow_clear_text: args.allow_clear_text,
-                    exclude: Vec::new(),
-                    target_state: None,
-                };
-                // A refusal concerns that user alone, and is reported in its turn.
-                let status = finish_at_proxy(client, check)?;
-                if status.state == CopyState::Failed {
-                    return Err(Failure::temporary(safe(&format!(
-                        "nobody was migrated: {}",
-                        status.detail
-                    ))));
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// The users who get a job. The others are reported.
-    pub(super) fn into_users(self, progress: &mut Progress<'_>) -> Vec<Wanted> {
-        let mut users = Vec::new();
+    /// A job for each mailbox. The other users are reported.
+    pub(super) fn into_jobs(self, progress: &mut Progress<'_>) -> Vec<Job> {
+        let mut jobs = Vec::new();
         for user in self.users {
-            match user.refusal() {
-                Some(why) => progress.note(
-                    user.wanted.user,
-                    user.wanted.tag,
-                    Ending::new(Verdict::Refused, why),
+            let refusal = user.refusal();
+            let Wanted {
+                user: name, tag, ..
+            } = user.wanted;
+            match refusal {
+                Some(why) => progress.note(name, tag, Ending::new(Verdict::Refused, why)),
+                None if user.is_repeated => progress.note(
+                    user.home.user,
+                    tag,
+                    Ending::new(Verdict::Skipped, "listed twice"),
                 ),
-                None => users.push(user.wanted),
+                None => jobs.push(Job::new(
+                    name,
+                    tag,
+                    Membership::alone(jobs.len(), &user.home.user),
+                )),
             }
         }
-        users
+        jobs
     }
 }
 
-fn ask(question: &str, args: &MigrateArgs) -> Result<(), Failure> {
+/// Fails unless the operator agrees.
+pub(super) fn ask(question: &str, args: &MigrateArgs) -> Result<(), Failure> {
     if args.yes {
         return Ok(());
     }

@@ -5,6 +5,7 @@ use std::io::IsTerminal;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
 
+use super::copier::MessageCount;
 use super::report::Report;
 use crate::operator::Done;
 use crate::operator::connection::source::AdminOptions;
@@ -12,10 +13,12 @@ use crate::operator::display::output::{self, safe};
 use crate::operator::failure::{Code, Failure, Outcome};
 use homing_core::Mono;
 use homing_net::clock;
-use homing_wire::words::{counted, rough_duration};
+use homing_wire::copy::{CopyStatus, DifferenceKind};
+use homing_wire::escape::escape_controls;
+use homing_wire::words::{counted, first_few, rough_duration};
 
-/// Without a terminal the throughput and the time left are printed this often.
-const PACE_INTERVAL: u64 = 60 * Mono::SECOND;
+/// Without a terminal the progress is printed this often.
+const PACE_INTERVAL: u64 = 30 * Mono::SECOND;
 
 /// What has become of a user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -49,12 +52,17 @@ pub(super) struct Ending {
     #[serde(rename = "result")]
     pub(super) verdict: Verdict,
     detail: String,
-    /// Those of a mailbox that dsync has copied.
+    /// The messages of a mailbox that was compared.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) messages: Option<u64>,
     /// For how long this run has had the user suspended.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) suspended_ms: Option<u64>,
+    /// The ways in which the copy differs, by the operator's leave.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    accepted: Vec<DifferenceKind>,
+    /// What may differ unseen, each with its reason.
+    pub(super) not_compared: Vec<String>,
 }
 
 impl Ending {
@@ -64,6 +72,23 @@ impl Ending {
             detail: detail.into(),
             messages: None,
             suspended_ms: None,
+            accepted: Vec::new(),
+            not_compared: Vec::new(),
+        }
+    }
+
+    /// Adds the result of the last step at the proxy.
+    pub(super) fn add_comparison(&mut self, status: &CopyStatus) {
+        self.messages = Some(status.messages);
+        self.accepted.clone_from(&status.accepted);
+        self.not_compared.clone_from(&status.not_compared);
+        if status.method.is_none() {
+            let text = "sizes, dates, UIDLs, the text of Sieve scripts, ACLs and METADATA (the proxy is too old)";
+            self.not_compared.push(text.to_owned());
+        }
+        if !self.accepted.is_empty() {
+            let kinds = Vec::from_iter(self.accepted.iter().map(|kind| kind.name()));
+            self.detail += &format!("; accepted differences: {}", kinds.join(", "));
         }
     }
 
@@ -81,13 +106,15 @@ impl Ending {
 struct Row {
     user: String,
     tag: String,
+    /// When the job has ended, as in RFC 3339.
+    time: String,
     #[serde(flatten)]
     ending: Ending,
 }
 
 pub(super) struct Progress<'a> {
     common: &'a AdminOptions,
-    /// Only for many users, and where standard error is a terminal.
+    /// Only where standard error is a terminal.
     bar: Option<ProgressBar>,
     total: usize,
     counts: [usize; VERDICTS.len()],
@@ -95,6 +122,8 @@ pub(super) struct Progress<'a> {
     rows: Vec<Row>,
     report: Option<Report>,
     outcome: Outcome,
+    /// What was named as not compared.
+    not_compared: Vec<String>,
     messages: u64,
     began: Mono,
     pace_told: Mono,
@@ -106,9 +135,12 @@ impl<'a> Progress<'a> {
         total: usize,
         report: Option<Report>,
     ) -> Progress<'a> {
-        let bar = (total > 1 && std::io::stderr().is_terminal()).then(|| {
+        let bar = std::io::stderr().is_terminal().then(|| {
             let bar = ProgressBar::new(total as u64);
-            let template = "[{bar:30}] {pos} of {len} users, {eta} left  {wide_msg}";
+            let template = match total {
+                1 => "{wide_msg}",
+                _ => "[{bar:30}] {pos} of {len} users, {eta} left  {prefix}\n{wide_msg}",
+            };
             if let Ok(style) = ProgressStyle::with_template(template) {
                 bar.set_style(style.progress_chars("=> "));
             }
@@ -122,6 +154,7 @@ impl<'a> Progress<'a> {
             rows: Vec::new(),
             report,
             outcome: Outcome::default(),
+            not_compared: Vec::new(),
             messages: 0,
             began: clock::mono(),
             pace_told: clock::mono(),
@@ -134,21 +167,24 @@ impl<'a> Progress<'a> {
         self.bar.as_ref().map_or_else(print, |it| it.suspend(print));
     }
 
-    /// Keeps the bar's estimate fresh while commands run.
-    pub(super) fn tick(&mut self) {
-        self.bar.iter().for_each(ProgressBar::tick);
+    /// Shows the users whose jobs run, and how far each is.
+    pub(super) fn tick<'j>(&mut self, running: impl Iterator<Item = (&'j str, MessageCount)>) {
         let now = clock::mono();
-        let done: usize = self.counts.iter().sum();
-        if self.bar.is_some() || done == 0 || now.since(self.pace_told) < PACE_INTERVAL {
+        if self.bar.is_none() && now.since(self.pace_told) < PACE_INTERVAL {
             return;
         }
+        let activity = activity(self.messages, running);
+        if let Some(bar) = &self.bar {
+            return bar.set_message(escape_controls(&safe(&activity)).into_owned());
+        }
         self.pace_told = now;
-        let left = now.since(self.began) / Mono::SECOND * (self.total - done) as u64 / done as u64;
-        let (total, left) = (self.total, rough_duration(left));
-        self.remark(&format!(
-            "{done} of {total} users, {}, {left} left",
-            self.throughput()
-        ));
+        let done: usize = self.counts.iter().sum();
+        let mut line = format!("{done} of {}", counted(self.total, "user"));
+        let seconds = now.since(self.began) / Mono::SECOND;
+        if let Some(left) = (seconds * (self.total - done) as u64).checked_div(done as u64) {
+            line += &format!(", {}, {} left", self.throughput(), rough_duration(left));
+        }
+        self.remark(&format!("{line}; {activity}"));
     }
 
     /// Something has failed that concerns no single user.
@@ -176,12 +212,31 @@ impl<'a> Progress<'a> {
         }
     }
 
-    pub(super) fn note(&mut self, user: String, tag: String, ending: Ending) {
+    /// Names each gap of the comparison once. The line of a user who has not migrated gets those of the run so far.
+    fn name_not_compared(&mut self, ending: &mut Ending) {
+        for gap in &ending.not_compared {
+            if !self.not_compared.contains(gap) {
+                self.not_compared.push(gap.clone());
+                if !self.common.json {
+                    self.remark(&format!("could not compare {gap}"));
+                }
+            }
+        }
+        if ending.verdict != Verdict::Migrated {
+            ending.not_compared.clone_from(&self.not_compared);
+        }
+    }
+
+    pub(super) fn note(&mut self, user: String, tag: String, mut ending: Ending) {
+        self.name_not_compared(&mut ending);
         let at = ending.verdict as usize;
         self.counts[at] += 1;
         self.messages += ending.messages.unwrap_or(0);
         let done: usize = self.counts.iter().sum();
         let line = format!("{user}: {}: {}", VERDICTS[at].1, ending.detail);
+        if let Some(bar) = self.bar.take_if(|_| self.total == 1) {
+            bar.finish_and_clear();
+        }
         match ending.verdict {
             Verdict::NotStarted => {}
             Verdict::Refused | Verdict::Failed | Verdict::Suspended => self.remark(&line),
@@ -195,9 +250,15 @@ impl<'a> Progress<'a> {
         }
         if let Some(bar) = &self.bar {
             bar.set_position(done as u64);
-            bar.set_message(format!("{}; {}", self.throughput(), self.summary()));
+            bar.set_prefix(format!("{}; {}", self.throughput(), self.summary()));
         }
-        let row = Row { user, tag, ending };
+        let time = jiff::Zoned::now().strftime("%FT%T%:z").to_string();
+        let row = Row {
+            user,
+            tag,
+            time,
+            ending,
+        };
         if let Some(Err(failure)) = self.report.as_mut().map(|report| report.write(&row)) {
             self.report = None;
             self.fail(&failure);
@@ -240,4 +301,44 @@ impl<'a> Progress<'a> {
         }
         Ok(outcome)
     }
+}
+
+/// `migrated`: the messages of the users who are done.
+fn activity<'j>(migrated: u64, running: impl Iterator<Item = (&'j str, MessageCount)>) -> String {
+    let mut messages = migrated;
+    let mut users = Vec::new();
+    for (user, MessageCount { copied, total }) in running {
+        messages += copied;
+        users.push(match total {
+            0 => user.to_owned(),
+            _ => format!("{user} ({copied} of {total})"),
+        });
+    }
+    let users = if users.is_empty() {
+        "nobody".to_owned()
+    } else {
+        first_few(&users, ", ")
+    };
+    match messages {
+        0 => format!("running: {users}"),
+        _ => format!("{} copied; running: {users}", counted(messages, "message")),
+    }
+}
+
+#[test]
+fn the_progress_counts_messages_and_names_the_running_users() {
+    let running = [
+        (
+            "ann",
+            MessageCount {
+                copied: 200,
+                total: 900,
+            },
+        ),
+        ("ben", MessageCount::default()),
+    ];
+    assert_eq!(
+        activity(50, running.into_iter()),
+        "250 messages copied; running: ann (200 of 900), ben"
+    );
 }

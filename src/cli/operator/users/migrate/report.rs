@@ -1,7 +1,6 @@
 //! The report of a run: a line of JSON for each user, written as soon as the user's job has ended.
 
 use std::fs::{File, OpenOptions};
-use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 
@@ -43,7 +42,7 @@ impl Report {
 
     pub(super) fn write(&mut self, row: &impl Serialize) -> Result<(), Failure> {
         let line = format!("{}\n", serde_json::json!(row));
-        self.file.write_all(line.as_bytes()).map_err(|error| {
+        homing_daemon::console::write(&line, &mut self.file).map_err(|error| {
             Failure::temporary(format!(
                 "{}: the report is incomplete: {error}",
                 self.path.display()

@@ -4,11 +4,11 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use super::MigrateArgs;
+use super::groups;
 use super::interruption::Interruption;
 use super::job::{Job, Shared, Step};
 use super::link::LinkError;
 use super::progress::{Ending, Progress, Verdict};
-use super::user_list::Wanted;
 use crate::operator::users::{NAME_BYTES, question_bytes};
 use homing_api::homes::HomesReport;
 use homing_api::requests::ApiError;
@@ -26,7 +26,7 @@ pub(super) struct Run<'a, 'p> {
     args: &'a MigrateArgs,
     shared: Shared<'a>,
     progress: &'p mut Progress<'a>,
-    waiting: VecDeque<Wanted>,
+    waiting: VecDeque<Job>,
     jobs: Vec<Job>,
     /// Less than [`NAME_BYTES`] where the director makes names longer, as by a default domain.
     name_bytes: usize,
@@ -40,13 +40,13 @@ impl<'a, 'p> Run<'a, 'p> {
         args: &'a MigrateArgs,
         shared: Shared<'a>,
         progress: &'p mut Progress<'a>,
-        users: Vec<Wanted>,
+        jobs: Vec<Job>,
     ) -> Run<'a, 'p> {
         Run {
             args,
             shared,
             progress,
-            waiting: users.into(),
+            waiting: jobs.into(),
             jobs: Vec::new(),
             name_bytes: NAME_BYTES,
             failures_in_a_row: 0,
@@ -71,6 +71,12 @@ impl<'a, 'p> Run<'a, 'p> {
                 return;
             }
             let ended = self.poll_copies();
+            groups::coordinate(
+                &mut self.jobs,
+                &mut self.waiting,
+                &mut self.shared.link,
+                self.args.parallel as usize,
+            );
             if ended > 0 || clock::mono().since(asked) >= pause {
                 asked = clock::mono();
                 pause = match self.ask() || ended > 0 {
@@ -78,7 +84,9 @@ impl<'a, 'p> Run<'a, 'p> {
                     false => (pause * 2).min(LONGEST_PAUSE),
                 };
             }
-            self.progress.tick();
+            let busy = self.jobs.iter().filter(|job| job.is_busy());
+            self.progress
+                .tick(busy.map(|job| (&*job.user, job.count())));
             std::thread::sleep(Duration::from_nanos(TURN));
         }
     }
@@ -108,7 +116,7 @@ impl<'a, 'p> Run<'a, 'p> {
         if !self.is_stopping {
             let room = (self.args.parallel as usize + LOOKAHEAD).saturating_sub(self.jobs.len());
             let next = self.waiting.drain(..room.min(self.waiting.len()));
-            return self.jobs.extend(next.map(|it| Job::new(it.user, it.tag)));
+            return self.jobs.extend(next);
         }
         let not_started = || Ending::new(Verdict::NotStarted, "");
         let mut endings = Vec::new();
@@ -209,6 +217,9 @@ impl<'a, 'p> Run<'a, 'p> {
                 Verdict::Migrated => self.failures_in_a_row = 0,
                 Verdict::Failed | Verdict::Suspended => self.failures_in_a_row += 1,
                 _ => {}
+            }
+            if !matches!(ending.verdict, Verdict::Migrated | Verdict::Skipped) {
+                groups::hold_back(&job, &mut self.jobs);
             }
             let ending = job.with_figures(ending);
             self.progress.note(job.user, job.tag, ending);

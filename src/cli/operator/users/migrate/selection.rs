@@ -27,6 +27,9 @@ pub(super) struct Selection {
     to: String,
     /// A backend of each tag whose users are listed.
     sources: BTreeMap<String, BackendId>,
+    /// A backend of the new tag. It lists the users of old backends that are reached by IMAP alone.
+    target: Option<BackendId>,
+    is_by_imap: bool,
     /// The names that were listed, each with the tag that has listed it.
     seen: BTreeSet<(String, String)>,
 }
@@ -77,6 +80,10 @@ impl Selection {
         };
         Ok(Some(Selection {
             domain: args.domain.as_ref().map(key),
+            target: (hosts.iter())
+                .find(|host| host.tag == to.as_bytes() && is_in_service(host))
+                .map(|host| host.ip),
+            is_by_imap: args.imapc,
             to,
             sources,
             seen: BTreeSet::new(),
@@ -89,8 +96,9 @@ impl Selection {
         let (mut users, mut unfinished) = (Vec::new(), Vec::new());
         // Earlier runs have come this far.
         let mut tried = 0;
+        let mut has_accounts = !self.seen.is_empty();
         for (tag, backend) in &self.sources {
-            for name in list(client, *backend)? {
+            for name in self.list(client, *backend)? {
                 // A name without a domain may get one by the rules for names.
                 let may_fit = !name.contains('@') || self.is_in_domain(&name);
                 if !may_fit || !self.seen.insert((tag.clone(), name.clone())) {
@@ -104,6 +112,7 @@ impl Selection {
                 if !self.is_in_domain(&home.user) {
                     continue;
                 }
+                has_accounts = true;
                 let wanted = Wanted {
                     user: name,
                     tag: self.to.clone(),
@@ -117,6 +126,17 @@ impl Selection {
                     tried = users.len();
                 }
             }
+        }
+        if !has_accounts {
+            let of = self
+                .domain
+                .as_ref()
+                .map(|domain| format!(" of the domain {}", lossy(&domain[1..])));
+            return Err(Failure::not_found(safe(&format!(
+                "nobody was migrated: the backends list no account{}. Check the name. A static userdb cannot list its \
+                 users: name them with --from",
+                of.unwrap_or_default()
+            ))));
         }
         users.rotate_left(tried);
         unfinished.append(&mut users);
@@ -146,12 +166,23 @@ impl Selection {
         let domain = self.domain.as_ref();
         domain.is_none_or(|domain| home_key(name.as_bytes()).ends_with(domain))
     }
-}
 
-fn list(client: &mut Client, address: BackendId) -> Result<Vec<String>, Failure> {
-    let status = finish_at_proxy(client, StartListing { address })?;
-    match status.state {
-        CopyState::Done => Ok(status.users),
-        _ => Err(Failure::temporary(safe(&status.detail))),
+    fn list(&self, client: &mut Client, source: BackendId) -> Result<Vec<String>, Failure> {
+        let mut status = finish_at_proxy(client, StartListing { address: source })?;
+        let has_no_doveadm = status.state == CopyState::Refused
+            || self.is_by_imap && status.state == CopyState::Failed;
+        if let Some(address) = self.target.filter(|_| has_no_doveadm) {
+            if self.seen.is_empty() {
+                eprintln!(
+                    "homing: backend {source} cannot list its users, so backend {address} does. An account that it lacks \
+                     is left behind"
+                );
+            }
+            status = finish_at_proxy(client, StartListing { address })?;
+        }
+        match status.state {
+            CopyState::Done => Ok(status.users),
+            _ => Err(Failure::temporary(safe(&status.detail))),
+        }
     }
 }

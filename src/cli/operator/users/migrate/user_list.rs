@@ -1,4 +1,4 @@
-//! The users that are to be migrated. Their file has the forms of a map file, but its second column is optional.
+//! The users that are to be migrated. Their file has the forms of a map file, but may have one column, or many.
 
 use std::path::Path;
 
@@ -84,28 +84,75 @@ fn parse(
     tag: Option<&str>,
     known: &KnownTags,
 ) -> Result<Vec<Wanted>, (usize, ListFault)> {
-    let (mut users, mut header) = (Vec::new(), None);
+    let mut rows = Vec::new();
+    let mut header = None;
     for (line, number) in text.lines().zip(1..) {
-        let columns = Columns::of(line.as_bytes()).map_err(|it| (number, it.into()))?;
-        let Some(columns) = columns.filter(|it| Some(it.text) != header) else {
+        let columns = Columns::of(line.as_bytes()).map_err(|fault| (number, fault.into()))?;
+        let Some(columns) = columns else {
             continue;
         };
-        let is_first = users.is_empty() && header.is_none();
-        if is_first && columns.has_title() && known.find(columns.tag.as_bytes()).is_err() {
+        let cells = columns.cells();
+        let is_first = rows.is_empty() && header.is_none();
+        if is_first && columns.has_title() && !has_tag(&cells, 1, known) {
             eprintln!(
                 "line {number} is taken for a header row: {}",
                 safe(columns.text)
             );
-            header = Some(columns.text);
-            continue;
+            header = Some(cells);
+        } else if header.as_ref() != Some(&cells) {
+            rows.push((number, cells));
         }
-        let tag = Some(columns.tag).filter(|it| !it.is_empty()).or(tag);
-        let wanted = tag
-            .ok_or(ListFault::NoTag)
-            .and_then(|tag| Wanted::new(columns.name, tag, known));
-        users.push(wanted.map_err(|it| (number, it))?);
     }
-    Ok(users)
+    let header = header.unwrap_or_default();
+    let name_column = name_column(&header);
+    let is_tag_title = |title: &&str| {
+        title
+            .split([' ', '_', '-'])
+            .any(|word| word.eq_ignore_ascii_case("tag"))
+    };
+    // One known tag makes all other values of its column typing errors.
+    let has_tags = tag.is_none() || rows.iter().any(|(_, cells)| has_tag(cells, 1, known));
+    let tag_column = header
+        .iter()
+        .rposition(is_tag_title)
+        .or(has_tags.then_some(name_column + 1));
+    if tag_column.is_none() && rows.iter().any(|(_, cells)| cells.len() > 1) {
+        eprintln!(
+            "only column {} is read, since no column has tags",
+            name_column + 1
+        );
+    }
+    let wanted = |(number, cells): &(usize, Vec<&str>)| {
+        let cell = |column: usize| cells.get(column).copied().filter(|cell| !cell.is_empty());
+        let tag = tag_column.and_then(cell).or(tag).ok_or(ListFault::NoTag);
+        let wanted =
+            tag.and_then(|tag| Wanted::new(cell(name_column).unwrap_or_default(), tag, known));
+        wanted.map_err(|fault| (*number, fault))
+    };
+    rows.iter().map(wanted).collect()
+}
+
+fn has_tag(cells: &[&str], column: usize, known: &KnownTags) -> bool {
+    cells
+        .get(column)
+        .is_some_and(|cell| !cell.is_empty() && known.find(cell.as_bytes()).is_ok())
+}
+
+/// The first column, unless that has the names of people, as in `Full name;E-Mail`.
+fn name_column(header: &[&str]) -> usize {
+    let is_login = |title: &&str| {
+        Columns::is_title(
+            &title
+                .to_lowercase()
+                .replace("name", "")
+                .replace("domain", ""),
+        )
+    };
+    header
+        .iter()
+        .position(is_login)
+        .filter(|_| header.len() > 1)
+        .unwrap_or(0)
 }
 
 #[cfg(test)]
@@ -124,6 +171,23 @@ mod tests {
     }
 
     #[test]
+    fn further_columns_of_a_spreadsheet_are_ignored() {
+        for (text, expected) in [
+            ("ann@x,5G\n", "ann@x>New "),
+            ("E-Mail;Name;Quota\r\nann@x;Lee, Ann;1,5\r\n", "ann@x>New "),
+            (
+                "Full name,Email,Quota\n\"Lee, Ann; Dr\",ann@x,5G\n",
+                "ann@x>New ",
+            ),
+            ("Login\tE-Mail\tNew tag\nann\tlee@y\told\n", "ann>old "),
+            ("ann@x,old,Ann Lee\nben@x,,Ben\n", "ann@x>old ben@x>New "),
+            ("ann@x\t\told\nben@x,\told\n", "ann@x>old ben@x>old "),
+        ] {
+            assert_eq!(read(text, Some("new")), expected, "{text}");
+        }
+    }
+
+    #[test]
     fn a_list_has_names_and_may_have_tags_and_a_header() {
         assert_eq!(
             read("E-Mail\r\n\"ann@x\"\r\n\r\nuser\n", Some("new")),
@@ -135,7 +199,12 @@ mod tests {
         );
         assert_eq!(read("user new\n", None), "user>New ");
         assert!(read("ann new\nben\n", None).starts_with("2: there is no tag"));
-        assert!(read("ann,5G\n", Some("new")).starts_with("1: no backend has the tag '5G'"));
+        assert!(
+            read("ann,nwe\nben,new\n", Some("new")).starts_with("1: no backend has the tag 'nwe'")
+        );
+        assert!(
+            read("user,tag\nann,nwe\n", Some("new")).starts_with("2: no backend has the tag 'nwe'")
+        );
         assert!(read("ann\n@x\n", Some("new")).starts_with("2: '@x' is not one user"));
     }
 }

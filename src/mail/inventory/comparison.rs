@@ -1,0 +1,313 @@
+//! How the folders and messages of a copy differ from the original, and which mail only the copy has ever had.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use homing_wire::copy::DifferenceKind;
+use homing_wire::words::counted;
+
+use super::{Folder, FolderId, INBOX, MailInventory, Message, Naming};
+
+/// Something that clients would find changed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Difference {
+    /// The word for `--accept`.
+    pub kind: DifferenceKind,
+    /// What differs, for the operator.
+    pub text: String,
+    /// The folder, if a mirror of it alone may help.
+    pub folder: Option<FolderId>,
+    /// The folder of the copy, in UTF-8, if it must be emptied first. dsync corrects only flags of a message.
+    pub damaged: Option<String>,
+}
+
+impl Difference {
+    pub(super) fn new(kind: DifferenceKind, text: String) -> Difference {
+        Difference {
+            kind,
+            text,
+            folder: None,
+            damaged: None,
+        }
+    }
+}
+
+/// What shows that mail at the copy has once been the user's.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct History<'a> {
+    /// When a migration took the user away from the backend of the copy, in seconds since 1970.
+    pub left: Option<u64>,
+    /// The original before the mirror that has just ended.
+    pub before_mirror: Option<&'a MailInventory>,
+    /// The two servers may give one message different sizes.
+    pub sizes_may_differ: bool,
+}
+
+/// Two inventories whose folders are paired.
+#[derive(Debug)]
+pub struct Comparison<'a> {
+    pub(super) original: &'a MailInventory,
+    pub(super) copy: &'a MailInventory,
+    /// Each original with its copy.
+    pub(super) pairs: Vec<(&'a Folder, &'a Folder)>,
+    /// The originals without a copy.
+    missing: Vec<&'a Folder>,
+    /// The folders that only the copy has.
+    pub(super) surplus: Vec<&'a Folder>,
+}
+
+/// A field of a message, and its words.
+struct Field {
+    kind: DifferenceKind,
+    words: &'static str,
+    value: fn(&Message) -> u64,
+}
+
+const FIELDS: [Field; 4] = [
+    Field {
+        kind: DifferenceKind::Sizes,
+        words: "another size",
+        value: |message| message.size,
+    },
+    Field {
+        kind: DifferenceKind::Dates,
+        words: "another arrival date",
+        value: |message| message.arrived.cast_unsigned(),
+    },
+    Field {
+        kind: DifferenceKind::Flags,
+        words: "other flags",
+        value: |message| message.flags,
+    },
+    Field {
+        kind: DifferenceKind::Uidls,
+        words: "another UIDL",
+        value: |message| message.uidl,
+    },
+];
+
+impl<'a> Comparison<'a> {
+    /// Pairs the folders, by the strongest evidence first. dsync keeps GUIDs and whole names, and imapc keeps UIDVALIDITY
+    /// and the names below the prefix.
+    pub fn new(original: &'a MailInventory, copy: &'a MailInventory) -> Comparison<'a> {
+        let mut all = Comparison {
+            original,
+            copy,
+            pairs: Vec::new(),
+            missing: original.folders.iter().collect(),
+            surplus: copy.folders.iter().collect(),
+        };
+        let ways = [Naming::relative_levels, Naming::levels];
+        all.pair_by(|_, folder| (folder.name == INBOX).then_some(()));
+        all.pair_by(|_, folder| folder.guid.clone());
+        for levels in ways {
+            all.pair_by(|naming, folder| Some((levels(naming, &folder.name), folder.uid_validity)));
+        }
+        for levels in ways {
+            all.pair_by(|naming, folder| Some(levels(naming, &folder.name)));
+        }
+        // A folder that was renamed.
+        all.pair_by(|_, folder| {
+            (folder.guid.is_none() && !folder.is_empty()).then_some(folder.uid_validity)
+        });
+        all
+    }
+
+    fn pair_by<K: Ord>(&mut self, key: impl Fn(&Naming, &Folder) -> Option<K>) {
+        let mut copies: BTreeMap<Option<K>, Vec<&Folder>> = BTreeMap::new();
+        for folder in self.surplus.drain(..) {
+            let same = copies.entry(key(&self.copy.naming, folder)).or_default();
+            same.push(folder);
+        }
+        self.missing.retain(|original| {
+            let key = key(&self.original.naming, original);
+            let copy = key.and_then(|key| copies.get_mut(&Some(key))?.pop());
+            self.pairs.extend(copy.map(|copy| (*original, copy)));
+            copy.is_none()
+        });
+        self.surplus.extend(copies.into_values().flatten());
+    }
+
+    /// The originals without a copy.
+    pub fn missing(&self) -> &[&'a Folder] {
+        &self.missing
+    }
+
+    /// The originals whose copy is missing, or has other counters. The inventories need no messages.
+    pub fn outdated(&self) -> impl Iterator<Item = &'a Folder> {
+        let others = (self.pairs.iter()).filter(|(original, copy)| {
+            !copy.mirrors(original)
+                || copy.count != original.count
+                || copy.uid_next != original.uid_next
+        });
+        let others = others.map(|(original, _)| *original);
+        others.chain(self.missing.iter().copied())
+    }
+
+    /// Whether both have an INBOX, and one was copied from the other.
+    fn is_same_account(&self) -> bool {
+        let inboxes = self.original.inbox().ok().zip(self.copy.inbox().ok());
+        inboxes.is_some_and(|(original, copy)| copy.mirrors(original))
+    }
+
+    /// Names each folder of the copy with messages that the original never had. Both need their origins.
+    ///
+    /// A message counts as deleted at the source if its UID is used up there. One in a folder that the source lacks
+    /// counts so only by the `history`.
+    pub fn foreign_mail(&self, history: History<'_>) -> Vec<String> {
+        let left = history.left.filter(|_| self.is_same_account());
+        let identity = |message: &Message| {
+            let size = (!history.sizes_may_differ).then_some(message.size);
+            (message.identity, size)
+        };
+        let sources = history.before_mirror.into_iter().chain([self.original]);
+        let messages = sources
+            .flat_map(|source| &source.folders)
+            .flat_map(|folder| folder.messages.values());
+        let known = BTreeSet::from_iter(messages.map(identity));
+        let of_folder = |(original, copy): (Option<&Folder>, &Folder)| {
+            let original = original.filter(|original| copy.mirrors(original));
+            let is_foreign = |(uid, message): &(&u64, &Message)| match original {
+                _ if known.contains(&identity(message)) => false,
+                Some(original) => !original.has_expunged(**uid),
+                None => left.is_none_or(|left| message.saved > left),
+            };
+            let count = copy.messages.iter().filter(is_foreign).count();
+            (count > 0).then(|| about(self.copy, copy, &counted(count, "message")))
+        };
+        let paired = (self.pairs.iter()).map(|(original, copy)| (Some(*original), *copy));
+        let alone = self.surplus.iter().map(|copy| (None, *copy));
+        paired.chain(alone).filter_map(of_folder).collect()
+    }
+
+    /// All that clients would find changed in folders and messages. Both inventories need their states.
+    ///
+    /// Folders that only the copy has, and that never had mail, do not count: a backend may create them by itself.
+    /// An original without an INBOX equals nothing.
+    pub fn differences(&self) -> Vec<Difference> {
+        use DifferenceKind::{Dates, Folders, Messages, Sizes, Uidls};
+        let mut all = Vec::new();
+        if self.original.inbox().is_err() {
+            let text = "folder INBOX: the source does not list it";
+            all.push(Difference::new(Messages, text.to_owned()));
+        }
+        let unpaired = |inventory, folder: &Folder, what| {
+            let kind = if folder.is_empty() { Folders } else { Messages };
+            Difference {
+                folder: folder.id(),
+                ..Difference::new(kind, about(inventory, folder, what))
+            }
+        };
+        for folder in &self.missing {
+            all.push(unpaired(self.original, folder, "it is missing"));
+        }
+        for folder in self.surplus.iter().filter(|folder| !folder.is_unused()) {
+            all.push(unpaired(self.copy, folder, "only the copy has it"));
+        }
+        for (original, copy) in &self.pairs {
+            let mut found = copy.differences(original);
+            if !self.are_same_name(&original.name, &copy.name) {
+                let name = self.copy.naming.shown(&copy.name);
+                found.push((Folders, format!("its name is {name}")));
+            }
+            all.extend(found.into_iter().map(|(kind, what)| {
+                Difference {
+                    kind,
+                    text: about(self.original, original, &what),
+                    folder: original.id(),
+                    damaged: matches!(kind, Sizes | Dates | Uidls)
+                        .then(|| self.copy.naming.decoded(&copy.name)),
+                }
+            }));
+        }
+        all
+    }
+
+    fn are_same_name(&self, original: &str, copy: &str) -> bool {
+        [Naming::relative_levels, Naming::levels]
+            .iter()
+            .any(|levels| {
+                levels(&self.original.naming, original) == levels(&self.copy.naming, copy)
+            })
+    }
+}
+
+fn about(inventory: &MailInventory, folder: &Folder, what: &str) -> String {
+    format!("folder {}: {what}", inventory.naming.shown(&folder.name))
+}
+
+impl Folder {
+    fn mirrors(&self, original: &Folder) -> bool {
+        self.guid == original.guid && self.uid_validity == original.uid_validity
+    }
+
+    /// Whether it has never had a message.
+    pub fn is_unused(&self) -> bool {
+        self.is_empty() && self.uid_next.is_none_or(|next| next == 1)
+    }
+
+    /// Without a UIDNEXT only a higher UID shows that.
+    fn has_expunged(&self, uid: u64) -> bool {
+        let highest = self.messages.keys().next_back().copied();
+        uid < self.uid_next.or(highest).unwrap_or(0) && !self.messages.contains_key(&uid)
+    }
+
+    /// At most one of each kind.
+    fn differences(&self, original: &Folder) -> Vec<(DifferenceKind, String)> {
+        let mut all = Vec::new();
+        let renumbering = self.renumbering(original);
+        let is_renumbered = renumbering.is_some();
+        all.extend(renumbering.map(|what| (DifferenceKind::Uids, what)));
+        let is = self.messages.len();
+        let was = original.messages.len();
+        if is != was {
+            let what = format!("the number of messages is {is}, not {was}");
+            all.push((DifferenceKind::Messages, what));
+        }
+        for field in &FIELDS {
+            let which = match is_renumbered {
+                false => (self.changed_uid(original, field)).map(|uid| format!("UID {uid}")),
+                true => (is == was && self.sorted(field) != original.sorted(field))
+                    .then(|| "a message".to_owned()),
+            };
+            all.extend(which.map(|which| (field.kind, format!("{which} has {}", field.words))));
+        }
+        all
+    }
+
+    /// Why a client's cache of the original would not fit this copy. A folder that never had mail has no cache.
+    fn renumbering(&self, original: &Folder) -> Option<String> {
+        let is = self.uid_validity;
+        let was = original.uid_validity;
+        if is != was && !original.is_unused() {
+            return Some(format!("UIDVALIDITY is {is}, not {was}"));
+        }
+        if self.messages.len() != original.messages.len() {
+            return None;
+        }
+        if let Some(uid) = (original.messages.keys()).find(|uid| !self.messages.contains_key(uid)) {
+            return Some(format!("UID {uid} is missing"));
+        }
+        let (is, was) = self.uid_next.zip(original.uid_next)?;
+        (is < was).then(|| format!("UIDNEXT is {is}, not {was}"))
+    }
+
+    fn changed_uid(&self, original: &Folder, field: &Field) -> Option<u64> {
+        let is_changed = |(uid, message): &(&u64, &Message)| {
+            // Only POP3 shows a UIDL that the source derives.
+            let is_unknown = field.kind == DifferenceKind::Uidls && message.uidl == 0;
+            let copy = self.messages.get(uid).filter(|_| !is_unknown);
+            copy.is_some_and(|copy| (field.value)(copy) != (field.value)(message))
+        };
+        original
+            .messages
+            .iter()
+            .find(is_changed)
+            .map(|(uid, _)| *uid)
+    }
+
+    fn sorted(&self, field: &Field) -> Vec<u64> {
+        let mut values = Vec::from_iter(self.messages.values().map(field.value));
+        values.sort_unstable();
+        values
+    }
+}

@@ -1,0 +1,349 @@
+//! Reads and corrects an account by doveadm.
+
+use std::collections::BTreeSet;
+
+use homing_mail::doveadm::CommandAnswer;
+use homing_mail::inventory::doveadm::{
+    BELOW_INBOX, Detail, PERSONAL_FOLDERS, STATUS, column, metadata_property, rows, single_value,
+};
+use homing_mail::inventory::imap::Namespaces;
+use homing_mail::inventory::{
+    Correction, INBOX, InventoryError, MailInventory, Properties, Property, Sharer,
+};
+use homing_mail::name::home_key;
+use homing_mail::shown;
+use homing_wire::copy::DifferenceKind;
+use serde_json::Value;
+
+use super::{Account, DoveadmSession, Rejection, View};
+use crate::backend::copies::CopyError;
+
+/// An account as doveadm shows it.
+pub(in crate::backend::copies) struct DoveadmView<'a> {
+    pub account: Account<'a>,
+    /// Patterns for each further personal namespace that IMAP has named. Only so doveadm finds one with `list = no`.
+    patterns: Vec<String>,
+}
+
+impl<'a> DoveadmView<'a> {
+    pub fn new(account: Account<'a>, namespaces: Option<&Namespaces>) -> DoveadmView<'a> {
+        let patterns = namespaces.into_iter().flat_map(|namespaces| {
+            let further = namespaces.all()[1..]
+                .iter()
+                .filter(|namespace| namespace.is_personal);
+            further.flat_map(|namespace| {
+                let pattern = namespaces.naming().decoded(&namespace.prefix) + "*";
+                // doveadm may have a separator of its own.
+                [".", "/"].map(|separator| pattern.replace(namespace.separator, separator))
+            })
+        });
+        DoveadmView {
+            account,
+            patterns: patterns.collect(),
+        }
+    }
+
+    /// Fails unless the backend opens the mailbox that Homing means by the user's name.
+    pub fn check_userdb(&self) -> Result<(), CopyError> {
+        let Account {
+            caller,
+            backend,
+            request,
+        } = self.account;
+        let user = &request.user;
+        let Some(fields) = self.look_up(user)? else {
+            return Err(CopyError::Refused(format!(
+                "the userdb of {backend} does not know the user"
+            )));
+        };
+        // Without that field the backend keeps the name.
+        let theirs = fields[user]["user"].as_str().unwrap_or(user);
+        let rules = caller.tier.registry.names().unwrap_or_default();
+        if home_key(&rules.mailbox(theirs.as_bytes())) == home_key(user.as_bytes()) {
+            return Ok(());
+        }
+        Err(CopyError::Failed(format!(
+            "{backend} opens the mailbox {} for {user}, which is another one for Homing: compare \
+             auth_default_domain, auth_username_translation and username_alias_file with its settings",
+            shown(theirs.as_bytes())
+        )))
+    }
+
+    /// The answer of the userdb. `None`: it does not know the name.
+    fn look_up(&self, name: &str) -> Result<Option<Value>, CopyError> {
+        let mut session = self.account.doveadm()?;
+        let answer = session.ask_server(&["user", "--", name])?;
+        if answer.status == "-NOUSER" {
+            return Ok(None);
+        }
+        Ok(Some(
+            serde_json::from_slice(&session.values_of(answer)?).unwrap_or_default(),
+        ))
+    }
+
+    /// The folders as they are listed, without messages, and perhaps without an INBOX.
+    pub fn folders(&self) -> Result<MailInventory, CopyError> {
+        self.read_folders(&mut self.account.doveadm()?)
+    }
+
+    /// The folders, checked against a second listing.
+    ///
+    /// A missing INBOX is created first. dsync cannot mirror without one, Sieve scripts travel with it, and its place in
+    /// the list shows that doveadm lists its namespace.
+    pub fn checked_folders(&self) -> Result<MailInventory, CopyError> {
+        let session = &mut self.account.doveadm()?;
+        status(session, &[INBOX])?;
+        let below_inbox = BELOW_INBOX.map(|pattern| status(session, &[pattern]));
+        let inventory = self.read_folders(session)?;
+        self.account.judge(inventory.inbox())?;
+        for values in below_inbox {
+            self.account.judge(inventory.check_listed(&values?))?;
+        }
+        Ok(inventory)
+    }
+
+    fn read_folders(&self, session: &mut DoveadmSession<'_>) -> Result<MailInventory, CopyError> {
+        let mut values = status(session, &PERSONAL_FOLDERS)?;
+        for pattern in &self.patterns {
+            values.extend(status(session, &[pattern])?);
+        }
+        self.account.judge(MailInventory::of_status(
+            &values,
+            &self.account.request.exclude,
+        ))
+    }
+
+    /// This and the next methods return whether the backend has such properties at all.
+    fn read_subscriptions(
+        &self,
+        session: &mut DoveadmSession<'_>,
+        mail: &MailInventory,
+        all: &mut Properties,
+    ) -> Result<bool, CopyError> {
+        let mut values = session.values(&["mailbox list", "-s"])?;
+        for pattern in &self.patterns {
+            values.extend(session.values(&["mailbox list", "-s", "--", pattern])?);
+        }
+        for name in column(&values) {
+            all.subscribe(name, mail, &self.account.request.exclude);
+        }
+        Ok(true)
+    }
+
+    fn read_scripts(
+        &self,
+        session: &mut DoveadmSession<'_>,
+        all: &mut Properties,
+    ) -> Result<bool, CopyError> {
+        let answer = session.ask(&["sieve list"])?;
+        let has_no_storage = answer.status == "-NOTFOUND" || !answer.is_ok() && lacks_home(&answer);
+        if answer.is_unknown_command() || has_no_storage {
+            return Ok(false);
+        }
+        for row in rows(&session.values_of(answer)?) {
+            let [name, active] = self.account.judge(row)?;
+            let text = single_value(&session.values(&["sieve get", "--", &name])?);
+            if !active.is_empty() {
+                all.insert(Property::ActiveScript, name.clone());
+            }
+            all.insert(Property::Script(name), text);
+        }
+        Ok(true)
+    }
+
+    fn read_acls(
+        &self,
+        session: &mut DoveadmSession<'_>,
+        mail: &MailInventory,
+        all: &mut Properties,
+    ) -> Result<bool, CopyError> {
+        for folder in mail.folders() {
+            let answer = session.ask(&["acl get", "--", &folder.name])?;
+            if answer.is_unknown_command() || answer.mentions("ACL not enabled") {
+                return Ok(false);
+            }
+            self.account
+                .judge(all.add_doveadm_acl(&folder.name, &session.values_of(answer)?))?;
+        }
+        Ok(true)
+    }
+}
+
+/// Whether a command has failed because the userdb names no home directory, where it would store its data.
+fn lacks_home(answer: &CommandAnswer) -> bool {
+    [
+        "no home directory",
+        "home directory is not available",
+        "Could not find storage root",
+    ]
+    .iter()
+    .any(|words| answer.mentions(words))
+}
+
+fn read_metadata(
+    session: &mut DoveadmSession<'_>,
+    mail: &MailInventory,
+    all: &mut Properties,
+) -> Result<bool, CopyError> {
+    for folder in mail.folders() {
+        let answer = session.ask(&["mailbox metadata list", "-p", "--", &folder.name])?;
+        if lacks_home(&answer) {
+            return Ok(false);
+        }
+        let keys = Vec::from_iter(column(&session.values_of(answer)?));
+        // Dovecot lists this key wherever it can store METADATA.
+        if folder.name == INBOX && !keys.iter().any(|key| key == "/private/comment") {
+            return Ok(false);
+        }
+        for key in keys {
+            if let Some(property) = metadata_property(&folder.name, &key) {
+                let values = session.values(&["mailbox metadata get", "--", &folder.name, &key])?;
+                all.insert(property, single_value(&values));
+            }
+        }
+    }
+    Ok(true)
+}
+
+/// The status of the folders that fit. A parent that cannot be selected is "not found", and the others are still shown.
+fn status(session: &mut DoveadmSession<'_>, patterns: &[&str]) -> Result<Vec<u8>, CopyError> {
+    let answer = session.ask(&[&STATUS[..], patterns].concat())?;
+    match answer.status == "-NOTFOUND" {
+        true => Ok(answer.values),
+        false => session.values_of(answer),
+    }
+}
+
+/// `None`: doveadm cannot set that.
+fn correct(
+    session: &mut DoveadmSession<'_>,
+    correction: &Correction,
+) -> Result<Option<CommandAnswer>, CopyError> {
+    let wanted = correction.wanted.as_deref();
+    let text = String::from_utf8_lossy(wanted.unwrap_or_default());
+    let answer = match (&correction.property, wanted) {
+        (Property::Subscription(name), Some(_)) => session.ask(&["mailbox subscribe", "--", name]),
+        (Property::Subscription(name), None) => session.ask(&["mailbox unsubscribe", "--", name]),
+        (Property::Script(name), Some(script)) => {
+            // A backend without Sieve would take the script's lines for commands.
+            let listing = session.ask(&["sieve list"])?;
+            match listing.is_ok() {
+                true => session.ask_with_input(&["sieve put", "--", name], script),
+                false => Ok(listing),
+            }
+        }
+        (Property::Script(name), None) => session.ask(&["sieve delete", "--", name]),
+        (Property::ActiveScript, Some(_)) => session.ask(&["sieve activate", "--", &text]),
+        (Property::ActiveScript, None) => session.ask(&["sieve deactivate"]),
+        (Property::Acl { folder, identifier }, _) => {
+            let removal = session.ask(&["acl delete", "--", folder, identifier])?;
+            let words = ["acl set", "--", folder, identifier].into_iter();
+            match text.is_empty() {
+                true => Ok(removal),
+                false => session.ask(&Vec::from_iter(words.chain(text.split(' ')))),
+            }
+        }
+        (Property::Metadata { folder, entry }, Some(_)) => {
+            session.ask(&["mailbox metadata set", "-s", "--", folder, entry, &text])
+        }
+        (Property::Metadata { folder, entry }, None) => {
+            session.ask(&["mailbox metadata unset", "-s", "--", folder, entry])
+        }
+        (Property::Uidls, _) => return Ok(None),
+    };
+    answer.map(Some)
+}
+
+impl View for DoveadmView<'_> {
+    fn mail(&self, detail: Detail) -> Result<MailInventory, CopyError> {
+        let session = &mut self.account.doveadm()?;
+        let mut inventory = self.read_folders(session)?;
+        self.account.judge(inventory.inbox())?;
+        let fetch = ["fetch", "--", detail.fields()];
+        let mut result =
+            inventory.add_fetched(detail, &session.values(&[&fetch[..], &["all"]].concat())?);
+        // Where a listed alias has the prefix `INBOX.`, Dovecot 2.3 opens the INBOX only by its name.
+        for pattern in self.patterns.iter().map(String::as_str).chain([INBOX]) {
+            if matches!(result, Err(InventoryError::Incomplete { .. })) {
+                let values = session.values(&[&fetch[..], &["mailbox", pattern]].concat())?;
+                result = inventory.add_fetched(detail, &values);
+            }
+        }
+        self.account.judge(result.map(|()| inventory))
+    }
+
+    fn properties(
+        &self,
+        mail: &MailInventory,
+        kinds: &BTreeSet<DifferenceKind>,
+    ) -> Result<Properties, CopyError> {
+        let session = &mut self.account.doveadm()?;
+        let mut all = Properties::default();
+        for kind in kinds {
+            let is_shown = match kind {
+                DifferenceKind::Subscriptions => {
+                    self.read_subscriptions(session, mail, &mut all)?
+                }
+                DifferenceKind::Sieve => self.read_scripts(session, &mut all)?,
+                DifferenceKind::Acl => self.read_acls(session, mail, &mut all)?,
+                DifferenceKind::Metadata => read_metadata(session, mail, &mut all)?,
+                _ => false,
+            };
+            if is_shown {
+                all.complete(*kind);
+            }
+        }
+        Ok(all)
+    }
+
+    fn correct(&self, corrections: &[Correction]) -> Result<Vec<Rejection>, CopyError> {
+        let session = &mut self.account.doveadm()?;
+        let mut rejections = Vec::new();
+        for correction in corrections {
+            let failed = correct(session, correction)?.filter(|answer| !answer.is_ok());
+            rejections.push(failed.map(|answer| answer.error()));
+        }
+        Ok(rejections)
+    }
+
+    fn owners(&self, mail: &MailInventory) -> Result<BTreeSet<Sharer>, CopyError> {
+        let request = self.account.request;
+        let session = &mut self.account.doveadm()?;
+        let listed = [
+            session.values(&["mailbox list"])?,
+            session.values(&["mailbox list", "-s"])?,
+        ];
+        let mut others = BTreeSet::from_iter(column(&listed.concat()));
+        for folder in mail.folders() {
+            others.remove(&folder.name);
+        }
+        let mut found = Vec::new();
+        for name in others
+            .iter()
+            .filter(|name| !mail.naming().is_excluded(name, &request.exclude))
+        {
+            // A name that cannot be opened is a parent, or a stale subscription.
+            found.push(session.ask(&[&STATUS[..], &[name]].concat())?.values);
+        }
+        // That has created the personal folders that the backend makes at their first use.
+        let mail = self.read_folders(session)?;
+        let mut owners = BTreeSet::new();
+        for values in found {
+            if let Some(name) = self.account.judge(mail.first_unknown(&values))? {
+                let separator = if name.contains('/') { '/' } else { '.' };
+                let (_, below_prefix) = name.split_once(separator).unwrap_or_default();
+                owners.insert(Sharer::of_folder(
+                    &name,
+                    below_prefix,
+                    separator,
+                    &request.user,
+                ));
+            }
+        }
+        Ok(owners)
+    }
+
+    fn has_account(&self, name: &str) -> Result<bool, CopyError> {
+        Ok(self.look_up(name)?.is_some())
+    }
+}

@@ -1,0 +1,101 @@
+//! A user's account at one backend, as doveadm shows it and as clients see it.
+//!
+//! Each method opens connections of its own, since a firewall would drop one that is idle during a long copy.
+//!
+//! | module | what it does |
+//! |---|---|
+//! | `doveadm_session`, `mail_session` | one connection |
+//! | `doveadm_view` | reads and corrects by doveadm |
+//! | `client_view` | reads and corrects by IMAP, POP3 and ManageSieve |
+//! | `proof` | shows that a migration's login opens the right mailbox, and all of it |
+
+mod client_view;
+mod doveadm_session;
+mod doveadm_view;
+mod mail_session;
+mod proof;
+
+use std::collections::BTreeSet;
+use std::{panic, thread};
+
+use homing_mail::inventory::doveadm::Detail;
+use homing_mail::inventory::{Correction, InventoryError, MailInventory, Properties, Sharer};
+use homing_net::wiping_allocator::wipe_freed_memory;
+use homing_wire::copy::{DifferenceKind, StartCopy};
+
+use super::CopyError;
+use super::backends::{Caller, CopyBackend};
+pub(super) use client_view::ClientView;
+pub(super) use doveadm_session::DoveadmSession;
+pub(super) use doveadm_view::DoveadmView;
+
+/// The user of a request at one backend.
+#[derive(Clone, Copy)]
+pub(super) struct Account<'a> {
+    pub caller: &'a Caller<'a>,
+    pub backend: &'a CopyBackend,
+    pub request: &'a StartCopy,
+}
+
+impl<'a> Account<'a> {
+    /// Connects to the doveadm port.
+    pub fn doveadm(&self) -> Result<DoveadmSession<'a>, CopyError> {
+        DoveadmSession::open(self.caller, self.backend, &self.request.user)
+    }
+
+    /// Answers that cannot be true refuse the user.
+    fn judge<T>(&self, result: Result<T, InventoryError>) -> Result<T, CopyError> {
+        result.map_err(|error| {
+            let text = format!("Homing cannot see all mail at {}: {error}", self.backend);
+            match error {
+                InventoryError::Malformed => CopyError::Failed(text),
+                _ => CopyError::Refused(text),
+            }
+        })
+    }
+}
+
+/// A backend's words for a correction that it has not made.
+pub(super) type Rejection = Option<String>;
+
+/// One way to look at an account.
+pub(super) trait View: Sync {
+    /// The personal folders, with at least this detail of their messages.
+    fn mail(&self, detail: Detail) -> Result<MailInventory, CopyError>;
+
+    /// The properties of these kinds, as far as the backend has such.
+    fn properties(
+        &self,
+        mail: &MailInventory,
+        kinds: &BTreeSet<DifferenceKind>,
+    ) -> Result<Properties, CopyError>;
+
+    /// Tries each correction. The results are in their order.
+    fn correct(&self, corrections: &[Correction]) -> Result<Vec<Rejection>, CopyError>;
+
+    /// The owners of the shared and public folders that the user sees.
+    fn owners(&self, mail: &MailInventory) -> Result<BTreeSet<Sharer>, CopyError>;
+
+    /// Whether the backend has an account with this name.
+    fn has_account(&self, name: &str) -> Result<bool, CopyError>;
+}
+
+/// Does the same work for the source and the target at the same time, which halves a user's suspension.
+pub(super) fn both<I: Send, T: Send>(
+    [source, target]: [I; 2],
+    work: impl Fn(I) -> Result<T, CopyError> + Sync,
+) -> Result<[T; 2], CopyError> {
+    thread::scope(|scope| {
+        let at_target = thread::Builder::new().spawn_scoped(scope, || {
+            wipe_freed_memory();
+            work(target)
+        });
+        let at_target = at_target
+            .map_err(|error| CopyError::Failed(format!("cannot start a thread: {error}")))?;
+        let original = work(source);
+        let copy = at_target
+            .join()
+            .unwrap_or_else(|payload| panic::resume_unwind(payload));
+        Ok([original?, copy?])
+    })
+}

@@ -1,0 +1,212 @@
+//! The settings by which a Dovecot 2.4 reads any IMAP server.
+//!
+//! They travel in the doveadm command, and count only for it. So the password is in no configuration, argument list or
+//! log of the new backend. Only the plugin and the namespace for POP3 cannot be set so.
+
+use homing_mail::inventory::INBOX;
+use homing_mail::inventory::doveadm::column;
+use homing_mail::{Protocol, Secret};
+use homing_shared::backend::TlsPlan;
+use homing_wire::copy::DifferenceKind;
+
+use super::{Mirror, word};
+use crate::backend::copies::CopyError;
+use crate::backend::copies::account::{Account, ClientView, DoveadmView};
+
+/// Where the namespace of the manual shows the source's POP3 mailbox.
+const POP3_MAILBOX: &str = "POP3-MIGRATION/INBOX";
+/// A name that no folder has, and no setting takes.
+const PROBE: &str = "homing-probe-5f1c9a7e";
+
+/// The arguments of the command.
+#[derive(Default)]
+struct Arguments(Vec<Secret>);
+
+impl Arguments {
+    fn set(&mut self, name: &str, value: impl AsRef<[u8]>) {
+        let setting = [name.as_bytes(), b"=", value.as_ref()].concat();
+        self.0.extend([word("-p"), Secret::new(setting)]);
+    }
+
+    /// Reaches a protocol of the source as Homing's own login does.
+    fn connect(
+        &mut self,
+        source: &ClientView<'_>,
+        protocol: Protocol,
+        needs_tls: bool,
+    ) -> Result<(), CopyError> {
+        let Account {
+            caller,
+            backend,
+            request,
+        } = source.account;
+        let snapshot = caller.tier.user_table.snapshot();
+        let (plan, _) = caller
+            .access
+            .plan_login(backend.id, protocol, needs_tls, &snapshot);
+        let is_implicit = matches!(plan.tls, TlsPlan::Implicit(_));
+        let (driver, tls, port) = match protocol {
+            Protocol::Imap if is_implicit => ("imapc", "imaps", plan.port),
+            Protocol::Imap if source.has_tls || needs_tls => ("imapc", "starttls", plan.port),
+            Protocol::Imap => ("imapc", "no", plan.port),
+            _ if is_implicit => ("pop3c", "pop3s", plan.port),
+            // After STLS the pop3c of 2.4.0 to 2.4.4 never logs in.
+            _ if needs_tls => ("pop3c", "pop3s", protocol.tls_port().unwrap_or(plan.port)),
+            _ => ("pop3c", "no", plan.port),
+        };
+        let verifies = caller.access.config(&backend.tag).verifies_backends();
+        let name = match plan.tls {
+            TlsPlan::Implicit(tls) | TlsPlan::OnRequest(tls) if verifies => tls.name,
+            _ => None,
+        };
+        let login = backend.migration_login()?;
+        let mut set = |name: &str, value: &[u8]| self.set(&format!("{driver}_{name}"), value);
+        set(
+            "host",
+            name.map_or_else(|| backend.address.to_string(), String::from)
+                .as_bytes(),
+        );
+        set("port", port.to_string().as_bytes());
+        set("ssl", tls.as_bytes());
+        set("user", request.user.as_bytes());
+        set(
+            "master_user",
+            login.master_user.as_deref().unwrap_or_default().as_bytes(),
+        );
+        set("password", &login.password);
+        self.set(
+            "ssl_client_require_valid_cert",
+            if verifies { "yes" } else { "no" },
+        );
+        Ok(())
+    }
+}
+
+/// The options of one dsync for each namespace of the target that gets folders. That of the INBOX is the first.
+fn namespace_options(
+    [source, target]: &[ClientView<'_>; 2],
+) -> Result<Vec<Vec<String>>, CopyError> {
+    let main = source.namespaces.main();
+    let naming = source.namespaces.naming();
+    let separator = target.namespaces.main().separator;
+    let list_prefix = |root: &str| vec!["-p".to_owned(), format!("imapc_list_prefix={root}")];
+    let mut all = vec![list_prefix(main.prefix.trim_end_matches(main.separator))];
+    let others = source
+        .namespaces
+        .all()
+        .iter()
+        .filter(|other| !other.is_personal);
+    let mut left_out = Vec::from_iter(
+        others.map(|other| other.prefix.trim_end_matches(other.separator).to_owned()),
+    );
+    let mut session = target.account.doveadm()?;
+    for root in source.top_levels()? {
+        let name = naming.decoded(root.strip_prefix(&main.prefix).unwrap_or(&root));
+        // The name of a namespace has a directory without a name of its own. That also shows a hidden one.
+        let answer = session.ask(&["mailbox path", "-t", "dir", "--", &name])?;
+        if name != INBOX
+            && column(&answer.values).any(|path| path.ends_with('/') || path.ends_with("/."))
+        {
+            // With `*/` a setting wins over that of a namespace.
+            let options = [
+                "-n",
+                &format!("{name}{separator}"),
+                "-p",
+                "*/mail_driver=imapc",
+                "-p",
+                "*/mail_path=",
+            ];
+            all.push([list_prefix(&root), options.map(str::to_owned).into()].concat());
+            left_out.push(root);
+        }
+    }
+    let mut patterns = source.account.request.exclude.clone();
+    for root in left_out
+        .iter()
+        .filter(|root| !root.is_empty() && root.starts_with(&main.prefix))
+    {
+        let root = naming.decoded(root);
+        patterns.extend([format!("{root}{}*", main.separator), root]);
+    }
+    for pattern in patterns {
+        all[0].extend([
+            "-x".to_owned(),
+            naming.translate(&pattern, &target.namespaces.naming()),
+        ]);
+    }
+    Ok(all)
+}
+
+impl<'a> Mirror<'a> {
+    /// From the IMAP and POP3 ports of the source. UIDLs cost the headers of the whole INBOX, in both protocols.
+    pub fn by_imapc(
+        clients: &'a [ClientView<'a>; 2],
+        target: &'a DoveadmView<'a>,
+        with_uidls: bool,
+    ) -> Result<Mirror<'a>, CopyError> {
+        let [source, seen_target] = clients;
+        let request = source.account.request;
+        let needs_tls = !request.allow_clear_text
+            && (source.account.backend.logins_need_tls || target.account.backend.logins_need_tls);
+        let mut arguments = Arguments::default();
+        arguments.connect(source, Protocol::Imap, needs_tls)?;
+        arguments.set(
+            "namespace_separator",
+            seen_target.namespaces.main().separator.to_string(),
+        );
+        // imapc would bring the server's own METADATA, and no removals. Homing copies it by IMAP.
+        arguments.set("imapc_features", "no-metadata no-acl");
+        // Without it each message costs a round trip.
+        arguments.set("mail_prefetch_count", "50");
+        if with_uidls && source.account.allows_pop3()? {
+            arguments.connect(source, Protocol::Pop3, needs_tls)?;
+            arguments.set("pop3_migration_mailbox", POP3_MAILBOX);
+            // Mail that arrives meanwhile would fail the pass. The comparison judges the UIDLs.
+            arguments.set("pop3_migration_ignore_missing_uidls", "yes");
+            arguments.set("pop3_migration_ignore_extra_uidls", "yes");
+        }
+        arguments.0.extend([word("--"), word("imapc:")]);
+        Ok(Mirror {
+            source: source.account,
+            target,
+            location: arguments.0,
+            namespaces: namespace_options(clients)?,
+            original: source,
+        })
+    }
+
+    /// Connects by imapc without copying a folder, and fails if the target cannot keep UIDLs. A mirror would succeed
+    /// all the same.
+    pub fn probe_imapc(&self) -> Result<(), CopyError> {
+        // Only a loaded plugin objects to this value, once for each namespace.
+        let invalid = format!("pop3_migration_skip_size_check={PROBE}");
+        let mut options = vec!["-m", PROBE, "-p", &invalid];
+        options.extend(self.namespaces[0].iter().map(String::as_str));
+        let answer = self.repeat(&options)?;
+        match (
+            answer.mentions("Invalid boolean"),
+            answer.mentions("pop3c("),
+        ) {
+            (false, _) if self.needs_uidls() => Err(self.lacks("the plugin pop3_migration")),
+            (_, false) if self.needs_uidls() => Err(self.lacks("the namespace POP3-MIGRATION/")),
+            _ => Ok(()),
+        }
+    }
+
+    fn needs_uidls(&self) -> bool {
+        let request = self.source.request;
+        !request
+            .accept
+            .iter()
+            .chain(&request.unserved)
+            .any(|kind| *kind == DifferenceKind::Uidls)
+    }
+
+    fn lacks(&self, what: &str) -> CopyError {
+        CopyError::Failed(format!(
+            "{} lacks {what}, so POP3 clients would download their mail again: add the block `protocol doveadm` of \
+             docs/migrate/imap-server.md, or use --accept uidls",
+            self.target.account.backend
+        ))
+    }
+}

@@ -1,0 +1,242 @@
+//! Has the target mirror the source by `doveadm backup`. A mirror deletes what the source lacks.
+//!
+//! | module | what it does |
+//! |---|---|
+//! | `imapc` | the settings by which the target reads any IMAP server |
+//! | `inbox` | makes the target's INBOX fit the source's, since a Maildir's cannot be deleted |
+
+mod imapc;
+mod inbox;
+
+use std::time::Duration;
+
+use homing_mail::Secret;
+use homing_mail::doveadm::CommandAnswer;
+use homing_mail::inventory::doveadm::{PERSONAL_FOLDERS, column};
+use homing_mail::inventory::{FolderId, INBOX};
+use homing_net::clock;
+
+use super::account::{Account, DoveadmView, View};
+use super::{CopyError, home};
+
+/// How often dsync runs for one mirror. It asks for another run when the mailbox has changed meanwhile.
+const ATTEMPTS: usize = 3;
+/// dsync fails after each folder that it has deleted in order to copy it again. This many such runs are not counted.
+const MAX_RESTARTS: usize = 1000;
+/// Seconds for which dsync waits for the lock of another dsync. One that we have given up must not run much later.
+const LOCK_WAIT: &str = "1";
+/// Between two counts of the messages that have arrived.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Dovecot 2.3.19 runs out of memory when it translates a nested name.
+const CRASH: &str = "If the separators differ, give the new backend the old one within `protocol doveadm` \
+                     (docs/rules/migration.md#namespaces)";
+/// Words in dsync's errors, and the remedy for each.
+const REMEDIES: [(&str, &str); 7] = [
+    ("EOF (last sent=mailbox", CRASH),
+    (
+        "sieve: storage",
+        "Without a home directory Dovecot 2.4 needs a path for Sieve scripts that does not depend on one",
+    ),
+    (
+        "Couldn't find namespace",
+        "dsync keeps whole names, and the new backend has no namespace for this one. Give it the old prefix within \
+         `protocol doveadm` (docs/rules/migration.md#namespaces)",
+    ),
+    (
+        "irtual mailbox",
+        "Leave virtual namespaces out by --exclude",
+    ),
+    (
+        "point to same directory",
+        "imapc needs mail_driver and mail_path outside the namespace of the INBOX",
+    ),
+    (
+        "invalid SSL certificate",
+        "The new backend needs the CA of the old one in ssl_client_ca_file",
+    ),
+    (
+        "POP3 UIDLs couldn't be synced",
+        "The new backend must reach POP3 at the old one. Where logins need TLS that is port 995, unless you use \
+         --allow-clear-text",
+    ),
+];
+
+/// Which folders dsync looks into.
+#[derive(Clone, Copy)]
+pub(super) enum Scope {
+    /// Those of the INBOX's namespace whose counters differ. That misses changes which leave both with equal counters.
+    Changed,
+    /// All of the INBOX's namespace.
+    All,
+    Inbox,
+}
+
+/// The command that mirrors one account.
+pub(super) struct Mirror<'a> {
+    source: Account<'a>,
+    target: &'a DoveadmView<'a>,
+    /// The last arguments, which say where the source is. They may have a password.
+    location: Vec<Secret>,
+    /// Further options for each dsync that a whole account needs. The first is for the namespace of the INBOX.
+    namespaces: Vec<Vec<String>>,
+    /// The source as the mirror sees it.
+    original: &'a dyn View,
+}
+
+impl<'a> Mirror<'a> {
+    /// From the doveadm port of the source.
+    pub fn by_dsync([original, target]: &'a [DoveadmView<'a>; 2]) -> Result<Mirror<'a>, CopyError> {
+        let source = original.account;
+        Ok(Mirror {
+            source,
+            target,
+            location: vec![word("--"), word(&source.backend.doveadm_port()?.location)],
+            original,
+            namespaces: vec![Vec::new()],
+        })
+    }
+
+    /// Mirrors until dsync sees no change at the source, or has tried often enough. The comparison judges the result.
+    /// `apart`: patterns of further folders that are left out.
+    pub fn run(&self, scope: Scope, apart: &[String]) -> Result<(), CopyError> {
+        let mut options = match scope {
+            Scope::Changed => vec![],
+            Scope::All => vec!["-f"],
+
+            Scope::Inbox => vec!["-f", "-m", INBOX],
+        };
+        for pattern in self.source.request.exclude.iter().chain(apart) {
+            options.extend(["-x", pattern]);
+        }
+        let count = if matches!(scope, Scope::Inbox) {
+            1
+        } else {
+            self.namespaces.len()
+        };
+        for namespace in &self.namespaces[..count] {
+            let further = namespace.iter().map(String::as_str);
+            self.repeat(&Vec::from_iter(options.iter().copied().chain(further)))?;
+        }
+        Ok(())
+    }
+
+    /// Mirrors one folder, in whatever namespace.
+    ///
+    /// A whole further namespace cannot be named safely. `-N` alone would mirror the folders of other users, and it fails
+    /// at some shared namespaces. `-n` needs the same prefix and separator at both backends.
+    pub fn run_folder(&self, FolderId { name, guid }: &FolderId) -> Result<(), CopyError> {
+        let result = self.repeat(&["-f", "-g", guid, "-N"]);
+        let result = result.or_else(|error| {
+            self.repeat(&["-f", "-g", guid, "-n", name])
+                .map_err(|_| error)
+        });
+        result.map(drop)
+    }
+
+    /// Empties a folder of the target, so that the next mirror copies all its messages again.
+    pub fn discard(&self, folder: &str) -> Result<(), CopyError> {
+        home::check(self.source, self.target.account.backend)?;
+        // A search would take the name for a pattern.
+        let mail = self.target.folders()?;
+        let found = mail.folders().iter().find(|found| found.name == folder);
+        if let Some(guid) = found.and_then(|found| found.guid.as_deref()) {
+            self.target.account.doveadm()?.values(&[
+                "expunge",
+                "--",
+                "mailbox-guid",
+                guid,
+                "all",
+            ])?;
+        }
+        Ok(())
+    }
+
+    /// Returns the answer of the last attempt.
+    fn repeat(&self, options: &[&str]) -> Result<CommandAnswer, CopyError> {
+        let mut lock = &["-l", LOCK_WAIT][..];
+        let mut attempts = 0;
+        let mut restarts = 0;
+        // The step's time limit ends the wait for another dsync.
+        loop {
+            let answer = self.attempt(&[lock, options].concat())?;
+            if answer.is_ok() {
+                return Ok(answer);
+            } else if answer.mentions("dovecot-sync.lock") && answer.mentions("imed out") {
+                continue;
+            } else if answer.mentions("no home directory") && !lock.is_empty() {
+                // The lock would be in that directory. dsync still locks each folder.
+                lock = &[];
+                continue;
+            } else if answer.mentions("INBOX can't be deleted") {
+                self.reset_inbox()?;
+            } else if answer.mentions("Could not find storage root") && answer.mentions("delete") {
+                // Sieve scripts count as attributes of the INBOX. Without a place for them no INBOX can be deleted.
+                self.discard(INBOX)?;
+                self.reset_inbox()?;
+            } else if answer.mentions("Deleting")
+                && !answer.mentions("Couldn't")
+                && restarts < MAX_RESTARTS
+            {
+                restarts += 1;
+                continue;
+            }
+            attempts += 1;
+            if attempts == ATTEMPTS {
+                return match &*answer.status {
+                    "-CHANGED" | "-UNKNOWN" => Ok(answer),
+                    _ => Err(self.failure(&answer)),
+                };
+            }
+        }
+    }
+
+    fn attempt(&self, options: &[&str]) -> Result<CommandAnswer, CopyError> {
+        home::check(self.source, self.target.account.backend)?;
+        let words = ["backup", "-R"]
+            .iter()
+            .chain(options)
+            .map(|word| word.as_bytes());
+        let words = Vec::from_iter(words.chain(self.location.iter().map(|word| &word[..])));
+        let mut next_count = clock::mono() + PROGRESS_INTERVAL;
+        self.target.account.doveadm()?.ask_while(&words, &mut || {
+            if clock::mono() >= next_count {
+                self.count_messages();
+                next_count = clock::mono() + PROGRESS_INTERVAL;
+            }
+        })
+    }
+
+    /// Only the display of the progress depends on it.
+    fn count_messages(&self) -> Option<()> {
+        let words = [
+            &["mailbox status", "-t", "--", "messages"][..],
+            &PERSONAL_FOLDERS,
+        ]
+        .concat();
+        let answer = self.target.account.doveadm().ok()?.ask(&words).ok()?;
+        let count = column(&answer.values).next()?.parse().ok()?;
+        self.source
+            .caller
+            .tier
+            .show_progress(|status| status.messages = count);
+        Some(())
+    }
+
+    fn failure(&self, answer: &CommandAnswer) -> CopyError {
+        let error = CopyError::Failed(format!(
+            "dsync at {} from {} has failed: {}",
+            self.target.account.backend,
+            self.source.backend,
+            answer.error()
+        ));
+        match REMEDIES.iter().find(|(words, _)| answer.mentions(words)) {
+            Some((_, remedy)) => error.with_remedy(remedy),
+            None => error,
+        }
+    }
+}
+
+fn word(text: &str) -> Secret {
+    Secret::new(text.into())
+}

@@ -1,0 +1,303 @@
+//! The two passes from the source to one target.
+
+use std::collections::BTreeSet;
+
+use homing_mail::inventory::doveadm::Detail;
+use homing_mail::inventory::{Comparison, Folder, History, INBOX, MailInventory};
+use homing_wire::copy::{CopyMethod, CopyStatus, DifferenceKind, StartCopy};
+use homing_wire::words::first_few;
+use serde::{Deserialize, Serialize};
+
+use super::account::{Account, ClientView, DoveadmView, View, both};
+use super::findings::Findings;
+use super::mirror::{Mirror, Scope};
+use super::{CopyError, home};
+
+/// How often a mailbox is read whose answers do not fit each other. A user who works may delete mail between two of them.
+const READINGS: usize = 3;
+/// Most patterns of further namespaces that the first pass leaves for the last one.
+const MAX_APART: usize = 16;
+
+/// What the first pass leaves for the last one.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct TargetState {
+    /// While the target still has it, no foreign mail has arrived there.
+    digest: String,
+    /// Patterns of the folders outside the namespace of the source's INBOX. Where the target lacks such a namespace, a
+    /// mirror of the whole account would delete them again.
+    apart: Vec<String>,
+    /// The messages at the target.
+    pub messages: u64,
+}
+
+/// An account at the source and at one target.
+pub(super) struct Transfer<'a> {
+    request: &'a StartCopy,
+    method: CopyMethod,
+    /// The source's is used only for dsync, and neither for an operator's command.
+    doveadm: [DoveadmView<'a>; 2],
+    /// `None`: there are no logins for migrations.
+    clients: Option<[ClientView<'a>; 2]>,
+}
+
+impl<'a> Transfer<'a> {
+    /// `accounts`: at the source and at the target.
+    pub fn open(accounts: [Account<'a>; 2], method: CopyMethod) -> Result<Transfer<'a>, CopyError> {
+        let clients = match accounts
+            .iter()
+            .all(|account| account.backend.login.is_some())
+        {
+            true => Some(both(accounts, ClientView::open)?),
+            false => None,
+        };
+        let doveadm = [0, 1].map(|side| {
+            DoveadmView::new(
+                accounts[side],
+                clients.as_ref().map(|views| &views[side].namespaces),
+            )
+        });
+        Ok(Transfer {
+            request: accounts[0].request,
+            method,
+            doveadm,
+            clients,
+        })
+    }
+
+    /// The source and the target, in the view that the copy itself has.
+    fn views(&self) -> [&dyn View; 2] {
+        match &self.clients {
+            Some([source, target]) if self.method != CopyMethod::Dsync => [source, target],
+            _ => [&self.doveadm[0], &self.doveadm[1]],
+        }
+    }
+
+    fn mirror(&self) -> Result<Mirror<'_>, CopyError> {
+        match &self.clients {
+            Some(clients) if self.method == CopyMethod::Imapc => {
+                Mirror::by_imapc(clients, &self.doveadm[1], true)
+            }
+            _ => Mirror::by_dsync(&self.doveadm),
+        }
+    }
+
+    /// Tries each login, and with imapc copies the INBOX.
+    pub fn trial(&self) -> Result<(), CopyError> {
+        let Some(clients) = &self.clients else {
+            return Ok(());
+        };
+        clients[0].account.allows_pop3()?;
+        let kinds = BTreeSet::from([DifferenceKind::Sieve, DifferenceKind::Uidls]);
+        both(clients.each_ref(), |view| {
+            view.properties(&MailInventory::default(), &kinds)
+        })?;
+        if self.method == CopyMethod::Imapc {
+            let mirror = self.mirror()?;
+            self.prepare(&mirror)?;
+            mirror.probe_imapc()?;
+            mirror.run(Scope::Inbox, &[])?;
+        }
+        Ok(())
+    }
+
+    /// Copies while the user works. What the user changes meanwhile is left to the last pass.
+    pub fn first_pass(&self) -> Result<TargetState, CopyError> {
+        let mirror = self.mirror()?;
+        let before = self.prepare(&mirror)?;
+        let tier = self.doveadm[0].account.caller.tier;
+        tier.show_progress(|status| status.total_messages = before.message_count());
+        self.mirror_account(&mirror, Scope::All, &[])?;
+        let apart = self.copy_further_namespaces(&mirror, &before)?;
+        // The last pass trusts this digest, and the target may have got mail by another way meanwhile.
+        let folders = self.doveadm[1].folders()?;
+        tier.show_progress(|status| status.messages = folders.message_count());
+        self.refuse_foreign_mail(Some(&before))?;
+        if self.method == CopyMethod::Dsync {
+            // That fills Dovecot's caches of sizes and dates, which could take minutes during the suspension.
+            repeated(|| both(self.views(), |view| view.mail(Detail::States)))?;
+        }
+        Ok(TargetState {
+            digest: folders.state(),
+            apart,
+            messages: folders.message_count(),
+        })
+    }
+
+    /// Copies the rest while the user is suspended, and compares.
+    pub fn last_pass(&self, state: &TargetState) -> Result<CopyStatus, CopyError> {
+        let findings = match self.method {
+            CopyMethod::Command => self.compare()?,
+            CopyMethod::Dsync | CopyMethod::Imapc => self.mirror_until_equal(state)?,
+        };
+        let mut status = findings.verdict(self.request)?;
+        status.method = Some(self.method);
+        status.not_compared.push(match self.clients {
+            Some(_) => "any namespace that is both hidden and unlisted".to_owned(),
+            None => "any namespace with list = no (Homing has no IMAP login: set migration_password_file)".to_owned(),
+        });
+        Ok(status)
+    }
+
+    /// Each round is more thorough and slower than the one before.
+    fn mirror_until_equal(&self, state: &TargetState) -> Result<Findings, CopyError> {
+        let mirror = self.mirror()?;
+        let copy = self.doveadm[1].folders()?;
+        if copy.state() != state.digest {
+            self.prepare(&mirror)?;
+        }
+        match &self.clients {
+            Some(clients)
+                if self.method == CopyMethod::Imapc
+                    && clients[0].inbox_uid_next()?
+                        == copy.inbox().map_or(Some(0), |inbox| inbox.uid_next) =>
+            {
+                // The INBOX has no new mail that needs its UIDL.
+                Mirror::by_imapc(clients, &self.doveadm[1], false)?.run(Scope::Changed, &[])?;
+            }
+            _ => self.mirror_account(&mirror, Scope::Changed, &state.apart)?,
+        }
+        let mut findings = self.compare()?;
+        for discards in [false, true] {
+            // Accepting a kind must not lose what another mirror would bring.
+            let mut differences = Vec::from_iter(&findings.differences);
+            differences.retain(|difference| match discards {
+                false => difference.kind <= DifferenceKind::Flags,
+                true => {
+                    difference.damaged.is_some() && !self.request.accept.contains(&difference.kind)
+                }
+            });
+            if differences.is_empty() {
+                continue;
+            }
+            let damaged = differences
+                .iter()
+                .filter_map(|difference| difference.damaged.as_ref());
+            for folder in BTreeSet::from_iter(damaged.filter(|_| discards)) {
+                mirror.discard(folder)?;
+            }
+            self.mirror_account(&mirror, Scope::All, &state.apart)?;
+            for folder in BTreeSet::from_iter(
+                differences
+                    .iter()
+                    .filter_map(|difference| difference.folder.as_ref()),
+            ) {
+                mirror.run_folder(folder)?;
+            }
+            findings = self.compare()?;
+        }
+        Ok(findings)
+    }
+
+    /// dsync crashes on some trees of renamed and deleted folders. As long as it can mirror the INBOX alone, the later
+    /// steps mirror each folder that still differs.
+    fn mirror_account(
+        &self,
+        mirror: &Mirror<'_>,
+        scope: Scope,
+        apart: &[String],
+    ) -> Result<(), CopyError> {
+        let error = match mirror.run(scope, apart) {
+            Err(error) if self.method == CopyMethod::Dsync => error,
+            result => return result,
+        };
+        let original = self.doveadm[0].folders().unwrap_or_default();
+        match original.inbox().ok().and_then(Folder::id) {
+            Some(inbox) => mirror.run_folder(&inbox).map_err(|_| error),
+            None => Err(error),
+        }
+    }
+
+    fn compare(&self) -> Result<Findings, CopyError> {
+        let mut findings = Findings::default();
+        findings.compare(self.views(), self.method)?;
+        if let Some([source, target]) = &self.clients
+            && self.method == CopyMethod::Dsync
+            && findings.unaccepted(self.request).next().is_none()
+        {
+            findings.compare([source, target], self.method)?;
+        }
+        Ok(findings)
+    }
+
+    /// Refuses a target with mail of its own, and makes its INBOX fit the source's. Returns what the source has.
+    fn prepare(&self, mirror: &Mirror<'_>) -> Result<MailInventory, CopyError> {
+        if self.method == CopyMethod::Dsync {
+            repeated(|| self.doveadm[0].checked_folders())?;
+        }
+        let copy = self.doveadm[1].checked_folders()?;
+        let original = self.refuse_foreign_mail(None)?;
+        if copy.inbox().is_ok_and(|inbox| inbox.is_unused()) {
+            mirror.adopt_inbox(&original)?;
+        }
+        Ok(original)
+    }
+
+    /// Fails if the target has mail that the source never had. Returns what the source has.
+    fn refuse_foreign_mail(
+        &self,
+        before_mirror: Option<&MailInventory>,
+    ) -> Result<MailInventory, CopyError> {
+        if self.request.overwrite {
+            return repeated(|| self.views()[0].mail(Detail::Origins));
+        }
+        let [original, copy] = repeated(|| both(self.views(), |view| view.mail(Detail::Origins)))?;
+        let [source, target] = self.doveadm.each_ref().map(|view| view.account);
+        let mut foreign = Comparison::new(&original, &copy).foreign_mail(History {
+            left: home::last_migration(source),
+            before_mirror,
+            sizes_may_differ: before_mirror.is_some()
+                || self.request.accept.contains(&DifferenceKind::Sizes),
+        });
+        if self.method == CopyMethod::Imapc
+            && self.doveadm[1].folders()?.message_count() > copy.message_count()
+        {
+            foreign.push("in folders that IMAP does not show".to_owned());
+        }
+        match foreign.is_empty() {
+            true => Ok(original),
+            false => Err(CopyError::Refused(format!(
+                "{} has mail that {} never had ({}): merge or remove it, or use --overwrite to delete it",
+                target.backend,
+                source.backend,
+                first_few(&foreign, "; ")
+            ))),
+        }
+    }
+
+    /// Mirrors the folders that the source had `before` a mirror of the account, and that are still missing. dsync copies
+    /// only one namespace, and doveadm does not tell to which a folder belongs. Returns patterns for them.
+    fn copy_further_namespaces(
+        &self,
+        mirror: &Mirror<'_>,
+        before: &MailInventory,
+    ) -> Result<Vec<String>, CopyError> {
+        if self.method != CopyMethod::Dsync {
+            return Ok(Vec::new());
+        }
+        let [original, copy] = both(self.doveadm.each_ref(), DoveadmView::folders)?;
+        let known = BTreeSet::from_iter(before.folders().iter().map(|folder| &folder.guid));
+        let comparison = Comparison::new(&original, &copy);
+        let mut apart = BTreeSet::new();
+        for folder in comparison
+            .missing()
+            .iter()
+            .filter(|folder| known.contains(&folder.guid))
+        {
+            let top_level = folder
+                .name
+                .split(['.', '/'])
+                .next()
+                .filter(|level| *level != INBOX);
+            apart.extend(top_level.map(|level| format!("{level}?*")));
+        }
+        for folder in comparison.outdated().filter_map(Folder::id) {
+            mirror.run_folder(&folder)?;
+        }
+        Ok(apart.into_iter().take(MAX_APART).collect())
+    }
+}
+
+/// Reads again after an error, up to [`READINGS`] times in all.
+pub(super) fn repeated<T>(read: impl Fn() -> Result<T, CopyError>) -> Result<T, CopyError> {
+    (1..READINGS).fold(read(), |result, _| result.or_else(|_| read()))
+}

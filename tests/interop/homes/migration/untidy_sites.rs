@@ -1,0 +1,26 @@
+//! Some of the seeded sites and remedies of tests/lab/migration. `make test-migration` runs all of them.
+
+use std::process::Command;
+
+fn lab(script: &str, arguments: &[&str]) {
+    let output = Command::new(format!(
+        "{}/tests/lab/migration/{script}",
+        env!("CARGO_MANIFEST_DIR")
+    ))
+    .args(arguments)
+    .env("HOMING", env!("CARGO_BIN_EXE_homing"))
+    .output()
+    .expect("python3");
+    let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert!(output.status.success() && said.contains("ok: "), "{said}");
+}
+
+#[test]
+fn each_seeded_site_has_its_declared_outcome() {
+    lab("run.py", &["--seeds", "8,15,32"]);
+}
+
+#[test]
+fn a_run_reports_what_it_has_seen_and_keeps_groups_and_pairs_together() {
+    lab("remedies.py", &["selection", "group", "pair", "unlisted"]);
+}

@@ -1,0 +1,253 @@
+#!/usr/bin/env python3
+"""Provokes each failure of a migration that names a remedy, and follows it as printed: remedies.py [CASE]...
+
+Needs root and `tests/setup.sh`. The variables are those of run.py.
+"""
+
+import re
+import shutil
+import subprocess
+import sys
+from collections.abc import Callable
+from contextlib import ExitStack
+from dataclasses import replace
+from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+
+from page_blocks import block
+
+import isolation
+from clients import Imap, Sieve
+from dovecot import MASTER_PASSWORD, MASTER_USER, Dovecot
+from dovecot_settings import DOVEADM_PASSWORD, DOVEADM_PORT, Namespace, Settings, section
+from isolation import SITE, make_directory
+from judge import differences, read_mailbox
+from proxy import Proxy, Run, secret_file
+from servers import NEW, OLD, PROXY
+
+ANN, BEN, CLEO = USERS = ("ann@example.org", "ben@example.org", "cleo@example.org")
+STANDBY = "127.0.2.22"
+DIRECTORY = SITE / "case"
+V23, V24 = Settings("2.3"), Settings("2.4")
+LOGINS = f'migration_master_user = "{MASTER_USER}"\nmigration_password_file = "{DIRECTORY}/master-password"\n'
+NEW_DOVECOT = block("docs/migrate/imap-server.md", "dovecot-2.4", "pop3_migration")
+PULLING = NEW_DOVECOT[NEW_DOVECOT.index("dsync_features") :]
+
+
+class Site:
+    """Each user has mail in INBOX and Work at the old backend, and a Sieve script."""
+
+    def __init__(self, stack: ExitStack, old: Settings, new: Settings, settings: str = "", standby: str = "") -> None:
+        self.old = stack.enter_context(Dovecot(DIRECTORY / "old", OLD, old, USERS))
+        self.new = stack.enter_context(Dovecot(DIRECTORY / "new", NEW, new, USERS))
+        secret_file(DIRECTORY / "master-password", MASTER_PASSWORD)
+        lines = [
+            f'backends = "{OLD}@old {NEW}@new {standby}"',
+            f'doveadm_password_file = "{secret_file(DIRECTORY / "doveadm-password", DOVEADM_PASSWORD)}"',
+            f"doveadm_backend_port = {DOVEADM_PORT}",
+            settings,
+        ]
+        self.proxy = stack.enter_context(Proxy(DIRECTORY / "proxy", PROXY, "\n".join(lines)))
+        for user in USERS:
+            save(self.old, user, "INBOX")
+            save(self.old, user, old.name(("Work",)))
+            with Sieve(self.old.login(user)) as sieve:
+                sieve.put("main", b"keep;\r\n", is_active=True)
+
+    def expect(self, status: int, phrase: str, *arguments: str) -> Run:
+        run = self.proxy.migrate(*arguments, "--to", "new", "--yes")
+        assert run.status == status and phrase in run.output, f"expected {status} and '{phrase}':\n{run}"
+        return run
+
+    def migrates(self, user: str, *arguments: str) -> Run:
+        run = self.expect(0, "migrated", user, *arguments)
+        self.judge(user, self.new)
+        return run
+
+    def judge(self, user: str, copy: Dovecot) -> None:
+        found = differences(read_mailbox(self.old.login(user)), read_mailbox(copy.login(user)))
+        assert not found, found
+
+    def listed(self, text: str) -> tuple[str, str]:
+        (self.proxy.directory / "list").write_text(text)
+        return "--from", "list"
+
+
+def save(server: Dovecot, user: str, folder: str) -> None:
+    with Imap(server.login(user)) as imap:
+        if folder != "INBOX":
+            imap.command(f"CREATE {folder}")
+        imap.command(f"APPEND {folder}", f"Subject: {user} at {server.address}\r\n\r\nHello.\r\n".encode())
+
+
+def printed(pattern: str, run: Run) -> str:
+    found = re.search(pattern, run.output)
+    assert found, f"no {pattern}:\n{run}"
+    return found[1]
+
+
+def selection(stack: ExitStack) -> None:
+    """A run promises and reports only what it has seen."""
+    site = Site(stack, V23, V24)
+    site.expect(68, "list no account of the domain example.net", "--domain", "example.net")
+    users = site.listed(f"E-Mail;Tag;Name\r\n{ANN};;Lee, Ann\r\n{BEN};new\r\n{BEN};old\r\nx\u202ey@example.org\r\n")
+    plan = site.expect(0, "does not know the user", *users, "--dry-run").output
+    assert plan.count("migrates") == 1 and plan.count("two tags") == 2, plan
+    assert not site.new.home(ANN).exists()
+    run = site.expect(75, "1 migrated, 3 refused", *users)
+    assert "\u202e" not in (site.proxy.directory / run.arguments[-1]).read_text()
+    assert "x\u202ey@example.org" in run.report
+    run = site.expect(0, "2 migrated", "--domain", "example.org")
+    assert run.output.count("could not compare POP3 UIDLs") == 1, run
+    assert all("list = no" in " ".join(line["not_compared"]) for line in run.report.values())
+
+
+def used_inbox(stack: ExitStack) -> None:
+    """Dovecot 2.4 lacks the manual's block for `doveadm fs`."""
+    site = Site(stack, V23, V24)
+    save(site.new, ANN, "INBOX")
+    Path(printed(r"Remove the file (\S+)", site.expect(75, "fs posix", ANN, "--overwrite"))).unlink()
+    site.migrates(ANN)
+
+
+def names(stack: ExitStack) -> None:
+    """The new backend has another separator, lacks a namespace, cannot hold a name, and then has another prefix."""
+    site = Site(stack, replace(V24, storage="mdbox", namespaces=(Namespace("Archive"),)), replace(V24, separator="."))
+    save(site.old, ANN, "Archive/2020")
+    site.migrates(ANN)
+    save(site.old, BEN, "v1.2")
+    kinds = printed(r"--accept ([a-z,]+)", site.expect(75, "its name is v1_2", BEN))
+    site.expect(0, "accepted differences: folders", BEN, "--accept", kinds)
+    site.new.restart(replace(V24, prefix="INBOX/"))
+    site.expect(75, "old prefix within `protocol doveadm`", CLEO)
+    site.new.restart(replace(V24, prefix="INBOX/", more=section("protocol doveadm", section("namespace inbox", "prefix ="))))
+    site.migrates(CLEO)
+
+
+def virtual_folder(stack: ExitStack) -> None:
+    (make_directory(DIRECTORY / "virtual/All") / "dovecot-virtual").write_text("INBOX\n  all\n")
+    location = f"location = virtual:{DIRECTORY}/virtual:INDEX=~/virtual"
+    more = "mail_plugins = virtual\n" + section("namespace virtual", "prefix = Virtual/", "separator = /", location)
+    site = Site(stack, replace(V23, more=more), V24)
+    site.expect(75, "Virtual/All is virtual: leave its namespace out by --exclude", ANN)
+    assert site.expect(0, "migrated", ANN, "--exclude", "Virtual*").report[ANN]["messages"] == 2
+
+
+def uidl_format(stack: ExitStack) -> None:
+    site = Site(stack, replace(V23, more="pop3_uidl_format = UID%u-%v"), V24, LOGINS)
+    site.expect(75, "as by another pop3_uidl_format", ANN)
+    site.expect(0, "accepted differences: uidls", BEN, "--accept", "uidls")
+    site.new.restart(replace(V24, more="pop3_uidl_format = UID%{uid}-%{uidvalidity}"))
+    site.migrates(ANN)
+
+
+def own_command(stack: ExitStack) -> None:
+    """With logins, a command's exit code is not taken on trust."""
+    site = Site(stack, V23, V23, LOGINS)
+    run = site.expect(75, "folder Work: it is missing", ANN, "--run", "true")
+    assert "still at old" in run.output, run
+    site.migrates(ANN, "--run", f"rm -r {site.new.home(ANN)} && cp -a {site.old.home(ANN)} {site.new.home(ANN)}")
+
+
+def group(stack: ExitStack) -> None:
+    """Ann shares a folder with Ben, and he one with Cleo. Her failure in the last pass keeps all three at home."""
+    sharing = replace(V23, has_acl=True, has_sharing=True, storage="mdbox")
+    site = Site(stack, sharing, replace(sharing, version="2.4", storage="maildir"))
+    for owner, guest in ((ANN, BEN), (BEN, CLEO)):
+        with Imap(site.old.login(owner)) as imap:
+            imap.command(f"SETACL Work {guest} lrswi")
+    site.expect(0, f"shares folders with {BEN}", ANN, "--dry-run")
+    site.expect(75, "2 refused", *site.listed(f"{ANN}\n{BEN}\n"))
+    save(site.old, CLEO, "v1.2")
+    everybody = ("--domain", "example.org", "--parallel", "1")
+    site.expect(75, "2 refused, 1 failed", *everybody)
+    assert site.proxy.run("user", "suspend", "--json").output.strip() == "[]"
+    site.expect(0, "3 migrated", *everybody, "--accept", "folders")
+    site.judge(ANN, site.new)
+
+
+def pair(stack: ExitStack) -> None:
+    standby = stack.enter_context(Dovecot(DIRECTORY / "standby", STANDBY, V24, USERS))
+    site = Site(stack, V23, V24, f'[[tag]]\nname = "new"\nstandby = "{STANDBY}"', f"{STANDBY}@new")
+    site.migrates(ANN)
+    site.judge(ANN, standby)
+    save(standby, BEN, "Contracts")
+    site.expect(75, f"backend {STANDBY} has mail", BEN)
+    site.proxy.run("backend", "disable", STANDBY)
+    site.expect(0, "could not compare the other side of the pair (it is down)", CLEO)
+
+
+def wrong_view(stack: ExitStack) -> None:
+    """The master user may open only the INBOX, and the new backend lacks its settings for UIDLs."""
+    plugins = "mail_plugins = acl\n" + section("protocol imap", "mail_plugins = acl imap_acl")
+    site = Site(stack, replace(V23, more=f"{plugins}\n{section('plugin', 'acl = vfile')}"), V24, LOGINS)
+    with Imap(site.old.login(BEN)) as imap:
+        imap.command(f"SETACL INBOX {MASTER_USER} lrswipkxtea")
+    for user in (ANN, BEN):
+        site.expect(75, "by acl_user", user, "--imapc")
+    site.old.restart(replace(V23, has_acl=True))
+    site.expect(75, "lacks the plugin pop3_migration", ANN, "--imapc")
+    site.new.restart(replace(V24, more=PULLING[: PULLING.index("namespace")] + "}"))
+    site.expect(75, "lacks the namespace POP3-MIGRATION/", ANN, "--imapc")
+    site.new.restart(replace(V24, more=PULLING))
+    assert "no way back" in site.migrates(ANN, "--imapc").output
+
+
+def unlisted(stack: ExitStack) -> None:
+    """dsync copies a namespace with `list = no`, and spares foreign mail in it. imapc needs it listed."""
+    archive = (Namespace("Archive", listing="no"),)
+    site = Site(stack, replace(V23, namespaces=archive), replace(V24, namespaces=archive, more=PULLING), LOGINS)
+    for user in USERS:
+        save(site.old, user, "Archive/2020")
+    site.migrates(ANN)
+    save(site.new, BEN, "Archive/2021")
+    site.expect(75, "never had (folder Archive/2021: 1 message)", BEN)
+    site.expect(75, "its namespace needs list = children", CLEO, "--imapc")
+    site.old.restart(replace(V23, namespaces=(Namespace("Archive", listing="children"),)))
+    site.migrates(CLEO, "--imapc")
+
+
+def tls(stack: ExitStack) -> None:
+    """imapc is as private as the logins, and verifies the old backend if they do."""
+    certificate, key = DIRECTORY / "backend.crt", DIRECTORY / "backend.key"
+    request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2 -subj /CN=backend"
+    extensions = f"-addext subjectAltName=IP:{OLD},IP:{NEW} -addext basicConstraints=CA:FALSE"
+    subprocess.run(f"{request} {extensions} -keyout {key} -out {certificate}".split(), check=True, capture_output=True)
+    old = replace(V23, more=f"ssl = yes\nssl_cert = <{certificate}\nssl_key = <{key}")
+    new = f"ssl = yes\nssl_server_cert_file = {certificate}\nssl_server_key_file = {key}\n{PULLING}"
+    site = Site(stack, old, replace(V24, more=new), f'{LOGINS}ssl_client_ca_file = "{certificate}"')
+    site.expect(75, "needs the CA of the old one in ssl_client_ca_file", ANN, "--imapc")
+    site.new.restart(replace(V24, more=f"{new}\nssl_client_ca_file = {certificate}"))
+    known = len(site.old.log())
+    site.expect(0, "migrated", ANN, "--imapc")
+    logins = re.findall(r"Login: user=.*", site.old.log()[known:])
+    assert logins and all(", TLS" in login for login in logins), logins
+    site.judge(ANN, site.new)
+
+
+BY_DSYNC = (selection, used_inbox, names, virtual_folder, group, pair)
+WITH_LOGINS = (uidl_format, own_command, wrong_view, unlisted, tls)
+CASES: dict[str, Callable[[ExitStack], None]] = {case.__name__: case for case in (*BY_DSYNC, *WITH_LOGINS)}
+
+
+def main() -> None:
+    if not set(sys.argv[1:]) <= set(CASES):
+        sys.exit(f"the cases are: {', '.join(CASES)}")
+    isolation.enter()
+    failed = []
+    for name in sys.argv[1:] or CASES:
+        with ExitStack() as stack:
+            stack.callback(shutil.rmtree, make_directory(DIRECTORY))
+            try:
+                CASES[name](stack)
+                print(f"ok: {name}")
+            except AssertionError as error:
+                print(f"FAILED: {name}: {error}")
+                failed.append(name)
+    if failed:
+        sys.exit(f"failed: {' '.join(failed)}")
+
+
+if __name__ == "__main__":
+    main()
