@@ -93,6 +93,9 @@ impl CommandAnswer {
         let error = error.map(|line| {
             // Behind the name of the process.
             let start = memchr::memmem::find(line, b": ").map_or(1, |at| at + 2);
+            if memchr::memmem::find(line, b"Raw backtrace").is_some() {
+                return "Dovecot has crashed; see the logs of the backends".to_owned();
+            }
             // The cause stands last, behind paths.
             line[start..].chunks(200).take(3).map(shown).collect()
         });

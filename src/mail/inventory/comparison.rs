@@ -38,6 +38,8 @@ pub struct History<'a> {
     pub left: Option<u64>,
     /// The original before the mirror that has just ended.
     pub before_mirror: Option<&'a MailInventory>,
+    /// The folders of the copy at a time when it had no foreign mail.
+    pub checked_copy: Option<&'a MailInventory>,
     /// The two servers may give one message different sizes.
     pub sizes_may_differ: bool,
 }
@@ -49,10 +51,8 @@ pub struct Comparison<'a> {
     pub(super) copy: &'a MailInventory,
     /// Each original with its copy.
     pub(super) pairs: Vec<(&'a Folder, &'a Folder)>,
-    /// The originals without a copy.
     missing: Vec<&'a Folder>,
-    /// The folders that only the copy has.
-    pub(super) surplus: Vec<&'a Folder>,
+    surplus: Vec<&'a Folder>,
 }
 
 /// A field of a message, and its words.
@@ -132,6 +132,11 @@ impl<'a> Comparison<'a> {
         &self.missing
     }
 
+    /// The folders that only the copy has.
+    pub fn surplus(&self) -> &[&'a Folder] {
+        &self.surplus
+    }
+
     /// The originals whose copy is missing, or has other counters. The inventories need no messages.
     pub fn outdated(&self) -> impl Iterator<Item = &'a Folder> {
         let others = (self.pairs.iter()).filter(|(original, copy)| {
@@ -166,8 +171,15 @@ impl<'a> Comparison<'a> {
         let known = BTreeSet::from_iter(messages.map(identity));
         let of_folder = |(original, copy): (Option<&Folder>, &Folder)| {
             let original = original.filter(|original| copy.mirrors(original));
+            let mut checked = history
+                .checked_copy
+                .iter()
+                .flat_map(|checked| &checked.folders);
+            let checked_below = checked
+                .find(|earlier| earlier.mirrors(copy))
+                .and_then(|earlier| earlier.uid_next);
             let is_foreign = |(uid, message): &(&u64, &Message)| match original {
-                _ if known.contains(&identity(message)) => false,
+                _ if known.contains(&identity(message)) || Some(**uid) < checked_below => false,
                 Some(original) => !original.has_expunged(**uid),
                 None => left.is_none_or(|left| message.saved > left),
             };
@@ -236,8 +248,10 @@ fn about(inventory: &MailInventory, folder: &Folder, what: &str) -> String {
 }
 
 impl Folder {
-    fn mirrors(&self, original: &Folder) -> bool {
-        self.guid == original.guid && self.uid_validity == original.uid_validity
+    /// Whether it is a copy of that folder. The GUID counts where the original shows one.
+    pub fn mirrors(&self, original: &Folder) -> bool {
+        (original.guid.is_none() || self.guid == original.guid)
+            && self.uid_validity == original.uid_validity
     }
 
     /// Whether it has never had a message.

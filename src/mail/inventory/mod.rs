@@ -105,7 +105,7 @@ pub struct Folder {
     pub guid: Option<String>,
     /// The UIDVALIDITY.
     pub uid_validity: u64,
-    /// The UIDNEXT, which Courier does not show.
+    /// The UIDNEXT, if the server shows it.
     pub uid_next: Option<u64>,
     count: usize,
     /// By UID.
@@ -130,6 +130,15 @@ impl Folder {
         })
     }
 
+    /// The UIDs of each group of messages with one GUID. The messages need their origins.
+    pub fn duplicate_guids(&self) -> Vec<Vec<u64>> {
+        let mut groups: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
+        for (uid, message) in &self.messages {
+            groups.entry(message.identity).or_default().push(*uid);
+        }
+        groups.into_values().filter(|uids| uids.len() > 1).collect()
+    }
+
     /// Whether it has no message now.
     pub fn is_empty(&self) -> bool {
         self.count == 0
@@ -148,6 +157,14 @@ pub struct MailInventory {
 }
 
 impl MailInventory {
+    /// An outline that has only this folder.
+    pub fn of_folder(folder: Folder) -> MailInventory {
+        MailInventory {
+            folders: vec![folder],
+            ..MailInventory::default()
+        }
+    }
+
     /// How this backend spells folders.
     pub fn naming(&self) -> &Naming {
         &self.naming
@@ -202,10 +219,13 @@ fn hash(value: impl Hash) -> u64 {
     hasher.finish()
 }
 
-/// `\Recent` belongs to a session, and does not count.
+/// `\Recent` belongs to a session, and Dovecot adds its keywords for attachments whenever it parses a message.
 fn hash_flags<'a>(flags: impl Iterator<Item = &'a str>) -> u64 {
+    const IGNORED: [&str; 3] = ["\\recent", "$hasattachment", "$hasnoattachment"];
     let flags = flags.map(str::to_lowercase);
-    hash(BTreeSet::from_iter(flags.filter(|flag| flag != "\\recent")))
+    hash(BTreeSet::from_iter(
+        flags.filter(|flag| !IGNORED.contains(&&**flag)),
+    ))
 }
 
 fn number<T: std::str::FromStr>(text: &str) -> Result<T, InventoryError> {

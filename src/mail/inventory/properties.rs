@@ -21,6 +21,8 @@ pub enum Property {
     Script(String),
     /// The value is the name of the active Sieve script.
     ActiveScript,
+    /// An active script that is a plain file, such as `~/.dovecot.sieve`. No command shows its text, so the value is empty.
+    ScriptFile,
     /// An entry of an ACL. The value has the rights, sorted.
     Acl {
         /// The folder of the ACL.
@@ -44,7 +46,9 @@ impl Property {
     pub fn kind(&self) -> DifferenceKind {
         match self {
             Property::Subscription(_) => DifferenceKind::Subscriptions,
-            Property::Script(_) | Property::ActiveScript => DifferenceKind::Sieve,
+            Property::Script(_) | Property::ActiveScript | Property::ScriptFile => {
+                DifferenceKind::Sieve
+            }
             Property::Acl { .. } => DifferenceKind::Acl,
             Property::Metadata { .. } => DifferenceKind::Metadata,
             Property::Uidls => DifferenceKind::Uidls,
@@ -82,6 +86,7 @@ impl Property {
             Property::Metadata { folder, entry } => {
                 format!("folder {}, METADATA {}", naming.shown(folder), text(entry))
             }
+            Property::ScriptFile => "the plain file of the active Sieve script".to_owned(),
             Property::Uidls => "the list of POP3 UIDLs".to_owned(),
         }
     }
@@ -121,6 +126,11 @@ impl Properties {
         self.insert(Property::Uidls, uidls.concat());
     }
 
+    /// Whether the backend has a value for it.
+    pub fn contains(&self, property: &Property) -> bool {
+        self.values.contains_key(property)
+    }
+
     /// Notes that all values of a kind were added.
     pub fn complete(&mut self, kind: DifferenceKind) {
         self.seen.insert(kind);
@@ -149,7 +159,7 @@ impl Comparison<'_> {
     /// A kind that the original has not shown is left alone. So are the properties of folders without a counterpart.
     pub fn corrections(&self, original: &Properties, copy: &Properties) -> Vec<Correction> {
         let wanted = self.translated(original, copy);
-        let own_folders = BTreeSet::from_iter(self.surplus.iter().map(|folder| &folder.name));
+        let own_folders = BTreeSet::from_iter(self.surplus().iter().map(|folder| &folder.name));
         let counts = |property: &Property| match property {
             Property::Subscription(folder)
             | Property::Acl { folder, .. }
@@ -176,6 +186,27 @@ impl Comparison<'_> {
             }
         };
         changed.chain(surplus).map(correction).collect()
+    }
+
+    /// Whether a Sieve script names a folder that the copy spells otherwise.
+    pub fn has_script_with_old_name(&self, original: &Properties) -> bool {
+        let respelled = self
+            .pairs
+            .iter()
+            .filter(|(original, copy)| original.name != copy.name);
+        let mut names = respelled
+            .map(|(folder, _)| format!("\"{}\"", self.original.naming.decoded(&folder.name)));
+        let scripts = Vec::from_iter(
+            original
+                .values
+                .iter()
+                .filter(|(property, _)| matches!(property, Property::Script(_))),
+        );
+        names.any(|name| {
+            scripts
+                .iter()
+                .any(|(_, text)| memchr::memmem::find(text, name.as_bytes()).is_some())
+        })
     }
 
     /// The values of the original, under the folder names of the copy.
@@ -213,7 +244,10 @@ impl Comparison<'_> {
                 Property::Acl { folder: name, .. } | Property::Metadata { folder: name, .. } => {
                     *name = folder(name)?;
                 }
-                Property::Script(_) | Property::ActiveScript | Property::Uidls => {}
+                Property::Script(_)
+                | Property::ActiveScript
+                | Property::ScriptFile
+                | Property::Uidls => {}
             }
             Some((property, value))
         };
@@ -231,6 +265,9 @@ impl Comparison<'_> {
                 return uidl_difference(wanted, found);
             }
             (Some(_), Some(_)) => "it differs",
+            (Some(_), None) if *property == Property::ScriptFile => {
+                "it is missing, since dsync keeps the newer script: `touch` it at the old backend"
+            }
             (Some(_), None) => "it is missing",
             (None, _) => "only the copy has it",
         };

@@ -19,7 +19,7 @@ use crate::dialogue::backend::{BackendQuirks, Outcome, StartTls};
 use crate::origin::Origin;
 use crate::sasl::Credentials;
 use crate::text::shown;
-use crate::{Protocol, Secret};
+use crate::{Protocol, Refusal, Secret};
 pub use reply::{Reply, ReplyFramer};
 pub use value::{Value, quoted};
 
@@ -29,7 +29,7 @@ pub enum ClientError {
     /// The server has rejected the credentials, in these words.
     #[error("it rejects the login: {0}")]
     Rejected(String),
-    /// The login has failed before the server could judge the credentials.
+    /// The login has failed in a way that says nothing about the account, as at a limit.
     #[error("the login has failed: {0}")]
     NoLogin(String),
     /// A reply exceeds the limit.
@@ -118,7 +118,17 @@ impl MailboxClient {
                 self.framer.receive(&behind)?;
                 Ok(Progress::Done(Reply::default()))
             }
-            Some(Outcome::Refused(_, words)) => Err(ClientError::Rejected(shown(&words))),
+            Some(Outcome::Refused(refusal, words)) => Err(match refusal {
+                Refusal::Other { code, .. }
+                    if matches!(&code[..], b"LIMIT" | b"IN-USE" | b"INUSE") =>
+                {
+                    ClientError::NoLogin(shown(&words))
+                }
+                Refusal::Credentials | Refusal::Other { .. } => {
+                    ClientError::Rejected(shown(&words))
+                }
+                _ => ClientError::NoLogin(shown(&words)),
+            }),
             Some(Outcome::NoMethod(_, why) | Outcome::Failed { why, .. }) => {
                 Err(ClientError::NoLogin(why))
             }

@@ -155,7 +155,14 @@ impl ReplyFramer {
             return false;
         };
         self.reply.is_ok = begins(status, b"OK") || begins(status, b"+OK");
-        self.reply.status = shown(status);
+        // ManageSieve has the errors of a script in a literal, one on each line.
+        let lines = status
+            .split(|byte| *byte == b'\n')
+            .map(<[u8]>::trim_ascii_end);
+        let mut texts = lines.filter(|line| {
+            self.protocol != Protocol::ManageSieve || announced_literal(line).is_none()
+        });
+        self.reply.status = shown(texts.next().unwrap_or_default());
         !(self.is_list && self.reply.is_ok)
     }
 }

@@ -45,7 +45,9 @@ def leave(new: Dovecot, user: UserPlan) -> None:
 def remove_mail(new: Dovecot, user: UserPlan) -> None:
     """Expunges the mail that only the new backend has. Its folder stays."""
     folder = new.settings.name(FOREIGN_FOLDER) if Leftover.FOREIGN_FOLDER in user.leftovers else "INBOX"
-    new.doveadm("expunge", "-u", user.name, "mailbox", folder, "all")
+    with Imap(new.login(user.name)) as imap:
+        for command in (f"SELECT {folder}", "STORE 1:* +FLAGS \\Deleted", "EXPUNGE"):
+            imap.command(command)
 
 
 @contextmanager

@@ -4,10 +4,12 @@
 Needs root and `tests/setup.sh`. The variables are those of run.py.
 """
 
+import os
 import re
 import shutil
 import subprocess
 import sys
+import time
 from collections.abc import Callable
 from contextlib import ExitStack
 from dataclasses import replace
@@ -22,9 +24,10 @@ from clients import Imap, Sieve
 from dovecot import MASTER_PASSWORD, MASTER_USER, Dovecot
 from dovecot_settings import DOVEADM_PASSWORD, DOVEADM_PORT, Namespace, Settings, section
 from isolation import SITE, make_directory
-from judge import differences, read_mailbox
+from judge import differences, lost_mail, read_mailbox
 from proxy import Proxy, Run, secret_file
-from servers import NEW, OLD, PROXY
+from relay import relay
+from servers import NEW, OLD, PORT_BEHIND_RELAY, PROXY
 
 ANN, BEN, CLEO = USERS = ("ann@example.org", "ben@example.org", "cleo@example.org")
 STANDBY = "127.0.2.22"
@@ -81,6 +84,10 @@ def save(server: Dovecot, user: str, folder: str) -> None:
         imap.command(f"APPEND {folder}", f"Subject: {user} at {server.address}\r\n\r\nHello.\r\n".encode())
 
 
+def for_doveadm(setting: str) -> str:
+    return section("protocol doveadm", section("namespace inbox", setting))
+
+
 def printed(pattern: str, run: Run) -> str:
     found = re.search(pattern, run.output)
     assert found, f"no {pattern}:\n{run}"
@@ -121,8 +128,94 @@ def names(stack: ExitStack) -> None:
     site.expect(0, "accepted differences: folders", BEN, "--accept", kinds)
     site.new.restart(replace(V24, prefix="INBOX/"))
     site.expect(75, "old prefix within `protocol doveadm`", CLEO)
-    site.new.restart(replace(V24, prefix="INBOX/", more=section("protocol doveadm", section("namespace inbox", "prefix ="))))
+    site.new.restart(replace(V24, prefix="INBOX/", more=for_doveadm("prefix =")))
     site.migrates(CLEO)
+
+
+def separator(stack: ExitStack) -> None:
+    """Dovecot 2.3.19 crashes at a nested name if the other side has another separator, and has deleted a folder."""
+    site = Site(stack, replace(V23, separator="."), V24)
+    save(site.old, ANN, "Work.2020")
+    with Imap(site.new.login(ANN)) as imap:
+        for command in ("CREATE", "SUBSCRIBE", "UNSUBSCRIBE", "DELETE"):
+            imap.command(f"{command} Gone")
+    site.expect(75, "give the new backend the old one within `protocol doveadm`", ANN)
+    site.new.restart(replace(V24, more=for_doveadm("separator = .")))
+    site.migrates(ANN)
+
+
+def script_file(stack: ExitStack) -> None:
+    """The active script is a plain file, and the new backend has a newer stock script."""
+    site = Site(stack, V23, V24)
+    script = site.old.home(ANN) / ".dovecot.sieve"
+    script.unlink()
+    script.write_text("discard;\n")
+    os.utime(script, (1_500_000_000, 1_500_000_000))
+    with Sieve(site.new.login(ANN)) as sieve:
+        sieve.put("stock", b"keep;\r\n", is_active=True)
+    site.expect(75, "`touch` it at the old backend", ANN)
+    # dsync compares whole seconds.
+    time.sleep(1)
+    script.touch()
+    assert "could not compare the text" in site.migrates(ANN).output
+    assert (site.new.home(ANN) / script.name).read_text() == "discard;\n"
+
+
+def lost_source(stack: ExitStack) -> None:
+    """The old backend loses a mailbox after the first pass. The last one must not delete the only copy."""
+    actions = stack.enter_context(relay(NEW, DOVEADM_PORT, PORT_BEHIND_RELAY))
+    site = Site(stack, V23, replace(V24, storage="mdbox", doveadm_port=PORT_BEHIND_RELAY))
+    before = read_mailbox(site.old.login(ANN))
+
+    def lose() -> None:
+        shutil.rmtree(site.old.home(ANN))
+        read_mailbox(site.old.login(ANN))
+
+    actions[ANN] = lose
+    site.expect(75, "never had", ANN)
+    assert not lost_mail(before, read_mailbox(site.new.login(ANN)))
+
+
+def stock_settings(stack: ExitStack) -> None:
+    """A global ACL and a default script of the new backend are no differences. An outdated `fileinto` is named."""
+    (DIRECTORY / "default.sieve").write_text("keep;\n")
+    script = section("sieve_script site", "type = default", "name = site", f"path = {DIRECTORY}/default.sieve")
+    acl = section("namespace inbox", section("mailbox *", section("acl user=admin", "rights = lr")))
+    new = replace(V24, has_acl=True, separator=".", more=f"{script}\n{acl}")
+    site = Site(stack, replace(V24, has_acl=True), new, LOGINS)
+    with Sieve(site.old.login(ANN)) as sieve:
+        sieve.command('SETACTIVE ""')
+    save(site.old, BEN, "Work/2020")
+    with Sieve(site.old.login(BEN)) as sieve:
+        sieve.put("main", b'require "fileinto"; fileinto "Work/2020";')
+    report = site.expect(0, "3 migrated", "--domain", "example.org").report
+    assert [user for user in USERS if "where Sieve files" in str(report[user]["not_compared"])] == [BEN], report
+
+
+def public_name(stack: ExitStack) -> None:
+    """A personal folder has the name of a public one at the new backend, whose mail must stay."""
+    path = f"mail_path = {make_directory(DIRECTORY / 'public')}"
+    public = section("namespace public", "type = public", "prefix = Team/", "separator = /", path)
+    site = Site(stack, V23, replace(V24, more=f"{PULLING}{public}"), LOGINS)
+    save(site.new, BEN, "Team/Sales")
+    save(site.old, ANN, "Team/Sales")
+    for options in (["--imapc"], []):
+        site.expect(75, "rename that one", ANN, "--overwrite", *options)
+    assert BEN in site.new.doveadm("fetch", "-u", BEN, "hdr.subject", "mailbox", "Team/Sales")
+    with Imap(site.old.login(ANN)) as imap:
+        imap.command("RENAME Team/Sales Sales")
+    site.migrates(ANN)
+
+
+def mbox(stack: ExitStack) -> None:
+    """Messages without Date and Message-ID have one GUID there. These have the same size too."""
+    site = Site(stack, replace(V23, storage="mbox"), replace(V24, more=PULLING), LOGINS)
+    with Imap(site.old.login(ANN)) as imap:
+        for number in range(2):
+            imap.command("APPEND Work", f"Subject: {number}\r\n\r\nText {number}.\r\n".encode())
+    site.expect(75, "which dsync would mix up: use --imapc", ANN)
+    site.migrates(ANN, "--imapc")
+    site.migrates(BEN)
 
 
 def virtual_folder(stack: ExitStack) -> None:
@@ -190,6 +283,8 @@ def wrong_view(stack: ExitStack) -> None:
     site.expect(75, "lacks the plugin pop3_migration", ANN, "--imapc")
     site.new.restart(replace(V24, more=PULLING[: PULLING.index("namespace")] + "}"))
     site.expect(75, "lacks the namespace POP3-MIGRATION/", ANN, "--imapc")
+    site.new.restart(replace(V24, more=PULLING + section("namespace inbox", "mail_path = ~/maildir")))
+    site.expect(75, "mail_path outside the namespace", ANN, "--imapc")
     site.new.restart(replace(V24, more=PULLING))
     assert "no way back" in site.migrates(ANN, "--imapc").output
 
@@ -226,8 +321,8 @@ def tls(stack: ExitStack) -> None:
     site.judge(ANN, site.new)
 
 
-BY_DSYNC = (selection, used_inbox, names, virtual_folder, group, pair)
-WITH_LOGINS = (uidl_format, own_command, wrong_view, unlisted, tls)
+BY_DSYNC = (selection, used_inbox, names, separator, script_file, lost_source, virtual_folder, group, pair)
+WITH_LOGINS = (stock_settings, mbox, public_name, uidl_format, own_command, wrong_view, unlisted, tls)
 CASES: dict[str, Callable[[ExitStack], None]] = {case.__name__: case for case in (*BY_DSYNC, *WITH_LOGINS)}
 
 

@@ -23,6 +23,8 @@ BUILT_IN_SERVER_ENTRIES = {"/shared/admin", "/shared/comment", "/shared/motd"}
 OWNER_RIGHTS = set("lrswikxtea")
 # RFC 4314 keeps these two letters as other names for k, x, t and e.
 OBSOLETE_RIGHTS = set("cd")
+# Newer Dovecots set the keywords whenever a client reads a message.
+SERVER_FLAGS = {"\\recent", "$hasattachment", "$hasnoattachment"}
 
 
 @dataclass(frozen=True)
@@ -30,7 +32,7 @@ class Message:
     digest: str
     size: int
     arrival: datetime
-    # Sorted, in lower case, without \Recent.
+    # Sorted, in lower case, without SERVER_FLAGS.
     flags: tuple[str, ...]
 
 
@@ -160,7 +162,7 @@ class ImapReader:
                     digest=digest(items[b"BODY[]"]),
                     size=int(items[b"RFC822.SIZE"]),
                     arrival=datetime.strptime(items[b"INTERNALDATE"].decode().strip(), "%d-%b-%Y %H:%M:%S %z"),
-                    flags=tuple(sorted({flag.decode().lower() for flag in items[b"FLAGS"]} - {"\\recent"})),
+                    flags=tuple(sorted({flag.decode().lower() for flag in items[b"FLAGS"]} - SERVER_FLAGS)),
                 )
         return messages
 

@@ -141,7 +141,9 @@ class Trial:
             self._note(user, "cannot work during the first pass", [error])
 
     def _judge(self, user: UserPlan) -> None:
-        automatic = [(name,) for name in self._plan.new.automatic]
+        # Dovecot may make a folder of a namespace's root.
+        roots = [space.name for space in self._plan.new.namespaces]
+        automatic = [(name,) for name in (*self._plan.new.automatic, *roots)]
         try:
             found = differences(self._expected[user], self._read_new(user), automatic)
         except (OSError, Rejected) as error:

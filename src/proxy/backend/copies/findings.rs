@@ -1,9 +1,9 @@
 //! Compares an account with its copy, corrects what no mirror does, and gives the verdict.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use homing_mail::inventory::doveadm::Detail;
-use homing_mail::inventory::{Comparison, Correction, Difference};
+use homing_mail::inventory::{Comparison, Correction, Difference, Property};
 use homing_wire::copy::DifferenceKind::{self, Acl, Metadata, Sieve, Subscriptions, Uidls};
 use homing_wire::copy::{CopyMethod, CopyStatus, StartCopy};
 use homing_wire::words::first_few;
@@ -28,20 +28,28 @@ const PROPERTIES: [(DifferenceKind, &str); 5] = [
         "METADATA (the old backend offers no access to it)",
     ),
 ];
+const OLD_NAMES: &str =
+    "where Sieve files mail (a script names a folder by the old prefix or separator): correct it";
+const SCRIPT_FILE: &str =
+    "the text of an active Sieve script that is a plain file (dsync keeps the newer one)";
 
 /// The result of one comparison, by all views.
 #[derive(Default)]
 pub(super) struct Findings {
-    pub differences: Vec<Difference>,
+    differences: Vec<Difference>,
     /// The kinds of properties that some view has shown at the source.
     seen: BTreeSet<DifferenceKind>,
     messages: u64,
+    /// Further things that were not compared.
+    gaps: BTreeSet<&'static str>,
 }
 
 impl Findings {
     /// Compares by one more view of the source and of the target.
     pub fn compare(&mut self, views: [&dyn View; 2], method: CopyMethod) -> Result<(), CopyError> {
-        let kinds = BTreeSet::from(PROPERTIES.map(|(kind, _)| kind));
+        let mut kinds = BTreeSet::from(PROPERTIES.map(|(kind, _)| kind));
+        // IMAP shows less of an ACL than doveadm, and cannot always tell a global one.
+        kinds.retain(|kind| *kind != Acl || !self.seen.contains(kind));
         let [(original, wanted), (copy, found)] = both(views, |view| {
             let mail = view.mail(Detail::States)?;
             let properties = view.properties(&mail, &kinds)?;
@@ -49,6 +57,16 @@ impl Findings {
         })?;
         let comparison = Comparison::new(&original, &copy);
         self.differences.extend(comparison.differences());
+        self.gaps.extend(
+            wanted
+                .contains(&Property::ScriptFile)
+                .then_some(SCRIPT_FILE),
+        );
+        self.gaps.extend(
+            comparison
+                .has_script_with_old_name(&wanted)
+                .then_some(OLD_NAMES),
+        );
         self.seen.extend(wanted.seen());
         self.messages = self.messages.max(copy.message_count());
 
@@ -75,22 +93,32 @@ impl Findings {
         let kinds = BTreeSet::from_iter(tried.iter().map(|correction| correction.difference.kind));
         let mut remaining = comparison.corrections(&wanted, &target.properties(&copy, &kinds)?);
         remaining.retain(|correction| kinds.contains(&correction.difference.kind));
-        for Correction {
-            property,
-            wanted,
-            mut difference,
-        } in remaining
-        {
-            let attempt = tried
+        let outcomes = BTreeMap::from_iter(
+            tried
                 .iter()
-                .position(|correction| correction.property == property);
-            match attempt.map(|position| &rejections[position]) {
-                Some(Some(why)) => difference.text += &format!(" ({why})"),
-                // The target subscribes to this folder by its configuration.
-                Some(None) if difference.kind == Subscriptions && wanted.is_none() => continue,
-                _ => {}
+                .map(|correction| &correction.property)
+                .zip(&rejections),
+        );
+        // What is still there after its removal has succeeded comes from the target's configuration.
+        let is_configured = |correction: &Correction| {
+            correction.wanted.is_none() && outcomes.get(&correction.property) == Some(&&None)
+        };
+        let has_default_script = remaining.iter().any(|correction| {
+            correction.property == Property::ActiveScript && is_configured(correction)
+        });
+        for mut correction in remaining
+            .into_iter()
+            .filter(|correction| !is_configured(correction))
+        {
+            if let Some(Some(why)) = outcomes.get(&correction.property) {
+                if why.contains("delete the default Sieve")
+                    || has_default_script && why.contains("delete the active Sieve")
+                {
+                    continue;
+                }
+                correction.difference.text += &format!(" ({why})");
             }
-            self.differences.push(difference);
+            self.differences.push(correction.difference);
         }
         Ok(())
     }
@@ -98,6 +126,25 @@ impl Findings {
     /// The differences that fail the user.
     pub fn unaccepted(&self, request: &StartCopy) -> impl Iterator<Item = &Difference> {
         (self.differences.iter()).filter(|difference| !request.accept.contains(&difference.kind))
+    }
+
+    /// The differences in folders and messages. Accepted ones count too, since another mirror may still avoid that loss.
+    pub fn due_for_mirror(&self) -> Vec<&Difference> {
+        let is_of_mail =
+            |difference: &&Difference| PROPERTIES.iter().all(|(kind, _)| *kind != difference.kind);
+        self.differences.iter().filter(is_of_mail).collect()
+    }
+
+    /// The differences that fail the user unless their folder is copied again.
+    pub fn damaged(&self, request: &StartCopy) -> Vec<&Difference> {
+        self.unaccepted(request)
+            .filter(|difference| difference.damaged.is_some())
+            .collect()
+    }
+
+    /// Whether the user's active Sieve script is a plain file, whose text only dsync can read.
+    pub fn has_script_file(&self) -> bool {
+        self.gaps.contains(SCRIPT_FILE)
     }
 
     /// Fails unless the operator has accepted each difference.
@@ -118,7 +165,11 @@ impl Findings {
         Ok(CopyStatus {
             messages: self.messages,
             accepted: kinds.into_iter().collect(),
-            not_compared: unseen.map(|(_, words)| (*words).to_owned()).collect(),
+            not_compared: unseen
+                .map(|(_, words)| *words)
+                .chain(self.gaps.iter().copied())
+                .map(str::to_owned)
+                .collect(),
             ..CopyStatus::default()
         })
     }

@@ -6,6 +6,7 @@
 //! |---|---|
 //! | `steps` | what each step does |
 //! | `transfer` | the two passes to one target |
+//! | `first_passes` | what the first pass leaves for the last one |
 //! | `mirror` | the command by which the target copies |
 //! | `findings` | compares, corrects, and gives the verdict |
 //! | `sharing` | with whom the user shares folders |
@@ -20,6 +21,7 @@ mod auth;
 mod backends;
 mod connection;
 mod findings;
+mod first_passes;
 mod hold;
 mod home;
 mod login;
@@ -43,6 +45,7 @@ use homing_wire::identity::BackendId;
 use parking_lot::Mutex;
 
 use crate::registry::Registry;
+use first_passes::FirstPasses;
 pub(crate) use login::migration_login_warning;
 
 /// Most steps at a time: twice the highest `--parallel`.
@@ -84,14 +87,17 @@ struct CopyJob {
 
 /// The steps that run, and those that have ended lately.
 #[derive(Default)]
-pub struct Copies(Mutex<BTreeMap<String, CopyJob>>);
+pub struct Copies {
+    jobs: Mutex<BTreeMap<String, CopyJob>>,
+    first_passes: FirstPasses,
+}
 
 impl Copies {
     /// How many copies of a mailbox run. Each counts as a session for a suspension, so that no migration goes on beside
     /// the copy of another.
     pub fn running(&self, mailbox: &[u8]) -> usize {
         let key = home_key(mailbox);
-        let jobs = self.0.lock();
+        let jobs = self.jobs.lock();
         jobs.values()
             .filter(|job| job.mailbox.as_deref() == Some(&key))
             .count()
@@ -99,7 +105,7 @@ impl Copies {
 
     /// The state of a step, with the listed users from `first` on. `None`: there is no such step.
     pub fn status(&self, id: &str, first: usize) -> Option<CopyStatus> {
-        let mut jobs = self.0.lock();
+        let mut jobs = self.jobs.lock();
         let job = jobs.get_mut(id)?;
         job.touched = clock::mono();
         let end = first.saturating_add(PART).min(job.users.len());
@@ -113,7 +119,7 @@ impl Copies {
     fn add(&self, mailbox: Option<Vec<u8>>) -> Result<String, CopyError> {
         let now = clock::mono();
         let is_running = |job: &CopyJob| job.status.state == CopyState::Running;
-        let mut jobs = self.0.lock();
+        let mut jobs = self.jobs.lock();
         jobs.retain(|_, job| is_running(job) || now.since(job.touched) < RESULT_LIFETIME);
         if jobs.values().filter(|job| is_running(job)).count() >= MAX_RUNNING {
             let text = format!("{MAX_RUNNING} copies are in progress at this proxy");
@@ -154,7 +160,7 @@ impl Copies {
             status,
             touched: clock::mono(),
         };
-        self.0.lock().insert(id.to_owned(), job);
+        self.jobs.lock().insert(id.to_owned(), job);
     }
 }
 
@@ -169,7 +175,7 @@ struct Tier {
 impl Tier {
     /// Changes the status that is shown while the step runs.
     fn show_progress(&self, change: impl FnOnce(&mut CopyStatus)) {
-        if let Some(job) = self.registry.copies.0.lock().get_mut(&self.job) {
+        if let Some(job) = self.registry.copies.jobs.lock().get_mut(&self.job) {
             change(&mut job.status);
         }
     }

@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use super::account::{Account, ClientView, DoveadmSession, DoveadmView, View, both};
 use super::backends::{Caller, CopyBackend};
-use super::transfer::{TargetState, Transfer, repeated};
+use super::transfer::{Transfer, repeated};
 use super::{CopyError, Tier, auth, home, privacy, sharing};
 
 /// A large directory takes minutes to list its users.
@@ -252,31 +252,41 @@ impl Step<'_> {
         }
         let mut states = BTreeMap::new();
         if let Standby::Running(standby) = self.standby()? {
-            states.insert("standby", self.transfer(&standby)?.first_pass()?);
+            states.insert(standby.id, self.transfer(&standby)?.first_pass()?);
         }
         let state = self.transfer(&self.target)?.first_pass()?;
         let messages = state.messages;
-        states.insert("target", state);
+        states.insert(self.target.id, state);
+        let tier = self.caller.tier;
+        tier.registry.copies.first_passes.keep(&tier.job, states);
         Ok(CopyStatus {
             messages,
-            target_state: serde_json::to_string(&states).ok(),
+            target_state: Some(tier.job.clone()),
             ..self.find_sharers()?
         })
     }
 
     fn last_pass(&self) -> Result<CopyStatus, CopyError> {
-        let states = self.request.target_state.as_deref().unwrap_or_default();
-        let mut states: BTreeMap<&str, TargetState> =
-            serde_json::from_str(states).unwrap_or_default();
-        let mut state = |side| states.remove(side).unwrap_or_default();
+        let id = self.request.target_state.as_deref().unwrap_or_default();
+        let mut states = self
+            .caller
+            .tier
+            .registry
+            .copies
+            .first_passes
+            .take(id)
+            .unwrap_or_default();
+        let mut state = |backend: &CopyBackend| states.remove(&backend.id).unwrap_or_default();
         let standby = self.standby()?;
         if let Standby::Running(standby) = &standby {
-            let result = self.transfer(standby)?.last_pass(&state("standby"));
+            let result = self.transfer(standby)?.last_pass(&state(standby));
             result.map_err(|error| {
                 error.with_remedy(&format!("That concerns the standby, {standby}"))
             })?;
         }
-        let mut status = self.transfer(&self.target)?.last_pass(&state("target"))?;
+        let mut status = self
+            .transfer(&self.target)?
+            .last_pass(&state(&self.target))?;
         if let Standby::LeftOut(why) = standby {
             status.not_compared.push(format!(
                 "the other side of the pair ({why}): replicate the mail to it"

@@ -6,29 +6,15 @@ use homing_mail::inventory::doveadm::Detail;
 use homing_mail::inventory::{Comparison, Folder, History, INBOX, MailInventory};
 use homing_wire::copy::{CopyMethod, CopyStatus, DifferenceKind, StartCopy};
 use homing_wire::words::first_few;
-use serde::{Deserialize, Serialize};
 
 use super::account::{Account, ClientView, DoveadmView, View, both};
 use super::findings::Findings;
-use super::mirror::{Mirror, Scope};
+use super::first_passes::TargetState;
+use super::mirror::{Mirror, Scope, further_namespaces, top_level};
 use super::{CopyError, home};
 
 /// How often a mailbox is read whose answers do not fit each other. A user who works may delete mail between two of them.
 const READINGS: usize = 3;
-/// Most patterns of further namespaces that the first pass leaves for the last one.
-const MAX_APART: usize = 16;
-
-/// What the first pass leaves for the last one.
-#[derive(Default, Serialize, Deserialize)]
-pub(super) struct TargetState {
-    /// While the target still has it, no foreign mail has arrived there.
-    digest: String,
-    /// Patterns of the folders outside the namespace of the source's INBOX. Where the target lacks such a namespace, a
-    /// mirror of the whole account would delete them again.
-    apart: Vec<String>,
-    /// The messages at the target.
-    pub messages: u64,
-}
 
 /// An account at the source and at one target.
 pub(super) struct Transfer<'a> {
@@ -72,10 +58,11 @@ impl<'a> Transfer<'a> {
         }
     }
 
-    fn mirror(&self) -> Result<Mirror<'_>, CopyError> {
+    /// `with_uidls`: imapc also reads by POP3, which only new mail in the INBOX needs.
+    fn mirror(&self, with_uidls: bool) -> Result<Mirror<'_>, CopyError> {
         match &self.clients {
             Some(clients) if self.method == CopyMethod::Imapc => {
-                Mirror::by_imapc(clients, &self.doveadm[1], true)
+                Mirror::by_imapc(clients, &self.doveadm[1], with_uidls)
             }
             _ => Mirror::by_dsync(&self.doveadm),
         }
@@ -92,7 +79,7 @@ impl<'a> Transfer<'a> {
             view.properties(&MailInventory::default(), &kinds)
         })?;
         if self.method == CopyMethod::Imapc {
-            let mirror = self.mirror()?;
+            let mirror = self.mirror(true)?;
             self.prepare(&mirror)?;
             mirror.probe_imapc()?;
             mirror.run(Scope::Inbox, &[])?;
@@ -102,16 +89,22 @@ impl<'a> Transfer<'a> {
 
     /// Copies while the user works. What the user changes meanwhile is left to the last pass.
     pub fn first_pass(&self) -> Result<TargetState, CopyError> {
-        let mirror = self.mirror()?;
+        let mirror = self.mirror(true)?;
         let before = self.prepare(&mirror)?;
         let tier = self.doveadm[0].account.caller.tier;
         tier.show_progress(|status| status.total_messages = before.message_count());
-        self.mirror_account(&mirror, Scope::All, &[])?;
-        let apart = self.copy_further_namespaces(&mirror, &before)?;
+        let apart = match self.method {
+            CopyMethod::Dsync => self.mirror_all_namespaces(&mirror, &before)?,
+            _ => mirror.run(Scope::All, &[]).map(|()| Vec::new())?,
+        };
         // The last pass trusts this digest, and the target may have got mail by another way meanwhile.
         let folders = self.doveadm[1].folders()?;
         tier.show_progress(|status| status.messages = folders.message_count());
-        self.refuse_foreign_mail(Some(&before))?;
+        self.refuse_foreign_mail(History {
+            before_mirror: Some(&before),
+            sizes_may_differ: true,
+            ..History::default()
+        })?;
         if self.method == CopyMethod::Dsync {
             // That fills Dovecot's caches of sizes and dates, which could take minutes during the suspension.
             repeated(|| both(self.views(), |view| view.mail(Detail::States)))?;
@@ -119,6 +112,10 @@ impl<'a> Transfer<'a> {
         Ok(TargetState {
             digest: folders.state(),
             apart,
+            unused: (before.folders().iter())
+                .filter(|folder| folder.is_unused())
+                .filter_map(|folder| folder.guid.clone())
+                .collect(),
             messages: folders.message_count(),
         })
     }
@@ -131,6 +128,12 @@ impl<'a> Transfer<'a> {
         };
         let mut status = findings.verdict(self.request)?;
         status.method = Some(self.method);
+        if self.method != CopyMethod::Dsync {
+            status.not_compared.push(
+                "special-use marks of folders, and filters that ManageSieve does not show"
+                    .to_owned(),
+            );
+        }
         status.not_compared.push(match self.clients {
             Some(_) => "any namespace that is both hidden and unlisted".to_owned(),
             None => "any namespace with list = no (Homing has no IMAP login: set migration_password_file)".to_owned(),
@@ -140,36 +143,29 @@ impl<'a> Transfer<'a> {
 
     /// Each round is more thorough and slower than the one before.
     fn mirror_until_equal(&self, state: &TargetState) -> Result<Findings, CopyError> {
-        let mirror = self.mirror()?;
-        let copy = self.doveadm[1].folders()?;
-        if copy.state() != state.digest {
-            self.prepare(&mirror)?;
-        }
-        match &self.clients {
-            Some(clients)
-                if self.method == CopyMethod::Imapc
-                    && clients[0].inbox_uid_next()?
-                        == copy.inbox().map_or(Some(0), |inbox| inbox.uid_next) =>
-            {
-                // The INBOX has no new mail that needs its UIDL.
-                Mirror::by_imapc(clients, &self.doveadm[1], false)?.run(Scope::Changed, &[])?;
-            }
-            _ => self.mirror_account(&mirror, Scope::Changed, &state.apart)?,
-        }
+        let checked_copy = self.mirror_changes(state)?;
         let mut findings = self.compare()?;
         for discards in [false, true] {
-            // Accepting a kind must not lose what another mirror would bring.
-            let mut differences = Vec::from_iter(&findings.differences);
-            differences.retain(|difference| match discards {
-                false => difference.kind <= DifferenceKind::Flags,
-                true => {
-                    difference.damaged.is_some() && !self.request.accept.contains(&difference.kind)
-                }
-            });
-            if differences.is_empty() {
+            let due = match discards {
+                false => findings.due_for_mirror(),
+                true => findings.damaged(self.request),
+            };
+            // Only a full mirror brings the edit of a script that no comparison can see.
+            if due.is_empty() && (discards || !findings.has_script_file()) {
                 continue;
             }
-            let damaged = differences
+            if due
+                .iter()
+                .any(|difference| difference.kind != DifferenceKind::Flags)
+            {
+                self.refuse_foreign_mail(History {
+                    checked_copy: Some(&checked_copy),
+                    sizes_may_differ: true,
+                    ..History::default()
+                })?;
+            }
+            let mirror = self.mirror(true)?;
+            let damaged = due
                 .iter()
                 .filter_map(|difference| difference.damaged.as_ref());
             for folder in BTreeSet::from_iter(damaged.filter(|_| discards)) {
@@ -177,8 +173,7 @@ impl<'a> Transfer<'a> {
             }
             self.mirror_account(&mirror, Scope::All, &state.apart)?;
             for folder in BTreeSet::from_iter(
-                differences
-                    .iter()
+                due.iter()
                     .filter_map(|difference| difference.folder.as_ref()),
             ) {
                 mirror.run_folder(folder)?;
@@ -186,6 +181,32 @@ impl<'a> Transfer<'a> {
             findings = self.compare()?;
         }
         Ok(findings)
+    }
+
+    /// The quick mirror of the last pass. Returns the target's folders before it, which had no foreign mail.
+    fn mirror_changes(&self, state: &TargetState) -> Result<MailInventory, CopyError> {
+        let [original, copy] = both([self.views()[0], &self.doveadm[1]], View::outline)?;
+        let inboxes = original.inbox().ok().zip(copy.inbox().ok());
+        // A source that has lost its storage shows a new INBOX, and the mirror would delete the only good copy.
+        let inboxes = inboxes.filter(|(original, copy)| copy.mirrors(original));
+        let has_new_mail =
+            inboxes.is_none_or(|(original, copy)| original.uid_next != copy.uid_next);
+        let mirror = self.mirror(has_new_mail)?;
+        if inboxes.is_none() || copy.state() != state.digest {
+            self.prepare(&mirror)?;
+        }
+        // The comparison would take these for folders that the target has created by itself.
+        for folder in Comparison::new(&original, &copy).surplus() {
+            if folder
+                .guid
+                .as_ref()
+                .is_some_and(|guid| state.unused.contains(guid))
+            {
+                mirror.delete_if_empty(&folder.name)?;
+            }
+        }
+        self.mirror_account(&mirror, Scope::Changed, &state.apart)?;
+        Ok(copy)
     }
 
     /// dsync crashes on some trees of renamed and deleted folders. As long as it can mirror the INBOX alone, the later
@@ -225,7 +246,13 @@ impl<'a> Transfer<'a> {
             repeated(|| self.doveadm[0].checked_folders())?;
         }
         let copy = self.doveadm[1].checked_folders()?;
-        let original = self.refuse_foreign_mail(None)?;
+        let original = self.refuse_foreign_mail(History {
+            sizes_may_differ: self.request.accept.contains(&DifferenceKind::Sizes),
+            ..History::default()
+        })?;
+        if self.method == CopyMethod::Dsync {
+            self.doveadm[0].check_guids(&original)?;
+        }
         if copy.inbox().is_ok_and(|inbox| inbox.is_unused()) {
             mirror.adopt_inbox(&original)?;
         }
@@ -233,10 +260,7 @@ impl<'a> Transfer<'a> {
     }
 
     /// Fails if the target has mail that the source never had. Returns what the source has.
-    fn refuse_foreign_mail(
-        &self,
-        before_mirror: Option<&MailInventory>,
-    ) -> Result<MailInventory, CopyError> {
+    fn refuse_foreign_mail(&self, history: History<'_>) -> Result<MailInventory, CopyError> {
         if self.request.overwrite {
             return repeated(|| self.views()[0].mail(Detail::Origins));
         }
@@ -244,9 +268,7 @@ impl<'a> Transfer<'a> {
         let [source, target] = self.doveadm.each_ref().map(|view| view.account);
         let mut foreign = Comparison::new(&original, &copy).foreign_mail(History {
             left: home::last_migration(source),
-            before_mirror,
-            sizes_may_differ: before_mirror.is_some()
-                || self.request.accept.contains(&DifferenceKind::Sizes),
+            ..history
         });
         if self.method == CopyMethod::Imapc
             && self.doveadm[1].folders()?.message_count() > copy.message_count()
@@ -264,36 +286,47 @@ impl<'a> Transfer<'a> {
         }
     }
 
-    /// Mirrors the folders that the source had `before` a mirror of the account, and that are still missing. dsync copies
-    /// only one namespace, and doveadm does not tell to which a folder belongs. Returns patterns for them.
-    fn copy_further_namespaces(
+    /// Mirrors the account, and then each folder that the source had `before`, and that is still behind. dsync copies only
+    /// one namespace, and doveadm does not tell to which a folder belongs. Returns patterns for the further ones.
+    fn mirror_all_namespaces(
         &self,
         mirror: &Mirror<'_>,
         before: &MailInventory,
     ) -> Result<Vec<String>, CopyError> {
-        if self.method != CopyMethod::Dsync {
-            return Ok(Vec::new());
-        }
+        let patterns = |roots: &BTreeSet<&str>| {
+            Vec::from_iter(
+                roots
+                    .iter()
+                    .flat_map(|root| [format!("{root}/*"), format!("{root}.*")]),
+            )
+        };
+        let names = before
+            .folders()
+            .iter()
+            .filter_map(|folder| top_level(&folder.name));
+        let mut roots =
+            BTreeSet::from_iter(further_namespaces(&self.doveadm[1], names)?.into_keys());
+        self.mirror_account(mirror, Scope::All, &patterns(&roots))?;
+
         let [original, copy] = both(self.doveadm.each_ref(), DoveadmView::folders)?;
         let known = BTreeSet::from_iter(before.folders().iter().map(|folder| &folder.guid));
         let comparison = Comparison::new(&original, &copy);
-        let mut apart = BTreeSet::new();
-        for folder in comparison
+        let missing = comparison
             .missing()
             .iter()
-            .filter(|folder| known.contains(&folder.guid))
+            .filter(|folder| known.contains(&folder.guid));
+        roots.extend(missing.filter_map(|folder| top_level(&folder.name)));
+        let outdated = comparison
+            .outdated()
+            .filter(|folder| known.contains(&folder.guid));
+        // The last pass brings the INBOX's new mail, after a check for foreign mail.
+        for folder in outdated
+            .filter(|folder| folder.name != INBOX)
+            .filter_map(Folder::id)
         {
-            let top_level = folder
-                .name
-                .split(['.', '/'])
-                .next()
-                .filter(|level| *level != INBOX);
-            apart.extend(top_level.map(|level| format!("{level}?*")));
-        }
-        for folder in comparison.outdated().filter_map(Folder::id) {
             mirror.run_folder(&folder)?;
         }
-        Ok(apart.into_iter().take(MAX_APART).collect())
+        Ok(patterns(&roots))
     }
 }
 

@@ -15,12 +15,16 @@ fn lab(script: &str, arguments: &[&str]) {
     assert!(output.status.success() && said.contains("ok: "), "{said}");
 }
 
+/// Seed 34 has a decomposed accent, which matters in `make test-newest`.
 #[test]
-fn each_seeded_site_has_its_declared_outcome() {
-    lab("run.py", &["--seeds", "8,15,32"]);
+fn each_seeded_site_has_its_declared_outcome_24() {
+    lab("run.py", &["--seeds", "8,15,34"]);
 }
 
 #[test]
 fn a_run_reports_what_it_has_seen_and_keeps_groups_and_pairs_together() {
-    lab("remedies.py", &["selection", "group", "pair", "unlisted"]);
+    lab(
+        "remedies.py",
+        &["selection", "group", "pair", "lost_source", "unlisted"],
+    );
 }

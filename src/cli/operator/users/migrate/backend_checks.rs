@@ -145,8 +145,12 @@ impl<'a> BackendChecks<'a> {
                 user.must_move() && user.home.suspension.is_none() && user.tags() == *tags
             };
             let mut first_failure = None;
-            for user in plan.users.iter().filter(is_fit).take(TRIAL_USERS) {
-                let status = self.finish_step(CopyStep::Trial, user, client)?;
+            // From the end, since the users who have failed in earlier runs stand at the start of a list.
+            for user in plan.users.iter().rev().filter(is_fit).take(TRIAL_USERS) {
+                // The copy of a killed run may still go on.
+                let Ok(status) = self.finish_step(CopyStep::Trial, user, client) else {
+                    continue;
+                };
                 match status.state {
                     CopyState::Done => continue 'tags,
                     CopyState::Failed => {
@@ -173,31 +177,37 @@ impl<'a> BackendChecks<'a> {
         user: &PlannedUser,
         client: &mut Client,
     ) -> Result<CopyStatus, Failure> {
-        let [old_tag, new_tag] = user.tags();
-        let report = client.call(RingHomes {
-            users: vec![user.home.user.clone()],
-            tag: Some(new_tag),
-            reread: false,
-        })??;
-        let detail = match report
-            .placement(0)
-            .map(|placement| placement.backend.zip(placement.target))
-        {
-            Ok(Some((old_backend, new_backend))) => {
-                let route = Route {
-                    old_tag,
-                    old_backend,
-                    new_backend,
-                };
-                return finish_at_proxy(client, self.request(step, &user.home.user, &route));
-            }
-            Ok(None) => "one of the tags has no backend in service".to_owned(),
-            Err(obstacle) => obstacle.to_string(),
-        };
-        Ok(CopyStatus {
-            state: CopyState::Failed,
-            detail,
-            ..CopyStatus::default()
-        })
+        match find_route(user, client)? {
+            Some(route) => finish_at_proxy(client, self.request(step, &user.home.user, &route)),
+            None => Ok(CopyStatus {
+                state: CopyState::Failed,
+                detail:
+                    "a tag has no backend in service, or the proxies disagree: see `homing status`"
+                        .to_owned(),
+                ..CopyStatus::default()
+            }),
+        }
     }
+}
+
+/// Where the ring places a user in both tags. `None`: it cannot tell now.
+pub(super) fn find_route(
+    user: &PlannedUser,
+    client: &mut Client,
+) -> Result<Option<Route>, Failure> {
+    let [old_tag, new_tag] = user.tags();
+    let report = client.call(RingHomes {
+        users: vec![user.home.user.clone()],
+        tag: Some(new_tag),
+        reread: false,
+    })??;
+    let backends = report
+        .placement(0)
+        .ok()
+        .and_then(|placement| placement.backend.zip(placement.target));
+    Ok(backends.map(|(old_backend, new_backend)| Route {
+        old_tag,
+        old_backend,
+        new_backend,
+    }))
 }

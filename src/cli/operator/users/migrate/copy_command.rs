@@ -22,6 +22,13 @@ pub(super) struct Route {
     pub(super) new_backend: BackendId,
 }
 
+impl Route {
+    /// Whether two users who have one backend would get two.
+    pub(super) fn parts_from(&self, other: &Route) -> bool {
+        self.old_backend == other.old_backend && self.new_backend != other.new_backend
+    }
+}
+
 /// The process exists before the user is suspended, so that the suspension can name it.
 #[derive(Debug)]
 pub(super) struct CopyCommand(Child);

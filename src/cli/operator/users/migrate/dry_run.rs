@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use super::MigrateArgs;
-use super::backend_checks::BackendChecks;
+use super::backend_checks::{BackendChecks, find_route};
 use super::preflight::{Plan, PlannedUser, find_home};
 use crate::operator::Done;
 use crate::operator::connection::client::Client;
@@ -34,12 +34,9 @@ pub(super) fn show(
 ) -> Done {
     let common = &args.common;
     let moving = plan.users.iter().filter(|user| user.must_move());
-    let new_tags = BTreeMap::from_iter(moving.map(|user| {
-        (
-            home_key(user.home.user.as_bytes()).into_owned(),
-            &user.wanted.tag,
-        )
-    }));
+    let planned_by_key = BTreeMap::from_iter(
+        moving.map(|user| (home_key(user.home.user.as_bytes()).into_owned(), user)),
+    );
     let mut rows = Vec::new();
     let mut is_unchecked = false;
     for planned in &plan.users {
@@ -50,11 +47,11 @@ pub(super) fn show(
             _ if old_tag == new_tag => "stays".to_owned(),
             _ if planned.is_repeated => "listed twice".to_owned(),
             (None, Err(failure)) => format!("fails: {}", failure.text),
-            (None, Ok(checks)) if args.run.is_some() && !checks.can_inspect(&old_tag, &new_tag) => {
+            (None, Ok(checks)) if !checks.can_inspect(&old_tag, &new_tag) => {
                 is_unchecked = true;
                 "migrates".to_owned()
             }
-            (None, Ok(checks)) => inspect(planned, checks, &new_tags, client, args)?,
+            (None, Ok(checks)) => inspect(planned, checks, &planned_by_key, client, args)?,
         };
         rows.push(PlannedMigration {
             user: &wanted.user,
@@ -65,7 +62,7 @@ pub(super) fn show(
     }
     if is_unchecked {
         eprintln!(
-            "homing: it is not known whether these users exist: with --run that needs migration_password_file"
+            "homing: it is not known whether these users exist, since the proxy cannot ask their backends"
         );
     }
     output::list(common.json, &rows, || {
@@ -83,11 +80,11 @@ pub(super) fn show(
     Ok(Outcome::default())
 }
 
-/// Asks the backends about a user. `new_tags`: where each mailbox of the run would go.
+/// Asks the backends about a user. `planned_by_key`: the users who would move.
 fn inspect(
     user: &PlannedUser,
     checks: &BackendChecks<'_>,
-    new_tags: &BTreeMap<Vec<u8>, &String>,
+    planned_by_key: &BTreeMap<Vec<u8>, &PlannedUser>,
     client: &mut Client,
     args: &MigrateArgs,
 ) -> Result<String, Failure> {
@@ -99,16 +96,21 @@ fn inspect(
     let mut partners = Vec::new();
     for name in &status.shares_with {
         let home = find_home(client, name)?;
-        match new_tags.get(&*home_key(home.user.as_bytes())) {
+        match planned_by_key.get(&*home_key(home.user.as_bytes())) {
             _ if home.tag != user.home.tag => {}
-            Some(tag) if **tag == user.wanted.tag => partners.push(home.user),
+            Some(other) if other.wanted.tag == user.wanted.tag => {
+                match find_route(user, client)?.zip(find_route(other, client)?) {
+                    Some((own, theirs)) if !own.parts_from(&theirs) => partners.push(home.user),
+                    _ => outsiders.push(home.user),
+                }
+            }
             _ => outsiders.push(home.user),
         }
     }
     Ok(match (outsiders.is_empty(), partners.is_empty()) {
         (false, _) if !args.split_shared => {
             format!(
-                "fails: the user shares folders with {}, who would stay behind",
+                "fails: the user shares folders with {}, who would stay behind or get another backend",
                 first_few(&outsiders, ", ")
             )
         }

@@ -25,6 +25,8 @@ pub(super) enum Phase {
     Copying,
     /// The copy equals its original. This is a barrier.
     Copied,
+    /// After that wait the user is still suspended, and would still get the same backend. This is a barrier.
+    Confirmed,
     /// The new home is being recorded, so the others must follow.
     Switching,
 }
@@ -35,12 +37,13 @@ pub(super) struct Membership {
     /// The key of the mailbox.
     key: Vec<u8>,
     phase: Phase,
-    /// `None`: the user shares no folder, or that is not known yet.
+    /// `None`: shared folders do not count, or are not known yet.
     route: Option<Route>,
     /// The accounts that share folders with the user, and are not in the group yet.
     unresolved: Vec<String>,
     /// The job waits for others. No time limit applies, since each of them has its own.
     is_held: bool,
+    /// The group has never had another member.
     is_alone: bool,
     /// Why the user must stay.
     objection: Option<String>,
@@ -71,6 +74,11 @@ impl Membership {
                 "the user shares folders with {groups}, whom Homing cannot move together. {REMEDY}"
             ));
         }
+    }
+
+    /// Notes the backends of the last pass, which may be others than those of the first.
+    pub fn reroute(&mut self, route: &Route) {
+        self.route = self.route.as_ref().map(|_| route.clone());
     }
 
     /// Returns whether the job may go on without asking its group.
@@ -128,30 +136,35 @@ fn hold_at_barriers(members: &mut [&mut Membership], room: &mut usize) {
     let is_alone = members.len() == 1;
     for member in members {
         let is_ahead = Some(member.phase) > slowest;
-        member.is_alone = is_alone;
+        member.is_alone &= is_alone;
         member.is_held = match member.phase {
             Phase::Suspended if !is_ahead && !is_alone => {
                 std::mem::replace(room, room.saturating_sub(1)) == 0
             }
-            Phase::Prepared | Phase::Suspended | Phase::Copied => is_ahead,
+            Phase::Prepared | Phase::Suspended | Phase::Copied | Phase::Confirmed => is_ahead,
             _ => false,
         };
     }
 }
 
 /// A user has not migrated. The others of the group stay too, unless one of them has got the new home already.
-pub(super) fn hold_back(left: &Job, jobs: &mut [Job]) {
+/// Returns whether the group is split so.
+pub(super) fn hold_back(left: &Job, jobs: &mut [Job]) -> bool {
     let group = left.membership.group;
-    if has_reached(jobs, group, Phase::Switching) {
-        return;
+    let is_last = !left.membership.is_alone && jobs.iter().all(|job| job.membership.group != group);
+    if has_reached(jobs, group, Phase::Switching)
+        || is_last && left.membership.phase == Phase::Switching
+    {
+        return true;
     }
     for job in jobs.iter_mut().filter(|job| job.membership.group == group) {
         let text = format!(
-            "the user shares folders with {}, who has not migrated. {REMEDY}",
+            "the user shares folders with {}, who has not migrated: remove that cause first. {REMEDY}",
             left.user
         );
         job.membership.objection.get_or_insert(text);
     }
+    false
 }
 
 fn has_reached(jobs: &[Job], group: usize, phase: Phase) -> bool {
@@ -214,9 +227,7 @@ fn resolve(
             .route
             .as_ref()
             .filter(|_| job.membership.group == group);
-        theirs.is_some_and(|theirs| {
-            theirs.old_backend == route.old_backend && theirs.new_backend != route.new_backend
-        })
+        theirs.is_some_and(|theirs| route.parts_from(theirs))
     };
     let why = match jobs.iter().find(is_parted) {
         _ if !outsiders.is_empty() => {

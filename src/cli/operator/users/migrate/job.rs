@@ -108,6 +108,8 @@ pub(super) struct Job {
     is_inherited: bool,
     /// The step before the suspension has succeeded.
     is_prepared: bool,
+    /// The preparation has found shared or public folders.
+    shares_folders: bool,
     repetitions: u32,
     /// What that step has said of the new backend.
     target_state: Option<String>,
@@ -148,6 +150,7 @@ impl Job {
             note: None,
             is_inherited: false,
             is_prepared: false,
+            shares_folders: false,
             repetitions: 0,
             target_state: None,
             membership,
@@ -192,7 +195,11 @@ impl Job {
 
     /// Whether this run has changed nothing for the user.
     pub(super) fn is_untouched(&self) -> bool {
-        !self.is_busy() || matches!(self.stage, Stage::Orphan(_))
+        match self.stage {
+            Stage::Orphan(_) => true,
+            Stage::Prepared if self.note.is_some() => false,
+            _ => !self.is_busy(),
+        }
     }
 
     /// The process of an earlier run that the job waits for.
@@ -214,7 +221,13 @@ impl Job {
         ending.suspended_ms = times.map(|(from, to)| to.since(from) / 1_000_000);
         match &self.comparison {
             _ if ending.verdict != Verdict::Migrated => {}
-            Some(status) => ending.add_comparison(status),
+            Some(status) => {
+                ending.add_comparison(status);
+                let gap = "the private flags of guests in shared and public folders (they are not copied)";
+                ending
+                    .not_compared
+                    .extend(self.shares_folders.then(|| gap.to_owned()));
+            }
             None if self.suspended.is_none() => {
                 ending.not_compared =
                     vec!["the mailboxes that an earlier run has copied".to_owned()];
@@ -243,6 +256,8 @@ impl Job {
                     }
                     self.membership.reach(Phase::Prepared);
                     self.is_prepared = true;
+                    self.shares_folders =
+                        !status.shares_with.is_empty() || !status.shares_with_groups.is_empty();
                     self.count = copy.count;
                     self.target_state = status.target_state;
                     Stage::Prepared
@@ -520,6 +535,7 @@ impl Job {
         );
         let change = (self.own_reason(), Some(note.to_string()));
         self.membership.reach(Phase::Suspending);
+        self.membership.reroute(&route);
         self.suspended.get_or_insert_with(clock::mono);
         match shared.link.change(&self.user, change) {
             Err(LinkError::Refused(error)) => Err(self.give_up(&error.to_string())),
@@ -549,7 +565,7 @@ impl Job {
             return Err(obstacle.into());
         }
         let now = report.placement(index)?;
-        let Stage::Suspending(command, route) = &mut self.stage else {
+        let Stage::Suspending(_, route) = &self.stage else {
             return Ok(Step::Advanced);
         };
         if now.tag != Some(&route.old_tag)
@@ -559,13 +575,13 @@ impl Job {
             // The next check finds this job's own note.
             return Ok(self.enter(Stage::Prepared));
         }
-        if !self.membership.reach(Phase::Suspended) {
-            self.waits_since = None;
-            return Ok(Step::Advanced);
-        }
-        self.membership.reach(Phase::Copying);
         let route = route.clone();
-        let Some(mut command) = command.take() else {
+        self.pass_barrier(Phase::Suspended, Phase::Copying)?;
+        let command = match &mut self.stage {
+            Stage::Suspending(command, _) => command.take(),
+            _ => None,
+        };
+        let Some(mut command) = command else {
             return self.begin_last_step(route, shared);
         };
         command.release();
@@ -575,6 +591,16 @@ impl Job {
             RunningCopy::Command { command, deadline },
             route,
         )))
+    }
+
+    /// A member of a group ends its step at its first arrival, and takes it again when the group lets it.
+    fn pass_barrier(&mut self, barrier: Phase, next: Phase) -> Result<(), Step> {
+        if !self.membership.reach(barrier) {
+            self.waits_since = None;
+            return Err(Step::Advanced);
+        }
+        self.membership.reach(next);
+        Ok(())
     }
 
     fn begin_last_step(&mut self, route: Route, shared: &mut Shared<'_>) -> Result<Step, Step> {
@@ -625,6 +651,7 @@ impl Job {
                 );
                 return Err(self.enter(Stage::NotCopied(Ending::new(Verdict::Failed, text))));
             }
+            self.pass_barrier(Phase::Confirmed, Phase::Switching)?;
             let change = ChangeHomes {
                 users: vec![self.user.clone()],
                 tag: Some(self.tag.clone()),
@@ -654,11 +681,11 @@ impl Job {
         shared: &mut Shared<'_>,
     ) -> Result<Step, Step> {
         self.expect_own_suspension(report, index)?;
-        self.membership.reach(Phase::Switching);
         // A record that the user has would win over a changed map.
         if shared.uses_records || report.user(index).any(|(_, home)| home.record.is_some()) {
             self.record_home(report, index, route, shared)?;
         }
+        self.membership.reach(Phase::Switching);
         let now = report.placement(index)?;
         if now.tag != Some(&self.tag) {
             let (is, tag) = (now.words(false), &self.tag);

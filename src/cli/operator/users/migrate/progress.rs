@@ -86,6 +86,9 @@ impl Ending {
             let text = "sizes, dates, UIDLs, the text of Sieve scripts, ACLs and METADATA (the proxy is too old)";
             self.not_compared.push(text.to_owned());
         }
+        if status.messages == 0 {
+            self.detail += "; the mailbox is empty";
+        }
         if !self.accepted.is_empty() {
             let kinds = Vec::from_iter(self.accepted.iter().map(|kind| kind.name()));
             self.detail += &format!("; accepted differences: {}", kinds.join(", "));

@@ -218,8 +218,10 @@ impl<'a, 'p> Run<'a, 'p> {
                 Verdict::Failed | Verdict::Suspended => self.failures_in_a_row += 1,
                 _ => {}
             }
-            if !matches!(ending.verdict, Verdict::Migrated | Verdict::Skipped) {
-                groups::hold_back(&job, &mut self.jobs);
+            if !matches!(ending.verdict, Verdict::Migrated | Verdict::Skipped)
+                && groups::hold_back(&job, &mut self.jobs)
+            {
+                self.progress.remark(&format!("{}: those who share folders with this user may have migrated: repeat the run soon", job.user));
             }
             let ending = job.with_figures(ending);
             self.progress.note(job.user, job.tag, ending);

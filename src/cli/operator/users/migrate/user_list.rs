@@ -93,7 +93,14 @@ fn parse(
         };
         let cells = columns.cells();
         let is_first = rows.is_empty() && header.is_none();
-        if is_first && columns.has_title() && !has_tag(&cells, 1, known) {
+        // Among short logins a later cell such as "Test User" is no title.
+        let has_title = || {
+            columns.has_title()
+                || !columns.text.contains('@')
+                    && text.contains('@')
+                    && cells.iter().any(|cell| Columns::is_title(cell))
+        };
+        if is_first && has_title() && !has_tag(&cells, 1, known) {
             eprintln!(
                 "line {number} is taken for a header row: {}",
                 safe(columns.text)
@@ -111,7 +118,10 @@ fn parse(
             .any(|word| word.eq_ignore_ascii_case("tag"))
     };
     // One known tag makes all other values of its column typing errors.
-    let has_tags = tag.is_none() || rows.iter().any(|(_, cells)| has_tag(cells, 1, known));
+    let has_tags = tag.is_none()
+        || rows.iter().any(|(_, cells)| {
+            has_tag(cells, name_column + 1, known) || header.is_empty() && is_like_map(cells)
+        });
     let tag_column = header
         .iter()
         .rposition(is_tag_title)
@@ -136,6 +146,11 @@ fn has_tag(cells: &[&str], column: usize, known: &KnownTags) -> bool {
     cells
         .get(column)
         .is_some_and(|cell| !cell.is_empty() && known.find(cell.as_bytes()).is_ok())
+}
+
+/// Whether the second of two columns may be a mistyped tag, unlike a name or a quota.
+fn is_like_map(cells: &[&str]) -> bool {
+    matches!(cells, [_, second] if second.starts_with(char::is_lowercase) && !second.contains(' '))
 }
 
 /// The first column, unless that has the names of people, as in `Full name;E-Mail`.
@@ -173,6 +188,8 @@ mod tests {
     #[test]
     fn further_columns_of_a_spreadsheet_are_ignored() {
         for (text, expected) in [
+            ("Name,Email,Target\nAnn,ann@x,old\n", "ann@x>old "),
+            ("Quota,Email\n5G,ann@x\n", "ann@x>New "),
             ("ann@x,5G\n", "ann@x>New "),
             ("E-Mail;Name;Quota\r\nann@x;Lee, Ann;1,5\r\n", "ann@x>New "),
             (
@@ -199,9 +216,7 @@ mod tests {
         );
         assert_eq!(read("user new\n", None), "user>New ");
         assert!(read("ann new\nben\n", None).starts_with("2: there is no tag"));
-        assert!(
-            read("ann,nwe\nben,new\n", Some("new")).starts_with("1: no backend has the tag 'nwe'")
-        );
+        assert!(read("ann,nwe\nben\n", Some("new")).starts_with("1: no backend has the tag 'nwe'"));
         assert!(
             read("user,tag\nann,nwe\n", Some("new")).starts_with("2: no backend has the tag 'nwe'")
         );

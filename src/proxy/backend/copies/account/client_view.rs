@@ -6,7 +6,7 @@ use homing_mail::Protocol;
 use homing_mail::inventory::doveadm::Detail;
 use homing_mail::inventory::imap::{self, Namespaces};
 use homing_mail::inventory::{
-    Correction, Folder, InventoryError, MailInventory, Properties, Property, Sharer,
+    Correction, Folder, INBOX, InventoryError, MailInventory, Properties, Property, Sharer,
 };
 use homing_mail::mailbox_client::{Reply, Value, quoted};
 use homing_wire::copy::DifferenceKind;
@@ -49,12 +49,21 @@ impl<'a> ClientView<'a> {
         })
     }
 
-    /// The UIDNEXT of the INBOX. `None`: the server does not tell it.
-    pub fn inbox_uid_next(&self) -> Result<Option<u64>, CopyError> {
-        let mut session = self.account.log_in(Protocol::Imap)?;
-        let reply = session.ask(&[b"STATUS INBOX (UIDNEXT)"])?;
-        session.log_out();
-        Ok(imap::uid_next(&reply))
+    /// From the reply to EXAMINE. Courier tells UIDNEXT only by STATUS.
+    fn examined(
+        &self,
+        session: &mut MailSession<'_>,
+        name: &str,
+        reply: &Reply,
+    ) -> Result<Folder, CopyError> {
+        let mut folder = self
+            .account
+            .judge(Folder::examined(name.to_owned(), reply))?;
+        if folder.uid_next.is_none() {
+            folder.uid_next =
+                imap::uid_next(&session.ask(&[b"STATUS", &quoted(name), b"(UIDNEXT)"])?);
+        }
+        Ok(folder)
     }
 
     /// The names at the top of the personal folders that have children. Fails if imapc would miss a folder.
@@ -246,11 +255,23 @@ fn command(correction: &Correction) -> Option<(Protocol, Vec<Vec<u8>>)> {
             let pair = [b"(", &quoted(entry)[..], b" ", &value, b")"].concat();
             (Imap, vec!["SETMETADATA".into(), quoted(folder), pair])
         }
-        (Property::Acl { .. } | Property::Uidls, _) => return None,
+        (Property::Acl { folder, identifier }, None) => (
+            Imap,
+            vec!["DELETEACL".into(), quoted(folder), quoted(identifier)],
+        ),
+        (Property::Acl { .. } | Property::ScriptFile | Property::Uidls, _) => return None,
     })
 }
 
 impl View for ClientView<'_> {
+    fn outline(&self) -> Result<MailInventory, CopyError> {
+        let mut session = self.account.log_in(Protocol::Imap)?;
+        let reply = session.expect(&[b"EXAMINE INBOX"])?;
+        let inbox = self.examined(&mut session, INBOX, &reply)?;
+        session.log_out();
+        Ok(MailInventory::of_folder(inbox))
+    }
+
     fn mail(&self, _: Detail) -> Result<MailInventory, CopyError> {
         let mut session = self.account.log_in(Protocol::Imap)?;
         let mut folders = Vec::new();
@@ -267,7 +288,7 @@ impl View for ClientView<'_> {
                 continue;
             }
             let reply = session.require(&examine, reply)?;
-            let mut folder = self.account.judge(Folder::examined(name.clone(), &reply))?;
+            let mut folder = self.examined(&mut session, name, &reply)?;
             if !folder.is_empty() {
                 let reply = session.expect(&[imap::FETCH.as_bytes()])?;
                 self.account.judge(folder.add_fetched(&reply))?;
@@ -307,7 +328,8 @@ impl View for ClientView<'_> {
     }
 
     fn correct(&self, corrections: &[Correction]) -> Result<Vec<Rejection>, CopyError> {
-        let mut rejections = vec![None; corrections.len()];
+        let mut rejections =
+            vec![Some("Homing does not copy that by IMAP".to_owned()); corrections.len()];
         for protocol in [Protocol::Imap, Protocol::ManageSieve] {
             let mut due = Vec::new();
             for (correction, rejection) in corrections.iter().zip(&mut rejections) {

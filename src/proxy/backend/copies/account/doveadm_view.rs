@@ -13,6 +13,7 @@ use homing_mail::inventory::{
 use homing_mail::name::home_key;
 use homing_mail::shown;
 use homing_wire::copy::DifferenceKind;
+use homing_wire::words::first_few;
 use serde_json::Value;
 
 use super::{Account, DoveadmSession, Rejection, View};
@@ -102,6 +103,41 @@ impl<'a> DoveadmView<'a> {
         Ok(inventory)
     }
 
+    /// Refuses the user if different messages of a folder have one GUID, since dsync would give all the text of the
+    /// first. mbox derives GUIDs from a few headers. `mail` needs its origins.
+    pub fn check_guids(&self, mail: &MailInventory) -> Result<(), CopyError> {
+        let session = &mut self.account.doveadm()?;
+        for folder in mail.folders() {
+            let guid = folder.guid.as_deref().unwrap_or_default();
+            for uids in folder.duplicate_guids() {
+                let mut texts = BTreeSet::new();
+                for uid in &uids {
+                    let text = session.values(&[
+                        "fetch",
+                        "--",
+                        "text",
+                        "mailbox-guid",
+                        guid,
+                        "uid",
+                        &uid.to_string(),
+                    ])?;
+                    // An expunged message has none.
+                    texts.extend(Some(text).filter(|text| !text.is_empty()));
+                    if texts.len() > 1 {
+                        return Err(CopyError::Refused(format!(
+                            "folder {} at {} has different messages with one GUID (UIDs {}), which dsync would mix up: \
+                             use --imapc, or move them into different folders",
+                            shown(folder.name.as_bytes()),
+                            self.account.backend,
+                            first_few(&uids, ", ")
+                        )));
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
     fn read_folders(&self, session: &mut DoveadmSession<'_>) -> Result<MailInventory, CopyError> {
         let mut values = status(session, &PERSONAL_FOLDERS)?;
         for pattern in &self.patterns {
@@ -139,6 +175,9 @@ impl<'a> DoveadmView<'a> {
         let has_no_storage = answer.status == "-NOTFOUND" || !answer.is_ok() && lacks_home(&answer);
         if answer.is_unknown_command() || has_no_storage {
             return Ok(false);
+        }
+        if answer.mentions("is no symlink") {
+            all.insert(Property::ScriptFile, []);
         }
         for row in rows(&session.values_of(answer)?) {
             let [name, active] = self.account.judge(row)?;
@@ -249,12 +288,16 @@ fn correct(
         (Property::Metadata { folder, entry }, None) => {
             session.ask(&["mailbox metadata unset", "-s", "--", folder, entry])
         }
-        (Property::Uidls, _) => return Ok(None),
+        (Property::ScriptFile | Property::Uidls, _) => return Ok(None),
     };
     answer.map(Some)
 }
 
 impl View for DoveadmView<'_> {
+    fn outline(&self) -> Result<MailInventory, CopyError> {
+        self.folders()
+    }
+
     fn mail(&self, detail: Detail) -> Result<MailInventory, CopyError> {
         let session = &mut self.account.doveadm()?;
         let mut inventory = self.read_folders(session)?;
@@ -300,8 +343,10 @@ impl View for DoveadmView<'_> {
         let session = &mut self.account.doveadm()?;
         let mut rejections = Vec::new();
         for correction in corrections {
-            let failed = correct(session, correction)?.filter(|answer| !answer.is_ok());
-            rejections.push(failed.map(|answer| answer.error()));
+            rejections.push(match correct(session, correction)? {
+                Some(answer) => (!answer.is_ok()).then(|| answer.error()),
+                None => Some("doveadm cannot set that".to_owned()),
+            });
         }
         Ok(rejections)
     }

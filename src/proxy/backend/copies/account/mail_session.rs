@@ -23,7 +23,10 @@ pub(super) enum LoginFailure {
 impl From<LoginFailure> for CopyError {
     fn from(failure: LoginFailure) -> CopyError {
         match failure {
-            LoginFailure::NoService(text) | LoginFailure::Rejected(text) => CopyError::Failed(text),
+            LoginFailure::NoService(text) => CopyError::Failed(text),
+            LoginFailure::Rejected(text) => CopyError::Failed(text).with_remedy(
+                "Check the account, migration_master_user and migration_password_file",
+            ),
             LoginFailure::Other(error) => error,
         }
     }

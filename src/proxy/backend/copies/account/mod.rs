@@ -55,11 +55,14 @@ impl<'a> Account<'a> {
     }
 }
 
-/// A backend's words for a correction that it has not made.
+/// Why a correction was not made. `None`: the backend has confirmed it.
 pub(super) type Rejection = Option<String>;
 
 /// One way to look at an account.
 pub(super) trait View: Sync {
+    /// At least the INBOX, if there is one, without messages.
+    fn outline(&self) -> Result<MailInventory, CopyError>;
+
     /// The personal folders, with at least this detail of their messages.
     fn mail(&self, detail: Detail) -> Result<MailInventory, CopyError>;
 

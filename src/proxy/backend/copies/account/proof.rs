@@ -27,7 +27,10 @@ impl<'a> Account<'a> {
         let user = &self.request.user;
         let domain = user.rfind('@').map_or("", |at| &user[at..]);
         let made_up = format!("no-such-user-{:08x}{domain}", random::seed() as u32);
-        if !self.opens_inbox_of(&made_up)? {
+        let unproved = |error: CopyError| {
+            error.with_remedy("That was the test with a made-up user, who must be rejected. Dovecot's master passdb needs result_success = continue")
+        };
+        if !self.opens_inbox_of(&made_up).map_err(unproved)? {
             return Ok(());
         }
         Err(CopyError::Failed(format!(

@@ -3,20 +3,17 @@
 //! They travel in the doveadm command, and count only for it. So the password is in no configuration, argument list or
 //! log of the new backend. Only the plugin and the namespace for POP3 cannot be set so.
 
-use homing_mail::inventory::INBOX;
-use homing_mail::inventory::doveadm::column;
 use homing_mail::{Protocol, Secret};
 use homing_shared::backend::TlsPlan;
 use homing_wire::copy::DifferenceKind;
 
-use super::{Mirror, word};
+use super::namespaces::NamespaceOptions;
+use super::{Mirror, PROBE, word};
 use crate::backend::copies::CopyError;
 use crate::backend::copies::account::{Account, ClientView, DoveadmView};
 
 /// Where the namespace of the manual shows the source's POP3 mailbox.
 const POP3_MAILBOX: &str = "POP3-MIGRATION/INBOX";
-/// A name that no folder has, and no setting takes.
-const PROBE: &str = "homing-probe-5f1c9a7e";
 
 /// The arguments of the command.
 #[derive(Default)]
@@ -82,61 +79,6 @@ impl Arguments {
     }
 }
 
-/// The options of one dsync for each namespace of the target that gets folders. That of the INBOX is the first.
-fn namespace_options(
-    [source, target]: &[ClientView<'_>; 2],
-) -> Result<Vec<Vec<String>>, CopyError> {
-    let main = source.namespaces.main();
-    let naming = source.namespaces.naming();
-    let separator = target.namespaces.main().separator;
-    let list_prefix = |root: &str| vec!["-p".to_owned(), format!("imapc_list_prefix={root}")];
-    let mut all = vec![list_prefix(main.prefix.trim_end_matches(main.separator))];
-    let others = source
-        .namespaces
-        .all()
-        .iter()
-        .filter(|other| !other.is_personal);
-    let mut left_out = Vec::from_iter(
-        others.map(|other| other.prefix.trim_end_matches(other.separator).to_owned()),
-    );
-    let mut session = target.account.doveadm()?;
-    for root in source.top_levels()? {
-        let name = naming.decoded(root.strip_prefix(&main.prefix).unwrap_or(&root));
-        // The name of a namespace has a directory without a name of its own. That also shows a hidden one.
-        let answer = session.ask(&["mailbox path", "-t", "dir", "--", &name])?;
-        if name != INBOX
-            && column(&answer.values).any(|path| path.ends_with('/') || path.ends_with("/."))
-        {
-            // With `*/` a setting wins over that of a namespace.
-            let options = [
-                "-n",
-                &format!("{name}{separator}"),
-                "-p",
-                "*/mail_driver=imapc",
-                "-p",
-                "*/mail_path=",
-            ];
-            all.push([list_prefix(&root), options.map(str::to_owned).into()].concat());
-            left_out.push(root);
-        }
-    }
-    let mut patterns = source.account.request.exclude.clone();
-    for root in left_out
-        .iter()
-        .filter(|root| !root.is_empty() && root.starts_with(&main.prefix))
-    {
-        let root = naming.decoded(root);
-        patterns.extend([format!("{root}{}*", main.separator), root]);
-    }
-    for pattern in patterns {
-        all[0].extend([
-            "-x".to_owned(),
-            naming.translate(&pattern, &target.namespaces.naming()),
-        ]);
-    }
-    Ok(all)
-}
-
 impl<'a> Mirror<'a> {
     /// From the IMAP and POP3 ports of the source. UIDLs cost the headers of the whole INBOX, in both protocols.
     pub fn by_imapc(
@@ -156,6 +98,8 @@ impl<'a> Mirror<'a> {
         );
         // imapc would bring the server's own METADATA, and no removals. Homing copies it by IMAP.
         arguments.set("imapc_features", "no-metadata no-acl");
+        // From 2.4.3 on imapc would rename folders with decomposed accents at the source.
+        arguments.set("mailbox_list_normalize_names_to_nfc", "no");
         // Without it each message costs a round trip.
         arguments.set("mail_prefetch_count", "50");
         if with_uidls && source.account.allows_pop3()? {
@@ -170,7 +114,7 @@ impl<'a> Mirror<'a> {
             source: source.account,
             target,
             location: arguments.0,
-            namespaces: namespace_options(clients)?,
+            namespaces: NamespaceOptions::for_imapc(clients, target)?,
             original: source,
         })
     }
@@ -180,9 +124,10 @@ impl<'a> Mirror<'a> {
     pub fn probe_imapc(&self) -> Result<(), CopyError> {
         // Only a loaded plugin objects to this value, once for each namespace.
         let invalid = format!("pop3_migration_skip_size_check={PROBE}");
-        let mut options = vec!["-m", PROBE, "-p", &invalid];
-        options.extend(self.namespaces[0].iter().map(String::as_str));
-        let answer = self.repeat(&options)?;
+        let answer = self.repeat(
+            &["backup", "-m", PROBE, "-p", &invalid],
+            &self.namespaces.main,
+        )?;
         match (
             answer.mentions("Invalid boolean"),
             answer.mentions("pop3c("),

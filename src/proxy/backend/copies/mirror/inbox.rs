@@ -57,14 +57,7 @@ impl Mirror<'_> {
             false => &[FS_FILTER],
         };
         let removal = session.ask_server(&[&["fs delete", "--"], driver, &[&uid_list]].concat());
-        // Other formats have no such file.
-        let is_reset = removal.is_ok_and(|answer| answer.is_ok())
-            || self
-                .target
-                .folders()?
-                .inbox()
-                .is_ok_and(|inbox| inbox.is_unused());
-        if is_reset {
+        if removal.is_ok_and(|answer| answer.is_ok()) {
             return self.adopt_inbox(&original);
         }
         Err(CopyError::Failed(format!(

@@ -3,10 +3,14 @@
 //! | module | what it does |
 //! |---|---|
 //! | `imapc` | the settings by which the target reads any IMAP server |
+//! | `namespaces` | which of that server's folders go into which namespace |
+//! | `placement` | which names are further namespaces at the target, and whether these are personal |
 //! | `inbox` | makes the target's INBOX fit the source's, since a Maildir's cannot be deleted |
 
 mod imapc;
 mod inbox;
+mod namespaces;
+mod placement;
 
 use std::time::Duration;
 
@@ -18,13 +22,17 @@ use homing_net::clock;
 
 use super::account::{Account, DoveadmView, View};
 use super::{CopyError, home};
+use namespaces::NamespaceOptions;
+pub(super) use placement::{further_namespaces, top_level};
 
-/// How often dsync runs for one mirror. It asks for another run when the mailbox has changed meanwhile.
+/// How often dsync may fail for one mirror.
 const ATTEMPTS: usize = 3;
 /// dsync fails after each folder that it has deleted in order to copy it again. This many such runs are not counted.
 const MAX_RESTARTS: usize = 1000;
 /// Seconds for which dsync waits for the lock of another dsync. One that we have given up must not run much later.
 const LOCK_WAIT: &str = "1";
+/// A name that no folder has, and no setting takes.
+const PROBE: &str = "homing-probe-5f1c9a7e";
 /// Between two counts of the messages that have arrived.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -32,7 +40,8 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 const CRASH: &str = "If the separators differ, give the new backend the old one within `protocol doveadm` \
                      (docs/rules/migration.md#namespaces)";
 /// Words in dsync's errors, and the remedy for each.
-const REMEDIES: [(&str, &str); 7] = [
+const REMEDIES: [(&str, &str); 8] = [
+    ("Raw backtrace", CRASH),
     ("EOF (last sent=mailbox", CRASH),
     (
         "sieve: storage",
@@ -78,8 +87,7 @@ pub(super) struct Mirror<'a> {
     target: &'a DoveadmView<'a>,
     /// The last arguments, which say where the source is. They may have a password.
     location: Vec<Secret>,
-    /// Further options for each dsync that a whole account needs. The first is for the namespace of the INBOX.
-    namespaces: Vec<Vec<String>>,
+    namespaces: NamespaceOptions,
     /// The source as the mirror sees it.
     original: &'a dyn View,
 }
@@ -93,32 +101,25 @@ impl<'a> Mirror<'a> {
             target,
             location: vec![word("--"), word(&source.backend.doveadm_port()?.location)],
             original,
-            namespaces: vec![Vec::new()],
+            namespaces: NamespaceOptions::default(),
         })
     }
 
-    /// Mirrors until dsync sees no change at the source, or has tried often enough. The comparison judges the result.
+    /// Mirrors once. Only the comparison shows whether that was enough.
     /// `apart`: patterns of further folders that are left out.
     pub fn run(&self, scope: Scope, apart: &[String]) -> Result<(), CopyError> {
-        let mut options = match scope {
-            Scope::Changed => vec![],
-            Scope::All => vec!["-f"],
-
-            Scope::Inbox => vec!["-f", "-m", INBOX],
+        let patterns = self.source.request.exclude.iter().chain(apart);
+        let exclusions = Vec::from_iter(patterns.flat_map(|pattern| ["-x", pattern]));
+        let command = match scope {
+            Scope::Changed => &["backup"][..],
+            Scope::All => &["backup", "-f"],
+            Scope::Inbox => &["backup", "-f", "-m", INBOX],
         };
-        for pattern in self.source.request.exclude.iter().chain(apart) {
-            options.extend(["-x", pattern]);
+        self.repeat(&[command, &exclusions].concat(), &self.namespaces.main)?;
+        match scope {
+            Scope::Inbox => Ok(()),
+            Scope::Changed | Scope::All => self.run_further_namespaces(&exclusions),
         }
-        let count = if matches!(scope, Scope::Inbox) {
-            1
-        } else {
-            self.namespaces.len()
-        };
-        for namespace in &self.namespaces[..count] {
-            let further = namespace.iter().map(String::as_str);
-            self.repeat(&Vec::from_iter(options.iter().copied().chain(further)))?;
-        }
-        Ok(())
     }
 
     /// Mirrors one folder, in whatever namespace.
@@ -126,11 +127,11 @@ impl<'a> Mirror<'a> {
     /// A whole further namespace cannot be named safely. `-N` alone would mirror the folders of other users, and it fails
     /// at some shared namespaces. `-n` needs the same prefix and separator at both backends.
     pub fn run_folder(&self, FolderId { name, guid }: &FolderId) -> Result<(), CopyError> {
-        let result = self.repeat(&["-f", "-g", guid, "-N"]);
-        let result = result.or_else(|error| {
-            self.repeat(&["-f", "-g", guid, "-n", name])
-                .map_err(|_| error)
-        });
+        further_namespaces(self.target, top_level(name))?;
+        let run = |namespace: &[&str]| {
+            self.repeat(&[&["backup", "-f", "-g", guid], namespace].concat(), &[])
+        };
+        let result = run(&["-N"]).or_else(|error| run(&["-n", name]).map_err(|_| error));
         result.map(drop)
     }
 
@@ -152,15 +153,26 @@ impl<'a> Mirror<'a> {
         Ok(())
     }
 
+    /// Deletes a folder of the target. Dovecot refuses that if it has mail.
+    pub fn delete_if_empty(&self, folder: &str) -> Result<(), CopyError> {
+        self.target
+            .account
+            .doveadm()?
+            .ask(&["mailbox delete", "-e", "--", folder])
+            .map(drop)
+    }
+
     /// Returns the answer of the last attempt.
-    fn repeat(&self, options: &[&str]) -> Result<CommandAnswer, CopyError> {
+    fn repeat(&self, command: &[&str], options: &[String]) -> Result<CommandAnswer, CopyError> {
+        let options = Vec::from_iter(options.iter().map(String::as_str));
         let mut lock = &["-l", LOCK_WAIT][..];
         let mut attempts = 0;
         let mut restarts = 0;
         // The step's time limit ends the wait for another dsync.
         loop {
-            let answer = self.attempt(&[lock, options].concat())?;
-            if answer.is_ok() {
+            let answer = self.attempt(&[command, &["-R"], lock, &options].concat())?;
+            // After a change dsync asks for another run, which would delete mail that has reached the target meanwhile.
+            if matches!(&*answer.status, "+" | "-CHANGED" | "-UNKNOWN") {
                 return Ok(answer);
             } else if answer.mentions("dovecot-sync.lock") && answer.mentions("imed out") {
                 continue;
@@ -171,8 +183,9 @@ impl<'a> Mirror<'a> {
             } else if answer.mentions("INBOX can't be deleted") {
                 self.reset_inbox()?;
             } else if answer.mentions("Could not find storage root") && answer.mentions("delete") {
-                // Sieve scripts count as attributes of the INBOX. Without a place for them no INBOX can be deleted.
+                // Sieve scripts count as attributes of the INBOX. Without a place for them only an empty one can be deleted.
                 self.discard(INBOX)?;
+                self.delete_if_empty(INBOX)?;
                 self.reset_inbox()?;
             } else if answer.mentions("Deleting")
                 && !answer.mentions("Couldn't")
@@ -183,20 +196,14 @@ impl<'a> Mirror<'a> {
             }
             attempts += 1;
             if attempts == ATTEMPTS {
-                return match &*answer.status {
-                    "-CHANGED" | "-UNKNOWN" => Ok(answer),
-                    _ => Err(self.failure(&answer)),
-                };
+                return Err(self.failure(&answer));
             }
         }
     }
 
-    fn attempt(&self, options: &[&str]) -> Result<CommandAnswer, CopyError> {
+    fn attempt(&self, command: &[&str]) -> Result<CommandAnswer, CopyError> {
         home::check(self.source, self.target.account.backend)?;
-        let words = ["backup", "-R"]
-            .iter()
-            .chain(options)
-            .map(|word| word.as_bytes());
+        let words = command.iter().map(|word| word.as_bytes());
         let words = Vec::from_iter(words.chain(self.location.iter().map(|word| &word[..])));
         let mut next_count = clock::mono() + PROGRESS_INTERVAL;
         self.target.account.doveadm()?.ask_while(&words, &mut || {
