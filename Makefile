@@ -25,6 +25,8 @@ BY_DRIVER = test(/^process::(sessions::(half_close|orderly_close|kicks)|limits::
 OPTIMISED = test(/^process::(upgrade::sessions::ten_upgrades|tls::fatal_alerts|limits::hostile_peers|lookups::(garbage|secrets))/) \
     | test(/^process::(login::protocols|lmtp::delivery|ring::placement|sessions::orderly_close)::/) \
     | test(/^process::upgrade::(in_ring|lookups::load)::|^interop::(tls::(policy|tickets)::|login::mail_proxy::.*_24$$)/)
+# Gives tests the release build of the program.
+RELEASE_RUNNER = target.'cfg(target_os = \"linux\")'.runner = 'tests/with_release_build.sh'
 # Seconds for each fuzz target.
 SECONDS ?= 60
 # Inputs for each property test.
@@ -42,7 +44,7 @@ MINUTES ?= 60
 ROUNDS ?= 10
 NICE ?= 0
 
-.PHONY: all help demo unit test test-interop test-driver test-optimised lint lint-scripts deny test-all test-epoll test-properties fuzz sim sim-digests sim-size chaos old-program test-deliveries test-migration test-upgrades test-user-map test-brute-force test-parsers test-newcomer test-released test-newest test-other-servers test-imaptest test-thunderbird test-nfs test-kubernetes test-platforms bench bench-counts bench-proxy bench-storm bench-sessions bench-scale bench-long-link bench-migration soak pictures screenshots site deb rpm oci package-test image-test install-test reproducible advisories release release-test release-check
+.PHONY: all help demo unit test test-interop test-driver test-optimised lint lint-scripts deny test-all test-epoll test-properties fuzz sim sim-digests sim-size chaos old-program test-deliveries test-migration test-migration-sites test-migration-load test-upgrades test-user-map test-brute-force test-parsers test-newcomer test-released test-newest test-other-servers test-imaptest test-thunderbird test-nfs test-kubernetes test-platforms bench bench-counts bench-proxy bench-storm bench-sessions bench-scale bench-long-link bench-migration soak pictures screenshots site deb rpm oci package-test image-test install-test reproducible advisories release release-test release-check
 
 ## Every day
 
@@ -86,7 +88,7 @@ test-driver: ## the relay's tests again, by epoll
 
 test-optimised: ## some tests of whole processes, with the release build
 	$(PACKAGE_CARGO) build --release --locked --bin homing
-	$(NEXTEST) --config "target.'cfg(target_os = \"linux\")'.runner = 'tests/with_release_build.sh'" -E '$(OPTIMISED)'
+	$(NEXTEST) --config "$(RELEASE_RUNNER)" -E '$(OPTIMISED)'
 
 package-test: deb rpm ## the deb on fresh Debians under a real systemd, and the rpm unpacked
 	sh tests/setup.sh
@@ -142,14 +144,19 @@ test-deliveries: ## messages of 250 MB, 500 connections, and MAILS=10000 from Po
 	HOMING_FULL_SIZE=1 $(INTEGRATION) --nocapture --test-threads 1 lmtp::volume::
 	HOMING_MAILS=$(MAILS) $(INTEGRATION) --nocapture chaos::proxies::deliveries::
 
-# Other sites: make test-migration SITES=51-100
-test-migration: ## 50 untidy sites, Cyrus and Courier as sources, and 200 users under load; as root
+test-migration: test-migration-sites test-migration-load ## both of the following
+
+# Other sites: make test-migration-sites SITES=51-100
+test-migration-sites: ## 50 untidy sites, each printed remedy, and Cyrus and Courier as sources; as root
 	sh tests/setup.sh
 	$(CARGO) test --workspace --features interop --test integration --no-run
 	tests/lab/migration/control.py
 	tests/watch_sandbox.sh tests/lab/migration/run.py --seeds $(or $(SITES),1-50)
 	tests/watch_sandbox.sh tests/lab/migration/remedies.py
 	tests/watch_sandbox.sh tests/lab/migration/imap_sources.py
+
+test-migration-load: ## 200 users migrate from Dovecot 2.3 to 2.4 and back under load; as root
+	sh tests/setup.sh
 	HOMING_FULL_SIZE=1 $(INTEGRATION) --nocapture migration::users_migrate
 
 test-upgrades: ## upgrades in a row under 5,000 sessions and under lookups, by both drivers; as root
@@ -268,7 +275,9 @@ bench-long-link: ## one session over a link with a round trip of 50 ms: two minu
 
 bench-migration: ## the length of a migration's suspension, beside dsync's own second pass
 	sh tests/setup.sh
-	HOMING_ROUNDS=20 $(INTEGRATION) --nocapture homes::migration::suspension
+	$(PACKAGE_CARGO) build --release --locked --bin homing
+	HOMING_ROUNDS=20 $(CARGO) --config "$(RELEASE_RUNNER)" test --workspace --features interop --test integration -- \
+	    --nocapture homes::migration::suspension
 
 soak: ## MINUTES=60 at half load, in which memory and descriptors must not grow
 	$(CARGO) build --release --workspace

@@ -109,6 +109,20 @@ mod long {
     }
 
     #[test]
+    fn a_new_login_at_a_full_backend_fails_temporarily_and_its_user_stays() {
+        let tier = with_limit(Version::V23, 2).start();
+        let _sessions = USERS.map(|user| {
+            tier.answer(0, &["user", "move", user, &tier.backend(0)]);
+            log_in_at(tier.imap(0), user, &tier.site.password)
+        });
+        wait_weight(&tier, 0);
+        let login = format!("a LOGIN ann {}\r\n", tier.site.password);
+        let said = PlainClient::connect(tier.imap(0)).ask(&login, "a ");
+        assert!(said.contains("a NO [UNAVAILABLE]"), "{said}");
+        assert_eq!(tier.backend_of(0, "ann"), Some(0));
+    }
+
+    #[test]
     fn an_upgrade_waits_for_the_open_probes_of_sessions() {
         let mut tier = with_limit(Version::V23, 30).start_upgradable();
         let mut sessions = USERS.map(|user| {

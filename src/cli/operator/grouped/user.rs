@@ -39,7 +39,7 @@ pub(crate) enum UserCommand {
     Home(HomeArgs),
     /// Move users to another tag, with their mail.
     #[command(override_usage = migrate::usage("homing user migrate"))]
-    Migrate(MigrateArgs),
+    Migrate(Box<MigrateArgs>),
 }
 
 #[derive(Args, Debug)]

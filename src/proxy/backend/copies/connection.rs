@@ -30,7 +30,7 @@ pub(super) enum ConnectionError {
 fn explain(error: &UpstreamError) -> String {
     match error {
         UpstreamError::Connect(error) => format!("cannot connect: {error}"),
-        UpstreamError::TimedOut => "it has not responded within the time limit".to_owned(),
+        UpstreamError::TimedOut => "the exchange has not ended within the time limit".to_owned(),
         UpstreamError::Tls(error) => error.explain(TlsPeer::Backend),
         other => other.to_string(),
     }

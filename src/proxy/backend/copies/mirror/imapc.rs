@@ -149,8 +149,8 @@ impl<'a> Mirror<'a> {
 
     fn lacks(&self, what: &str) -> CopyError {
         CopyError::Failed(format!(
-            "{} lacks {what}, so POP3 clients would download their mail again: add the block `protocol doveadm` of \
-             docs/migrate/imap-server.md, or use --accept uidls",
+            "{} lacks {what}, so POP3 clients would download their mail again: add the block `protocol doveadm` \
+             (docs/migrate/imap-server.md), or use --accept uidls",
             self.target.account.backend
         ))
     }
