@@ -34,9 +34,9 @@ def differences(old: Mailbox, new: Mailbox, automatic: Collection[FolderPath] = 
     """All that only one side has, or that has changed.
 
     The new server creates and subscribes the `automatic` folders by itself. It may have them in addition, if empty.
-    It may also create a folder's parents.
+    It may also make a folder of a parent, or of a name that cannot be selected at the old server.
     """
-    parents = {path[:length] for path in old.folders for length in range(1, len(path))}
+    parents = {path[:length] for path in old.listed for length in range(1, len(path) + 1)}
     excused = {path for path in (*automatic, *parents) if path in new.folders and not new.folders[path].messages}
     found = [
         *_compare_sets("folders", set(old.folders), set(new.folders), excused),

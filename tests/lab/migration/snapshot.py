@@ -62,6 +62,8 @@ class Mailbox:
     # For each UIDL the digests of the messages that have it: one, at a sound server.
     uidls: dict[str, list[str]] | None
     scripts: Scripts | None
+    # All that LIST shows, also with \Noselect.
+    listed: set[FolderPath]
 
 
 def read_mailbox(login: Login) -> Mailbox:
@@ -69,9 +71,10 @@ def read_mailbox(login: Login) -> Mailbox:
     with Imap(login) as imap:
         reader = ImapReader(imap, login.user)
         folders = reader.folders()
+        listed = reader.listed()
         subscriptions = reader.subscriptions()
         metadata = {name: value for name, value in reader.metadata("").items() if name not in BUILT_IN_SERVER_ENTRIES}
-    return Mailbox(folders, subscriptions, metadata, read_uidls(login), read_scripts(login))
+    return Mailbox(folders, subscriptions, metadata, read_uidls(login), read_scripts(login), listed)
 
 
 def digest(text: bytes) -> str:
@@ -107,6 +110,9 @@ class ImapReader:
                 if listed[name] not in parents or "doesn't exist" not in str(error):
                     raise
         return folders
+
+    def listed(self) -> set[FolderPath]:
+        return set(self._list("LIST", set()).values())
 
     def subscriptions(self) -> set[FolderPath]:
         """Also those of shared folders, and of folders that do not exist."""
