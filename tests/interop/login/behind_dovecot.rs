@@ -3,6 +3,7 @@
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::process::Command;
+use std::time::Duration;
 
 use serde_json::Value;
 use socket2::{Domain, Socket, Type};
@@ -61,8 +62,8 @@ fn send_ann_to_homing(tier: &DirectorTier) {
     let password = &tier.site.password;
     let line = format!("ann:{password}::::::proxy=y host={host} port={port}\n");
     fs::write(tier.site.path().join("users/imap"), line).expect("a passwd-file");
-    // Auth may not notice at once what is written.
-    tier.proxy.reload();
+    // Auth looks at the file once a second. After a reload an old login process could take the client, and shut down.
+    std::thread::sleep(Duration::from_millis(1100));
 }
 
 fn connect_from(own: Ipv4Addr, to: SocketAddr) -> TcpStream {
