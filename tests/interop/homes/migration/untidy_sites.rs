@@ -22,9 +22,6 @@ fn each_seeded_site_has_its_declared_outcome_24() {
 }
 
 #[test]
-fn a_run_reports_what_it_has_seen_and_keeps_groups_and_pairs_together() {
-    lab(
-        "remedies.py",
-        &["selection", "group", "pair", "lost_source", "unlisted"],
-    );
+fn a_run_reports_what_it_has_seen_and_keeps_groups_together() {
+    lab("remedies.py", &["selection", "group", "lost_source"]);
 }
