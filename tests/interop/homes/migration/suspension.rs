@@ -29,7 +29,9 @@ fn migrate(tier: &Mailboxes, user: &str, tag: &str, messages: u32) -> u64 {
         0,
         "migrated",
     );
-    let rows: Value = serde_json::from_str(&said).expect("JSON");
+    // A long run prints its progress first, on standard error.
+    let start = said.find('[').expect("a list");
+    let rows: Value = serde_json::from_str(&said[start..]).expect("JSON");
     assert_eq!(rows[0]["messages"], messages);
     rows[0]["suspended_ms"].as_u64().expect("a time")
 }
