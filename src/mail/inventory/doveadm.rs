@@ -165,7 +165,7 @@ impl MailInventory {
     /// Adds answers to `fetch`.
     ///
     /// # Errors
-    /// They have another form, or do not fit the folders.
+    /// The answers have another form, or do not fit the folders.
     pub fn add_fetched(&mut self, detail: Detail, values: &[u8]) -> Result<(), InventoryError> {
         let names = BTreeSet::from_iter(self.folders.iter().map(|folder| folder.name.clone()));
         let mut add = |name: String, guid: String, uid: String, message| {

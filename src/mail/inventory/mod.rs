@@ -86,9 +86,9 @@ struct Message {
     flags: u64,
     /// A hash of the UIDL that is stored with it. 0: the server derives one.
     uidl: u64,
-    /// Its size with CRLF line ends.
+    /// The size with CRLF line ends.
     size: u64,
-    /// Its INTERNALDATE, in seconds since 1970.
+    /// The INTERNALDATE, in seconds since 1970.
     arrived: i64,
     /// A hash that only this message and its copies have.
     identity: u64,

@@ -40,7 +40,7 @@ impl Sharer {
 }
 
 impl Properties {
-    /// Those whom the ACLs let read or write a folder. The right to post is for deliveries, and does not count.
+    /// The users and groups that may read or write a folder. The right to post, for deliveries, does not count.
     pub fn guests(&self, naming: &Naming, user: &str) -> BTreeSet<Sharer> {
         let guest = |(property, rights): (&Property, &Vec<u8>)| {
             let Property::Acl { identifier, .. } = property else {

@@ -101,9 +101,9 @@ pub(super) fn list_users(tier: &Tier, backend: BackendId) -> Result<CopyStatus, 
 enum Standby {
     /// The tag is no pair, or its storage replicates below Dovecot.
     None,
-    /// It gets a copy of its own, since Dovecot's replicator does not notice what dsync writes.
+    /// The standby gets a copy of its own, since Dovecot's replicator does not notice what dsync writes.
     Running(CopyBackend),
-    /// It gets no copy, for this reason.
+    /// The standby gets no copy, for this reason.
     LeftOut(&'static str),
 }
 

@@ -74,7 +74,7 @@ const REMEDIES: [(&str, &str); 8] = [
 /// Which folders dsync looks into.
 #[derive(Clone, Copy)]
 pub(super) enum Scope {
-    /// Those of the INBOX's namespace whose counters differ. That misses changes which leave both with equal counters.
+    /// The folders of the INBOX's namespace whose counters differ. A change that keeps them equal is missed.
     Changed,
     /// All of the INBOX's namespace.
     All,

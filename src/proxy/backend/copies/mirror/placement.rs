@@ -21,7 +21,7 @@ pub(in crate::backend::copies) fn top_level(name: &str) -> Option<&str> {
     starts.find(|start| *start != INBOX)
 }
 
-/// Those `names` that are further namespaces at the target, each with its prefix. Refuses the user if one is not personal.
+/// The `names` that are further namespaces at the target, each with its prefix. Refuses the user if one is not personal.
 pub(in crate::backend::copies) fn further_namespaces<'n>(
     target: &DoveadmView<'_>,
     names: impl IntoIterator<Item = &'n str>,
