@@ -167,7 +167,8 @@ fn sessions_outlast_the_limit(version: Version, is_idling: bool) {
         assert_eq!((&*health.decision, health.weight), ("not-accepting", 100));
     }
     tier.expect(&["status"], 0, "raise process_limit");
-    assert_eq!(tier.answer(0, &["dump"]).matches("100").count(), 2);
+    let dump = tier.answer(0, &["dump"]);
+    assert_eq!(dump.matches("vhosts = 100,").count(), 2, "{dump}");
     drop(log_in(&tier, "new"));
     assert_eq!(tier.backend_of(0, "new"), Some(1));
     for (user, session) in USERS.iter().zip(&mut sessions) {
