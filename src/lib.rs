@@ -4,15 +4,16 @@
 //! tests and the benches. `ARCHITECTURE.md` has the layers, the threads and the invariants. `src/core/LIFECYCLE.md`
 //! follows a login from its first byte to its last.
 
+pub use homing_admin as admin;
 pub use homing_api as api;
 pub use homing_cli as cli;
+pub use homing_cluster as cluster;
 pub use homing_core as core;
 pub use homing_daemon as daemon;
-pub use homing_director as director;
-pub use homing_net as net;
-pub use homing_operator as operator;
+pub use homing_dovecot as dovecot;
+pub use homing_os as os;
 pub use homing_proxy as proxy;
-pub use homing_relay as relay;
 pub use homing_settings as settings;
+pub use homing_tls as tls;
 pub use homing_user_table as user_table;
 pub use homing_wire as wire;

@@ -3,12 +3,12 @@
 use std::alloc::System;
 use std::process::ExitCode;
 
-use homing::net::wiping_allocator::Wiping;
+use homing::os::wiping_allocator::Wiping;
 
 #[global_allocator]
 static ALLOCATOR: Wiping = Wiping(System);
 
 fn main() -> ExitCode {
-    homing::net::release::set_commit(env!("HOMING_BUILT_COMMIT"));
+    homing::os::release::set_commit(env!("HOMING_BUILT_COMMIT"));
     homing::cli::main()
 }

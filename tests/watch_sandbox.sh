@@ -32,7 +32,7 @@ esac
 status=$?
 if [ -s "$HOMING_SANDBOX_REFUSALS" ]; then
 	sort "$HOMING_SANDBOX_REFUSALS" | uniq -c >&2
-	echo "$0: the test fails: move that work to sandbox::run_unconfined, or allow it in src/net/sandbox/" >&2
+	echo "$0: the test fails: move that work to sandbox::run_unconfined, or allow it in src/os/sandbox/" >&2
 	exit 1
 fi
 exit "$status"

@@ -4,7 +4,7 @@ use std::hint::black_box;
 use criterion::{Criterion, Throughput};
 use homing::core::lookup::{Local, Socket, answer, question, write_answer};
 use homing::core::snapshot::Snapshot;
-use homing::relay::requests::Requests;
+use homing::dovecot::requests::Requests;
 use homing::wire::auth::{Reply, parse_about, parse_reply, parse_request};
 
 use crate::cpu_time::CpuTime;

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use criterion::{Criterion, Throughput};
+use homing::cluster::ring_io::{Driver, Machine};
 use homing::core::ring::{ConnId, Input, Limits, Now, Output, Ring, Tls};
 use homing::core::{Mono, Via, Wall};
-use homing::director::ring_io::{Driver, Machine};
 use homing::user_table::UserTable;
 use homing::wire::ring::MemberId;
 

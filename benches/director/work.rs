@@ -10,7 +10,7 @@ use homing::core::snapshot::Snapshot;
 use homing::core::user_hash::HashBatch;
 use homing::core::users::Decision;
 use homing::core::{Mono, UserHash, Via, Wall};
-use homing::relay::requests::Requests;
+use homing::dovecot::requests::Requests;
 use homing::user_table::UserTable;
 use homing::wire::auth::{MAX_LINE, Reply, parse_reply};
 use homing::wire::line::Splitter;

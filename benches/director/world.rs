@@ -26,10 +26,10 @@ pub fn director(backends: u16) -> SnapshotBuilder {
     let seed = |n: u16| {
         let [high, low] = n.to_be_bytes();
         Seed {
-            ip: BackendId::from([10, 1, high, low]),
+            backend: BackendId::from([10, 1, high, low]),
             name: None,
             tag: "",
-            vhosts: 100,
+            weight: 100,
         }
     };
     SnapshotBuilder::new(config, (1..=backends).map(seed)).expect("backends that can be taken")

@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use homing::core::Mono;
-use homing::net::driver::{Detached, Driver, Event, Sock};
-use homing::net::io::wait;
+use homing::os::driver::{Detached, Driver, Event, Sock};
+use homing::os::io::wait;
 use homing::wire::wiping::Secret;
 use nix::poll::{PollFlags, PollTimeout};
 use nix::time::{ClockId, clock_gettime};

@@ -13,7 +13,7 @@ use std::alloc::System;
 use std::process::ExitCode;
 use std::sync::atomic::Ordering;
 
-use homing::net::wiping_allocator::Wiping;
+use homing::os::wiping_allocator::Wiping;
 
 #[global_allocator]
 static ALLOCATOR: Wiping = Wiping(System);

@@ -162,7 +162,7 @@ fn request_text(request: ApiRequest) -> Option<String> {
             Some(digest) => format!("user-map --confirm {digest}"),
             None => "user-map --reload".to_owned(),
         },
-        ApiRequest::NameDirector(director) => format!("proxy add name:{}", director.name),
+        ApiRequest::NameDirector(proxy) => format!("proxy add name:{}", proxy.name),
         ApiRequest::Reload(_) => "reload".to_owned(),
         ApiRequest::Upgrade(_) => "upgrade".to_owned(),
         _ => return None,

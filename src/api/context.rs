@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use homing_core::UserHash;
-use homing_core::ring::{Gently, Order, Request};
+use homing_core::ring::{Graceful, Request, TierCommand};
 use homing_core::user_hash::Template;
 use homing_mail::name::{Rules, hashed};
 use homing_wire::admin::{Command, User, Weight};
@@ -13,7 +13,7 @@ use homing_wire::ring::MemberId;
 /// The configuration that gives a command its meaning.
 #[derive(Clone, Debug)]
 pub struct Context {
-    /// The port of a director that is added without one: ours.
+    /// The port of a proxy that is added without one: ours.
     pub ring_port: u16,
     /// `director_username_hash`.
     pub username_hash: Arc<Template>,
@@ -33,71 +33,82 @@ impl Context {
         }
     }
 
-    /// What the ring is asked. `None`: the command is none for the ring, or it moves user hash 0, of which no director
+    /// What the ring is asked. `None`: the command is none for the ring, or it moves user hash 0, of which no proxy
     /// can tell another.
     pub fn ring_request(&self, command: &Command) -> Option<Request> {
-        let director =
+        let proxy =
             |ip: IpAddr, port: Option<u16>| MemberId::new(ip, port.unwrap_or(self.ring_port));
-        let parts = |it: &Weight| (it.ip, it.tag.as_deref().map(Vec::from), it.vhosts);
-        let order = match *command {
-            Command::Gently {
+        let parts = |it: &Weight| (it.backend, it.tag.as_deref().map(Vec::from), it.weight);
+        let tier_command = match *command {
+            Command::Graceful {
                 seconds,
                 ref command,
-            } => return self.gentle_request(command, seconds),
+            } => return self.graceful_request(command, seconds),
             Command::Confirmations => return Some(Request::Confirmations),
             Command::HostFlush(None) => return Some(Request::ForgetAll),
-            Command::HostResetUsers { host, max_parallel } => {
+            Command::HostResetUsers {
+                backend,
+                max_parallel,
+            } => {
                 let max = max_parallel.map(|max| max.get() as usize);
-                return Some(Request::ResetUsers { host, max });
+                return Some(Request::ResetUsers { backend, max });
             }
-            Command::DirectorAdd { ip, port } => Order::AddDirector(director(ip, port)),
-            Command::DirectorRemove { ip, port: None } => Order::RemoveDirectorAt(ip),
-            Command::DirectorRemove { ip, port } => Order::RemoveDirector(director(ip, port)),
-            Command::HostSet(ref weight) => {
-                let (ip, tag, vhosts) = parts(weight);
-                match weight.name.clone() {
-                    Some(name) => Order::SetNamed { name, tag, vhosts },
-                    None => Order::SetBackend { ip, tag, vhosts },
+            Command::DirectorAdd { ip, port } => TierCommand::AddProxy(proxy(ip, port)),
+            Command::DirectorRemove { ip, port: None } => TierCommand::RemoveProxyAt(ip),
+            Command::DirectorRemove { ip, port } => TierCommand::RemoveProxy(proxy(ip, port)),
+            Command::HostSet(ref arguments) => {
+                let (ip, tag, weight) = parts(arguments);
+                match arguments.name.clone() {
+                    Some(name) => TierCommand::SetNamed { name, tag, weight },
+                    None => TierCommand::SetBackend {
+                        backend: ip,
+                        tag,
+                        weight,
+                    },
                 }
             }
-            Command::HostUpdate(ref weight) => {
-                let (ip, tag, vhosts) = parts(weight);
-                Order::UpdateBackend { ip, tag, vhosts }
+            Command::HostUpdate(ref arguments) => {
+                let (ip, tag, weight) = parts(arguments);
+                TierCommand::UpdateBackend {
+                    backend: ip,
+                    tag,
+                    weight,
+                }
             }
-            Command::HostUp(ip) => Order::Up(ip),
-            Command::HostDown(ip) => Order::Down(ip),
-            Command::HostRemove(ip) => Order::Remove(ip),
-            Command::HostFlush(Some(ip)) => Order::ForgetUsers(ip),
-            Command::DrainBegin { ip, rate } => Order::Drain(ip, rate),
-            Command::DrainCancel(ip) => Order::CancelDrain(ip),
-            Command::UserMove { ref user, host } => match self.hash(user) {
+            Command::HostUp(ip) => TierCommand::Up(ip),
+            Command::HostDown(ip) => TierCommand::Down(ip),
+            Command::HostRemove(ip) => TierCommand::Remove(ip),
+            Command::HostFlush(Some(ip)) => TierCommand::ForgetUsers(ip),
+            Command::DrainBegin { backend: ip, rate } => TierCommand::Drain(ip, rate),
+            Command::DrainCancel(ip) => TierCommand::CancelDrain(ip),
+            Command::UserMove { ref user, backend } => match self.hash(user) {
                 UserHash(0) => return None,
-                hash => Order::Move(hash, host),
+                hash => TierCommand::Move(hash, backend),
             },
-            Command::UserKick { ref user, .. } => Order::KickUser(user.to_vec()),
+            Command::UserKick { ref user, .. } => TierCommand::KickUser(user.to_vec()),
             Command::UserKickAlt {
                 ref field,
                 ref value,
                 ..
-            } => Order::KickAlt(field.to_vec(), value.to_vec()),
+            } => TierCommand::KickAlt(field.to_vec(), value.to_vec()),
             _ => return None,
         };
         Some(match command {
             Command::UserKick { nowait: true, .. } | Command::UserKickAlt { nowait: true, .. } => {
-                Request::KickNoWait(order)
+                Request::KickNoWait(tier_command)
             }
-            _ => Request::Order(order),
+            _ => Request::Command(tier_command),
         })
     }
 
-    fn gentle_request(&self, command: &Command, seconds: u32) -> Option<Request> {
+    fn graceful_request(&self, command: &Command, seconds: u32) -> Option<Request> {
         let user = match command {
             Command::UserMove { user, .. } => self.hash(user),
             Command::UserKick { user, .. } => self.hash(&User::Name(user.clone())),
             _ => UserHash(0),
         };
         let request = Box::new(self.ring_request(command)?);
-        Some(Request::Gently(Gently {
+        Some(Request::Graceful(Graceful {
             request,
             user,
             seconds,

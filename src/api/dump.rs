@@ -1,4 +1,4 @@
-//! The backends as a file, and what must be done so that a director has them again. No I/O.
+//! The backends as a file, and what must be done so that a proxy has them again. No I/O.
 //!
 //! The file is TOML, one backend on each line:
 //!
@@ -69,7 +69,8 @@ pub struct Dump {
 #[serde(deny_unknown_fields)]
 struct Backend {
     address: String,
-    vhosts: u32,
+    #[serde(rename = "vhosts")]
+    weight: u32,
     state: State,
     #[serde(default)]
     tag: String,
@@ -84,49 +85,52 @@ enum State {
 
 /// Puts the operators' weights in the place of those that backends have for a while: during a slow start, or
 /// while they are not accepting.
-pub fn with_operators_weights(mut hosts: Vec<Host>, health: &[HealthRow]) -> Vec<Host> {
-    let slow = health.iter().filter(|row| row.weight != row.vhosts);
-    let weights: BTreeMap<BackendId, u32> = slow.map(|row| (row.ip, row.weight)).collect();
-    let is_withdrawn = |host: &Host| {
-        let mut rows = health.iter().filter(|row| row.ip == host.ip);
-        host.vhosts == 0 && rows.any(|row| row.set_by == "auto")
+pub fn with_operators_weights(mut backends: Vec<Host>, health: &[HealthRow]) -> Vec<Host> {
+    let slow = health
+        .iter()
+        .filter(|row| row.full_weight != row.current_weight);
+    let weights: BTreeMap<BackendId, u32> =
+        slow.map(|row| (row.backend, row.full_weight)).collect();
+    let is_withdrawn = |backend: &Host| {
+        let mut rows = health.iter().filter(|row| row.backend == backend.id);
+        backend.weight == 0 && rows.any(|row| row.set_by == "auto")
     };
-    for host in &mut hosts {
+    for backend in &mut backends {
         // The rows may be a moment older than what an operator has just changed.
-        let weight = weights.get(&host.ip);
-        host.vhosts = match weight {
-            Some(&weight) if is_step(weight, host.vhosts) || is_withdrawn(host) => weight,
-            _ => host.vhosts,
+        let weight = weights.get(&backend.id);
+        backend.weight = match weight {
+            Some(&weight) if is_step(weight, backend.weight) || is_withdrawn(backend) => weight,
+            _ => backend.weight,
         };
     }
-    hosts
+    backends
 }
 
 impl Dump {
-    /// What a director says that it has.
+    /// What a proxy says that it has.
     ///
     /// # Errors
     /// A tag that is no text: TOML cannot hold it.
-    pub fn of(hosts: &[Host], removed: &[RemovedHost]) -> Result<Dump, DumpError> {
+    pub fn of(backends: &[Host], removed: &[RemovedHost]) -> Result<Dump, DumpError> {
         let backend = |host: &Host| {
             let tag =
-                String::from_utf8(host.tag.clone()).map_err(|_| DumpError::BinaryTag(host.ip))?;
+                String::from_utf8(host.tag.clone()).map_err(|_| DumpError::BinaryTag(host.id))?;
             Ok(Backend {
-                address: written(host.ip, host.name.as_ref()),
-                vhosts: host.vhosts,
+                address: written(host.id, host.name.as_ref()),
+                weight: host.weight,
                 state: if host.down { State::Down } else { State::Up },
                 tag,
             })
         };
         Ok(Dump {
             format: FORMAT,
-            backends: hosts
+            backends: backends
                 .iter()
                 .map(backend)
                 .collect::<Result<_, DumpError>>()?,
             removed: removed
                 .iter()
-                .map(|host| written(host.ip, host.name.as_ref()))
+                .map(|host| written(host.id, host.name.as_ref()))
                 .collect(),
         })
     }
@@ -143,9 +147,9 @@ impl Dump {
                 "" => String::new(),
                 tag => format!(", tag = {}", quoted(tag)),
             };
-            let vhosts = backend.vhosts;
+            let weight = backend.weight;
             out += &format!(
-                "  {{ address = {address}, vhosts = {vhosts}, state = \"{state}\"{tag} }},\n"
+                "  {{ address = {address}, vhosts = {weight}, state = \"{state}\"{tag} }},\n"
             );
         }
         let removed: Vec<_> = self.removed.iter().map(|ip| quoted(ip)).collect();
@@ -178,8 +182,8 @@ impl Dump {
         }
         let mut seen = BTreeSet::new();
         for (text, _) in dump.entries() {
-            let ip = backend_of(text).ok_or_else(|| DumpError::BadAddress(text.clone()))?;
-            if !seen.insert(ip) {
+            let backend = backend_of(text).ok_or_else(|| DumpError::BadAddress(text.clone()))?;
+            if !seen.insert(backend) {
                 return Err(DumpError::Duplicate(text.clone()));
             }
         }
@@ -202,7 +206,7 @@ impl Dump {
         self.entries().filter_map(parsed).collect()
     }
 
-    /// The steps that make a director's backends those of the file. None when they are already.
+    /// The steps that make a proxy's backends those of the file. None when they are already.
     ///
     /// Backends come before others go, so that no tag runs empty in between; one that should be down
     /// gets no user meanwhile.
@@ -210,18 +214,18 @@ impl Dump {
         let wanted = self.wanted();
         let mut steps = Vec::new();
         let mut last = Vec::new();
-        for (&ip, &wanted) in &wanted {
-            let current = now.iter().find(|host| host.ip == ip);
+        for (&backend, &wanted) in &wanted {
+            let current = now.iter().find(|row| row.id == backend);
             match (wanted, current) {
-                (Some(wanted), None) => add(ip, wanted, &mut steps),
+                (Some(wanted), None) => add(backend, wanted, &mut steps),
                 (Some(wanted), Some(current)) => change(wanted, current, &mut steps, &mut last),
-                (None, Some(_)) => last.push(Step::Remove(ip)),
+                (None, Some(_)) => last.push(Step::Remove(backend)),
                 (None, None) => {}
             }
         }
         if remove_others {
-            let others = now.iter().filter(|host| !wanted.contains_key(&host.ip));
-            last.extend(others.map(|host| Step::Remove(host.ip)));
+            let others = now.iter().filter(|row| !wanted.contains_key(&row.id));
+            last.extend(others.map(|row| Step::Remove(row.id)));
         }
         steps.extend(last);
         steps
@@ -230,13 +234,13 @@ impl Dump {
     /// How many backends the file does not name.
     pub fn others(&self, now: &[Host]) -> usize {
         let wanted = self.wanted();
-        now.iter().filter(|it| !wanted.contains_key(&it.ip)).count()
+        now.iter().filter(|it| !wanted.contains_key(&it.id)).count()
     }
 }
 
 /// A backend as the file has it: its address, or `name:HOST`.
-fn written(ip: BackendId, name: Option<&DnsName>) -> String {
-    name.map_or_else(|| ip_text(ip), with_prefix)
+fn written(backend: BackendId, name: Option<&DnsName>) -> String {
+    name.map_or_else(|| ip_text(backend), with_prefix)
 }
 
 fn name_in(text: &str) -> Option<DnsName> {
@@ -248,54 +252,54 @@ fn backend_of(text: &str) -> Option<BackendId> {
     named.or_else(|| parse_lenient(text).map(BackendId::new))
 }
 
-fn add(ip: BackendId, wanted: &Backend, steps: &mut Vec<Step>) {
+fn add(backend: BackendId, wanted: &Backend, steps: &mut Vec<Step>) {
     let name = name_in(&wanted.address);
     let tag = wanted.tag.clone();
-    let vhosts = wanted.vhosts;
+    let weight = wanted.weight;
     if wanted.state == State::Up {
         steps.push(Step::Add {
-            ip,
+            backend,
             name,
             tag,
-            vhosts,
+            weight,
         });
         return;
     }
     // A new backend is up: without vhosts it gets nobody until it is down.
     let none = 0;
     steps.push(Step::Add {
-        ip,
+        backend,
         name,
         tag,
-        vhosts: none,
+        weight: none,
     });
-    steps.push(Step::Down(ip));
-    if vhosts != none {
+    steps.push(Step::Down(backend));
+    if weight != none {
         let from = none;
-        let to = vhosts;
-        steps.push(Step::Vhosts { ip, from, to });
+        let to = weight;
+        steps.push(Step::Weight { backend, from, to });
     }
 }
 
 fn change(wanted: &Backend, current: &Host, steps: &mut Vec<Step>, last: &mut Vec<Step>) {
-    let ip = current.ip;
+    let backend = current.id;
     if current.tag != wanted.tag.as_bytes() {
         steps.push(Step::OtherTag {
-            ip,
+            backend,
             from: String::from_utf8_lossy(&current.tag).into_owned(),
             to: wanted.tag.clone(),
         });
         return;
     }
-    let vhosts = (current.vhosts != wanted.vhosts).then_some(Step::Vhosts {
-        ip,
-        from: current.vhosts,
-        to: wanted.vhosts,
+    let weight = (current.weight != wanted.weight).then_some(Step::Weight {
+        backend,
+        from: current.weight,
+        to: wanted.weight,
     });
     match (current.down, wanted.state == State::Down) {
-        (false, true) => last.extend([Step::Down(ip)].into_iter().chain(vhosts)),
-        (true, false) => steps.extend(vhosts.into_iter().chain([Step::Up(ip)])),
-        _ => steps.extend(vhosts),
+        (false, true) => last.extend([Step::Down(backend)].into_iter().chain(weight)),
+        (true, false) => steps.extend(weight.into_iter().chain([Step::Up(backend)])),
+        _ => steps.extend(weight),
     }
 }
 
@@ -315,18 +319,18 @@ pub enum Step {
     /// A backend is missing.
     Add {
         /// Which.
-        ip: BackendId,
+        backend: BackendId,
         /// The name of a named backend.
         name: Option<DnsName>,
         /// Its tag, empty for none.
         tag: String,
         /// Its weight.
-        vhosts: u32,
+        weight: u32,
     },
     /// It has another weight.
-    Vhosts {
+    Weight {
         /// Which.
-        ip: BackendId,
+        backend: BackendId,
         /// What it has.
         from: u32,
         /// What it should have.
@@ -341,7 +345,7 @@ pub enum Step {
     /// It has another tag, which cannot be changed.
     OtherTag {
         /// Which.
-        ip: BackendId,
+        backend: BackendId,
         /// The tag that it has.
         from: String,
         /// The one that it should have.
@@ -353,27 +357,29 @@ impl Step {
     /// Which backend.
     pub fn ip(&self) -> BackendId {
         match self {
-            Step::Add { ip, .. } | Step::Vhosts { ip, .. } | Step::OtherTag { ip, .. } => *ip,
-            Step::Up(ip) | Step::Down(ip) | Step::Remove(ip) => *ip,
+            Step::Add { backend, .. }
+            | Step::Weight { backend, .. }
+            | Step::OtherTag { backend, .. } => *backend,
+            Step::Up(backend) | Step::Down(backend) | Step::Remove(backend) => *backend,
         }
     }
 
-    /// What to say to the director; `None`: there is nothing that would help.
+    /// What to say to the proxy; `None`: there is nothing that would help.
     pub fn command(&self) -> Option<Command> {
         Some(match self {
             Step::Add {
-                ip,
+                backend,
                 name,
                 tag,
-                vhosts,
+                weight,
             } => {
-                let (tag, vhosts) = (Some(tag.clone()), Some(*vhosts));
-                NewBackend { vhosts, tag }.command(*ip, name.clone())
+                let (tag, weight) = (Some(tag.clone()), Some(*weight));
+                NewBackend { weight, tag }.command(*backend, name.clone())
             }
-            Step::Vhosts { ip, to, .. } => NewWeight { vhosts: *to }.command(*ip),
-            Step::Up(ip) => Command::HostUp(*ip),
-            Step::Down(ip) => Command::HostDown(*ip),
-            Step::Remove(ip) => Command::HostRemove(*ip),
+            Step::Weight { backend, to, .. } => NewWeight { weight: *to }.command(*backend),
+            Step::Up(backend) => Command::HostUp(*backend),
+            Step::Down(backend) => Command::HostDown(*backend),
+            Step::Remove(backend) => Command::HostRemove(*backend),
             Step::OtherTag { .. } => return None,
         })
     }
@@ -383,7 +389,7 @@ impl Step {
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ip = ip_text(self.ip());
-        let weight = |from: Option<&u32>, to: &u32| {
+        let change = |from: Option<&u32>, to: &u32| {
             let from = from.map_or_else(String::new, |from| format!("{from} to "));
             match f.alternate() {
                 true => format!("weight {from}{to}"),
@@ -391,14 +397,14 @@ impl fmt::Display for Step {
             }
         };
         match self {
-            Step::Add { tag, vhosts, .. } if tag.is_empty() => {
-                write!(f, "add {ip} with {}", weight(None, vhosts))
+            Step::Add { tag, weight, .. } if tag.is_empty() => {
+                write!(f, "add {ip} with {}", change(None, weight))
             }
-            Step::Add { tag, vhosts, .. } => {
-                write!(f, "add {ip} with {} and tag {tag}", weight(None, vhosts))
+            Step::Add { tag, weight, .. } => {
+                write!(f, "add {ip} with {} and tag {tag}", change(None, weight))
             }
-            Step::Vhosts { from, to, .. } => {
-                write!(f, "update {ip} from {}", weight(Some(from), to))
+            Step::Weight { from, to, .. } => {
+                write!(f, "update {ip} from {}", change(Some(from), to))
             }
             Step::Up(_) => write!(f, "up {ip}"),
             Step::Down(_) => write!(f, "down {ip}"),
@@ -417,10 +423,10 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn host(ip: &str, vhosts: u32, tag: &str, down: bool) -> Host {
+    fn host(ip: &str, weight: u32, tag: &str, down: bool) -> Host {
         Host {
-            ip: ip.parse().expect("an address"),
-            vhosts,
+            id: ip.parse().expect("an address"),
+            weight,
             users: 3,
             tag: tag.as_bytes().to_vec(),
             down,
@@ -452,8 +458,8 @@ mod tests {
 
     #[test]
     fn the_text_is_stable_and_read_back() {
-        let ip = "10.0.0.9".parse().expect("an address");
-        let removed = [RemovedHost { ip, name: None }];
+        let id = "10.0.0.9".parse().expect("an address");
+        let removed = [RemovedHost { id, name: None }];
         let dump = Dump::of(&hosts(), &removed).expect("text");
         assert_eq!(dump.text(), TEXT);
         assert_eq!(Dump::parse(TEXT).ok(), Some(dump));
@@ -464,10 +470,10 @@ mod tests {
 
     #[test]
     fn a_slow_start_does_not_show() {
-        let row = |number, vhosts, weight| HealthRow {
+        let row = |number, current_weight, full_weight| HealthRow {
             decision: "rising".to_owned(),
-            vhosts,
-            weight,
+            current_weight,
+            full_weight,
             ..crate::documents::health::tests::health_row(number, "imap", "up")
         };
         let health = [
@@ -478,9 +484,9 @@ mod tests {
         ];
         // At the next step already; given another weight; drained; given one where nothing is slow; unchecked.
         let now = [(1, 40), (2, 55), (3, 0), (4, 14), (5, 30)];
-        let hosts = now.map(|(at, vhosts)| host(&format!("10.0.0.{at}"), vhosts, "", false));
-        let told = with_operators_weights(hosts.into(), &health);
-        let told: Vec<u32> = told.iter().map(|host| host.vhosts).collect();
+        let backends = now.map(|(at, weight)| host(&format!("10.0.0.{at}"), weight, "", false));
+        let told = with_operators_weights(backends.into(), &health);
+        let told: Vec<u32> = told.iter().map(|backend| backend.weight).collect();
         assert_eq!(told, [100, 55, 0, 14, 30]);
     }
 
@@ -539,41 +545,41 @@ mod tests {
         assert!(steps[0].to_string().contains("has the tag 'x'"));
     }
 
-    /// What a director does with the steps.
-    fn carry_out(steps: &[Step], mut hosts: Vec<Host>) -> Vec<Host> {
+    /// What a proxy does with the steps.
+    fn carry_out(steps: &[Step], mut backends: Vec<Host>) -> Vec<Host> {
         for step in steps {
-            let ip = step.ip();
-            let at = hosts.iter().position(|host| host.ip == ip);
+            let backend = step.ip();
+            let at = backends.iter().position(|row| row.id == backend);
             match step {
-                Step::Add { tag, vhosts, .. } => {
+                Step::Add { tag, weight, .. } => {
                     assert_eq!(at, None);
-                    hosts.push(host(&ip.to_string(), *vhosts, tag, false));
+                    backends.push(host(&backend.to_string(), *weight, tag, false));
                 }
                 Step::Remove(_) => {
-                    hosts.remove(at.expect("a known backend"));
+                    backends.remove(at.expect("a known backend"));
                 }
                 _ => {
-                    let host = &mut hosts[at.expect("a known backend")];
+                    let row = &mut backends[at.expect("a known backend")];
                     match step {
-                        Step::Vhosts { from, to, .. } => {
-                            assert_eq!(host.vhosts, *from);
-                            host.vhosts = *to;
+                        Step::Weight { from, to, .. } => {
+                            assert_eq!(row.weight, *from);
+                            row.weight = *to;
                         }
-                        Step::Up(_) => host.down = false,
-                        _ => host.down = true,
+                        Step::Up(_) => row.down = false,
+                        _ => row.down = true,
                     }
                 }
             }
         }
-        hosts.sort_by_key(|host| host.ip);
-        hosts
+        backends.sort_by_key(|row| row.id);
+        backends
     }
 
     fn any_hosts() -> impl Strategy<Value = Vec<Host>> {
         // Few addresses, so that both sides have many in common.
         prop::collection::btree_map(1..9u8, (0..3u32, any::<bool>()), 0..8).prop_map(|map| {
-            let of = |(at, (vhosts, down)): (u8, (u32, bool))| {
-                host(&format!("10.0.0.{at}"), vhosts, "", down)
+            let of = |(at, (weight, down)): (u8, (u32, bool))| {
+                host(&format!("10.0.0.{at}"), weight, "", down)
             };
             map.into_iter().map(of).collect()
         })
@@ -589,8 +595,8 @@ mod tests {
             prop_assert_eq!(&after, &was);
             prop_assert_eq!(dump.steps(&after, true), Vec::new());
             let kept = carry_out(&dump.steps(&now, false), now.clone());
-            prop_assert!(was.iter().all(|host| kept.contains(host)));
-            prop_assert!(now.iter().all(|host| kept.iter().any(|it| it.ip == host.ip)));
+            prop_assert!(was.iter().all(|backend| kept.contains(backend)));
+            prop_assert!(now.iter().all(|backend| kept.iter().any(|it| it.id == backend.id)));
         }
     }
 }

@@ -46,7 +46,7 @@ pub struct ChangeHomes {
 }
 
 impl ChangeHomes {
-    /// Most users of one change. Each is a line for every director.
+    /// Most users of one change. Each is a line for every proxy.
     pub const MAX_USERS: usize = 100;
 }
 

@@ -1,4 +1,4 @@
-//! Suspensions, and what each director says about the homes of some users (docs/rules/homes.md).
+//! Suspensions, and what each proxy says about the homes of some users (docs/rules/homes.md).
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -74,16 +74,18 @@ pub struct RingHomes {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct HomesReport {
     /// The proxies that have responded.
-    pub directors: Vec<DirectorHomes>,
+    #[serde(rename = "directors")]
+    pub proxies: Vec<ProxyHomes>,
     /// The others.
     pub unanswered: Vec<Unanswered>,
 }
 
 /// The response of one proxy.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct DirectorHomes {
+pub struct ProxyHomes {
     /// Its ring address and port.
-    pub director: String,
+    #[serde(rename = "director")]
+    pub proxy: String,
     /// Whether it can keep a suspension on disk.
     pub has_state_path: bool,
     /// Whether it has listeners for mail clients or for Dovecot. A witness has none.
@@ -154,7 +156,7 @@ pub struct Placement<'a> {
     pub target: Option<BackendId>,
 }
 
-/// Why a step cannot be confirmed, with the remedy. The first field names the director.
+/// Why a step cannot be confirmed, with the remedy. The first field names the proxy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
     /// It cannot keep suspensions.
@@ -162,7 +164,7 @@ pub enum Obstacle {
         "proxy {0} is Dovecot's director or an older Homing, and knows no suspensions: upgrade it, or remove it from \
          the ring"
     )]
-    OldDirector(String),
+    OldProxy(String),
     /// It cannot keep home records.
     #[error("proxy {0} is an older Homing, and knows no home records: upgrade it")]
     NoRecords(String),
@@ -201,7 +203,7 @@ pub enum Obstacle {
         "proxy {0} cannot place the user now: a move is in progress, or the ring is not synced"
     )]
     Undecided(String),
-    /// What the first one says, another director, and what that one says.
+    /// What the first one says, another proxy, and what that one says.
     #[error("the proxies disagree: {0} says {1}, and {2} says {3}")]
     Disagreement(String, String, String, String),
 }
@@ -217,17 +219,14 @@ impl Obstacle {
     /// Whether only an operator can remove it, so that waiting is of no use.
     pub fn is_lasting(&self) -> bool {
         use Obstacle::*;
-        matches!(
-            self,
-            OldDirector(_) | NoRecords(_) | NoStatePath(_) | NoMap(_)
-        )
+        matches!(self, OldProxy(_) | NoRecords(_) | NoStatePath(_) | NoMap(_))
     }
 
-    /// The director that is named first.
-    pub fn director(&self) -> &str {
+    /// The proxy that is named first.
+    pub fn proxy(&self) -> &str {
         use Obstacle::*;
         match self {
-            OldDirector(it) | NoStatePath(it) | Silent(it) | NotTold(it) | NotSaved(it) => it,
+            OldProxy(it) | NoStatePath(it) | Silent(it) | NotTold(it) | NotSaved(it) => it,
             NoRecords(it) | AwaitsRecords(it) => it,
             NoMap(it) | MapLoading(it) | Undecided(it) | Sessions(it, _) => it,
             MapRefused(it, _) | MapFailed(it, _) | Disagreement(it, ..) => it,
@@ -236,9 +235,9 @@ impl Obstacle {
 }
 
 impl HomesReport {
-    /// What each director says about the user at this index of the question.
-    pub fn user(&self, index: usize) -> impl Iterator<Item = (&DirectorHomes, &UserHome)> {
-        let all = self.directors.iter();
+    /// What each proxy says about the user at this index of the question.
+    pub fn user(&self, index: usize) -> impl Iterator<Item = (&ProxyHomes, &UserHome)> {
+        let all = self.proxies.iter();
         all.filter_map(move |it| Some((it, it.users.get(index)?)))
     }
 
@@ -246,66 +245,58 @@ impl HomesReport {
     pub fn unsupported(&self) -> Option<Obstacle> {
         let mut missing = self.unanswered.iter();
         let old = missing.find(|it| it.reason == NoAnswer::Unsupported);
-        let forgetful = self.directors.iter().find(|it| !it.has_state_path);
-        let old = old.map(|it| Obstacle::OldDirector(it.director.clone()));
-        old.or(forgetful.map(|it| Obstacle::NoStatePath(it.director.clone())))
+        let forgetful = self.proxies.iter().find(|it| !it.has_state_path);
+        let old = old.map(|it| Obstacle::OldProxy(it.proxy.clone()));
+        old.or(forgetful.map(|it| Obstacle::NoStatePath(it.proxy.clone())))
     }
 
-    /// The directors that should have answered.
+    /// The proxies that should have answered.
     pub fn silent(&self) -> impl Iterator<Item = Obstacle> {
         let missing = self.unanswered.iter();
         let silent = missing.filter(|it| it.reason != NoAnswer::Unsupported);
-        silent.map(|it| Obstacle::Silent(it.director.clone()))
+        silent.map(|it| Obstacle::Silent(it.proxy.clone()))
     }
 
     /// Why no migration of any user can go on.
     pub fn unfit_for_migration(&self) -> Option<Obstacle> {
-        let of_map = |it: &DirectorHomes| match &it.map {
-            None => Some(Obstacle::NoMap(it.director.clone())),
-            Some(map) => Some(Obstacle::MapRefused(
-                it.director.clone(),
-                map.refusal.clone()?,
-            )),
+        let of_map = |it: &ProxyHomes| match &it.map {
+            None => Some(Obstacle::NoMap(it.proxy.clone())),
+            Some(map) => Some(Obstacle::MapRefused(it.proxy.clone(), map.refusal.clone()?)),
         };
-        let mut proxies = self.directors.iter().filter(|it| self.is_proxy(it));
+        let mut proxies = self.proxies.iter().filter(|it| self.is_proxy(it));
         let first = self.unsupported().or_else(|| self.silent().next());
         first.or_else(|| proxies.find_map(of_map))
     }
 
     /// Why no home record can be changed now.
     pub fn unfit_for_records(&self) -> Option<Obstacle> {
-        let of_records = |director: &DirectorHomes| match director.records {
-            None => Some(Obstacle::NoRecords(director.director.clone())),
-            Some(state) if state.is_awaited => {
-                Some(Obstacle::AwaitsRecords(director.director.clone()))
-            }
+        let of_records = |proxy: &ProxyHomes| match proxy.records {
+            None => Some(Obstacle::NoRecords(proxy.proxy.clone())),
+            Some(state) if state.is_awaited => Some(Obstacle::AwaitsRecords(proxy.proxy.clone())),
             Some(_) => None,
         };
         self.unfit_for_migration()
-            .or_else(|| self.directors.iter().find_map(of_records))
+            .or_else(|| self.proxies.iter().find_map(of_records))
     }
 
-    /// The first director whose home records are not initialised on its disk.
+    /// The first proxy whose home records are not initialised on its disk.
     pub fn uninitialised(&self) -> Option<Obstacle> {
         let is_initialised = |state: RecordsState| state.is_initialised;
-        let mut directors = self.directors.iter();
-        let lacking = directors.find(|director| !director.records.is_some_and(is_initialised))?;
-        Some(Obstacle::NotSaved(lacking.director.clone()))
+        let mut proxies = self.proxies.iter();
+        let lacking = proxies.find(|proxy| !proxy.records.is_some_and(is_initialised))?;
+        Some(Obstacle::NotSaved(lacking.proxy.clone()))
     }
 
     /// Whether the map of every proxy requires the home records.
     pub fn requires_records(&self) -> bool {
-        let mut proxies = self
-            .directors
-            .iter()
-            .filter(|director| self.is_proxy(director));
+        let mut proxies = self.proxies.iter().filter(|proxy| self.is_proxy(proxy));
         proxies.all(|proxy| proxy.map.as_ref().is_some_and(|map| map.requires_records))
     }
 
     /// Why the user's home record is not this one on every disk. `None` as `tag`: no record is wanted.
     pub fn unconfirmed_record(&self, index: usize, tag: Option<&str>) -> Option<Obstacle> {
-        let judge = |(director, user): (&DirectorHomes, &UserHome)| {
-            let name = director.director.clone();
+        let judge = |(proxy, user): (&ProxyHomes, &UserHome)| {
+            let name = proxy.proxy.clone();
             match user.record.as_deref() == tag {
                 true => (!user.is_record_saved).then_some(Obstacle::NotSaved(name)),
                 false => Some(Obstacle::NotTold(name)),
@@ -317,25 +308,23 @@ impl HomesReport {
 
     /// Whether the map of every proxy gives the user this tag.
     pub fn maps_give(&self, index: usize, tag: &str) -> bool {
-        let mut proxies = self
-            .user(index)
-            .filter(|(director, _)| self.is_proxy(director));
+        let mut proxies = self.user(index).filter(|(proxy, _)| self.is_proxy(proxy));
         proxies.all(|(_, user)| user.map_tag.as_deref() == Some(tag))
     }
 
     /// The map of a witness does not count, unless there are only witnesses.
-    fn is_proxy(&self, director: &DirectorHomes) -> bool {
-        director.serves_users || !self.directors.iter().any(|it| it.serves_users)
+    fn is_proxy(&self, proxy: &ProxyHomes) -> bool {
+        proxy.serves_users || !self.proxies.iter().any(|it| it.serves_users)
     }
 
-    /// The directors that do not confirm that the user is suspended for this reason, without sessions. `None`: that the
+    /// The proxies that do not confirm that the user is suspended for this reason, without sessions. `None`: that the
     /// user is resumed.
     pub fn unconfirmed(&self, index: usize, why: Option<&str>) -> Vec<Obstacle> {
-        let judge = |(director, user): (&DirectorHomes, &UserHome)| {
-            let name = director.director.clone();
+        let judge = |(proxy, user): (&ProxyHomes, &UserHome)| {
+            let name = proxy.proxy.clone();
             if user.suspension.as_deref() != why {
                 Some(Obstacle::NotTold(name))
-            } else if director.has_state_path && !user.is_saved {
+            } else if proxy.has_state_path && !user.is_saved {
                 Some(Obstacle::NotSaved(name))
             } else {
                 (why.is_some() && user.sessions > 0)
@@ -360,8 +349,8 @@ impl HomesReport {
             return Err(obstacle);
         }
         let mut agreed: Option<(&str, Placement<'_>)> = None;
-        for (director, user) in self.user(index).filter(|it| self.is_proxy(it.0)) {
-            let (name, own) = (&director.director, director.placement(user)?);
+        for (proxy, user) in self.user(index).filter(|it| self.is_proxy(it.0)) {
+            let (name, own) = (&proxy.proxy, proxy.placement(user)?);
             let (first, theirs) = *agreed.get_or_insert((name, own));
             if own != theirs {
                 let with_backends = own.tag == theirs.tag;
@@ -379,9 +368,9 @@ impl HomesReport {
     }
 }
 
-impl DirectorHomes {
+impl ProxyHomes {
     fn placement<'a>(&self, user: &'a UserHome) -> Result<Placement<'a>, Obstacle> {
-        let name = || self.director.clone();
+        let name = || self.proxy.clone();
         if self.map.as_ref().is_some_and(|it| it.is_loading) {
             return Err(Obstacle::MapLoading(name()));
         }
@@ -408,7 +397,7 @@ impl Placement<'_> {
         let tag = self.tag.map(|it| format!("tag {it}"));
         let tag = tag.unwrap_or_else(|| "no home".to_owned());
         let [backend, target] = [self.backend, self.target]
-            .map(|it| it.map_or_else(|| "none".to_owned(), |ip| ip.to_string()));
+            .map(|it| it.map_or_else(|| "none".to_owned(), |id| id.to_string()));
         match with_backends {
             true => format!("{tag} with old backend {backend} and new backend {target}"),
             false => tag,
@@ -422,8 +411,8 @@ mod tests {
 
     /// Two proxies and a witness without a map. Ann is suspended at tag `old`.
     fn report() -> HomesReport {
-        let director = |name: &str, is_proxy: bool| DirectorHomes {
-            director: name.to_owned(),
+        let proxy = |name: &str, is_proxy: bool| ProxyHomes {
+            proxy: name.to_owned(),
             has_state_path: true,
             serves_users: is_proxy,
             map: is_proxy.then(MapState::default),
@@ -436,11 +425,7 @@ mod tests {
             }],
         };
         HomesReport {
-            directors: vec![
-                director("a", true),
-                director("b", true),
-                director("w", false),
-            ],
+            proxies: vec![proxy("a", true), proxy("b", true), proxy("w", false)],
             unanswered: Vec::new(),
         }
     }
@@ -450,8 +435,8 @@ mod tests {
         let mut report = report();
         assert_eq!(report.unconfirmed(0, Some("repair")), []);
         assert_eq!(report.unconfirmed(0, Some("another")).len(), 3);
-        report.directors[1].users[0].sessions = 2;
-        report.directors[2].users[0].is_saved = false;
+        report.proxies[1].users[0].sessions = 2;
+        report.proxies[2].users[0].is_saved = false;
         let expected = [
             Obstacle::Sessions("b".to_owned(), 2),
             Obstacle::NotSaved("w".to_owned()),
@@ -461,9 +446,9 @@ mod tests {
 
     #[test]
     fn a_placement_needs_the_present_map_of_every_proxy() {
-        let with = |change: fn(&mut DirectorHomes)| {
+        let with = |change: fn(&mut ProxyHomes)| {
             let mut report = report();
-            change(&mut report.directors[1]);
+            change(&mut report.proxies[1]);
             let placement = report.placement(0);
             placement.map_or_else(|it| it.to_string(), |it| it.words(false))
         };

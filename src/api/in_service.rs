@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 use homing_wire::admin::{Host, PairRole};
 
 /// Whether a backend gets new users.
-pub fn takes_users(host: &Host) -> bool {
-    !host.down && host.vhosts > 0 && PairRole::serves(host.role)
+pub fn takes_users(backend: &Host) -> bool {
+    !backend.down && backend.weight > 0 && PairRole::serves(backend.role)
 }
 
 /// The tags of which a backend takes new users. The empty one stands for backends without a tag.
-pub fn tags_in_service(hosts: &[Host]) -> BTreeSet<Vec<u8>> {
-    let serving = hosts.iter().filter(|host| takes_users(host));
-    serving.map(|host| host.tag.clone()).collect()
+pub fn tags_in_service(backends: &[Host]) -> BTreeSet<Vec<u8>> {
+    let serving = backends.iter().filter(|backend| takes_users(backend));
+    serving.map(|backend| backend.tag.clone()).collect()
 }
 
 /// The tags that a change has left without such a backend.

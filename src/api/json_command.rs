@@ -206,7 +206,7 @@ mod tests {
 
     #[test]
     fn json_cannot_say_more_than_a_line() {
-        let gently = |inner| json!({ "HOMING-GENTLY": { "seconds": 1, "command": inner } });
+        let gracefully = |inner| json!({ "HOMING-GENTLY": { "seconds": 1, "command": inner } });
         let kick = json!({ "USER-KICK": { "user": "ann" } });
         for (command, reason) in [
             (json!("DANCE"), "unknown variant `DANCE`"),
@@ -228,9 +228,9 @@ mod tests {
                 "cannot have",
             ),
             (json!({ "USER-LOOKUP": { "user": "7" } }), "cannot have"),
-            (gently(json!("HOST-LIST")), "order is"),
-            (gently(gently(kick)), "order is"),
-            (gently(json!({ "HOMING-REQUEST": "{}" })), "order is"),
+            (gracefully(json!("HOST-LIST")), "order is"),
+            (gracefully(gracefully(kick)), "order is"),
+            (gracefully(json!({ "HOMING-REQUEST": "{}" })), "order is"),
         ] {
             let carried = read(json!({ "Command": command }).to_string().as_bytes());
             let Err(ApiError::Invalid(detail)) = carried else {
@@ -243,9 +243,13 @@ mod tests {
     #[test]
     fn users_written_row_by_row_are_the_whole_reply() {
         for count in 0..3 {
-            let (expires, ip) = (5, [10, 0, 0, 1].into());
+            let (expires, backend) = (5, [10, 0, 0, 1].into());
             let rows: Vec<_> = (0..count)
-                .map(|hash| UserRow { hash, expires, ip })
+                .map(|hash| UserRow {
+                    hash,
+                    expires,
+                    backend,
+                })
                 .collect();
             let (mut reply, mut streamed, mut whole) = (JsonReply::default(), vec![], vec![]);
             rows.iter()

@@ -11,27 +11,27 @@
 //! | [`released`] | the admin lines that some of these requests had before |
 //! | [`json_command`] | any released command, and its response, as JSON |
 //! | [`context`] | from a command to what the ring is asked |
-//! | [`response`] | what a director answers, as a value and as lines |
-//! | [`ring_report`] | what all directors say to one question |
+//! | [`response`] | what a proxy answers, as a value and as lines |
+//! | [`ring_report`] | what all proxies say to one question |
 //! | [`tier`] | the traffic, events, configuration and traces of all proxies |
 //! | [`process`] | reloads and upgrades |
 //! | [`command_text`] | an admin line as the command that sends it |
 //! | [`home_records`] | the homes that Homing has changed |
-//! | [`homes`] | suspensions, and what all directors say about the homes of users |
+//! | [`homes`] | suspensions, and what all proxies say about the homes of users |
 //! | [`names`] | the names of named backends and proxies |
 //! | [`sandbox`] | which layers of the sandbox are in force |
 //! | [`test_login`] | the logins of `homing check --login` |
 //! | [`attacks`] | accounts under a brute force attack |
 //! | [`rows`] | the rows of lists |
 //! | [`session_count`] | sessions that a command is about to end |
-//! | [`last_order`] | who changed a backend last |
+//! | [`last_command`] | who changed a backend last |
 //! | [`plan`] | what a change of backends would move |
 //! | [`dump`] | the backends as a file, and the steps back to it |
 //! | [`in_service`] | which tags have a backend for new users |
 //! | [`shares`] | whether the users of a tag are spread by weight |
 //! | [`user_tag`] | which tag `user_map` gives a user |
 //! | [`operator`] | commands and questions from end to end, for the command line and for HTTP |
-//! | [`documents`] | what is told about backends, users and directors in JSON |
+//! | [`documents`] | what is told about backends, users and proxies in JSON |
 //! | [`http`] | routes, tokens, metrics and the page |
 //!
 //! A new request goes into [`requests`]. It needs no admin line of its own.
@@ -48,7 +48,7 @@ pub mod homes;
 pub mod http;
 pub mod in_service;
 pub mod json_command;
-pub mod last_order;
+pub mod last_command;
 pub mod names;
 pub mod operator;
 pub mod outcome;

@@ -23,9 +23,9 @@ use homing_wire::identity::MemberId;
 pub enum Outcome<Reply> {
     /// The request is carried out, and this is its reply.
     Reply(Reply),
-    /// The ring must make this change. The reply is [`Completed`], once the change is in force at this director.
+    /// The ring must make this change. The reply is [`Completed`], once the change is in force at this proxy.
     Change(RingChange),
-    /// All directors must answer this query. The reply is the report of their answers.
+    /// All proxies must answer this query. The reply is the report of their answers.
     Query(RingQuery),
     /// The user map must be asked for this login name. The reply is a [`UserTag`](crate::user_tag::UserTag).
     UserTagOf(String),
@@ -110,9 +110,9 @@ fn failback_error(tag: &str, error: &RequestError) -> ApiError {
     }
 }
 
-/// A request that every director of the ring answers. Directors accept no other requests from each other.
+/// A request that every proxy of the ring answers. Proxies accept no other requests from each other.
 ///
-/// It goes over the ring as JSON. A director that does not know a query sends an empty answer.
+/// It goes over the ring as JSON. A proxy that does not know a query sends an empty answer.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RingQuery {
     /// Asks for sessions of mail clients.
@@ -135,7 +135,7 @@ pub enum RingQuery {
 }
 
 impl RingQuery {
-    /// Whether only the director that asks is to answer.
+    /// Whether only the proxy that asks is to answer.
     pub fn is_local(&self) -> bool {
         match self {
             RingQuery::Sessions(_) | RingQuery::Homes(_) => false,
@@ -147,7 +147,7 @@ impl RingQuery {
         }
     }
 
-    /// The operator's reply. `asker`: this director.
+    /// The operator's reply. `asker`: this proxy.
     pub fn reply(&self, answers: Answers, asker: MemberId) -> Value {
         match self {
             RingQuery::Sessions(_) | RingQuery::Why(_) => json!(answers.into_report()),
@@ -183,7 +183,7 @@ mod tests {
     use crate::requests::{ApiRequest, Join};
     use homing_core::records::RecordKind;
 
-    /// Released directors send and expect an `ApiRequest`.
+    /// Released proxies send and expect an `ApiRequest`.
     #[test]
     fn a_query_has_the_json_of_its_request_and_no_other_request_is_a_query() {
         let homes = RingHomes {

@@ -35,7 +35,7 @@ impl ApiRequest {
                 .into()
             }
             Command::BanEnd(network) => EndBan { network }.into(),
-            Command::Leave(gentle) => Leave { gentle }.into(),
+            Command::Leave(graceful) => Leave { graceful }.into(),
             Command::Join => Join {}.into(),
             Command::Request(ref json) => serde_json::from_slice(json)
                 .map_err(|error| ApiError::Invalid(error.to_string()))?,
@@ -63,7 +63,7 @@ impl ApiRequest {
                 why: (&ban.why).into(),
             },
             ApiRequest::EndBan(ban) => Command::BanEnd(ban.network),
-            ApiRequest::Leave(leave) => Command::Leave(leave.gentle),
+            ApiRequest::Leave(leave) => Command::Leave(leave.graceful),
             ApiRequest::Join(_) => Command::Join,
             _ => self.generic_command(),
         }

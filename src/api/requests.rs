@@ -263,7 +263,8 @@ pub struct EndBan {
 #[serde(deny_unknown_fields)]
 pub struct Leave {
     /// Ends each session when it is quiet, and all after this many seconds. Without it, sessions go on.
-    pub gentle: Option<u32>,
+    #[serde(rename = "gentle")]
+    pub graceful: Option<u32>,
 }
 
 /// Puts the mail proxy back into its tier.

@@ -1,18 +1,18 @@
-//! What a director answers to a command, as a value. Only the admin socket turns it into lines or JSON, and back.
+//! What a proxy answers to a command, as a value. Only the admin socket turns it into lines or JSON, and back.
 
 use serde::{Deserialize, Serialize};
 
 use crate::requests::ApiResult;
 use homing_core::backends::BackendError;
-use homing_core::ring::{Answer, OrderError, RequestError};
+use homing_core::ring::{Answer, CommandError, RequestError};
 use homing_wire::admin::histograms::HistogramRow;
 use homing_wire::admin::{
-    Astray, BanRow, Command, DrainRow, END_OF_LIST, Fact, FailureRow, HealthRow, Host, LoginsRow,
-    LookupRow, MailSessionRow, Peer, RemovedHost, Reply, TrustRow, Unexpected, UserRow, read_ok,
-    write_ok,
+    BanRow, Command, DrainRow, END_OF_LIST, Fact, FailureRow, HealthRow, Host, LoginsRow,
+    LookupRow, MailSessionRow, Misplaced, Peer, RemovedHost, Reply, TrustRow, Unexpected, UserRow,
+    read_ok, write_ok,
 };
 
-/// Most rows of a list: more users than fit into the memory of a director.
+/// Most rows of a list: more users than fit into the memory of a proxy.
 const MAX_ROWS: usize = 100_000_000;
 
 /// Why a client could not read a response.
@@ -21,7 +21,7 @@ pub enum ReadError<E> {
     /// The connection has failed.
     #[error(transparent)]
     Connection(E),
-    /// The director has sent a malformed row.
+    /// The proxy has sent a malformed row.
     #[error(transparent)]
     Row(Unexpected),
     /// The list of this command does not end.
@@ -49,15 +49,16 @@ macro_rules! responses {
             Status(Reply),
             /// A failure for which the protocol has no reply. Tools print the text.
             Text(String),
-            /// The caller has stopped waiting, and the command goes on. No director sends this.
+            /// The caller has stopped waiting, and the command goes on. No proxy sends this.
             UnderWay,
             /// Where a user is, and what only Homing adds.
             Lookup(LookupRow, Vec<Fact>),
             /// A number of sessions.
             Count(u64),
             /// Sessions that should have ended.
-            Astray(Astray),
-            /// Directors that have not confirmed, as address and port.
+            #[serde(rename = "astray")]
+            Misplaced(Misplaced),
+            /// Proxies that have not confirmed, as address and port.
             Unconfirmed(Vec<String>),
             /// The result of a typed request.
             Api(ApiResult),
@@ -82,10 +83,10 @@ macro_rules! responses {
                     Response::UnderWay => write_line("under way", out),
                     Response::Lookup(row, facts) => row.write(facts, out),
                     Response::Count(count) => write_ok(&[count.to_string()], out),
-                    Response::Astray(Astray { count, why }) => {
+                    Response::Misplaced(Misplaced { count, why }) => {
                         write_ok(&[count.map(|it| it.to_string()).unwrap_or_default(), why.clone()], out);
                     }
-                    Response::Unconfirmed(directors) => write_ok(directors, out),
+                    Response::Unconfirmed(proxies) => write_ok(proxies, out),
                     Response::Api(result) => write_line(&serde_json::json!(result).to_string(), out),
                     $(Response::$variant(rows) => write_list(rows, <$row>::write, out),)*
                 }
@@ -174,16 +175,14 @@ fn read_line(command: &Command, line: &[u8]) -> Response {
         (Command::UserLookup { .. }, _) => {
             LookupRow::read(line).map(|(row, facts)| Response::Lookup(row, facts))
         }
-        (Command::SessionsLeft { astray: true }, Some([count, why, ..])) => {
+        (Command::SessionsLeft { misplaced: true }, Some([count, why, ..])) => {
             let (count, why) = (count.parse().ok(), why.clone());
-            Some(Response::Astray(Astray { count, why }))
+            Some(Response::Misplaced(Misplaced { count, why }))
         }
         (Command::Sessions(_) | Command::SessionsLeft { .. }, Some([count])) => {
             count.parse().ok().map(Response::Count)
         }
-        (Command::Confirmations, Some(directors)) => {
-            Some(Response::Unconfirmed(directors.to_vec()))
-        }
+        (Command::Confirmations, Some(proxies)) => Some(Response::Unconfirmed(proxies.to_vec())),
         (Command::Request(_), _) => serde_json::from_slice(line).ok().map(Response::Api),
         _ => None,
     };
@@ -196,7 +195,7 @@ impl Response {
     /// Whether the command goes on, though the caller no longer waits for it.
     pub fn is_under_way(&self) -> bool {
         match self {
-            Response::Text(text) => *text == OrderError::GoesOn.to_string(),
+            Response::Text(text) => *text == CommandError::GoesOn.to_string(),
             other => *other == Response::UnderWay,
         }
     }
@@ -206,8 +205,8 @@ impl From<&Answer> for Response {
     fn from(answer: &Answer) -> Response {
         Response::Status(match answer {
             Answer::Done => Reply::Ok,
-            Answer::Unconfirmed(directors) => {
-                let addresses = directors.iter().map(|it| it.released_form());
+            Answer::Unconfirmed(proxies) => {
+                let addresses = proxies.iter().map(|it| it.released_form());
                 return Response::Unconfirmed(addresses.map(|it| it.to_string()).collect());
             }
             Answer::Failed(RequestError::TimedOut) => Reply::SyncTimedOut,
@@ -221,17 +220,17 @@ impl From<&Answer> for Response {
             Answer::Failed(RequestError::Failback(error)) => {
                 return Response::Text(error.to_string());
             }
-            Answer::Failed(RequestError::Order(error)) => match error {
-                OrderError::Backend(BackendError::Unknown(_))
-                | OrderError::UnknownDirector
-                | OrderError::NotDraining(_) => Reply::NotFound,
-                OrderError::TooManyVhosts(_)
-                | OrderError::Backend(
-                    BackendError::TooManyVhosts { .. } | BackendError::TooManyPoints { .. },
-                ) => Reply::TooManyVhosts,
-                OrderError::Updating(_) => Reply::BeingUpdated,
-                OrderError::OtherTag(_) => Reply::TagCannotChange,
-                OrderError::Moving | OrderError::TooManyDrains => Reply::TryAgain,
+            Answer::Failed(RequestError::Command(error)) => match error {
+                CommandError::Backend(BackendError::Unknown(_))
+                | CommandError::UnknownProxy
+                | CommandError::NotDraining(_) => Reply::NotFound,
+                CommandError::WeightTooHigh(_)
+                | CommandError::Backend(
+                    BackendError::WeightTooHigh { .. } | BackendError::TooManyPoints { .. },
+                ) => Reply::WeightTooHigh,
+                CommandError::Updating(_) => Reply::BeingUpdated,
+                CommandError::OtherTag(_) => Reply::TagCannotChange,
+                CommandError::Moving | CommandError::TooManyDrains => Reply::TryAgain,
                 other => return Response::Text(other.to_string()),
             },
         })

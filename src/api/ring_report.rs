@@ -1,6 +1,6 @@
-//! What all directors of the ring say to one question (docs/protocol/ring.md, queries).
+//! What all proxies of the ring say to one question (docs/protocol/ring.md, queries).
 //!
-//! Each director makes a report of its own, as JSON. The director that asks joins them.
+//! Each proxy makes a report of its own, as JSON. The proxy that asks joins them.
 
 use std::collections::BTreeMap;
 
@@ -8,18 +8,18 @@ use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::homes::{DirectorHomes, HomesReport};
+use crate::homes::{HomesReport, ProxyHomes};
 use homing_wire::admin::{FailureRow, MailSessionRow};
 use homing_wire::ring::{AnswerPart, MemberId};
 use homing_wire::traffic::DeliveryRow;
 
-/// Most sessions in the report of one director, as in a page over HTTP.
+/// Most sessions in the report of one proxy, as in a page over HTTP.
 pub const MAX_SESSIONS: usize = 1000;
 /// Most bytes of its rows: room for that many usual sessions.
 pub(crate) const MAX_ROW_BYTES: usize = 256 * 1024;
 /// Most bytes of that report, with its few other fields.
 const MAX_REPORT_BYTES: usize = MAX_ROW_BYTES + 1024;
-/// The name of a director without a ring.
+/// The name of a proxy without a ring.
 const ALONE: &str = "localhost";
 
 /// Sessions and failed logins at the proxies of a ring. Each proxy is named by its ring address and port.
@@ -44,7 +44,8 @@ pub struct RingReport {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RingSession {
     /// The proxy that has it.
-    pub director: String,
+    #[serde(rename = "director")]
+    pub proxy: String,
     /// The session.
     #[serde(flatten)]
     pub row: MailSessionRow,
@@ -54,7 +55,8 @@ pub struct RingSession {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RingFailure {
     /// The proxy that has seen it.
-    pub director: String,
+    #[serde(rename = "director")]
+    pub proxy: String,
     /// The login.
     #[serde(flatten)]
     pub row: FailureRow,
@@ -64,7 +66,8 @@ pub struct RingFailure {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RingDelivery {
     /// The proxy.
-    pub director: String,
+    #[serde(rename = "director")]
+    pub proxy: String,
     /// The delivery.
     #[serde(flatten)]
     pub row: DeliveryRow,
@@ -74,7 +77,8 @@ pub struct RingDelivery {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Unanswered {
     /// Its ring address and port.
-    pub director: String,
+    #[serde(rename = "director")]
+    pub proxy: String,
     /// Why.
     pub reason: NoAnswer,
 }
@@ -91,8 +95,8 @@ pub enum NoAnswer {
     Invalid,
 }
 
-fn name(director: MemberId) -> String {
-    director.released_form().to_string()
+fn name(proxy: MemberId) -> String {
+    proxy.released_form().to_string()
 }
 
 /// What reports of the tier call a proxy.
@@ -126,28 +130,28 @@ pub(crate) fn fitting<T: Serialize>(
 }
 
 impl RingReport {
-    /// The report of one director, with at most `limit` sessions.
+    /// The report of one proxy, with at most `limit` sessions.
     pub fn of(
-        director: MemberId,
+        proxy: MemberId,
         sessions: Vec<MailSessionRow>,
         limit: usize,
         failures: Vec<FailureRow>,
         deliveries: Vec<DeliveryRow>,
     ) -> RingReport {
-        let (director, mut room) = (name(director), MAX_ROW_BYTES);
+        let (proxy, mut room) = (name(proxy), MAX_ROW_BYTES);
         let is_within_limit = sessions.len() <= limit;
         let failures = failures.into_iter().map(|row| RingFailure {
-            director: director.clone(),
+            proxy: proxy.clone(),
             row,
         });
         let (failures, has_all_failures) = fitting(failures, &mut room);
         let deliveries = deliveries.into_iter().map(|row| RingDelivery {
-            director: director.clone(),
+            proxy: proxy.clone(),
             row,
         });
         let (deliveries, _) = fitting(deliveries, &mut room);
         let sessions = sessions.into_iter().take(limit).map(|row| RingSession {
-            director: director.clone(),
+            proxy: proxy.clone(),
             // No document has this field.
             row: MailSessionRow {
                 is_fixed: false,
@@ -161,8 +165,8 @@ impl RingReport {
             sessions,
             failures,
             deliveries,
-            truncated: Vec::from_iter((!is_whole).then(|| director.clone())),
-            answered: vec![director],
+            truncated: Vec::from_iter((!is_whole).then(|| proxy.clone())),
+            answered: vec![proxy],
             unanswered: Vec::new(),
         }
     }
@@ -180,16 +184,16 @@ enum Progress {
 pub struct Answers(BTreeMap<MemberId, Progress>);
 
 impl Answers {
-    /// `directors`: all of the ring, each with false if it cannot answer.
-    pub fn expect(directors: &[(MemberId, bool)]) -> Answers {
-        let begin = |&(director, can_answer): &(MemberId, bool)| match can_answer {
-            true => (director, Progress::Reading(0, Vec::new())),
-            false => (director, Progress::Over(Err(NoAnswer::Unsupported))),
+    /// `proxies`: all of the ring, each with false if it cannot answer.
+    pub fn expect(proxies: &[(MemberId, bool)]) -> Answers {
+        let begin = |&(proxy, can_answer): &(MemberId, bool)| match can_answer {
+            true => (proxy, Progress::Reading(0, Vec::new())),
+            false => (proxy, Progress::Over(Err(NoAnswer::Unsupported))),
         };
-        Answers(directors.iter().map(begin).collect())
+        Answers(proxies.iter().map(begin).collect())
     }
 
-    /// Takes the next part of an answer. Those of directors that were not asked are ignored.
+    /// Takes the next part of an answer. Those of proxies that were not asked are ignored.
     pub fn add(&mut self, part: &AnswerPart) {
         let Some(progress) = self.0.get_mut(&part.from) else {
             return;
@@ -213,13 +217,13 @@ impl Answers {
         self.0.values().all(|it| matches!(it, Progress::Over(_)))
     }
 
-    /// The directors whose answers are still expected.
+    /// The proxies whose answers are still expected.
     pub fn awaited(&self) -> impl Iterator<Item = MemberId> {
         let awaited = self
             .0
             .iter()
             .filter(|(_, progress)| matches!(progress, Progress::Reading(..)));
-        awaited.map(|(director, _)| *director)
+        awaited.map(|(proxy, _)| *proxy)
     }
 
     /// As [`Answers::read`], with the names of [`proxy_name`].
@@ -234,10 +238,10 @@ impl Answers {
         )
     }
 
-    /// The answers that have come, each with its director; and the other directors.
+    /// The answers that have come, each with its proxy; and the other proxies.
     fn read<T: DeserializeOwned>(self) -> (Vec<(String, T)>, Vec<Unanswered>) {
         let (mut answers, mut unanswered) = (Vec::new(), Vec::new());
-        for (director, progress) in self.0 {
+        for (proxy, progress) in self.0 {
             let answer = match progress {
                 Progress::Reading(..) => Err(NoAnswer::Timeout),
                 Progress::Over(Err(reason)) => Err(reason),
@@ -247,30 +251,30 @@ impl Answers {
                     serde_json::from_slice(&bytes).map_err(|_| NoAnswer::Invalid)
                 }
             };
-            let director = name(director);
+            let proxy = name(proxy);
             match answer {
-                Ok(answer) => answers.push((director, answer)),
-                Err(reason) => unanswered.push(Unanswered { director, reason }),
+                Ok(answer) => answers.push((proxy, answer)),
+                Err(reason) => unanswered.push(Unanswered { proxy, reason }),
             }
         }
         (answers, unanswered)
     }
 
-    /// Joins the reports that have come, and names the other directors.
+    /// Joins the reports that have come, and names the other proxies.
     pub fn into_report(self) -> RingReport {
         let (reports, unanswered) = self.read::<RingReport>();
         let mut all = RingReport {
             unanswered,
             ..RingReport::default()
         };
-        for (director, report) in reports {
+        for (proxy, report) in reports {
             all.sessions.extend(report.sessions);
             all.failures.extend(report.failures);
             all.deliveries.extend(report.deliveries);
             if !report.truncated.is_empty() {
-                all.truncated.push(director.clone());
+                all.truncated.push(proxy.clone());
             }
-            all.answered.push(director);
+            all.answered.push(proxy);
         }
         all
     }
@@ -278,9 +282,9 @@ impl Answers {
     /// The same for a question about homes.
     pub fn into_homes(self) -> HomesReport {
         let (answers, unanswered) = self.of_proxies();
-        let named = |(director, answer)| DirectorHomes { director, ..answer };
+        let named = |(proxy, answer)| ProxyHomes { proxy, ..answer };
         HomesReport {
-            directors: answers.into_iter().map(named).collect(),
+            proxies: answers.into_iter().map(named).collect(),
             unanswered,
         }
     }
@@ -291,13 +295,13 @@ mod tests {
     use super::*;
     use homing_wire::ring::QueryId;
 
-    fn director(last: u8) -> MemberId {
+    fn proxy(last: u8) -> MemberId {
         let ip = [10, 0, 0, last].into();
         MemberId::new(ip, 9090)
     }
 
     fn parts(from: MemberId, json: &[u8]) -> Vec<AnswerPart> {
-        let (asker, count) = (director(1), json.len().div_ceil(800));
+        let (asker, count) = (proxy(1), json.len().div_ceil(800));
         let part = |(index, bytes): (usize, &[u8])| AnswerPart {
             id: QueryId { asker, number: 7 },
             from,
@@ -310,8 +314,8 @@ mod tests {
 
     #[test]
     fn an_empty_answer_is_that_of_an_older_homing() {
-        let mut answers = Answers::expect(&[(director(2), true)]);
-        let mut part = parts(director(2), b" ").remove(0);
+        let mut answers = Answers::expect(&[(proxy(2), true)]);
+        let mut part = parts(proxy(2), b" ").remove(0);
         part.bytes.clear();
         answers.add(&part);
         let obstacle = answers.into_homes().unsupported().expect("an obstacle");
@@ -328,15 +332,15 @@ mod tests {
             user: "\u{1}".repeat(200),
             ..FailureRow::default()
         };
-        let report = RingReport::of(director(1), Vec::new(), 0, vec![row; 512], Vec::new());
+        let report = RingReport::of(proxy(1), Vec::new(), 0, vec![row; 512], Vec::new());
         assert!((100..512).contains(&report.failures.len()));
         let json = serde_json::to_vec(&report).expect("JSON");
-        let mut answers = Answers::expect(&[1, 2, 3, 4, 5].map(|it| (director(it), it != 5)));
-        let mut with_gap = parts(director(2), &json);
+        let mut answers = Answers::expect(&[1, 2, 3, 4, 5].map(|it| (proxy(it), it != 5)));
+        let mut with_gap = parts(proxy(2), &json);
         with_gap.remove(1);
-        let too_long = parts(director(3), &[json.clone(), vec![b' '; 4096]].concat());
-        let stranger = parts(director(9), &json);
-        let all = [parts(director(1), &json), with_gap, too_long, stranger];
+        let too_long = parts(proxy(3), &[json.clone(), vec![b' '; 4096]].concat());
+        let stranger = parts(proxy(9), &json);
+        let all = [parts(proxy(1), &json), with_gap, too_long, stranger];
         all.iter().flatten().for_each(|part| answers.add(part));
         assert!(!answers.are_complete());
         let joined = answers.into_report();

@@ -6,9 +6,9 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use crate::Context;
 use homing_core::UserHash;
-use homing_wire::admin::{self, Astray};
-use homing_wire::carry_over::{CountedSessions, SessionOwner};
+use homing_wire::admin::{self, Misplaced};
 use homing_wire::identity::BackendId;
+use homing_wire::upgrade_state::{CountedSessions, SessionOwner};
 
 /// Which sessions.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,7 +33,7 @@ pub struct Session<'a> {
     /// What tells it from others of its user, as far as Dovecot does.
     pub id: &'a [u8],
     /// It should not be there: its user is elsewhere, or was kicked.
-    pub is_astray: bool,
+    pub is_misplaced: bool,
 }
 
 /// Why sessions were not counted.
@@ -123,9 +123,9 @@ impl SessionCount {
     /// One more.
     pub fn add(&mut self, session: &Session<'_>) {
         let key = key(session.name, session.backend, session.id);
-        let (count, is_astray) = self.seen.entry(key).or_default();
+        let (count, is_misplaced) = self.seen.entry(key).or_default();
         *count += 1;
-        *is_astray = session.is_astray;
+        *is_misplaced = session.is_misplaced;
     }
 
     /// How many there are.
@@ -144,19 +144,19 @@ impl SessionCount {
     }
 
     /// Those that are still there later and should not be, and why they are.
-    pub fn astray(&self, later: &SessionCount) -> Astray {
+    pub fn misplaced(&self, later: &SessionCount) -> Misplaced {
         let why = match later.failures > self.failures {
             true => later.why.clone(),
             false => String::new(),
         };
-        let count = Some(self.left_of(later, |is_astray| is_astray));
-        Astray { count, why }
+        let count = Some(self.left_of(later, |is_misplaced| is_misplaced));
+        Misplaced { count, why }
     }
 
     fn left_of(&self, later: &SessionCount, is_meant: impl Fn(bool) -> bool) -> u64 {
         let left = self.seen.iter().filter_map(|(key, (before, _))| {
-            let (after, is_astray) = later.seen.get(key)?;
-            is_meant(*is_astray).then_some(*before.min(after))
+            let (after, is_misplaced) = later.seen.get(key)?;
+            is_meant(*is_misplaced).then_some(*before.min(after))
         });
         left.sum()
     }
@@ -178,7 +178,7 @@ mod tests {
             name: name.as_bytes(),
             backend: backend(on),
             id: id.as_bytes(),
-            is_astray: on != 1,
+            is_misplaced: on != 1,
         }
     }
 
@@ -214,17 +214,17 @@ mod tests {
     fn those_that_should_have_ended_are_told_with_the_last_reason() {
         let before = session_count(&[session("ann", 1, "x"), session("bob", 2, "y")]);
         let mut after = before.clone();
-        let astray = |count, why: &str| Astray {
+        let misplaced = |count, why: &str| Misplaced {
             count: Some(count),
             why: why.to_owned(),
         };
         after.why = "of an earlier order".to_owned();
-        assert_eq!(before.astray(&after), astray(1, ""));
+        assert_eq!(before.misplaced(&after), misplaced(1, ""));
         after.failures = 1;
         after.why = "no".to_owned();
-        assert_eq!(before.astray(&after), astray(1, "no"));
+        assert_eq!(before.misplaced(&after), misplaced(1, "no"));
         let home = session_count(&[session("ann", 1, "x")]);
-        assert_eq!(before.astray(&home), astray(0, ""));
+        assert_eq!(before.misplaced(&home), misplaced(0, ""));
     }
 
     #[test]

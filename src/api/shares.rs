@@ -16,22 +16,22 @@ struct InService {
 
 impl<'a> Shares<'a> {
     /// Of all backends that there are.
-    pub fn of(hosts: &'a [Host]) -> Shares<'a> {
+    pub fn of(backends: &'a [Host]) -> Shares<'a> {
         let mut tags = BTreeMap::<_, InService>::new();
-        for host in hosts.iter().filter(|host| takes_users(host)) {
-            let tag = tags.entry(host.tag.as_slice()).or_default();
-            tag.weight += u64::from(host.vhosts);
-            tag.users += host.users;
+        for backend in backends.iter().filter(|backend| takes_users(backend)) {
+            let tag = tags.entry(backend.tag.as_slice()).or_default();
+            tag.weight += u64::from(backend.weight);
+            tag.users += backend.users;
         }
         Shares(tags)
     }
 
     /// The users that its weight gives a backend, of those on all backends of its tag that take new users. `None`: it
     /// takes none.
-    pub fn users(&self, host: &Host) -> Option<f64> {
-        let tag = self.0.get(host.tag.as_slice())?;
-        let share = f64::from(host.vhosts) / tag.weight as f64;
-        takes_users(host).then_some(tag.users as f64 * share)
+    pub fn users(&self, backend: &Host) -> Option<f64> {
+        let tag = self.0.get(backend.tag.as_slice())?;
+        let share = f64::from(backend.weight) / tag.weight as f64;
+        takes_users(backend).then_some(tag.users as f64 * share)
     }
 }
 
@@ -46,10 +46,10 @@ pub fn balance(users: u64, by_weight: Option<f64>) -> Option<i64> {
 mod tests {
     use super::*;
 
-    fn host(tag: &str, vhosts: u32, users: u64, down: bool) -> Host {
+    fn host(tag: &str, weight: u32, users: u64, down: bool) -> Host {
         Host {
-            ip: [10, 0, 0, 1].into(),
-            vhosts,
+            id: [10, 0, 0, 1].into(),
+            weight,
             users,
             tag: tag.into(),
             down,
@@ -62,7 +62,7 @@ mod tests {
 
     #[test]
     fn users_are_held_against_the_weight_within_the_tag() {
-        let hosts = [
+        let backends = [
             host("", 100, 108, false),
             host("", 50, 42, false),
             // These take no new users. So those that they have do not count.
@@ -72,10 +72,10 @@ mod tests {
             host("archive", 1, 7, false),
             host("empty", 1, 0, false),
         ];
-        let shares = Shares::of(&hosts);
-        let found = hosts.each_ref().map(|host| {
-            let by_weight = shares.users(host);
-            (by_weight, balance(host.users, by_weight))
+        let shares = Shares::of(&backends);
+        let found = backends.each_ref().map(|backend| {
+            let by_weight = shares.users(backend);
+            (by_weight, balance(backend.users, by_weight))
         });
         assert_eq!(
             found,

@@ -35,7 +35,7 @@ pub enum TagSource {
 }
 
 impl TagSource {
-    /// For people. `has_map`: the director has a `user_map`.
+    /// For people. `has_map`: the proxy has a `user_map`.
     pub fn text(self, has_map: bool) -> &'static str {
         match self {
             TagSource::None => "none",

@@ -9,9 +9,7 @@ use ipnet::IpNet;
 
 use crate::shell;
 use homing_daemon::start::faults::{programs, unprivileged_user};
-use homing_net::chain::CertificateFacts;
-use homing_net::container;
-use homing_net::trust::read_secret;
+use homing_os::container;
 use homing_proxy::certificate_files::{self, Content};
 use homing_settings::mail::{asks_dovecot, serves_mail, serves_only_mail};
 use homing_settings::mail_auth::{AuthServerAddress, MailAuth, without_query};
@@ -20,6 +18,8 @@ use homing_settings::{
     BackendTls, CheckTls, Clients, Config, FlushUri, ListenAddress, Listener, ListenerKind,
     place_text,
 };
+use homing_tls::chain::CertificateFacts;
+use homing_tls::trust::read_secret;
 use homing_wire::secret_file;
 
 /// One objection.

@@ -1,4 +1,4 @@
-//! `homing check`: what is wrong with a configuration file, as the director would find it.
+//! `homing check`: what is wrong with a configuration file, as the proxy would find it.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -10,12 +10,12 @@ use super::audit::{Finding, audit};
 use super::capacity;
 use super::operator::{LoginArgs, check_logins, trust_remarks};
 use super::print::counted;
+use homing_cluster::privileges::{self, Account};
 use homing_core::user_hash::Template;
 use homing_daemon::preflight::Exit;
 use homing_daemon::start::direct::AS_ROOT;
 use homing_daemon::start::faults::{self, Fault, Subject};
 use homing_daemon::start::{refuse, ring};
-use homing_director::privileges::{self, Account};
 use homing_mail::routed::RoutedProtocol;
 use homing_settings::mail::{asks_dovecot, serves_mail};
 use homing_settings::network::SystemNetwork;
@@ -147,7 +147,7 @@ fn lacks_decision_on_domains(settings: &Config) -> bool {
 /// The last lines for a valid configuration.
 fn conclude(settings: &Config, file: &Path, args: &CheckArgs) -> ExitCode {
     let mut backends = counted(settings.director_mail_servers.len(), "backend");
-    if let sets @ 1.. = settings.director_mail_services.len() {
+    if let sets @ 1.. = settings.backend_services.len() {
         backends = format!(
             "{backends}, {}",
             homing_core::words::counted(sets, "SRV set")

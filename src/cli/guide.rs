@@ -22,7 +22,7 @@ To start, edit /etc/homing/homing.toml, then use homing check and homing run. ho
 /// With the commands that the first page of help leaves out.
 fn all_commands() -> clap::Command {
     Cli::command()
-        .version(homing_net::release::VERSION)
+        .version(homing_os::release::VERSION)
         .long_about(DESCRIPTION)
         .mut_subcommands(|command| {
             let is_internal = INTERNAL.contains(&command.get_name());

@@ -37,7 +37,7 @@ use homing_core::words::counted;
 use homing_daemon::preflight::Exit;
 use homing_daemon::sockets::{self, default_admin::DefaultAdmin};
 use homing_daemon::start::{RunOptions, USAGE, refuse, run};
-use homing_net::release;
+use homing_os::release;
 use homing_settings::{self as settings, ListenAddress};
 
 /// What the first page of help has below the commands.

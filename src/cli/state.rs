@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use homing_cluster::state;
 use homing_core::ip_text::ip_text;
 use homing_core::state::{Saved, SavedBackend};
 use homing_daemon::preflight::Exit;
-use homing_director::state;
-use homing_net::{clock, known_names};
+use homing_os::{clock, known_names};
 use homing_settings as settings;
 use serde_json::json;
 
@@ -64,7 +64,7 @@ fn find(args: &StateArgs) -> Result<PathBuf, ShowStateError> {
 }
 
 fn print(saved: &Saved, json: bool) {
-    let named = |backend: &SavedBackend| backend.ip.dns_name(backend.name.as_deref());
+    let named = |backend: &SavedBackend| backend.id.dns_name(backend.name.as_deref());
     for name in saved.backends.iter().filter_map(named) {
         known_names::learn(&name);
     }
@@ -72,10 +72,10 @@ fn print(saved: &Saved, json: bool) {
     if json {
         let backend = |(it, users): (&SavedBackend, &Vec<_>)| {
             json!({
-                "address": ip_text(it.ip),
+                "address": ip_text(it.id),
                 "name": it.name,
                 "tag": String::from_utf8_lossy(&it.tag),
-                "vhosts": it.vhosts,
+                "vhosts": it.weight,
                 "down": it.down,
                 "by_hand": it.by_hand(),
                 "by_health": it.mark.is_some_and(|line| line.mark.is_down_by_health()),
@@ -99,19 +99,19 @@ fn print(saved: &Saved, json: bool) {
         Some(age) => println!("made {age} s ago, {users}"),
         None => println!("made in the future, {users}"),
     }
-    let weight = match is_for_people() {
+    let key = match is_for_people() {
         true => "weight",
         false => "vhosts",
     };
     for (it, users) in rows {
         let state = if it.down { "down" } else { "up" };
-        let (ip, vhosts, count) = (ip_text(it.ip), it.vhosts, users.len());
+        let (ip, weight, count) = (ip_text(it.id), it.weight, users.len());
         let tag = String::from_utf8_lossy(&it.tag);
         let by = match it.mark {
             _ if it.by_hand() => "\tset by hand",
             Some(line) if line.mark.is_down_by_health() => "\tset by health",
             _ => "",
         };
-        println!("{ip}\t{state}\t{weight}={vhosts}\tusers={count}\ttag={tag:?}{by}");
+        println!("{ip}\t{state}\t{key}={weight}\tusers={count}\ttag={tag:?}{by}");
     }
 }

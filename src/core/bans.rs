@@ -1,7 +1,7 @@
 //! Networks whose clients all proxies refuse for a while. A ban is a record of the ring.
 //!
 //! The key is the network. The text is `EXPIRES KEPT REASON; by OPERATOR`, with times in seconds since 1970. A lifted ban
-//! has `EXPIRES` 0. The record stays until `KEPT`, when every earlier ban of the network has expired too. So a director
+//! has `EXPIRES` 0. The record stays until `KEPT`, when every earlier ban of the network has expired too. So a proxy
 //! that was away cannot bring one back, and no record outlives its use.
 
 use std::collections::BTreeMap;
@@ -13,8 +13,8 @@ use rpds::RedBlackTreeMapSync;
 use crate::Wall;
 use crate::records::{Record, RecordChange, RecordKind, Records};
 use crate::suspension::{record_text, split_text};
-use homing_wire::carry_over::StoredBan;
 use homing_wire::ring::RecordLine;
+use homing_wire::upgrade_state::StoredBan;
 
 /// Bytes of a reason that are kept. The rest of the record names the operator.
 const MAX_WHY: usize = 700;
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn a_director_that_was_away_brings_no_ban_back() {
+    fn a_proxy_that_was_away_brings_no_ban_back() {
         for later in [0, 20] {
             let records = &mut Records::default();
             let long = ban(records, "192.0.2.7/32", 1000, 1);

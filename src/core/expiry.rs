@@ -31,7 +31,7 @@ impl Expiry {
         }
     }
 
-    /// The same for fencing. A director that is cut off serves for 30 s more, and may know a refresh that is 15 s later
+    /// The same for fencing. A proxy that is cut off serves for 30 s more, and may know a refresh that is 15 s later
     /// than the others know. So the near-expiry window is 60 s, and at most a third of the time.
     #[must_use]
     pub(crate) fn fenced(self) -> Expiry {
@@ -39,14 +39,14 @@ impl Expiry {
         Expiry { near, ..self }
     }
 
-    /// Seconds that must have passed since the other directors were told about a user until they are told about
+    /// Seconds that must have passed since the other proxies were told about a user until they are told about
     /// it again only because it has logged in: a sixtieth of its time, 15 at most. Until then they would
     /// forget it so much sooner; once it is quiet, a sweep tells them the rest.
     pub fn announce_interval(self) -> u64 {
         (self.expire / 60).clamp(1, MAX_UNANNOUNCED)
     }
 
-    /// Seconds of a refresh that a director may ignore if it has corrected the time: half of the near-expiry window, and
+    /// Seconds of a refresh that a proxy may ignore if it has corrected the time: half of the near-expiry window, and
     /// 10 at most.
     pub(crate) fn tolerance(self) -> u64 {
         (self.near / 2).min(10)
@@ -62,7 +62,7 @@ impl Expiry {
         stamp.0 + self.expire <= now.0
     }
 
-    /// Whether a user refreshed at `stamp` is so near its end that another director, whose clock
+    /// Whether a user refreshed at `stamp` is so near its end that another proxy, whose clock
     /// runs a little ahead, may have forgotten it.
     pub fn is_near(self, stamp: Wall, now: Wall) -> bool {
         stamp.0 + self.expire.saturating_sub(self.near) < now.0

@@ -55,14 +55,16 @@ impl HashRing {
     /// The ring of `after`, where this one is that of `before`; both in the order of their addresses.
     pub fn changed(&self, before: &[Usable], after: &[Usable]) -> HashRing {
         let stay = ranks_of_same(before, after);
-        let total = after.iter().map(|(_, vhosts, _)| *vhosts as usize).sum();
+        let total = after.iter().map(|(_, weight, _)| *weight as usize).sum();
         let mut nodes = Vec::new();
         let is_new =
             |rank: usize| stay.get(usize::from(after[rank].2.0)) != Some(&Some(rank as u32));
-        for (rank, (ip, vhosts, _)) in after.iter().enumerate().filter(|(rank, _)| is_new(*rank)) {
-            let label = ip_text(*ip);
+        for (rank, (backend, weight, _)) in
+            after.iter().enumerate().filter(|(rank, _)| is_new(*rank))
+        {
+            let label = ip_text(*backend);
             let rank = rank as u32;
-            nodes.extend((0..*vhosts).map(|i| Node {
+            nodes.extend((0..*weight).map(|i| Node {
                 point: point(&label, i),
                 rank,
             }));
@@ -190,7 +192,7 @@ fn point(label: &str, index: u32) -> u32 {
 /// The points that several backends share and for which the search below ends on another backend
 /// than the one with the lowest address.
 ///
-/// Which of the equal points a director answers with, for a hash equal to them, follows from how it
+/// Which of the equal points a proxy answers with, for a hash equal to them, follows from how it
 /// halves the list; that is decided here once, so that lookups are free to search differently.
 fn collisions(nodes: &[Node], slot_of: impl Fn(&Node) -> BackendSlot) -> Box<[(u32, BackendSlot)]> {
     nodes
@@ -266,9 +268,9 @@ mod tests {
             let mut backends = backends.to_vec();
             backends.sort_by(|a, b| ip_order(a.0, b.0));
             let mut nodes = Vec::new();
-            for (rank, (ip, vhosts, _)) in backends.iter().enumerate() {
-                for i in 0..*vhosts {
-                    let digest = Md5::digest(format!("{}-{i}", ip_text(*ip)));
+            for (rank, (backend, weight, _)) in backends.iter().enumerate() {
+                for i in 0..*weight {
+                    let digest = Md5::digest(format!("{}-{i}", ip_text(*backend)));
                     let point = u32::from_be_bytes(digest[..4].try_into().expect("four bytes"));
                     nodes.push(Node {
                         point,
@@ -297,10 +299,10 @@ mod tests {
 
     #[test]
     fn an_empty_ring_has_no_backend() {
-        let ip = BackendId::from([10, 0, 0, 1]);
+        let backend = BackendId::from([10, 0, 0, 1]);
         for ring in [
             ring(&[]),
-            ring(&[(ip, 0, BackendSlot(1))]),
+            ring(&[(backend, 0, BackendSlot(1))]),
             HashRing::default(),
         ] {
             assert!(ring.is_empty());
@@ -358,7 +360,7 @@ mod tests {
             .prop_map(|map| {
                 let numbered = map.into_iter().enumerate();
                 numbered
-                    .map(|(i, (ip, vhosts))| (ip, vhosts, BackendSlot(i as u16)))
+                    .map(|(i, (backend, weight))| (backend, weight, BackendSlot(i as u16)))
                     .collect()
             })
     }
@@ -384,11 +386,11 @@ mod tests {
         ) {
             before.sort_by(|a, b| ip_order(a.0, b.0));
             let mut after: Vec<Usable> = Vec::new();
-            for (&(ip, vhosts, slot), change) in before.iter().zip(&changes) {
+            for (&(backend, weight, slot), change) in before.iter().zip(&changes) {
                 match change {
                     0 => {}
-                    1 => after.push((ip, vhosts / 2, slot)),
-                    _ => after.push((ip, vhosts, slot)),
+                    1 => after.push((backend, weight / 2, slot)),
+                    _ => after.push((backend, weight, slot)),
                 }
             }
             let free = (0..).map(BackendSlot).filter(|slot| after.iter().all(|it| it.2 != *slot));

@@ -1,4 +1,4 @@
-//! What the ring knows of the user maps of its directors (docs/rules/homes.md).
+//! What the ring knows of the user maps of its proxies (docs/rules/homes.md).
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -9,7 +9,7 @@ use crate::home_records::HomeRecords;
 use homing_wire::home::GROUPS;
 use homing_wire::ring::MemberId;
 
-/// The digest of a director that places users and has no `user_map`.
+/// The digest of a proxy that places users and has no `user_map`.
 pub const NO_MAP: u64 = 0;
 
 /// What is said while [`HomesState::has_uncompared_records`].
@@ -19,7 +19,7 @@ pub const UNCOMPARED_RECORDS: &str = "home records may be outdated: this proxy h
 /// Why a map that requires home records serves nobody.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum MissingRecords {
-    /// No director has any.
+    /// No proxy has any.
     #[error(
         "user_map requires home records, and no proxy has them. Start a proxy that has them, or restore their file. \
          If this site never had any, run `homing user home --init`"
@@ -46,35 +46,35 @@ impl MissingRecords {
 /// The result of the last comparison.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HomesState {
-    /// Whether all directors have the same map.
+    /// Whether all proxies have the same map.
     pub maps: MapAgreement,
-    /// The digest that this director had then. `maps` says nothing of a map with another one.
+    /// The digest that this proxy had then. `maps` says nothing of a map with another one.
     pub digest: u64,
     /// Why homes cannot change, and no tag can fail over.
     pub unsupported: Option<Unsupported>,
-    /// This director has a map, and may lack home records that others have. Logins wait.
+    /// This proxy has a map, and may lack home records that others have. Logins wait.
     pub awaits_records: bool,
-    /// This director serves by records that it has not compared with those of all others since its start.
+    /// This proxy serves by records that it has not compared with those of all others since its start.
     pub has_uncompared_records: bool,
-    /// A director with another map has gone, and cannot be asked any more.
+    /// A proxy with another map has gone, and cannot be asked any more.
     pub open_dispute: Option<OpenDispute>,
 }
 
-/// The groups of names in which the map of a missing director differed from this one's.
+/// The groups of names in which the map of a missing proxy differed from this one's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OpenDispute {
-    /// The first such director.
-    pub director: MemberId,
+    /// The first such proxy.
+    pub proxy: MemberId,
     groups: [u64; GROUPS.div_ceil(64)],
 }
 
 impl OpenDispute {
-    pub(crate) fn new(director: MemberId, differing: impl Iterator<Item = usize>) -> OpenDispute {
+    pub(crate) fn new(proxy: MemberId, differing: impl Iterator<Item = usize>) -> OpenDispute {
         let mut groups = [0; GROUPS.div_ceil(64)];
         for group in differing {
             groups[group / 64] |= 1 << (group % 64);
         }
-        OpenDispute { director, groups }
+        OpenDispute { proxy, groups }
     }
 
     /// Whether the maps differed in this group.
@@ -83,31 +83,31 @@ impl OpenDispute {
     }
 }
 
-/// Whether all directors that can be reached have the same map.
+/// Whether all proxies that can be reached have the same map.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum MapAgreement {
     /// They have, or none has a map.
     #[default]
     Agree,
-    /// This director has just started or read its map, and waits for the comparison.
+    /// This proxy has just started or read its map, and waits for the comparison.
     Unknown,
-    /// This director has another one.
+    /// This proxy has another one.
     Differ(MemberId),
 }
 
 /// Why a ring cannot change homes, suspend users or switch tags.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unsupported {
-    /// This director would forget it at a restart.
+    /// This proxy would forget it at a restart.
     NoStatePath(MemberId),
-    /// This director would not get the record.
-    OldDirector(MemberId),
+    /// This proxy would not get the record.
+    OldProxy(MemberId),
 }
 
-/// A director in a message. One without a ring has no address.
-pub struct DirectorName(pub MemberId);
+/// A proxy in a message. One without a ring has no address.
+pub struct ProxyName(pub MemberId);
 
-impl fmt::Display for DirectorName {
+impl fmt::Display for ProxyName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0.released_form().port() {
             0 => f.write_str("this proxy"),
@@ -124,14 +124,14 @@ impl fmt::Display for Unsupported {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
             Unsupported::NoStatePath(id) => {
-                let who = DirectorName(id);
+                let who = ProxyName(id);
                 write!(
                     f,
                     "{who} has no state_path: set it, and restart Homing there"
                 )
             }
-            Unsupported::OldDirector(id) => {
-                let who = DirectorName(id);
+            Unsupported::OldProxy(id) => {
+                let who = ProxyName(id);
                 write!(
                     f,
                     "{who} is Dovecot or an older Homing: upgrade or remove it"
@@ -141,12 +141,12 @@ impl fmt::Display for Unsupported {
     }
 }
 
-/// What the ring needs to know of this director.
+/// What the ring needs to know of this proxy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LocalHomes {
     /// A `user_map` or a standby is configured, so the maps are compared every second.
     pub is_used: bool,
-    /// The map's digest, or [`NO_MAP`]. `None`: this director places no users, as a witness.
+    /// The map's digest, or [`NO_MAP`]. `None`: this proxy places no users, as a witness.
     pub digest: Option<u64>,
     /// Records survive a restart.
     pub has_state_path: bool,
@@ -164,9 +164,9 @@ impl LocalHomes {
 /// The ring's answer to a [`homing_wire::ring::HomeQuestion`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HomeVerdict {
-    /// No director disputes the tag, and none has a session of the user at another one.
+    /// No proxy disputes the tag, and none has a session of the user at another one.
     Clear,
-    /// The map of a director gives the user another home.
+    /// The map of a proxy gives the user another home.
     Disputed,
     /// Sessions are still ending, or the line was lost.
     AskAgain,

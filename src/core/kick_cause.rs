@@ -1,6 +1,6 @@
 //! Why the ring ends a session, for the log (docs/reference/log.md).
 //!
-//! A move on the ring does not carry its cause. Every director hears the commands of all operators, though, and knows
+//! A move on the ring does not carry its cause. Every proxy hears the commands of all operators, though, and knows
 //! the state of the backends. The cause follows from these two.
 
 use std::collections::BTreeMap;
@@ -37,7 +37,7 @@ struct Remembered {
     backend_changed: Wall,
 }
 
-/// The recent commands that end sessions, of the operators of all directors.
+/// The recent commands that end sessions, of the operators of all proxies.
 #[derive(Debug, Default)]
 pub struct RecentCommands(BTreeMap<Subject, Remembered>);
 
@@ -82,7 +82,7 @@ impl fmt::Display for KickCause {
             write!(f, " by {operator}")?;
         }
         match self.new_backend {
-            Some(ip) => write!(f, ", new backend {}", ip_text(ip)),
+            Some(backend) => write!(f, ", new backend {}", ip_text(backend)),
             None => Ok(()),
         }
     }
@@ -126,20 +126,20 @@ impl RecentCommands {
                 let name = arguments.strip_suffix(" nowait").unwrap_or(arguments);
                 remember(Subject::Kick(hash_of(&unescape(name))), short, Wall(0));
             }
-            ("HOST-RESET-USERS" | "HOST-FLUSH", ip) => {
+            ("HOST-RESET-USERS" | "HOST-FLUSH", id) => {
                 let all = snapshot.backends.iter().flatten();
-                for backend in all.filter(|it| ip.is_none_or(|ip| ip == it.ip)) {
-                    remember(Subject::Flush(backend.ip), long, backend.shown.ordered);
+                for backend in all.filter(|it| id.is_none_or(|id| id == it.id)) {
+                    remember(Subject::Flush(backend.id), long, backend.shown.ordered);
                 }
             }
-            ("HOST-REMOVE", Some(ip)) => {
-                remember(Subject::Remove(ip), long, Wall(0));
-                self.0.remove(&Subject::Down(ip));
+            ("HOST-REMOVE", Some(id)) => {
+                remember(Subject::Remove(id), long, Wall(0));
+                self.0.remove(&Subject::Down(id));
             }
-            ("HOMING-DRAIN", Some(ip)) => remember(Subject::Drain(ip), None, Wall(0)),
-            ("HOST-DOWN", Some(ip)) => remember(Subject::Down(ip), None, Wall(0)),
-            ("HOST-UP" | "HOMING-HEALTH-RELEASE", Some(ip)) => {
-                self.0.remove(&Subject::Down(ip));
+            ("HOMING-DRAIN", Some(id)) => remember(Subject::Drain(id), None, Wall(0)),
+            ("HOST-DOWN", Some(id)) => remember(Subject::Down(id), None, Wall(0)),
+            ("HOST-UP" | "HOMING-HEALTH-RELEASE", Some(id)) => {
+                self.0.remove(&Subject::Down(id));
             }
             _ => {}
         }
@@ -198,22 +198,25 @@ impl RecentCommands {
     /// Why users leave a backend.
     fn cause_at(
         &self,
-        ip: BackendId,
+        backend: BackendId,
         snapshot: &Snapshot,
         now: Mono,
     ) -> Option<(&'static str, Option<&Remembered>)> {
         let mut backends = snapshot.backends.iter().flatten();
-        let Some(BackendView { shown, .. }) = backends.find(|it| it.ip == ip) else {
-            return Some(("removal of the backend", self.get(Subject::Remove(ip), now)));
+        let Some(BackendView { shown, .. }) = backends.find(|it| it.id == backend) else {
+            return Some((
+                "removal of the backend",
+                self.get(Subject::Remove(backend), now),
+            ));
         };
-        let flush = self.get(Subject::Flush(ip), now);
+        let flush = self.get(Subject::Flush(backend), now);
         let mut drains = snapshot.drains.iter();
         if flush.is_some_and(|it| it.backend_changed == shown.ordered) {
             Some(("flush", flush))
-        } else if shown.down && self.get(Subject::Down(ip), now).is_none() {
+        } else if shown.down && self.get(Subject::Down(backend), now).is_none() {
             Some(("failover: the backend is down", None))
-        } else if drains.any(|it| it.ip == ip && it.state != 0) {
-            Some(("drain", self.get(Subject::Drain(ip), now)))
+        } else if drains.any(|it| it.backend == backend && it.state != 0) {
+            Some(("drain", self.get(Subject::Drain(backend), now)))
         } else {
             None
         }

@@ -1,4 +1,4 @@
-//! The vocabulary of the director's decisions, and the decisions.
+//! The vocabulary of the proxy's decisions, and the decisions.
 //!
 //! Pure: no socket, clock, random number, thread, lock, async or unsafe code. Time, seeds and
 //! events come in as values, effects go out as values, so that production and a simulator run the
@@ -10,7 +10,7 @@
 //! | [`ip_text`] | how an address is written, and compared |
 //! | [`backends`] | the list of backends, its hash, its slots |
 //! | [`snapshot_builder`] | what is decided once for all cores |
-//! | [`members`] | the directors of a ring, in their order |
+//! | [`members`] | the proxies of a ring, in their order |
 //! | [`moves`] | how a user moves to another backend, and everybody waits until it can |
 //! | [`host_names`] | what becomes of backends whose host name has other addresses |
 //! | [`health`] | which backends do not work, and what is ordered then |
@@ -23,18 +23,18 @@
 //! | [`users`] | the user table: who lives where, since when, in which state |
 //! | [`lookup`] | what an auth reply asks for, and how the answer is written |
 //! | [`parking`] | lookups that must wait |
-//! | [`ring`] | the machine of the director ring |
-//! | [`records`] | suspensions, failovers, bans and locators, which all directors keep |
+//! | [`ring`] | the machine of the proxy ring |
+//! | [`records`] | suspensions, failovers, bans and locators, which all proxies keep |
 //! | [`bans`] | which networks are banned |
 //! | [`suspension`] | the reason of a suspension, and who has given it |
 //! | [`home_records`] | the homes that Homing has changed |
 //! | [`appended_file`] | the files to which changes of records are appended |
-//! | [`homes`] | what the ring knows of the user maps of its directors |
+//! | [`homes`] | what the ring knows of the user maps of its proxies |
 //! | [`sessions`] | how sessions are ended |
 //! | [`failures`] | which logins have failed, and why |
 //! | [`times`] | how long the last checks and logins took |
 //! | [`availability`] | whether everybody can log in |
-//! | [`split`] | which directors this one does not reach, and when that is logged |
+//! | [`split`] | which proxies this one does not reach, and when that is logged |
 //! | [`stats`] | what serving cores count |
 //! | [`kick_cause`] | why the ring ends a session |
 //! | [`backend_lookups`] | when named backends and SRV sets are looked up |
@@ -94,14 +94,14 @@ pub struct UserHash(pub u32);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BackendSlot(pub u16);
 
-/// Index of a director tag; 0 is the empty tag, i.e. "no tag".
+/// Index of a proxy tag; 0 is the empty tag, i.e. "no tag".
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TagId(pub u16);
 
 /// A user's identity: the hash under one tag. Names that share a hash share a backend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct UserKey {
-    /// Director tag.
+    /// Proxy tag.
     pub tag: TagId,
     /// User hash.
     pub hash: UserHash,
@@ -110,7 +110,7 @@ pub struct UserKey {
 /// Who serves a mail client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Via {
-    /// One of Dovecot's processes, which asks this director. Nobody sees what is under way in its sessions.
+    /// One of Dovecot's processes, which asks this proxy. Nobody sees what is under way in its sessions.
     Dovecot,
     /// Homing's own proxy, which sees it.
     Proxy,
@@ -129,7 +129,7 @@ impl Via {
 /// Why a lookup waits (docs/protocol/login.md, delays). The words are those of Dovecot's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum DelayReason {
-    /// No ring handshake has finished since this director started.
+    /// No ring handshake has finished since this proxy started.
     NotHandshaked,
     /// The user must be assigned or confirmed, and the ring is not synced.
     NotSynced,

@@ -12,9 +12,9 @@ use homing_wire::ring::MemberId;
 pub enum LocatorState {
     /// Clients are sent there.
     Confirmed(IpAddr),
-    /// This director has started or rejoined, and does not know yet whether the address still holds. Logins wait.
+    /// This proxy has started or rejoined, and does not know yet whether the address still holds. Logins wait.
     Unchecked(IpAddr),
-    /// Sessions at the address before are being ended at all directors. Logins wait. `None`: there is no new address.
+    /// Sessions at the address before are being ended at all proxies. Logins wait. `None`: there is no new address.
     Changing(Option<IpAddr>),
 }
 
@@ -32,7 +32,7 @@ impl LocatorState {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Locators {
     named: Arc<BTreeMap<BackendId, LocatorState>>,
-    older_director: Option<MemberId>,
+    older_proxy: Option<MemberId>,
 }
 
 impl Locators {
@@ -65,15 +65,15 @@ impl Locators {
     }
 
     /// A neighbour that cannot dial the named backends of the list: Dovecot's director, or an older Homing.
-    pub fn older_director(&self) -> Option<MemberId> {
-        self.older_director
+    pub fn older_proxy(&self) -> Option<MemberId> {
+        self.older_proxy
     }
 
-    /// The same locators, with this [`Locators::older_director`].
+    /// The same locators, with this [`Locators::older_proxy`].
     #[must_use]
-    pub fn beside(self, older_director: Option<MemberId>) -> Locators {
+    pub fn beside(self, older_proxy: Option<MemberId>) -> Locators {
         Locators {
-            older_director,
+            older_proxy,
             ..self
         }
     }
@@ -83,7 +83,7 @@ impl FromIterator<(BackendId, LocatorState)> for Locators {
     fn from_iter<I: IntoIterator<Item = (BackendId, LocatorState)>>(named: I) -> Locators {
         Locators {
             named: Arc::new(BTreeMap::from_iter(named)),
-            older_director: None,
+            older_proxy: None,
         }
     }
 }

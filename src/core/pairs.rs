@@ -1,7 +1,7 @@
 //! Tags with a standby: which of their backends serve (docs/rules/pairs.md).
 //!
 //! The settings name the standby. The record of a failover names it again, and counts more. So neither a reload nor a
-//! director with other settings gives users back to a primary.
+//! proxy with other settings gives users back to a primary.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -97,7 +97,7 @@ pub fn pairs(standbys: &Standbys, records: &Records) -> Pairs {
     pairs
 }
 
-/// What other directors are told about the settings; 0: there is no standby.
+/// What other proxies are told about the settings; 0: there is no standby.
 pub fn digest(standbys: &Standbys) -> u32 {
     let mut crc = crc32fast::Hasher::new();
     for (tag, standby) in standbys {

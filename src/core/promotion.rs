@@ -17,7 +17,7 @@ pub enum Promotion<'a> {
     Primary,
     /// It has succeeded for the standby.
     Standby,
-    /// This director runs it, or is about to.
+    /// This proxy runs it, or is about to.
     Running(&'a str),
     /// It has failed in these words. Neither side is known to be promoted.
     Failed(&'a str),
@@ -31,7 +31,7 @@ impl<'a> Promotion<'a> {
         };
         match (&*record.text, record.text.strip_prefix(RUNNING)) {
             (PROMOTED, _) => Promotion::Standby,
-            (_, Some(director)) => Promotion::Running(director),
+            (_, Some(proxy)) => Promotion::Running(proxy),
             (text, None) => Promotion::Failed(text.strip_prefix(FAILED).unwrap_or(text)),
         }
     }
@@ -50,13 +50,13 @@ impl<'a> Promotion<'a> {
         match self {
             Promotion::Primary => None,
             Promotion::Standby => Some(PROMOTED.to_owned()),
-            Promotion::Running(director) => Some(format!("{RUNNING}{director}")),
+            Promotion::Running(proxy) => Some(format!("{RUNNING}{proxy}")),
             Promotion::Failed(why) => Some(format!("{FAILED}{why}")),
         }
     }
 }
 
-/// A director in [`Promotion::Running`].
-pub fn director_text(director: MemberId) -> String {
-    director.released_form().to_string()
+/// A proxy in [`Promotion::Running`].
+pub fn proxy_text(proxy: MemberId) -> String {
+    proxy.released_form().to_string()
 }

@@ -22,7 +22,7 @@ use homing_wire::ring::{Drain, MINOR};
 #[derive(Clone, Debug)]
 pub struct BackendView {
     /// Its identity.
-    pub ip: BackendId,
+    pub id: BackendId,
     /// Where it is now. `None`: it is a named backend without an address.
     pub locator: Option<IpAddr>,
     /// Host name it was configured by.
@@ -37,7 +37,7 @@ pub struct BackendView {
 impl BackendView {
     /// The name that is its identity; `None`: an address is.
     pub fn dns_name(&self) -> Option<DnsName> {
-        self.ip.dns_name(self.name.as_deref())
+        self.id.dns_name(self.name.as_deref())
     }
 }
 
@@ -47,7 +47,7 @@ pub struct BackendState {
     /// Tag whose users it serves.
     pub tag: TagId,
     /// Its weight.
-    pub vhosts: u32,
+    pub weight: u32,
     /// Out of service.
     pub down: bool,
     /// When `down` last changed; 0: never.
@@ -74,17 +74,17 @@ pub struct Snapshot {
     pub generation: u64,
     /// The ring was complete at least once since start.
     pub handshaked: bool,
-    /// All directors agree on the backends.
+    /// All proxies agree on the backends.
     pub synced: bool,
-    /// Some director has lost a neighbour, and no other has taken its place as far as we know. Lookups go on.
+    /// Some proxy has lost a neighbour, and no other has taken its place as far as we know. Lookups go on.
     pub open: bool,
     /// When `synced` last changed; `None`: never.
     pub sync_since: Option<Wall>,
     /// There is no right: nobody to ask whether a user's assignment still holds.
     pub alone: bool,
-    /// A director is connected: the ring's machine hears about every change of a user.
+    /// A proxy is connected: the ring's machine hears about every change of a user.
     pub tell: bool,
-    /// Not handshaked, but a Homing director that is can be asked for users we do not know.
+    /// Not handshaked, but a Homing proxy that is can be asked for users we do not know.
     pub asks: bool,
     /// Lowest protocol minor version in the ring.
     pub ring_min_version: u32,
@@ -112,7 +112,7 @@ pub struct Snapshot {
     pub records: Arc<Records>,
     /// The homes that Homing has changed.
     pub home_records: Arc<HomeRecords>,
-    /// Whether the directors agree on their user maps.
+    /// Whether the proxies agree on their user maps.
     pub homes: HomesState,
 }
 
@@ -138,7 +138,7 @@ pub struct RingState {
 }
 
 impl RingState {
-    /// That of a director without others.
+    /// That of a proxy without others.
     pub fn alone() -> RingState {
         RingState {
             handshaked: true,
@@ -152,7 +152,7 @@ impl RingState {
         }
     }
 
-    /// That of a director that starts now. `is_ring`: there are others, which it has not met yet.
+    /// That of a proxy that starts now. `is_ring`: there are others, which it has not met yet.
     pub fn at_start(is_ring: bool, now: Wall) -> RingState {
         RingState {
             handshaked: !is_ring,
@@ -218,7 +218,7 @@ impl Snapshot {
     /// The host name of a backend, if it was configured by one.
     pub fn host_name(&self, backend: BackendId) -> Option<Box<str>> {
         let mut backends = self.backends.iter().flatten();
-        backends.find(|it| it.ip == backend)?.name.clone()
+        backends.find(|it| it.id == backend)?.name.clone()
     }
 
     /// The backend at `slot`.
@@ -234,7 +234,7 @@ impl Snapshot {
         self.tags.get(name).copied()
     }
 
-    /// Whether all directors agree on the backends, and none of these has the tag called `name`, in service or not:
+    /// Whether all proxies agree on the backends, and none of these has the tag called `name`, in service or not:
     /// waiting helps nobody who has it. Without any backend it is not the tag that is wrong.
     pub fn lacks_tag(&self, name: &[u8]) -> bool {
         let tag = self.tag(name);
@@ -254,7 +254,7 @@ impl Snapshot {
         (0..tags).map(TagId).map(move |tag| UserKey { tag, hash })
     }
 
-    /// All directors agree, and the ring is closed.
+    /// All proxies agree, and the ring is closed.
     pub fn is_whole(&self) -> bool {
         self.synced && !self.open
     }

@@ -21,7 +21,7 @@ use crate::locators::Locators;
 use homing_wire::identity::BackendId;
 use homing_wire::ring::Drain;
 
-/// What the director needs of the settings.
+/// What the proxy needs of the settings.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// `director_user_expire`, in seconds.
@@ -38,13 +38,13 @@ pub struct Config {
 #[derive(Clone, Debug)]
 pub struct Seed<'a> {
     /// Address.
-    pub ip: BackendId,
+    pub backend: BackendId,
     /// Host name it was configured by.
     pub name: Option<&'a str>,
     /// Tag; empty for none.
     pub tag: &'a str,
     /// Virtual nodes.
-    pub vhosts: u32,
+    pub weight: u32,
 }
 
 /// The backends and what of them every snapshot shows.
@@ -86,7 +86,7 @@ struct Shown {
 }
 
 impl SnapshotBuilder {
-    /// A director with the backends of the settings.
+    /// A proxy with the backends of the settings.
     ///
     /// # Errors
     /// The backend that cannot be taken, and why.
@@ -97,10 +97,10 @@ impl SnapshotBuilder {
         let mut backends = Backends::new();
         for seed in seeds {
             backends.add(NewBackend {
-                ip: seed.ip,
+                id: seed.backend,
                 name: seed.name,
                 tag: seed.tag.as_bytes(),
-                vhosts: seed.vhosts,
+                weight: seed.weight,
             })?;
         }
         Ok(SnapshotBuilder {
@@ -124,7 +124,7 @@ impl SnapshotBuilder {
         })
     }
 
-    /// Takes backends that were saved instead of those of the settings. For a director that has no users
+    /// Takes backends that were saved instead of those of the settings. For a proxy that has no users
     /// yet. Changes that the clock says are to come count as made `now`: they would win against all others.
     ///
     /// # Errors
@@ -136,8 +136,8 @@ impl SnapshotBuilder {
         now: Wall,
     ) -> Result<(), BackendError> {
         let mut backends = Backends::new();
-        for (ip, when) in gone {
-            backends.note_removal(*ip, (*when).min(now), now);
+        for (id, when) in gone {
+            backends.note_removal(*id, (*when).min(now), now);
         }
         for backend in saved {
             backends.recall(&backend.as_line(), now)?;
@@ -189,7 +189,7 @@ impl SnapshotBuilder {
         Arc::make_mut(&mut self.home_records)
     }
 
-    /// Whether the directors agree on their user maps.
+    /// Whether the proxies agree on their user maps.
     pub(super) fn homes(&self) -> HomesState {
         self.homes
     }
@@ -251,7 +251,7 @@ impl SnapshotBuilder {
     /// `None`: its tag has no standby.
     pub(super) fn role(&self, backend: &Backend) -> Option<PairRole> {
         let pair = self.pairs.get(self.backends.tag_name(backend.tag))?;
-        Some(pair.role(backend.ip))
+        Some(pair.role(backend.id))
     }
 
     /// See [`BackendState::is_dormant`].
@@ -366,7 +366,7 @@ impl SnapshotBuilder {
             .max();
         let mut views = vec![None; slots.unwrap_or(0)];
         for backend in self.backends.iter() {
-            let locator = self.locators.of(backend.ip);
+            let locator = self.locators.of(backend.id);
             let suffix = locator.map_or_else(Box::default, |locator| {
                 suffix(
                     &ip_text(locator),
@@ -375,13 +375,13 @@ impl SnapshotBuilder {
                 )
             });
             views[usize::from(backend.slot.0)] = Some(BackendView {
-                ip: backend.ip,
+                id: backend.id,
                 locator,
                 name: backend.name.as_deref().map(Box::from),
                 suffix,
                 shown: BackendState {
                     tag: backend.tag,
-                    vhosts: backend.vhosts,
+                    weight: backend.weight,
                     down: backend.down,
                     last_updown_change: backend.last_updown_change,
                     ordered: backend.ordered,
@@ -389,7 +389,7 @@ impl SnapshotBuilder {
                     role: self.role(backend),
                     is_dormant: self.is_dormant(backend),
                     is_switching: self.switching.contains(self.backends.tag_name(backend.tag))
-                        || self.locators.is_unconfirmed(backend.ip),
+                        || self.locators.is_unconfirmed(backend.id),
                 },
             });
         }

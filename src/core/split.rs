@@ -1,4 +1,4 @@
-//! What keeps this director apart from others of its list, and when the log says so (docs/rules/ring.md, splits).
+//! What keeps this proxy apart from others of its list, and when the log says so (docs/rules/ring.md, splits).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -7,24 +7,24 @@ use crate::Mono;
 use crate::members::Rejection;
 use homing_wire::ring::MemberId;
 
-/// A restart of another director, or the closing of the ring round it, is over sooner and needs no line.
+/// A restart of another proxy, or the closing of the ring round it, is over sooner and needs no line.
 const LASTING: Duration = Duration::from_secs(5);
 /// A split that goes on is logged again after this time.
 const REMINDER: Duration = Duration::from_hours(1);
 
-/// Ends the words about directors that refuse this one.
+/// Ends the words about proxies that refuse this one.
 const REFUSES: &str = "refused this director: check its certificate, `homing ring add`, and that no other process has \
                        its name";
-/// Ends the words about directors that have not proved who they are.
+/// Ends the words about proxies that have not proved who they are.
 const UNAUTHENTICATED: &str =
     "cannot be authenticated: check the ring's secret or certificates on both sides";
 
 /// The default is a whole ring.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Split {
-    /// Directors in the list, this one included.
-    pub directors: usize,
-    /// Those that are not in this director's ring.
+    /// Proxies in the list, this one included.
+    pub proxies: usize,
+    /// Those that are not in this proxy's ring.
     pub unreached: BTreeSet<MemberId>,
     /// Those that answer, and do not let it in.
     pub rejections: BTreeMap<MemberId, Rejection>,
@@ -33,14 +33,14 @@ pub struct Split {
 }
 
 impl Split {
-    /// Whether every director of the list is reached, and none rejects this one.
+    /// Whether every proxy of the list is reached, and none rejects this one.
     pub fn is_whole(&self) -> bool {
         self.unreached.is_empty() && self.rejections.is_empty()
     }
 
-    /// Whether the list has other directors, and none of them is reached.
+    /// Whether the list has other proxies, and none of them is reached.
     pub fn is_alone(&self) -> bool {
-        self.directors > 1 && self.unreached.len() + 1 == self.directors
+        self.proxies > 1 && self.unreached.len() + 1 == self.proxies
     }
 
     /// One sentence for each kind of rejection, with its remedy.
@@ -62,10 +62,10 @@ impl Split {
     }
 
     fn log_line(&self) -> String {
-        let reached = self.directors.saturating_sub(self.unreached.len());
+        let reached = self.proxies.saturating_sub(self.unreached.len());
         let mut line = format!(
             "split ring: this proxy reaches {reached} of {} proxies",
-            self.directors
+            self.proxies
         );
         if !self.unreached.is_empty() {
             line += &format!(", not {}", names(self.unreached.iter()));
@@ -125,7 +125,7 @@ mod tests {
     fn a_split_is_logged_when_it_lasts_and_then_hourly_until_it_is_over() {
         let other = MemberId::new([10, 1, 0, 3].into(), 9090);
         let split = Split {
-            directors: 3,
+            proxies: 3,
             unreached: [other].into(),
             ..Split::default()
         };

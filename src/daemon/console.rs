@@ -3,7 +3,7 @@
 use std::fmt::Arguments;
 use std::io::{self, Write};
 
-use homing_net::known_names::with_names;
+use homing_os::known_names::with_names;
 use homing_wire::escape::escape_controls;
 
 macro_rules! eprintln {

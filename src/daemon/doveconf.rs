@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc;
 use std::time::Duration;
 
-use homing_net::threads::{self, Cpus};
+use homing_os::threads::{self, Cpus};
 use homing_settings::import::DoveconfError;
 
 /// Longest output in bytes.

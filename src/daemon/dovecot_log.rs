@@ -16,7 +16,7 @@ use tracing_subscriber::fmt::format::{FormatEvent, FormatFields, Writer};
 use tracing_subscriber::fmt::{FmtContext, MakeWriter};
 use tracing_subscriber::registry::LookupSpan;
 
-use homing_net::io::wait;
+use homing_os::io::wait;
 use homing_wire::log::{DEBUG, ERROR, FATAL, INFO, WARNING, dovecot_line};
 use homing_wire::words::counted;
 

@@ -14,7 +14,7 @@ use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
 
 use super::log_queue::LogQueue;
-use homing_net::known_names::with_names;
+use homing_os::known_names::with_names;
 use homing_wire::escape::escape_controls;
 
 const SOCKET: &str = "/run/systemd/journal/socket";

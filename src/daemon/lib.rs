@@ -5,7 +5,7 @@
 //! | [`start`], [`preflight`] | from a configuration file to running threads |
 //! | [`control`], `tasks`, [`signals`], [`watchdog`] | the thread that starts, reloads and ends all others |
 //! | [`keeper`], [`sockets`] | listeners, and the process that makes them |
-//! | [`takeover`] | an upgrade |
+//! | [`upgrade`] | an upgrade |
 //! | [`systemd`], [`dovecot_master`] | service managers |
 //! | [`log_queue`], `text_log`, [`journal`], [`dovecot_log`], [`console`] | the log, and messages before it is open |
 //! | [`doveconf`] | what Dovecot itself makes of its configuration |
@@ -26,7 +26,7 @@ pub mod signals;
 pub mod sockets;
 pub mod start;
 pub mod systemd;
-pub mod takeover;
 mod tasks;
 mod text_log;
+pub mod upgrade;
 pub mod watchdog;

@@ -15,13 +15,13 @@ use nix::poll::{PollFlags, PollTimeout};
 use nix::sys::signal::{SigSet, SigmaskHow};
 use tracing_subscriber::fmt::MakeWriter;
 
-use homing_net::io::wait;
-use homing_net::known_names::{bytes_with_names, with_names};
-use homing_net::threads::{self, Cpus};
+use homing_os::io::wait;
+use homing_os::known_names::{bytes_with_names, with_names};
+use homing_os::threads::{self, Cpus};
 use homing_wire::log::harmless;
 use homing_wire::words::counted;
 
-/// Lines that may wait: some minutes of a busy director, a few megabytes.
+/// Lines that may wait: some minutes of a busy proxy, a few megabytes.
 const ROOM: usize = 8192;
 /// While the thread rests, nobody who logs has to wake it, and it writes what has come as one.
 const PAUSE: Duration = Duration::from_millis(5);

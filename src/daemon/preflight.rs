@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 use nix::errno::Errno;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
-use homing_net::driver::{try_io_uring, use_io_uring};
-use homing_net::io::PATH_LIMIT;
+use homing_os::driver::{try_io_uring, use_io_uring};
+use homing_os::io::PATH_LIMIT;
 use homing_proxy::session_limit::{DESCRIPTOR_RESERVE, DESCRIPTORS_PER_CONNECTION, ProcessLimits};
 use homing_settings::mail::{asks_dovecot, serves_mail, serves_only_mail};
 use homing_settings::{Config, IoDriver};

@@ -13,7 +13,7 @@ pub enum Notice {
     /// SIGTERM: finish.
     Terminate,
     /// SIGINT: finish when started from a terminal. Dovecot's master sends it to a process that
-    /// it takes for idle: as a service ignore it, a director is never idle.
+    /// it takes for idle: as a service ignore it, a proxy is never idle.
     Interrupt,
     /// SIGHUP: read the settings again.
     Reload,
@@ -118,7 +118,7 @@ mod tests {
     use nix::sys::pthread::{pthread_kill, pthread_self};
 
     use super::*;
-    use homing_net::io::wait;
+    use homing_os::io::wait;
 
     fn readable(source: &ControlSource) -> bool {
         wait(source, PollFlags::POLLIN, 200u16).unwrap()

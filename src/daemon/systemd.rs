@@ -11,8 +11,8 @@ use nix::fcntl::{FcntlArg, FdFlag, OFlag, fcntl};
 use nix::poll::{PollFlags, PollTimeout};
 use nix::sys::socket::UnixAddr;
 
-use homing_net::descriptors;
-use homing_net::io::wait;
+use homing_os::descriptors;
+use homing_os::io::wait;
 use homing_settings::ListenAddress;
 
 /// The first handed-over descriptor.

@@ -16,8 +16,8 @@ use tokio::io::unix::AsyncFd;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::{LocalSet, spawn_blocking, spawn_local};
 
-use homing_director::executor;
-use homing_net::threads::{self, Cpus};
+use homing_cluster::executor;
+use homing_os::threads::{self, Cpus};
 
 /// Where tasks run.
 pub enum Tasks {
@@ -115,8 +115,8 @@ mod tests {
     use nix::sys::socket::{AddressFamily, MsgFlags, SockFlag, SockType, recv, send, socketpair};
 
     use super::*;
-    use homing_net::clock;
-    use homing_net::wake::Wake;
+    use homing_os::clock;
+    use homing_os::wake::Wake;
 
     /// With io_uring, and without. Each on a thread of its own, which they bind to a CPU.
     fn both(test: fn(Tasks)) {

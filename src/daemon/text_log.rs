@@ -14,7 +14,7 @@ use tracing_subscriber::fmt::time::FormatTime;
 use tracing_subscriber::layer::Context;
 
 use crate::log_queue::LogQueue;
-use homing_net::clock;
+use homing_os::clock;
 
 const MICROS: u64 = 1_000_000;
 

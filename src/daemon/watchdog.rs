@@ -1,4 +1,4 @@
-//! systemd's watchdog: it hears that the director lives only while every thread that logins depend on
+//! systemd's watchdog: it hears that the proxy lives only while every thread that logins depend on
 //! answers. A process of which one core hangs serves the others and looks well from outside; systemd ends
 //! it then and starts it again, and sessions live on meanwhile.
 
@@ -9,9 +9,9 @@ use crossbeam::channel::bounded;
 
 use super::systemd;
 use super::tasks::{blocking, sleep};
-use homing_director::cores::Cores;
-use homing_director::messages::ring;
-use homing_net::mailbox::Mailbox;
+use homing_cluster::cores::Cores;
+use homing_cluster::messages::ring;
+use homing_os::mailbox::Mailbox;
 use homing_proxy::Liveness;
 
 /// How often it is told within the time it waits: one that is late does no harm.
@@ -23,7 +23,7 @@ pub struct Watchdog {
     pub cores: Arc<Cores>,
     /// The mail threads.
     pub mail: Liveness,
-    /// The thread of the director ring.
+    /// The thread of the proxy ring.
     pub ring: Arc<Mailbox<ring::Message>>,
 }
 

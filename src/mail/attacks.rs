@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-pub use homing_wire::carry_over::Attack;
-use homing_wire::carry_over::Generations;
+pub use homing_wire::upgrade_state::Attack;
+use homing_wire::upgrade_state::Generations;
 
 use crate::generations::{age, renew};
 use crate::penalty::{MAX_DELAY, add_delay};

@@ -88,7 +88,7 @@ pub enum Mailbox {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Route {
     /// The backend. `None`: Homing places the user.
-    pub host: Option<BackendId>,
+    pub backend: Option<BackendId>,
     /// Its name, for its certificate.
     pub name: Option<String>,
     /// `None`: that of the protocol.

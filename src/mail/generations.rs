@@ -6,7 +6,7 @@ use std::mem::take;
 use std::rc::Rc;
 use std::time::Duration;
 
-use homing_wire::carry_over::{Bytes, Generations};
+use homing_wire::upgrade_state::{Bytes, Generations};
 
 /// Additions to one generation of one shard. Two generations of hashes then fill half of a frame in an upgrade.
 const MAX_PER_SHARD: usize = 2 << 20;

@@ -9,7 +9,7 @@ pub use homing_wire::tls::{ClientCertificate, Suite};
 /// Where a login comes from, as backends that trust the proxy are told.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Origin {
-    /// The mail reader's address.
+    /// The mail client's address.
     pub client: SocketAddr,
     /// The address that it has connected to.
     pub local: SocketAddr,

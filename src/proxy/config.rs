@@ -32,12 +32,12 @@ use crate::tls::client_authorities::{ClientAuthorities, CrlStatus};
 use crate::tls::own_certificate::{Pem, own_certificate};
 use crate::tls::tickets::{self, TicketKeys};
 use crate::upgrade::inherited_services::InheritedServices;
-use homing_net::clock;
-use homing_net::io::UnixAddress;
-use homing_net::key_exchange::ServerConfigs;
+pub use homing_dial::files::{SetupError, names};
+use homing_os::clock;
+use homing_os::io::UnixAddress;
 use homing_settings::mail::{serves_doveadm, serves_mail};
 use homing_settings::{CertificateDemand, Config, Haproxy, ListenAddress, Listener, SharedConfig};
-pub use homing_shared::files::{SetupError, names};
+use homing_tls::key_exchange::ServerConfigs;
 
 /// From the connect to the login, as in Dovecot.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(180);
@@ -143,7 +143,7 @@ pub(super) struct Service {
     pub local: Option<SocketAddr>,
     /// TLS begins with the first byte.
     pub implicit_tls: bool,
-    /// The listener's own backends; `None`: those of the director.
+    /// The listener's own backends; `None`: those of the proxy.
     pub pool: Option<Arc<Pool>>,
     /// For clients.
     pub server: ServerConfigs,

@@ -24,7 +24,7 @@
 //! | `shared_map` | a map that threads read without a lock |
 //! | `test_builds` | a guard that only test builds can switch off |
 //!
-//! Each serving core has one thread with a driver ([`homing_net::driver`]). All accept from the same listeners. A
+//! Each serving core has one thread with a driver ([`homing_os::driver`]). All accept from the same listeners. A
 //! thread that has more connections than another one gives it new ones.
 
 mod auth;
@@ -52,7 +52,7 @@ pub use limits::{banned, session_limit};
 pub use listen::maintenance;
 pub use metrics::{counts, login_times};
 pub use tls::{certificate_files, certificates};
-pub use upgrade::{Handover, Predecessor, carry_over};
+pub use upgrade::{Predecessor, SessionTransfer, upgrade_state};
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -75,13 +75,13 @@ use backend::kicks::DoveadmAccess;
 use config::{ProxyFiles, ServiceBuilder, SetupError};
 use homing_core::Mono;
 use homing_core::user_hash::Template;
-use homing_net::mailbox::Mailbox;
-use homing_net::process_channel::Channel;
-use homing_net::tcp;
-use homing_net::threads::{self, Cpus};
-use homing_net::{clock, driver};
+use homing_dial::listener::{self, BoundListener};
+use homing_os::mailbox::Mailbox;
+use homing_os::process_channel::Channel;
+use homing_os::tcp;
+use homing_os::threads::{self, Cpus};
+use homing_os::{clock, driver};
 use homing_settings::{Certificate, Config, ListenerKind, SharedConfig};
-use homing_shared::listener::{self, BoundListener};
 use homing_user_table::UserTable;
 use listen::listeners::Listeners;
 use metrics::counts::ThreadLoad;
@@ -427,8 +427,8 @@ impl MailThreads {
     }
 
     /// After [`MailThreads::retire`]: for the process that has taken over.
-    pub fn handover(&self, user_table: &Arc<UserTable>) -> Handover {
-        Handover::new(&self.link, user_table)
+    pub fn transfer(&self, user_table: &Arc<UserTable>) -> SessionTransfer {
+        SessionTransfer::new(&self.link, user_table)
     }
 
     /// The process before this one still has sessions, and reports them. `moves`: it hands them over.

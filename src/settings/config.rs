@@ -23,12 +23,12 @@ use super::proxy::mail_auth::MailAuth;
 use super::schema::table::{Reload, Spec, declare_settings};
 use super::schema::value::{ProtocolPorts, SettingType};
 use super::tier::user_map::{self, UserMapSource};
-use super::tier::{named_backends, named_directors};
+use super::tier::{named_backends, named_proxies};
 use super::{
     BackendTls, BruteForce, MinProtocol, SslOptions, TagSettings, TlsList, TlsRecords,
     UsernameField,
 };
-use super::{FlushUri, HealthCheck, IoDriver, KickService, Listener, LogFormat, MailServer};
+use super::{ConfiguredBackend, FlushUri, HealthCheck, IoDriver, KickService, Listener, LogFormat};
 use homing_wire::identity::BackendId;
 
 const FLUSH_TARGETS: &str = "unix:PATH, tcp:HOST:PORT or exec:PROGRAM";
@@ -41,7 +41,7 @@ declare_settings! {
     director_servers: Vec<SocketAddr> = "" by resolve, Restart,
         renamed("proxies"),
         accepting("host, host:port, IPv6 or [IPv6]:port; or name:host, name:host:port"),
-        shown_by(|config, _| named_directors::show(config));
+        shown_by(|config, _| named_proxies::show(config));
 
     /// Which name: item of the setting proxies this proxy is: HOST or HOST:PORT. The domain may be left out. Empty: the
     /// machine's host name.
@@ -50,7 +50,7 @@ declare_settings! {
     /// Backends at start; must not be empty. A running ring's own list wins. Host names are looked up again, see
     /// resolve_interval. With name:HOST the name is the backend's identity, and its address may change. srv:NAME adds
     /// each target of these SRV records in that way. See docs/rules/named-backends.md.
-    director_mail_servers: Vec<MailServer> = "" by resolve, RingDecides,
+    director_mail_servers: Vec<ConfiguredBackend> = "" by resolve, RingDecides,
         renamed("backends"),
         accepting("address, first-last, host name, name:HOST or srv:NAME, each optionally with @tag"),
         shown_by(|config, _| named_backends::show(config));

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use super::grammar::written::{mail_server, place_text};
+use super::grammar::written::{configured_backend, place_text};
 use super::schema::table::{Reload, Spec, TABLE};
-use super::{Config, HealthCheck, Listener, MailServer, key};
+use super::{Config, ConfiguredBackend, HealthCheck, Listener, key};
 
 /// One difference between two configurations.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -69,7 +69,7 @@ pub fn diff(old: &Config, new: &Config) -> Vec<Change> {
             Reload::Live => setting(spec, old, &live),
             Reload::Restart => setting(spec, old, new),
             Reload::RingDecides => {
-                mail_servers(&old.director_mail_servers, &new.director_mail_servers)
+                configured_backends(&old.director_mail_servers, &new.director_mail_servers)
             }
         };
         add(spec.name, spec.reload(), lines);
@@ -133,17 +133,17 @@ fn quoted(text: &str) -> &str {
     if text.is_empty() { "(none)" } else { text }
 }
 
-fn named(server: &MailServer) -> String {
+fn named(server: &ConfiguredBackend) -> String {
     match &server.name {
-        Some(name) if !server.ip.is_named() => format!("{} ({name})", mail_server(server)),
-        _ => mail_server(server),
+        Some(name) if !server.id.is_named() => format!("{} ({name})", configured_backend(server)),
+        _ => configured_backend(server),
     }
 }
 
 /// One line for each `srv:` item that is new, is gone, or has another tag.
 fn mail_services(old: &Config, new: &Config) -> Vec<String> {
     tables(
-        (&old.director_mail_services, &new.director_mail_services),
+        (&old.backend_services, &new.backend_services),
         |service| service.name.clone(),
         ToString::to_string,
         "other tag:",
@@ -151,8 +151,8 @@ fn mail_services(old: &Config, new: &Config) -> Vec<String> {
 }
 
 /// Backends are told apart by address and tag; a change of the tag alone is shown as such.
-fn mail_servers(old: &[MailServer], new: &[MailServer]) -> Vec<String> {
-    let key = |s: &MailServer| (s.ip, s.tag.clone());
+fn configured_backends(old: &[ConfiguredBackend], new: &[ConfiguredBackend]) -> Vec<String> {
+    let key = |s: &ConfiguredBackend| (s.id, s.tag.clone());
     let before: BTreeMap<_, _> = old.iter().map(|s| (key(s), s)).collect();
     let after: BTreeMap<_, _> = new.iter().map(|s| (key(s), s)).collect();
     let mut gone: Vec<_> = before
@@ -162,7 +162,9 @@ fn mail_servers(old: &[MailServer], new: &[MailServer]) -> Vec<String> {
     let mut lines = Vec::new();
     for (k, server) in &after {
         let Some(was) = before.get(k) else {
-            let moved = gone.iter().position(|((ip, _), _)| *ip == server.ip);
+            let moved = gone
+                .iter()
+                .position(|((backend, _), _)| *backend == server.id);
             lines.push(match moved {
                 Some(at) => format!(
                     "would change {} to {}",

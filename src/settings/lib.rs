@@ -8,7 +8,7 @@
 //! | `grammar` | text to single values, and back: [`kinds`], [`address`], [`log_level`] |
 //! | `loading` | [`load`]: a TOML file to [`Config`], or everything that is wrong with it; [`text_file`] |
 //! | `listening` | the `[[listener]]` tables, and the kinds of listeners |
-//! | `tier` | directors, backends and tags: [`health`], [`network`], [`user_map`] |
+//! | `tier` | proxies, backends and tags: [`health`], [`network`], [`user_map`] |
 //! | `proxy` | what only the mail proxy needs: [`mail`], [`mail_auth`], the policy for TLS |
 //! | `files` | the secrets that only a reload reads again |
 //! | `shared` | the configuration in force, which all threads read |
@@ -80,15 +80,15 @@ use schema::value::{self, choice};
 
 /// One backend of `director_mail_servers`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MailServer {
+pub struct ConfiguredBackend {
     /// Address; with the tag it identifies the backend.
-    pub ip: BackendId,
+    pub id: BackendId,
     /// Host name it was configured by.
     pub name: Option<String>,
-    /// Director tag, empty for none.
+    /// Proxy tag, empty for none.
     pub tag: String,
     /// Virtual nodes on the hash ring; 100 at start.
-    pub vhosts: u32,
+    pub weight: u32,
 }
 
 value::choice! {
@@ -247,7 +247,7 @@ pub struct Listener {
     pub client_certificate: CertificateDemand,
     /// Its own `ssl_options`; `None`: the global ones.
     pub ssl_options: Option<SslOptions>,
-    /// Backends of this listener alone; empty: those of the director.
+    /// Backends of this listener alone; empty: those of the proxy.
     pub backends: Vec<OwnBackend>,
     /// Its own `mail_backend_haproxy`; `None`: that of the backend's tag, or the global one.
     pub mail_backend_haproxy: Option<bool>,
@@ -355,7 +355,7 @@ pub struct RingTls {
     pub cert: PathBuf,
     /// Its private key.
     pub key: PathBuf,
-    /// Certificate authorities that the other directors' certificates must come from.
+    /// Certificate authorities that the other proxies' certificates must come from.
     pub ca: PathBuf,
 }
 
@@ -397,22 +397,22 @@ impl Config {
         Template::parse(&self.director_username_hash, &environment)
     }
 
-    /// Whether the directors are known by name.
-    pub fn has_named_directors(&self) -> bool {
-        !self.director_names.is_empty()
+    /// Whether the proxies are known by name.
+    pub fn has_named_proxies(&self) -> bool {
+        !self.proxy_names.is_empty()
     }
 
-    /// Whether there are certificates or a secret for TLS between directors.
+    /// Whether there are certificates or a secret for TLS between proxies.
     pub fn has_ring_tls(&self) -> bool {
         self.ring_tls().is_some() || self.director_ring_secret_file.is_some()
     }
 
-    /// Whether directors without TLS are refused, where this one has TLS.
+    /// Whether proxies without TLS are refused, where this one has TLS.
     pub fn requires_ring_tls(&self) -> bool {
-        self.director_ring_tls_required || self.has_named_directors()
+        self.director_ring_tls_required || self.has_named_proxies()
     }
 
-    /// The certificate files for TLS between directors, if there are any.
+    /// The certificate files for TLS between proxies, if there are any.
     pub fn ring_tls(&self) -> Option<RingTls> {
         Some(RingTls {
             cert: self.director_ring_tls_cert.clone()?,
@@ -421,7 +421,7 @@ impl Config {
         })
     }
 
-    /// Whether all connections of this process to other directors have TLS.
+    /// Whether all connections of this process to other proxies have TLS.
     pub fn has_encrypted_ring(&self) -> bool {
         self.director_ring_secret_file.is_some()
             || self.ring_tls().is_some() && self.director_ring_tls_required

@@ -27,7 +27,7 @@ use homing_core::users::{
     Entry, Login, Note, Outcome, Refreshed, RemoteUpdate, SHARDS, Shard, StaleSide, shard_of,
 };
 use homing_core::{BackendSlot, Mono, Refusal, TagId, UserHash, UserKey, Via, Wall};
-use homing_net::known_names;
+use homing_os::known_names;
 use homing_settings::SharedConfig;
 use homing_wire::identity::BackendId;
 use notes::Notes;
@@ -270,7 +270,7 @@ impl UserTable {
         }
     }
 
-    /// A session of a user was there when the director started. The user is taken in where the session
+    /// A session of a user was there when the proxy started. The user is taken in where the session
     /// is, unless something is known of it already: what others say counts more. True: it was.
     pub fn learn(
         &self,
@@ -315,7 +315,7 @@ impl UserTable {
         let keys = snapshot.keys_of(hash);
         let mut known = keys.filter_map(|key| shard.peek(key, now, &snapshot));
         let slot = known.next()?.backend();
-        let backend = snapshot.backend(slot).map(|backend| backend.ip);
+        let backend = snapshot.backend(slot).map(|backend| backend.id);
         backend.filter(|_| known.next().is_none())
     }
 
@@ -332,7 +332,7 @@ impl UserTable {
         for key in snapshot.keys_of(hash) {
             if let Some(entry) = shard.peek(key, now, snapshot) {
                 let home = snapshot.backend(entry.backend());
-                if home.is_some_and(|home| home.ip == backend) {
+                if home.is_some_and(|home| home.id == backend) {
                     return false;
                 }
                 is_known = true;
@@ -376,7 +376,7 @@ impl UserTable {
         self.notes.wake();
     }
 
-    /// Whether the table may take in a user that other directors tell of. `new_user_rate` is not
+    /// Whether the table may take in a user that other proxies tell of. `new_user_rate` is not
     /// asked: they admitted it.
     ///
     /// # Errors

@@ -13,7 +13,7 @@ use crossbeam::utils::CachePadded;
 
 use homing_core::UserKey;
 use homing_core::users::{SHARDS, shard_of};
-use homing_net::wake::Wake;
+use homing_os::wake::Wake;
 
 /// Notes that may wait. At 300,000 new users a second, more than two cores can place, the reader may
 /// be away for a fifth of a second; it is 1 MiB of memory.
@@ -145,7 +145,7 @@ mod tests {
 
     use super::*;
     use homing_core::{TagId, UserHash};
-    use homing_net::io::wait;
+    use homing_os::io::wait;
 
     fn user(hash: u32) -> UserKey {
         UserKey {

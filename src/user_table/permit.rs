@@ -5,7 +5,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use homing_net::clock;
+use homing_os::clock;
 
 /// With fencing, the kernel retransmits to a backend for at most this long after a write.
 pub const FENCED_SEND_LIMIT: Duration = Duration::from_secs(10);

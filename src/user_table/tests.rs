@@ -1,7 +1,7 @@
 use std::collections::BTreeSet;
 
 use homing_core::snapshot::RingState;
-use homing_kit::user_table::{director, room_for};
+use homing_kit::user_table::{room_for, snapshot_builder};
 use homing_wire::identity::BackendId;
 
 use super::*;
@@ -12,15 +12,15 @@ const USER: UserKey = UserKey {
     hash: UserHash(0x1234_5678),
 };
 
-/// A directory for two users, with a snapshot with and without a director to tell.
+/// A directory for two users, with a snapshot with and without a proxy to tell.
 fn user_table() -> (UserTable, [Arc<Snapshot>; 2]) {
-    let mut director = director(&[([10, 0, 0, 1].into(), ""), ([10, 0, 0, 2].into(), "t")]);
+    let mut proxy = snapshot_builder(&[([10, 0, 0, 1].into(), ""), ([10, 0, 0, 2].into(), "t")]);
     let snapshots = [false, true].map(|tell| {
         let standing = RingState {
             tell,
             ..RingState::alone()
         };
-        Arc::new(director.snapshot(standing))
+        Arc::new(proxy.snapshot(standing))
     });
     let user_table = UserTable::new(Arc::clone(&snapshots[0]), room_for(2), 1).unwrap();
     (user_table, snapshots)
@@ -118,17 +118,20 @@ fn no_note_of_an_older_snapshot_comes_after_the_next_is_published() {
     /// through in every turn.
     const LOGINS_A_TURN: u64 = 1000;
     let both: [BackendId; 2] = [1, 2].map(|n| [10, 0, 0, n].into());
-    let mut director = director(&both.map(|ip| (ip, "")));
+    let mut proxy = snapshot_builder(&both.map(|backend| (backend, "")));
     let mut next = |turn: u32| {
-        for (n, ip) in both.iter().enumerate() {
-            let vhosts = u32::from(turn as usize % 2 == n);
-            director.change_backends().set_vhosts(*ip, vhosts).unwrap();
+        for (n, backend) in both.iter().enumerate() {
+            let weight = u32::from(turn as usize % 2 == n);
+            proxy
+                .change_backends()
+                .set_weight(*backend, weight)
+                .unwrap();
         }
         let standing = RingState {
             tell: true,
             ..RingState::alone()
         };
-        Arc::new(director.snapshot(standing))
+        Arc::new(proxy.snapshot(standing))
     };
     let user_table = UserTable::new(next(0), room_for(u64::MAX), 1).unwrap();
     let (end, made, allowed) = (AtomicU64::new(0), AtomicU64::new(0), AtomicU64::new(0));

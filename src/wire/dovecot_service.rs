@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use crate::line::unescape;
 
-/// More listeners are a mistake; a director has about five.
+/// More listeners are a mistake; a proxy has about five.
 pub const LISTENERS_MAX: usize = 256;
 
 /// A variable that is missing or wrong in the environment.
@@ -60,7 +60,7 @@ impl Plan {
         for index in 0..count {
             let settings =
                 var(&format!("SOCKET{index}_SETTINGS")).ok_or(WrongVariable("SOCKETn_SETTINGS"))?;
-            // Options such as `ssl` and `haproxy` follow; a director's listeners have none.
+            // Options such as `ssl` and `haproxy` follow; a proxy's listeners have none.
             let name = settings.split('\t').next().unwrap_or_default();
             names.push(String::from_utf8_lossy(&unescape(name.as_bytes())).into_owned());
         }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Home records and map files are compared in this many groups of names. Directors of all versions must agree on it.
+/// Home records and map files are compared in this many groups of names. Proxies of all versions must agree on it.
 pub const GROUPS: usize = 1025;
 
 /// The kind of a line in a map file.
@@ -27,7 +27,7 @@ pub enum HomeFault {
     Suspended,
     /// The proxies' maps give different tags.
     Disputed,
-    /// A director of the ring cannot take part in a change of homes.
+    /// A proxy of the ring cannot take part in a change of homes.
     Unsupported,
     /// The answer of the map or of the other proxies has not come in time.
     TimedOut,

@@ -1,4 +1,4 @@
-//! Who a director or a backend is, apart from where it is.
+//! Who a proxy or a backend is, apart from where it is.
 //!
 //! An id has the shape of an address, since lines, state files and JSON have always shown it so. It converts to one only by
 //! name: `released_form` to write or store it, `default_locator` for one that has never been given another locator.
@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::dns_name::{DnsName, is_id_of_name};
 use crate::ip_text::{AddressShaped, ip_order};
 
-/// The identity of a director, which also gives its place in the ring. Two directors may differ only in the port.
+/// The identity of a proxy, which also gives its place in the ring. Two proxies may differ only in the port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct MemberId {
     ip: IpAddr,
@@ -23,12 +23,12 @@ pub struct MemberId {
 }
 
 impl MemberId {
-    /// The director that the settings and the ring's lines call by this address and port.
+    /// The proxy that the settings and the ring's lines call by this address and port.
     pub const fn new(ip: IpAddr, port: u16) -> MemberId {
         MemberId { ip, port }
     }
 
-    /// The director that is known by its DNS name. Its default locator leads nowhere.
+    /// The proxy that is known by its DNS name. Its default locator leads nowhere.
     pub fn of_name(name: &DnsName, port: u16) -> MemberId {
         MemberId::new(name.id(), port)
     }
@@ -38,12 +38,12 @@ impl MemberId {
         is_id_of_name(self.ip)
     }
 
-    /// The id as lines, stored data and the log show it. The director need not listen there.
+    /// The id as lines, stored data and the log show it. The proxy need not listen there.
     pub const fn released_form(self) -> SocketAddr {
         SocketAddr::new(self.ip, self.port)
     }
 
-    /// Where the director's ring listener is until it is given another locator.
+    /// Where the proxy's ring listener is until it is given another locator.
     pub const fn default_locator(self) -> SocketAddr {
         SocketAddr::new(self.ip, self.port)
     }

@@ -2,7 +2,7 @@
 //! operators type (docs/protocol/placement.md, addresses).
 //!
 //! The text matters: it is what the hash ring hashes, so one different character places users
-//! differently from the other directors.
+//! differently from the other proxies.
 
 use std::cmp::Ordering;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -77,7 +77,7 @@ fn a_quad_is_written_as_always() {
     }
 }
 
-/// Order of backends and directors: IPv4 before IPv6, then the address bytes.
+/// Order of backends and proxies: IPv4 before IPv6, then the address bytes.
 pub fn ip_order<T: AddressShaped>(a: T, b: T) -> Ordering {
     match (a.shape(), b.shape()) {
         (IpAddr::V4(a), IpAddr::V4(b)) => a.octets().cmp(&b.octets()),

@@ -33,7 +33,7 @@ pub enum Command<'a> {
         value: &'a [u8],
     },
     /// End sessions whose reply had this text as `host`.
-    KickHost(&'a [u8]),
+    KickBackend(&'a [u8]),
     /// Tell of all sessions.
     List,
 }
@@ -61,7 +61,7 @@ impl Command<'_> {
                 out.push(b'\t');
                 escape_into(value, out);
             }
-            Command::KickHost(host) => {
+            Command::KickBackend(host) => {
                 out.extend_from_slice(b"KICK-HOST\t");
                 escape_into(host, out);
             }

@@ -3,18 +3,18 @@
 //!
 //! | module | what it is about |
 //! |---|---|
-//! | [`admin`] | what operators' tools say to a director, and what it answers |
+//! | [`admin`] | what operators' tools say to a proxy, and what it answers |
 //! | [`auth`] | Dovecot's auth: requests of login processes, and the list of users |
-//! | [`ring`] | what directors say to each other |
+//! | [`ring`] | what proxies say to each other |
 //! | [`health`] | what they tell each other of the health of backends |
 //! | [`ipc`], [`anvil`] | how sessions of Dovecot 2.3 and of 2.4 are ended |
 //! | [`script`] | flush scripts |
 //! | [`dovecot_service`] | Dovecot's master and its service processes |
 //! | [`log`], [`escape`] | lines of the log; control characters as visible text |
-//! | [`takeover`], [`carry_over`] | an old process and the one that takes its place; bans, keys and the like between them |
+//! | [`upgrade`], [`upgrade_state`] | an old process and the one that takes its place; bans, keys and the like between them |
 //! | [`mod@line`], [`words`] | lines of escaped fields; numbers and times in sentences |
-//! | [`identity`], [`dns_name`] | who a director or a backend is, apart from where it is |
-//! | [`named_member`] | a director that is known by its DNS name, as it is written and stored |
+//! | [`identity`], [`dns_name`] | who a proxy or a backend is, apart from where it is |
+//! | [`named_member`] | a proxy that is known by its DNS name, as it is written and stored |
 //! | [`ip_text`], [`name_text`] | addresses and names as text |
 //! | [`search_list`], [`full_names`] | the resolver's search domains, and the one that each name keeps |
 //! | [`srv`] | a name server's answer to an SRV query |
@@ -32,7 +32,6 @@
 pub mod admin;
 pub mod anvil;
 pub mod auth;
-pub mod carry_over;
 pub mod copy;
 pub mod dns_name;
 pub mod dovecot_service;
@@ -55,11 +54,12 @@ pub mod script;
 pub mod search_list;
 pub mod secret_file;
 pub mod srv;
-pub mod takeover;
 pub mod text;
 pub mod time;
 pub mod tls;
 pub mod trace;
 pub mod traffic;
+pub mod upgrade;
+pub mod upgrade_state;
 pub mod wiping;
 pub mod words;

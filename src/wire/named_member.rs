@@ -1,4 +1,4 @@
-//! A director that is known by its DNS name, as operators write it and as it is stored for the next process.
+//! A proxy that is known by its DNS name, as operators write it and as it is stored for the next process.
 
 use std::fmt::{self, Write};
 use std::net::IpAddr;
@@ -20,7 +20,7 @@ const NO_ADDRESS: &str = "-";
 pub struct NamedMember {
     /// What DNS is asked for.
     pub name: DnsName,
-    /// The port that the other directors dial.
+    /// The port that the other proxies dial.
     pub port: Option<u16>,
 }
 
@@ -36,7 +36,7 @@ pub enum InvalidMember {
 }
 
 impl NamedMember {
-    /// Whether the text asks for a named director. `name:9090` does not: it is the host "name" with a port.
+    /// Whether the text asks for a named proxy. `name:9090` does not: it is the host "name" with a port.
     pub fn is_meant_by(text: &str) -> bool {
         let rest = text.strip_prefix(PREFIX);
         rest.is_some_and(|rest| rest.parse::<u16>().is_err())
@@ -67,7 +67,7 @@ impl fmt::Display for NamedMember {
     }
 }
 
-/// What a director leaves of a named member for the next process, after a restart or an upgrade.
+/// What a proxy leaves of a named member for the next process, after a restart or an upgrade.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SavedMember {
     /// Its DNS name.
@@ -141,7 +141,7 @@ impl SavedMember {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::carry_over::{NamedMembers, sections, write};
+    use crate::upgrade_state::{NamedMembers, sections, write};
     use crate::wiping::Secret;
 
     const GOLDEN: &str = include_str!("../../tests/golden/named-members.txt");

@@ -19,13 +19,13 @@ pub struct ScriptBackend {
     pub name: Option<DnsName>,
 }
 
-/// The arguments of one move. `down` and `vhosts` are those of `old` when the move began.
+/// The arguments of one move. `down` and `weight` are those of `old` when the move began.
 pub fn arguments(
     hash: u32,
     old: &ScriptBackend,
     new: &ScriptBackend,
     down: bool,
-    vhosts: u32,
+    weight: u32,
 ) -> Arguments {
     let mut arguments = vec![
         "FLUSH".to_owned(),
@@ -33,7 +33,7 @@ pub fn arguments(
         old.address.clone(),
         new.address.clone(),
         if down { "down" } else { "up" }.to_owned(),
-        vhosts.to_string(),
+        weight.to_string(),
     ];
     if old.name.is_some() || new.name.is_some() {
         // An empty argument would end the request to a socket.

@@ -1,4 +1,4 @@
-//! Points in time, as values. Only `homing_net::clock` reads a clock.
+//! Points in time, as values. Only `homing_os::clock` reads a clock.
 
 use std::ops::{Add, Sub};
 use std::time::Duration;

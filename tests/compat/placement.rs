@@ -61,20 +61,20 @@ fn lists(file: &str) -> BTreeMap<String, Backends> {
     let mut lists = BTreeMap::<String, Backends>::new();
     for row in table(file).1 {
         let list = lists.entry(row[0].clone()).or_default();
-        let (ip, tag, vhosts) = (
+        let (id, tag, weight) = (
             ip(&row[1]),
             row[3].as_bytes(),
             row[2].parse().expect("vhosts"),
         );
         list.add(NewBackend {
-            ip,
+            id,
             name: None,
             tag,
-            vhosts,
+            weight,
         })
         .expect("a valid backend");
         if row[4] == "D" {
-            list.down(ip, Wall(1)).expect("just added");
+            list.down(id, Wall(1)).expect("just added");
         }
     }
     lists
@@ -92,12 +92,12 @@ fn placed(list: &Backends, ring: &HashRing, hash: UserHash) -> String {
         .lookup(hash)
         .map(|slot| list.by_slot(slot).expect("a slot of the list"));
     backend
-        .map(|backend| ip_text(backend.ip))
+        .map(|backend| ip_text(backend.id))
         .unwrap_or_default()
 }
 
 fn points(list: &Backends) -> Vec<(u32, String)> {
-    let text_of = |slot| ip_text(list.by_slot(slot).expect("a slot of the list").ip);
+    let text_of = |slot| ip_text(list.by_slot(slot).expect("a slot of the list").id);
     list.ring(TagId(0))
         .iter()
         .map(|(point, slot)| (point, text_of(slot)))

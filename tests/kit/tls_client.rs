@@ -1,7 +1,7 @@
 //! Homing's TLS as a client, for tests that connect to a server.
 
-use homing_net::key_exchange::all_groups;
-use homing_net::trust::client;
+use homing_tls::key_exchange::all_groups;
+use homing_tls::trust::client;
 use rustls::ClientConfig;
 use rustls::pki_types::CertificateDer;
 

@@ -10,18 +10,18 @@ use homing_settings::SharedConfig;
 use homing_user_table::UserTable;
 
 /// The source of snapshots with these backends and their tags.
-pub fn director(backends: &[(BackendId, &'static str)]) -> SnapshotBuilder {
+pub fn snapshot_builder(backends: &[(BackendId, &'static str)]) -> SnapshotBuilder {
     let config = Config {
         expire_secs: 900,
         username_hash: Arc::new(Template::parse("%Lu", &|_| None).unwrap()),
         master_user_separator: None,
         hasher: ahash::RandomState::with_seed(1),
     };
-    let seed = |&(ip, tag): &(BackendId, &'static str)| Seed {
-        ip,
+    let seed = |&(backend, tag): &(BackendId, &'static str)| Seed {
+        backend,
         name: None,
         tag,
-        vhosts: 100,
+        weight: 100,
     };
     SnapshotBuilder::new(config, backends.iter().map(seed)).unwrap()
 }
@@ -39,7 +39,7 @@ pub fn room_for(users: u64) -> SharedConfig {
 /// An empty table with room for many users, and backends 10.0.0.1 and so on.
 pub fn with_backends(count: u8) -> UserTable {
     let backends: Vec<_> = (1..=count).map(|n| ([10, 0, 0, n].into(), "")).collect();
-    let mut director = director(&backends);
-    let snapshot = Arc::new(director.snapshot(RingState::alone()));
+    let mut proxy = snapshot_builder(&backends);
+    let snapshot = Arc::new(proxy.snapshot(RingState::alone()));
     UserTable::new(snapshot, room_for(1_000_000), 1).unwrap()
 }

@@ -14,15 +14,15 @@ use std::time::Duration;
 use homing::core::snapshot::RingState;
 use homing::core::snapshot_builder::{Config, Seed, SnapshotBuilder};
 use homing::core::user_hash::Template;
-use homing::net::driver::{self, Event};
-use homing::net::key_exchange::ServerConfigs;
-use homing::net::wake::Wake;
-use homing::net::wiping_allocator::{Wiping, wipe_freed_memory};
-use homing::net::{Tls, TlsSession};
-use homing::relay::login_process::{Greeting, Role};
-use homing::relay::waits::Waits;
-use homing::relay::{Relay, Setup};
+use homing::dovecot::login_process::{Greeting, Role};
+use homing::dovecot::waits::Waits;
+use homing::dovecot::{Relay, Setup};
+use homing::os::driver::{self, Event};
+use homing::os::wake::Wake;
+use homing::os::wiping_allocator::{Wiping, wipe_freed_memory};
 use homing::settings::SharedConfig;
+use homing::tls::key_exchange::ServerConfigs;
+use homing::tls::{Tls, TlsSession};
 use homing::user_table::UserTable;
 use homing::wire::auth::parse_reply;
 use homing::wire::line::Splitter;
@@ -393,10 +393,10 @@ impl Relayed {
             hasher: ahash::RandomState::with_seed(1),
         };
         let seed = Seed {
-            ip: [10, 0, 0, 1].into(),
+            backend: [10, 0, 0, 1].into(),
             name: None,
             tag: "",
-            vhosts: 100,
+            weight: 100,
         };
         let mut director = SnapshotBuilder::new(config, [seed].into_iter()).expect("a backend");
         let standing = RingState {

@@ -1,6 +1,6 @@
-//! A director misses the flush of a backend, because it stands still or is cut off. It must not undo it when it returns.
+//! A proxy misses the flush of a backend, because it stands still or is cut off. It must not undo it when it returns.
 
-use homing_core::ring::{Order, Request};
+use homing_core::ring::{Request, TierCommand};
 use homing_wire::identity::BackendId;
 
 use crate::flush::{busy, left_behind};
@@ -10,28 +10,28 @@ use crate::world::World;
 
 const SEEDS: u64 = 24;
 
-/// A ring of three or five in which the last director has a session of every user.
+/// A ring of three or five in which the last proxy has a session of every user.
 fn ring(seed: u64) -> (World, usize) {
-    let directors = [3, 5][usize::from(seed.is_multiple_of(3))];
+    let proxies = [3, 5][usize::from(seed.is_multiple_of(3))];
     let mut world = busy(seed, |options| {
-        (options.directors, options.expire_secs) = (directors, 300);
+        (options.proxies, options.expire_secs) = (proxies, 300);
         (options.strict, options.flush_script) = (false, false);
     });
     for user in 0..world.users.len() {
-        world.login(directors - 1, 0, user);
+        world.login(proxies - 1, 0, user);
     }
     world.run_until(world.now + 2 * SECOND);
     // Two backends are excused from here on. The tests say what must hold.
     world.disturbed = u64::MAX / 4;
-    (world, directors - 1)
+    (world, proxies - 1)
 }
 
-/// The first director takes the backend with the lowest address down, which would win every conflict, and flushes it.
+/// The first proxy takes the backend with the lowest address down, which would win every conflict, and flushes it.
 fn flush(world: &mut World) -> BackendId {
-    let host = backend_ip(0);
-    world.ask(0, &Request::Order(Order::Down(host)));
-    let (host, max) = (Some(host), None);
-    world.ask(0, &Request::ResetUsers { host, max });
+    let backend = backend_ip(0);
+    world.ask(0, &Request::Command(TierCommand::Down(backend)));
+    let (backend, max) = (Some(backend), None);
+    world.ask(0, &Request::ResetUsers { backend, max });
     backend_ip(0)
 }
 
@@ -54,7 +54,7 @@ fn assert_flushed(world: &World, backend: BackendId, seed: u64) {
 }
 
 #[test]
-fn a_director_that_stood_still_relays_nothing_to_a_flushed_backend() {
+fn a_proxy_that_stood_still_relays_nothing_to_a_flushed_backend() {
     for seed in 0..SEEDS {
         let (mut world, sleeper) = ring(seed);
         let time = world.rng.pick(&[14, 20, 60]) * SECOND;
@@ -83,7 +83,7 @@ fn a_director_that_stood_still_relays_nothing_to_a_flushed_backend() {
 }
 
 #[test]
-fn a_director_that_stood_still_and_finds_nobody_goes_on_alone() {
+fn a_proxy_that_stood_still_and_finds_nobody_goes_on_alone() {
     let (mut world, sleeper) = ring(1);
     world.pause_for(sleeper, 10 * SECOND);
     (0..sleeper).for_each(|n| world.stop(n, false));
@@ -96,7 +96,7 @@ fn a_director_that_stood_still_and_finds_nobody_goes_on_alone() {
 }
 
 #[test]
-fn a_director_that_was_cut_off_does_not_undo_a_flush() {
+fn a_proxy_that_was_cut_off_does_not_undo_a_flush() {
     for seed in 0..SEEDS {
         let (mut world, absent) = ring(seed);
         world.isolate(absent);
@@ -117,12 +117,21 @@ fn the_later_command_of_two_parts_wins() {
         world.run_until(world.now + 20 * SECOND);
         let hash = homing_core::UserHash(world.users[0].hash);
         let home = world.known_at(0, 0).map(|it| it.0);
-        let mut others = (0..3).map(backend_ip).filter(|&ip| Some(ip) != home);
+        let mut others = (0..3)
+            .map(backend_ip)
+            .filter(|&backend| Some(backend) != home);
         let (lower, higher) = (others.next().unwrap(), others.next().unwrap());
-        for (at, to, vhosts) in [(first, lower, 5), (second, higher, 50)] {
-            let (ip, tag, vhosts) = (backend_ip(3), None, Some(vhosts));
-            assert!(world.give_order(at, Order::Move(hash, to)));
-            assert!(world.give_order(at, Order::SetBackend { ip, tag, vhosts }));
+        for (at, to, weight) in [(first, lower, 5), (second, higher, 50)] {
+            let (backend, tag, weight) = (backend_ip(3), None, Some(weight));
+            assert!(world.give_command(at, TierCommand::Move(hash, to)));
+            assert!(world.give_command(
+                at,
+                TierCommand::SetBackend {
+                    backend,
+                    tag,
+                    weight
+                }
+            ));
             world.run_until(world.now + 10 * SECOND);
         }
         world.blocked.clear();
@@ -131,7 +140,7 @@ fn the_later_command_of_two_parts_wins() {
         for n in 0..3 {
             assert_eq!(world.known_at(n, 0).map(|it| it.0), Some(higher));
             let ring = &world.nodes[n].process.as_ref().unwrap().ring;
-            assert_eq!(ring.backends().find(backend_ip(3)).unwrap().vhosts, 50);
+            assert_eq!(ring.backends().find(backend_ip(3)).unwrap().weight, 50);
         }
     }
 }

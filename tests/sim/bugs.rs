@@ -1,5 +1,5 @@
 //! Bugs that are put in on purpose, to see whether the simulator finds them. Those with a year were
-//! found in directors in the field; each is made by the driver or on the wire, so the machine itself
+//! found in proxies in the field; each is made by the driver or on the wire, so the machine itself
 //! has no switch for them.
 
 use std::collections::BTreeSet;
@@ -14,25 +14,25 @@ use crate::node::Process;
 pub enum Bug {
     /// Nobody is told about users.
     UsersUntold,
-    /// A director that joins is not told about the users that are there, and what it asks is not heard.
+    /// A proxy that joins is not told about the users that are there, and what it asks is not heard.
     JoinerUntold,
     /// Sessions on the losing backend of a conflict live on (2014).
     NoConflictKick,
-    /// A restarted director's list wins over the ring's: who is complete is said the wrong way round (2010).
+    /// A restarted proxy's list wins over the ring's: who is complete is said the wrong way round (2010).
     JoinerWins,
     /// Idle connections are not probed (2010).
     NoPings,
     /// A SYNC that does not come home is not sent again (2012).
     SyncOnce,
-    /// A director in the wrong place is not told where to go (2012).
+    /// A proxy in the wrong place is not told where to go (2012).
     NoConnect,
-    /// Directors farther away do not learn about a restart (2012).
-    DirectorsUntold,
+    /// Proxies farther away do not learn about a restart (2012).
+    ProxiesUntold,
     /// Who begins a move again while others end it is not told that they are through (2016).
     KillsUntold,
     /// In a ring of two a confirmation does not go back by the other connection (2014).
     WeakUnreturned,
-    /// SYNC does not say which backends its director has (2015).
+    /// SYNC does not say which backends its proxy has (2015).
     HashUnsaid,
     /// USER-KILLED overtakes USER-MOVE (2017).
     MoveLate,
@@ -82,7 +82,7 @@ impl Before {
 }
 
 impl Bug {
-    /// What becomes of the lines that a director writes; `two`: the ring has no more.
+    /// What becomes of the lines that a proxy writes; `two`: the ring has no more.
     pub fn rewrite(
         self,
         bytes: &[u8],
@@ -138,7 +138,7 @@ impl Bug {
             Bug::NoConflictKick => word == b"USER-KICK-HASH",
             Bug::NoPings => word == b"PING",
             Bug::NoConnect => word == b"CONNECT",
-            Bug::DirectorsUntold => word == b"DIRECTOR",
+            Bug::ProxiesUntold => word == b"DIRECTOR",
             _ => false,
         }
     }
@@ -155,7 +155,7 @@ fn hash(line: &[u8]) -> Option<u32> {
     std::str::from_utf8(field).ok()?.parse().ok()
 }
 
-/// Whether a line's origin is this director.
+/// Whether a line's origin is this proxy.
 fn is_by(writer: MemberId, line: &[u8]) -> bool {
     line.split(|byte| *byte == b'\t').nth(1)
         == Some(writer.released_form().ip().to_string().as_bytes())

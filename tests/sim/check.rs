@@ -106,7 +106,7 @@ impl World {
         self.check_queues(n);
     }
 
-    /// S2: nobody places a user again whom another director of the same whole ring holds as fresh. What was
+    /// S2: nobody places a user again whom another proxy of the same whole ring holds as fresh. What was
     /// refreshed a moment ago may still be on its way.
     pub fn check_placed(&mut self, n: usize, user: usize, found: &Found) {
         if !found.created || self.bug.is_some() || !self.is_calm() || !self.is_whole() {
@@ -116,18 +116,18 @@ impl World {
         if self.options.old.is_some() {
             return;
         }
-        // A director without room for a user does not pass on news of it either.
+        // A proxy without room for a user does not pass on news of it either.
         if self.options.user_limit <= self.users.len() as u64 {
             return;
         }
         let User { hash, tag } = self.users[user];
-        // Forgotten by an order that crossed news of the user: some still have it.
+        // Forgotten by a command that crossed news of the user: some still have it.
         let forced = self.forced.values().map(|when| when + FORCED);
         let forced = forced.chain(self.forced_users.get(&hash).copied());
         // News were lost with the connections that carried them, and come with the next refresh.
         let torn = (!self.options.strict).then_some(self.disturbed + RECOVERED);
         let lost = forced.chain(torn).max();
-        let mut others = self.nodes.iter().take(self.options.directors).enumerate();
+        let mut others = self.nodes.iter().take(self.options.proxies).enumerate();
         let fresh = others.find_map(|(other, node)| {
             let (process, wall) = (node.process.as_ref()?, node.clocks(self.now).wall);
             let snapshot = &process.table.snapshot;
@@ -188,7 +188,7 @@ impl World {
                 .map_or(0, |link| link.pipes[*side].queue.len())
         };
         let longest = process.links.values().map(queue).max().unwrap_or(0);
-        let hops = (self.options.directors as u64 / 2).max(1);
+        let hops = (self.options.proxies as u64 / 2).max(1);
         if longest as u64 * hops > a_second * CLOGGED / SECOND {
             self.clogged = Some(self.now);
         }

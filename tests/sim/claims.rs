@@ -31,7 +31,7 @@ pub struct Claim {
 }
 
 impl World {
-    /// A reader sends a password to the proxy beside a director.
+    /// A reader sends a password to the proxy beside a proxy.
     pub fn peek(&mut self, n: usize, user: usize) {
         self.stats.logins += 1;
         let claim = Claim {

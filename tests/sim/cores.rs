@@ -23,7 +23,7 @@ pub const LOOKUP_TIMEOUT: u64 = 25 * SECOND;
 const VISIT: u64 = SECOND / 5;
 
 impl World {
-    /// A login asks one core of one director.
+    /// A login asks one core of one proxy.
     pub fn login(&mut self, n: usize, core: usize, user: usize) {
         self.stats.logins += 1;
         let mono = self.nodes[n].clocks(self.now).mono;
@@ -95,7 +95,7 @@ impl World {
             Decision::Go(slot) => {
                 self.stats.answered += 1;
                 match snapshot.backend(slot) {
-                    Some(backend) => self.open_session(n, user, backend.ip),
+                    Some(backend) => self.open_session(n, user, backend.id),
                     None => self.fail(
                         "S6",
                         format!("[{n}] user {user} sent to {slot:?}, which is nobody's"),

@@ -1,13 +1,13 @@
-//! The link between two directors is cut, and both reach all others. The ring closes through those.
+//! The link between two proxies is cut, and both reach all others. The ring closes through those.
 
-use homing_core::ring::{Answer, Order, Request};
+use homing_core::ring::{Answer, Request, TierCommand};
 
 use crate::node::backend_ip;
 use crate::options::{MS, SECOND};
 use crate::size::calm;
 use crate::world::World;
 
-/// Runs for some seconds, in which no director may decide alone.
+/// Runs for some seconds, in which no proxy may decide alone.
 fn assert_together(world: &mut World, seconds: u64, what: &str) {
     for _ in 0..seconds * 20 {
         world.run_until(world.now + 50 * MS);
@@ -22,14 +22,14 @@ fn assert_together(world: &mut World, seconds: u64, what: &str) {
 
 #[test]
 fn commands_and_logins_work_again_and_the_direct_way_returns() {
-    for directors in 3..=5 {
-        for a in 0..directors {
-            let b = (a + 1) % directors;
-            let what = format!("{a} and {b} of {directors}");
-            let mut world = calm(directors);
+    for proxies in 3..=5 {
+        for a in 0..proxies {
+            let b = (a + 1) % proxies;
+            let what = format!("{a} and {b} of {proxies}");
+            let mut world = calm(proxies);
             world.blocked.extend([(a, b), (b, a)]);
             assert_together(&mut world, 15, &what);
-            assert!(world.give_order(a, Order::Down(backend_ip(0))));
+            assert!(world.give_command(a, TierCommand::Down(backend_ip(0))));
             assert_together(&mut world, 1, &what);
             assert_eq!(world.last_answer, Some(Answer::Done), "{what}");
             let user = world.new_user();
@@ -46,7 +46,7 @@ fn commands_and_logins_work_again_and_the_direct_way_returns() {
 }
 
 #[test]
-fn each_director_can_start_while_a_link_is_cut() {
+fn each_proxy_can_start_while_a_link_is_cut() {
     for n in 0..3 {
         let mut world = calm(3);
         let user = world.new_user();
@@ -63,9 +63,9 @@ fn each_director_can_start_while_a_link_is_cut() {
 }
 
 #[test]
-fn only_a_director_that_is_away_or_late_has_not_confirmed() {
+fn only_a_proxy_that_is_away_or_late_has_not_confirmed() {
     let unconfirmed = |world: &mut World, seconds| {
-        assert!(world.give_order(0, Order::KickUser(b"ann".to_vec())));
+        assert!(world.give_command(0, TierCommand::KickUser(b"ann".to_vec())));
         world.last_answer = None;
         world.ask(0, &Request::Confirmations);
         world.run_until(world.now + seconds * SECOND);

@@ -74,20 +74,22 @@ impl World {
             Before::look(process, clocks);
         }
         process.table.beside = beside;
-        let has = |process: &Process, ip: &BackendId| process.ring.backends().find(*ip).is_some();
+        let has = |process: &Process, backend: &BackendId| {
+            process.ring.backends().find(*backend).is_some()
+        };
         let removed: Vec<BackendId> = self
             .forced
             .keys()
             .copied()
-            .filter(|ip| has(process, ip))
+            .filter(|backend| has(process, backend))
             .collect();
         process.ring.handle(input, clocks, &mut process.table);
-        // A director that was away learns of a removal late, and forgets the users then.
-        for ip in removed
+        // A proxy that was away learns of a removal late, and forgets the users then.
+        for backend in removed
             .into_iter()
-            .filter(|ip| !self.options.strict && !has(process, ip))
+            .filter(|backend| !self.options.strict && !has(process, backend))
         {
-            self.forced.insert(ip, self.now);
+            self.forced.insert(backend, self.now);
         }
         self.follow_lease(n);
         self.follow_pod(n);
@@ -328,7 +330,7 @@ impl World {
         let snapshot = Arc::clone(&process.table.snapshot);
         let step = process.sweep_at;
         process.sweep_at = (step + 1) % SWEEP_STEPS;
-        // Every pass has an order of its own.
+        // Every pass has a command of its own.
         let later = step + self.beside.index(SWEEP_STEPS - step);
         process.sweep_order.swap(step, later);
         let part = process.sweep_order[step];

@@ -2,11 +2,11 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use homing_core::ring::{Input, Order, Permission};
+use homing_core::ring::{Input, Permission, TierCommand};
 
 use crate::net::{End, Pipe, SimConnection};
 use crate::options::{Fault, MS, SECOND};
-use crate::sick_director::CrashLoop;
+use crate::sick_proxy::CrashLoop;
 use crate::trace::say;
 use crate::world::{At, Event, World};
 
@@ -15,9 +15,9 @@ use crate::world::{At, Event, World};
 pub enum Cure {
     Unblock(Vec<(usize, usize)>),
     Restart(usize),
-    /// An operator adds a director to the ring.
+    /// An operator adds a proxy to the ring.
     Add(usize),
-    /// The same at one director, the first, where it was refused.
+    /// The same at one proxy, the first, where it was refused.
     AddAt(usize, usize),
     /// A second process of the same identity ends.
     End(At),
@@ -65,7 +65,7 @@ impl World {
     }
 
     fn some_node(&mut self) -> usize {
-        self.rng.index(self.options.directors)
+        self.rng.index(self.options.proxies)
     }
 
     /// What is under way may or may not arrive before the reset.
@@ -98,7 +98,7 @@ impl World {
         }
     }
 
-    /// A strict ring may be slow, but not so slow that a director takes another one for dead.
+    /// A strict ring may be slow, but not so slow that a proxy takes another one for dead.
     fn stall(&mut self) {
         let Some(id) = self.some_link() else { return };
         let longest = if self.options.strict {
@@ -115,7 +115,7 @@ impl World {
     }
 
     fn partition(&mut self) {
-        let count = self.options.directors;
+        let count = self.options.proxies;
         let sides: Vec<bool> = (0..count).map(|_| self.rng.percent(50)).collect();
         let pairs: Vec<(usize, usize)> = (0..count)
             .flat_map(|a| (0..count).map(move |b| (a, b)))
@@ -138,9 +138,9 @@ impl World {
         }
     }
 
-    /// Cuts all links of a director.
+    /// Cuts all links of a proxy.
     pub fn isolate(&mut self, n: usize) {
-        let others = (0..self.options.directors).filter(|&other| other != n);
+        let others = (0..self.options.proxies).filter(|&other| other != n);
         self.blocked
             .extend(others.flat_map(|other| [(n, other), (other, n)]));
     }
@@ -202,7 +202,7 @@ impl World {
         true
     }
 
-    /// The process ends in good order. In a strict ring that is done one director at a time, its
+    /// The process ends in good order. In a strict ring that is done one proxy at a time, its
     /// proxies and their sessions live on, and half of them just die: what the others know by then is not excused.
     pub fn leave(&mut self) {
         let n = self.some_node();
@@ -243,9 +243,9 @@ impl World {
         }
     }
 
-    /// Every director is there and has nothing to wait for.
+    /// Every proxy is there and has nothing to wait for.
     pub fn is_whole(&self) -> bool {
-        let members = &self.nodes[..self.options.directors];
+        let members = &self.nodes[..self.options.proxies];
         members.iter().all(|node| {
             let standing = node.process.as_ref().map(|process| process.ring.standing());
             standing.is_some_and(|standing| standing.handshaked && standing.synced)
@@ -255,21 +255,21 @@ impl World {
     fn remove(&mut self) {
         let (n, gone) = (self.some_node(), self.some_node());
         let time = self.rng.pick(&[5, 40, 150]) * SECOND;
-        if n != gone && self.give_order(n, Order::RemoveDirector(self.nodes[gone].id)) {
+        if n != gone && self.give_command(n, TierCommand::RemoveProxy(self.nodes[gone].id)) {
             self.disturb(time);
             self.after(time, Event::Cure(Cure::Add(gone)));
         }
     }
 
-    /// At every director: where nobody is connected to it a DIRECTOR line might not come.
-    pub fn add_director(&mut self, added: usize) {
-        let order = Order::AddDirector(self.nodes[added].id);
-        for n in (0..self.options.directors).filter(|&n| n != added) {
+    /// At every proxy: where nobody is connected to it a DIRECTOR line might not come.
+    pub fn add_proxy(&mut self, added: usize) {
+        let command = TierCommand::AddProxy(self.nodes[added].id);
+        for n in (0..self.options.proxies).filter(|&n| n != added) {
             let resumed = self.nodes[n].paused_until;
             if resumed > self.now {
                 self.at(resumed, Event::Cure(Cure::AddAt(n, added)));
             } else {
-                self.give_order(n, order.clone());
+                self.give_command(n, command.clone());
             }
         }
     }
@@ -312,7 +312,7 @@ impl World {
     }
 
     fn duplicate(&mut self) {
-        let n = self.options.directors;
+        let n = self.options.proxies;
         if self.nodes[n].process.is_some() {
             return;
         }
@@ -323,7 +323,7 @@ impl World {
         self.after(time, Event::Cure(Cure::End(at)));
     }
 
-    /// From an address that is no director's, or from one that is, but with bytes that are nothing.
+    /// From an address that is no proxy's, or from one that is, but with bytes that are nothing.
     fn intruder(&mut self) {
         let n = self.some_node();
         let (stranger, garbage) = (self.rng.percent(50), self.garbage());
@@ -333,7 +333,7 @@ impl World {
         let source = if stranger {
             IpAddr::V4(Ipv4Addr::new(203, 0, 113, 7))
         } else {
-            self.nodes[(n + 1) % self.options.directors]
+            self.nodes[(n + 1) % self.options.proxies]
                 .id
                 .default_locator()
                 .ip()
@@ -362,7 +362,7 @@ impl World {
                 open: true,
             },
         ];
-        // What the director answers goes nowhere.
+        // What the proxy answers goes nowhere.
         let pipes = [
             Pipe::default(),
             Pipe {
@@ -399,9 +399,9 @@ impl World {
                 }
             }
             // When all faults end, all are added.
-            Cure::Add(added) if !self.is_healing() => self.add_director(added),
+            Cure::Add(added) if !self.is_healing() => self.add_proxy(added),
             Cure::AddAt(n, added) if !self.is_quiet_phase() => {
-                self.give_order(n, Order::AddDirector(self.nodes[added].id));
+                self.give_command(n, TierCommand::AddProxy(self.nodes[added].id));
             }
             Cure::Add(_) | Cure::AddAt(..) => {}
             Cure::Restart(n) => {

@@ -2,7 +2,9 @@
 //! old one. No fault excuses anything here.
 
 use homing_core::UserHash;
-use homing_core::ring::{Answer, Order, OrderError, Permission, RETRANSMIT, Request, RequestError};
+use homing_core::ring::{
+    Answer, CommandError, Permission, RETRANSMIT, Request, RequestError, TierCommand,
+};
 use homing_wire::identity::BackendId;
 use homing_wire::time::nanos;
 
@@ -52,7 +54,7 @@ impl World {
         let faults = FAULTS.into_iter().filter(|_| rng.percent(likely)).collect();
         let options = Options {
             fencing: true,
-            directors: rng.pick(&[3, 3, 3, 4, 5]),
+            proxies: rng.pick(&[3, 3, 3, 4, 5]),
             backends: rng.pick(&[2, 3, 5]),
             expire_secs: 180,
             run: rng.pick(&[80, 120, 120, 300]) * SECOND,
@@ -68,9 +70,9 @@ impl World {
             user_limit: 1 << 20,
             faults,
             fault_every: rng.pick(&[10, 20, 40]) * SECOND,
-            order_every: rng.pick(&[2, 5, 20]) * SECOND,
-            forced_orders: false,
-            bulk_orders: rng.percent(50),
+            command_every: rng.pick(&[2, 5, 20]) * SECOND,
+            forced_commands: false,
+            bulk_commands: rng.percent(50),
             late_kicks: rng.pick(&[0, 0, 5, 30]),
             proxied: 100,
             ..Options::draw(&mut rng)
@@ -138,8 +140,8 @@ impl World {
             return;
         }
         self.abandon_sessions(n, self.lease_end(n).min(self.now));
-        // The limit in docs/rules/fencing.md: the last director with a lease takes all knowledge of the users with it.
-        let others = (0..self.options.directors).filter(|&other| other != n);
+        // The limit in docs/rules/fencing.md: the last proxy with a lease takes all knowledge of the users with it.
+        let others = (0..self.options.proxies).filter(|&other| other != n);
         if !others.into_iter().any(|other| self.may_relay(other)) {
             self.leftovers.clear();
         }
@@ -197,8 +199,8 @@ fn fenced_seeds() {
     );
 }
 
-/// Rare orders of events. No backend can take the users of a flush. All leases expire during a move. A USER line crosses
-/// a move at a joining director. A left gets its lease in the middle of its handshake. A move is made before a new
+/// Rare commands of events. No backend can take the users of a flush. All leases expire during a move. A USER line crosses
+/// a move at a joining proxy. A left gets its lease in the middle of its handshake. A move is made before a new
 /// left has sent VERSION.
 #[test]
 fn the_promise_holds_in_seeds_with_rare_races() {
@@ -213,10 +215,10 @@ fn a_proxy_that_outlives_its_lease_is_found() {
     assert!((0..1000).any(|seed| broken(seed).is_some_and(|it| it.name == "S1 fenced")));
 }
 
-pub fn calm(directors: usize) -> World {
+pub fn calm(proxies: usize) -> World {
     let options = Options {
         fencing: true,
-        ..calm_options(directors)
+        ..calm_options(proxies)
     };
     let mut world = World::of(options, (Rng::new(1), Rng::new(2)), None, false);
     world.run_until(60 * SECOND);
@@ -224,11 +226,11 @@ pub fn calm(directors: usize) -> World {
     world
 }
 
-/// Runs for some seconds. These directors must hold their leases all the time.
-pub fn assert_serving(world: &mut World, directors: &[usize], seconds: u64) {
+/// Runs for some seconds. These proxies must hold their leases all the time.
+pub fn assert_serving(world: &mut World, proxies: &[usize], seconds: u64) {
     for _ in 0..seconds * 10 {
         world.run_until(world.now + 100 * MS);
-        for &n in directors {
+        for &n in proxies {
             assert!(world.may_relay(n), "[{n}] at {} ms", world.now / MS);
         }
     }
@@ -237,10 +239,10 @@ pub fn assert_serving(world: &mut World, directors: &[usize], seconds: u64) {
 
 #[test]
 fn survivors_keep_their_leases_and_place_new_users() {
-    for (directors, dead) in [(3, &[2][..]), (5, &[3, 4])] {
-        let mut world = calm(directors);
+    for (proxies, dead) in [(3, &[2][..]), (5, &[3, 4])] {
+        let mut world = calm(proxies);
         dead.iter().for_each(|&n| world.stop(n, true));
-        let living: Vec<usize> = (0..directors - dead.len()).collect();
+        let living: Vec<usize> = (0..proxies - dead.len()).collect();
         assert_serving(&mut world, &living, 14);
         let (before, user) = (world.stats.answered, world.new_user());
         world.login(0, 0, user);
@@ -259,7 +261,7 @@ fn a_cut_link_costs_no_lease() {
 }
 
 #[test]
-fn a_move_waits_for_the_lease_of_a_director_that_is_cut_off_and_no_longer() {
+fn a_move_waits_for_the_lease_of_a_proxy_that_is_cut_off_and_no_longer() {
     let mut world = calm(3);
     let user = world.new_user();
     world.login(2, 0, user);
@@ -268,11 +270,11 @@ fn a_move_waits_for_the_lease_of_a_director_that_is_cut_off_and_no_longer() {
     let new = [0, 1]
         .map(backend_ip)
         .into_iter()
-        .find(|&ip| ip != old)
+        .find(|&backend| backend != old)
         .unwrap();
     world.isolate(2);
     let cut = world.now;
-    assert!(world.give_order(0, Order::Move(UserHash(hash), new)));
+    assert!(world.give_command(0, TierCommand::Move(UserHash(hash), new)));
     let is_moving = |world: &World| !world.nodes[0].process.as_ref().unwrap().flags.is_empty();
     world.run_until(cut + 21 * SECOND);
     assert!(!world.may_relay(2) && is_moving(&world));
@@ -293,49 +295,49 @@ fn membership_changes_only_with_a_majority_that_remains_one() {
     world.run_until(world.now + 15 * SECOND);
     let ids = [0, 1, 2].map(|n| world.nodes[n].id);
     let fourth = homing_wire::ring::MemberId::new(ids[0].default_locator().ip(), 1);
-    let refused = |error| Answer::Failed(RequestError::Order(error));
-    for (at, order, expected) in [
+    let refused = |error| Answer::Failed(RequestError::Command(error));
+    for (at, command, expected) in [
         (
             2,
-            Order::RemoveDirector(ids[0]),
-            refused(OrderError::NoMajority),
+            TierCommand::RemoveProxy(ids[0]),
+            refused(CommandError::NoMajority),
         ),
         (
             0,
-            Order::AddDirector(fourth),
-            refused(OrderError::LosesMajority),
+            TierCommand::AddProxy(fourth),
+            refused(CommandError::LosesMajority),
         ),
         (
             0,
-            Order::RemoveDirector(ids[1]),
-            refused(OrderError::LosesMajority),
+            TierCommand::RemoveProxy(ids[1]),
+            refused(CommandError::LosesMajority),
         ),
-        (0, Order::RemoveDirector(ids[2]), Answer::Done),
+        (0, TierCommand::RemoveProxy(ids[2]), Answer::Done),
         (
             0,
-            Order::RemoveDirector(ids[1]),
-            refused(OrderError::LosesMajority),
+            TierCommand::RemoveProxy(ids[1]),
+            refused(CommandError::LosesMajority),
         ),
-        (0, Order::AddDirector(fourth), Answer::Done),
+        (0, TierCommand::AddProxy(fourth), Answer::Done),
     ] {
-        let what = format!("{order:?} at [{at}]");
-        world.ask(at, &Request::Order(order));
+        let what = format!("{command:?} at [{at}]");
+        world.ask(at, &Request::Command(command));
         assert_serving(&mut world, &[0, 1], 1);
         assert_eq!(world.last_answer.take(), Some(expected), "{what}");
     }
 }
 
 #[test]
-fn a_flush_at_a_director_that_is_cut_off_is_refused_when_its_lease_expires() {
+fn a_flush_at_a_proxy_that_is_cut_off_is_refused_when_its_lease_expires() {
     let mut world = calm(3);
     world.isolate(2);
     world.run_until(world.now + 15 * SECOND);
     let flush = Request::ResetUsers {
-        host: None,
+        backend: None,
         max: None,
     };
     world.ask(2, &flush);
     world.run_until(world.now + 10 * SECOND);
-    let refused = Answer::Failed(RequestError::Order(OrderError::NoMajority));
+    let refused = Answer::Failed(RequestError::Command(CommandError::NoMajority));
     assert_eq!(world.last_answer.take(), Some(refused));
 }

@@ -1,7 +1,7 @@
 //! A backend that is down is flushed: afterwards nobody is there, whatever was under way.
 
 use homing_core::UserHash;
-use homing_core::ring::{Order, Request};
+use homing_core::ring::{Request, TierCommand};
 use homing_wire::identity::BackendId;
 
 use crate::node::backend_ip;
@@ -17,7 +17,7 @@ const HEARD: u64 = 2 * SECOND;
 pub fn busy(seed: u64, change: impl FnOnce(&mut Options)) -> World {
     let mut rng = Rng::new(seed);
     let mut options = Options {
-        directors: rng.pick(&[1, 2, 3, 5]),
+        proxies: rng.pick(&[1, 2, 3, 5]),
         users: 30,
         tags: 1,
         backends: 4,
@@ -32,7 +32,7 @@ pub fn busy(seed: u64, change: impl FnOnce(&mut Options)) -> World {
         output_buffer: 10 << 20,
         user_limit: 1 << 20,
         faults: Vec::new(),
-        order_every: 0,
+        command_every: 0,
         old: None,
         ..Options::draw(&mut rng)
     };
@@ -43,30 +43,36 @@ pub fn busy(seed: u64, change: impl FnOnce(&mut Options)) -> World {
     world
 }
 
-/// Some users are ordered to a backend, by any directors.
+/// Some users are ordered to a backend, by any proxies.
 fn send_users(world: &mut World, to: BackendId) {
     for _ in 0..world.rng.between(1, 8) {
         let user = world.rng.index(world.options.users.min(world.users.len()));
-        let at = world.rng.index(world.options.directors);
+        let at = world.rng.index(world.options.proxies);
         let hash = UserHash(world.users[user].hash);
-        world.give_order(at, Order::Move(hash, to));
+        world.give_command(at, TierCommand::Move(hash, to));
     }
 }
 
-/// It is set down and flushed by one director.
+/// It is set down and flushed by one proxy.
 fn empty(world: &mut World, backend: BackendId) {
-    let at = world.rng.index(world.options.directors);
-    world.ask(at, &Request::Order(Order::Down(backend)));
-    let host = Some(backend);
-    world.ask(at, &Request::ResetUsers { host, max: None });
+    let at = world.rng.index(world.options.proxies);
+    world.ask(at, &Request::Command(TierCommand::Down(backend)));
+    let id = Some(backend);
+    world.ask(
+        at,
+        &Request::ResetUsers {
+            backend: id,
+            max: None,
+        },
+    );
 }
 
-/// Who is on one of these backends as far as some director knows.
+/// Who is on one of these backends as far as some proxy knows.
 pub fn left_behind(world: &World, backends: &[BackendId]) -> Option<String> {
-    (0..world.options.directors).find_map(|n| {
+    (0..world.options.proxies).find_map(|n| {
         let known = |user| world.known_at(n, user).map(|known| known.0);
         let left = (0..world.users.len())
-            .find(|&user| known(user).is_some_and(|ip| backends.contains(&ip)));
+            .find(|&user| known(user).is_some_and(|backend| backends.contains(&backend)));
         left.map(|user| format!("[{n}] has user {user} on {:?}", known(user)))
     })
 }

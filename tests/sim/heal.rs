@@ -17,7 +17,7 @@ use homing_wire::identity::BackendId;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
     Run,
-    /// All faults have stopped; the directors find together.
+    /// All faults have stopped; the proxies find together.
     Healing {
         since: u64,
     },
@@ -53,7 +53,7 @@ const DIAL: u64 = 5 * SECOND;
 /// S3: from one order to the next. Three weights in a row are three rounds of the ring, and a round takes up to
 /// 25 s where bytes come singly.
 const ORDERED: u64 = 90 * SECOND;
-/// When, after the orders, a director of a strict ring starts again with the backends of its settings, and
+/// When, after the orders, a proxy of a strict ring starts again with the backends of its settings, and
 /// when that must have changed nothing.
 const LEAVES: u64 = 46 * SECOND;
 const IS_BACK: u64 = LEAVES + 90 * SECOND;
@@ -91,17 +91,17 @@ impl World {
                 }
             }
         }
-        for n in 0..self.options.directors {
+        for n in 0..self.options.proxies {
             let skew = self.skew();
             self.nodes[n].skew = skew;
             if self.nodes[n].process.is_none() {
                 self.boot(n);
             }
         }
-        self.stop(self.options.directors, false);
+        self.stop(self.options.proxies, false);
         if self.options.faults.contains(&Fault::Remove) {
-            for added in 0..self.options.directors {
-                self.add_director(added);
+            for added in 0..self.options.proxies {
+                self.add_proxy(added);
             }
         }
         self.at(since + LOOK, Event::Look);
@@ -149,7 +149,7 @@ impl World {
                 } else {
                     AGREE
                 };
-                // Nobody hears rounds of a director whose clock was set back, until it shows the old time again.
+                // Nobody hears rounds of a proxy whose clock was set back, until it shows the old time again.
                 if took > most + 2 * self.skewed {
                     self.fail("L1 backends", text);
                 }
@@ -165,13 +165,13 @@ impl World {
     }
 
     fn look_while_settled(&mut self, since: u64, ordered: u64) {
-        if !self.to_order.is_empty() || !self.asked.is_empty() {
+        if !self.to_command.is_empty() || !self.asked.is_empty() {
             // A flush from before may still be moving users, one at a time. L2 bounds that.
             if self.asked.values().any(|asked| asked.many) {
-                self.order_given_at = self.now;
+                self.command_given_at = self.now;
             }
-            self.give_next_order();
-            if self.now > self.order_given_at + ORDERED {
+            self.give_next_command();
+            if self.now > self.command_given_at + ORDERED {
                 let text = self.disagreement().unwrap_or_default();
                 self.fail(
                     "S3 orders",
@@ -211,7 +211,7 @@ impl World {
         let is_rewired = self.dialled + DIAL > ordered + 20 * SECOND;
         let ends = if is_rewired { 54 } else { 45 };
         if reached(ends * SECOND)
-            // A director without room for a user takes no part in its move (README.md).
+            // A proxy without room for a user takes no part in its move (README.md).
             && self.options.user_limit > self.users.len() as u64
             && let Some(text) = self.somebody_is_killed()
         {
@@ -221,7 +221,7 @@ impl World {
             );
         }
         // One that is alone has nobody who could tell it.
-        let restarts = self.options.strict && self.options.directors > 1;
+        let restarts = self.options.strict && self.options.proxies > 1;
         if restarts && reached(LEAVES) {
             self.leave();
         }
@@ -233,7 +233,7 @@ impl World {
         }
         let half = u64::from(self.options.expire_secs) * SECOND / 2;
         // Clocks that were set back keep users that the others have forgotten: there is no bound.
-        // A director whose table was full never took in what the others know.
+        // A proxy whose table was full never took in what the others know.
         let is_asked = self.skewed == 0 && self.options.user_limit > self.users.len() as u64;
         let users = self.users_disagree().filter(|_| is_asked);
         if users.is_none() && self.stats.agreed_users.is_none() && took > 20 * SECOND {
@@ -260,11 +260,11 @@ impl World {
     }
 
     fn living(&self) -> impl Iterator<Item = (usize, &Node, &Process)> {
-        let nodes = self.nodes.iter().enumerate().take(self.options.directors);
+        let nodes = self.nodes.iter().enumerate().take(self.options.proxies);
         nodes.filter_map(|(n, node)| Some((n, node, node.process.as_ref()?)))
     }
 
-    /// What a director knows of a user.
+    /// What a proxy knows of a user.
     pub fn known_at(&self, n: usize, user: usize) -> Option<(BackendId, Wall)> {
         let node = &self.nodes[n];
         known(node, node.process.as_ref()?, self.now, self.users[user])
@@ -299,7 +299,7 @@ impl World {
     }
 
     /// A backend that is not as it was ordered to be last, in a ring that has been whole `since`.
-    /// Where directors meet, their blocks of hosts may say what has changed meanwhile.
+    /// Where proxies meet, their blocks of hosts may say what has changed meanwhile.
     fn lost_order(&self, since: u64) -> Option<String> {
         if self.dialled + HANDSHAKE > since {
             return None;
@@ -309,31 +309,31 @@ impl World {
 
     fn undone_order(&self) -> Option<String> {
         let (n, _, process) = self.living().next()?;
-        let other_state = self.downs.iter().find_map(|(ip, down)| {
-            let backend = process.ring.backends().find(*ip)?;
-            let text = || format!("[{n}] {ip} was ordered to be down: {down}, and is not");
+        let other_state = self.downs.iter().find_map(|(id, down)| {
+            let backend = process.ring.backends().find(*id)?;
+            let text = || format!("[{n}] {id} was ordered to be down: {down}, and is not");
             (backend.down != *down).then(text)
         });
         let mut weights = self.weights.iter();
         other_state.or_else(|| {
-            weights.find_map(|(ip, vhosts)| {
-                let backend = process.ring.backends().find(*ip)?;
-                (backend.vhosts != *vhosts).then(|| {
-                    let found = backend.vhosts;
-                    format!("[{n}] {ip} was given the weight {vhosts} and has {found}")
+            weights.find_map(|(id, weight)| {
+                let backend = process.ring.backends().find(*id)?;
+                (backend.weight != *weight).then(|| {
+                    let found = backend.weight;
+                    format!("[{n}] {id} was given the weight {weight} and has {found}")
                 })
             })
         })
     }
 
-    /// Whether directors, or sessions, differ about where a user is.
+    /// Whether proxies, or sessions, differ about where a user is.
     fn users_disagree(&self) -> Option<String> {
         for (number, user) in self.users.iter().enumerate() {
             let spread = self.spread(number);
             if spread.is_empty() {
                 continue;
             }
-            // With a full table a director may know less than another.
+            // With a full table a proxy may know less than another.
             let full = self.options.user_limit <= self.users.len() as u64;
             if spread.len() > 1 && !full {
                 return Some(format!("L5: user {number} is on {spread:?}"));
@@ -364,7 +364,9 @@ impl World {
             let drains = process.ring.drains();
             let backends = process.ring.backends();
             let active = drains.iter().find(|it| {
-                let weight = backends.find(it.ip).map_or(0, |backend| backend.vhosts);
+                let weight = backends
+                    .find(it.backend)
+                    .map_or(0, |backend| backend.weight);
                 weight == 0 && it.state != DrainState::Done
             });
             if let Some(drain) = active {
@@ -372,10 +374,10 @@ impl World {
             }
             let left = drains.iter().find(|it| {
                 let emptied = backends
-                    .find(it.ip)
-                    .is_some_and(|backend| backend.vhosts == 0);
+                    .find(it.backend)
+                    .is_some_and(|backend| backend.weight == 0);
                 let there = |user: &User| {
-                    where_is(node, process, self.now, user.hash, user.tag) == Some(it.ip)
+                    where_is(node, process, self.now, user.hash, user.tag) == Some(it.backend)
                 };
                 emptied && self.users.iter().any(there)
             });
@@ -400,8 +402,8 @@ fn describe(process: &Process) -> String {
         let tag = String::from_utf8_lossy(backends.tag_name(backend.tag)).into_owned();
         format!(
             "{}*{}@{tag}{}",
-            backend.ip,
-            backend.vhosts,
+            backend.id,
+            backend.weight,
             if backend.down { " down" } else { "" }
         )
     });
@@ -409,7 +411,7 @@ fn describe(process: &Process) -> String {
 }
 
 fn where_is(node: &Node, process: &Process, now: u64, hash: u32, tag: usize) -> Option<BackendId> {
-    known(node, process, now, User { hash, tag }).map(|(ip, _)| ip)
+    known(node, process, now, User { hash, tag }).map(|(backend, _)| backend)
 }
 
 /// A user's backend, and when it was refreshed.
@@ -420,5 +422,5 @@ fn known(node: &Node, process: &Process, now: u64, user: User) -> Option<(Backen
     debug_assert!(!tag_name(tag).contains('\t'));
     let wall = node.clocks(now).wall;
     let entry = process.table.shards[shard_of(key.hash)].peek(key, wall, snapshot)?;
-    Some((snapshot.backend(entry.backend())?.ip, entry.stamp()))
+    Some((snapshot.backend(entry.backend())?.id, entry.stamp()))
 }

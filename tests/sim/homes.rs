@@ -1,4 +1,4 @@
-//! Home records on the disks of directors, whose files get lost or are replaced by old copies.
+//! Home records on the disks of proxies, whose files get lost or are replaced by old copies.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -68,11 +68,11 @@ impl World {
         processes.map(|process| &*process.table.snapshot)
     }
 
-    /// Whether all directors run, have their records, and `holds` is true of them.
+    /// Whether all proxies run, have their records, and `holds` is true of them.
     fn all_records(&self, holds: impl Fn(&HomeRecords) -> bool) -> bool {
         let is_fine =
             |snapshot: &&Snapshot| !snapshot.homes.awaits_records && holds(&snapshot.home_records);
-        self.running().filter(is_fine).count() == self.options.directors
+        self.running().filter(is_fine).count() == self.options.proxies
     }
 
     fn set_homes(&mut self, n: usize, names: Vec<Vec<u8>>, tag: Option<Vec<u8>>) {
@@ -86,7 +86,7 @@ impl World {
         );
     }
 
-    /// Restarts the first director with another file.
+    /// Restarts the first proxy with another file.
     fn restart_with(&mut self, file: Option<Vec<u8>>) {
         self.stop(0, false);
         self.nodes[0].homes_file = file;
@@ -96,7 +96,7 @@ impl World {
 
 fn initialised(seed: u64, fencing: bool) -> World {
     let mut world = busy(seed, |options| {
-        options.directors = [3, 5][(seed / 2 % 2) as usize];
+        options.proxies = [3, 5][(seed / 2 % 2) as usize];
         options.has_homes = true;
         options.strict = false;
         options.fencing = fencing;
@@ -119,14 +119,14 @@ struct Wanted {
     is_confirmed: bool,
 }
 
-/// Whether a director with this snapshot lets users in, as the gate decides for a map that requires records.
+/// Whether a proxy with this snapshot lets users in, as the gate decides for a map that requires records.
 fn serves(snapshot: &Snapshot) -> bool {
     !snapshot.homes.awaits_records && snapshot.home_records.is_initialised()
 }
 
-/// Returns how many changes were confirmed, and how often a director has served without one of them.
+/// Returns how many changes were confirmed, and how often a proxy has served without one of them.
 ///
-/// `has_old_copies`: the first director also starts with an outdated file, and not only without any.
+/// `has_old_copies`: the first proxy also starts with an outdated file, and not only without any.
 fn operate(seed: u64, fencing: bool, has_old_copies: bool) -> (usize, usize) {
     let (mut world, mut rng) = (initialised(seed, fencing), Rng::new(seed));
     world.options.fault_every = 60 * SECOND;
@@ -148,7 +148,7 @@ fn operate(seed: u64, fencing: bool, has_old_copies: bool) -> (usize, usize) {
         {
             let tag = rng.percent(80).then(|| format!("tag{step}").into_bytes());
             world.set_homes(
-                rng.index(world.options.directors),
+                rng.index(world.options.proxies),
                 vec![name(user)],
                 tag.clone(),
             );
@@ -195,7 +195,7 @@ fn operate(seed: u64, fencing: bool, has_old_copies: bool) -> (usize, usize) {
             .digest()
     };
     assert!(
-        (0..world.options.directors).all(|n| on_disk(n) == on_disk(0)),
+        (0..world.options.proxies).all(|n| on_disk(n) == on_disk(0)),
         "seed {seed}: the disks differ"
     );
     assert!(
@@ -205,9 +205,9 @@ fn operate(seed: u64, fencing: bool, has_old_copies: bool) -> (usize, usize) {
     (confirmed, wrong)
 }
 
-/// Without fencing a director that starts alone cannot know that its file is outdated. It does know that it has none.
+/// Without fencing a proxy that starts alone cannot know that its file is outdated. It does know that it has none.
 #[test]
-fn no_director_serves_without_a_confirmed_home_although_files_are_lost_or_outdated() {
+fn no_proxy_serves_without_a_confirmed_home_although_files_are_lost_or_outdated() {
     let mut confirmed = 0;
     for seed in 0..SEEDS {
         let fencing = seed.is_multiple_of(2);
@@ -222,12 +222,12 @@ fn no_director_serves_without_a_confirmed_home_although_files_are_lost_or_outdat
 }
 
 #[test]
-fn the_judge_of_homes_sees_an_outdated_file_at_a_director_that_serves_alone() {
+fn the_judge_of_homes_sees_an_outdated_file_at_a_proxy_that_serves_alone() {
     assert!((0..SEEDS).any(|seed| operate(seed, false, true).1 > 0));
 }
 
 #[test]
-fn a_director_that_joins_has_all_records_before_it_serves() {
+fn a_proxy_that_joins_has_all_records_before_it_serves() {
     const COUNT: usize = 20_000;
     for seed in 0..2 {
         let mut world = initialised(seed, false);

@@ -1,6 +1,6 @@
 //! The simulator is worth as much as it finds: bugs are put in, and must be found.
 
-use homing_core::ring::Order;
+use homing_core::ring::TierCommand;
 
 use crate::node::backend_ip;
 use crate::options::{Options, SECOND};
@@ -11,13 +11,13 @@ use crate::{Bug, World, run};
 /// Seeds in which a bug must show.
 const SEEDS: usize = 1000;
 
-/// Homing directors have other ways to find their places. This bug needs a ring with an older member.
+/// Homing proxies have other ways to find their places. This bug needs a ring with an older member.
 fn can_show(bug: Bug, seed: u64) -> bool {
     let is_mixed = || {
         let options = World::new(seed, None, false).options;
-        options.old.is_some() && options.directors > 2
+        options.old.is_some() && options.proxies > 2
     };
-    bug != Bug::DirectorsUntold || is_mixed()
+    bug != Bug::ProxiesUntold || is_mixed()
 }
 
 /// A seed that fails with the bug, and not in the same way without it. The one that found the bug last
@@ -64,7 +64,7 @@ fn b2012_no_connect() {
     assert!(!is_back_at_once(Some(Bug::NoConnect)));
 }
 
-/// Between Homing directors the stamps of commands decide, so seeds do not find this bug. An older member sends none.
+/// Between Homing proxies the stamps of commands decide, so seeds do not find this bug. An older member sends none.
 #[test]
 fn b2010_joiner_wins() {
     let weight_after_restart = |bug| {
@@ -74,20 +74,20 @@ fn b2010_joiner_wins() {
         };
         let mut world = World::of(options, (Rng::new(1), Rng::new(2)), bug, false);
         world.run_until(120 * SECOND);
-        let ip = backend_ip(0);
-        let order = Order::SetBackend {
-            ip,
+        let backend = backend_ip(0);
+        let command = TierCommand::SetBackend {
+            backend,
             tag: None,
-            vhosts: Some(150),
+            weight: Some(150),
         };
-        assert!(world.give_order(0, order));
+        assert!(world.give_command(0, command));
         world.run_until(world.now + 60 * SECOND);
         world.stop(1, false);
         world.run_until(world.now + 70 * SECOND);
         world.boot(1);
         world.run_until(world.now + 60 * SECOND);
         let ring = &world.nodes[0].process.as_ref().unwrap().ring;
-        ring.backends().find(ip).unwrap().vhosts
+        ring.backends().find(backend).unwrap().weight
     };
     assert_eq!(weight_after_restart(None), 150);
     assert_eq!(weight_after_restart(Some(Bug::JoinerWins)), 10);
@@ -108,7 +108,7 @@ macro_rules! found {
 found! {
     b2010_no_pings: NoPings 0,
     b2012_sync_once: SyncOnce 144,
-    b2012_directors_untold: DirectorsUntold 1688,
+    b2012_proxies_untold: ProxiesUntold 1688,
     b2014_no_conflict_kick: NoConflictKick 654,
     b2014_weak_unreturned: WeakUnreturned 88,
     b2015_hash_unsaid: HashUnsaid 21,

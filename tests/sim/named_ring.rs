@@ -19,7 +19,7 @@ pub const NAMES: usize = 5;
 /// Each name has a node for its pod, and one for the successor of a pod that still runs.
 const NODES_PER_NAME: usize = 2;
 
-/// A named director's place.
+/// A named proxy's place.
 #[derive(Clone, Debug)]
 pub struct ProxyPod {
     /// `None`: it has given its address back.
@@ -45,10 +45,10 @@ impl World {
     pub fn of_names(options: Options, rng: Rng, more: Rng, print: bool) -> World {
         let options = Options {
             named: true,
-            directors: NAMES * NODES_PER_NAME,
+            proxies: NAMES * NODES_PER_NAME,
             run: u64::MAX / 2,
             faults: Vec::new(),
-            order_every: 0,
+            command_every: 0,
             strict: false,
             proxied: 100,
             ..options

@@ -1,4 +1,4 @@
-//! TCP as a director sees it: bytes in order and never twice, in pieces of any size, late, cut at any
+//! TCP as a proxy sees it: bytes in order and never twice, in pieces of any size, late, cut at any
 //! byte, stalled for ever, closed for one side only.
 
 use std::collections::VecDeque;
@@ -56,7 +56,7 @@ pub struct SimConnection {
 }
 
 impl World {
-    /// The process that listens as this director: the one started last. In a ring of names `id` is a pod's address.
+    /// The process that listens as this proxy: the one started last. In a ring of names `id` is a pod's address.
     pub fn listener(&self, id: MemberId) -> Option<usize> {
         if self.options.named {
             return self.pod_at(id.default_locator().ip());
@@ -191,12 +191,12 @@ impl World {
         self.after(moment, Event::Written(id, side));
     }
 
-    /// Whether a director or a backend is known by its name.
+    /// Whether a proxy or a backend is known by its name.
     fn has_names(&self) -> bool {
         self.options.has_pods || self.options.named
     }
 
-    /// Directors announce no level whose lines their ring does not use, so the recorded digests show that nothing else
+    /// Proxies announce no level whose lines their ring does not use, so the recorded digests show that nothing else
     /// differs.
     fn hide_unused_levels(&self, mut bytes: Vec<u8>) -> Vec<u8> {
         if self.options.has_homes || !bytes.contains(&b'=') {
@@ -225,7 +225,7 @@ impl World {
             return bytes;
         };
         let node = &mut self.nodes[link.ends[side].at.node];
-        let who = (node.id, self.options.directors == 2);
+        let who = (node.id, self.options.proxies == 2);
         match node.process.as_mut() {
             Some(process) => bug.rewrite(&bytes, who, &mut process.before),
             None => bytes,

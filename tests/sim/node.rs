@@ -1,4 +1,4 @@
-//! One director: the real machine of the ring, a real user table, and lookup cores between them.
+//! One proxy: the real machine of the ring, a real user table, and lookup cores between them.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, Ipv4Addr};
@@ -185,8 +185,8 @@ impl SimTable {
     fn check_slots(&mut self) {
         for (slot, view) in self.snapshot.backends.iter().enumerate() {
             let Some(view) = view else { continue };
-            let before = self.slots.insert(slot, view.ip);
-            if before.is_none_or(|before| before == view.ip) {
+            let before = self.slots.insert(slot, view.id);
+            if before.is_none_or(|before| before == view.id) {
                 continue;
             }
             let users = |shard: &Shard| shard.users_per_backend().get(slot).copied().unwrap_or(0);
@@ -194,7 +194,7 @@ impl SimTable {
             if left > 0 {
                 self.misfiled = Some(format!(
                     "slot {slot} of {before:?} has {left} users and is {}",
-                    view.ip
+                    view.id
                 ));
             }
         }
@@ -331,7 +331,7 @@ pub fn tag_name(tag: usize) -> &'static str {
     ["", "east", "west"][tag]
 }
 
-fn director(options: &Options) -> SnapshotBuilder {
+fn proxy(options: &Options) -> SnapshotBuilder {
     let config = Config {
         expire_secs: options.expire_secs,
         username_hash: Arc::new(Template::parse("%Lu", &|_| None).unwrap()),
@@ -339,14 +339,14 @@ fn director(options: &Options) -> SnapshotBuilder {
         hasher: ahash::RandomState::with_seeds(1, 2, 3, 4),
     };
     if options.has_pods {
-        return crate::pods::director(config, options.backends);
+        return crate::pods::proxy(config, options.backends);
     }
     let seeds = (0..options.backends).flat_map(|number| {
         (0..options.tags).map(move |tag| Seed {
-            ip: backend_ip(number + 100 * tag),
+            backend: backend_ip(number + 100 * tag),
             name: None,
             tag: tag_name(tag),
-            vhosts: 10 + 5 * u32::try_from(number).unwrap(),
+            weight: 10 + 5 * u32::try_from(number).unwrap(),
         })
     });
     SnapshotBuilder::new(config, seeds).unwrap()
@@ -385,20 +385,20 @@ impl Process {
         now: Now,
     ) -> Process {
         let limits = limits(options, now);
-        let mut director = director(options);
+        let mut proxy = proxy(options);
         let memory = disk.memory;
         if let Some(file) = disk.homes {
-            *director.change_home_records() = HomeRecords::from_file(file).unwrap();
+            *proxy.change_home_records() = HomeRecords::from_file(file).unwrap();
         }
         if let Some(file) = disk.records {
-            *director.change_records() = Records::from_file(file).unwrap();
+            *proxy.change_records() = Records::from_file(file).unwrap();
         }
-        let mut director = director.with_standbys(crate::standby::standbys(options));
+        let mut proxy = proxy.with_standbys(crate::standby::standbys(options));
         if let Some(memory) = memory {
             let (backends, gone) = (&memory.backends, &memory.gone);
-            director.recall(backends, gone, now.wall).unwrap();
+            proxy.recall(backends, gone, now.wall).unwrap();
         }
-        let mut ring = Ring::new(director, me, others.iter().copied(), limits, now).unwrap();
+        let mut ring = Ring::new(proxy, me, others.iter().copied(), limits, now).unwrap();
         if let Some(memory) = memory {
             ring.recall_backends(memory.backends.clone(), memory.gone.clone());
         }

@@ -17,11 +17,11 @@ pub enum Fault {
     Silence,
     /// A connection delivers nothing for a while.
     Stall,
-    /// Directors on two sides of a cut network.
+    /// Proxies on two sides of a cut network.
     Partition,
-    /// One direction between two directors.
+    /// One direction between two proxies.
     OneWay,
-    /// Both directions between two directors.
+    /// Both directions between two proxies.
     LinkCut,
     /// A process dies; its kernel resets its connections.
     Crash,
@@ -40,7 +40,7 @@ pub enum Fault {
     Intruder,
     /// A process is told to end, and takes its leave.
     Leave,
-    /// An operator removes a director from the ring, and later adds it again.
+    /// An operator removes a proxy from the ring, and later adds it again.
     Remove,
 }
 
@@ -75,7 +75,7 @@ pub enum Split {
 
 #[derive(Clone, Debug)]
 pub struct Options {
-    pub directors: usize,
+    pub proxies: usize,
     pub cores: usize,
     pub users: usize,
     pub tags: usize,
@@ -84,7 +84,7 @@ pub struct Options {
     /// How long faults go on.
     pub run: u64,
     pub login_every: u64,
-    /// No fault that separates directors: S1 without exemption.
+    /// No fault that separates proxies: S1 without exemption.
     pub strict: bool,
     pub latency: (u64, u64),
     pub split: Split,
@@ -99,14 +99,14 @@ pub struct Options {
     pub output_buffer: usize,
     pub flush_script: bool,
     pub user_limit: u64,
-    /// All directors at one address, with a port each.
+    /// All proxies at one address, with a port each.
     pub shared_ip: bool,
     pub faults: Vec<Fault>,
     pub fault_every: u64,
     /// 0: operators do nothing.
-    pub order_every: u64,
+    pub command_every: u64,
     /// Orders that forget users without ending their sessions: removing and flushing backends.
-    pub forced_orders: bool,
+    pub forced_commands: bool,
     /// A member that speaks an older minor version.
     pub old: Option<(usize, u32)>,
     /// Flush scripts of which some never end.
@@ -114,30 +114,30 @@ pub struct Options {
     /// Of a hundred kicks this many are never answered.
     pub unanswered_kicks: u64,
     /// Orders that move many users: drains and bulk resets.
-    pub bulk_orders: bool,
+    pub bulk_commands: bool,
     /// During this many of a hundred inputs of a machine there are lookups.
     pub beside: u64,
     /// Of a hundred logins this many go through Homing's own proxy.
     pub proxied: u64,
     /// `director_fencing`.
     pub fencing: bool,
-    /// A director that has gone back to a Homing without roll calls, and so without fencing.
+    /// A proxy that has gone back to a Homing without roll calls, and so without fencing.
     pub rolled_back: Option<usize>,
     /// Of a hundred kicks this many take up to 45 s, in which their sessions go on.
     pub late_kicks: u64,
     /// The second tag has a standby.
     pub has_standby: bool,
-    /// The directors have a user map, and so wait for the home records.
+    /// The proxies have a user map, and so wait for the home records.
     pub has_homes: bool,
     /// The backends are pods, which are known by their names.
     pub has_pods: bool,
-    /// The directors are pods that are known by name.
+    /// The proxies are pods that are known by name.
     pub named: bool,
 }
 
 impl Options {
     pub fn draw(rng: &mut Rng) -> Options {
-        let directors = rng.pick(&[1, 2, 2, 3, 3, 3, 4, 5, 10]);
+        let proxies = rng.pick(&[1, 2, 2, 3, 3, 3, 4, 5, 10]);
         let strict = rng.percent(25);
         let from: &[Fault] = if strict { &MILD } else { &HARD };
         let likely = rng.pick(&[15, 40, 80]);
@@ -149,7 +149,7 @@ impl Options {
         let slowest = rng.pick(&[2 * MS, 20 * MS, 200 * MS]);
         let skewed = !strict && rng.percent(20);
         Options {
-            directors,
+            proxies,
             cores: rng.pick(&[1, 2, 4]),
             users: rng.pick(&[3, 10, 30]),
             tags: rng.pick(&[1, 1, 2]),
@@ -185,12 +185,12 @@ impl Options {
             shared_ip: rng.percent(10),
             faults,
             fault_every: rng.pick(&[5, 30, 120]) * SECOND,
-            order_every: rng.pick(&[0, 3, 20, 90]) * SECOND,
-            forced_orders: rng.percent(40),
+            command_every: rng.pick(&[0, 3, 20, 90]) * SECOND,
+            forced_commands: rng.percent(40),
             old: None,
             scripts_hang: false,
             unanswered_kicks: 0,
-            bulk_orders: false,
+            bulk_commands: false,
             beside: 0,
             proxied: 0,
             fencing: false,
@@ -207,23 +207,23 @@ impl Options {
     /// always meant.
     pub fn draw_more(&mut self, rng: &mut Rng) {
         let least = if self.tags > 1 { 7 } else { 6 };
-        if rng.percent(10) && self.directors > 1 && !self.strict {
+        if rng.percent(10) && self.proxies > 1 && !self.strict {
             // Below 6 HOST does not say whether a backend is down, so the backends cannot agree.
             let minor = u32::try_from(rng.between(least, 8)).unwrap();
-            self.old = Some((rng.index(self.directors), minor));
+            self.old = Some((rng.index(self.proxies), minor));
         }
         self.scripts_hang = self.flush_script && rng.percent(30);
         if rng.percent(10) {
             self.unanswered_kicks = rng.pick(&[10, 50, 100]);
         }
         for fault in [Fault::Leave, Fault::Remove] {
-            if !self.strict && self.directors > 1 && rng.percent(15) {
+            if !self.strict && self.proxies > 1 && rng.percent(15) {
                 self.faults.push(fault);
             }
         }
-        if self.strict && self.directors > 1 && rng.percent(40) {
+        if self.strict && self.proxies > 1 && rng.percent(40) {
             self.faults.push(Fault::Leave);
         }
-        self.bulk_orders = self.order_every > 0 && rng.percent(20);
+        self.bulk_commands = self.command_every > 0 && rng.percent(20);
     }
 }

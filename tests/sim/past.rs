@@ -1,8 +1,8 @@
-//! All directors were off, one of them for longer, and start together from what each has on its disk: the
-//! later order counts (docs/protocol/ring.md, between Homing directors).
+//! All proxies were off, one of them for longer, and start together from what each has on its disk: the
+//! later order counts (docs/protocol/ring.md, between Homing proxies).
 
 use homing_core::Wall;
-use homing_core::ring::Order;
+use homing_core::ring::TierCommand;
 use homing_core::state::{SavedBackend, SavedUser};
 use homing_core::users::shard_of;
 use homing_core::{UserHash, UserKey};
@@ -15,7 +15,7 @@ use crate::rng::Rng;
 use crate::size::calm;
 use crate::world::{Event, World};
 
-/// What a director has on its disk.
+/// What a proxy has on its disk.
 #[derive(Clone, Debug)]
 pub struct Memory {
     pub backends: Vec<SavedBackend>,
@@ -27,10 +27,10 @@ impl Memory {
     fn of(process: &Process) -> Memory {
         let backends = process.ring.backends();
         let saved = backends.iter().map(|it| SavedBackend {
-            ip: it.ip,
+            id: it.id,
             name: it.name.clone(),
             tag: backends.tag_name(it.tag).to_vec(),
-            vhosts: it.vhosts,
+            weight: it.weight,
             down: it.down,
             mark: None,
             last_updown_change: it.last_updown_change,
@@ -46,7 +46,7 @@ impl Memory {
             .flat_map(|shard| shard.entries());
         let users = entries.filter_map(|entry| {
             let backend = backends.by_slot(entry.backend())?;
-            Some((backend.ip, SavedUser::new(entry.key().hash, entry.stamp())))
+            Some((backend.id, SavedUser::new(entry.key().hash, entry.stamp())))
         });
         Memory {
             backends: saved.collect(),
@@ -67,8 +67,8 @@ impl Memory {
     /// The users, as the thread of the ring takes them in.
     pub fn recall(&self, process: &mut Process, now: Wall) {
         let snapshot = std::sync::Arc::clone(process.ring.snapshot());
-        for (ip, user) in &self.users {
-            let Some(backend) = process.ring.backends().find(*ip) else {
+        for (id, user) in &self.users {
+            let Some(backend) = process.ring.backends().find(*id) else {
                 continue;
             };
             let (tag, slot, hash) = (backend.tag, backend.slot, user.hash());
@@ -98,40 +98,40 @@ pub fn save(world: &World, n: usize) -> Memory {
     Memory::of(world.nodes[n].process.as_ref().unwrap())
 }
 
-fn order(world: &mut World, order: Order) {
-    assert!(world.give_order(0, order));
+fn order(world: &mut World, command: TierCommand) {
+    assert!(world.give_command(0, command));
     pass(world, 4 * SECOND);
 }
 
-/// One director is off while the others have orders; then all are off, and start `gap` after each other from the
+/// One proxy is off while the others have orders; then all are off, and start `gap` after each other from the
 /// one at `first` on.
-fn after_a_power_cut(directors: usize, first: usize, gap: u64, stamps: bool) -> World {
-    let turns = (0..directors).map(|n| (n + directors - first) % directors);
+fn after_a_power_cut(proxies: usize, first: usize, gap: u64, stamps: bool) -> World {
+    let turns = (0..proxies).map(|n| (n + proxies - first) % proxies);
     let starts: Vec<u64> = turns.map(|turn| turn as u64 * gap).collect();
-    let mut world = power_cut(calm(directors), &starts, stamps);
+    let mut world = power_cut(calm(proxies), &starts, stamps);
     pass(&mut world, 100 * SECOND);
     world
 }
 
 /// The same up to where they start, each after its own time.
 fn power_cut(mut world: World, starts: &[u64], stamps: bool) -> World {
-    let directors = starts.len();
+    let proxies = starts.len();
     for user in 0..2 * MOVED {
         world.login(0, 0, user);
         pass(&mut world, 20 * MS);
     }
     pass(&mut world, 2 * SECOND);
-    let off = directors - 1;
+    let off = proxies - 1;
     let old = save(&world, off);
     world.stop(off, false);
     pass(&mut world, 90 * SECOND);
-    order(&mut world, Order::Down(backend_ip(0)));
+    order(&mut world, TierCommand::Down(backend_ip(0)));
     order(&mut world, weight(backend_ip(1), 3));
-    order(&mut world, Order::Remove(backend_ip(2)));
+    order(&mut world, TierCommand::Remove(backend_ip(2)));
     order(&mut world, weight([10, 0, 0, ADDED].into(), 70));
     for user in 0..MOVED {
         let hash = UserHash(world.users[user].hash);
-        order(&mut world, Order::Move(hash, backend_ip(3)));
+        order(&mut world, TierCommand::Move(hash, backend_ip(3)));
     }
     let mut files: Vec<Memory> = (0..off).map(|n| save(&world, n)).collect();
     files.push(old);
@@ -147,12 +147,12 @@ fn power_cut(mut world: World, starts: &[u64], stamps: bool) -> World {
     world
 }
 
-fn weight(ip: BackendId, vhosts: u32) -> Order {
-    let vhosts = Some(vhosts);
-    Order::SetBackend {
-        ip,
+fn weight(backend: BackendId, weight: u32) -> TierCommand {
+    let weight = Some(weight);
+    TierCommand::SetBackend {
+        backend,
         tag: None,
-        vhosts,
+        weight,
     }
 }
 
@@ -161,11 +161,11 @@ fn lost(world: &World) -> Option<String> {
     if let Some(text) = world.disagreement() {
         return Some(text);
     }
-    for n in 0..world.options.directors {
+    for n in 0..world.options.proxies {
         let backends = world.nodes[n].process.as_ref().unwrap().ring.backends();
         let rows: Vec<_> = backends
             .iter()
-            .map(|it| (it.ip, it.vhosts, it.down))
+            .map(|it| (it.id, it.weight, it.down))
             .collect();
         let wanted = [
             (backend_ip(0), 10, true),
@@ -188,11 +188,11 @@ fn lost(world: &World) -> Option<String> {
 
 #[test]
 fn the_last_orders_count_when_all_start_from_files_of_different_age() {
-    for directors in [2, 3, 5] {
-        for first in [0, directors - 1] {
+    for proxies in [2, 3, 5] {
+        for first in [0, proxies - 1] {
             for gap in [0, 3 * MS, 700 * MS] {
-                let world = after_a_power_cut(directors, first, gap, true);
-                let text = format!("{directors} directors, {first} first, {gap} ns apart");
+                let world = after_a_power_cut(proxies, first, gap, true);
+                let text = format!("{proxies} directors, {first} first, {gap} ns apart");
                 assert_eq!(lost(&world), None, "{text}");
                 assert_eq!(world.violation, None, "{text}");
             }
@@ -203,10 +203,10 @@ fn the_last_orders_count_when_all_start_from_files_of_different_age() {
 /// It was alone for longer than others are waited for, and serves with what is in its old file.
 #[test]
 fn who_served_alone_with_an_old_file_takes_the_last_orders_of_those_who_join() {
-    for directors in [2, 3] {
-        let world = after_a_power_cut(directors, directors - 1, 25 * SECOND, true);
-        assert_eq!(lost(&world), None, "{directors} directors");
-        assert_eq!(world.violation, None, "{directors} directors");
+    for proxies in [2, 3] {
+        let world = after_a_power_cut(proxies, proxies - 1, 25 * SECOND, true);
+        assert_eq!(lost(&world), None, "{proxies} directors");
+        assert_eq!(world.violation, None, "{proxies} directors");
     }
 }
 
@@ -219,7 +219,7 @@ fn without_stamps_orders_are_lost() {
 
 /// Two of them are a complete ring before they have compared anything with the one that has served alone.
 #[test]
-fn the_last_orders_count_though_connections_are_cut_while_directors_meet() {
+fn the_last_orders_count_though_connections_are_cut_while_proxies_meet() {
     for seed in 0..150 {
         let mut world = calm(3);
         world.rng = Rng::new(seed);
@@ -242,7 +242,7 @@ fn the_last_orders_count_though_connections_are_cut_while_directors_meet() {
 
 /// Some, or each, have served alone for a while, with what was on their disks.
 #[test]
-fn the_last_orders_count_when_directors_were_apart() {
+fn the_last_orders_count_when_proxies_were_apart() {
     for seed in 0..40 {
         let mut world = calm(3);
         world.rng = Rng::new(seed);
@@ -268,7 +268,7 @@ fn the_last_orders_count_when_directors_were_apart() {
 
 const BETWEEN_ALL: [(usize, usize); 6] = [(0, 1), (1, 0), (0, 2), (2, 0), (1, 2), (2, 1)];
 
-/// After a power cut one director is cut off from the two others, and serves with an older file.
+/// After a power cut one proxy is cut off from the two others, and serves with an older file.
 #[test]
 fn what_was_ordered_since_a_start_counts_more_than_what_another_one_remembers() {
     for seed in 0..50 {
@@ -286,7 +286,7 @@ fn what_was_ordered_since_a_start_counts_more_than_what_another_one_remembers() 
         let place = |user: usize| backend_ip(user % 5);
         let move_user = |world: &mut World, user: usize| {
             let hash = UserHash(world.users[user].hash);
-            order(world, Order::Move(hash, place(user)));
+            order(world, TierCommand::Move(hash, place(user)));
         };
         (0..10).for_each(|user| move_user(&mut world, user));
         let files = [save(&world, 0), save(&world, 1), old];
@@ -319,7 +319,7 @@ fn what_was_ordered_since_a_start_counts_more_than_what_another_one_remembers() 
 
 /// Each finds its own orders and places the later ones, by a clock that is wrong. They agree, and say nothing more.
 #[test]
-fn directors_whose_clocks_differ_agree_after_they_were_apart() {
+fn proxies_whose_clocks_differ_agree_after_they_were_apart() {
     for skew in [5, 12, 25, 35, 60] {
         for seed in 0..8 {
             let mut world = calm(3);
@@ -331,7 +331,7 @@ fn directors_whose_clocks_differ_agree_after_they_were_apart() {
             pass(&mut world, 40 * SECOND);
             for n in 0..3 {
                 world.login(n, 0, n);
-                world.give_order(n, weight(backend_ip(3), 40 + n as u32));
+                world.give_command(n, weight(backend_ip(3), 40 + n as u32));
                 pass(&mut world, SECOND);
             }
             world.blocked.clear();
@@ -339,7 +339,7 @@ fn directors_whose_clocks_differ_agree_after_they_were_apart() {
             let text = format!("{skew} s, seed {seed}");
             assert_eq!(world.disagreement(), None, "{text}");
             let backends = world.nodes[0].process.as_ref().unwrap().ring.backends();
-            let weight = backends.find(backend_ip(3)).map(|it| it.vhosts);
+            let weight = backends.find(backend_ip(3)).map(|it| it.weight);
             assert!(matches!(weight, Some(40..=42)), "{text}: {weight:?}");
             for user in 0..2 * MOVED {
                 let places = [0, 1, 2].map(|n| world.known_at(n, user).map(|it| it.0));
@@ -354,7 +354,7 @@ fn directors_whose_clocks_differ_agree_after_they_were_apart() {
 
 /// One of three is cut off, while the others take a backend out of service and flush it.
 #[test]
-fn users_do_not_go_back_to_a_backend_that_was_emptied_while_a_director_was_apart() {
+fn users_do_not_go_back_to_a_backend_that_was_emptied_while_a_proxy_was_apart() {
     for seed in 0..20 {
         let mut world = calm(3);
         world.rng = Rng::new(seed);
@@ -372,9 +372,9 @@ fn users_do_not_go_back_to_a_backend_that_was_emptied_while_a_director_was_apart
         pass(&mut world, 40 * SECOND);
         let at = (apart + 1) % 3;
         let emptied = backend_ip(seed as usize % 5);
-        world.give_order(at, Order::Down(emptied));
+        world.give_command(at, TierCommand::Down(emptied));
         pass(&mut world, 5 * SECOND);
-        world.give_order(at, Order::ForgetUsers(emptied));
+        world.give_command(at, TierCommand::ForgetUsers(emptied));
         pass(&mut world, 5 * SECOND);
         for user in users.clone() {
             world.login(at, 0, user);

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use homing_core::availability::of_locators;
-use homing_core::ring::{Order, Request};
+use homing_core::ring::{Request, TierCommand};
 
 use crate::options::{Options, SECOND};
 use crate::pods::{Resolver, backend};
@@ -20,14 +20,14 @@ const fn address(last: u8) -> IpAddr {
     IpAddr::V4(std::net::Ipv4Addr::new(10, 1, 0, last))
 }
 
-/// Directors that have found two pods.
-fn calm(directors: usize, fencing: bool) -> World {
+/// Proxies that have found two pods.
+fn calm(proxies: usize, fencing: bool) -> World {
     let options = Options {
         fencing,
         has_pods: true,
         backends: 2,
         users: 10,
-        ..calm_options(directors)
+        ..calm_options(proxies)
     };
     let mut world = World::of(options, (Rng::new(1), Rng::new(2)), None, false);
     world.start_pods();
@@ -40,14 +40,14 @@ impl World {
     #[track_caller]
     fn assert_all_dial(&self, number: usize, address: Option<IpAddr>) {
         assert_eq!(self.violation, None);
-        for n in 0..self.options.directors {
+        for n in 0..self.options.proxies {
             assert_eq!(self.dialled_address(n, backend(number)), address, "[{n}]");
         }
     }
 
-    /// These directors keep the answers of a moment ago.
-    fn freeze_resolvers(&mut self, directors: &[usize]) {
-        for &n in directors {
+    /// These proxies keep the answers of a moment ago.
+    fn freeze_resolvers(&mut self, proxies: &[usize]) {
+        for &n in proxies {
             self.pods
                 .resolvers
                 .insert(n, Resolver::Frozen(self.now - 1));
@@ -120,7 +120,7 @@ fn two_names_of_one_address_do_not_take_it_from_each_other() {
 }
 
 #[test]
-fn a_director_that_returns_with_an_old_file_and_stale_answers_follows_the_ring() {
+fn a_proxy_that_returns_with_an_old_file_and_stale_answers_follows_the_ring() {
     let mut world = calm(2, false);
     world.freeze_resolvers(&[1]);
     world.stop(1, false);
@@ -137,8 +137,8 @@ fn a_director_that_returns_with_an_old_file_and_stale_answers_follows_the_ring()
 
 #[test]
 fn after_a_start_a_stored_address_is_dialled_only_if_dns_gives_it_or_is_down() {
-    for directors in [1, 3] {
-        let mut world = calm(directors, false);
+    for proxies in [1, 3] {
+        let mut world = calm(proxies, false);
         let files = world.records_files();
         world.restart_all(&files);
         world.end_pod(0, 0);
@@ -147,7 +147,7 @@ fn after_a_start_a_stored_address_is_dialled_only_if_dns_gives_it_or_is_down() {
         world.assert_all_dial(1, Some(FIRST[1]));
 
         world.restart_all(&files);
-        let silent = (0..directors).map(|n| (n, Resolver::Silent));
+        let silent = (0..proxies).map(|n| (n, Resolver::Silent));
         world.pods.resolvers.extend(silent);
         world.pass_with_lookups(24 * SECOND);
         world.assert_all_dial(1, None);
@@ -157,7 +157,7 @@ fn after_a_start_a_stored_address_is_dialled_only_if_dns_gives_it_or_is_down() {
 }
 
 #[test]
-fn a_change_waits_for_the_lease_of_a_director_that_is_cut_off_also_at_one_that_restarts() {
+fn a_change_waits_for_the_lease_of_a_proxy_that_is_cut_off_also_at_one_that_restarts() {
     let mut world = calm(5, true);
     world.isolate(4);
     world.replace_first_pod();
@@ -196,7 +196,7 @@ fn an_upgrade_keeps_the_locators_without_a_file_or_dns() {
 #[test]
 fn a_removed_backend_loses_its_address() {
     let mut world = calm(3, false);
-    world.ask(0, &Request::Order(Order::Remove(backend(0))));
+    world.ask(0, &Request::Command(TierCommand::Remove(backend(0))));
     world.pass_with_lookups(10 * SECOND);
     world.assert_all_dial(0, None);
     world.assert_all_dial(1, Some(FIRST[1]));

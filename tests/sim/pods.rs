@@ -1,4 +1,4 @@
-//! Named backends that restart at other addresses, while DNS says something else at each director.
+//! Named backends that restart at other addresses, while DNS says something else at each proxy.
 //!
 //! The judge knows nothing of locators. It sees which pod gets the bytes of which user.
 
@@ -21,7 +21,7 @@ use crate::world::{Event, World};
 use crate::{Outcome, finish, number, run_all};
 
 const SEEDS: u64 = 18;
-/// How often each director looks the names up.
+/// How often each proxy looks the names up.
 const LOOKUP_INTERVAL: u64 = 2 * SECOND;
 /// After the last fault has begun: a pause ends, caches expire, and a former address is accepted again.
 const HEALING: u64 = 160 * SECOND;
@@ -34,14 +34,14 @@ pub fn backend(number: usize) -> BackendId {
     BackendId::of_name(&name(number))
 }
 
-/// A director whose settings have this many named backends.
-pub fn director(config: Config, backends: usize) -> SnapshotBuilder {
+/// A proxy whose settings have this many named backends.
+pub fn proxy(config: Config, backends: usize) -> SnapshotBuilder {
     let names = Vec::from_iter((0..backends).map(name));
     let seeds = names.iter().map(|name| Seed {
-        ip: BackendId::of_name(name),
+        backend: BackendId::of_name(name),
         name: Some(name.as_str()),
         tag: "",
-        vhosts: 10,
+        weight: 10,
     });
     SnapshotBuilder::new(config, seeds).unwrap()
 }
@@ -56,7 +56,7 @@ struct Pod {
     dies: u64,
 }
 
-/// The name server of one director.
+/// The name server of one proxy.
 #[derive(Clone, Copy, Debug)]
 pub enum Resolver {
     /// Its answers are so old.
@@ -72,13 +72,13 @@ pub enum Resolver {
 #[derive(Debug, Default)]
 pub struct Pods {
     all: Vec<Pod>,
-    /// By director. One that has no entry gets current answers.
+    /// By proxy. One that has no entry gets current answers.
     pub resolvers: BTreeMap<usize, Resolver>,
-    /// Each director's last answer for each backend.
+    /// Each proxy's last answer for each backend.
     answers: BTreeMap<(usize, BackendId), Option<IpAddr>>,
     /// The pod of each session, by [`key`].
     connections: BTreeMap<(usize, usize, u64), usize>,
-    /// Pods that DNS has named at some director. Users reach others only by chance, at an address that is used again.
+    /// Pods that DNS has named at some proxy. Users reach others only by chance, at an address that is used again.
     announced: BTreeSet<usize>,
     /// The announced pod that the users of each backend have reached last.
     reached: BTreeMap<BackendId, usize>,
@@ -159,13 +159,13 @@ impl World {
         self.start_pod(other, addresses[0], 0);
     }
 
-    /// Time passes, and the directors look the names up.
+    /// Time passes, and the proxies look the names up.
     pub fn pass_with_lookups(&mut self, time: u64) {
         let end = self.now + time;
         while self.now < end && self.violation.is_none() {
-            for n in 0..self.options.directors {
+            for n in 0..self.options.proxies {
                 self.look_up_pods(n);
-                self.pass(LOOKUP_INTERVAL / self.options.directors as u64);
+                self.pass(LOOKUP_INTERVAL / self.options.proxies as u64);
             }
         }
     }
@@ -254,7 +254,7 @@ impl World {
 
     /// Fails unless every proxy sends the users of each backend to its present pod.
     pub fn check_pods_are_found(&mut self) {
-        for n in 0..self.options.directors {
+        for n in 0..self.options.proxies {
             for backend in (0..self.options.backends).map(backend) {
                 let dialled = self.dialled_address(n, backend);
                 let present = self.pods.address_of(backend, self.now);
@@ -268,7 +268,7 @@ impl World {
         }
     }
 
-    /// All directors die, and start with these files of records.
+    /// All proxies die, and start with these files of records.
     pub fn restart_all(&mut self, files: &[Option<Vec<u8>>]) {
         for (n, file) in files.iter().enumerate() {
             self.stop(n, false);
@@ -278,8 +278,8 @@ impl World {
     }
 
     pub fn records_files(&self) -> Vec<Option<Vec<u8>>> {
-        let directors = &self.nodes[..self.options.directors];
-        directors
+        let proxies = &self.nodes[..self.options.proxies];
+        proxies
             .iter()
             .map(|node| node.records_file.clone())
             .collect()
@@ -304,7 +304,7 @@ fn draw(seed: u64, print: bool) -> World {
     let options = Options {
         fencing,
         has_pods: true,
-        directors: rng.pick(if fencing { &[3, 3, 5] } else { &[1, 2, 3] }),
+        proxies: rng.pick(if fencing { &[3, 3, 5] } else { &[1, 2, 3] }),
         tags: 1,
         users: 12,
         backends: 3,
@@ -318,7 +318,7 @@ fn draw(seed: u64, print: bool) -> World {
         user_limit: 1 << 20,
         faults: Vec::from_iter(faults.into_iter().filter(|_| has_faults)),
         fault_every: 40 * SECOND,
-        order_every: 0,
+        command_every: 0,
         proxied: 100,
         ..Options::draw(&mut rng)
     };
@@ -332,7 +332,7 @@ fn draw(seed: u64, print: bool) -> World {
 
 fn operate(world: &mut World, rng: &mut Rng) {
     world.start_pods();
-    for n in 0..world.options.directors {
+    for n in 0..world.options.proxies {
         let age = rng.pick(&[0, 5, 25]) * SECOND;
         let resolver = rng.pick(&[Resolver::Behind(age), Resolver::TwoCaches(age)]);
         world.pods.resolvers.insert(n, resolver);
@@ -341,7 +341,7 @@ fn operate(world: &mut World, rng: &mut Rng) {
     let old_files = world.records_files();
     for _ in 0..10 {
         let number = rng.index(world.options.backends);
-        let n = rng.index(world.options.directors);
+        let n = rng.index(world.options.proxies);
         match rng.below(10) {
             // It restarts at another address.
             0..=2 => {
@@ -357,8 +357,8 @@ fn operate(world: &mut World, rng: &mut Rng) {
             }
             6 | 7 => world.swap_pods(number, (number + 1) % world.options.backends),
             8 => drop(world.upgrade(n, Inheritance::Whole)),
-            // A director returns with the file of the first minute, to a ring that remembers.
-            _ if world.options.directors > 1 && world.is_whole() => {
+            // A proxy returns with the file of the first minute, to a ring that remembers.
+            _ if world.options.proxies > 1 && world.is_whole() => {
                 world.stop(n, false);
                 world.nodes[n].records_file.clone_from(&old_files[n]);
                 world.after(rng.below(5 * SECOND), Event::Cure(Cure::Restart(n)));

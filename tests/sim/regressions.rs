@@ -1,6 +1,6 @@
 //! Seeds that have failed, by what was wrong: with the machine, or with what the simulator asked of it.
 
-use homing_core::ring::Order;
+use homing_core::ring::TierCommand;
 
 use crate::node::backend_ip;
 use crate::options::SECOND;
@@ -23,7 +23,7 @@ macro_rules! mended {
 mended! {
     users_that_were_asked_about_were_never_announced_again: 14,
     states_of_one_second_changed_places_for_ever: 2663,
-    director_lines_multiplied: 405,
+    proxy_lines_multiplied: 405,
     a_move_and_the_removal_of_its_backend_met: 626,
     sync_lines_of_a_process_that_had_started_again_were_old_news: 393,
     a_confirmation_by_a_slower_clock_was_asked_for_again_and_again: 440,
@@ -36,7 +36,7 @@ mended! {
     sync_lines_sent_again_in_a_slow_ring_kept_each_other_from_arriving: 612,
     a_change_waited_for_rounds_that_began_anew_until_it_was_given_up: 1415,
     a_table_that_had_been_full_was_taken_for_a_fault: 272,
-    a_director_that_was_removed_late_was_never_added_again: 1212,
+    a_proxy_that_was_removed_late_was_never_added_again: 1212,
     a_second_move_was_passed_on_by_nobody_whose_first_had_just_ended: 1076,
     a_user_whose_time_began_anew_was_told_of_only_at_its_next_login: 1339,
     users_heard_of_before_the_hosts_of_the_ring_were_forgotten: 2445,
@@ -44,46 +44,46 @@ mended! {
     notes_that_were_lost_beside_others_were_looked_for_by_nobody: 727,
     a_closed_ring_with_rounds_of_four_seconds_was_open_for_ever: 423,
     a_move_that_another_one_had_overtaken_was_taken_for_a_copy: 1340,
-    two_directors_each_took_their_own_state_of_a_backend_for_the_later_one: 1346,
+    two_proxies_each_took_their_own_state_of_a_backend_for_the_later_one: 1346,
     users_came_back_to_a_drained_backend_by_a_conflict: 1456,
-    a_user_near_its_expiry_left_its_move_for_a_director_that_did_not_know_of_it: 637,
-    a_director_insisted_on_a_move_from_before_the_removal_of_its_backend: 2011,
+    a_user_near_its_expiry_left_its_move_for_a_proxy_that_did_not_know_of_it: 637,
+    a_proxy_insisted_on_a_move_from_before_the_removal_of_its_backend: 2011,
     a_ring_stayed_open_after_a_second_process_had_used_higher_numbers: 1777,
-    a_move_that_was_outdated_at_one_director_was_in_force_at_the_others: 3185,
+    a_move_that_was_outdated_at_one_proxy_was_in_force_at_the_others: 3185,
     a_flush_by_a_clock_that_was_ahead_voided_new_logins: 3242,
-    a_director_that_lacked_a_backend_repaired_for_ever: 3253,
+    a_proxy_that_lacked_a_backend_repaired_for_ever: 3253,
     a_slow_repair_undid_the_command_that_had_overtaken_it: 2618,
     a_new_neighbour_took_a_running_move_for_finished: 3368,
     a_crossing_command_was_rejected_as_a_slow_repair_for_ever: 1673,
     a_held_move_and_its_late_user_move_were_given_the_time_of_one: 3533,
-    two_directors_each_took_the_move_of_the_other_for_void: 3440,
+    two_proxies_each_took_the_move_of_the_other_for_void: 3440,
     a_flush_script_timed_out_just_behind_a_second_move: 5802,
     a_clogged_ring_was_given_no_more_time_than_others: 5770,
     a_move_that_crossed_a_drain_was_not_excused_as_two_orders_are: 8130,
-    a_director_that_had_missed_a_restart_dropped_its_syncs_for_two_minutes: 8795,
+    a_proxy_that_had_missed_a_restart_dropped_its_syncs_for_two_minutes: 8795,
 }
 
 #[test]
 fn a_late_weight_that_changed_nothing_undid_the_next_one() {
     let mut world = calm(4);
-    let ip = backend_ip(0);
-    let set = |vhosts| Order::SetBackend {
-        ip,
+    let backend = backend_ip(0);
+    let set = |weight| TierCommand::SetBackend {
+        backend,
         tag: None,
-        vhosts: Some(vhosts),
+        weight: Some(weight),
     };
     let weight = |world: &World| {
         let process = world.nodes[0].process.as_ref().unwrap();
-        process.ring.backends().find(ip).unwrap().vhosts
+        process.ring.backends().find(backend).unwrap().weight
     };
     let before = weight(&world);
     // What [2] writes to its left is late.
     let mut links = world.links.values_mut();
     let link = links.find(|link| link.ends[0].at.node == 1).unwrap();
     link.pipes[1].stalled_until = world.now + 3 * SECOND;
-    assert!(world.give_order(2, set(before)));
+    assert!(world.give_command(2, set(before)));
     world.pass(SECOND);
-    assert!(world.give_order(3, set(before + 1)));
+    assert!(world.give_command(3, set(before + 1)));
     world.pass(30 * SECOND);
     assert_eq!(world.disagreement(), None);
     assert_eq!(weight(&world), before + 1);

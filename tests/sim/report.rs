@@ -61,7 +61,7 @@ impl Report {
         3 * self.total(|it| it.stats.answered) > self.total(|it| it.stats.logins)
     }
 
-    /// L1 for rings of Homing directors: 99 % within 10 s, all with right clocks and wide connections within
+    /// L1 for rings of Homing proxies: 99 % within 10 s, all with right clocks and wide connections within
     /// 60 s. Two more may take longer: of a few hundred seeds a percent is a matter of chance, and of fewer it is none.
     pub fn heals_in_time(&self) -> bool {
         let mut times: Vec<u64> = self.outcomes.iter().filter_map(healing).collect();
@@ -113,9 +113,9 @@ impl Report {
     }
 }
 
-/// From the end of the last fault until a ring of several Homing directors agreed.
+/// From the end of the last fault until a ring of several Homing proxies agreed.
 fn healing(outcome: &Outcome) -> Option<u64> {
-    let ring = outcome.directors > 1 && !outcome.mixed;
+    let ring = outcome.proxies > 1 && !outcome.mixed;
     outcome.stats.agreed_backends.filter(|_| ring)
 }
 
@@ -156,7 +156,7 @@ impl fmt::Display for Report {
             writeln!(f, "{name:<13} {}", self.total(of))?;
         }
         let mixed = |o: &Outcome| o.stats.agreed_backends.filter(|_| o.mixed);
-        let users = |o: &Outcome| o.stats.agreed_users.filter(|_| o.directors > 1);
+        let users = |o: &Outcome| o.stats.agreed_users.filter(|_| o.proxies > 1);
         writeln!(
             f,
             "L1 backends   {} (median / 99 % / most)",

@@ -29,7 +29,7 @@ pub struct Session {
 }
 
 /// How long a forced order takes to reach all, and logins that were decided before it to arrive. Where
-/// it crosses another one for the same backend, directors differ until they have found that out twice,
+/// it crosses another one for the same backend, proxies differ until they have found that out twice,
 /// 5 s apart, and told all again.
 pub const FORCED: u64 = 10 * SECOND;
 
@@ -72,7 +72,7 @@ impl World {
         self.after(next, Event::Login);
     }
 
-    /// At any director that takes logins: balancers do not know users.
+    /// At any proxy that takes logins: balancers do not know users.
     pub fn user_logs_in(&mut self, user: usize) {
         if self.is_ebbing() {
             return;
@@ -116,7 +116,7 @@ impl World {
         };
         self.after(length, Event::SessionEnds(id));
         self.after(expire / 2, Event::KeepAlive(id));
-        // Back again around the time at which the directors forget the user: that is where
+        // Back again around the time at which the proxies forget the user: that is where
         // confirmations are needed.
         if self.rng.percent(30) {
             let back = length + expire - self.rng.below(expire / 4);
@@ -144,7 +144,7 @@ impl World {
             .collect()
     }
 
-    /// S1. While directors are separated, or have been so lately, two backends are excused, and
+    /// S1. While proxies are separated, or have been so lately, two backends are excused, and
     /// counted; L5 then asks whether they are gone in the end.
     pub fn check_spread(&mut self, user: usize) {
         let spread = self.spread(user);
@@ -171,7 +171,7 @@ impl World {
             return;
         }
         self.refresh(session.at.node, session.user);
-        // One that nobody heard, as its director was away or did not know the user yet: the next one comes
+        // One that nobody heard, as its proxy was away or did not know the user yet: the next one comes
         // just when the user is forgotten.
         let process = self.nodes[session.at.node].process.as_ref();
         let heard = process.is_some_and(|process| process.ring.standing().handshaked);
@@ -204,12 +204,12 @@ impl World {
         }
     }
 
-    /// A director dies: of what it knew of its sessions' users some others may not have heard yet.
+    /// A proxy dies: of what it knew of its sessions' users some others may not have heard yet.
     pub fn doom_untold(&mut self, n: usize) {
         let untold: Vec<bool> = (0..self.users.len())
             .map(|user| {
                 let own = self.known_at(n, user);
-                let others = (0..self.options.directors).filter(|&other| other != n);
+                let others = (0..self.options.proxies).filter(|&other| other != n);
                 let mut known = others.map(|other| self.known_at(other, user));
                 known.any(|known| own.map(|own| own.0) != known.map(|known| known.0) || own > known)
             })
@@ -219,7 +219,7 @@ impl World {
         }
     }
 
-    /// Sessions that a move would end live on where no director is there to end them, or only one that does
+    /// Sessions that a move would end live on where no proxy is there to end them, or only one that does
     /// not know the backends yet and so ignores the move.
     /// `begun`: whose move begins just now.
     pub fn doom_moving(&mut self, begun: Option<u32>) {
@@ -307,11 +307,11 @@ impl World {
     pub fn timed_out(&mut self, n: usize, user: usize, reason: DelayReason, since: Mono) {
         let since = self.nodes[n].simulated(since);
         if let Phase::Settled { ordered, .. } = self.phase
-            && self.to_order.is_empty()
+            && self.to_command.is_empty()
             && self.skewed == 0
             // Moves from before, with scripts and kicks that never ended.
             && !(reason == DelayReason::Killing && since < self.disturbed + 35 * SECOND)
-            // A director without room for a user does not pass on what another one says of it.
+            // A proxy without room for a user does not pass on what another one says of it.
             && !(self.options.user_limit <= self.users.len() as u64 && reason == DelayReason::Weak)
             && since > ordered + 5 * SECOND
         {

@@ -1,4 +1,4 @@
-//! A simulated ring of directors: the real machine and the real user table under a network, clocks,
+//! A simulated ring of proxies: the real machine and the real user table under a network, clocks,
 //! users, operators and faults that all come from one seed. README.md tells how to use it.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -9,6 +9,7 @@ mod beside;
 mod bugs;
 mod check;
 mod claims;
+mod commands;
 mod cores;
 mod cut_link;
 mod drive;
@@ -23,7 +24,6 @@ mod named_ring;
 mod net;
 mod node;
 mod options;
-mod orders;
 mod past;
 mod pod_scenarios;
 mod pods;
@@ -31,7 +31,7 @@ mod regressions;
 mod report;
 mod rng;
 mod sessions;
-mod sick_director;
+mod sick_proxy;
 mod size;
 mod stale_moves;
 mod standby;
@@ -57,9 +57,9 @@ struct Outcome {
     hash: u64,
     stats: Stats,
     violation: Option<Violation>,
-    directors: usize,
+    proxies: usize,
     strict: bool,
-    /// Some member is no Homing director to the others.
+    /// Some member is no Homing proxy to the others.
     mixed: bool,
     /// Clocks were apart, or set back: some are not heard before they show the old time again.
     skewed: bool,
@@ -90,7 +90,7 @@ fn finish(seed: u64, mut world: World, run: impl FnOnce(&mut World)) -> Outcome 
             false => "HOMING_SIM_SEED",
         },
         hash: world.trace.hash(),
-        directors: world.options.directors,
+        proxies: world.options.proxies,
         strict: world.options.strict,
         mixed: world.options.old.is_some(),
         skewed: world.skewed > 0,

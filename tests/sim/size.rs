@@ -1,8 +1,8 @@
 //! What a ring costs by its size: lines and bytes on all connections together, and how long changes
 //! and repairs take. L4: a user's login is told at most twice over each connection, and a backend's
-//! change makes at most a round of SYNC for each director and each of its two sendings.
+//! change makes at most a round of SYNC for each proxy and each of its two sendings.
 
-use homing_core::ring::Order;
+use homing_core::ring::TierCommand;
 
 use crate::node::backend_ip;
 use crate::options::{MS, Options, SECOND, Split};
@@ -14,9 +14,9 @@ const LOGINS: u64 = 200;
 const STEP: u64 = 10 * MS;
 
 /// A ring without faults in which nobody does anything by himself. Every packet takes 0.1 to 2 ms.
-pub fn calm_options(directors: usize) -> Options {
+pub fn calm_options(proxies: usize) -> Options {
     Options {
-        directors,
+        proxies,
         cores: 1,
         users: 300,
         tags: 1,
@@ -39,22 +39,22 @@ pub fn calm_options(directors: usize) -> Options {
         shared_ip: false,
         faults: Vec::new(),
         fault_every: SECOND,
-        order_every: 0,
-        forced_orders: false,
+        command_every: 0,
+        forced_commands: false,
         ..Options::draw(&mut Rng::new(1))
     }
 }
 
 /// Such a ring, when it has come together.
-pub fn calm(directors: usize) -> World {
+pub fn calm(proxies: usize) -> World {
     let mut world = World::of(
-        calm_options(directors),
+        calm_options(proxies),
         (Rng::new(1), Rng::new(2)),
         None,
         false,
     );
     world.run_until(120 * SECOND);
-    assert_eq!(world.disagreement(), None, "{directors} directors");
+    assert_eq!(world.disagreement(), None, "{proxies} directors");
     world
 }
 
@@ -83,13 +83,13 @@ fn since(world: &World, before: &Stats) -> (u64, u64, u64) {
 #[test]
 fn size() {
     println!("directors  lines a login  bytes a login  lines a change  SYNC  change ms  return ms");
-    for directors in SIZES {
-        let mut world = calm(directors);
-        let n = directors as u64;
+    for proxies in SIZES {
+        let mut world = calm(proxies);
+        let n = proxies as u64;
 
         let before = world.stats.clone();
         for user in 0..LOGINS {
-            let at = world.rng.index(directors);
+            let at = world.rng.index(proxies);
             world.login(at, 0, usize::try_from(user).unwrap());
             let next = world.now + 50 * MS;
             world.run_until(next);
@@ -100,18 +100,18 @@ fn size() {
 
         world.run_until(world.now + 60 * SECOND);
         let before = world.stats.clone();
-        assert!(world.give_order(0, Order::Down(backend_ip(0))));
+        assert!(world.give_command(0, TierCommand::Down(backend_ip(0))));
         let change = until_whole(&mut world);
         let (lines, _, syncs) = since(&world, &before);
         assert!(syncs <= 2 * n * n, "L4: {syncs} SYNC lines of {n}");
 
         world.run_until(world.now + 60 * SECOND);
-        world.stop(directors / 2, false);
+        world.stop(proxies / 2, false);
         world.run_until(world.now + 60 * SECOND);
-        world.boot(directors / 2);
+        world.boot(proxies / 2);
         let returned = until_whole(&mut world);
         println!(
-            "{directors:>9}  {login_lines:>13.1}  {login_bytes:>13}  {lines:>14}  {syncs:>4}  {:>9}  {:>9}",
+            "{proxies:>9}  {login_lines:>13.1}  {login_bytes:>13}  {lines:>14}  {syncs:>4}  {:>9}  {:>9}",
             change / MS,
             returned / MS
         );

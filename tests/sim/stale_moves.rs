@@ -1,11 +1,11 @@
-//! With fencing: a director is cut off just as it moves a user, so the majority never learns of the move. The user keeps
-//! a session at the old backend there. No director may let the user in at the new one when the parts meet.
+//! With fencing: a proxy is cut off just as it moves a user, so the majority never learns of the move. The user keeps
+//! a session at the old backend there. No proxy may let the user in at the new one when the parts meet.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 use homing_core::UserHash;
-use homing_core::ring::{Limits, Order};
+use homing_core::ring::{Limits, TierCommand};
 use homing_wire::identity::BackendId;
 
 use crate::node::limits;
@@ -21,7 +21,7 @@ const OLD: BackendId = BackendId::new(IpAddr::V4(Ipv4Addr::new(10, 0, 0, 2)));
 /// The lower address would win a conflict.
 const NEW: BackendId = BackendId::new(IpAddr::V4(Ipv4Addr::new(10, 0, 0, 1)));
 
-/// A calm ring, and a user with a lasting session at the first director.
+/// A calm ring, and a user with a lasting session at the first proxy.
 struct Scene {
     world: World,
     user: usize,
@@ -29,14 +29,14 @@ struct Scene {
 
 impl Scene {
     /// Kicks are slow, so a login that does not wait for them is found.
-    fn new(directors: usize, seed: u64) -> Scene {
+    fn new(proxies: usize, seed: u64) -> Scene {
         let options = Options {
             fencing: true,
             strict: false,
             expire_secs: 180,
             late_kicks: 100,
             unanswered_kicks: 0,
-            ..calm_options(directors)
+            ..calm_options(proxies)
         };
         let mut world = World::of(options, (Rng::new(seed), Rng::new(!seed)), None, false);
         world.run_until(60 * SECOND + seed % 12 * 83 * MS);
@@ -61,10 +61,10 @@ impl Scene {
         Scene { world, user }
     }
 
-    /// From now on only directors of the same part reach each other.
+    /// From now on only proxies of the same part reach each other.
     fn split(&mut self, parts: &[&[usize]]) {
         let part_of = |n| parts.iter().position(|part| part.contains(&n));
-        let all = 0..self.world.options.directors;
+        let all = 0..self.world.options.proxies;
         let pairs = all.clone().flat_map(|a| all.clone().map(move |b| (a, b)));
         let cut = pairs.filter(|&(a, b)| part_of(a) != part_of(b));
         self.world.blocked = cut.collect();
@@ -81,18 +81,18 @@ impl Scene {
 
     fn move_at(&mut self, n: usize) {
         let hash = UserHash(self.world.users[self.user].hash);
-        assert!(self.world.give_order(n, Order::Move(hash, NEW)));
+        assert!(self.world.give_command(n, TierCommand::Move(hash, NEW)));
     }
 
-    /// The session at the first director refreshes the user meanwhile.
+    /// The session at the first proxy refreshes the user meanwhile.
     fn wait(&mut self, time: u64) {
         self.world.run_until(self.world.now + time);
         self.world.refresh(0, self.user);
     }
 
-    /// The links come back one by one, and the user tries every director all the time. Returns its final backend.
+    /// The links come back one by one, and the user tries every proxy all the time. Returns its final backend.
     fn heal(&mut self) -> Result<Option<BackendId>, String> {
-        let (all, world) = (0..self.world.options.directors, &mut self.world);
+        let (all, world) = (0..self.world.options.proxies, &mut self.world);
         let likely = world.rng.pick(&[2, 10, 100]);
         for step in 0..300 {
             for (a, b) in world.blocked.clone() {
@@ -121,9 +121,9 @@ impl Scene {
 }
 
 /// Plays a partition in every seed, and heals it. The user must end up on one of `homes`.
-fn assert_ends_on(homes: &[BackendId], directors: usize, partition: impl Fn(&mut Scene, u64)) {
+fn assert_ends_on(homes: &[BackendId], proxies: usize, partition: impl Fn(&mut Scene, u64)) {
     let failure = |seed| {
-        let mut scene = Scene::new(directors, seed);
+        let mut scene = Scene::new(proxies, seed);
         partition(&mut scene, seed);
         match scene.heal() {
             Ok(Some(home)) if homes.contains(&home) => None,
@@ -136,7 +136,7 @@ fn assert_ends_on(homes: &[BackendId], directors: usize, partition: impl Fn(&mut
 }
 
 #[test]
-fn a_move_that_only_a_fenced_director_knows_is_void() {
+fn a_move_that_only_a_fenced_proxy_knows_is_void() {
     assert_ends_on(&[OLD], 3, |scene, _| {
         scene.split(&[&[0, 1], &[2]]);
         scene.move_at(2);
@@ -145,7 +145,7 @@ fn a_move_that_only_a_fenced_director_knows_is_void() {
 }
 
 #[test]
-fn two_fenced_directors_do_not_remind_each_other_of_their_move() {
+fn two_fenced_proxies_do_not_remind_each_other_of_their_move() {
     assert_ends_on(&[OLD], 5, |scene, seed| {
         scene.split(&[&[0, 1, 2], &[3, 4]]);
         scene.move_at(3 + usize::from(seed % 2 == 1));
@@ -154,7 +154,7 @@ fn two_fenced_directors_do_not_remind_each_other_of_their_move() {
 }
 
 #[test]
-fn a_fenced_director_does_not_pass_its_move_to_another_fenced_one() {
+fn a_fenced_proxy_does_not_pass_its_move_to_another_fenced_one() {
     assert_ends_on(&[OLD], 5, |scene, seed| {
         scene.split(&[&[0, 1, 2], &[3], &[4]]);
         scene.move_at(3 + usize::from(seed % 2 == 1));
@@ -166,7 +166,7 @@ fn a_fenced_director_does_not_pass_its_move_to_another_fenced_one() {
 
 /// The new process learns of the move while the mover still has its lease. Either backend may count in the end.
 #[test]
-fn a_joining_director_tells_the_majority_of_a_move_that_it_holds() {
+fn a_joining_proxy_tells_the_majority_of_a_move_that_it_holds() {
     assert_ends_on(&[OLD, NEW], 5, |scene, seed| {
         let (mover, joiner) = [(3, 4), (4, 3)][usize::from(seed % 2 == 1)];
         scene.split(&[&[0, 1, 2], &[3, 4]]);
@@ -180,9 +180,9 @@ fn a_joining_director_tells_the_majority_of_a_move_that_it_holds() {
     });
 }
 
-/// The move has a majority at first. But the third director forgets it, and renews the lease of the one that missed it.
+/// The move has a majority at first. But the third proxy forgets it, and renews the lease of the one that missed it.
 #[test]
-fn a_director_that_restarts_is_no_witness_of_an_earlier_move() {
+fn a_proxy_that_restarts_is_no_witness_of_an_earlier_move() {
     assert_ends_on(&[OLD, NEW], 3, |scene, seed| {
         scene.split_with_resets(&[&[0], &[1, 2]]);
         scene.wait(4 * SECOND);
@@ -202,9 +202,9 @@ fn a_director_that_restarts_is_no_witness_of_an_earlier_move() {
     });
 }
 
-/// With a long `move_timeout` the move outlives the lease, and its director repeats the user every 60 s.
+/// With a long `move_timeout` the move outlives the lease, and its proxy repeats the user every 60 s.
 #[test]
-fn a_fenced_director_does_not_announce_the_user_of_a_long_move() {
+fn a_fenced_proxy_does_not_announce_the_user_of_a_long_move() {
     assert_ends_on(&[OLD], 3, |scene, seed| {
         let world = &mut scene.world;
         let limits = Limits {

@@ -4,7 +4,7 @@
 use homing_core::UserHash;
 use homing_core::homes::Unsupported;
 use homing_core::pairs::{PairRole, Standbys};
-use homing_core::ring::{Answer, FailbackError, Input, Order, Request};
+use homing_core::ring::{Answer, FailbackError, Input, Request, TierCommand};
 use homing_core::users::shard_of;
 use homing_wire::identity::BackendId;
 
@@ -31,7 +31,7 @@ fn standby_at(number: usize) -> Standbys {
     [(tag_name(PAIR).as_bytes().into(), backend(number).into())].into()
 }
 
-/// The settings of all directors.
+/// The settings of all proxies.
 pub fn standbys(options: &Options) -> Standbys {
     match options.has_standby {
         true => standby_at(0),
@@ -103,9 +103,9 @@ impl World {
         self.run_until(self.now + time);
     }
 
-    fn set_primaries(&mut self, n: usize, order: fn(BackendId) -> Order) {
+    fn set_primaries(&mut self, n: usize, order: fn(BackendId) -> TierCommand) {
         for primary in 1..self.options.backends {
-            self.ask(n, &Request::Order(order(backend(primary))));
+            self.ask(n, &Request::Command(order(backend(primary))));
         }
     }
 
@@ -114,13 +114,13 @@ impl World {
         self.ask(n, &Request::Failback(tag_name(PAIR).into()));
     }
 
-    /// All directors die, and start with a state file that is older than their records.
+    /// All proxies die, and start with a state file that is older than their records.
     fn power_cut(&mut self, rng: &mut Rng) {
-        let all = 0..self.options.directors;
+        let all = 0..self.options.proxies;
         let running = all.clone().filter(|&n| self.nodes[n].process.is_some());
         let files = Vec::from_iter(running.map(|n| (n, save(self, n))));
-        let at = rng.index(self.options.directors);
-        self.set_primaries(at, Order::Down);
+        let at = rng.index(self.options.proxies);
+        self.set_primaries(at, TierCommand::Down);
         self.pass(rng.pick(&[10 * MS, 300 * MS, 3 * SECOND, 20 * SECOND]));
         for (n, file) in files {
             self.nodes[n].memory = Some(file);
@@ -136,10 +136,10 @@ impl World {
 
     fn role(&mut self, n: usize, number: usize) -> Option<PairRole> {
         let mut backends = self.process(n).table.snapshot.backends.iter().flatten();
-        backends.find(|it| it.ip == backend(number))?.shown.role
+        backends.find(|it| it.id == backend(number))?.shown.role
     }
 
-    /// A reload at one director.
+    /// A reload at one proxy.
     fn reload(&mut self, n: usize, standbys: Standbys) {
         self.process(n).ring.set_standbys(standbys);
         self.feed(n, Input::Homes);
@@ -164,7 +164,7 @@ fn draw(seed: u64, print: bool) -> World {
     let options = Options {
         fencing,
         has_standby: true,
-        directors: rng.pick(if fencing { &[3, 3, 5] } else { &[1, 2, 3] }),
+        proxies: rng.pick(if fencing { &[3, 3, 5] } else { &[1, 2, 3] }),
         tags: 2,
         users: 12,
         backends: rng.pick(&[2, 2, 3]),
@@ -178,7 +178,7 @@ fn draw(seed: u64, print: bool) -> World {
         user_limit: 1 << 20,
         faults: Vec::from_iter(faults.into_iter().filter(|_| fencing)),
         fault_every: 60 * SECOND,
-        order_every: 0,
+        command_every: 0,
         proxied: 100,
         old: None,
         ..Options::draw(&mut rng)
@@ -193,20 +193,20 @@ fn draw(seed: u64, print: bool) -> World {
 fn operate(world: &mut World, rng: &mut Rng) {
     world.pass(20 * SECOND);
     for _ in 0..24 {
-        let n = rng.index(world.options.directors);
+        let n = rng.index(world.options.proxies);
         match rng.below(12) {
             0 => world.power_cut(rng),
-            1..=3 => world.set_primaries(n, Order::Down),
-            4..=6 => world.set_primaries(n, Order::Up),
+            1..=3 => world.set_primaries(n, TierCommand::Down),
+            4..=6 => world.set_primaries(n, TierCommand::Up),
             7..=9 => {
-                world.set_primaries(n, Order::Up);
+                world.set_primaries(n, TierCommand::Up);
                 world.pass(rng.below(2 * SECOND));
-                world.fail_back(rng.index(world.options.directors));
+                world.fail_back(rng.index(world.options.proxies));
             }
             _ => {
                 let user = UserHash(world.users[rng.index(world.users.len())].hash);
                 let to = backend(rng.index(world.options.backends));
-                world.ask(n, &Request::Order(Order::Move(user, to)));
+                world.ask(n, &Request::Command(TierCommand::Move(user, to)));
             }
         }
         world.pass(rng.pick(&[0, 50 * MS, 5 * SECOND, 20 * SECOND, 40 * SECOND]));
@@ -244,7 +244,7 @@ fn a_tag_has_one_side_through_power_cuts_and_partitions() {
     assert!(switches > 2 * count, "only {switches} switches");
 }
 
-/// Three directors without faults, and a user of the pair with a session at the last one.
+/// Three proxies without faults, and a user of the pair with a session at the last one.
 fn calm(fencing: bool) -> (World, usize) {
     let options = Options {
         fencing,
@@ -262,7 +262,7 @@ fn calm(fencing: bool) -> (World, usize) {
     (world, user)
 }
 
-/// Where a login at the first director goes within this time.
+/// Where a login at the first proxy goes within this time.
 fn home(world: &mut World, user: usize, time: u64) -> Option<BackendId> {
     world.login(0, 0, user);
     world.pass(time);
@@ -271,20 +271,20 @@ fn home(world: &mut World, user: usize, time: u64) -> Option<BackendId> {
 }
 
 #[test]
-fn the_standby_waits_for_the_lease_of_a_director_that_is_cut_off_and_no_longer() {
+fn the_standby_waits_for_the_lease_of_a_proxy_that_is_cut_off_and_no_longer() {
     let (mut world, user) = calm(true);
     world.isolate(2);
-    world.set_primaries(0, Order::Down);
+    world.set_primaries(0, TierCommand::Down);
     world.pass(20 * SECOND);
     assert_eq!(home(&mut world, user, 10 * SECOND), None);
     assert_eq!(home(&mut world, user, 4 * SECOND), Some(backend(0)));
 }
 
 #[test]
-fn a_director_that_cannot_save_delays_the_switch_only_until_move_timeout() {
+fn a_proxy_that_cannot_save_delays_the_switch_only_until_move_timeout() {
     let (mut world, user) = calm(true);
     world.process(1).is_saving = true;
-    world.set_primaries(0, Order::Down);
+    world.set_primaries(0, TierCommand::Down);
     assert_eq!(home(&mut world, user, 28 * SECOND), None);
     assert_eq!(home(&mut world, user, 4 * SECOND), Some(backend(0)));
     let snapshot = &world.process(1).table.snapshot;
@@ -301,7 +301,7 @@ fn sessions_at_login_processes_are_kicked() {
     let (hash, process) = (world.users[user].hash, world.process(2));
     let key = Process::key(&process.table.snapshot, hash, PAIR).unwrap();
     process.table.shards[shard_of(key.hash)].note_unseen_session(key);
-    world.set_primaries(0, Order::Down);
+    world.set_primaries(0, TierCommand::Down);
     world.pass(SECOND);
     assert_eq!(world.stats.kicks, 1);
 }
@@ -314,13 +314,13 @@ fn no_tag_switches_in_a_ring_that_would_forget_it() {
         world.reload(1, standby_at(0));
     };
     set_state_path(&mut world, false);
-    world.set_primaries(0, Order::Down);
+    world.set_primaries(0, TierCommand::Down);
     world.pass(5 * SECOND);
     assert_eq!(world.role(0, 0), Some(PairRole::Standby));
     set_state_path(&mut world, true);
     assert_eq!(world.role(0, 0), Some(PairRole::ActiveStandby));
     set_state_path(&mut world, false);
-    world.set_primaries(0, Order::Up);
+    world.set_primaries(0, TierCommand::Up);
     world.fail_back(0);
     world.pass(5 * SECOND);
     let why = FailbackError::Unsupported(Unsupported::NoStatePath(world.nodes[1].id));
@@ -330,9 +330,9 @@ fn no_tag_switches_in_a_ring_that_would_forget_it() {
 #[test]
 fn no_reload_ends_a_failover_and_other_settings_are_named() {
     let (mut world, user) = calm(false);
-    world.set_primaries(0, Order::Down);
+    world.set_primaries(0, TierCommand::Down);
     world.pass(5 * SECOND);
-    world.set_primaries(0, Order::Up);
+    world.set_primaries(0, TierCommand::Up);
     world.reload(0, Standbys::new());
     assert_eq!(home(&mut world, user, SECOND), Some(backend(0)));
     let differing = |world: &mut World, n| world.process(n).ring.view().other_standbys;

@@ -2,7 +2,7 @@
 
 use homing_core::UserHash;
 use homing_core::ring::{
-    Answer, Order, OrderError, Permission, Request, RequestError, VoteObstacle,
+    Answer, CommandError, Permission, Request, RequestError, TierCommand, VoteObstacle,
 };
 use homing_wire::ring::SavedVotes;
 
@@ -119,9 +119,9 @@ impl Cluster<'_> {
         }
     }
 
-    fn command(&mut self, n: usize, order: Order) -> Option<Answer> {
+    fn command(&mut self, n: usize, command: TierCommand) -> Option<Answer> {
         self.world.last_answer = None;
-        self.world.ask(n, &Request::Order(order));
+        self.world.ask(n, &Request::Command(command));
         self.wait(60, |world| world.last_answer.is_some());
         self.world.last_answer.take()
     }
@@ -148,26 +148,26 @@ impl Cluster<'_> {
             let running = self.running();
             if !running.is_empty() && self.world.rng.percent(40) {
                 let n = self.world.rng.pick(&running);
-                let order = self.draw_order();
-                self.world.give_order(n, order);
+                let command = self.draw_command();
+                self.world.give_command(n, command);
             }
             self.pass(SECOND);
         }
     }
 
-    fn draw_order(&mut self) -> Order {
+    fn draw_command(&mut self) -> TierCommand {
         let world = &mut *self.world;
-        let ip = backend_ip(world.rng.index(world.options.backends));
+        let backend = backend_ip(world.rng.index(world.options.backends));
         if world.rng.percent(10) {
-            let vhosts = Some(world.rng.pick(&[50, 100, 200]));
-            return Order::SetBackend {
-                ip,
+            let weight = Some(world.rng.pick(&[50, 100, 200]));
+            return TierCommand::SetBackend {
+                backend,
                 tag: None,
-                vhosts,
+                weight,
             };
         }
         let user = world.rng.index(world.users.len());
-        Order::Move(UserHash(world.users[user].hash), ip)
+        TierCommand::Move(UserHash(world.users[user].hash), backend)
     }
 
     fn work_a_while(&mut self) {
@@ -276,19 +276,19 @@ impl Cluster<'_> {
     /// Adds or removes a name at one pod, without waiting for the result. The settings change at once.
     fn scale(&mut self, n: usize) {
         let name = self.world.rng.index(NAMES);
-        let order = if !self.list.contains(&name) {
+        let command = if !self.list.contains(&name) {
             self.list.push(name);
             if self.world.pods_of(name).is_empty() {
                 self.start(name, None);
             }
-            Order::AddDirector(member(name))
+            TierCommand::AddProxy(member(name))
         } else if self.list.len() > 3 && self.voters().len() > 3 {
             self.list.retain(|other| *other != name);
-            Order::RemoveDirector(member(name))
+            TierCommand::RemoveProxy(member(name))
         } else {
             return;
         };
-        self.world.ask(n, &Request::Order(order));
+        self.world.ask(n, &Request::Command(command));
     }
 
     /// All faults stop, and each voter has one pod.
@@ -334,7 +334,7 @@ fn run(seed: u64, fencing: bool, print: bool) -> Outcome {
     let mut outcome = finish(seed, world, |world| {
         let mut cluster = Cluster::found(world, size, lookups);
         for _ in 0..8 {
-            // Without fencing S1 is promised only while the directors reach each other.
+            // Without fencing S1 is promised only while the proxies reach each other.
             cluster
                 .world
                 .disturb(if fencing { 100 * SECOND } else { 0 });
@@ -478,10 +478,10 @@ fn a_successor_and_a_move_wait_for_an_old_pod_that_is_cut_off() {
         cluster.pass(SECOND);
         let old = cluster.world.known_at(1, user).unwrap().0;
         let new = backend_ip(usize::from(old == backend_ip(0)));
-        let order = Order::Move(UserHash(cluster.world.users[user].hash), new);
+        let command = TierCommand::Move(UserHash(cluster.world.users[user].hash), new);
         let successor = cluster.start(0, cluster.world.detach_volume(0));
         cluster.separate(&[0]);
-        assert!(cluster.world.give_order(1, order));
+        assert!(cluster.world.give_command(1, command));
         let is_moving = |world: &World| !world.nodes[1].process.as_ref().unwrap().flags.is_empty();
         cluster.assert_serving(&[0, 1, 2], 18);
         let obstacle = cluster.obstacle(successor);
@@ -569,11 +569,17 @@ fn voters_change_one_at_a_time_and_stay_after_restarts_with_the_old_list() {
             cluster.start(name, None);
             cluster.assert_serving(&THREE, 3);
             assert!(!cluster.world.may_relay(name));
-            assert_eq!(cluster.command(0, Order::AddDirector(member(name))), done);
+            assert_eq!(
+                cluster.command(0, TierCommand::AddProxy(member(name))),
+                done
+            );
             cluster.await_whole(10);
         }
         assert!(cluster.world.now > begun + 32 * SECOND);
-        assert_eq!(cluster.command(1, Order::RemoveDirector(member(0))), done);
+        assert_eq!(
+            cluster.command(1, TierCommand::RemoveProxy(member(0))),
+            done
+        );
         cluster.assert_serving(&[1, 2, 3, 4], 10);
         assert!(!cluster.world.may_relay(0));
         cluster.world.end_proxy(0, true);
@@ -588,8 +594,8 @@ fn voters_change_one_at_a_time_and_stay_after_restarts_with_the_old_list() {
 
         cluster.separate(&[1, 2]);
         cluster.pass(12 * SECOND);
-        let refused = Answer::Failed(RequestError::Order(OrderError::NoMajority));
-        let answer = cluster.command(1, Order::RemoveDirector(member(4)));
+        let refused = Answer::Failed(RequestError::Command(CommandError::NoMajority));
+        let answer = cluster.command(1, TierCommand::RemoveProxy(member(4)));
         assert_eq!(answer, Some(refused));
     });
 }
@@ -597,7 +603,7 @@ fn voters_change_one_at_a_time_and_stay_after_restarts_with_the_old_list() {
 #[test]
 fn a_removed_member_serves_only_while_its_peers_are_dead() {
     with_three(false, |cluster| {
-        cluster.command(1, Order::RemoveDirector(member(0)));
+        cluster.command(1, TierCommand::RemoveProxy(member(0)));
         assert!(cluster.wait(5, |world| !world.may_relay(0)).is_some());
         assert_eq!(cluster.wait(90, |world| world.may_relay(0)), None);
         for n in [1, 2] {

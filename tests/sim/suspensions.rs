@@ -1,4 +1,4 @@
-//! Records on the disks of directors, and suspended users.
+//! Records on the disks of proxies, and suspended users.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -45,7 +45,7 @@ impl World {
         self.feed(n, Input::RecordsSaved(records.version()));
     }
 
-    /// `None`: the director does not run.
+    /// `None`: the proxy does not run.
     pub fn records(&self, n: usize) -> Option<&Records> {
         Some(&self.nodes[n].process.as_ref()?.table.snapshot.records)
     }
@@ -66,7 +66,7 @@ impl World {
 
     /// What `homing suspend` and `homing resume` wait for.
     fn is_confirmed(&self, user: usize, is_suspended: bool) -> bool {
-        (0..self.options.directors).all(|n| {
+        (0..self.options.proxies).all(|n| {
             let records = self.records(n);
             records.is_some_and(|it| it.is_saved(RecordKind::Suspension, &mailbox(user)))
                 && self.is_suspended(n, user) == is_suspended
@@ -74,10 +74,10 @@ impl World {
     }
 }
 
-/// An operator suspends and resumes users at any director, and repeats a command until it is confirmed. Returns how
+/// An operator suspends and resumes users at any proxy, and repeats a command until it is confirmed. Returns how
 /// many were.
 fn operate(world: &mut World, rng: &mut Rng, seed: u64) -> usize {
-    let directors = world.options.directors;
+    let proxies = world.options.proxies;
     // By user: whether the last command was a suspension, and whether it is confirmed.
     let (mut wanted, mut confirmed) = (BTreeMap::<usize, (bool, bool)>::new(), 0);
     for _ in 0..600 {
@@ -85,7 +85,7 @@ fn operate(world: &mut World, rng: &mut Rng, seed: u64) -> usize {
         if rng.percent(10) {
             let (is_suspended, is_done) = wanted.get(&user).copied().unwrap_or((false, true));
             wanted.insert(user, (is_suspended != is_done, false));
-            world.suspend(rng.index(directors), user, is_suspended != is_done);
+            world.suspend(rng.index(proxies), user, is_suspended != is_done);
         }
         world.run_until(world.now + rng.below(SECOND));
         for (&user, (is_suspended, is_done)) in &mut wanted {
@@ -94,7 +94,7 @@ fn operate(world: &mut World, rng: &mut Rng, seed: u64) -> usize {
             }
             // A repeated suspension that is still on its way may undo a resume, which is the safe side.
             if *is_done && *is_suspended {
-                let mut running = (0..directors).filter(|&n| world.records(n).is_some());
+                let mut running = (0..proxies).filter(|&n| world.records(n).is_some());
                 let has_session = world.sessions.values().any(|it| it.user == user);
                 assert!(
                     running.all(|n| world.is_suspended(n, user)),
@@ -128,7 +128,7 @@ fn a_confirmed_suspension_holds_everywhere_through_crashes_and_partitions() {
         world.run_until(world.now + 400 * SECOND);
         assert_eq!(world.violation, None, "seed {seed}");
         let files =
-            Vec::from_iter((0..world.options.directors).map(|n| &world.nodes[n].records_file));
+            Vec::from_iter((0..world.options.proxies).map(|n| &world.nodes[n].records_file));
         assert!(
             files.iter().all(|it| *it == files[0]),
             "seed {seed}: the disks differ"
@@ -141,10 +141,10 @@ fn a_confirmed_suspension_holds_everywhere_through_crashes_and_partitions() {
 }
 
 #[test]
-fn a_director_that_was_off_has_the_suspension_before_it_places_anybody() {
+fn a_proxy_that_was_off_has_the_suspension_before_it_places_anybody() {
     for seed in 0..SEEDS / 4 {
         let mut world = busy(seed, |options| {
-            (options.directors, options.strict) = (3, false)
+            (options.proxies, options.strict) = (3, false)
         });
         world.disturbed = u64::MAX / 4;
         world.suspend(0, 1, true);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use homing_core::UserHash;
 use homing_core::ring::{
-    Answer, Gently, Input, Order, Permission, Request, Ticket, stored_locators,
+    Answer, Graceful, Input, Permission, Request, Ticket, TierCommand, stored_locators,
 };
 use homing_core::users::{Home, shard_of};
 use homing_wire::identity::BackendId;
@@ -24,13 +24,13 @@ use crate::{Outcome, finish, number, run_all};
 const SEEDS: u64 = 200;
 /// How long the old process waits for users who are being moved.
 const MOVES_LIMIT: u64 = 40 * SECOND;
-/// The longest that a director may hold up the login of a new user. Each dark director that is dialled costs 1.5 s.
+/// The longest that a proxy may hold up the login of a new user. Each dark proxy that is dialled costs 1.5 s.
 const LONGEST_PAUSE: u64 = 6 * SECOND;
 /// From the end of a delivery until its user can log in at the new backend. A presumed lease would hold it for 32 s.
 const COMPLETED: u64 = 12 * SECOND;
 const STEP: u64 = 50 * MS;
 
-/// What the old process tells the new one of the other directors.
+/// What the old process tells the new one of the other proxies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Inheritance {
     Whole,
@@ -48,7 +48,7 @@ impl World {
         self.feed(n, Input::Tick);
     }
 
-    /// Whether sessions are being ended at a director.
+    /// Whether sessions are being ended at a proxy.
     fn is_ending_sessions(&self, n: usize) -> bool {
         let mut flags = self.nodes[n].process.iter().flat_map(|old| &old.flags);
         let mut sessions = self.sessions.values();
@@ -56,7 +56,7 @@ impl World {
             || sessions.any(|session| session.at.node == n && session.doomed)
     }
 
-    /// Upgrades a director as control does. False: the upgrade was given up, or the director has failed meanwhile.
+    /// Upgrades a proxy as control does. False: the upgrade was given up, or the proxy has failed meanwhile.
     pub fn upgrade(&mut self, n: usize, inheritance: Inheritance) -> bool {
         let old = self.nodes[n].at(n);
         let is_there = |world: &World| {
@@ -103,7 +103,7 @@ impl World {
         let lease_end = old.lease_end;
         let deliveries = old.table.deliveries.take();
         let votes = old.ring.saved_votes();
-        let mut knowledge = old.ring.bequeath();
+        let mut knowledge = old.ring.save_for_upgrade();
         if inheritance == Inheritance::WithoutGrants {
             knowledge.grants.leases.clear();
         }
@@ -147,26 +147,26 @@ impl World {
         }
     }
 
-    /// Runs until all these directors would let a new user in. Returns how long that has taken, or about a minute.
-    fn await_logins(&mut self, directors: &[usize]) -> u64 {
+    /// Runs until all these proxies would let a new user in. Returns how long that has taken, or about a minute.
+    fn await_logins(&mut self, proxies: &[usize]) -> u64 {
         let begun = self.now;
         let user = self.new_user();
         let hash = UserHash(self.users.remove(user).hash);
         loop {
             self.pass(STEP);
             let is_open = |&n: &usize| self.login_goes_to(n, hash).is_some();
-            if directors.iter().all(is_open) || self.now > begun + 60 * SECOND {
+            if proxies.iter().all(is_open) || self.now > begun + 60 * SECOND {
                 return self.now - begun;
             }
         }
     }
 }
 
-/// A ring with logins, of which the directors from `living` on have been dead for a minute.
-fn ring(seed: u64, fencing: bool, directors: usize, living: usize) -> World {
+/// A ring with logins, of which the proxies from `living` on have been dead for a minute.
+fn ring(seed: u64, fencing: bool, proxies: usize, living: usize) -> World {
     let mut world = busy(seed, |options| {
         options.fencing = fencing;
-        options.directors = directors;
+        options.proxies = proxies;
         options.proxied = 100;
         options.expire_secs = 900;
         options.login_every = SECOND;
@@ -175,7 +175,7 @@ fn ring(seed: u64, fencing: bool, directors: usize, living: usize) -> World {
         options.flush_script = false;
         options.shared_ip = false;
     });
-    for n in living..directors {
+    for n in living..proxies {
         let is_dark = world.rng.percent(50);
         world.stop(n, is_dark);
     }
@@ -183,7 +183,7 @@ fn ring(seed: u64, fencing: bool, directors: usize, living: usize) -> World {
     world
 }
 
-/// A new user with a session at this director, and its backend. Nobody else logs in under that name.
+/// A new user with a session at this proxy, and its backend. Nobody else logs in under that name.
 fn settled_user(world: &mut World, n: usize) -> (UserHash, BackendId) {
     let user = world.new_user();
     world.login(n, 0, user);
@@ -194,30 +194,32 @@ fn settled_user(world: &mut World, n: usize) -> (UserHash, BackendId) {
 
 fn other_backend(than: BackendId) -> BackendId {
     let mut backends = (0..).map(backend_ip);
-    backends.find(|ip| *ip != than).expect("they never end")
+    backends
+        .find(|backend| *backend != than)
+        .expect("they never end")
 }
 
 /// Gives a move, flush or drain, graceful or not, that takes the user off its backend.
 fn give_command(world: &mut World, asker: usize, user: UserHash, from: BackendId) {
     let mut request = match world.rng.below(3) {
-        0 => Request::Order(Order::Move(user, other_backend(from))),
-        1 => Request::Order(Order::Drain(from, NonZeroU32::new(100).unwrap())),
+        0 => Request::Command(TierCommand::Move(user, other_backend(from))),
+        1 => Request::Command(TierCommand::Drain(from, NonZeroU32::new(100).unwrap())),
         _ => {
-            let no_weight = Order::UpdateBackend {
-                ip: from,
+            let no_weight = TierCommand::UpdateBackend {
+                backend: from,
                 tag: None,
-                vhosts: Some(0),
+                weight: Some(0),
             };
-            world.ask(asker, &Request::Order(no_weight));
+            world.ask(asker, &Request::Command(no_weight));
             world.pass(SECOND);
             Request::ResetUsers {
-                host: Some(from),
+                backend: Some(from),
                 max: None,
             }
         }
     };
     if world.rng.percent(40) {
-        request = Request::Gently(Gently {
+        request = Request::Graceful(Graceful {
             request: Box::new(request),
             user,
             seconds: world.rng.pick(&[2, 8, 600]),
@@ -230,14 +232,14 @@ fn give_command(world: &mut World, asker: usize, user: UserHash, from: BackendId
 fn command_under_upgrades(seed: u64) {
     let mut rng = Rng::new(!seed);
     let fencing = rng.percent(50);
-    let directors = rng.pick(if fencing {
+    let proxies = rng.pick(if fencing {
         &[3, 3, 4, 5]
     } else {
         &[1, 2, 3, 5]
     });
-    let fewest = if fencing { directors / 2 + 1 } else { 1 };
-    let living = Vec::from_iter(0..fewest + rng.index(directors - fewest + 1));
-    let mut world = ring(seed, fencing, directors, living.len());
+    let fewest = if fencing { proxies / 2 + 1 } else { 1 };
+    let living = Vec::from_iter(0..fewest + rng.index(proxies - fewest + 1));
+    let mut world = ring(seed, fencing, proxies, living.len());
     let holder = rng.pick(&living);
     let (user, from) = settled_user(&mut world, holder);
     world.set_deliveries(holder, [user].into());
@@ -259,7 +261,10 @@ fn command_under_upgrades(seed: u64) {
     assert_eq!(world.last_answer, Some(Answer::Done), "seed {seed}");
     for n in living {
         let place = world.login_goes_to(n, user);
-        assert!(place.is_some_and(|ip| ip != from), "seed {seed}: {place:?}");
+        assert!(
+            place.is_some_and(|backend| backend != from),
+            "seed {seed}: {place:?}"
+        );
     }
 }
 
@@ -274,7 +279,7 @@ fn commands_complete_and_logins_go_on_in_seeds_with_upgrades() {
 }
 
 #[test]
-fn the_last_director_of_two_waits_for_the_other_only_if_it_inherits_nothing() {
+fn the_last_proxy_of_two_waits_for_the_other_only_if_it_inherits_nothing() {
     let pause = |inheritance| {
         let mut world = ring(1, false, 2, 1);
         assert!(world.upgrade(0, inheritance));
@@ -284,7 +289,7 @@ fn the_last_director_of_two_waits_for_the_other_only_if_it_inherits_nothing() {
     assert!(pause(Inheritance::Nothing) > 20 * SECOND);
 }
 
-/// A director is cut off. Both others are upgraded, and then move a user who has a session there.
+/// A proxy is cut off. Both others are upgraded, and then move a user who has a session there.
 #[test]
 fn an_upgrade_forgets_no_lease_that_it_has_granted() {
     let held_for = |inheritance: Inheritance| {
@@ -298,7 +303,7 @@ fn an_upgrade_forgets_no_lease_that_it_has_granted() {
             world.await_logins(&[0, 1]);
         }
         let to = other_backend(from);
-        world.ask(0, &Request::Order(Order::Move(user, to)));
+        world.ask(0, &Request::Command(TierCommand::Move(user, to)));
         while world.login_goes_to(0, user) != Some(to) {
             assert!(world.now < cut + 90 * SECOND, "{inheritance:?}");
             world.pass(STEP);
@@ -320,7 +325,7 @@ fn run_with_upgrades(seed: u64, is_printed: bool) -> Outcome {
                 true => Inheritance::Nothing,
                 false => Inheritance::Whole,
             };
-            world.upgrade(rng.index(world.options.directors), inheritance);
+            world.upgrade(rng.index(world.options.proxies), inheritance);
         }
         world.run_until(world.options.run + 45 * SECOND);
     })
@@ -354,7 +359,7 @@ fn an_upgrade_without_an_inheritance_waits_for_the_bytes_of_a_crashed_process() 
     world.await_logins(&[0, 1, 2]);
     assert!(world.now < crash + 5 * SECOND);
     let to = other_backend(from);
-    world.ask(0, &Request::Order(Order::Move(user, to)));
+    world.ask(0, &Request::Command(TierCommand::Move(user, to)));
     while world.login_goes_to(0, user) != Some(to) {
         assert!(world.now < crash + 30 * SECOND);
         world.pass(STEP);

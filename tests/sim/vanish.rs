@@ -1,27 +1,27 @@
-//! Directors that vanish together, as with a rack, a switch or the line between two sites: nobody there
+//! Proxies that vanish together, as with a rack, a switch or the line between two sites: nobody there
 //! answers, and nobody refuses. The others close the ring and go on serving.
 
-use homing_core::ring::{Order, Request};
+use homing_core::ring::{Request, TierCommand};
 
 use crate::node::backend_ip;
 use crate::options::{MS, SECOND};
 use crate::size::calm;
 use crate::world::World;
 
-/// No login waits longer for directors that have vanished, whatever was ordered meanwhile.
+/// No login waits longer for proxies that have vanished, whatever was ordered meanwhile.
 const HELD: u64 = 10 * SECOND;
-/// Each further director that has vanished costs so much until the next one is dialled.
+/// Each further proxy that has vanished costs so much until the next one is dialled.
 const NEXT: u64 = 2 * SECOND;
 
 /// The neighbours from `first` on, `count` of them.
-fn neighbours(directors: usize, first: usize, count: usize) -> Vec<usize> {
-    (first..first + count).map(|n| n % directors).collect()
+fn neighbours(proxies: usize, first: usize, count: usize) -> Vec<usize> {
+    (first..first + count).map(|n| n % proxies).collect()
 }
 
-/// Logins of new names at the directors that live, until the ring is whole; how long that took.
+/// Logins of new names at the proxies that live, until the ring is whole; how long that took.
 fn serve_until_whole(world: &mut World, gone: &[usize], most: u64) -> u64 {
     let begun = world.now;
-    let living: Vec<usize> = (0..world.options.directors)
+    let living: Vec<usize> = (0..world.options.proxies)
         .filter(|n| !gone.contains(n))
         .collect();
     let mut turn = 0;
@@ -60,21 +60,21 @@ fn assert_served(world: &World, most: u64, what: &str) {
 /// Rings of two to six, of which any neighbours vanish at once.
 #[test]
 fn neighbours_that_vanish_together_hold_nobody_up_for_long() {
-    for directors in 2..=6 {
-        for count in 1..directors {
+    for proxies in 2..=6 {
+        for count in 1..proxies {
             for order in [false, true] {
-                let first = (directors + count) % directors;
-                let gone = neighbours(directors, first, count);
-                let what = format!("{gone:?} of {directors}, with an order: {order}");
-                let mut world = calm(directors);
+                let first = (proxies + count) % proxies;
+                let gone = neighbours(proxies, first, count);
+                let what = format!("{gone:?} of {proxies}, with an order: {order}");
+                let mut world = calm(proxies);
                 for &n in &gone {
                     world.stop(n, true);
                 }
                 let most = HELD + count as u64 * NEXT;
                 if order {
                     world.run_until(world.now + 2 * SECOND);
-                    let living = neighbours(directors, first + count, 1)[0];
-                    assert!(world.give_order(living, Order::Down(backend_ip(0))));
+                    let living = neighbours(proxies, first + count, 1)[0];
+                    assert!(world.give_command(living, TierCommand::Down(backend_ip(0))));
                 }
                 serve_until_whole(&mut world, &gone, most);
                 assert_served(&world, most, &what);
@@ -112,17 +112,17 @@ fn those_who_are_not_next_to_a_gap_know_of_it() {
 
 /// An operator who removes them from the ring does not wait for anything.
 #[test]
-fn directors_that_have_vanished_can_be_removed_at_once() {
+fn proxies_that_have_vanished_can_be_removed_at_once() {
     let mut world = calm(5);
     for n in [2, 3] {
         world.stop(n, true);
     }
     world.run_until(world.now + SECOND);
-    assert!(world.give_order(0, Order::Down(backend_ip(0))));
+    assert!(world.give_command(0, TierCommand::Down(backend_ip(0))));
     let begun = world.now;
     for n in [2, 3] {
-        let removed = Order::RemoveDirector(world.nodes[n].id);
-        world.ask(0, &Request::Order(removed));
+        let removed = TierCommand::RemoveProxy(world.nodes[n].id);
+        world.ask(0, &Request::Command(removed));
     }
     world.run_until(begun + SECOND);
     assert_eq!(world.disagreement(), None);

@@ -1,4 +1,4 @@
-//! The simulated world: directors, the network between them, users who log in, operators, faults.
+//! The simulated world: proxies, the network between them, users who log in, operators, faults.
 //!
 //! One queue of events in the order of their times; each event is handled to its end before the next.
 //! Everything that is left to chance comes from the seed.
@@ -10,19 +10,19 @@ use std::sync::Arc;
 
 use homing_core::UserKey;
 use homing_core::records::Records;
-use homing_core::ring::{Answer, ConnId, Flush, FlushResult, Kick, Order, Ticket};
+use homing_core::ring::{Answer, ConnId, Flush, FlushResult, Kick, Ticket, TierCommand};
 use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
 
 use crate::bugs::Bug;
 use crate::claims::Claim;
+use crate::commands::PendingCommand;
 use crate::faults::Cure;
 use crate::fencing::Leftover;
 use crate::heal::Phase;
 use crate::net::{LinkId, SimConnection};
 use crate::node::Node;
 use crate::options::{Fault, MS, Options, SECOND};
-use crate::orders::PendingOrder;
 use crate::rng::Rng;
 use crate::sessions::{Session, User};
 use crate::trace::Trace;
@@ -31,7 +31,7 @@ use crate::trace::Trace;
 const MOST_EVENTS: u64 = 4_000_000;
 
 /// As long as sessions that began on two backends while a connection was reset may live when the ring is whole
-/// again: the directors tell each other at once, and kicks take a second.
+/// again: the proxies tell each other at once, and kicks take a second.
 const MENDED: u64 = 5 * SECOND;
 
 /// A process, for as long as it lives: events for one that has died are forgotten.
@@ -86,7 +86,7 @@ pub enum Event {
     SessionEnds(u64),
     Fault,
     Cure(Cure),
-    Order,
+    Command,
     MoveAgain,
     Heal,
     Look,
@@ -170,13 +170,13 @@ pub struct World {
     pub next_link: LinkId,
     /// From, to: nothing gets through.
     pub blocked: BTreeSet<(usize, usize)>,
-    /// Where the names of directors lead now.
+    /// Where the names of proxies lead now.
     pub dns: BTreeMap<MemberId, IpAddr>,
     pub users: Vec<User>,
     pub sessions: BTreeMap<u64, Session>,
     pub next_session: u64,
     pub leftovers: Vec<Leftover>,
-    /// Addresses of backends whose users were forgotten by an operator's order, and when.
+    /// Addresses of backends whose users were forgotten by an operator's command, and when.
     pub forced: BTreeMap<BackendId, u64>,
     /// Users, by hash, whose sessions are excused, and until when.
     pub forced_users: BTreeMap<u32, u64>,
@@ -184,23 +184,23 @@ pub struct World {
     pub moved: BTreeMap<u32, (BackendId, u64)>,
     /// The highest stamp that a USER-MOVE of each user has had, and its backend.
     pub latest_moves: BTreeMap<u32, (u64, BackendId)>,
-    /// Who must be moved once more: at which director, where to, and until when, as soon as the move has ended
+    /// Who must be moved once more: at which proxy, where to, and until when, as soon as the move has ended
     /// there.
     pub again: Option<(usize, u32, BackendId, u64)>,
     /// Orders that are given one after the other when the ring is whole again.
-    pub to_order: VecDeque<Order>,
+    pub to_command: VecDeque<TierCommand>,
     /// When the last of those was given, or the first one was prepared.
-    pub order_given_at: u64,
+    pub command_given_at: u64,
     /// The backend that was drained in the end: once, since it may be waited for, and the time then counts again.
     pub drained: Option<BackendId>,
-    /// When a director was dialled last.
+    /// When a proxy was dialled last.
     pub dialled: u64,
     /// Weights that operators gave last, as far as they were told that it is done.
     pub weights: BTreeMap<BackendId, u32>,
     /// The same of backends that they set down, or up.
     pub downs: BTreeMap<BackendId, bool>,
     /// Requests that were not answered yet.
-    pub asked: BTreeMap<Ticket, PendingOrder>,
+    pub asked: BTreeMap<Ticket, PendingCommand>,
     pub next_ticket: u64,
     /// The last one that failed.
     pub refused: Option<Ticket>,
@@ -272,8 +272,8 @@ impl World {
             moved: BTreeMap::new(),
             latest_moves: BTreeMap::new(),
             again: None,
-            to_order: VecDeque::new(),
-            order_given_at: 0,
+            to_command: VecDeque::new(),
+            command_given_at: 0,
             drained: None,
             dialled: 0,
             weights: BTreeMap::new(),
@@ -315,8 +315,8 @@ impl World {
         if self.trace.is_printed() {
             println!("{:#?}", self.options);
         }
-        let ids: Vec<MemberId> = (0..self.options.directors)
-            .map(|n| self.director_id(n))
+        let ids: Vec<MemberId> = (0..self.options.proxies)
+            .map(|n| self.proxy_id(n))
             .collect();
         for (n, id) in ids.iter().enumerate() {
             self.add_node(*id);
@@ -334,13 +334,13 @@ impl World {
             let first = self.rng.between(SECOND, self.options.fault_every + SECOND);
             self.at(first, Event::Fault);
         }
-        if self.options.order_every > 0 {
-            self.at(20 * SECOND, Event::Order);
+        if self.options.command_every > 0 {
+            self.at(20 * SECOND, Event::Command);
         }
         self.at(self.options.run, Event::Heal);
     }
 
-    fn director_id(&self, n: usize) -> MemberId {
+    fn proxy_id(&self, n: usize) -> MemberId {
         let n = u8::try_from(n).unwrap();
         let (last, port) = if self.options.shared_ip {
             (1, 9090 + u16::from(n))
@@ -378,7 +378,7 @@ impl World {
         }
     }
 
-    /// Nothing separates the directors, for so long that they must have found together.
+    /// Nothing separates the proxies, for so long that they must have found together.
     pub fn is_calm(&self) -> bool {
         if self.is_clogged() {
             return false;
@@ -391,7 +391,7 @@ impl World {
         if 2 * self.skewed >= near {
             return false;
         }
-        // A director whose table is full does not take in what it is told.
+        // A proxy whose table is full does not take in what it is told.
         if self.options.user_limit <= self.users.len() as u64 {
             return false;
         }
@@ -505,7 +505,7 @@ impl World {
             Event::SessionEnds(id) => self.session_ends(id),
             Event::Fault => self.fault(),
             Event::Cure(cure) => self.cure(cure),
-            Event::Order => self.order(),
+            Event::Command => self.order(),
             Event::MoveAgain => self.move_again(),
             Event::Heal => self.heal(),
             Event::Look => self.look(),

@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
-use homing_net::trust;
+use homing_tls::trust;
 use mio::net::TcpStream;
 use mio::{Events, Poll};
 use rustls::client::Resumption;
@@ -15,7 +15,7 @@ use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, HandshakeKind, NamedGroup};
 use socket2::{Domain, Socket, Type};
 
-/// A usual command of a mail reader.
+/// A usual command of a mail client.
 pub const ASK: &[u8; 30] = b"a01 UID FETCH 123456 (FLAGS)\r\n";
 /// The answer to it is this line and the tagged one: 200 bytes.
 pub const FLAGS: &str = "* 1 FETCH (UID 123456 FLAGS (\\Seen \\Answered \\Flagged $Forwarded $MDNSent $NotJunk NonJunk \

@@ -253,7 +253,7 @@ fn tls(certificate: &str, key: &str) -> Result<ServerConfig, Box<dyn Error>> {
     let chain = CertificateDer::pem_file_iter(certificate)?.collect::<Result<_, _>>()?;
     let provider = Arc::new(rustls::crypto::CryptoProvider {
         kx_groups: vec![X25519MLKEM768, X25519, SECP256R1],
-        ..(*homing_net::key_exchange::all_groups()).clone()
+        ..(*homing_tls::key_exchange::all_groups()).clone()
     });
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?

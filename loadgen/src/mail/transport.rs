@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 
-use homing_net::{TlsPeer, trust};
+use homing_tls::{TlsPeer, trust};
 use mio::net::TcpStream;
 use mio::{Interest, Registry, Token};
 use rustls::client::Resumption;

@@ -29,8 +29,8 @@ pub struct BackendHealth {
 
 impl BackendHealth {
     /// Of this backend; `None`: no check concerns it.
-    pub fn of(ip: BackendId, rows: &[HealthRow]) -> Option<BackendHealth> {
-        let mut own = rows.iter().filter(|row| row.ip == ip).peekable();
+    pub fn of(backend: BackendId, rows: &[HealthRow]) -> Option<BackendHealth> {
+        let mut own = rows.iter().filter(|row| row.backend == backend).peekable();
         let first = *own.peek()?;
         let mut health = BackendHealth {
             state: "up",
@@ -38,7 +38,7 @@ impl BackendHealth {
             decision: first.decision.clone(),
             reason: first.reason.clone(),
             set_by: first.set_by.clone(),
-            weight: first.weight,
+            weight: first.full_weight,
             took_us: None,
             took_p99_us: None,
         };
@@ -70,7 +70,7 @@ pub(crate) mod tests {
     /// A check of backend 10.0.0.0 plus `number`. All tests of the crate start from this row.
     pub(crate) fn health_row(number: usize, check: &str, state: &str) -> HealthRow {
         HealthRow {
-            ip: [10, 0, (number / 256) as u8, number as u8].into(),
+            backend: [10, 0, (number / 256) as u8, number as u8].into(),
             tag: "t".to_owned(),
             check: check.to_owned(),
             state: state.to_owned(),
@@ -81,8 +81,8 @@ pub(crate) mod tests {
             decision: "down".to_owned(),
             reason: "down by health".to_owned(),
             set_by: "health".to_owned(),
-            vhosts: 40,
-            weight: 100,
+            current_weight: 40,
+            full_weight: 100,
             error: None,
             took_us: Some(2000),
             took_p99_us: Some(30_000),

@@ -1,4 +1,4 @@
-//! What is told about backends, users and directors in JSON: by the command line with `--json`, and over
+//! What is told about backends, users and proxies in JSON: by the command line with `--json`, and over
 //! HTTP. Times are seconds since 1970; what is not known is null.
 
 use schemars::JsonSchema;
@@ -33,11 +33,11 @@ pub fn lossy(bytes: &[u8]) -> String {
 }
 
 /// The tags that there are, in the order of the first backends that have them; at least one.
-pub fn tags(hosts: &[Host]) -> Vec<Vec<u8>> {
+pub fn tags(backends: &[Host]) -> Vec<Vec<u8>> {
     let mut tags: Vec<Vec<u8>> = Vec::new();
-    for host in hosts {
-        if !tags.contains(&host.tag) {
-            tags.push(host.tag.clone());
+    for backend in backends {
+        if !tags.contains(&backend.tag) {
+            tags.push(backend.tag.clone());
         }
     }
     if tags.is_empty() {
@@ -57,7 +57,8 @@ pub struct Backend {
     /// Its tag, empty for none.
     pub tag: String,
     /// Its weight.
-    pub vhosts: u32,
+    #[serde(rename = "vhosts")]
+    pub weight: u32,
     /// `up` or `down`.
     pub state: &'static str,
     /// When that last changed.
@@ -88,19 +89,19 @@ pub struct Backend {
 
 impl Backend {
     /// From a row of HOST-LIST, which does not tell its health, and those of all backends.
-    pub fn of(host: &Host, shares: &Shares<'_>) -> Backend {
+    pub fn of(backend: &Host, shares: &Shares<'_>) -> Backend {
         let tenth = |users: f64| (users * 10.0).round() / 10.0;
         Backend {
-            address: ip_text(host.ip),
-            locator: host.locator.map(ip_text),
-            tag: lossy(&host.tag),
-            vhosts: host.vhosts,
-            state: state(host.down),
-            state_changed: stamp(host.last_updown_change),
-            users: host.users,
-            users_by_weight: shares.users(host).map(tenth),
-            role: host.role,
-            name: host.name.clone().map(String::from),
+            address: ip_text(backend.id),
+            locator: backend.locator.map(ip_text),
+            tag: lossy(&backend.tag),
+            weight: backend.weight,
+            state: state(backend.down),
+            state_changed: stamp(backend.last_updown_change),
+            users: backend.users,
+            users_by_weight: shares.users(backend).map(tenth),
+            role: backend.role,
+            name: backend.name.clone().map(String::from),
             health: None,
             login_us: None,
             login_p99_us: None,
@@ -159,7 +160,7 @@ impl Mapped {
         Mapped {
             user,
             hash: row.hash,
-            backend: ip_text(row.ip),
+            backend: ip_text(row.backend),
             expires: row.expires,
         }
     }
@@ -203,12 +204,14 @@ pub struct Drain {
     /// Users that are still there.
     pub users_left: Option<u64>,
     /// The weight that it had before.
-    pub vhosts_before: Option<u32>,
+    #[serde(rename = "vhosts_before")]
+    pub weight_before: Option<u32>,
     /// When it was begun.
     #[schemars(with = "u64")]
     pub begun: Option<u64>,
     /// The proxy that does it, with its port.
-    pub director: Option<String>,
+    #[serde(rename = "director")]
+    pub proxy: Option<String>,
     /// When about all users have left at this rate; `null`: they are not leaving.
     pub ends: Option<u64>,
     /// Users leave when their sessions are idle, and at this time at the latest; `null`: they do not wait.
@@ -217,19 +220,22 @@ pub struct Drain {
 
 impl Drain {
     /// Of a backend, from the rows of HOMING-DRAIN-LIST. `now`: seconds since 1970.
-    pub fn of(ip: BackendId, drains: &[DrainRow], hosts: &[Host], now: u64) -> Drain {
-        let row = drains.iter().find(|it| it.ip == ip);
-        let left = hosts.iter().find(|it| it.ip == ip).map(|it| it.users);
+    pub fn of(backend: BackendId, drains: &[DrainRow], backends: &[Host], now: u64) -> Drain {
+        let row = drains.iter().find(|it| it.backend == backend);
+        let left = backends
+            .iter()
+            .find(|it| it.id == backend)
+            .map(|it| it.users);
         let leaving = row.filter(|it| it.state == "draining").zip(left);
         Drain {
-            address: ip_text(ip),
+            address: ip_text(backend),
             state: row.map(|it| it.state.clone()),
             rate: row.map(|it| it.rate),
             users_moved: row.map(|it| it.moved),
             users_left: left,
-            vhosts_before: row.and_then(|it| it.vhosts),
+            weight_before: row.and_then(|it| it.weight),
             begun: row.map(|it| it.begun),
-            director: row.and_then(|it| it.director).map(|it| it.to_string()),
+            proxy: row.and_then(|it| it.proxy).map(|it| it.to_string()),
             ends: leaving.map(|(it, left)| now + left / u64::from(it.rate.max(1))),
             until: row.and_then(|it| it.until),
         }
@@ -250,7 +256,8 @@ pub struct Why {
     /// That backend's state, `up` or `down`; null: it is no longer in the list.
     pub current_state: Option<&'static str>,
     /// That backend's weight.
-    pub current_vhosts: Option<u32>,
+    #[serde(rename = "current_vhosts")]
+    pub current_weight: Option<u32>,
     /// Until when, unless it is refreshed.
     pub expires: Option<u64>,
     /// Its last sign of life.
@@ -286,12 +293,12 @@ pub struct Whom<'a> {
 
 impl Why {
     /// From the answer to a USER-LOOKUP that asks why, and the backends. `stay`: for how long the
-    /// director keeps its users, in seconds, if that is known.
+    /// proxy keeps its users, in seconds, if that is known.
     pub fn of(
         whom: Whom<'_>,
         row: &LookupRow,
         mut facts: Vec<Fact>,
-        hosts: &[Host],
+        backends: &[Host],
         rings: &Rings<'_>,
         stay: Option<u64>,
     ) -> Why {
@@ -305,27 +312,27 @@ impl Why {
         };
         let is_standby =
             |it: &&Host| it.tag == whom.tag && it.role.is_some_and(PairRole::is_standby);
-        facts.extend(hosts.iter().find(is_standby).map(|it| {
+        facts.extend(backends.iter().find(is_standby).map(|it| {
             let duty = match PairRole::serves(it.role) {
                 true => "serves the tag since a failover",
                 false => "gets users only when all other backends of the tag are down",
             };
-            let text = format!("{} ({}), {duty}", ip_text(it.ip), state(it.down));
+            let text = format!("{} ({}), {duty}", ip_text(it.id), state(it.down));
             ("standby".to_owned(), text)
         }));
-        let host = host_of(row, hosts);
+        let backend = host_of(row, backends);
         Why {
             user: whom.user.to_owned(),
             hash: whom.hash,
             tag: lossy(whom.tag),
             current: row.current.map(|it| ip_text(it.0)),
-            current_state: host.map(|host| state(host.down)),
-            current_vhosts: host.map(|host| host.vhosts),
+            current_state: backend.map(|backend| state(backend.down)),
+            current_weight: backend.map(|backend| backend.weight),
             expires: row.current.map(|it| it.1),
             last_refresh: refreshed.or_else(computed),
             hashed: row.hashed.map(ip_text),
             initial_config: row.initial.map(ip_text),
-            reason: reason(row, rings.place(whom.tag, whom.hash), hosts),
+            reason: reason(row, rings.place(whom.tag, whom.hash), backends),
             extra: facts,
             failures: Vec::new(),
             tag_from: match (whom.tag, row.current) {
@@ -365,22 +372,22 @@ impl Why {
     }
 }
 
-fn host_of<'a>(row: &LookupRow, hosts: &'a [Host]) -> Option<&'a Host> {
+fn host_of<'a>(row: &LookupRow, backends: &'a [Host]) -> Option<&'a Host> {
     let current = row.current?.0;
-    hosts.iter().find(|host| host.ip == current)
+    backends.iter().find(|backend| backend.id == current)
 }
 
-/// A sentence. `computed`: the hash ring's choice by our own arithmetic, which must be the director's.
-fn reason(row: &LookupRow, computed: Option<BackendId>, hosts: &[Host]) -> &'static str {
+/// A sentence. `computed`: the hash ring's choice by our own arithmetic, which must be the proxy's.
+fn reason(row: &LookupRow, computed: Option<BackendId>, backends: &[Host]) -> &'static str {
     let current = row.current.map(|it| it.0);
     if computed != row.hashed {
         return "the hash ring of the backend list gives another backend than the proxy says: \
                 the list has just changed, or the proxy places users in another way";
     }
     let is_active =
-        |it: &Host| Some(it.ip) == row.hashed && it.role == Some(PairRole::ActiveStandby);
+        |it: &Host| Some(it.id) == row.hashed && it.role == Some(PairRole::ActiveStandby);
     match (current, row.hashed) {
-        _ if hosts.iter().any(is_active) => {
+        _ if backends.iter().any(is_active) => {
             "its tag has failed over: all its users go to the standby until `homing failback`"
         }
         (None, None) => {
@@ -392,7 +399,7 @@ fn reason(row: &LookupRow, computed: Option<BackendId>, hosts: &[Host]) -> &'sta
         (Some(current), Some(hashed)) if current == hashed => {
             "where the hash ring says; stays as long as it is refreshed"
         }
-        (Some(_), _) if host_of(row, hosts).is_some_and(|host| host.down) => {
+        (Some(_), _) if host_of(row, backends).is_some_and(|backend| backend.down) => {
             "its backend is down, which keeps the users that it has: it stays until it expires, is \
              moved, or the backend is flushed"
         }
@@ -422,8 +429,8 @@ mod tests {
 
     fn host(last: u8, down: bool) -> Host {
         Host {
-            ip: ip(last),
-            vhosts: 100,
+            id: ip(last),
+            weight: 100,
             users: 1,
             tag: Vec::new(),
             down,
@@ -436,7 +443,7 @@ mod tests {
 
     #[test]
     fn every_case_has_its_sentence() {
-        let hosts = [host(1, false), host(2, true)];
+        let backends = [host(1, false), host(2, true)];
         for (current, hashed, sentence) in [
             (None, None, "no backend of the tag is usable"),
             (None, Some(1), "the next login goes where"),
@@ -445,17 +452,17 @@ mod tests {
             (Some(1), None, "although no backend"),
             (Some(1), Some(2), "elsewhere than the hash ring says"),
         ] {
-            let said = reason(&row(current, hashed), hashed.map(ip), &hosts);
+            let said = reason(&row(current, hashed), hashed.map(ip), &backends);
             assert!(said.contains(sentence), "{said}");
         }
-        let other = reason(&row(Some(1), Some(1)), Some(ip(3)), &hosts);
+        let other = reason(&row(Some(1), Some(1)), Some(ip(3)), &backends);
         assert!(other.contains("another backend than the proxy says"));
     }
 
     #[test]
     fn what_is_known_of_a_users_backend_is_told() {
-        let hosts = [host(1, false), host(2, true)];
-        let rings = Rings::new(&hosts).expect("small");
+        let backends = [host(1, false), host(2, true)];
+        let rings = Rings::new(&backends).expect("small");
         let whom = Whom {
             user: "alice",
             hash: 7,
@@ -465,9 +472,16 @@ mod tests {
             ("hash".to_owned(), "7".to_owned()),
             ("state".to_owned(), "normal".to_owned()),
         ];
-        let why = Why::of(whom, &row(Some(2), Some(1)), facts, &hosts, &rings, Some(5));
+        let why = Why::of(
+            whom,
+            &row(Some(2), Some(1)),
+            facts,
+            &backends,
+            &rings,
+            Some(5),
+        );
         assert_eq!(
-            (why.current_state, why.current_vhosts),
+            (why.current_state, why.current_weight),
             (Some("down"), Some(100))
         );
         assert_eq!((why.expires, why.last_refresh), (Some(9), Some(4)));

@@ -1,4 +1,4 @@
-//! Backends and directors that a request names.
+//! Backends and proxies that a request names.
 
 use std::net::IpAddr;
 
@@ -9,7 +9,7 @@ use homing_wire::dns_name::DnsName;
 use homing_wire::identity::BackendId;
 use homing_wire::name_text::prefixed_name;
 
-/// An address of a backend or director.
+/// An address of a backend or proxy.
 ///
 /// # Errors
 /// It is none.
@@ -46,7 +46,7 @@ pub fn listed_name(backends: &[Option<BackendView>], text: &str) -> Option<DnsNa
     let name = prefixed_name(text).unwrap_or_else(|| text.parse()).ok()?;
     let id = BackendId::of_name(&name);
     let mut listed = backends.iter().flatten();
-    listed.any(|backend| backend.ip == id).then_some(name)
+    listed.any(|backend| backend.id == id).then_some(name)
 }
 
 /// The backend with a host name, or that there are several. `None`: there is none.
@@ -61,7 +61,7 @@ pub fn named(backends: &[Option<BackendView>], name: &str) -> Option<Result<Back
     let mut all = backends.iter().flatten().filter(is_named);
     let first = all.next()?;
     Some(match all.next() {
-        None => Ok(first.ip),
+        None => Ok(first.id),
         Some(_) => Err(Problem::bad(format!(
             "{name} is several backends: give the address of one"
         ))),
@@ -76,7 +76,7 @@ mod tests {
     #[test]
     fn a_backend_is_found_by_its_name_if_it_is_one() {
         let backend = |last: u8, name: &str| BackendView {
-            ip: [10, 0, 0, last].into(),
+            id: [10, 0, 0, last].into(),
             locator: Some([10, 0, 0, last].into()),
             name: Some(name.into()),
             suffix: Box::default(),

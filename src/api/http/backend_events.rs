@@ -25,40 +25,40 @@ pub fn changes(
     now: &Snapshot,
     marks: &[MarkLine],
 ) -> Vec<(&'static str, String)> {
-    fn find(snapshot: &Snapshot, ip: BackendId) -> Option<&BackendView> {
-        snapshot.backends.iter().flatten().find(|it| it.ip == ip)
+    fn find(snapshot: &Snapshot, id: BackendId) -> Option<&BackendView> {
+        snapshot.backends.iter().flatten().find(|it| it.id == id)
     }
     let mut changes: BTreeMap<Change, Vec<String>> = BTreeMap::new();
-    let mut add = |level, verb, what, ip| {
+    let mut add = |level, verb, what, id| {
         let change = Change { level, verb, what };
-        changes.entry(change).or_default().push(ip_text(ip));
+        changes.entry(change).or_default().push(ip_text(id));
     };
     for backend in now.backends.iter().flatten() {
-        let (ip, shown) = (backend.ip, backend.shown);
-        let Some(old) = find(before, ip).map(|it| it.shown) else {
-            let what = format!("new, with weight {}", shown.vhosts);
-            add("info", ["is", "are"], what, ip);
+        let (id, shown) = (backend.id, backend.shown);
+        let Some(old) = find(before, id).map(|it| it.shown) else {
+            let what = format!("new, with weight {}", shown.weight);
+            add("info", ["is", "are"], what, id);
             continue;
         };
         if old.down != shown.down {
-            let mark = marks.iter().find(|line| line.ip == ip);
+            let mark = marks.iter().find(|line| line.backend == id);
             let by = match mark.is_some_and(|line| is_by_health(line.mark, shown)) {
                 true => " by health",
                 false => "",
             };
             match shown.down {
-                true => add("warning", ["is", "are"], format!("down{by}"), ip),
-                false => add("info", ["is", "are"], format!("up{by}"), ip),
+                true => add("warning", ["is", "are"], format!("down{by}"), id),
+                false => add("info", ["is", "are"], format!("up{by}"), id),
             }
         }
-        if old.vhosts != shown.vhosts {
-            let what = format!("weight {}, after {}", shown.vhosts, old.vhosts);
-            add("info", ["has", "have"], what, ip);
+        if old.weight != shown.weight {
+            let what = format!("weight {}, after {}", shown.weight, old.weight);
+            add("info", ["has", "have"], what, id);
         }
     }
     let gone = before.backends.iter().flatten();
-    for backend in gone.filter(|it| find(now, it.ip).is_none()) {
-        add("warning", ["was", "were"], "removed".to_owned(), backend.ip);
+    for backend in gone.filter(|it| find(now, it.id).is_none()) {
+        add("warning", ["was", "were"], "removed".to_owned(), backend.id);
     }
     changes.iter().flat_map(|it| events(it.0, it.1)).collect()
 }

@@ -17,7 +17,7 @@ pub const SAMPLES_MAX: usize = 150;
 
 /// Upper ends of the bands of latency in microseconds; one band more has all that is above.
 pub type Bands = [u64; 12];
-/// For a director, which answers a lookup in microseconds.
+/// For a proxy, which answers a lookup in microseconds.
 const LOOKUP_BANDS: Bands = [
     20, 50, 100, 200, 500, 1_000, 2_000, 5_000, 10_000, 50_000, 200_000, 1_000_000,
 ];

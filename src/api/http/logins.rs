@@ -24,13 +24,17 @@ pub struct Logins {
     /// The backends by tag.
     pub tags: Vec<Tag>,
     /// Proxies that there should be, this one included.
-    pub directors: u32,
+    #[serde(rename = "directors")]
+    pub proxies: u32,
     /// Those that are heard.
-    pub directors_heard: u32,
+    #[serde(rename = "directors_heard")]
+    pub proxies_heard: u32,
     /// Those that are not.
-    pub directors_missing: Vec<String>,
+    #[serde(rename = "directors_missing")]
+    pub proxies_missing: Vec<String>,
     /// Those that respond, and reject this one or cannot be authenticated.
-    pub directors_refusing: Vec<String>,
+    #[serde(rename = "directors_refusing")]
+    pub proxies_refusing: Vec<String>,
     /// An authenticated majority rejects this named proxy, so it serves no clients.
     pub excluded: bool,
     /// Other proxies that reject clients after `homing proxy drain`.
@@ -66,24 +70,27 @@ pub struct Fencing {
     /// Seconds that it still lasts; 0: this proxy is fenced.
     pub lease_seconds: u64,
     /// Proxies in the ring with this one, itself included.
-    pub directors_present: usize,
+    #[serde(rename = "directors_present")]
+    pub proxies_present: usize,
     /// Proxies outside of the ring that may still hold a lease. Moves wait for them.
-    pub directors_awaited: Vec<String>,
+    #[serde(rename = "directors_awaited")]
+    pub proxies_awaited: Vec<String>,
     /// Users whose moves wait.
     pub moves_held: usize,
     /// Proxies that serve without a lease: older ones, and those with fencing off. They make the promise void.
-    pub directors_unfenced: Vec<String>,
+    #[serde(rename = "directors_unfenced")]
+    pub proxies_unfenced: Vec<String>,
 }
 
 impl Fencing {
     fn of(status: &FencingStatus) -> Fencing {
-        let address = |director: &MemberId| director.released_form().to_string();
+        let address = |proxy: &MemberId| proxy.released_form().to_string();
         Fencing {
             lease_seconds: status.lease_secs,
-            directors_present: status.present,
-            directors_awaited: status.awaited.iter().map(address).collect(),
+            proxies_present: status.present,
+            proxies_awaited: status.awaited.iter().map(address).collect(),
             moves_held: status.held_moves,
-            directors_unfenced: status.unfenced.iter().map(address).collect(),
+            proxies_unfenced: status.unfenced.iter().map(address).collect(),
         }
     }
 }
@@ -163,10 +170,10 @@ impl Logins {
             reasons: availability.objections.iter().map(reason).collect(),
             at: at.0,
             tags: facts.tags.iter().map(tag).collect(),
-            directors: facts.ring.directors,
-            directors_heard: facts.ring.directors.saturating_sub(missing),
-            directors_missing: facts.ring.missing.clone(),
-            directors_refusing: refusing.map(|id| id.released_form().to_string()).collect(),
+            proxies: facts.ring.proxies,
+            proxies_heard: facts.ring.proxies.saturating_sub(missing),
+            proxies_missing: facts.ring.missing.clone(),
+            proxies_refusing: refusing.map(|id| id.released_form().to_string()).collect(),
             excluded: facts.ring.split.is_excluded,
             proxies_left: facts.ring.absent.clone(),
             votes_missing: facts.no_quorum.map_or(0, |it| it.needed - it.votes),

@@ -7,7 +7,7 @@
 //! | [`routes`] | how a route is described |
 //! | [`openapi`] | the description of the JSON interface |
 //! | [`problem`] | what is answered instead of a document |
-//! | [`addresses`] | backends and directors that a request names |
+//! | [`addresses`] | backends and proxies that a request names |
 //! | [`paging`] | lists that come in parts |
 //! | [`documents`] | the documents that only this interface has |
 //! | [`logins`] | the documents about logins |
@@ -18,8 +18,8 @@
 //! | [`history`] | logins and latencies of the last minutes |
 //! | [`page`] | the dashboard |
 //!
-//! Pure, as `core` is. The listener, TLS and the conversation with the director are
-//! in `homing_operator::http_io`.
+//! Pure, as `core` is. The listener, TLS and the conversation with the proxy are
+//! in `homing_admin::http_io`.
 
 pub mod addresses;
 pub mod backend_events;

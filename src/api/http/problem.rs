@@ -61,8 +61,8 @@ impl Problem {
         Problem::new(404, Fault::Client, detail)
     }
 
-    /// This director cannot do it.
-    pub fn director(detail: impl ToString) -> Problem {
+    /// This proxy cannot do it.
+    pub fn proxy(detail: impl ToString) -> Problem {
         Problem::new(500, Fault::Director, detail)
     }
 
@@ -70,7 +70,7 @@ impl Problem {
     pub fn of_reply(reply: Reply, what: &str) -> Problem {
         let text = reply.text();
         match reply {
-            Reply::Ok => Problem::director("a command succeeded and was taken for a failure"),
+            Reply::Ok => Problem::proxy("a command succeeded and was taken for a failure"),
             Reply::NotFound => Problem::not_found(format!("{what}: not found")),
             Reply::TryAgain => Problem::new(
                 409,
@@ -85,7 +85,7 @@ impl Problem {
                      made or not; /api/v1/backends and /api/v1/ring show it"
                 ),
             ),
-            Reply::TooManyVhosts => {
+            Reply::WeightTooHigh => {
                 Problem::new(422, Fault::Client, format!("{what}: {text}: at most 1000"))
             }
             Reply::TagCannotChange => Problem::new(
@@ -134,12 +134,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_refusal_of_the_director_has_a_status_that_is_none_of_success() {
+    fn every_refusal_of_the_proxy_has_a_status_that_is_none_of_success() {
         for reply in [
             Reply::NotFound,
             Reply::TryAgain,
             Reply::SyncTimedOut,
-            Reply::TooManyVhosts,
+            Reply::WeightTooHigh,
             Reply::TagCannotChange,
             Reply::BeingUpdated,
         ] {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::events::{self, Events};
 use crate::command_text::{command_text, operator_text};
-use crate::last_order::LastOrders;
+use crate::last_command::LastCommands;
 use homing_core::log_limit::LogLimit;
 use homing_core::ring::{Change, Event, Kick, Level};
 use homing_core::{Mono, Wall};
@@ -24,9 +24,9 @@ pub struct Counts {
     pub not_ended: u64,
     /// Moves given up.
     pub move_timeouts: u64,
-    /// Users that two directors had placed differently.
+    /// Users that two proxies had placed differently.
     pub double_placements: u64,
-    /// Times that the directors began to disagree.
+    /// Times that the proxies began to disagree.
     pub desyncs: u64,
     /// What happened, by cause.
     pub events: BTreeMap<&'static str, u64>,
@@ -63,7 +63,7 @@ pub struct RingRecord {
     /// Why sessions could not be ended the last time.
     unended: String,
     events: Events,
-    orders: LastOrders,
+    orders: LastCommands,
     unreachable: BTreeMap<MemberId, Wall>,
     limits: BTreeMap<&'static str, LogLimit>,
 }
@@ -105,12 +105,12 @@ impl RingRecord {
         (self.counts.not_ended, self.unended.clone())
     }
 
-    /// An operator has given a command at the director `at`. `text`: who, a colon, and the admin line.
+    /// An operator has given a command at the proxy `at`. `text`: who, a colon, and the admin line.
     pub fn ordered(&mut self, text: &str, at: MemberId, wall: Wall, mono: Mono) {
         self.note_command(text, text, at, wall, mono);
     }
 
-    /// `logged`: `text` as the log has it, with the director if that is another one.
+    /// `logged`: `text` as the log has it, with the proxy if that is another one.
     fn note_command(&mut self, text: &str, logged: &str, at: MemberId, wall: Wall, mono: Mono) {
         let (client, words) = text.split_once(": ").unwrap_or(("", text));
         let operator = operator_text(client, at);
@@ -124,22 +124,21 @@ impl RingRecord {
         );
     }
 
-    /// These directors are not heard now. Call it every second.
+    /// These proxies are not heard now. Call it every second.
     pub fn note_unreachable(&mut self, missing: &BTreeSet<MemberId>, wall: Wall) {
-        self.unreachable
-            .retain(|director, _| missing.contains(director));
-        for &director in missing {
-            self.unreachable.entry(director).or_insert(wall);
+        self.unreachable.retain(|proxy, _| missing.contains(proxy));
+        for &proxy in missing {
+            self.unreachable.entry(proxy).or_insert(wall);
         }
     }
 
-    /// The directors that are not heard, and since when.
+    /// The proxies that are not heard, and since when.
     pub fn unreachable(&self) -> &BTreeMap<MemberId, Wall> {
         &self.unreachable
     }
 
     /// What operators have changed last.
-    pub fn orders(&self) -> LastOrders {
+    pub fn orders(&self) -> LastCommands {
         self.orders.clone()
     }
 
@@ -153,14 +152,14 @@ impl RingRecord {
             Event::NotSynced => counts.desyncs += 1,
             _ => {}
         }
-        if let Event::OrderedAt(director, text) = event {
+        if let Event::OrderedAt(proxy, text) = event {
             let logged = event.to_string().replacen("admin client ", "", 1);
-            return self.note_command(text, &logged, *director, wall, mono);
+            return self.note_command(text, &logged, *proxy, wall, mono);
         }
         // Changes of backends are seen in the snapshot, no matter who made them.
         if !matches!(
             event,
-            Event::Ordered(Change::Vhosts { .. } | Change::UpDown { .. })
+            Event::Ordered(Change::Weight { .. } | Change::UpDown { .. })
         ) {
             let text = event.to_string();
             self.say(event.level(), event.cause(), &text, wall, mono);
@@ -233,9 +232,9 @@ mod tests {
         record.happened(&Event::NotSynced, wall, mono);
         record.happened(&Event::Synced(9), wall, mono);
         let change = Change::UpDown {
-            ip: [10, 0, 0, 1].into(),
+            backend: [10, 0, 0, 1].into(),
             down: true,
-            vhosts: 1,
+            weight: 1,
             since: wall,
             by: Asker::Operator,
         };

@@ -18,7 +18,8 @@ use homing_wire::identity::BackendId;
 #[serde(deny_unknown_fields)]
 pub struct NewBackend {
     /// Its weight, 0 to 1000; without: the one that it has, or 100.
-    pub vhosts: Option<u32>,
+    #[serde(rename = "vhosts")]
+    pub weight: Option<u32>,
     /// Its tag; without: none, or the one that it has.
     pub tag: Option<String>,
 }
@@ -28,32 +29,33 @@ pub struct NewBackend {
 #[serde(deny_unknown_fields)]
 pub struct NewWeight {
     /// 0 to 1000.
-    pub vhosts: u32,
+    #[serde(rename = "vhosts")]
+    pub weight: u32,
 }
 
 impl NewBackend {
     /// Its command for one backend. An empty tag is none. `name`: that of a named backend.
-    pub fn command(&self, ip: BackendId, name: Option<DnsName>) -> Command {
+    pub fn command(&self, backend: BackendId, name: Option<DnsName>) -> Command {
         let tag = self.tag.as_ref().filter(|tag| !tag.is_empty());
-        let (tag, vhosts) = (tag.map(Into::into), self.vhosts);
+        let (tag, weight) = (tag.map(Into::into), self.weight);
         Command::HostSet(Weight {
-            ip,
+            backend,
             name,
             tag,
-            vhosts,
+            weight,
         })
     }
 }
 
 impl NewWeight {
     /// Its command for one backend.
-    pub fn command(&self, ip: BackendId) -> Command {
-        let (tag, vhosts) = (None, Some(self.vhosts));
+    pub fn command(&self, backend: BackendId) -> Command {
+        let (tag, weight) = (None, Some(self.weight));
         Command::HostUpdate(Weight {
-            ip,
+            backend,
             name: None,
             tag,
-            vhosts,
+            weight,
         })
     }
 }
@@ -72,33 +74,33 @@ pub struct Done {
 
 /// Sends a command about a backend, and names the tags that it leaves without one for new users.
 pub async fn change<C: Conversation>(
-    director: &mut C,
-    ip: BackendId,
+    proxy: &mut C,
+    backend: BackendId,
     command: Command,
 ) -> Result<Done, C::Fault> {
-    let before = tags_in_service(&director.hosts().await?);
-    let ended = Ended::of(director.long_command(command, None).await?);
+    let before = tags_in_service(&proxy.hosts().await?);
+    let ended = Ended::of(proxy.long_command(command, None).await?);
     // The change is made, whatever comes of this question.
-    let left = match director.hosts().await {
+    let left = match proxy.hosts().await {
         Ok(after) => left_without(&before, &after),
         Err(_) => Vec::new(),
     };
     Ok(Done {
-        address: ip_text(ip),
+        address: ip_text(backend),
         ended,
         tags_without_backend: left.iter().map(|tag| lossy(tag)).collect(),
     })
 }
 
 /// Gives a backend new users again. A drain of it ends, which gives it its weight back.
-pub async fn up<C: Conversation>(director: &mut C, ip: BackendId) -> Result<Done, C::Fault> {
-    // Not the director's own doing: poolmon, which knows of no drains, says the same when a backend answers again.
-    let drains = match director.is_homing().await? {
-        true => director.rows::<DrainRow>(&Command::DrainList).await?,
+pub async fn up<C: Conversation>(proxy: &mut C, backend: BackendId) -> Result<Done, C::Fault> {
+    // Not the proxy's own doing: poolmon, which knows of no drains, says the same when a backend answers again.
+    let drains = match proxy.is_homing().await? {
+        true => proxy.rows::<DrainRow>(&Command::DrainList).await?,
         false => Vec::new(),
     };
-    if drains.iter().any(|drain| drain.ip == ip) {
-        let done = change(director, ip, Command::DrainCancel(ip)).await?;
+    if drains.iter().any(|drain| drain.backend == backend) {
+        let done = change(proxy, backend, Command::DrainCancel(backend)).await?;
         // A drain that another command has just ended is no obstacle.
         if !matches!(
             done.ended.reply,
@@ -107,5 +109,5 @@ pub async fn up<C: Conversation>(director: &mut C, ip: BackendId) -> Result<Done
             return Ok(done);
         }
     }
-    change(director, ip, Command::HostUp(ip)).await
+    change(proxy, backend, Command::HostUp(backend)).await
 }

@@ -1,4 +1,4 @@
-//! A conversation with a director (docs/protocol/admin.md).
+//! A conversation with a proxy (docs/protocol/admin.md).
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -8,9 +8,9 @@ use crate::requests::{ApiError, TypedRequest};
 use crate::response::{Response, Row};
 use homing_wire::admin::{Command, Fact, Host, TextArg, User};
 
-/// A connection to a director that has greeted. It may wait by blocking: its futures are ready at once then.
+/// A connection to a proxy that has greeted. It may wait by blocking: its futures are ready at once then.
 pub trait Conversation: Send {
-    /// Why the director cannot be asked, or does not answer.
+    /// Why the proxy cannot be asked, or does not answer.
     type Fault;
     /// How often sessions are counted before a command, while others count too. The command waits for that.
     const COUNTS_BEFORE: u32;
@@ -26,21 +26,21 @@ pub trait Conversation: Send {
         command: &Command,
     ) -> impl Future<Output = Result<Response, Self::Fault>> + Send;
 
-    /// A command that may take long. `gentle`: it ends each session when nothing is under way in it, and all after this
+    /// A command that may take long. `graceful`: it ends each session when nothing is under way in it, and all after this
     /// many seconds.
     fn long_command(
         &mut self,
         command: Command,
-        gentle: Option<u32>,
+        graceful: Option<u32>,
     ) -> impl Future<Output = Result<Response, Self::Fault>> + Send;
 
-    /// Whether the director is a Homing.
+    /// Whether the proxy is a Homing.
     fn is_homing(&mut self) -> impl Future<Output = Result<bool, Self::Fault>> + Send;
 
     /// Lets time pass.
     fn pause(&mut self, time: Duration) -> impl Future<Output = ()> + Send;
 
-    /// The director said something that no director should.
+    /// The proxy said something that no proxy should.
     fn unexpected(&self, what: &dyn Display) -> Self::Fault;
 
     /// Something that people may want to know; the command goes on.
@@ -57,7 +57,7 @@ pub trait Conversation: Send {
         }
     }
 
-    /// A typed request, to a director that is known to read them. The inner error is the handler's.
+    /// A typed request, to a proxy that is known to read them. The inner error is the handler's.
     fn typed<R: TypedRequest>(
         &mut self,
         request: R,
@@ -82,7 +82,7 @@ pub trait Conversation: Send {
     }
 
     /// What Homing adds to the lookup of a user; Dovecot adds nothing. Those of user hash 0 name the commands that
-    /// the director knows (docs/protocol/admin.md, questions to homing only).
+    /// the proxy knows (docs/protocol/admin.md, questions to homing only).
     fn facts(&mut self, user: User) -> impl Future<Output = Result<Vec<Fact>, Self::Fault>> + Send {
         async {
             let (tag, why) = (TextArg::default(), true);

@@ -19,7 +19,8 @@ pub struct DrainRequest {
     /// Users a second; without: the rate at which all could leave in half of the time of `gentle`.
     pub rate: Option<NonZeroU32>,
     /// Graceful: wait until each user's sessions are idle, this many seconds at most.
-    pub gentle: Option<NonZeroU32>,
+    #[serde(rename = "gentle")]
+    pub graceful: Option<NonZeroU32>,
 }
 
 /// How fast the users of a backend leave.
@@ -35,33 +36,38 @@ impl DrainRequest {
     /// `None`: the request does not say how fast users leave.
     pub fn pace(&self) -> Option<Pace> {
         // The other half of the time is for users whose sessions are busy when their turn comes.
-        let gentle = self.gentle.map(|it| Pace::Within(u64::from(it.get() / 2)));
-        self.rate.map(Pace::Rate).or(gentle)
+        let graceful = self
+            .graceful
+            .map(|it| Pace::Within(u64::from(it.get() / 2)));
+        self.rate.map(Pace::Rate).or(graceful)
     }
 }
 
-/// Begins a drain, or changes its pace. `gentle`: as in [`Conversation::long_command`], for each user.
+/// Begins a drain, or changes its pace. `graceful`: as in [`Conversation::long_command`], for each user.
 pub async fn begin<C: Conversation>(
-    director: &mut C,
-    ip: BackendId,
+    proxy: &mut C,
+    backend: BackendId,
     pace: Pace,
-    gentle: Option<NonZeroU32>,
+    graceful: Option<NonZeroU32>,
 ) -> Result<Done, C::Fault> {
     let rate = match pace {
         Pace::Rate(rate) => rate,
         Pace::Within(seconds) => {
-            let hosts = director.hosts().await?;
-            rate_for(users_of(&hosts, ip).unwrap_or(0), seconds)
+            let backends = proxy.hosts().await?;
+            rate_for(users_of(&backends, backend).unwrap_or(0), seconds)
         }
     };
     let rate = rate.min(NonZeroU32::new(MAX_RATE).unwrap_or(NonZeroU32::MAX));
-    let command = Command::DrainBegin { ip, rate }.gently(gentle.map(Into::into));
-    change(director, ip, command).await
+    let command = Command::DrainBegin { backend, rate }.gracefully(graceful.map(Into::into));
+    change(proxy, backend, command).await
 }
 
 /// How many users a backend has; `None`: it is not in the list.
-pub fn users_of(hosts: &[Host], ip: BackendId) -> Option<u64> {
-    hosts.iter().find(|host| host.ip == ip).map(|it| it.users)
+pub fn users_of(backends: &[Host], backend: BackendId) -> Option<u64> {
+    backends
+        .iter()
+        .find(|row| row.id == backend)
+        .map(|it| it.users)
 }
 
 /// The rate, in users a second, at which all of them have left after `seconds`.

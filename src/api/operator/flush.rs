@@ -23,7 +23,8 @@ pub struct FlushRequest {
     /// Maximum number of concurrent moves; without: `director_max_parallel_moves`.
     pub max_parallel: Option<NonZeroU32>,
     /// Graceful: wait until each user's sessions are idle, this many seconds at most.
-    pub gentle: Option<NonZeroU32>,
+    #[serde(rename = "gentle")]
+    pub graceful: Option<NonZeroU32>,
 }
 
 /// What came of it.
@@ -33,7 +34,7 @@ pub struct Flush {
     pub before: Vec<Host>,
     /// The backends afterwards; empty while the flush is under way.
     pub after: Vec<Host>,
-    /// What the director said, and what has become of sessions.
+    /// What the proxy said, and what has become of sessions.
     pub ended: Ended,
 }
 
@@ -55,27 +56,30 @@ pub struct Flushed {
 
 /// Flushes one backend or all. `counts`: as in [`super::users::kick`].
 pub async fn flush<C: Conversation>(
-    director: &mut C,
-    host: Option<BackendId>,
+    proxy: &mut C,
+    backend: Option<BackendId>,
     request: &FlushRequest,
     counts: bool,
 ) -> Result<Flush, C::Fault> {
     let FlushRequest {
         force,
         max_parallel,
-        gentle,
+        graceful,
     } = *request;
     let command = match force {
-        true => Command::HostFlush(host),
-        false => Command::HostResetUsers { host, max_parallel },
+        true => Command::HostFlush(backend),
+        false => Command::HostResetUsers {
+            backend,
+            max_parallel,
+        },
     };
-    let before = director.hosts().await?;
-    let whose = (counts && !force).then_some(Whose::Backend(host));
-    let ended = end_sessions(director, command, gentle, whose).await?;
+    let before = proxy.hosts().await?;
+    let whose = (counts && !force).then_some(Whose::Backend(backend));
+    let ended = end_sessions(proxy, command, graceful, whose).await?;
     let after = match ended.reply.is_under_way() {
         // This conversation waits for the flush, or its process is being upgraded.
         true => Vec::new(),
-        false => director.hosts().await?,
+        false => proxy.hosts().await?,
     };
     Ok(Flush {
         before,
@@ -86,14 +90,16 @@ pub async fn flush<C: Conversation>(
 
 impl Flush {
     /// What it did to one backend, or to all.
-    pub fn of(&self, host: Option<BackendId>) -> Flushed {
-        let users = |hosts: &[Host]| {
-            let meant = hosts.iter().filter(|it| host.is_none_or(|ip| ip == it.ip));
+    pub fn of(&self, row: Option<BackendId>) -> Flushed {
+        let users = |backends: &[Host]| {
+            let meant = backends
+                .iter()
+                .filter(|it| row.is_none_or(|backend| backend == it.id));
             let sum = meant.map(|it| it.users).reduce(|sum, users| sum + users);
-            sum.or(host.is_none().then_some(0))
+            sum.or(row.is_none().then_some(0))
         };
         Flushed {
-            address: host.map(ip_text),
+            address: row.map(ip_text),
             users_before: users(&self.before),
             users_after: users(&self.after),
             ended: self.ended.clone(),
@@ -101,16 +107,16 @@ impl Flush {
     }
 
     /// What it did to each backend that it was about. Sessions of all are counted together.
-    pub fn of_each(&self, host: Option<BackendId>) -> Vec<Flushed> {
+    pub fn of_each(&self, backend: Option<BackendId>) -> Vec<Flushed> {
         let of = |it: &Host| Flushed {
             ended: Ended {
-                unconfirmed_directors: self.ended.unconfirmed_directors.clone(),
+                unconfirmed_proxies: self.ended.unconfirmed_proxies.clone(),
                 ..Ended::of(self.ended.reply.clone())
             },
-            ..self.of(Some(it.ip))
+            ..self.of(Some(it.id))
         };
-        match host {
-            Some(_) => vec![self.of(host)],
+        match backend {
+            Some(_) => vec![self.of(backend)],
             None => self.before.iter().map(of).collect(),
         }
     }

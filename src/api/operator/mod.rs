@@ -3,14 +3,14 @@
 //!
 //! | module | what it is about |
 //! |---|---|
-//! | [`conversation`] | what is asked of the connection to a director |
+//! | [`conversation`] | what is asked of the connection to a proxy |
 //! | [`sessions`] | sessions that a command ends |
 //! | [`backends`] | changes of one backend |
 //! | [`users`] | moves and kicks |
 //! | [`suspensions`] | a user is suspended or resumed |
 //! | [`flush`] | users leave a backend |
 //! | [`drain`] | they leave it gradually |
-//! | [`ring`] | directors of the ring |
+//! | [`ring`] | proxies of the ring |
 //! | [`plan`] | what a change of backends would move |
 //! | [`why`] | why a user is where it is |
 //! | [`user_summary`] | whether a user can log in |

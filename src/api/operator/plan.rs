@@ -9,7 +9,7 @@ use homing_core::ip_text::ip_text;
 use homing_wire::admin::{Command, Host, UserRow};
 use homing_wire::identity::BackendId;
 
-/// The backends and users of a director.
+/// The backends and users of a proxy.
 #[derive(Clone, Debug)]
 pub struct Lists {
     hosts: Vec<Host>,
@@ -25,31 +25,36 @@ pub struct PlannedChange {
     /// The backends that it is about.
     pub addresses: Vec<String>,
     /// The weight that they would get.
-    pub vhosts: Option<u32>,
+    #[serde(rename = "vhosts")]
+    pub weight: Option<u32>,
     /// Its effect.
     #[serde(flatten)]
     pub plan: Plan,
 }
 
-/// Asks a director for its lists.
-pub async fn lists<C: Conversation>(director: &mut C) -> Result<Lists, C::Fault> {
+/// Asks a proxy for its lists.
+pub async fn lists<C: Conversation>(proxy: &mut C) -> Result<Lists, C::Fault> {
     Ok(Lists {
-        hosts: director.hosts().await?,
-        users: director.rows::<UserRow>(&Command::UserList(None)).await?,
+        hosts: proxy.hosts().await?,
+        users: proxy.rows::<UserRow>(&Command::UserList(None)).await?,
     })
 }
 
 impl Lists {
     /// Plans the same change of one backend or several. It takes some ten nanoseconds for each user.
-    pub fn plan(&self, ips: &[BackendId], change: &Change) -> Result<PlannedChange, PlanError> {
+    pub fn plan(
+        &self,
+        backends: &[BackendId],
+        change: &Change,
+    ) -> Result<PlannedChange, PlanError> {
         let mut then = self.hosts.clone();
-        for &ip in ips {
-            then = plan::changed(&then, ip, change)?;
+        for &backend in backends {
+            then = plan::changed(&then, backend, change)?;
         }
         Ok(PlannedChange {
             change: change.word(),
-            addresses: ips.iter().copied().map(ip_text).collect(),
-            vhosts: change.vhosts(),
+            addresses: backends.iter().copied().map(ip_text).collect(),
+            weight: change.weight(),
             plan: plan::plan(&self.hosts, &then, &self.users)?,
         })
     }

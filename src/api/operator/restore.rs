@@ -30,27 +30,25 @@ pub struct Restored {
 }
 
 /// The backends, with the weights that operators have given them.
-async fn hosts<C: Conversation>(director: &mut C) -> Result<Vec<Host>, C::Fault> {
-    let hosts = director.hosts().await?;
+async fn hosts<C: Conversation>(proxy: &mut C) -> Result<Vec<Host>, C::Fault> {
+    let backends = proxy.hosts().await?;
     // Dovecot's director gives no weight by itself, and does not know the question.
-    if !director.is_homing().await? {
-        return Ok(hosts);
+    if !proxy.is_homing().await? {
+        return Ok(backends);
     }
-    let health = director.rows::<HealthRow>(&Command::HealthList).await?;
-    Ok(with_operators_weights(hosts, &health))
+    let health = proxy.rows::<HealthRow>(&Command::HealthList).await?;
+    Ok(with_operators_weights(backends, &health))
 }
 
 /// The backends as a dump. The inner error: a tag is no text.
-pub async fn dump<C: Conversation>(director: &mut C) -> Result<Result<Dump, DumpError>, C::Fault> {
-    let hosts = hosts(director).await?;
-    let removed = director
-        .rows::<RemovedHost>(&Command::HostListRemoved)
-        .await?;
-    Ok(Dump::of(&hosts, &removed))
+pub async fn dump<C: Conversation>(proxy: &mut C) -> Result<Result<Dump, DumpError>, C::Fault> {
+    let backends = hosts(proxy).await?;
+    let removed = proxy.rows::<RemovedHost>(&Command::HostListRemoved).await?;
+    Ok(Dump::of(&backends, &removed))
 }
 
-/// Makes a director's backends those of a dump. `dry_run`: only finds the differences. `tell` gets each step with the
-/// director's reply, and returns the reply as text. `None`: nothing was sent.
+/// Makes a proxy's backends those of a dump. `dry_run`: only finds the differences. `tell` gets each step with the
+/// proxy's reply, and returns the reply as text. `None`: nothing was sent.
 pub async fn restore<C: Conversation, F: Future<Output = Result<C, C::Fault>>>(
     connect: impl Fn() -> F,
     dump: &Dump,
@@ -58,19 +56,19 @@ pub async fn restore<C: Conversation, F: Future<Output = Result<C, C::Fault>>>(
     dry_run: bool,
     mut tell: impl FnMut(&Step, Option<Response>) -> Result<Option<String>, C::Fault>,
 ) -> Result<Restored, C::Fault> {
-    let mut director = connect().await?;
-    let now = hosts(&mut director).await?;
+    let mut proxy = connect().await?;
+    let now = hosts(&mut proxy).await?;
     let (all, others) = (dump.steps(&now, remove_others), dump.others(&now));
     // Dovecot's director takes one command at a time.
-    let most = match dry_run || !director.is_homing().await? {
+    let most = match dry_run || !proxy.is_homing().await? {
         true => 1,
         false => C::RESTORES_BY.min(all.len()),
     };
-    let mut directors = vec![director];
-    while directors.len() < most
+    let mut proxies = vec![proxy];
+    while proxies.len() < most
         && let Ok(another) = connect().await
     {
-        directors.push(another);
+        proxies.push(another);
     }
     let mut restored = Restored {
         steps: Vec::new(),
@@ -78,19 +76,19 @@ pub async fn restore<C: Conversation, F: Future<Output = Result<C, C::Fault>>>(
     };
     let mut left = &all[..];
     while !left.is_empty() {
-        // Those of different backends together: the director has them agreed on in one round of its ring.
-        let (next, later) = left.split_at(independent(left, directors.len()));
+        // Those of different backends together: the proxy has them agreed on in one round of its ring.
+        let (next, later) = left.split_at(independent(left, proxies.len()));
         left = later;
         let commands = next.iter().map(|step| step.command().filter(|_| !dry_run));
         let commands: Vec<_> = commands.collect();
-        for (command, director) in commands.iter().zip(&mut directors) {
+        for (command, proxy) in commands.iter().zip(&mut proxies) {
             if let Some(command) = command {
-                director.say(command).await?;
+                proxy.say(command).await?;
             }
         }
-        for ((step, command), director) in next.iter().zip(&commands).zip(&mut directors) {
+        for ((step, command), proxy) in next.iter().zip(&commands).zip(&mut proxies) {
             let reply = match command {
-                Some(command) => Some(director.reply(command).await?),
+                Some(command) => Some(proxy.reply(command).await?),
                 None => None,
             };
             let reply = match (step, reply) {

@@ -1,4 +1,4 @@
-//! How many sessions a command has ended, at the login processes of the director that was asked
+//! How many sessions a command has ended, at the login processes of the proxy that was asked
 //! (docs/protocol/admin.md, sessions).
 
 use std::num::NonZeroU32;
@@ -9,7 +9,7 @@ use serde::{Serialize, Serializer};
 
 use super::conversation::Conversation;
 use crate::Response;
-use homing_wire::admin::{Astray, CONFIRMS, Command, Reply, User, Whose};
+use homing_wire::admin::{CONFIRMS, Command, Misplaced, Reply, User, Whose};
 use homing_wire::identity::BackendId;
 
 /// Between two counts, at first; each takes Dovecot a list of all sessions, so it doubles up to the longest.
@@ -17,7 +17,7 @@ const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 /// Counts without a session less, until those that are left are said to have survived.
 const STEADY_COUNTS: u32 = 4;
-/// Sessions that should have ended are looked for again then: the director ends what it finds elsewhere once
+/// Sessions that should have ended are looked for again then: the proxy ends what it finds elsewhere once
 /// more after three seconds, and some Dovecots take that long by themselves.
 const RECOUNT_DELAY: Duration = Duration::from_secs(4);
 /// Counts at most.
@@ -37,14 +37,16 @@ pub struct Ended {
     /// Sessions that are still there.
     pub sessions_survived: Option<u64>,
     /// Those among them that should have ended: their users are elsewhere, and the log has the reason.
-    pub sessions_astray: Option<u64>,
+    #[serde(rename = "sessions_astray")]
+    pub sessions_misplaced: Option<u64>,
     /// Proxies that have not confirmed that the sessions are gone there, as address and port. Absent if nobody was
     /// asked.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub unconfirmed_directors: Option<Vec<String>>,
+    #[serde(rename = "unconfirmed_directors")]
+    pub unconfirmed_proxies: Option<Vec<String>>,
     /// [`Ended::sessions_astray`] with the reason; `None`: nobody has looked for any.
     #[serde(skip)]
-    pub astray: Option<Astray>,
+    pub misplaced: Option<Misplaced>,
 }
 
 fn reply_json<S: Serializer>(reply: &Response, serializer: S) -> Result<S::Ok, S::Error> {
@@ -65,80 +67,78 @@ impl Ended {
             reply,
             sessions_ended: None,
             sessions_survived: None,
-            sessions_astray: None,
-            unconfirmed_directors: None,
-            astray: None,
+            sessions_misplaced: None,
+            unconfirmed_proxies: None,
+            misplaced: None,
         }
     }
 }
 
-/// Sends a command, and says what has become of somebody's sessions. `gentle`: as in [`Conversation::long_command`].
+/// Sends a command, and says what has become of somebody's sessions. `graceful`: as in [`Conversation::long_command`].
 /// `whose`: `None` if nobody counts them, or knows which end.
 pub async fn end_sessions<C: Conversation>(
-    director: &mut C,
+    proxy: &mut C,
     command: Command,
-    gentle: Option<NonZeroU32>,
+    graceful: Option<NonZeroU32>,
     whose: Option<Whose>,
 ) -> Result<Ended, C::Fault> {
-    let is_watching = whose.is_some() && director.is_homing().await?;
+    let is_watching = whose.is_some() && proxy.is_homing().await?;
     // The command is sent all the same if they cannot be counted.
     let before = match whose {
         Some(whose) if is_watching => {
-            count(director, &Command::Sessions(whose), C::COUNTS_BEFORE).await?
+            count(proxy, &Command::Sessions(whose), C::COUNTS_BEFORE).await?
         }
         _ => None,
     };
-    let gentle = gentle.map(u32::from);
-    let mut ended = Ended::of(director.long_command(command, gentle).await?);
+    let graceful = graceful.map(u32::from);
+    let mut ended = Ended::of(proxy.long_command(command, graceful).await?);
     if !is_watching || ended.reply != Response::OK {
         return Ok(ended);
     }
-    ended.unconfirmed_directors = unconfirmed(director).await?;
+    ended.unconfirmed_proxies = unconfirmed(proxy).await?;
     if let Some(before) = before
-        && let Some(left) = left_of(before, director).await?
+        && let Some(left) = left_of(before, proxy).await?
     {
         ended.sessions_ended = Some(before - left);
         ended.sessions_survived = Some(left);
     }
-    ended.astray = match ended.sessions_survived {
+    ended.misplaced = match ended.sessions_survived {
         Some(0) => None,
-        _ => astray(director).await?,
+        _ => misplaced(proxy).await?,
     };
-    ended.sessions_astray = match &ended.astray {
-        Some(astray) => astray.count,
+    ended.sessions_misplaced = match &ended.misplaced {
+        Some(misplaced) => misplaced.count,
         None => ended.sessions_survived.filter(|survived| *survived == 0),
     };
     Ok(ended)
 }
 
-/// Waits until every director that can be reached has ended the sessions of the commands before, or for `move_timeout`.
-/// Returns the others. `None`: this director cannot be asked.
-pub async fn unconfirmed<C: Conversation>(
-    director: &mut C,
-) -> Result<Option<Vec<String>>, C::Fault> {
-    let facts = director.facts(User::Hash(0)).await?;
+/// Waits until every proxy that can be reached has ended the sessions of the commands before, or for `move_timeout`.
+/// Returns the others. `None`: this proxy cannot be asked.
+pub async fn unconfirmed<C: Conversation>(proxy: &mut C) -> Result<Option<Vec<String>>, C::Fault> {
+    let facts = proxy.facts(User::Hash(0)).await?;
     if !facts.iter().any(|fact| fact.0 == CONFIRMS) {
         return Ok(None);
     }
-    Ok(match director.ask(&Command::Confirmations).await? {
-        Response::Unconfirmed(directors) => Some(directors),
+    Ok(match proxy.ask(&Command::Confirmations).await? {
+        Response::Unconfirmed(proxies) => Some(proxies),
         Response::Status(Reply::Ok) => Some(Vec::new()),
         _ => None,
     })
 }
 
 /// Waits until all sessions that were counted have ended, or no more do. Returns how many are left.
-async fn left_of<C: Conversation>(before: u64, director: &mut C) -> Result<Option<u64>, C::Fault> {
+async fn left_of<C: Conversation>(before: u64, proxy: &mut C) -> Result<Option<u64>, C::Fault> {
     let (mut left, mut steady, mut pause) = (before, 0, Duration::ZERO);
     for _ in 0..MAX_COUNTS {
         if left == 0 || steady == STEADY_COUNTS {
             break;
         }
-        director.pause(pause).await;
+        proxy.pause(pause).await;
         pause = (pause * 2).clamp(FIRST_PAUSE, LONGEST_PAUSE);
         let Some(now) = count(
-            director,
-            &Command::SessionsLeft { astray: false },
+            proxy,
+            &Command::SessionsLeft { misplaced: false },
             MAX_COUNTS,
         )
         .await?
@@ -155,22 +155,22 @@ async fn left_of<C: Conversation>(before: u64, director: &mut C) -> Result<Optio
     Ok(Some(left))
 }
 
-/// Sessions that go on although their users have left. `None`: the director does not know.
-async fn astray<C: Conversation>(director: &mut C) -> Result<Option<Astray>, C::Fault> {
+/// Sessions that go on although their users have left. `None`: the proxy does not know.
+async fn misplaced<C: Conversation>(proxy: &mut C) -> Result<Option<Misplaced>, C::Fault> {
     let mut found = None;
     for pause in [Duration::ZERO, RECOUNT_DELAY] {
-        director.pause(pause).await;
+        proxy.pause(pause).await;
         found = match ask_with_retries(
-            director,
-            &Command::SessionsLeft { astray: true },
+            proxy,
+            &Command::SessionsLeft { misplaced: true },
             MAX_COUNTS,
         )
         .await?
         {
-            Response::Astray(astray) => Some(astray),
+            Response::Misplaced(misplaced) => Some(misplaced),
             _ => None,
         };
-        let count = found.as_ref().and_then(|astray| astray.count);
+        let count = found.as_ref().and_then(|misplaced| misplaced.count);
         if count.is_none_or(|count| count == 0) {
             break;
         }
@@ -179,30 +179,30 @@ async fn astray<C: Conversation>(director: &mut C) -> Result<Option<Astray>, C::
 }
 
 /// The same for sessions at one backend.
-pub async fn astray_at<C: Conversation>(
-    director: &mut C,
-    ip: BackendId,
-) -> Result<Option<Astray>, C::Fault> {
-    let whose = Whose::Backend(Some(ip));
-    match count(director, &Command::Sessions(whose), MAX_COUNTS).await? {
+pub async fn misplaced_at<C: Conversation>(
+    proxy: &mut C,
+    backend: BackendId,
+) -> Result<Option<Misplaced>, C::Fault> {
+    let whose = Whose::Backend(Some(backend));
+    match count(proxy, &Command::Sessions(whose), MAX_COUNTS).await? {
         Some(0) => Ok(None),
-        _ => astray(director).await,
+        _ => misplaced(proxy).await,
     }
 }
 
 /// The answer to a question about sessions, which is asked `most` times while others count too.
 async fn ask_with_retries<C: Conversation>(
-    director: &mut C,
+    proxy: &mut C,
     question: &Command,
     most: u32,
 ) -> Result<Response, C::Fault> {
-    let mut response = director.ask(question).await?;
+    let mut response = proxy.ask(question).await?;
     for _ in 1..most {
         if response != Response::Status(Reply::TryAgain) {
             break;
         }
-        director.pause(LONGEST_PAUSE).await;
-        response = director.ask(question).await?;
+        proxy.pause(LONGEST_PAUSE).await;
+        response = proxy.ask(question).await?;
     }
     Ok(response)
 }
@@ -210,16 +210,16 @@ async fn ask_with_retries<C: Conversation>(
 /// How many sessions somebody has, or has left; a Homing remembers them. It is asked `most` times while others count
 /// too. `None`: it cannot tell, and people are told why unless nobody wants a count.
 pub async fn count<C: Conversation>(
-    director: &mut C,
+    proxy: &mut C,
     question: &Command,
     most: u32,
 ) -> Result<Option<u64>, C::Fault> {
-    match ask_with_retries(director, question, most).await? {
+    match ask_with_retries(proxy, question, most).await? {
         Response::Count(count) => return Ok(Some(count)),
         Response::Status(Reply::TryAgain) => {
-            director.remark("sessions are not counted: others are, all the time");
+            proxy.remark("sessions are not counted: others are, all the time");
         }
-        Response::Text(text) => director.remark(&text),
+        Response::Text(text) => proxy.remark(&text),
         _ => {}
     }
     Ok(None)

@@ -1,4 +1,4 @@
-//! A user is suspended or resumed, and all directors confirm it.
+//! A user is suspended or resumed, and all proxies confirm it.
 
 use std::time::Duration;
 
@@ -38,7 +38,8 @@ pub struct SuspensionChanged {
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct UnconfirmedChange {
     /// Its ring address and port.
-    pub director: String,
+    #[serde(rename = "director")]
+    pub proxy: String,
     /// The cause and the remedy.
     pub reason: String,
 }
@@ -47,12 +48,12 @@ type Changed<C> = Result<Result<SuspensionChanged, ApiError>, <C as Conversation
 
 /// Suspends a user, and waits about `limit` for the sessions and the disks.
 pub async fn suspend<C: Conversation>(
-    director: &mut C,
+    proxy: &mut C,
     user: &str,
     request: &SuspendRequest,
     limit: Duration,
 ) -> Changed<C> {
-    match director.typed(RingHomes::default()).await? {
+    match proxy.typed(RingHomes::default()).await? {
         Err(error) => return Ok(Err(error)),
         Ok(report) => {
             if let Some(obstacle) = report.unsupported() {
@@ -60,22 +61,22 @@ pub async fn suspend<C: Conversation>(
             }
         }
     }
-    // As the ring stores it, since directors confirm the reason.
+    // As the ring stores it, since proxies confirm the reason.
     let why = request.why.replace(char::is_control, " ");
     let why = match why.trim() {
         "" => NO_REASON,
         why => why,
     };
-    change(director, user, Some(why), limit).await
+    change(proxy, user, Some(why), limit).await
 }
 
-/// Lifts a suspension, whatever directors are missing.
-pub async fn resume<C: Conversation>(director: &mut C, user: &str, limit: Duration) -> Changed<C> {
-    change(director, user, None, limit).await
+/// Lifts a suspension, whatever proxies are missing.
+pub async fn resume<C: Conversation>(proxy: &mut C, user: &str, limit: Duration) -> Changed<C> {
+    change(proxy, user, None, limit).await
 }
 
 async fn change<C: Conversation>(
-    director: &mut C,
+    proxy: &mut C,
     user: &str,
     why: Option<&str>,
     limit: Duration,
@@ -85,7 +86,7 @@ async fn change<C: Conversation>(
         why: why.map(str::to_owned),
         expected: None,
     };
-    if let Err(error) = director.typed(change).await? {
+    if let Err(error) = proxy.typed(change).await? {
         return Ok(Err(error));
     }
     let question = RingHomes {
@@ -93,14 +94,14 @@ async fn change<C: Conversation>(
         ..RingHomes::default()
     };
     let (mut pause, mut waited) = (FIRST_PAUSE, Duration::ZERO);
-    // A director that is being upgraded misses one question.
+    // A proxy that is being upgraded misses one question.
     let mut was_silent = false;
     loop {
-        director.pause(pause).await;
+        proxy.pause(pause).await;
         waited += pause;
         pause = (pause * 2).min(LONGEST_PAUSE);
-        match director.typed(question.clone()).await? {
-            // A silent director has had seconds to answer, twice.
+        match proxy.typed(question.clone()).await? {
+            // A silent proxy has had seconds to answer, twice.
             Ok(report)
                 if waited >= limit
                     || was_silent && !report.unanswered.is_empty()
@@ -123,7 +124,7 @@ impl SuspensionChanged {
         let user = report.user(0).next().map_or(typed, |it| &it.1.user);
         let obstacles = report.unconfirmed(0, why);
         let unconfirmed = obstacles.iter().map(|it| UnconfirmedChange {
-            director: it.director().to_owned(),
+            proxy: it.proxy().to_owned(),
             reason: it.to_string(),
         });
         SuspensionChanged {

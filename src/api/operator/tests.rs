@@ -1,4 +1,4 @@
-//! Commands to a director that other operators use too.
+//! Commands to a proxy that other operators use too.
 
 use std::collections::VecDeque;
 use std::fmt::Display;
@@ -29,7 +29,7 @@ enum ScriptError {
     Unexpected(String),
 }
 
-/// A director with a script: from all commands so far to its lines. Without any it hangs up.
+/// A proxy with a script: from all commands so far to its lines. Without any it hangs up.
 struct Scripted<S> {
     script: S,
     said: Vec<String>,
@@ -106,15 +106,15 @@ fn a_backend_comes_up_unless_its_drain_goes_on() {
         ("NOTFOUND", "OK", "HOST-UP"),
         ("TRYAGAIN", "TRYAGAIN", "HOMING-DRAIN-CANCEL"),
     ] {
-        let mut director = Scripted::new(|said: &[String]| match said.last()?.as_str() {
+        let mut proxy = Scripted::new(|said: &[String]| match said.last()?.as_str() {
             "HOST-LIST" => Some(UP),
             "HOMING-DRAIN-LIST" => Some(DRAIN),
             "HOMING-DRAIN-CANCEL" => Some(cancelled),
             _ => Some("OK"),
         });
-        let done = now(backends::up(&mut director, BACKEND)).expect("a reply");
+        let done = now(backends::up(&mut proxy, BACKEND)).expect("a reply");
         assert_eq!(done.ended.reply.text(), reply);
-        let mut commands = director.said.iter().filter(|it| !it.ends_with("-LIST"));
+        let mut commands = proxy.said.iter().filter(|it| !it.ends_with("-LIST"));
         assert_eq!(commands.next_back().map(String::as_str), Some(last));
     }
 }
@@ -124,13 +124,13 @@ fn a_drain_has_the_rate_that_its_time_needs() {
     // Three users are there.
     let rate = |users: u32| Pace::Rate(users.try_into().expect("not 0"));
     let four = std::num::NonZeroU32::new(4);
-    for (pace, gentle, command) in [
+    for (pace, graceful, command) in [
         (rate(7), None, "HOMING-DRAIN\t10.0.0.1\t7"),
         (Pace::Within(1), None, "HOMING-DRAIN\t10.0.0.1\t3"),
         (
             DrainRequest {
                 rate: None,
-                gentle: four,
+                graceful: four,
             }
             .pace()
             .expect("a pace"),
@@ -139,47 +139,47 @@ fn a_drain_has_the_rate_that_its_time_needs() {
         ),
         (rate(u32::MAX), None, "HOMING-DRAIN\t10.0.0.1\t100000"),
     ] {
-        let mut director = Scripted::new(|said: &[String]| match said.last()?.as_str() {
+        let mut proxy = Scripted::new(|said: &[String]| match said.last()?.as_str() {
             "HOST-LIST" => Some(UP),
             _ => Some("OK"),
         });
-        let done = now(drain::begin(&mut director, BACKEND, pace, gentle));
+        let done = now(drain::begin(&mut proxy, BACKEND, pace, graceful));
         assert_eq!(done.expect("a reply").ended.reply, Response::OK);
-        let sent = String::from_utf8_lossy(&director.sent);
+        let sent = String::from_utf8_lossy(&proxy.sent);
         let commands: Vec<&str> = sent.lines().filter(|it| *it != "HOST-LIST").collect();
         assert_eq!(commands, [command]);
     }
 }
 
 #[test]
-fn an_order_about_a_director_tells_its_port() {
+fn an_order_about_a_proxy_tells_its_port() {
     for (is_new, port, command) in [
         (true, Some(9090), "DIRECTOR-ADD\t10.0.0.1\t9090\n"),
         (false, None, "DIRECTOR-REMOVE\t10.0.0.1\n"),
     ] {
-        let mut director = Scripted::new(|_: &[String]| Some("OK"));
+        let mut proxy = Scripted::new(|_: &[String]| Some("OK"));
         let changed = now(ring::change(
-            &mut director,
+            &mut proxy,
             BACKEND.released_form(),
             port,
             is_new,
         ));
         let changed = changed.expect("a reply");
         assert_eq!((changed.port, changed.ended.state), (port, "done"));
-        assert_eq!(String::from_utf8_lossy(&director.sent), command);
+        assert_eq!(String::from_utf8_lossy(&proxy.sent), command);
     }
 }
 
 #[test]
 fn a_change_names_the_tags_that_it_leaves_alone_if_it_can() {
     for (after, tags) in [(Some(DOWN), &["t"][..]), (Some(UP), &[]), (None, &[])] {
-        let mut director = Scripted::new(|said: &[String]| match said.len() {
+        let mut proxy = Scripted::new(|said: &[String]| match said.len() {
             1 => Some(UP),
             2 => Some("OK"),
             _ => after,
         });
         let done = now(backends::change(
-            &mut director,
+            &mut proxy,
             BACKEND,
             Command::HostDown(BACKEND),
         ));

@@ -105,6 +105,6 @@ fn failure_sentence(failure: &RingFailure, now: Wall) -> String {
     let ago = rough_duration(now.0.saturating_sub(failure.row.last));
     format!(
         "A login failed {ago} ago at proxy {}: {}.",
-        failure.director, failure.row.text
+        failure.proxy, failure.row.text
     )
 }

@@ -17,8 +17,8 @@ use homing_wire::admin::{
 use homing_wire::identity::BackendId;
 
 /// The tags that are asked about: one, or all that backends have.
-pub fn wanted_tags(tag: Option<&str>, hosts: &[Host]) -> Vec<Vec<u8>> {
-    tag.map_or_else(|| tags(hosts), |tag| vec![tag.as_bytes().to_vec()])
+pub fn wanted_tags(tag: Option<&str>, backends: &[Host]) -> Vec<Vec<u8>> {
+    tag.map_or_else(|| tags(backends), |tag| vec![tag.as_bytes().to_vec()])
 }
 
 /// A tag, where a user is under it, and what only a Homing tells as well.
@@ -26,7 +26,7 @@ pub type Found = (Vec<u8>, LookupRow, Vec<Fact>);
 
 /// Asks where a user is under each tag. `why`: and what a Homing tells as well; from Dovecot nothing.
 pub async fn places<C: Conversation>(
-    director: &mut C,
+    proxy: &mut C,
     user: &User,
     tags: Vec<Vec<u8>>,
     why: bool,
@@ -38,30 +38,27 @@ pub async fn places<C: Conversation>(
             tag: (&tag).into(),
             why,
         };
-        match director.ask(&question).await? {
+        match proxy.ask(&question).await? {
             Response::Lookup(row, facts) => found.push((tag, row, facts)),
             Response::Status(Reply::TryAgain) => {
                 let what = "the proxy cannot hash the name (its director_username_hash)";
-                return Err(director.unexpected(&what));
+                return Err(proxy.unexpected(&what));
             }
-            other => return Err(director.unexpected(&other.unexpected("response to USER-LOOKUP"))),
+            other => return Err(proxy.unexpected(&other.unexpected("response to USER-LOOKUP"))),
         }
     }
     Ok(found)
 }
 
-/// What a director's map and suspensions say of a user. `None`: it has neither.
-pub async fn home<C: Conversation>(
-    director: &mut C,
-    user: &str,
-) -> Result<Option<UserTag>, C::Fault> {
-    let facts = director.facts(User::Hash(0)).await?;
-    home_by(director, &facts, user).await
+/// What a proxy's map and suspensions say of a user. `None`: it has neither.
+pub async fn home<C: Conversation>(proxy: &mut C, user: &str) -> Result<Option<UserTag>, C::Fault> {
+    let facts = proxy.facts(User::Hash(0)).await?;
+    home_by(proxy, &facts, user).await
 }
 
-/// The same, if the director's facts of hash 0 are known.
+/// The same, if the proxy's facts of hash 0 are known.
 pub(super) async fn home_by<C: Conversation>(
-    director: &mut C,
+    proxy: &mut C,
     facts: &[Fact],
     user: &str,
 ) -> Result<Option<UserTag>, C::Fault> {
@@ -69,25 +66,25 @@ pub(super) async fn home_by<C: Conversation>(
         return Ok(None);
     }
     let user = user.to_owned();
-    let found = director.typed(FindTag { user }).await?;
-    found.map(Some).map_err(|error| director.unexpected(&error))
+    let found = proxy.typed(FindTag { user }).await?;
+    found.map(Some).map_err(|error| proxy.unexpected(&error))
 }
 
 /// As [`places`], under one `tag`, or else under those where the user may live by its `home`.
 pub async fn places_at_home<C: Conversation>(
-    director: &mut C,
+    proxy: &mut C,
     (user, home): (&User, Option<&UserTag>),
-    (tag, hosts): (Option<&str>, &[Host]),
+    (tag, backends): (Option<&str>, &[Host]),
     why: bool,
 ) -> Result<Vec<Found>, C::Fault> {
-    let mut tags = wanted_tags(tag, hosts);
+    let mut tags = wanted_tags(tag, backends);
     let Some(home) = home.filter(|it| it.has_map && tag.is_none()) else {
-        return places(director, user, tags, why).await;
+        return places(proxy, user, tags, why).await;
     };
     // First, and also if it has no backend.
     tags.retain(|it| !home.gives(it) && home.auth_may_override);
     tags.splice(..0, home.tag.clone().map(String::into_bytes));
-    let mut found = places(director, user, tags, why).await?;
+    let mut found = places(proxy, user, tags, why).await?;
     found.retain(|(tag, row, _)| home.may_live_at(tag, row.current.is_some()));
     Ok(found)
 }
@@ -100,7 +97,8 @@ pub struct MoveRequest {
     /// The address of a backend.
     pub backend: String,
     /// Graceful: wait until the user's sessions are idle, this many seconds at most.
-    pub gentle: Option<NonZeroU32>,
+    #[serde(rename = "gentle")]
+    pub graceful: Option<NonZeroU32>,
 }
 
 /// What came of a move.
@@ -126,18 +124,18 @@ pub struct Moved {
 /// Moves a user, by name and hash, and ends its sessions elsewhere. `host`: the address of the request's backend.
 /// `counts`: as in [`kick`]. A backend outside the user's home is refused.
 pub async fn move_user<C: Conversation>(
-    director: &mut C,
+    proxy: &mut C,
     (name, hash): (&str, u32),
     host: BackendId,
     request: &MoveRequest,
     counts: bool,
 ) -> Result<Moved, C::Fault> {
-    let hosts = director.hosts().await?;
+    let backends = proxy.hosts().await?;
     let user = User::Hash(hash);
-    let tag = hosts.iter().find(|it| it.ip == host);
+    let tag = backends.iter().find(|it| it.id == host);
     let tag = tag.map(|it| it.tag.clone()).into_iter().collect();
-    let found = places(director, &user, tag, false).await?.pop();
-    let refusal = match (&found, home(director, name).await?) {
+    let found = places(proxy, &user, tag, false).await?.pop();
+    let refusal = match (&found, home(proxy, name).await?) {
         (Some((tag, row, _)), Some(home)) => home.refuses_move(tag, row.current.is_some()),
         _ => None,
     };
@@ -146,38 +144,41 @@ pub async fn move_user<C: Conversation>(
         user: user.clone(),
         except: Some(host),
     });
-    let command = Command::UserMove { user, host };
+    let command = Command::UserMove {
+        user,
+        backend: host,
+    };
     let ended = match refusal {
         Some(refusal) => Ended::of(Response::Text(refusal)),
-        None => end_sessions(director, command, request.gentle, whose).await?,
+        None => end_sessions(proxy, command, request.graceful, whose).await?,
     };
     Ok(Moved {
         user: name.to_owned(),
         hash,
         tag: String::from_utf8_lossy(&tag).into_owned(),
-        from: from.map(|(ip, _)| ip_text(ip)),
+        from: from.map(|(backend, _)| ip_text(backend)),
         to: ip_text(host),
         fixed_at: match ended.reply {
-            Response::OK => fixed(director, name, host).await,
+            Response::OK => fixed(proxy, name, host).await,
             _ => Vec::new(),
         },
         ended,
     })
 }
 
-/// The backend of each session that a move to `host` leaves alone, because the auth service names it.
-async fn fixed<C: Conversation>(director: &mut C, user: &str, host: BackendId) -> Vec<String> {
+/// The backend of each session that a move to `backend` leaves alone, because the auth service names it.
+async fn fixed<C: Conversation>(proxy: &mut C, user: &str, backend: BackendId) -> Vec<String> {
     let question = Command::MailSessions {
         user: Some(user.as_bytes().into()),
-        host: None,
+        backend: None,
     };
     // Only a Homing has any, and the move is done, whatever comes of this question.
-    let rows = match director.is_homing().await {
-        Ok(true) => director.rows::<MailSessionRow>(&question).await,
+    let rows = match proxy.is_homing().await {
+        Ok(true) => proxy.rows::<MailSessionRow>(&question).await,
         _ => return Vec::new(),
     };
     let rows = rows.unwrap_or_default().into_iter();
-    let fixed = rows.filter(|row| row.is_fixed && row.backend != host);
+    let fixed = rows.filter(|row| row.is_fixed && row.backend != backend);
     let mut backends: Vec<String> = fixed.map(|row| ip_text(row.backend)).collect();
     backends.sort();
     backends
@@ -191,7 +192,8 @@ pub struct KickRequest {
     /// The passdb field that has the given value; without: the login name.
     pub passdb_field: Option<String>,
     /// Graceful: wait until the user's sessions are idle, this many seconds at most.
-    pub gentle: Option<NonZeroU32>,
+    #[serde(rename = "gentle")]
+    pub graceful: Option<NonZeroU32>,
 }
 
 /// What came of a kick.
@@ -211,7 +213,7 @@ pub struct Kicked {
 /// Ends a user's sessions. `counts`: says how many have ended, which takes Dovecot a list of all. Nobody tells which
 /// sessions have a passdb field.
 pub async fn kick<C: Conversation>(
-    director: &mut C,
+    proxy: &mut C,
     user: &str,
     request: &KickRequest,
     counts: bool,
@@ -230,9 +232,9 @@ pub async fn kick<C: Conversation>(
             nowait,
         },
     };
-    let mut ended = end_sessions(director, command, request.gentle, whose).await?;
+    let mut ended = end_sessions(proxy, command, request.graceful, whose).await?;
     if counts && field.is_some() && ended.reply == Response::OK {
-        ended.unconfirmed_directors = unconfirmed(director).await?;
+        ended.unconfirmed_proxies = unconfirmed(proxy).await?;
     }
     let same = Whose::User {
         user: User::Name(user.as_bytes().into()),
@@ -243,7 +245,7 @@ pub async fn kick<C: Conversation>(
         sessions_of_other_names: match (ended.sessions_ended, ended.sessions_survived) {
             // The kick is done, whatever comes of this question.
             (Some(0), Some(0)) => {
-                let others = count(director, &Command::Sessions(same), 1).await;
+                let others = count(proxy, &Command::Sessions(same), 1).await;
                 others.unwrap_or_default()
             }
             _ => None,

@@ -1,5 +1,5 @@
-//! What a change of backends would move. No I/O: computed from a director's lists with the very hash
-//! ring that directors place users with (docs/protocol/placement.md, hash ring).
+//! What a change of backends would move. No I/O: computed from a proxy's lists with the very hash
+//! ring that proxies place users with (docs/protocol/placement.md, hash ring).
 //!
 //! Two different things move. *New* users, and active ones whose entry has expired, go where the hash
 //! ring of the changed list sends them. *Active* users stay where they are whatever the ring says,
@@ -19,7 +19,7 @@ use homing_wire::admin::{Host, PairRole, UserRow, ip_json};
 use homing_wire::identity::BackendId;
 
 /// Weight of a new backend when none is given.
-const NEW_VHOSTS: u32 = 100;
+const NEW_WEIGHT: u32 = 100;
 /// User hashes are 32 bits.
 const ALL_HASHES: u64 = 1 << 32;
 
@@ -31,7 +31,7 @@ pub enum Change {
         /// Its tag; `None`: not said.
         tag: Option<Vec<u8>>,
         /// Its weight; `None`: the one that it has, or the default.
-        vhosts: Option<u32>,
+        weight: Option<u32>,
     },
     /// HOST-UPDATE.
     Update(u32),
@@ -56,10 +56,10 @@ impl Change {
     }
 
     /// The weight that it gives, if it names one.
-    pub fn vhosts(&self) -> Option<u32> {
+    pub fn weight(&self) -> Option<u32> {
         match self {
-            Change::Add { vhosts, .. } => *vhosts,
-            Change::Update(vhosts) => Some(*vhosts),
+            Change::Add { weight, .. } => *weight,
+            Change::Update(weight) => Some(*weight),
             Change::Up | Change::Down | Change::Remove => None,
         }
     }
@@ -74,12 +74,12 @@ pub enum PlanError {
     /// The backend has this other tag.
     #[error("{ip} has the tag '{1}', which cannot be changed", ip = ip_text(*.0))]
     OtherTag(BackendId, String),
-    /// No director would take the list.
+    /// No proxy would take the list.
     #[error(transparent)]
     TooLarge(#[from] ListTooLarge),
 }
 
-/// A list has more backends or more weight than a director takes.
+/// A list has more backends or more weight than a proxy takes.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{backends} backends whose weights add up to {points} are too many to compute with (65535, {MAX_POINTS})"
@@ -90,13 +90,13 @@ pub struct ListTooLarge {
 }
 
 /// The list as it would be.
-pub fn changed(now: &[Host], ip: BackendId, change: &Change) -> Result<Vec<Host>, PlanError> {
-    let mut hosts = now.to_vec();
-    let at = hosts.iter().position(|host| host.ip == ip);
+pub fn changed(now: &[Host], id: BackendId, change: &Change) -> Result<Vec<Host>, PlanError> {
+    let mut backends = now.to_vec();
+    let at = backends.iter().position(|backend| backend.id == id);
     match (change, at) {
-        (Change::Add { tag, vhosts }, None) => hosts.push(Host {
-            ip,
-            vhosts: vhosts.unwrap_or(NEW_VHOSTS),
+        (Change::Add { tag, weight }, None) => backends.push(Host {
+            id,
+            weight: weight.unwrap_or(NEW_WEIGHT),
             users: 0,
             tag: tag.clone().unwrap_or_default(),
             down: false,
@@ -106,37 +106,37 @@ pub fn changed(now: &[Host], ip: BackendId, change: &Change) -> Result<Vec<Host>
             role: (now.iter().find(|it| Some(&it.tag) == tag.as_ref()))
                 .and_then(|it| Some(PairRole::of(false, it.role?.has_failed_over()))),
         }),
-        (_, None) => return Err(PlanError::UnknownBackend(ip)),
-        (Change::Add { tag, vhosts }, Some(at)) => {
-            let host = &mut hosts[at];
-            if tag.as_ref().is_some_and(|tag| *tag != host.tag) {
-                return Err(PlanError::OtherTag(ip, lossy(&host.tag)));
+        (_, None) => return Err(PlanError::UnknownBackend(id)),
+        (Change::Add { tag, weight }, Some(at)) => {
+            let backend = &mut backends[at];
+            if tag.as_ref().is_some_and(|tag| *tag != backend.tag) {
+                return Err(PlanError::OtherTag(id, lossy(&backend.tag)));
             }
-            host.vhosts = vhosts.unwrap_or(host.vhosts);
+            backend.weight = weight.unwrap_or(backend.weight);
         }
-        (Change::Update(vhosts), Some(at)) => hosts[at].vhosts = *vhosts,
-        (Change::Up, Some(at)) => hosts[at].down = false,
-        (Change::Down, Some(at)) => hosts[at].down = true,
+        (Change::Update(weight), Some(at)) => backends[at].weight = *weight,
+        (Change::Up, Some(at)) => backends[at].down = false,
+        (Change::Down, Some(at)) => backends[at].down = true,
         (Change::Remove, Some(at)) => {
-            hosts.remove(at);
+            backends.remove(at);
         }
     }
-    fail_over(&mut hosts);
-    Ok(hosts)
+    fail_over(&mut backends);
+    Ok(backends)
 }
 
-/// Gives each standby its tag if all primaries are down, as the directors would.
-fn fail_over(hosts: &mut [Host]) {
+/// Gives each standby its tag if all primaries are down, as the proxies would.
+fn fail_over(backends: &mut [Host]) {
     let is_due = |standby: &&Host| {
-        let of_tag = hosts.iter().filter(|it| it.tag == standby.tag);
-        let mut primaries = of_tag.filter(|it| it.ip != standby.ip).peekable();
+        let of_tag = backends.iter().filter(|it| it.tag == standby.tag);
+        let mut primaries = of_tag.filter(|it| it.id != standby.id).peekable();
         primaries.peek().is_some() && primaries.all(|it| it.down)
     };
-    let is_ready = |it: &&Host| it.role == Some(PairRole::Standby) && !it.down && it.vhosts > 0;
-    let due = hosts.iter().filter(is_ready).filter(is_due);
+    let is_ready = |it: &&Host| it.role == Some(PairRole::Standby) && !it.down && it.weight > 0;
+    let due = backends.iter().filter(is_ready).filter(is_due);
     let due: Vec<Vec<u8>> = due.map(|it| it.tag.clone()).collect();
-    for host in hosts.iter_mut().filter(|it| due.contains(&it.tag)) {
-        host.role = host.role.map(|it| PairRole::of(it.is_standby(), true));
+    for backend in backends.iter_mut().filter(|it| due.contains(&it.tag)) {
+        backend.role = backend.role.map(|it| PairRole::of(it.is_standby(), true));
     }
 }
 
@@ -150,23 +150,23 @@ impl<'a> Rings<'a> {
     /// Builds them.
     ///
     /// # Errors
-    /// More backends or vhosts than a director has.
-    pub fn new(hosts: &'a [Host]) -> Result<Rings<'a>, ListTooLarge> {
-        let points: u64 = hosts.iter().map(|host| u64::from(host.vhosts)).sum();
-        if points > MAX_POINTS || hosts.len() > usize::from(u16::MAX) {
-            let backends = hosts.len();
+    /// More backends or vhosts than a proxy has.
+    pub fn new(rows: &'a [Host]) -> Result<Rings<'a>, ListTooLarge> {
+        let points: u64 = rows.iter().map(|backend| u64::from(backend.weight)).sum();
+        if points > MAX_POINTS || rows.len() > usize::from(u16::MAX) {
+            let backends = rows.len();
             return Err(ListTooLarge { backends, points });
         }
         let mut by_tag: BTreeMap<&[u8], Vec<_>> = BTreeMap::new();
-        for (at, host) in (0u16..).zip(hosts) {
-            let usable = by_tag.entry(&host.tag).or_default();
-            if !host.down && PairRole::serves(host.role) {
-                usable.push((host.ip, host.vhosts, BackendSlot(at)));
+        for (at, backend) in (0u16..).zip(rows) {
+            let usable = by_tag.entry(&backend.tag).or_default();
+            if !backend.down && PairRole::serves(backend.role) {
+                usable.push((backend.id, backend.weight, BackendSlot(at)));
             }
         }
         let ring = |(tag, usable): (&'a [u8], Vec<_>)| (tag, HashRing::build(usable.into_iter()));
         Ok(Rings {
-            hosts,
+            hosts: rows,
             by_tag: by_tag.into_iter().map(ring).collect(),
         })
     }
@@ -174,7 +174,7 @@ impl<'a> Rings<'a> {
     /// Where a new user goes.
     pub fn place(&self, tag: &[u8], hash: u32) -> Option<BackendId> {
         let slot = self.by_tag.get(tag)?.lookup(UserHash(hash))?;
-        Some(self.hosts[usize::from(slot.0)].ip)
+        Some(self.hosts[usize::from(slot.0)].id)
     }
 
     /// The ends of the stretches of hashes that one backend has, ascending.
@@ -212,7 +212,7 @@ pub struct Flow {
 pub struct Load {
     /// Its address, or the name of a named backend.
     #[serde(rename = "address", serialize_with = "ip_json")]
-    pub ip: BackendId,
+    pub id: BackendId,
     /// Its tag.
     #[serde(serialize_with = "tag_json")]
     #[schemars(with = "String")]
@@ -268,15 +268,15 @@ fn tag_json<S: Serializer>(tag: &[u8], serializer: S) -> Result<S::Ok, S::Error>
 pub fn plan(now: &[Host], then: &[Host], users: &[UserRow]) -> Result<Plan, ListTooLarge> {
     let (before, after) = (Rings::new(now)?, Rings::new(then)?);
     let tags: BTreeMap<BackendId, &[u8]> =
-        now.iter().map(|it| (it.ip, it.tag.as_slice())).collect();
-    let stays = |ip: BackendId| then.iter().any(|host| host.ip == ip);
+        now.iter().map(|it| (it.id, it.tag.as_slice())).collect();
+    let stays = |backend: BackendId| then.iter().any(|row| row.id == backend);
     let removed: Vec<_> = now
         .iter()
-        .map(|it| it.ip)
-        .filter(|ip| !stays(*ip))
+        .map(|it| it.id)
+        .filter(|backend| !stays(*backend))
         .collect();
     let idle = then.iter().filter(|it| !PairRole::serves(it.role));
-    let idle: Vec<_> = idle.map(|it| it.ip).collect();
+    let idle: Vec<_> = idle.map(|it| it.id).collect();
     let mut failover = Flows::default();
     let mut placement = Flows::default();
     let mut flush = Flows::default();
@@ -284,31 +284,31 @@ pub fn plan(now: &[Host], then: &[Host], users: &[UserRow]) -> Result<Plan, List
     let mut loads = loads(now, then);
     let (mut active, mut flush_today) = (0, 0);
     for user in users {
-        let Some(&tag) = tags.get(&user.ip) else {
+        let Some(&tag) = tags.get(&user.backend) else {
             continue;
         };
         active += 1;
         let (was, will) = (before.place(tag, user.hash), after.place(tag, user.hash));
         placement.count(tag, was, will);
-        let here = Some(user.ip);
-        if removed.contains(&user.ip) {
+        let here = Some(user.backend);
+        if removed.contains(&user.backend) {
             forgotten.count_all(tag, here, will);
-        } else if idle.contains(&user.ip) {
+        } else if idle.contains(&user.backend) {
             failover.count_all(tag, here, will);
         } else {
             flush.count(tag, here, will);
         }
         flush_today += u64::from(was != here);
-        if let Some(load) = loads.get_mut(&user.ip) {
+        if let Some(load) = loads.get_mut(&user.backend) {
             load.users += 1;
         }
-        if let Some(load) = will.and_then(|ip| loads.get_mut(&ip)) {
+        if let Some(load) = will.and_then(|backend| loads.get_mut(&backend)) {
             load.flushed += 1;
         }
     }
     shares(&before, &after, &mut placement, &mut loads);
     let mut loads: Vec<_> = loads.into_values().collect();
-    loads.sort_by(|a, b| ip_order(a.ip, b.ip));
+    loads.sort_by(|a, b| ip_order(a.id, b.id));
     Ok(Plan {
         active,
         loads,
@@ -321,16 +321,16 @@ pub fn plan(now: &[Host], then: &[Host], users: &[UserRow]) -> Result<Plan, List
 }
 
 fn loads(now: &[Host], then: &[Host]) -> BTreeMap<BackendId, Load> {
-    let load = |host: &Host| Load {
-        ip: host.ip,
-        tag: host.tag.clone(),
+    let load = |backend: &Host| Load {
+        id: backend.id,
+        tag: backend.tag.clone(),
         users: 0,
         flushed: 0,
         share: 0.0,
         share_after: 0.0,
     };
     let both = now.iter().chain(then);
-    both.map(|host| (host.ip, load(host))).collect()
+    both.map(|backend| (backend.id, load(backend))).collect()
 }
 
 /// Walks the stretches of hashes between all points of both rings: inside one, each ring has one
@@ -366,10 +366,10 @@ fn shares(
             let hash = end as u32;
             let (was, will) = (before.place(tag, hash), after.place(tag, hash));
             let share = length as f64 / ALL_HASHES as f64;
-            if let Some(load) = was.and_then(|ip| loads.get_mut(&ip)) {
+            if let Some(load) = was.and_then(|backend| loads.get_mut(&backend)) {
                 load.share += share;
             }
-            if let Some(load) = will.and_then(|ip| loads.get_mut(&ip)) {
+            if let Some(load) = will.and_then(|backend| loads.get_mut(&backend)) {
                 load.share_after += share;
             }
             if was != will {

@@ -8,10 +8,10 @@ fn ip(last: u8) -> BackendId {
     BackendId::from([10, 0, 0, last])
 }
 
-fn host(last: u8, vhosts: u32, tag: &str, down: bool) -> Host {
+fn host(last: u8, weight: u32, tag: &str, down: bool) -> Host {
     Host {
-        ip: ip(last),
-        vhosts,
+        id: ip(last),
+        weight,
         users: 0,
         tag: tag.as_bytes().to_vec(),
         down,
@@ -26,20 +26,20 @@ fn user(hash: u32, last: u8) -> UserRow {
     UserRow {
         hash,
         expires: 1,
-        ip: ip(last),
+        backend: ip(last),
     }
 }
 
-fn add(tag: Option<&str>, vhosts: Option<u32>) -> Change {
+fn add(tag: Option<&str>, weight: Option<u32>) -> Change {
     let tag = tag.map(|tag| tag.as_bytes().to_vec());
-    Change::Add { tag, vhosts }
+    Change::Add { tag, weight }
 }
 
 #[test]
-fn changes_are_those_of_a_director() {
+fn changes_are_those_of_a_proxy() {
     let now = [host(1, 50, "a", true)];
     let made = |last, change| changed(&now, ip(last), &change);
-    let only = |vhosts, down| Ok(vec![host(1, vhosts, "a", down)]);
+    let only = |weight, down| Ok(vec![host(1, weight, "a", down)]);
     assert_eq!(made(1, Change::Up), only(50, false));
     assert_eq!(made(1, Change::Update(7)), only(7, true));
     assert_eq!(made(1, add(None, None)), only(50, true));
@@ -101,14 +101,14 @@ fn any_hosts() -> impl Strategy<Value = Vec<Host>> {
     let one = (0..40u32, prop::sample::select(vec!["", "t"]), any::<bool>());
     prop::collection::btree_map(1..9u8, one, 0..8).prop_map(|map| {
         let of =
-            |(last, (vhosts, tag, down)): (u8, (u32, &str, bool))| host(last, vhosts, tag, down);
+            |(last, (weight, tag, down)): (u8, (u32, &str, bool))| host(last, weight, tag, down);
         map.into_iter().map(of).collect()
     })
 }
 
 fn any_change() -> impl Strategy<Value = Change> {
     prop_oneof![
-        prop::option::of(0..40u32).prop_map(|vhosts| add(None, vhosts)),
+        prop::option::of(0..40u32).prop_map(|weight| add(None, weight)),
         (0..40u32).prop_map(Change::Update),
         Just(Change::Up),
         Just(Change::Down),
@@ -130,15 +130,15 @@ proptest! {
         let (before, after) = (Rings::new(&now).expect("small"), Rings::new(&then).expect("small"));
         let mut counted = [0; 5];
         for user in &users {
-            let Some(host) = now.iter().find(|host| host.ip == user.ip) else { continue };
-            let was = before.place(&host.tag, user.hash);
-            let will = after.place(&host.tag, user.hash);
-            let gone = !then.iter().any(|host| host.ip == user.ip);
+            let Some(backend) = now.iter().find(|backend| backend.id == user.backend) else { continue };
+            let was = before.place(&backend.tag, user.hash);
+            let will = after.place(&backend.tag, user.hash);
+            let gone = !then.iter().any(|backend| backend.id == user.backend);
             counted[0] += 1;
             counted[1] += u64::from(was != will);
-            counted[2] += u64::from(!gone && will != Some(user.ip));
+            counted[2] += u64::from(!gone && will != Some(user.backend));
             counted[3] += u64::from(gone);
-            counted[4] += u64::from(was != Some(user.ip));
+            counted[4] += u64::from(was != Some(user.backend));
         }
         let sum = |flows: &[Flow]| flows.iter().map(|flow| flow.users).sum::<u64>();
         prop_assert_eq!(counted, [
@@ -169,7 +169,7 @@ proptest! {
         let Ok(then) = changed(&now, ip(at), &Change::Down) else { return Ok(()) };
         // Evenly spread hashes stand for all users.
         const STEP: usize = 1 << 18;
-        let tag = now.iter().find(|host| host.ip == ip(at)).expect("known").tag.clone();
+        let tag = now.iter().find(|backend| backend.id == ip(at)).expect("known").tag.clone();
         let (before, after) = (Rings::new(&now).expect("small"), Rings::new(&then).expect("small"));
         let hashes = (0..=u32::MAX).step_by(STEP);
         let moved = hashes.filter(|h| before.place(&tag, *h) != after.place(&tag, *h)).count();

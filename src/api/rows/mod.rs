@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use hdrhistogram::Histogram;
 
-use super::last_order::LastOrders;
+use super::last_command::LastCommands;
 use homing_core::availability::{Availability, CanLogIn};
 use homing_core::failures::Kept;
 use homing_core::ip_text::{ip_order, ip_text};
@@ -39,12 +39,12 @@ pub fn hosts(snapshot: &Snapshot, users: &[u64]) -> Vec<Host> {
         .enumerate()
         .filter_map(|(slot, backend)| Some((slot, backend.as_ref()?)))
         .collect();
-    backends.sort_by(|(_, one), (_, other)| ip_order(one.ip, other.ip));
+    backends.sort_by(|(_, one), (_, other)| ip_order(one.id, other.id));
     let row = |(slot, backend): (usize, &BackendView)| {
         let shown = backend.shown;
         Host {
-            ip: backend.ip,
-            vhosts: shown.vhosts,
+            id: backend.id,
+            weight: shown.weight,
             users: users.get(slot).copied().unwrap_or(0),
             tag: names
                 .get(usize::from(shown.tag.0))
@@ -53,7 +53,7 @@ pub fn hosts(snapshot: &Snapshot, users: &[u64]) -> Vec<Host> {
             last_updown_change: shown.last_updown_change.0,
             role: shown.role,
             name: backend.dns_name(),
-            locator: backend.locator.filter(|_| backend.ip.is_named()),
+            locator: backend.locator.filter(|_| backend.id.is_named()),
         }
     };
     backends.into_iter().map(row).collect()
@@ -66,13 +66,13 @@ pub fn removed_hosts(
     snapshot: &Snapshot,
     name_of: impl Fn(BackendId) -> Option<DnsName>,
 ) -> Vec<RemovedHost> {
-    let known = |ip: &BackendId| snapshot.backends.iter().flatten().any(|it| it.ip == *ip);
-    let removed = configured.iter().filter(|ip| !known(ip));
-    let gone = snapshot.gone.iter().map(|(ip, _)| ip);
-    let others = gone.filter(|ip| name_of(**ip).is_some() && !configured.contains(ip));
-    let row = |&ip| RemovedHost {
-        ip,
-        name: name_of(ip),
+    let known = |id: &BackendId| snapshot.backends.iter().flatten().any(|it| it.id == *id);
+    let removed = configured.iter().filter(|id| !known(id));
+    let gone = snapshot.gone.iter().map(|(id, _)| id);
+    let others = gone.filter(|id| name_of(**id).is_some() && !configured.contains(id));
+    let row = |&id| RemovedHost {
+        id,
+        name: name_of(id),
     };
     removed.chain(others).map(row).collect()
 }
@@ -117,7 +117,7 @@ pub fn histograms(total: u64, counted: &Counted, logins: &LoginTimes) -> Vec<His
 }
 
 /// The rows of DIRECTOR-LIST with `tls`.
-pub fn directors(report: &Report, view: &RingView) -> Vec<Peer> {
+pub fn proxies(report: &Report, view: &RingView) -> Vec<Peer> {
     let expires = view.certificate_expires.map(|it| it.0);
     let peer = |row: &DirectorRow| {
         let peer = row.peer_with_tls(expires);
@@ -168,12 +168,12 @@ pub fn failures(all: &[Kept]) -> Vec<FailureRow> {
 pub fn health(
     rows: &[homing_core::health::Row],
     logins: &BTreeMap<BackendId, Took>,
-    orders: &LastOrders,
+    orders: &LastCommands,
 ) -> Vec<HealthRow> {
     let row = |row: &homing_core::health::Row| {
-        let (order, login) = (orders.of(row.ip), logins.get(&row.ip));
+        let (order, login) = (orders.of(row.backend), logins.get(&row.backend));
         HealthRow {
-            ip: row.ip,
+            backend: row.backend,
             tag: String::from_utf8_lossy(&row.tag).into_owned(),
             check: row.check.clone(),
             state: row.state.word().to_owned(),
@@ -184,8 +184,8 @@ pub fn health(
             decision: row.decision.word().to_owned(),
             reason: row.decision.to_string(),
             set_by: row.set_by().to_owned(),
-            vhosts: row.vhosts,
-            weight: row.mark.weight.unwrap_or(row.vhosts),
+            current_weight: row.weight,
+            full_weight: row.mark.weight.unwrap_or(row.weight),
             error: row.error.clone().filter(|it| !it.is_empty()),
             took_us: row.took.as_ref().map(|it| it.last),
             took_p99_us: row.took.as_ref().map(|it| it.p99),
@@ -263,14 +263,14 @@ pub fn facts(hash: UserHash, known: Option<&Whereabouts>, failed: u64) -> Vec<Fa
 /// HOMING-DRAIN-LIST.
 pub fn drains(drains: &[Draining]) -> Vec<DrainRow> {
     let row = |drain: &Draining| DrainRow {
-        ip: drain.ip,
+        backend: drain.backend,
         rate: drain.rate.get(),
         state: word(drain.state).to_owned(),
         moved: drain.moved,
-        vhosts: drain.vhosts,
+        weight: drain.weight,
         begun: drain.begun.0,
         // One without others has no port.
-        director: Some(drain.director)
+        proxy: Some(drain.proxy)
             .filter(|it| it.released_form().port() != 0)
             .map(|it| it.released_form()),
         until: drain.until.map(|until| until.0),
@@ -289,14 +289,14 @@ pub fn lookup(
     let chosen = |snapshot: &Snapshot| {
         let tag = snapshot.tag(tag)?;
         let slot = snapshot.choose(UserKey { tag, hash })?;
-        Some(snapshot.backend(slot)?.ip)
+        Some(snapshot.backend(slot)?.id)
     };
     let entry = snapshot
         .tag(tag)
         .and_then(|tag| peek(UserKey { tag, hash }));
     let current = entry.and_then(|entry| {
         let backend = snapshot.backend(entry.backend())?;
-        Some((backend.ip, expires(&entry, snapshot)))
+        Some((backend.id, expires(&entry, snapshot)))
     });
     LookupRow {
         current,
@@ -332,15 +332,15 @@ enum Filter {
 
 impl UserList {
     /// An empty one, for the users of a backend or all. `about`: how many users there are.
-    pub fn new(snapshot: Arc<Snapshot>, host: Option<BackendId>, about: usize) -> UserList {
-        let find = |ip: BackendId| {
+    pub fn new(snapshot: Arc<Snapshot>, row: Option<BackendId>, about: usize) -> UserList {
+        let find = |backend: BackendId| {
             let mut backends = snapshot.backends.iter();
-            let at = backends.position(|it| it.as_ref().is_some_and(|it| it.ip == ip))?;
+            let at = backends.position(|it| it.as_ref().is_some_and(|it| it.id == backend))?;
             u16::try_from(at).ok().map(BackendSlot)
         };
-        let only = match host {
+        let only = match row {
             None => Filter::All,
-            Some(ip) => find(ip).map_or(Filter::Nobody, Filter::On),
+            Some(backend) => find(backend).map_or(Filter::Nobody, Filter::On),
         };
         let about = if only == Filter::All { about } else { 0 };
         UserList {
@@ -395,7 +395,7 @@ impl UserList {
             Some(UserRow {
                 hash: entry.key().hash.0,
                 expires: expires(entry, &self.snapshot),
-                ip: self.snapshot.backend(entry.backend())?.ip,
+                backend: self.snapshot.backend(entry.backend())?.id,
             })
         })
     }

@@ -9,7 +9,7 @@ use homing_wire::identity::BackendId;
 
 const NOW: u64 = 1_800_000_000;
 
-fn director(tags: [&str; 3]) -> SnapshotBuilder {
+fn proxy(tags: [&str; 3]) -> SnapshotBuilder {
     let config = Config {
         expire_secs: 900,
         username_hash: Arc::new(Template::parse("%Lu", &|_| None).unwrap()),
@@ -17,16 +17,16 @@ fn director(tags: [&str; 3]) -> SnapshotBuilder {
         hasher: ahash::RandomState::with_seed(1),
     };
     let seeds = [3, 1, 2].into_iter().zip(tags).map(|(n, tag)| Seed {
-        ip: [10, 0, 0, n].into(),
+        backend: [10, 0, 0, n].into(),
         name: None,
         tag,
-        vhosts: 100,
+        weight: 100,
     });
     SnapshotBuilder::new(config, seeds).unwrap()
 }
 
-fn snapshot(director: &mut SnapshotBuilder) -> Arc<Snapshot> {
-    Arc::new(director.snapshot(RingState::alone()))
+fn snapshot(proxy: &mut SnapshotBuilder) -> Arc<Snapshot> {
+    Arc::new(proxy.snapshot(RingState::alone()))
 }
 
 fn text(write: impl FnOnce(&mut Vec<u8>)) -> String {
@@ -46,11 +46,11 @@ fn entry(tag: u16, hash: u32, slot: u16, stamp: u64) -> Entry {
 
 #[test]
 fn hosts_are_listed_in_the_order_of_addresses_with_their_users() {
-    let mut director = director(["", "t", ""]);
-    let backends = director.change_backends();
+    let mut proxy = proxy(["", "t", ""]);
+    let backends = proxy.change_backends();
     backends.down(ip(2), Wall(NOW)).unwrap();
-    backends.set_vhosts(ip(3), 7).unwrap();
-    let snapshot = snapshot(&mut director);
+    backends.set_weight(ip(3), 7).unwrap();
+    let snapshot = snapshot(&mut proxy);
     // Slots are in the order of the settings: 3, 1, 2.
     let list = text(|out| {
         hosts(&snapshot, &[5, 6])
@@ -67,14 +67,14 @@ fn hosts_are_listed_in_the_order_of_addresses_with_their_users() {
 
 #[test]
 fn only_what_is_gone_is_listed_as_removed() {
-    let mut director = director(["", "", ""]);
-    director.change_backends().remove(ip(1)).unwrap();
-    let snapshot = snapshot(&mut director);
+    let mut proxy = proxy(["", "", ""]);
+    proxy.change_backends().remove(ip(1)).unwrap();
+    let snapshot = snapshot(&mut proxy);
     let list = removed_hosts(&[ip(3), ip(9), ip(1), ip(2)], &snapshot, |_| None);
     assert_eq!(
         list,
         [9, 1].map(|n| RemovedHost {
-            ip: ip(n),
+            id: ip(n),
             name: None
         })
     );
@@ -82,10 +82,10 @@ fn only_what_is_gone_is_listed_as_removed() {
 
 #[test]
 fn a_lookup_tells_what_is_what_would_be_and_what_was_to_be() {
-    let mut director = director(["", "t", ""]);
-    let initial = snapshot(&mut director);
-    director.change_backends().remove(ip(3)).unwrap();
-    let now = snapshot(&mut director);
+    let mut proxy = proxy(["", "t", ""]);
+    let initial = snapshot(&mut proxy);
+    proxy.change_backends().remove(ip(3)).unwrap();
+    let now = snapshot(&mut proxy);
     let hash = (1..)
         .map(UserHash)
         .find(|&hash| {
@@ -120,8 +120,8 @@ fn a_lookup_tells_what_is_what_would_be_and_what_was_to_be() {
 
 #[test]
 fn users_are_listed_by_tag_and_age() {
-    let mut director = director(["", "t", ""]);
-    let snapshot = snapshot(&mut director);
+    let mut proxy = proxy(["", "t", ""]);
+    let snapshot = snapshot(&mut proxy);
     let users = [
         entry(1, 9, 1, NOW - 50),
         entry(0, 8, 0, NOW),
@@ -130,8 +130,8 @@ fn users_are_listed_by_tag_and_age() {
         // On a backend that is gone.
         entry(0, 5, 77, NOW - 99),
     ];
-    let list = |host: Option<BackendId>, most: usize| {
-        let mut list = UserList::new(Arc::clone(&snapshot), host, 0);
+    let list = |backend: Option<BackendId>, most: usize| {
+        let mut list = UserList::new(Arc::clone(&snapshot), backend, 0);
         list.add(&users);
         list.sort();
         text(|out| while list.next_rows(most, |row| row.write(out)) {})

@@ -8,7 +8,7 @@ use super::*;
 use crate::Context;
 use homing_core::UserHash;
 use homing_core::backends::BackendError;
-use homing_core::ring::{Answer, Gently, Order, OrderError, Request, RequestError};
+use homing_core::ring::{Answer, CommandError, Graceful, Request, RequestError, TierCommand};
 use homing_core::user_hash::Template;
 use homing_wire::admin::Reply;
 use homing_wire::identity::BackendId;
@@ -50,21 +50,29 @@ fn request(line: &str) -> Option<Request> {
     context.ring_request(&session.next_command().expect("a command"))
 }
 
-fn order(order: Order) -> Option<Request> {
-    Some(Request::Order(order))
+fn order(command: TierCommand) -> Option<Request> {
+    Some(Request::Command(command))
 }
 
-fn set(host: &str, tag: Option<&str>, vhosts: Option<u32>) -> Order {
-    let (ip, tag) = (ip(host), tag.map(|tag| tag.as_bytes().to_vec()));
-    Order::SetBackend { ip, tag, vhosts }
+fn set(host: &str, tag: Option<&str>, weight: Option<u32>) -> TierCommand {
+    let (backend, tag) = (ip(host), tag.map(|tag| tag.as_bytes().to_vec()));
+    TierCommand::SetBackend {
+        backend,
+        tag,
+        weight,
+    }
 }
 
-fn update(host: &str, tag: Option<&str>, vhosts: Option<u32>) -> Order {
-    let (ip, tag) = (ip(host), tag.map(|tag| tag.as_bytes().to_vec()));
-    Order::UpdateBackend { ip, tag, vhosts }
+fn update(host: &str, tag: Option<&str>, weight: Option<u32>) -> TierCommand {
+    let (backend, tag) = (ip(host), tag.map(|tag| tag.as_bytes().to_vec()));
+    TierCommand::UpdateBackend {
+        backend,
+        tag,
+        weight,
+    }
 }
 
-fn director(host: &str, port: u16) -> MemberId {
+fn proxy(host: &str, port: u16) -> MemberId {
     MemberId::new(ip(host).released_form(), port)
 }
 
@@ -73,7 +81,7 @@ fn names_are_hashed_and_questions_are_nothing_for_the_ring() {
     let alice = Template::parse("%Lu", &|_| None)
         .unwrap()
         .hash(b"alice", &mut Vec::new());
-    let reset = |host, max| Some(Request::ResetUsers { host, max });
+    let reset = |backend, max| Some(Request::ResetUsers { backend, max });
     let a = "10.0.0.1";
     for (line, wanted) in [
         ("HOST-LIST", None),
@@ -82,19 +90,19 @@ fn names_are_hashed_and_questions_are_nothing_for_the_ring() {
         ("HOMING-GENTLY\t5\tUSER-MOVE\t0\t10.0.0.1", None),
         (
             "HOMING-GENTLY\t5\tUSER-KICK\tAlice",
-            Some(Request::Gently(Gently {
-                request: Box::new(Request::Order(Order::KickUser(b"Alice".to_vec()))),
+            Some(Request::Graceful(Graceful {
+                request: Box::new(Request::Command(TierCommand::KickUser(b"Alice".to_vec()))),
                 user: alice,
                 seconds: 5,
             })),
         ),
         (
             "USER-MOVE\tALICE\t10.0.0.1",
-            order(Order::Move(alice, ip(a))),
+            order(TierCommand::Move(alice, ip(a))),
         ),
         (
             "USER-MOVE\t7\t10.0.0.1",
-            order(Order::Move(UserHash(7), ip(a))),
+            order(TierCommand::Move(UserHash(7), ip(a))),
         ),
         ("HOST-RESET-USERS", reset(None, None)),
         ("HOST-RESET-USERS\t10.0.0.1\t3", reset(Some(ip(a)), Some(3))),
@@ -131,32 +139,38 @@ fn every_order_is_the_one_that_was_meant() {
             "HOST-UPDATE\t10.0.0.1\t4294967295",
             order(update(a, None, None)),
         ),
-        ("HOST-UP\t10.0.0.1", order(Order::Up(ip(a)))),
-        ("HOST-DOWN\t10.0.0.1", order(Order::Down(ip(a)))),
-        ("HOST-REMOVE\t10.0.0.1", order(Order::Remove(ip(a)))),
-        ("HOST-FLUSH\t10.0.0.1", order(Order::ForgetUsers(ip(a)))),
+        ("HOST-UP\t10.0.0.1", order(TierCommand::Up(ip(a)))),
+        ("HOST-DOWN\t10.0.0.1", order(TierCommand::Down(ip(a)))),
+        ("HOST-REMOVE\t10.0.0.1", order(TierCommand::Remove(ip(a)))),
+        (
+            "HOST-FLUSH\t10.0.0.1",
+            order(TierCommand::ForgetUsers(ip(a))),
+        ),
         ("HOST-FLUSH", Some(Request::ForgetAll)),
         ("HOST-FLUSH\t", Some(Request::ForgetAll)),
         (
             "DIRECTOR-ADD\t10.0.0.1",
-            order(Order::AddDirector(director(a, 9090))),
+            order(TierCommand::AddProxy(proxy(a, 9090))),
         ),
         (
             "DIRECTOR-ADD\t10.0.0.1\t1",
-            order(Order::AddDirector(director(a, 1))),
+            order(TierCommand::AddProxy(proxy(a, 1))),
         ),
         (
             "DIRECTOR-REMOVE\t10.0.0.1\t1",
-            order(Order::RemoveDirector(director(a, 1))),
+            order(TierCommand::RemoveProxy(proxy(a, 1))),
         ),
         (
             "DIRECTOR-REMOVE\t10.0.0.1",
-            order(Order::RemoveDirectorAt(ip(a).released_form())),
+            order(TierCommand::RemoveProxyAt(ip(a).released_form())),
         ),
-        ("USER-KICK\tal", order(Order::KickUser(b"al".to_vec()))),
+        (
+            "USER-KICK\tal",
+            order(TierCommand::KickUser(b"al".to_vec())),
+        ),
         (
             "USER-KICK-ALT\tf\tv\tnowait",
-            Some(Request::KickNoWait(Order::KickAlt(
+            Some(Request::KickNoWait(TierCommand::KickAlt(
                 b"f".to_vec(),
                 b"v".to_vec(),
             ))),
@@ -168,9 +182,9 @@ fn every_order_is_the_one_that_was_meant() {
 
 #[test]
 fn every_answer_of_the_ring_has_its_line() {
-    let host = ip("10.0.0.1");
-    let failed = |error| Answer::Failed(RequestError::Order(error));
-    let vhosts = u32::MAX;
+    let backend = ip("10.0.0.1");
+    let failed = |error| Answer::Failed(RequestError::Command(error));
+    let weight = u32::MAX;
     for (answer, line) in [
         (Answer::Done, "OK"),
         (
@@ -178,27 +192,27 @@ fn every_answer_of_the_ring_has_its_line() {
             "Ring sync timed out",
         ),
         (Answer::Failed(RequestError::Busy), "TRYAGAIN"),
-        (failed(BackendError::Unknown(host).into()), "NOTFOUND"),
-        (failed(OrderError::UnknownDirector), "NOTFOUND"),
-        (failed(OrderError::Moving), "TRYAGAIN"),
+        (failed(BackendError::Unknown(backend).into()), "NOTFOUND"),
+        (failed(CommandError::UnknownProxy), "NOTFOUND"),
+        (failed(CommandError::Moving), "TRYAGAIN"),
         (
-            failed(OrderError::OtherTag(host)),
+            failed(CommandError::OtherTag(backend)),
             "host tag can't be changed",
         ),
         (
-            failed(OrderError::Updating(host)),
+            failed(CommandError::Updating(backend)),
             "host is already being updated - try again later",
         ),
         (
-            failed(BackendError::TooManyVhosts { ip: host, vhosts }.into()),
+            failed(BackendError::WeightTooHigh { backend, weight }.into()),
             "vhost count too large",
         ),
         (
-            failed(OrderError::TooManyVhosts(1001)),
+            failed(CommandError::WeightTooHigh(1001)),
             "vhost count too large",
         ),
         (
-            failed(OrderError::TooManyDirectors),
+            failed(CommandError::TooManyProxies),
             "no room for another proxy",
         ),
     ] {

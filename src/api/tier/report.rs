@@ -221,12 +221,12 @@ impl TierReport {
         }
         let failures = report.failures.into_iter();
         self.failures.extend(failures.map(|row| RingFailure {
-            director: proxy.clone(),
+            proxy: proxy.clone(),
             row,
         }));
         let deliveries = report.deliveries.into_iter();
         self.deliveries.extend(deliveries.map(|row| RingDelivery {
-            director: proxy.clone(),
+            proxy: proxy.clone(),
             row,
         }));
         let limits = report.limit_warnings.iter();
@@ -251,10 +251,10 @@ fn silent_proxy<'r>(
     let noticed = reports.flat_map(|report| &report.unreachable);
     SilentProxy {
         unreachable_since: noticed
-            .filter(|(proxy, _)| *proxy == missing.director)
+            .filter(|(proxy, _)| *proxy == missing.proxy)
             .map(|(_, since)| *since)
             .min(),
-        proxy: missing.director,
+        proxy: missing.proxy,
         reason: missing.reason,
     }
 }

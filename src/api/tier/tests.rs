@@ -21,7 +21,7 @@ fn tier(reports: Vec<ProxyReport>, silent: &[NoAnswer]) -> TierReport {
     let missing = (reports.len()..).zip(silent);
     let missing = missing
         .map(|(number, &reason)| Unanswered {
-            director: number.to_string(),
+            proxy: number.to_string(),
             reason,
         })
         .collect();

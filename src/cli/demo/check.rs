@@ -4,7 +4,7 @@ use std::thread;
 use std::time::Duration;
 
 use super::error::DemoError;
-use homing_net::clock;
+use homing_os::clock;
 
 /// The deadline of each wait. A step takes seconds, but must pass on an overloaded machine too.
 pub(super) const PATIENCE: Duration = Duration::from_secs(120);

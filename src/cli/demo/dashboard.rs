@@ -7,7 +7,7 @@ use super::directory::{Directory, write_private};
 use super::error::DemoError;
 use super::port::ReservedPort;
 use super::proxy::quoted;
-use homing_net::random;
+use homing_os::random;
 
 /// Where the dashboard is, and the token that opens it.
 pub(super) struct Dashboard {

@@ -41,8 +41,8 @@ use clap::Args;
 use nix::sys::signal::{SigSet, Signal};
 
 use error::{DemoError, cannot};
-use homing_director::privileges;
-use homing_net::threads::{self, Cpus};
+use homing_cluster::privileges;
+use homing_os::threads::{self, Cpus};
 use supervisor::Supervisor;
 use tier::Tier;
 

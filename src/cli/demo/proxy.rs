@@ -147,17 +147,17 @@ path = {login}
 
     /// The backend at `ip`, as this proxy sees it.
     pub(super) fn backend(&self, ip: IpAddr) -> Result<Host, DemoError> {
-        let hosts = self.admin()?.hosts().map_err(DemoError::Admin)?;
-        let mut hosts = hosts.into_iter();
-        hosts
-            .find(|host| host.ip.default_locator() == ip)
+        let backends = self.admin()?.hosts().map_err(DemoError::Admin)?;
+        let mut backends = backends.into_iter();
+        backends
+            .find(|backend| backend.id.default_locator() == ip)
             .ok_or_else(|| DemoError::Check(format!("{} has no backend {ip}", self.name)))
     }
 
     /// Fails unless this proxy is in a synced ring, where `size` proxies answer it and serve clients.
     pub(super) fn check_ring(&self, size: usize) -> Result<(), DemoError> {
         let mut admin = self.admin()?;
-        let peers = admin.directors().map_err(DemoError::Admin)?;
+        let peers = admin.proxies().map_err(DemoError::Admin)?;
         let own = peers.iter().find(|peer| peer.kind == "self");
         let is_synced = own.is_some_and(|own| own.status == RingStatus::Synced.to_string());
         check(is_synced, || {

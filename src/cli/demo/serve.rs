@@ -11,7 +11,7 @@ use super::load::{self, LIGHT_USERS};
 use super::tier::Tier;
 use super::tour::ANN;
 use crate::shell;
-use homing_net::threads::{self, Cpus};
+use homing_os::threads::{self, Cpus};
 
 /// Between two deliveries, and between two runs of the load generator.
 const PAUSE: Duration = Duration::from_secs(1);

@@ -13,7 +13,7 @@ use super::directory::{Directory, PROXIES, write_private};
 use super::error::DemoError;
 use super::proxy::{Proxy, ProxyPorts, has_ended, quoted};
 use super::supervisor::Supervisor;
-use homing_net::threads;
+use homing_os::threads;
 
 /// Addresses are the same in each demo, and so is each user's backend. Only ports differ.
 const PROXY_ADDRESSES: [IpAddr; 3] = [loopback(1), loopback(2), loopback(3)];
@@ -107,8 +107,8 @@ impl Tier {
     pub(super) fn wait_for_service(&self, ip: IpAddr, is_wanted: bool) -> Result<(), DemoError> {
         for proxy in &self.proxies {
             eventually(|| {
-                let host = proxy.backend(ip)?;
-                let is_in_service = !host.down && host.vhosts > 0;
+                let backend = proxy.backend(ip)?;
+                let is_in_service = !backend.down && backend.weight > 0;
                 check(is_in_service == is_wanted, || {
                     let state = if is_in_service { "in" } else { "out of" };
                     format!("backend {ip} stays {state} service at {}", proxy.name())

@@ -18,7 +18,7 @@ use super::proxy::{Proxy, has_ended};
 use super::sessions::Sessions;
 use super::tier::Tier;
 use homing_core::words::counted;
-use homing_net::clock;
+use homing_os::clock;
 
 pub(super) const ANN: &str = "ann@example.org";
 /// Users with a session through the tour, Ann among them. Enough that each backend has several.

@@ -7,10 +7,10 @@ use std::fmt;
 pub(crate) enum Code {
     /// The command line is wrong: EX_USAGE.
     Usage = 64,
-    /// No such backend or director: EX_NOHOST.
+    /// No such backend or proxy: EX_NOHOST.
     NotFound = 68,
     /// The command was carried out, but sessions that it was to end go on: Homing's own, EX_SOFTWARE.
-    Astray = 70,
+    Misplaced = 70,
     /// Anything else that another attempt could change: EX_TEMPFAIL.
     Temporary = 75,
     /// The other side speaks something else: EX_PROTOCOL.
@@ -39,7 +39,7 @@ impl Failure {
         Failure::new(Code::Usage, text)
     }
 
-    /// There is no such backend or director.
+    /// There is no such backend or proxy.
     pub(crate) fn not_found(text: impl ToString) -> Failure {
         Failure::new(Code::NotFound, text)
     }

@@ -5,7 +5,7 @@
 //! | `grouped` | `homing backend`, `user` and `proxy`: their command lines, and what each calls |
 //! | `options` | the command lines of the older spellings, which most implementations take |
 //! | `tier` | what all proxies say: `top`, `events`, and the lists |
-//! | `connection` | where the director is, and one connection to it |
+//! | `connection` | where the proxy is, and one connection to it |
 //! | `display` | tables, JSON, and what several commands print |
 //! | `failure` | how a command fails; exit codes |
 //! | `backends` | the commands about backends |
@@ -113,7 +113,7 @@ fn exit(done: Done) -> ExitCode {
 /// A command's end: it may have failed in part, and said so.
 type Done = Result<Outcome, Failure>;
 
-/// The director that the operator means.
+/// The proxy that the operator means.
 fn connect(common: &AdminOptions) -> Result<Client, Failure> {
     Source::new(common).connect()
 }

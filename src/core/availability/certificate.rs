@@ -105,7 +105,7 @@ impl CertificateWarning {
     }
 }
 
-/// This director's certificate for the ring has expired. Connections that are open go on.
+/// This proxy's certificate for the ring has expired. Connections that are open go on.
 pub(super) fn of_ring() -> Objection {
     Objection {
         everybody: CanLogIn::Partly,

@@ -21,11 +21,11 @@ impl Tag {
             else {
                 continue;
             };
-            let (shown, fails) = (backend.shown, failing.contains(&backend.ip));
-            let takes = !shown.down && shown.vhosts > 0;
+            let (shown, fails) = (backend.shown, failing.contains(&backend.id));
+            let takes = !shown.down && shown.weight > 0;
             let tag = tags.entry(shown.tag.0).or_default();
             tag.backends += 1;
-            tag.is_wanted |= shown.vhosts > 0;
+            tag.is_wanted |= shown.weight > 0;
             tag.taking += u32::from(takes);
             tag.passing += u32::from(takes && !fails);
             tag.users += users;
@@ -41,7 +41,7 @@ impl Tag {
 }
 
 impl RingView {
-    /// The directors that this one does not hear. `silent`: as in [`Ring::of`].
+    /// The proxies that this one does not hear. `silent`: as in [`Ring::of`].
     pub fn missing(&self, silent: &[MemberId], now: Mono) -> BTreeSet<MemberId> {
         let is_heard = |id: &MemberId| {
             let mut heard = self.heard.iter();
@@ -49,7 +49,7 @@ impl RingView {
         };
         let neighbours = self.heard.iter().map(|it| it.0);
         let silent = silent.iter().copied();
-        let silent = silent.filter(|id| self.directors.contains(id));
+        let silent = silent.filter(|id| self.proxies.contains(id));
         let mut missing: BTreeSet<_> = neighbours
             .chain(silent)
             .filter(|id| !is_heard(id))
@@ -60,7 +60,7 @@ impl RingView {
 }
 
 impl Ring {
-    /// `view`: what the ring thread says, if it answers. `silent`: directors whose votes are missing. Only this names
+    /// `view`: what the ring thread says, if it answers. `silent`: proxies whose votes are missing. Only this names
     /// those that are no neighbours.
     pub fn of(view: Option<&RingView>, silent: &[MemberId], snapshot: &Snapshot, now: Now) -> Ring {
         let unsynced = match (snapshot.synced, snapshot.sync_since) {
@@ -76,13 +76,13 @@ impl Ring {
             return own;
         };
         let missing = view.missing(silent, now.mono);
-        let absent = view.absent.intersection(&view.directors);
+        let absent = view.absent.intersection(&view.proxies);
         let absent = absent.filter(|id| **id != view.me);
         let name = |id: &MemberId| id.released_form().to_string();
-        let heard = view.directors.len().saturating_sub(missing.len());
+        let heard = view.proxies.len().saturating_sub(missing.len());
         Ring {
             answers: true,
-            directors: u32::try_from(view.directors.len()).unwrap_or(u32::MAX),
+            proxies: u32::try_from(view.proxies.len()).unwrap_or(u32::MAX),
             missing: missing.iter().map(name).collect(),
             absent: absent.map(name).collect(),
             has_expired_certificate: view.certificate_expires.is_some_and(|it| it < now.wall),
@@ -99,11 +99,11 @@ impl Ring {
     }
 }
 
-/// A ring has closed round a silent director before a lease is this short, in seconds.
+/// A ring has closed round a silent proxy before a lease is this short, in seconds.
 const LAST_LEASE_SECS: u64 = 6;
 
-/// While the ring closes round a silent director, no roll call returns, and each director counts only itself. The `heard`
-/// directors are then the better count. If the lease is about to expire, they have failed to close the ring.
+/// While the ring closes round a silent proxy, no roll call returns, and each proxy counts only itself. The `heard`
+/// proxies are then the better count. If the lease is about to expire, they have failed to close the ring.
 fn while_ring_closes(mut status: FencingStatus, heard: usize) -> FencingStatus {
     if status.present <= 1 && status.lease_secs > LAST_LEASE_SECS {
         status.present = heard;
@@ -135,10 +135,10 @@ mod tests {
             hasher: ahash::RandomState::with_seed(1),
         };
         let seeds = (1..).zip(["", "", "", "eu"]).map(|(n, tag)| Seed {
-            ip: [10, 0, 0, n].into(),
+            backend: [10, 0, 0, n].into(),
             name: None,
             tag,
-            vhosts: 100,
+            weight: 100,
         });
         let mut builder = SnapshotBuilder::new(config, seeds).unwrap();
         let backends = builder.change_backends();
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn directors_that_say_nothing_are_missing() {
+    fn proxies_that_say_nothing_are_missing() {
         let id = |n| MemberId::new([10, 0, 9, n].into(), 9090);
         let unsynced = RingState {
             synced: false,
@@ -190,7 +190,7 @@ mod tests {
             overdue_moves: 0,
             other_standbys: None,
             me: id(1),
-            directors: (1..=5).map(id).collect(),
+            proxies: (1..=5).map(id).collect(),
             locators: (1..=5).map(|n| (id(n), id(n).default_locator())).collect(),
             member_names: Default::default(),
             neighbours: Vec::new(),
@@ -205,7 +205,7 @@ mod tests {
         };
         // The second votes late, and is heard all the same. The ninth was removed.
         let ring = Ring::of(Some(&view), &[id(2), id(5), id(9)], &snapshot, NOW);
-        assert_eq!((ring.answers, ring.directors), (true, 5));
+        assert_eq!((ring.answers, ring.proxies), (true, 5));
         assert_eq!(ring.absent, ["10.0.9.2:9090"]);
         assert!(ring.has_expired_certificate);
         assert_eq!(

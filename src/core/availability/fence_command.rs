@@ -1,4 +1,4 @@
-//! Failed backends that wait for the fence command, and directors that lack the command.
+//! Failed backends that wait for the fence command, and proxies that lack the command.
 
 use std::collections::BTreeMap;
 
@@ -10,26 +10,26 @@ use homing_wire::ring::MemberId;
 
 /// Begins the text about a backend that is not fenced.
 const UNFENCED: &str = "the users of backend";
-/// Begins the text about directors without the command.
+/// Begins the text about proxies without the command.
 const MISSING: &str = "health_fence_command is missing at";
 
 /// What an operator must know about `health_fence_command`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FenceCommandFacts {
     unfenced: BTreeMap<BackendId, FenceStatus>,
-    directors_without: Vec<MemberId>,
+    proxies_without: Vec<MemberId>,
 }
 
 impl FenceCommandFacts {
-    /// `directors_without` lack the command, although others have it.
-    pub fn of(checks: &[Row], directors_without: Vec<MemberId>) -> FenceCommandFacts {
+    /// `proxies_without` lack the command, although others have it.
+    pub fn of(checks: &[Row], proxies_without: Vec<MemberId>) -> FenceCommandFacts {
         let unfenced = checks.iter().filter_map(|row| match &row.decision {
-            Decision::Unfenced(status) => Some((row.ip, status.clone())),
+            Decision::Unfenced(status) => Some((row.backend, status.clone())),
             _ => None,
         });
         FenceCommandFacts {
             unfenced: unfenced.collect(),
-            directors_without,
+            proxies_without,
         }
     }
 
@@ -40,13 +40,13 @@ impl FenceCommandFacts {
 
     pub(super) fn objections(&self) -> impl Iterator<Item = Objection> {
         let backends = self.unfenced.iter();
-        let backends = backends.map(|(ip, status)| of_backend(*ip, status));
-        backends.chain(of_directors(&self.directors_without))
+        let backends = backends.map(|(backend, status)| of_backend(*backend, status));
+        backends.chain(of_proxies(&self.proxies_without))
     }
 }
 
-fn of_backend(ip: BackendId, status: &FenceStatus) -> Objection {
-    let backend = ip_text(ip);
+fn of_backend(id: BackendId, status: &FenceStatus) -> Objection {
+    let backend = ip_text(id);
     let remedy = match status.is_failure() {
         true => format!(
             ". Stop the backend by hand, then run `homing backend health overrule {backend}`"
@@ -60,9 +60,9 @@ fn of_backend(ip: BackendId, status: &FenceStatus) -> Objection {
     }
 }
 
-fn of_directors(directors: &[MemberId]) -> Option<Objection> {
-    let name = |director: &MemberId| director.released_form().to_string();
-    let all: Vec<String> = directors.iter().map(name).collect();
+fn of_proxies(proxies: &[MemberId]) -> Option<Objection> {
+    let name = |proxy: &MemberId| proxy.released_form().to_string();
+    let all: Vec<String> = proxies.iter().map(name).collect();
     (!all.is_empty()).then(|| Objection {
         everybody: CanLogIn::Yes,
         text: format!(

@@ -1,8 +1,8 @@
-//! Suspended users, maps that differ, and directors that cannot take part in a change of homes.
+//! Suspended users, maps that differ, and proxies that cannot take part in a change of homes.
 
 use super::{CanLogIn, NAMED, Objection, RING};
 use crate::Wall;
-use crate::homes::{DirectorName, HomesState, MapAgreement, MissingRecords, UNCOMPARED_RECORDS};
+use crate::homes::{HomesState, MapAgreement, MissingRecords, ProxyName, UNCOMPARED_RECORDS};
 use crate::records::RecordKind;
 use crate::snapshot::Snapshot;
 use crate::suspension::reason_and_operator;
@@ -34,7 +34,7 @@ pub struct HomesFacts {
 pub enum MapOutage {
     /// It requires home records, and they are missing for this reason.
     NoRecords(MissingRecords),
-    /// The same, but another director may have them.
+    /// The same, but another proxy may have them.
     AwaitsRecords,
     /// The socketmap has failed its last lookup.
     Socketmap {
@@ -93,10 +93,10 @@ impl HomesFacts {
                 look,
             })
         };
-        if let (MapAgreement::Differ(director), None) = (self.state.maps, self.state.open_dispute) {
+        if let (MapAgreement::Differ(proxy), None) = (self.state.maps, self.state.open_dispute) {
             let text = format!(
                 "{DIFFER}{} has another user_map, and users whose home has changed fail temporarily",
-                DirectorName(director)
+                ProxyName(proxy)
             );
             add(CanLogIn::Partly, text, MAPS);
         }
@@ -104,7 +104,7 @@ impl HomesFacts {
             let text = format!(
                 "{DIFFER}{} had another user_map and has gone, so users whose home may differ fail temporarily. Start \
                  it, or run `homing user-map --confirm DIGEST` with this proxy's digest if its map is right",
-                DirectorName(dispute.director)
+                ProxyName(dispute.proxy)
             );
             add(CanLogIn::Partly, text, MAPS);
         }

@@ -1,4 +1,4 @@
-//! Named backends that have no address or change it, and directors that cannot dial them.
+//! Named backends that have no address or change it, and proxies that cannot dial them.
 
 use super::{BACKENDS, CanLogIn, NAMED, Objection, RING};
 use crate::ring::LocatorEvent;
@@ -20,7 +20,7 @@ pub fn of_locators(snapshot: &Snapshot) -> Vec<Objection> {
         text: format!("{SUBJECT}{text}"),
         look,
     };
-    let older = locators.older_director().map(LocatorEvent::OlderDirector);
+    let older = locators.older_proxy().map(LocatorEvent::OlderProxy);
     let older = older.map(|event| objection(event.to_string(), RING));
     let is_lost = |backend: &BackendView| backend.locator.is_none() && !backend.shown.down;
     let lost = names(snapshot, is_lost).map(|names| {
@@ -28,7 +28,7 @@ pub fn of_locators(snapshot: &Snapshot) -> Vec<Objection> {
         objection(text, BACKENDS)
     });
     let is_changing =
-        |backend: &BackendView| backend.locator.is_some() && locators.is_changing(backend.ip);
+        |backend: &BackendView| backend.locator.is_some() && locators.is_changing(backend.id);
     let changing = names(snapshot, is_changing).map(|names| {
         let text =
             format!("logins at {names} wait until all proxies have confirmed the new address");
@@ -37,7 +37,7 @@ pub fn of_locators(snapshot: &Snapshot) -> Vec<Objection> {
     [older, lost, changing].into_iter().flatten().collect()
 }
 
-/// The first backends that are meant, and the number of the others. `None`: none is, or this director is still joining.
+/// The first backends that are meant, and the number of the others. `None`: none is, or this proxy is still joining.
 fn names(snapshot: &Snapshot, is_meant: impl Fn(&BackendView) -> bool) -> Option<String> {
     let all = snapshot.backends.iter().flatten();
     let mut meant = all.filter(|backend| snapshot.handshaked && is_meant(backend));
@@ -45,7 +45,7 @@ fn names(snapshot: &Snapshot, is_meant: impl Fn(&BackendView) -> bool) -> Option
         backend
             .name
             .as_deref()
-            .map_or_else(|| backend.ip.to_string(), str::to_owned)
+            .map_or_else(|| backend.id.to_string(), str::to_owned)
     };
     let names: Vec<String> = meant.by_ref().take(NAMED).map(name).collect();
     match meant.count() {

@@ -47,7 +47,7 @@ impl WaitingLogins {
     }
 }
 
-/// A held move stops the logins of its user, whether or not one has been tried at this director.
+/// A held move stops the logins of its user, whether or not one has been tried at this proxy.
 pub(super) fn of_overdue_moves(count: usize) -> Option<Objection> {
     let moves = counted(count, "move");
     let seconds = LONG_WAIT.as_secs();

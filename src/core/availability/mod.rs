@@ -36,12 +36,12 @@ pub use tier::NoQuorum;
 pub use unfenced::PROMISE_VOID;
 pub use unreachable::UnreachableBackend;
 
-/// Directors say something every two seconds. One that has said nothing for this long is silent, nanoseconds.
+/// Proxies say something every two seconds. One that has said nothing for this long is silent, nanoseconds.
 /// With the second between two requests of the dashboard an operator sees it within five.
 pub const SILENT: u64 = 3 * Mono::SECOND;
 /// A change of backends is agreed on sooner, in seconds. Nobody notices a wait that is as short.
 const AGREED: u64 = 3;
-/// Directors or certificates that are named; of more only the number is told.
+/// Proxies or certificates that are named; of more only the number is told.
 const NAMED: usize = 3;
 
 /// Whether everybody can log in.
@@ -88,32 +88,32 @@ pub struct Tag {
     pub stuck: u64,
 }
 
-/// The ring, as this director sees it.
+/// The ring, as this proxy sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ring {
     /// Its thread has answered just now.
     pub answers: bool,
     /// It was complete at least once.
     pub handshaked: bool,
-    /// For how many seconds the directors have not agreed on the backends; 0: they do.
+    /// For how many seconds the proxies have not agreed on the backends; 0: they do.
     pub unsynced: u64,
-    /// Directors that there should be, this one included.
-    pub directors: u32,
+    /// Proxies that there should be, this one included.
+    pub proxies: u32,
     /// Those of which nothing is heard.
     pub missing: Vec<String>,
-    /// Other directors whose proxies refuse clients after `homing leave`.
+    /// Other proxies whose proxies refuse clients after `homing leave`.
     pub absent: Vec<String>,
-    /// The others refuse this director's certificate.
+    /// The others refuse this proxy's certificate.
     pub has_expired_certificate: bool,
-    /// The neighbour that is reached only through other directors.
+    /// The neighbour that is reached only through other proxies.
     pub tunnel: Option<String>,
     /// `None`: fencing is off, or the ring thread does not answer.
     pub fencing: Option<FencingStatus>,
-    /// The directors that this one does not reach, or that reject it.
+    /// The proxies that this one does not reach, or that reject it.
     pub split: Split,
     /// Why this process gets no lease, even from a majority.
     pub vote_obstacle: Option<VoteObstacle>,
-    /// Users whose moves have waited for the other directors for more than [`LONG_WAIT`].
+    /// Users whose moves have waited for the other proxies for more than [`LONG_WAIT`].
     pub overdue_moves: usize,
 }
 
@@ -124,7 +124,7 @@ pub struct Facts {
     pub tags: Vec<Tag>,
     /// The ring.
     pub ring: Ring,
-    /// This director's proxy refuses clients after `homing leave`.
+    /// This proxy's proxy refuses clients after `homing leave`.
     pub has_left: bool,
     /// Login processes of Dovecot are connected. `homing leave` does not concern their clients.
     pub serves_lookups: bool,
@@ -138,7 +138,7 @@ pub struct Facts {
     pub fence_command: FenceCommandFacts,
     /// Failed backends cannot be taken down.
     pub no_quorum: Option<NoQuorum>,
-    /// Backends at which logins through this director's own proxy fail at once.
+    /// Backends at which logins through this proxy's own proxy fail at once.
     pub unreachable: Vec<UnreachableBackend>,
     /// What is wrong with the certificates for mail clients.
     pub certificates: Vec<CertificateWarning>,
@@ -146,7 +146,7 @@ pub struct Facts {
     pub map_refusal: Option<String>,
     /// Logins that have failed lately.
     pub failures: Vec<Recent>,
-    /// Logins at this director's own proxy that are stalled now.
+    /// Logins at this proxy's own proxy that are stalled now.
     pub waiting: Vec<WaitingLogins>,
     /// Why `state_path` cannot be written.
     pub state_fault: Option<StateFault>,
@@ -202,7 +202,7 @@ pub fn judge(facts: &Facts) -> Availability {
         .chain(facts.fence_command.objections())
         .chain(facts.ring.fencing.as_ref().and_then(unfenced::objection))
         .chain(facts.full_backends.iter().cloned())
-        .chain(unreachable.map(|it| it.objection(facts.ring.directors)))
+        .chain(unreachable.map(|it| it.objection(facts.ring.proxies)))
         .chain(facts.locators.iter().cloned())
         .chain(of_tags(&facts.tags))
         .chain(facts.standbys.iter().cloned())
@@ -263,7 +263,7 @@ fn of_ring(ring: &Ring) -> Option<Objection> {
 }
 
 fn of_fencing(status: &FencingStatus) -> Option<Objection> {
-    let (present, all) = (status.present, status.directors);
+    let (present, all) = (status.present, status.proxies);
     let (everybody, text) = match (status.lease_secs, status.awaited.first()) {
         (0, _) => (
             CanLogIn::No,
@@ -314,7 +314,7 @@ fn of_tunnel(neighbour: &str) -> Objection {
 }
 
 fn missing(ring: &Ring) -> Option<Objection> {
-    let (all, missing) = (ring.directors as usize, ring.missing.len());
+    let (all, missing) = (ring.proxies as usize, ring.missing.len());
     if missing == 0 {
         return None;
     }
@@ -430,7 +430,7 @@ mod tests {
                 answers: true,
                 handshaked: true,
                 unsynced: 0,
-                directors: 3,
+                proxies: 3,
                 ..Ring::default()
             },
             ..Facts::default()
@@ -450,7 +450,7 @@ mod tests {
             let status = FencingStatus {
                 lease_secs,
                 present,
-                directors: 3,
+                proxies: 3,
                 awaited: awaited.to_vec(),
                 held_moves: 7,
                 unfenced: Vec::new(),
@@ -563,7 +563,7 @@ mod tests {
     #[test]
     fn faults_of_the_ring_have_their_lines() {
         says(
-            |it| (it.ring.directors, it.ring.missing) = (2, vec!["10.0.0.2:9090".to_owned()]),
+            |it| (it.ring.proxies, it.ring.missing) = (2, vec!["10.0.0.2:9090".to_owned()]),
             "Partly: this director is alone, 1 of 2 directors heard: 10.0.0.2:9090 is silent",
         );
         says(
@@ -576,7 +576,7 @@ mod tests {
     fn the_worst_comes_first_and_the_cause_before_what_comes_of_it() {
         let mut facts = good();
         facts.ring.missing = (1..=5).map(|it| format!("10.0.0.{it}:9090")).collect();
-        facts.ring.directors = 9;
+        facts.ring.proxies = 9;
         facts.tags = vec![tag("", [2, 2, 0], [5, 5])];
         let availability = judge(&facts);
         assert_eq!(availability.everybody, CanLogIn::No);

@@ -12,15 +12,15 @@ const PREDICATE: &str = "is not accepting";
 /// One objection for each backend that is not accepting.
 pub fn of_full_backends(checks: &[Row]) -> Vec<Objection> {
     let full = checks.iter().filter_map(|row| match row.decision {
-        Decision::NotAccepting { gets_new_users } => Some((row.ip, gets_new_users)),
+        Decision::NotAccepting { gets_new_users } => Some((row.backend, gets_new_users)),
         _ => None,
     });
-    let objection = |(ip, gets_new_users)| Objection {
+    let objection = |(backend, gets_new_users)| Objection {
         everybody: CanLogIn::Partly,
         text: format!(
             "backend {} {PREDICATE}: its sessions work, but new logins get no greeting, and new users {}. \
              In Dovecot, raise process_limit of the login services, or let each process serve many clients",
-            ip_text(ip),
+            ip_text(backend),
             match gets_new_users {
                 true => "still go there",
                 false => "go elsewhere",

@@ -34,9 +34,9 @@ pub fn of_standbys(snapshot: &Snapshot, view: Option<&RingView>, checks: &[Row])
         .into_iter()
         .filter_map(|(name, id)| of_tag(name, *id, snapshot, checks));
     let differs = view.and_then(|it| it.other_standbys).map(|id| {
-        let director = id.released_form();
+        let proxy = id.released_form();
         let text = format!(
-            "proxy {director} has other standby settings, so users may go to a standby: make the [[tag]] tables equal"
+            "proxy {proxy} has other standby settings, so users may go to a standby: make the [[tag]] tables equal"
         );
         objection(CanLogIn::Partly, &text, RING)
     });
@@ -50,7 +50,7 @@ fn of_tag(name: &[u8], id: TagId, snapshot: &Snapshot, checks: &[Row]) -> Option
     let is_switching = |backend: &BackendView| {
         backend.shown.tag == id
             && backend.shown.is_switching
-            && !snapshot.locators.is_unconfirmed(backend.ip)
+            && !snapshot.locators.is_unconfirmed(backend.id)
     };
     if snapshot.backends.iter().flatten().any(is_switching) && snapshot.handshaked {
         let is_saved = snapshot.records.is_saved(RecordKind::Failover, name);
@@ -58,8 +58,8 @@ fn of_tag(name: &[u8], id: TagId, snapshot: &Snapshot, checks: &[Row]) -> Option
             Promotion::Failed(why) => {
                 format!("promote_command succeeds. It has failed, and is repeated: {why}")
             }
-            Promotion::Running(director) => {
-                format!("promote_command has succeeded at proxy {director}")
+            Promotion::Running(proxy) => {
+                format!("promote_command has succeeded at proxy {proxy}")
             }
             _ if is_saved => "all proxies have ended its old sessions".to_owned(),
             _ => "the change is saved beside state_path".to_owned(),
@@ -81,7 +81,7 @@ fn of_tag(name: &[u8], id: TagId, snapshot: &Snapshot, checks: &[Row]) -> Option
         return Some(objection(CanLogIn::Yes, &text, BACKENDS));
     }
     let with = |role| backends.clone().filter(move |it| it.role == Some(role));
-    let has_standby = with(PairRole::Standby).any(|it| !it.down && it.vhosts > 0);
+    let has_standby = with(PairRole::Standby).any(|it| !it.down && it.weight > 0);
     let has_primary = with(PairRole::Primary).next().is_some();
     let is_behind = |row: &Row| row.tag == name && row.decision == Decision::Behind;
     if checks.iter().any(is_behind) {

@@ -1,16 +1,16 @@
-//! Other directors reject this one, or it has no vote.
+//! Other proxies reject this one, or it has no vote.
 
 use super::{CanLogIn, Objection, RING, Ring};
 use crate::split::Split;
 
-/// Begins the text about a director that a majority refuses.
+/// Begins the text about a proxy that a majority refuses.
 const EXCLUDED: &str = "a majority refuses this director, and it serves no clients";
-/// Begins the text about a director without a vote.
+/// Begins the text about a proxy without a vote.
 const NO_VOTE: &str = "no lease is possible";
-/// Is in the text about directors that are missing.
+/// Is in the text about proxies that are missing.
 pub(super) const HEARD: &str = " directors heard: ";
 
-/// Whether the text of an objection is about directors that this one does not reach, or that do not count it.
+/// Whether the text of an objection is about proxies that this one does not reach, or that do not count it.
 pub fn is_about_split(text: &str) -> bool {
     text.starts_with(EXCLUDED)
         || text.starts_with(NO_VOTE)

@@ -2,10 +2,10 @@
 
 use super::{CanLogIn, Facts, HEALTH, Objection, RING, names};
 
-/// Too few directors exchange votes to take a failed backend down.
+/// Too few proxies exchange votes to take a failed backend down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NoQuorum {
-    /// The directors whose votes count, this one included.
+    /// The proxies whose votes count, this one included.
     pub votes: u32,
     /// How many must agree.
     pub needed: u32,
@@ -33,7 +33,7 @@ pub(super) fn own_absence(facts: &Facts) -> Option<Objection> {
     let ring = &facts.ring;
     let silent = ring.missing.iter().filter(|it| !ring.absent.contains(it));
     let gone = 1 + ring.absent.len() + silent.count();
-    let is_last = ring.answers && gone >= ring.directors as usize && !facts.serves_lookups;
+    let is_last = ring.answers && gone >= ring.proxies as usize && !facts.serves_lookups;
     let (everybody, others) = match is_last {
         true => (CanLogIn::No, ", and no other proxy is left"),
         false => (CanLogIn::Partly, ""),

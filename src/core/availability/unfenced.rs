@@ -1,4 +1,4 @@
-//! Directors that serve without a lease in a ring with fencing.
+//! Proxies that serve without a lease in a ring with fencing.
 
 use super::{CanLogIn, Objection, RING};
 use crate::ring::FencingStatus;
@@ -9,7 +9,7 @@ pub const PROMISE_VOID: &str = "the promise of fencing is void";
 /// A warning: everybody can log in, but a partition may put a user on two backends.
 pub(super) fn objection(status: &FencingStatus) -> Option<Objection> {
     let addresses = status.unfenced.iter();
-    let addresses = addresses.map(|director| director.released_form());
+    let addresses = addresses.map(|proxy| proxy.released_form());
     let names: Vec<String> = addresses.map(|address| address.to_string()).collect();
     (!names.is_empty()).then(|| Objection {
         everybody: CanLogIn::Yes,

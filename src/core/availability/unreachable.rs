@@ -1,4 +1,4 @@
-//! Backends that this director's own proxy cannot connect to, and whether other directors have the same trouble.
+//! Backends that this proxy's own proxy cannot connect to, and whether other proxies have the same trouble.
 
 use super::{CanLogIn, HEALTH, Objection};
 use homing_wire::identity::BackendId;
@@ -10,10 +10,10 @@ const SUBJECT: &str = "this proxy";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UnreachableBackend {
     /// Its address.
-    pub ip: BackendId,
-    /// Other directors whose health checks it passes.
+    pub id: BackendId,
+    /// Other proxies whose health checks it passes.
     pub passes_elsewhere: u32,
-    /// Other directors whose health checks it fails.
+    /// Other proxies whose health checks it fails.
     pub fails_elsewhere: u32,
 }
 
@@ -23,10 +23,10 @@ impl UnreachableBackend {
         text.starts_with(SUBJECT)
     }
 
-    /// `directors` counts this one too.
-    pub(super) fn objection(&self, directors: u32) -> Objection {
-        let (ip, passes, fails) = (self.ip, self.passes_elsewhere, self.fails_elsewhere);
-        let others = directors.saturating_sub(1).max(passes + fails);
+    /// `proxies` counts this one too.
+    pub(super) fn objection(&self, proxies: u32) -> Objection {
+        let (backend, passes, fails) = (self.id, self.passes_elsewhere, self.fails_elsewhere);
+        let others = proxies.saturating_sub(1).max(passes + fails);
         let alone = if others > 0 && passes == others {
             " alone"
         } else {
@@ -41,7 +41,7 @@ impl UnreachableBackend {
         Objection {
             everybody: CanLogIn::Partly,
             text: format!(
-                "{SUBJECT}{alone} cannot connect to backend {ip}, and rejects logins there{elsewhere}"
+                "{SUBJECT}{alone} cannot connect to backend {backend}, and rejects logins there{elsewhere}"
             ),
             look: HEALTH,
         }
@@ -49,14 +49,14 @@ impl UnreachableBackend {
 }
 
 #[test]
-fn only_the_checks_of_all_other_directors_show_that_this_proxy_is_alone() {
-    let text = |directors, passes_elsewhere, fails_elsewhere| {
+fn only_the_checks_of_all_other_proxies_show_that_this_proxy_is_alone() {
+    let text = |proxies, passes_elsewhere, fails_elsewhere| {
         let backend = UnreachableBackend {
-            ip: [10, 0, 0, 1].into(),
+            id: [10, 0, 0, 1].into(),
             passes_elsewhere,
             fails_elsewhere,
         };
-        let text = backend.objection(directors).text;
+        let text = backend.objection(proxies).text;
         assert!(UnreachableBackend::is_subject_of(&text));
         text.replace(
             "cannot connect to backend 10.0.0.1, and rejects logins there",

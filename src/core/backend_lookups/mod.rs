@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use crate::Mono;
-use crate::ring::{Level, Order, Request, Resolved};
+use crate::ring::{Level, Request, Resolved, TierCommand};
 use crate::words::counted;
 use homing_wire::dns_name::DnsName;
 use homing_wire::identity::BackendId;
@@ -43,7 +43,7 @@ pub enum Found {
 /// The ring's list of backends, as far as it matters here.
 #[derive(Clone, Debug, Default)]
 pub struct BackendList {
-    /// All directors agree on it. No backend is added otherwise.
+    /// All proxies agree on it. No backend is added otherwise.
     pub is_synced: bool,
     /// The named backends.
     pub named: BTreeSet<DnsName>,
@@ -265,8 +265,8 @@ impl BackendLookups {
         };
         say(Level::Info, text);
         let tag = service.tag.clone();
-        let order = Order::Discover { names, tag };
-        self.steps.push(Step::Ask(Request::Order(order)));
+        let command = TierCommand::Discover { names, tag };
+        self.steps.push(Step::Ask(Request::Command(command)));
     }
 }
 

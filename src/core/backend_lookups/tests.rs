@@ -36,7 +36,7 @@ fn answer(lookups: &mut BackendLookups, targets: &[&str]) -> Vec<String> {
         at(0),
     );
     let added = |step| match step {
-        Step::Ask(Request::Order(Order::Discover { names, tag })) => {
+        Step::Ask(Request::Command(TierCommand::Discover { names, tag })) => {
             assert_eq!(tag, b"east");
             names
         }

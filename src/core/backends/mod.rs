@@ -1,6 +1,6 @@
 //! The backend list, as core 0 keeps it (docs/protocol/placement.md, hosts hash).
 //!
-//! Pure bookkeeping: what a change means for users and for the other directors is decided by the
+//! Pure bookkeeping: what a change means for users and for the other proxies is decided by the
 //! caller, which then publishes [`Backends::rings`] to the cores that serve lookups.
 
 use std::net::IpAddr;
@@ -11,15 +11,15 @@ use super::hash_ring::{HashRing, Usable};
 use super::ip_text::{ip_order, ip_text};
 use super::{BackendSlot, TagId, Wall};
 use homing_wire::identity::BackendId;
-use homing_wire::ring::{Host, Order};
+use homing_wire::ring::{Broadcast, Host};
 
 /// Most backends, slots that wait for [`Backends::release_slot`] included. A slot is 16 bits and
 /// user entries keep the last value for themselves.
 pub const MAX_BACKENDS: usize = 65_534;
 
-/// Most virtual nodes of one backend. Dovecot's administrators can set 1000; what other directors
+/// Most virtual nodes of one backend. Dovecot's administrators can set 1000; what other proxies
 /// send has no limit there, and one line could make the ring take gigabytes.
-pub const MAX_VHOSTS: u32 = homing_wire::ring::MAX_VHOSTS;
+pub const MAX_WEIGHT: u32 = homing_wire::ring::MAX_WEIGHT;
 
 /// Most virtual nodes of all backends together, for the same reason: about 240 MiB while rings are
 /// built, 110 MiB afterwards. It is what 16,000 backends with 1000 each need.
@@ -38,25 +38,25 @@ pub enum BackendError {
     /// A change to an address that is not in the list.
     #[error("backend {} is not in the list", ip_text(*.0))]
     Unknown(BackendId),
-    /// [`MAX_VHOSTS`].
-    #[error("weight {vhosts} of backend {} is above {MAX_VHOSTS}", ip_text(*.ip))]
-    TooManyVhosts {
+    /// [`MAX_WEIGHT`].
+    #[error("weight {weight} of backend {} is above {MAX_WEIGHT}", ip_text(*.backend))]
+    WeightTooHigh {
         /// The backend.
-        ip: BackendId,
+        backend: BackendId,
         /// What was asked for.
-        vhosts: u32,
+        weight: u32,
     },
     /// [`MAX_POINTS`].
     #[error(
-        "weight {vhosts} of backend {}: all backends together would have {total}, \
+        "weight {weight} of backend {}: all backends together would have {total}, \
          more than {MAX_POINTS}",
-        ip_text(*.ip)
+        ip_text(*.backend)
     )]
     TooManyPoints {
         /// The backend.
-        ip: BackendId,
+        backend: BackendId,
         /// What was asked for.
-        vhosts: u32,
+        weight: u32,
         /// The sum it would make.
         total: u64,
     },
@@ -78,13 +78,13 @@ pub enum BackendError {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Backend {
     /// Its identity.
-    pub ip: BackendId,
+    pub id: BackendId,
     /// Host name it was configured by; never changes.
     pub name: Option<String>,
     /// Tag whose users it serves.
     pub tag: TagId,
-    /// Weight: virtual nodes on the hash ring, 0..=[`MAX_VHOSTS`]. With 0 it gets no new users.
-    pub vhosts: u32,
+    /// Weight: virtual nodes on the hash ring, 0..=[`MAX_WEIGHT`]. With 0 it gets no new users.
+    pub weight: u32,
     /// Taken out by an operator or a health check: gets no new users.
     pub down: bool,
     /// When `down` last changed; 0: never.
@@ -109,13 +109,13 @@ pub struct Backend {
 #[derive(Clone, Copy, Debug)]
 pub struct NewBackend<'a> {
     /// Address.
-    pub ip: BackendId,
+    pub id: BackendId,
     /// Host name it was configured by.
     pub name: Option<&'a str>,
     /// Tag, any bytes; empty for none.
     pub tag: &'a [u8],
-    /// 0..=[`MAX_VHOSTS`].
-    pub vhosts: u32,
+    /// 0..=[`MAX_WEIGHT`].
+    pub weight: u32,
 }
 
 /// Who has a slot.
@@ -138,7 +138,7 @@ pub struct Backends {
     free: Vec<BackendSlot>,
     /// By [`TagId`]; the first is the empty tag.
     tags: Vec<Box<[u8]>>,
-    /// Sum of `vhosts` over `list`, at most [`MAX_POINTS`].
+    /// Sum of `weight` over `list`, at most [`MAX_POINTS`].
     points: u64,
     /// See [`Backends::changes`].
     changes: u64,
@@ -170,24 +170,24 @@ impl Backends {
     /// Adds a backend and gives it a slot.
     ///
     /// # Errors
-    /// `Exists`, `NamesTooLong`, `TooManyVhosts`, `TooManyPoints`, `TooManyBackends`, `TooManyTags`.
+    /// `Exists`, `NamesTooLong`, `WeightTooHigh`, `TooManyPoints`, `TooManyBackends`, `TooManyTags`.
     pub fn add(&mut self, new: NewBackend<'_>) -> Result<BackendSlot, BackendError> {
-        let Err(index) = self.position(new.ip) else {
-            return Err(BackendError::Exists(new.ip));
+        let Err(index) = self.position(new.id) else {
+            return Err(BackendError::Exists(new.id));
         };
-        names_fit(new.ip, new.tag, new.name)?;
-        let points = self.points_with(new.ip, 0, new.vhosts)?;
+        names_fit(new.id, new.tag, new.name)?;
+        let points = self.points_with(new.id, 0, new.weight)?;
         if !self.has_free_slot() {
-            return Err(BackendError::TooManyBackends(new.ip));
+            return Err(BackendError::TooManyBackends(new.id));
         }
         let tag = self.intern_tag(new.tag)?;
-        let slot = self.allocate_slot(new.ip);
-        let gone = self.gone.take(new.ip).unwrap_or_default();
+        let slot = self.allocate_slot(new.id);
+        let gone = self.gone.take(new.id).unwrap_or_default();
         let backend = Backend {
-            ip: new.ip,
+            id: new.id,
             name: new.name.map(str::to_owned),
             tag,
-            vhosts: new.vhosts,
+            weight: new.weight,
             down: false,
             last_updown_change: Wall(0),
             desynced: false,
@@ -207,14 +207,14 @@ impl Backends {
     /// Sets the weight. `true`: it changed.
     ///
     /// # Errors
-    /// `Unknown`, `TooManyVhosts`, `TooManyPoints`.
-    pub fn set_vhosts(&mut self, ip: BackendId, vhosts: u32) -> Result<bool, BackendError> {
-        let index = self.known(ip)?;
-        let old = self.list[index].vhosts;
-        self.points = self.points_with(ip, old, vhosts)?;
-        self.list[index].vhosts = vhosts;
+    /// `Unknown`, `WeightTooHigh`, `TooManyPoints`.
+    pub fn set_weight(&mut self, backend: BackendId, weight: u32) -> Result<bool, BackendError> {
+        let index = self.known(backend)?;
+        let old = self.list[index].weight;
+        self.points = self.points_with(backend, old, weight)?;
+        self.list[index].weight = weight;
         self.check_invariants();
-        Ok(old != vhosts)
+        Ok(old != weight)
     }
 
     /// Puts the backend into service. `true`: it was down, and `when` is its change time now. The
@@ -222,8 +222,8 @@ impl Backends {
     ///
     /// # Errors
     /// `Unknown`.
-    pub fn up(&mut self, ip: BackendId, when: Wall) -> Result<bool, BackendError> {
-        self.set_down(ip, false, when)
+    pub fn up(&mut self, backend: BackendId, when: Wall) -> Result<bool, BackendError> {
+        self.set_down(backend, false, when)
     }
 
     /// Takes the backend out of service; users that it has stay until they expire or are moved.
@@ -231,8 +231,8 @@ impl Backends {
     ///
     /// # Errors
     /// `Unknown`.
-    pub fn down(&mut self, ip: BackendId, when: Wall) -> Result<bool, BackendError> {
-        self.set_down(ip, true, when)
+    pub fn down(&mut self, backend: BackendId, when: Wall) -> Result<bool, BackendError> {
+        self.set_down(backend, true, when)
     }
 
     /// Gives the backend to another tag. `true`: it changed; the users of the backend are then filed
@@ -240,9 +240,9 @@ impl Backends {
     ///
     /// # Errors
     /// `Unknown`, `NamesTooLong`, `TooManyTags`.
-    pub fn set_tag(&mut self, ip: BackendId, tag: &[u8]) -> Result<bool, BackendError> {
-        let index = self.known(ip)?;
-        names_fit(ip, tag, self.list[index].name.as_deref())?;
+    pub fn set_tag(&mut self, backend: BackendId, tag: &[u8]) -> Result<bool, BackendError> {
+        let index = self.known(backend)?;
+        names_fit(backend, tag, self.list[index].name.as_deref())?;
         let tag = self.intern_tag(tag)?;
         let old = std::mem::replace(&mut self.list[index].tag, tag);
         self.check_invariants();
@@ -254,11 +254,11 @@ impl Backends {
     ///
     /// # Errors
     /// `Unknown`.
-    pub fn remove(&mut self, ip: BackendId) -> Result<Backend, BackendError> {
-        let index = self.known(ip)?;
+    pub fn remove(&mut self, id: BackendId) -> Result<Backend, BackendError> {
+        let index = self.known(id)?;
         let backend = self.list.remove(index);
         self.slots[usize::from(backend.slot.0)] = SlotState::Retired;
-        self.points -= u64::from(backend.vhosts);
+        self.points -= u64::from(backend.weight);
         self.check_invariants();
         Ok(backend)
     }
@@ -268,12 +268,12 @@ impl Backends {
     ///
     /// # Errors
     /// `Unknown`, `TooManyBackends`.
-    pub fn drop_users(&mut self, ip: BackendId) -> Result<BackendSlot, BackendError> {
-        let index = self.known(ip)?;
+    pub fn drop_users(&mut self, backend: BackendId) -> Result<BackendSlot, BackendError> {
+        let index = self.known(backend)?;
         if !self.has_free_slot() {
-            return Err(BackendError::TooManyBackends(ip));
+            return Err(BackendError::TooManyBackends(backend));
         }
-        let slot = self.allocate_slot(ip);
+        let slot = self.allocate_slot(backend);
         let old = std::mem::replace(&mut self.list[index].slot, slot);
         self.slots[usize::from(old.0)] = SlotState::Retired;
         self.check_invariants();
@@ -281,8 +281,8 @@ impl Backends {
     }
 
     /// The backend was changed here; `in_ring`: so that the change is on its way for a while.
-    pub fn mark_ordered(&mut self, ip: BackendId, in_ring: bool) {
-        if let Ok(index) = self.position(ip) {
+    pub fn mark_ordered(&mut self, backend: BackendId, in_ring: bool) {
+        if let Ok(index) = self.position(backend) {
             self.list[index].desynced |= in_ring;
             self.mark_changed(index);
         }
@@ -293,7 +293,7 @@ impl Backends {
         self.list[index].changed = self.changes;
     }
 
-    /// How many changes there were, by lines and by orders; what the settings say is none. A director that agrees with
+    /// How many changes there were, by lines and by orders; what the settings say is none. A proxy that agrees with
     /// the present list knows all changes up to this one.
     pub fn changes(&self) -> u64 {
         self.changes
@@ -323,14 +323,14 @@ impl Backends {
     }
 
     /// The backend with this address.
-    pub fn find(&self, ip: BackendId) -> Option<&Backend> {
-        self.position(ip).ok().map(|index| &self.list[index])
+    pub fn find(&self, backend: BackendId) -> Option<&Backend> {
+        self.position(backend).ok().map(|index| &self.list[index])
     }
 
     /// The backend that has this slot. `None` also for a retired slot.
     pub fn by_slot(&self, slot: BackendSlot) -> Option<&Backend> {
         match self.slots.get(usize::from(slot.0))? {
-            SlotState::Used(ip) => self.find(*ip),
+            SlotState::Used(backend) => self.find(*backend),
             SlotState::Retired | SlotState::Free => None,
         }
     }
@@ -378,13 +378,13 @@ impl Backends {
         self.tags.get(usize::from(tag.0)).map_or(&[], |name| name)
     }
 
-    /// The number by which directors find out that their lists differ: over address, weight, state
+    /// The number by which proxies find out that their lists differ: over address, weight, state
     /// and tag of every backend, never 0. Names and change times are not in it.
     pub fn hosts_hash(&self) -> u32 {
         let mut crc = crc32fast::Hasher::new();
         for backend in &self.list {
-            crc.update(&(backend.vhosts ^ u32::from(backend.down)).to_le_bytes());
-            match backend.ip.released_form() {
+            crc.update(&(backend.weight ^ u32::from(backend.down)).to_le_bytes());
+            match backend.id.released_form() {
                 IpAddr::V4(ip) => crc.update(&ip.octets()),
                 IpAddr::V6(ip) => crc.update(&fold(&ip.octets()).to_le_bytes()),
             }
@@ -409,7 +409,7 @@ impl Backends {
     fn usable(&self, tag: TagId) -> impl Iterator<Item = Usable> {
         let list = self.list.iter();
         let usable = list.filter(move |backend| backend.tag == tag && !backend.down);
-        usable.map(|backend| (backend.ip, backend.vhosts, backend.slot))
+        usable.map(|backend| (backend.id, backend.weight, backend.slot))
     }
 
     /// The same for every tag, by `TagId.0`.
@@ -423,19 +423,19 @@ impl Backends {
         if !cfg!(debug_assertions) {
             return;
         }
-        let in_order = |pair: &[Backend]| ip_order(pair[0].ip, pair[1].ip).is_lt();
+        let in_order = |pair: &[Backend]| ip_order(pair[0].id, pair[1].id).is_lt();
         assert!(
             self.list.windows(2).all(in_order),
             "backends are sorted, without duplicates"
         );
         for backend in &self.list {
             let slot = self.slots[usize::from(backend.slot.0)];
-            assert_eq!(slot, SlotState::Used(backend.ip), "a backend owns its slot");
+            assert_eq!(slot, SlotState::Used(backend.id), "a backend owns its slot");
             assert!(
                 usize::from(backend.tag.0) < self.tags.len(),
                 "a backend's tag is known"
             );
-            assert!(backend.vhosts <= MAX_VHOSTS);
+            assert!(backend.weight <= MAX_WEIGHT);
         }
         let count = |state: fn(&SlotState) -> bool| self.slots.iter().filter(|s| state(s)).count();
         assert_eq!(count(|s| matches!(s, SlotState::Used(_))), self.list.len());
@@ -444,7 +444,7 @@ impl Backends {
         let points: u64 = self
             .list
             .iter()
-            .map(|backend| u64::from(backend.vhosts))
+            .map(|backend| u64::from(backend.weight))
             .sum();
         assert_eq!(points, self.points);
         assert!(points <= MAX_POINTS);
@@ -454,17 +454,18 @@ impl Backends {
         !self.free.is_empty() || self.slots.len() < MAX_BACKENDS
     }
 
-    fn position(&self, ip: BackendId) -> Result<usize, usize> {
+    fn position(&self, id: BackendId) -> Result<usize, usize> {
         self.list
-            .binary_search_by(|backend| ip_order(backend.ip, ip))
+            .binary_search_by(|backend| ip_order(backend.id, id))
     }
 
-    fn known(&self, ip: BackendId) -> Result<usize, BackendError> {
-        self.position(ip).map_err(|_| BackendError::Unknown(ip))
+    fn known(&self, backend: BackendId) -> Result<usize, BackendError> {
+        self.position(backend)
+            .map_err(|_| BackendError::Unknown(backend))
     }
 
-    fn set_down(&mut self, ip: BackendId, down: bool, when: Wall) -> Result<bool, BackendError> {
-        let index = self.known(ip)?;
+    fn set_down(&mut self, id: BackendId, down: bool, when: Wall) -> Result<bool, BackendError> {
+        let index = self.known(id)?;
         let backend = &mut self.list[index];
         let changed = backend.down != down;
         if changed {
@@ -475,25 +476,29 @@ impl Backends {
         Ok(changed)
     }
 
-    /// The sum of all weights when `ip` goes from `old` to `vhosts`, if both limits allow it.
-    fn points_with(&self, ip: BackendId, old: u32, vhosts: u32) -> Result<u64, BackendError> {
-        if vhosts > MAX_VHOSTS {
-            return Err(BackendError::TooManyVhosts { ip, vhosts });
+    /// The sum of all weights when `backend` goes from `old` to `weight`, if both limits allow it.
+    fn points_with(&self, backend: BackendId, old: u32, weight: u32) -> Result<u64, BackendError> {
+        if weight > MAX_WEIGHT {
+            return Err(BackendError::WeightTooHigh { backend, weight });
         }
-        let total = self.points - u64::from(old) + u64::from(vhosts);
+        let total = self.points - u64::from(old) + u64::from(weight);
         if total > MAX_POINTS {
-            return Err(BackendError::TooManyPoints { ip, vhosts, total });
+            return Err(BackendError::TooManyPoints {
+                backend,
+                weight,
+                total,
+            });
         }
         Ok(total)
     }
 
     /// The caller has checked that there is one.
-    fn allocate_slot(&mut self, ip: BackendId) -> BackendSlot {
+    fn allocate_slot(&mut self, backend: BackendId) -> BackendSlot {
         if let Some(slot) = self.free.pop() {
-            self.slots[usize::from(slot.0)] = SlotState::Used(ip);
+            self.slots[usize::from(slot.0)] = SlotState::Used(backend);
             return slot;
         }
-        self.slots.push(SlotState::Used(ip));
+        self.slots.push(SlotState::Used(backend));
         BackendSlot((self.slots.len() - 1) as u16)
     }
 }
@@ -517,22 +522,22 @@ pub(super) fn fold(bytes: &[u8]) -> u32 {
     })
 }
 
-/// Every backend has to be told about, by every director, whatever becomes of its weight and state. A line
+/// Every backend has to be told about, by every proxy, whatever becomes of its weight and state. A line
 /// that does not fit is not written, and the ring would never agree on its backends.
-fn names_fit(ip: BackendId, tag: &[u8], name: Option<&str>) -> Result<(), BackendError> {
+fn names_fit(id: BackendId, tag: &[u8], name: Option<&str>) -> Result<(), BackendError> {
     let longest = Host {
-        ip,
-        vhosts: MAX_VHOSTS,
+        id,
+        weight: MAX_WEIGHT,
         tag: tag.into(),
         down: true,
         changed: u64::MAX,
         name: name.map(|name| name.as_bytes().into()),
         stamps: None,
     };
-    if Order::Host(longest).fits() {
+    if Broadcast::Host(longest).fits() {
         return Ok(());
     }
-    Err(BackendError::NamesTooLong(ip))
+    Err(BackendError::NamesTooLong(id))
 }
 
 mod merge;

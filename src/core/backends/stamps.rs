@@ -1,7 +1,7 @@
-//! Which of two states of a backend is the later one (docs/protocol/ring.md, between Homing directors).
+//! Which of two states of a backend is the later one (docs/protocol/ring.md, between Homing proxies).
 //!
 //! Every backend knows when it was last ordered to be as it is, and every removed one is remembered for a
-//! while. So directors that all start from files agree on the last order, no matter who has the older file.
+//! while. So proxies that all start from files agree on the last order, no matter who has the older file.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::Wall;
 use homing_wire::identity::BackendId;
 use homing_wire::ring::Stamps;
 
-/// How long a removed backend is remembered, in seconds: 90 days. A director that was off for longer may
+/// How long a removed backend is remembered, in seconds: 90 days. A proxy that was off for longer may
 /// bring it back. The removal of a named backend does not expire, since an SRV set may list it for ever.
 pub const GONE_SECS: u64 = 90 * 24 * 3600;
 
@@ -33,32 +33,32 @@ pub enum NewerSide {
 pub(super) struct Gone(BTreeMap<BackendId, Wall>);
 
 impl Gone {
-    fn note_removal(&mut self, ip: BackendId, when: Wall, now: Wall) {
-        let known = self.0.entry(ip).or_insert(when);
+    fn note_removal(&mut self, backend: BackendId, when: Wall, now: Wall) {
+        let known = self.0.entry(backend).or_insert(when);
         *known = when.max(*known);
         self.0
-            .retain(|ip, when| ip.is_named() || when.0 + GONE_SECS > now.0);
+            .retain(|backend, when| backend.is_named() || when.0 + GONE_SECS > now.0);
         while self.0.len() > MAX_GONE
             && let Some(oldest) = self
                 .0
                 .iter()
-                .min_by_key(|(ip, when)| (ip.is_named(), **when))
+                .min_by_key(|(backend, when)| (backend.is_named(), **when))
         {
             let oldest = *oldest.0;
             self.0.remove(&oldest);
         }
     }
 
-    pub(super) fn take(&mut self, ip: BackendId) -> Option<Wall> {
-        self.0.remove(&ip)
+    pub(super) fn take(&mut self, backend: BackendId) -> Option<Wall> {
+        self.0.remove(&backend)
     }
 }
 
 impl Backends {
     /// A backend was changed here, or by somebody who says no stamp: the latest order is this one, whatever
     /// the clock was when others were given.
-    pub fn stamp(&mut self, ip: BackendId, now: Wall) {
-        if let Ok(index) = self.position(ip) {
+    pub fn stamp(&mut self, backend: BackendId, now: Wall) {
+        if let Ok(index) = self.position(backend) {
             let known = &mut self.list[index];
             known.ordered_before = known.ordered;
             known.ordered = now.max(Wall(known.ordered.0 + 1));
@@ -66,8 +66,8 @@ impl Backends {
     }
 
     /// The users of a backend were forgotten.
-    pub fn stamp_emptied(&mut self, ip: BackendId, now: Wall) {
-        if let Ok(index) = self.position(ip) {
+    pub fn stamp_emptied(&mut self, backend: BackendId, now: Wall) {
+        if let Ok(index) = self.position(backend) {
             let emptied = &mut self.list[index].emptied;
             *emptied = now.max(*emptied);
         }
@@ -75,8 +75,8 @@ impl Backends {
 
     /// What becomes of the stamps of a backend when a line says the same as is known here; `exactly`: they
     /// are the line's, be these lower. `None`: they stay.
-    pub fn new_stamps(&self, ip: BackendId, stamps: Stamps, exactly: bool) -> Option<Stamps> {
-        let known = self.find(ip)?;
+    pub fn new_stamps(&self, backend: BackendId, stamps: Stamps, exactly: bool) -> Option<Stamps> {
+        let known = self.find(backend)?;
         let known = Stamps {
             ordered: known.ordered.0,
             emptied: known.emptied.0,
@@ -90,8 +90,8 @@ impl Backends {
     }
 
     /// See [`Backends::new_stamps`].
-    pub fn set_stamps(&mut self, ip: BackendId, stamps: Stamps) {
-        if let Ok(index) = self.position(ip) {
+    pub fn set_stamps(&mut self, backend: BackendId, stamps: Stamps) {
+        if let Ok(index) = self.position(backend) {
             let known = &mut self.list[index];
             let ordered = Wall(stamps.ordered);
             if ordered != known.ordered {
@@ -104,26 +104,26 @@ impl Backends {
 
     /// Remembers that a backend was removed; it is not in the list any more. Without a stamp of its own that
     /// is the latest order about it.
-    pub fn note_removal(&mut self, ip: BackendId, when: Wall, now: Wall) {
-        debug_assert!(self.find(ip).is_none(), "who is buried is gone");
-        self.gone.note_removal(ip, when, now);
+    pub fn note_removal(&mut self, backend: BackendId, when: Wall, now: Wall) {
+        debug_assert!(self.find(backend).is_none(), "who is buried is gone");
+        self.gone.note_removal(backend, when, now);
     }
 
     /// When a backend was removed that is not in the list.
-    pub fn gone_since(&self, ip: BackendId) -> Option<Wall> {
-        self.gone.0.get(&ip).copied()
+    pub fn gone_since(&self, backend: BackendId) -> Option<Wall> {
+        self.gone.0.get(&backend).copied()
     }
 
     /// Removed backends, and when that was ordered.
     pub fn gone(&self) -> impl Iterator<Item = (BackendId, Wall)> {
-        self.gone.0.iter().map(|(ip, when)| (*ip, *when))
+        self.gone.0.iter().map(|(backend, when)| (*backend, *when))
     }
 
-    /// Whether a line brings back a named backend that was removed, although no command has added it. Its director has
+    /// Whether a line brings back a named backend that was removed, although no command has added it. Its proxy has
     /// missed the removal, and has found the backend in DNS.
     pub fn is_rediscovered(&self, line: &HostLine<'_>) -> bool {
         let is_unordered = line.stamps.is_some_and(|stamps| stamps.ordered == 0);
-        line.ip.is_named() && is_unordered && self.gone_since(line.ip).is_some()
+        line.id.is_named() && is_unordered && self.gone_since(line.id).is_some()
     }
 
     /// Whether a line has neither another state nor a later stamp, so that it goes no further.
@@ -137,9 +137,9 @@ impl Backends {
             return NewerSide::Neither;
         };
         let theirs = Wall(stamps.ordered);
-        let ours = match self.find(line.ip) {
+        let ours = match self.find(line.id) {
             Some(known) => known.ordered,
-            None => match self.gone_since(line.ip) {
+            None => match self.gone_since(line.id) {
                 // Removed and added in one second: it is there.
                 Some(gone) if gone > theirs || theirs == Wall(0) => return NewerSide::Ours,
                 _ => return NewerSide::Theirs,

@@ -9,12 +9,12 @@ fn ip(last: u16) -> BackendId {
     BackendId::from([10, 0, high, low])
 }
 
-fn new(last: u16, vhosts: u32, tag: &str) -> NewBackend<'_> {
+fn new(last: u16, weight: u32, tag: &str) -> NewBackend<'_> {
     NewBackend {
-        ip: ip(last),
+        id: ip(last),
         name: None,
         tag: tag.as_bytes(),
-        vhosts,
+        weight,
     }
 }
 
@@ -25,12 +25,12 @@ fn backends_are_listed_in_address_order() {
         backends.add(new(last, 100, "")).unwrap();
     }
     let v6 = NewBackend {
-        ip: "::1".parse().unwrap(),
+        id: "::1".parse().unwrap(),
         ..new(0, 1, "v6")
     };
     backends.add(v6).unwrap();
     backends.add(new(1, 100, "")).unwrap();
-    let listed: Vec<_> = backends.iter().map(|b| b.ip.to_string()).collect();
+    let listed: Vec<_> = backends.iter().map(|b| b.id.to_string()).collect();
     assert_eq!(
         listed,
         ["10.0.0.1", "10.0.0.9", "10.0.0.10", "10.0.1.44", "::1"]
@@ -47,16 +47,16 @@ fn a_refused_change_leaves_the_list_alone() {
         backends.add(new(1, 5, "x")),
         Err(BackendError::Exists(ip(1)))
     );
-    assert_eq!(backends.set_vhosts(ip(2), 1), Err(unknown.clone()));
+    assert_eq!(backends.set_weight(ip(2), 1), Err(unknown.clone()));
     assert_eq!(backends.down(ip(2), Wall(1)), Err(unknown.clone()));
     assert_eq!(backends.set_tag(ip(2), b"x"), Err(unknown.clone()));
     assert_eq!(backends.remove(ip(2)), Err(unknown));
-    let too_many = BackendError::TooManyVhosts {
-        ip: ip(1),
-        vhosts: MAX_VHOSTS + 1,
+    let too_many = BackendError::WeightTooHigh {
+        backend: ip(1),
+        weight: MAX_WEIGHT + 1,
     };
     assert_eq!(
-        backends.set_vhosts(ip(1), MAX_VHOSTS + 1),
+        backends.set_weight(ip(1), MAX_WEIGHT + 1),
         Err(too_many.clone())
     );
     assert_eq!(
@@ -94,16 +94,16 @@ fn a_backend_that_no_line_could_tell_of_is_refused() {
 fn all_weights_together_are_bounded() {
     let mut backends = Backends::new();
     for last in 0..16 {
-        backends.add(new(last, MAX_VHOSTS, "")).unwrap();
+        backends.add(new(last, MAX_WEIGHT, "")).unwrap();
     }
     let refused = backends.add(new(16, 1, ""));
     let error = BackendError::TooManyPoints {
-        ip: ip(16),
-        vhosts: 1,
+        backend: ip(16),
+        weight: 1,
         total: MAX_POINTS + 1,
     };
     assert_eq!(refused, Err(error));
-    assert!(backends.set_vhosts(ip(3), MAX_VHOSTS - 1).unwrap());
+    assert!(backends.set_weight(ip(3), MAX_WEIGHT - 1).unwrap());
     backends.add(new(16, 1, "")).unwrap();
 }
 
@@ -138,7 +138,7 @@ fn a_removed_backends_slot_waits_for_its_release() {
         Err(BackendError::NotRetired(first))
     );
     assert_eq!(backends.add(new(2, 1, "")), Ok(first));
-    assert_eq!(backends.by_slot(first).map(|b| b.ip), Some(ip(2)));
+    assert_eq!(backends.by_slot(first).map(|b| b.id), Some(ip(2)));
     assert!(backends.release_slot(BackendSlot(99)).is_err());
 }
 
@@ -199,7 +199,7 @@ fn an_empty_list_hashes_to_one() {
 #[derive(Clone, Debug)]
 enum Change {
     Add(u16, u32, u8),
-    Vhosts(u16, u32),
+    Weight(u16, u32),
     Down(u16, bool),
     Tag(u16, u8),
     Remove(u16),
@@ -209,7 +209,7 @@ enum Change {
 fn any_change() -> impl Strategy<Value = Change> {
     prop_oneof![
         (0..8u16, 0..50u32, 0..3u8).prop_map(|(a, v, t)| Change::Add(a, v, t)),
-        (0..8u16, 0..50u32).prop_map(|(a, v)| Change::Vhosts(a, v)),
+        (0..8u16, 0..50u32).prop_map(|(a, v)| Change::Weight(a, v)),
         (0..8u16, any::<bool>()).prop_map(|(a, d)| Change::Down(a, d)),
         (0..8u16, 0..3u8).prop_map(|(a, t)| Change::Tag(a, t)),
         (0..8u16).prop_map(Change::Remove),
@@ -223,7 +223,7 @@ fn apply(backends: &mut Backends, change: &Change) {
         Change::Add(a, v, t) => backends
             .add(new(a, v, ["", "east", "west"][t as usize]))
             .is_ok(),
-        Change::Vhosts(a, v) => backends.set_vhosts(ip(a), v).is_ok(),
+        Change::Weight(a, v) => backends.set_weight(ip(a), v).is_ok(),
         Change::Down(a, true) => backends.down(ip(a), Wall(1)).is_ok(),
         Change::Down(a, false) => backends.up(ip(a), Wall(1)).is_ok(),
         Change::Tag(a, t) => backends.set_tag(ip(a), &[t]).is_ok(),

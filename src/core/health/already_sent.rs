@@ -1,4 +1,4 @@
-//! What was already sent to another director, so that only news go out.
+//! What was already sent to another proxy, so that only news go out.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use homing_wire::health::{
 };
 use homing_wire::identity::BackendId;
 
-/// One connection to another director.
+/// One connection to another proxy.
 #[derive(Debug, Default)]
 pub struct AlreadySent {
     /// The minor version with which it has greeted.
@@ -29,7 +29,7 @@ pub struct AlreadySent {
 }
 
 impl AlreadySent {
-    /// Nothing was sent yet, to a director of this minor version.
+    /// Nothing was sent yet, to a proxy of this minor version.
     pub fn to(minor: u32) -> AlreadySent {
         AlreadySent {
             minor,
@@ -51,22 +51,22 @@ impl AlreadySent {
             }
             .write(out);
         }
-        // Marks come first: what is decided by a vote is decided by directors that know them.
+        // Marks come first: what is decided by a vote is decided by proxies that know them.
         for line in health.marks().iter() {
             let stamp = (line.version, line.by);
-            if self.marks.insert(line.ip, stamp) != Some(stamp) {
+            if self.marks.insert(line.backend, stamp) != Some(stamp) {
                 Line::Mark(line).write(out);
             }
         }
-        for &ip in view.backends.keys() {
-            self.say_of_backend(ip, health, out);
+        for &backend in view.backends.keys() {
+            self.say_of_backend(backend, health, out);
         }
         let gone = self
             .votes
-            .extract_if(.., |ip, _| !view.backends.contains_key(ip));
-        for (ip, _) in gone {
-            self.alive.remove(&ip);
-            Line::Gone(ip).write(out);
+            .extract_if(.., |backend, _| !view.backends.contains_key(backend));
+        for (backend, _) in gone {
+            self.alive.remove(&backend);
+            Line::Gone(backend).write(out);
         }
         let acts = health.acts();
         let knows = self.minor >= KNOWS_ACTS;
@@ -85,7 +85,7 @@ impl AlreadySent {
             neighbours = vec![(view.me, false)];
         }
         let ring = Line::Ring {
-            // A director that does not know the other line leaves decisions to one that has its place in the ring.
+            // A proxy that does not know the other line leaves decisions to one that has its place in the ring.
             joined: view.joined && (knows || acts),
             neighbours,
         };
@@ -97,28 +97,28 @@ impl AlreadySent {
         Line::Beat(self.beat).write(out);
     }
 
-    fn say_of_backend(&mut self, ip: BackendId, health: &Health, out: &mut Vec<u8>) {
+    fn say_of_backend(&mut self, backend: BackendId, health: &Health, out: &mut Vec<u8>) {
         let knows_full = self.minor >= KNOWS_NOT_ACCEPTING;
-        let (verdict, since, why) = match health.verdict(ip) {
+        let (verdict, since, why) = match health.verdict(backend) {
             (Verdict::NotAccepting, since, why) if !knows_full => (Verdict::Unknown, since, why),
             vote => vote,
         };
-        if self.votes.insert(ip, (verdict, since)) != Some((verdict, since)) {
+        if self.votes.insert(backend, (verdict, since)) != Some((verdict, since)) {
             Line::Vote {
-                ip,
+                backend,
                 verdict,
                 since: since.0,
                 why: why.to_owned(),
             }
             .write(out);
         }
-        let is_alive = knows_full && health.sees_life(ip);
+        let is_alive = knows_full && health.sees_life(backend);
         let is_news = match is_alive {
-            true => self.alive.insert(ip),
-            false => self.alive.remove(&ip),
+            true => self.alive.insert(backend),
+            false => self.alive.remove(&backend),
         };
         if is_news {
-            Line::Alive(ip, is_alive).write(out);
+            Line::Alive(backend, is_alive).write(out);
         }
     }
 
@@ -133,7 +133,7 @@ impl AlreadySent {
         self.default_checks = Some(checks.to_vec());
     }
 
-    /// Results go before the lock: a director that sees the lock free must know how the last attempt has ended.
+    /// Results go before the lock: a proxy that sees the lock free must know how the last attempt has ended.
     fn say_of_fence(&mut self, health: &Health, out: &mut Vec<u8>) {
         let has_command = health.has_fence_command();
         if self.has_fence_command.replace(has_command) != Some(has_command) {

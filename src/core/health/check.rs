@@ -53,7 +53,7 @@ impl Rhythm {
     }
 }
 
-/// Probes begin up to a tenth of the interval earlier or later, so that directors and checks that were
+/// Probes begin up to a tenth of the interval earlier or later, so that proxies and checks that were
 /// started together do not stay together.
 const JITTER_PARTS: u64 = 10;
 

@@ -1,7 +1,7 @@
 //! What backends have in common when they fail: slow storage, or an authentication that fails behind test logins.
 //!
 //! A check that fails at more backends of a tag than may go out of service says nothing of each of them, and moving
-//! users between them helps nobody. So it is left out of what this director says of backends, until it fails at fewer.
+//! users between them helps nobody. So it is left out of what this proxy says of backends, until it fails at fewer.
 //! Which are those shows only when all have been probed since: until then the check says nothing of one that fails,
 //! neither when a failure begins nor when it ends.
 
@@ -99,7 +99,7 @@ impl Capacity {
 
 /// Whether new users can be placed there.
 pub(super) fn takes_users(backend: &Backend) -> bool {
-    !backend.down && backend.vhosts > 0 && PairRole::serves(backend.role)
+    !backend.down && backend.weight > 0 && PairRole::serves(backend.role)
 }
 
 fn count(number: usize) -> u32 {
@@ -145,25 +145,25 @@ impl Health {
     }
 
     /// Whether a backend is missing from DNS and fails a check here. That is no fault which it shares with others.
-    pub(super) fn has_vanished(&self, ip: BackendId, backend: &Backend) -> bool {
+    pub(super) fn has_vanished(&self, id: BackendId, backend: &Backend) -> bool {
         let fails = |(_, watch): (&Probe, &Watch)| watch.in_trouble().is_some();
-        backend.is_missing_from_dns && self.watches_of(ip).any(fails)
+        backend.is_missing_from_dns && self.watches_of(id).any(fails)
     }
 
     fn capacities<'v>(&self, view: &'v View) -> Capacities<'v> {
         let mut capacities = Capacities::new();
         let serving = view.backends.iter();
-        for (&ip, backend) in serving.filter(|(_, it)| PairRole::serves(it.role)) {
-            if self.has_vanished(ip, backend) {
+        for (&id, backend) in serving.filter(|(_, it)| PairRole::serves(it.role)) {
+            if self.has_vanished(id, backend) {
                 continue;
             }
             let capacity = capacities.entry(&backend.tag).or_default();
-            let is_withdrawn = self.marks.get(ip).withdrawn_weight().is_some();
-            if is_withdrawn || takes_users(backend) && self.is_being_fenced(ip) {
+            let is_withdrawn = self.marks.get(id).withdrawn_weight().is_some();
+            if is_withdrawn || takes_users(backend) && self.is_being_fenced(id) {
                 capacity.by_health += 1;
             } else if takes_users(backend) {
                 capacity.serving += 1;
-            } else if backend.down && self.marks.get(ip).is_down_by_health() {
+            } else if backend.down && self.marks.get(id).is_down_by_health() {
                 capacity.by_health += 1;
             }
         }
@@ -180,21 +180,21 @@ impl Health {
     fn see(&self, view: &View) -> BTreeMap<Group, Seen> {
         let mut all: BTreeMap<Group, Seen> = BTreeMap::new();
         for (probe, watch) in &self.watches {
-            let Some(backend) = view.backends.get(&probe.ip) else {
+            let Some(backend) = view.backends.get(&probe.backend) else {
                 continue;
             };
-            if self.has_vanished(probe.ip, backend) || self.is_full(*probe, watch) {
+            if self.has_vanished(probe.backend, backend) || self.is_full(*probe, watch) {
                 continue;
             }
-            let is_held = self.marks.get(probe.ip).kind == Kind::Held;
-            let is_in_service = takes_users(backend) && !self.is_being_fenced(probe.ip);
+            let is_held = self.marks.get(probe.backend).kind == Kind::Held;
+            let is_in_service = takes_users(backend) && !self.is_being_fenced(probe.backend);
             if !is_in_service || is_held || !self.policy.checks[probe.check].failover {
                 continue;
             }
             let group = (probe.check, backend.tag.clone());
             let seen = all.entry(group).or_default();
             match watch.in_trouble() {
-                Some(since) => drop(seen.failing.insert(probe.ip, since)),
+                Some(since) => drop(seen.failing.insert(probe.backend, since)),
                 None => seen.probed.push(watch.probed),
             }
             if watch.says() == Verdict::Failed {
@@ -264,9 +264,9 @@ impl Health {
         seen: &BTreeMap<Group, Seen>,
     ) -> BTreeMap<Probe, Excuse> {
         let excuse = |(&probe, watch): (&Probe, &Watch)| {
-            let backend = view.backends.get(&probe.ip);
+            let backend = view.backends.get(&probe.backend);
             let backend = backend.filter(|it| PairRole::serves(it.role))?;
-            if self.has_vanished(probe.ip, backend) || self.is_full(probe, watch) {
+            if self.has_vanished(probe.backend, backend) || self.is_full(probe, watch) {
                 return None;
             }
             let group = (probe.check, backend.tag.clone());
@@ -275,7 +275,7 @@ impl Health {
                 return Some((probe, Excuse::Common));
             }
             let seen = seen.get(&group)?;
-            let since = *seen.failing.get(&probe.ip)?;
+            let since = *seen.failing.get(&probe.backend)?;
             // Anyone who has not been probed since may fail too.
             let unsure = seen.probed.partition_point(|probed| *probed < Some(since));
             let capacity = capacities.get(&*backend.tag).copied().unwrap_or_default();
@@ -307,14 +307,14 @@ impl Health {
     }
 
     /// Whether a check is left out of what is said of a backend.
-    pub(super) fn is_left_out(&self, ip: BackendId) -> bool {
-        let mut watches = self.watches_of(ip);
+    pub(super) fn is_left_out(&self, backend: BackendId) -> bool {
+        let mut watches = self.watches_of(backend);
         watches.any(|(probe, _)| self.common_failures.leaves_out(*probe))
     }
 
     /// The check that fails here and at too many others.
-    pub(super) fn fails_left_out(&self, ip: BackendId) -> Option<Probe> {
-        let mut watches = self.watches_of(ip);
+    pub(super) fn fails_left_out(&self, backend: BackendId) -> Option<Probe> {
+        let mut watches = self.watches_of(backend);
         let found = watches.find(|(probe, watch)| {
             self.common_failures.leaves_out(**probe) && watch.says() == Verdict::Failed
         });
@@ -322,8 +322,8 @@ impl Health {
     }
 
     /// What keeps a backend in service that fails only what too many others fail too.
-    pub(super) fn fails_together(&self, ip: BackendId, backend: &Backend) -> Option<Decision> {
-        let group = (self.fails_left_out(ip)?.check, backend.tag.clone());
+    pub(super) fn fails_together(&self, id: BackendId, backend: &Backend) -> Option<Decision> {
+        let group = (self.fails_left_out(id)?.check, backend.tag.clone());
         let common = self.common_failures.common.get(&group)?;
         Some(Decision::Together {
             failing: common.failing,

@@ -1,10 +1,10 @@
 //! What is ordered because of the health of backends.
 //!
-//! One director decides: of those whose votes count here, the lowest by address that has its place in the
+//! One proxy decides: of those whose votes count here, the lowest by address that has its place in the
 //! ring. It says what it is about to do in a mark, gives the others time to learn about it, and orders it then. Another
-//! director may have to go on in its place, and knows by the mark what is health's own. Everything is seen in
-//! the list of backends, and asked for again when it does not show: whether an order was lost, timed out or its
-//! director died makes no difference.
+//! proxy may have to go on in its place, and knows by the mark what is health's own. Everything is seen in
+//! the list of backends, and asked for again when it does not show: whether a command was lost, timed out or its
+//! proxy died makes no difference.
 
 use super::votes::{Insight, Tally, Voter};
 use super::weights::{is_step, share, update};
@@ -13,13 +13,13 @@ use crate::Mono;
 use crate::availability::NoQuorum;
 use crate::ip_text::ip_text;
 use crate::pairs::PairRole;
-use crate::ring::{Level, Order, Request};
+use crate::ring::{Level, Request, TierCommand};
 use homing_wire::health::STEPS;
 use homing_wire::identity::BackendId;
 
-/// How long an order waits after its mark was sent, so that all directors have the mark first: many network delays.
+/// How long a command waits after its mark was sent, so that all proxies have the mark first: many network delays.
 pub(super) const TELL: u64 = Mono::SECOND / 2;
-/// An order is given again if the list does not show it after this: it has waited for a synced ring for up to
+/// A command is given again if the list does not show it after this: it has waited for a synced ring for up to
 /// 30 s before it ran.
 pub(super) const AGAIN: u64 = 35 * Mono::SECOND;
 
@@ -30,9 +30,9 @@ pub(super) fn needed(total: u32, floor: u32) -> u32 {
 }
 
 impl Health {
-    /// How many directors must agree.
+    /// How many proxies must agree.
     pub(super) fn quorum(&self, view: &View) -> u32 {
-        let all = u32::try_from(view.directors.len().max(1)).unwrap_or(u32::MAX);
+        let all = u32::try_from(view.proxies.len().max(1)).unwrap_or(u32::MAX);
         match self.policy.quorum {
             0 => all / 2 + 1,
             quorum => quorum.min(all),
@@ -49,21 +49,21 @@ impl Health {
         (is_meant && votes < needed).then_some(NoQuorum { votes, needed })
     }
 
-    /// What all directors say of a backend whose votes count here, this one included.
-    pub(super) fn tally(&self, ip: BackendId, now: Mono) -> Tally {
-        let own = self.verdict(ip).0;
+    /// What all proxies say of a backend whose votes count here, this one included.
+    pub(super) fn tally(&self, backend: BackendId, now: Mono) -> Tally {
+        let own = self.verdict(backend).0;
         let insight = Insight {
-            is_shared: self.is_left_out(ip),
+            is_shared: self.is_left_out(backend),
             is_full: own == Verdict::NotAccepting,
         };
-        let mut tally = self.votes.tally(ip, insight, now);
+        let mut tally = self.votes.tally(backend, insight, now);
         tally.add(own);
         tally
     }
 
     /// What a quorum says of a backend; unknown: there is none.
-    pub(super) fn consensus(&self, ip: BackendId, view: &View, now: Mono) -> Verdict {
-        let (tally, quorum) = (self.tally(ip, now), self.quorum(view));
+    pub(super) fn consensus(&self, backend: BackendId, view: &View, now: Mono) -> Verdict {
+        let (tally, quorum) = (self.tally(backend, now), self.quorum(view));
         match tally {
             _ if tally.failed >= quorum => Verdict::Failed,
             _ if tally.good >= quorum => Verdict::Good,
@@ -72,12 +72,12 @@ impl Health {
         }
     }
 
-    /// Whether this director checks, and orders what follows.
+    /// Whether this proxy checks, and orders what follows.
     pub(super) fn acts(&self) -> bool {
         self.policy.act && self.policy.checks.iter().any(|check| check.failover)
     }
 
-    /// The directors whose votes count, this one included.
+    /// The proxies whose votes count, this one included.
     pub(super) fn all_voters(&self, view: &View, now: Mono) -> Vec<Voter> {
         let mut voters: Vec<Voter> = self.votes.voters(now).collect();
         voters.push(Voter {
@@ -90,7 +90,7 @@ impl Health {
         voters
     }
 
-    /// Why this director orders nothing; and whether it would if it acted, as nobody does.
+    /// Why this proxy orders nothing; and whether it would if it acted, as nobody does.
     fn find_obstacle(&self, view: &View, now: Mono) -> (Option<Obstacle>, bool) {
         let mut voters = self.all_voters(view, now);
         if self.tier_has_fence_command() {
@@ -140,28 +140,28 @@ impl Health {
         self.obstacle = obstacle;
         // The one that failed first is the first to be taken down, where not all may be.
         let checked: std::collections::BTreeSet<BackendId> =
-            self.watches.keys().map(|probe| probe.ip).collect();
+            self.watches.keys().map(|probe| probe.backend).collect();
         let mut all: Vec<BackendId> = checked
             .into_iter()
-            .chain(self.marks.iter().map(|line| line.ip))
-            .filter(|ip| view.backends.contains_key(ip))
+            .chain(self.marks.iter().map(|line| line.backend))
+            .filter(|backend| view.backends.contains_key(backend))
             .collect();
-        all.sort_by_key(|&ip| (self.verdict(ip).1, ip));
+        all.sort_by_key(|&backend| (self.verdict(backend).1, backend));
         all.dedup();
         let before = std::mem::take(&mut self.decisions);
-        for ip in all {
+        for backend in all {
             if retreats {
-                self.retreat(ip, view, now);
+                self.retreat(backend, view, now);
             }
-            let decision = self.decide_one(ip, view, now);
-            if decision.is_news_after(before.get(&ip)) {
-                self.tell_decision(ip, &decision);
+            let decision = self.decide_one(backend, view, now);
+            if decision.is_news_after(before.get(&backend)) {
+                self.tell_decision(backend, &decision);
             }
-            self.decisions.insert(ip, decision);
+            self.decisions.insert(backend, decision);
         }
     }
 
-    fn tell_decision(&mut self, ip: BackendId, decision: &Decision) {
+    fn tell_decision(&mut self, backend: BackendId, decision: &Decision) {
         let level = match decision {
             Decision::Floor { .. }
             | Decision::NotAccepting { .. }
@@ -176,68 +176,68 @@ impl Health {
             // One line for all of them says it already.
             Decision::InService | Decision::DownByHand | Decision::Together { .. } => Level::Debug,
         };
-        let text = format!("health: backend {}: {decision}", ip_text(ip));
+        let text = format!("health: backend {}: {decision}", ip_text(backend));
         self.steps.push(Step::Say(level, text));
     }
 
-    fn decide_one(&mut self, ip: BackendId, view: &View, now: Mono) -> Decision {
-        let Some(backend) = view.backends.get(&ip) else {
+    fn decide_one(&mut self, id: BackendId, view: &View, now: Mono) -> Decision {
+        let Some(backend) = view.backends.get(&id) else {
             return Decision::InService;
         };
-        let mark = self.marks.get(ip);
-        let consensus = self.consensus(ip, view, now);
+        let mark = self.marks.get(id);
+        let consensus = self.consensus(id, view, now);
         let mine = self.obstacle.is_none();
-        if let Some(status) = self.fence_status(ip, backend, now) {
-            return self.await_fence(ip, backend, status, consensus, now);
+        if let Some(status) = self.fence_status(id, backend, now) {
+            return self.await_fence(id, backend, status, consensus, now);
         }
         match (mark.kind, backend.down) {
             (Kind::Held, _) => {
                 if mine {
-                    self.give_weight_back(ip, backend, mark, now);
+                    self.give_weight_back(id, backend, mark, now);
                 }
                 Decision::Held
             }
             (Kind::Auto, true) if is_old_news(backend, mark) => match mine {
-                true => self.begin(ip, self.mark_when_down(backend), now),
+                true => self.begin(id, self.mark_when_down(backend), now),
                 false => Decision::Down,
             },
             // Right after a start.
-            (Kind::Auto, true) if self.known_mark(ip).is_down_by_health() => Decision::Down,
+            (Kind::Auto, true) if self.known_mark(id).is_down_by_health() => Decision::Down,
             (Kind::Auto, true) => Decision::DownByHand,
-            (Kind::Auto, false) => self.judge(ip, backend, consensus, view, now),
-            (Kind::Falling, false) => self.fall(ip, backend, consensus, now),
+            (Kind::Auto, false) => self.judge(id, backend, consensus, view, now),
+            (Kind::Falling, false) => self.fall(id, backend, consensus, now),
             (Kind::Falling, true) if mine => {
                 let mark = Mark {
                     kind: Kind::Down,
                     at: backend.changed.0,
                     ..mark
                 };
-                self.set_whole_mark(ip, mark, now);
+                self.set_whole_mark(id, mark, now);
                 Decision::Down
             }
-            (Kind::Falling, true) => self.why_down(ip, backend, consensus, view, now),
+            (Kind::Falling, true) => self.why_down(id, backend, consensus, view, now),
             (Kind::Down, true) => {
                 if mine {
-                    self.keep_down(ip, backend, mark, consensus, view, now);
+                    self.keep_down(id, backend, mark, consensus, view, now);
                 }
-                self.why_down(ip, backend, consensus, view, now)
+                self.why_down(id, backend, consensus, view, now)
             }
             (Kind::Down, false) if mine && is_old_news(backend, mark) => {
-                self.begin(ip, Kind::Falling, now)
+                self.begin(id, Kind::Falling, now)
             }
-            (Kind::Down, false) if mine && self.has_settled(ip, now) => {
+            (Kind::Down, false) if mine && self.has_settled(id, now) => {
                 let text = format!(
                     "health: backend {} was taken up by somebody: it is left alone until it is released",
-                    ip_text(ip)
+                    ip_text(id)
                 );
                 self.steps.push(Step::Say(Level::Info, text));
-                self.begin(ip, Kind::Held, now)
+                self.begin(id, Kind::Held, now)
             }
             (Kind::Down, false) => Decision::Down,
             (Kind::Rising(step), _) => {
-                let weight = mark.weight.unwrap_or(backend.vhosts);
+                let weight = mark.weight.unwrap_or(backend.weight);
                 if mine {
-                    self.rise(ip, backend, Ramp { weight, step }, consensus, view, now);
+                    self.rise(id, backend, Ramp { weight, step }, consensus, view, now);
                 }
                 Decision::Rising(percent(step))
             }
@@ -247,60 +247,60 @@ impl Health {
     /// It is in service, and left to health.
     fn judge(
         &mut self,
-        ip: BackendId,
+        id: BackendId,
         backend: &Backend,
         consensus: Verdict,
         view: &View,
         now: Mono,
     ) -> Decision {
-        if let Some(decision) = self.judge_acceptance(ip, backend, consensus, view, now) {
+        if let Some(decision) = self.judge_acceptance(id, backend, consensus, view, now) {
             return decision;
         }
         if matches!(
             self.obstacle,
             None | Some(Obstacle::Other(_) | Obstacle::OnlyReports)
         ) && consensus != Verdict::Failed
-            && let Some(kept) = self.fails_together(ip, backend)
+            && let Some(kept) = self.fails_together(id, backend)
         {
             return kept;
         }
         match self.obstacle.clone() {
             Some(Obstacle::Other(_)) | None if consensus != Verdict::Failed => Decision::InService,
-            Some(_) if !self.looks_bad(ip, consensus) => Decision::InService,
+            Some(_) if !self.looks_bad(id, consensus) => Decision::InService,
             Some(why) => Decision::Kept(why),
-            None => match self.floor(ip, view, now) {
+            None => match self.floor(id, view, now) {
                 Some(kept) => kept,
-                None => self.begin(ip, Kind::Falling, now),
+                None => self.begin(id, Kind::Falling, now),
             },
         }
     }
 
     /// Whether a backend should be taken down as far as is known here, where a quorum cannot be had.
-    pub(super) fn looks_bad(&self, ip: BackendId, consensus: Verdict) -> bool {
+    pub(super) fn looks_bad(&self, backend: BackendId, consensus: Verdict) -> bool {
         consensus == Verdict::Failed
-            || self.verdict(ip).0 == Verdict::Failed
-            || self.fails_left_out(ip).is_some()
+            || self.verdict(backend).0 == Verdict::Failed
+            || self.fails_left_out(backend).is_some()
     }
 
-    /// Whether a check of any director concerns a backend.
-    pub(super) fn is_checked(&self, ip: BackendId, now: Mono) -> bool {
-        self.watches_of(ip).next().is_some() || self.tally(ip, now).is_any()
+    /// Whether a check of any proxy concerns a backend.
+    pub(super) fn is_checked(&self, backend: BackendId, now: Mono) -> bool {
+        self.watches_of(backend).next().is_some() || self.tally(backend, now).is_any()
     }
 
     /// What to say of a backend that health has taken down.
     fn why_down(
         &self,
-        ip: BackendId,
+        id: BackendId,
         backend: &Backend,
         consensus: Verdict,
         view: &View,
         now: Mono,
     ) -> Decision {
         match &self.obstacle {
-            _ if !self.is_checked(ip, now) => Decision::Stays(Obstacle::Unchecked),
+            _ if !self.is_checked(id, now) => Decision::Stays(Obstacle::Unchecked),
             _ if consensus != Verdict::Good => Decision::Down,
             _ if self.is_behind(backend, view, now) => Decision::Behind,
-            None | Some(Obstacle::Other(_)) => match self.must_wait(ip, backend, view, now) {
+            None | Some(Obstacle::Other(_)) => match self.must_wait(id, backend, view, now) {
                 0 => Decision::Down,
                 seconds => Decision::Waits(seconds),
             },
@@ -309,8 +309,8 @@ impl Health {
     }
 
     /// Sets a mark; what it is about is ordered when the others know it.
-    pub(super) fn begin(&mut self, ip: BackendId, kind: Kind, now: Mono) -> Decision {
-        self.set_mark(ip, kind, now);
+    pub(super) fn begin(&mut self, backend: BackendId, kind: Kind, now: Mono) -> Decision {
+        self.set_mark(backend, kind, now);
         match kind {
             Kind::Auto => Decision::InService,
             Kind::Held => Decision::Held,
@@ -321,17 +321,17 @@ impl Health {
     }
 
     /// The others have heard about the mark.
-    fn has_settled(&self, ip: BackendId, now: Mono) -> bool {
-        self.marks.age(ip, now) >= TELL
+    fn has_settled(&self, backend: BackendId, now: Mono) -> bool {
+        self.marks.age(backend, now) >= TELL
     }
 
     /// Asks for something, unless it was asked for lately or the others may not know yet why.
-    pub(super) fn ask(&mut self, ip: BackendId, order: Order, now: Mono) {
-        let known = self.asked.get(&ip);
-        let lately = known.is_some_and(|(it, at)| *it == order && now.since(*at) < AGAIN);
-        if !lately && self.has_settled(ip, now) {
-            self.asked.insert(ip, (order.clone(), now));
-            self.steps.push(Step::Ask(Request::Order(order)));
+    pub(super) fn ask(&mut self, backend: BackendId, command: TierCommand, now: Mono) {
+        let known = self.asked.get(&backend);
+        let lately = known.is_some_and(|(it, at)| *it == command && now.since(*at) < AGAIN);
+        if !lately && self.has_settled(backend, now) {
+            self.asked.insert(backend, (command.clone(), now));
+            self.steps.push(Step::Ask(Request::Command(command)));
         }
     }
 
@@ -339,27 +339,27 @@ impl Health {
     /// still switch it off.
     fn await_fence(
         &mut self,
-        ip: BackendId,
+        id: BackendId,
         backend: &Backend,
         status: FenceStatus,
         consensus: Verdict,
         now: Mono,
     ) -> Decision {
-        if self.obstacle.is_some() || self.fence_runs_at(ip, now).is_some() {
+        if self.obstacle.is_some() || self.fence_runs_at(id, now).is_some() {
             return Decision::Unfenced(status);
         }
         match consensus {
-            Verdict::Good if backend.down => self.begin(ip, Kind::Down, now),
+            Verdict::Good if backend.down => self.begin(id, Kind::Down, now),
             Verdict::Failed => Decision::Unfenced(status),
             _ if backend.down => Decision::Unfenced(status),
-            _ => self.keep_in_service(ip, now),
+            _ => self.keep_in_service(id, now),
         }
     }
 
     /// It is about to be taken down, and is still up. A fenced one goes down even if its last checks were good.
     fn fall(
         &mut self,
-        ip: BackendId,
+        id: BackendId,
         backend: &Backend,
         consensus: Verdict,
         now: Mono,
@@ -367,27 +367,27 @@ impl Health {
         if self.obstacle.is_some() {
             return Decision::Falling;
         }
-        let is_too_late = self.asked.contains_key(&ip) || self.is_fenced(ip, backend, now);
+        let is_too_late = self.asked.contains_key(&id) || self.is_fenced(id, backend, now);
         if consensus != Verdict::Failed && !is_too_late {
-            return self.keep_in_service(ip, now);
+            return self.keep_in_service(id, now);
         }
-        self.ask(ip, Order::Down(ip), now);
+        self.ask(id, TierCommand::Down(id), now);
         Decision::Falling
     }
 
     /// It has recovered before it was taken down.
-    fn keep_in_service(&mut self, ip: BackendId, now: Mono) -> Decision {
-        let kind = match self.marks.get(ip).weight {
+    fn keep_in_service(&mut self, backend: BackendId, now: Mono) -> Decision {
+        let kind = match self.marks.get(backend).weight {
             Some(_) => Kind::Rising(0),
             None => Kind::Auto,
         };
-        self.begin(ip, kind, now)
+        self.begin(backend, kind, now)
     }
 
     /// It is down. Users that it still has leave, and it comes back when it is good.
     fn keep_down(
         &mut self,
-        ip: BackendId,
+        id: BackendId,
         backend: &Backend,
         mark: Mark,
         consensus: Verdict,
@@ -395,10 +395,10 @@ impl Health {
         now: Mono,
     ) {
         if consensus == Verdict::Good
-            && self.must_wait(ip, backend, view, now) == 0
+            && self.must_wait(id, backend, view, now) == 0
             && !self.is_behind(backend, view, now)
         {
-            let weight = mark.weight.unwrap_or(backend.vhosts);
+            let weight = mark.weight.unwrap_or(backend.weight);
             let slowly = self.policy.slow_start > 0 && weight > 1;
             let step = if slowly { 0 } else { STEPS - 1 };
             let mark = Mark {
@@ -406,16 +406,16 @@ impl Health {
                 weight: (slowly || mark.weight.is_some()).then_some(weight),
                 ..mark
             };
-            return self.set_whole_mark(ip, mark, now);
+            return self.set_whole_mark(id, mark, now);
         }
-        self.empty(ip, backend, view, now);
-        self.give_weight_back(ip, backend, mark, now);
+        self.empty(id, backend, view, now);
+        self.give_weight_back(id, backend, mark, now);
     }
 
     /// It comes back.
     fn rise(
         &mut self,
-        ip: BackendId,
+        id: BackendId,
         backend: &Backend,
         ramp: Ramp,
         consensus: Verdict,
@@ -423,67 +423,67 @@ impl Health {
         now: Mono,
     ) {
         let is_full = consensus == Verdict::NotAccepting;
-        if is_full && !backend.down && self.withdraw(ip, backend, view, now) {
+        if is_full && !backend.down && self.withdraw(id, backend, view, now) {
             return;
         }
         let has_failed = consensus == Verdict::Failed || is_full && backend.down;
         if has_failed || self.is_behind(backend, view, now) {
             // One that is still down takes nobody's place.
             if backend.down {
-                self.begin(ip, self.mark_when_down(backend), now);
-            } else if self.floor(ip, view, now).is_none() {
-                self.begin(ip, Kind::Falling, now);
+                self.begin(id, self.mark_when_down(backend), now);
+            } else if self.floor(id, view, now).is_none() {
+                self.begin(id, Kind::Falling, now);
             }
             return;
         }
         let wanted = share(ramp.weight, ramp.step);
         // A slow start that was broken off has left the weight of any of its steps behind.
-        let is_ours = is_step(ramp.weight, backend.vhosts);
-        if backend.vhosts == wanted {
+        let is_ours = is_step(ramp.weight, backend.weight);
+        if backend.weight == wanted {
             if backend.down {
-                self.ask(ip, Order::Up(ip), now);
+                self.ask(id, TierCommand::Up(id), now);
             } else {
-                self.climb(ip, backend, ramp, now);
+                self.climb(id, backend, ramp, now);
             }
         } else if is_ours {
-            self.ask(ip, update(ip, wanted), now);
-        } else if backend.vhosts > 0 {
+            self.ask(id, update(id, wanted), now);
+        } else if backend.weight > 0 {
             let text = format!(
                 "health: backend {} was given weight {} during its slow start, which is over",
-                ip_text(ip),
-                backend.vhosts
+                ip_text(id),
+                backend.weight
             );
             self.steps.push(Step::Say(Level::Info, text));
-            self.end_slow_start(ip, backend, now);
+            self.end_slow_start(id, backend, now);
         }
         // Without any weight it is being drained: the slow start goes on when it has one again.
     }
 
     /// It is up, with the weight of its step.
-    fn climb(&mut self, ip: BackendId, backend: &Backend, ramp: Ramp, now: Mono) {
+    fn climb(&mut self, id: BackendId, backend: &Backend, ramp: Ramp, now: Mono) {
         if ramp.step >= STEPS - 1 {
             let mark = Mark {
                 at: backend.changed.0,
                 ..Mark::AUTO
             };
-            return self.set_whole_mark(ip, mark, now);
+            return self.set_whole_mark(id, mark, now);
         }
         let pause = self.policy.slow_start / u64::from(STEPS - 1);
-        if self.marks.age(ip, now) < pause {
+        if self.marks.age(id, now) < pause {
             return;
         }
         let mark = Mark {
             kind: Kind::Rising(ramp.step + 1),
             weight: Some(ramp.weight),
-            ..self.marks.get(ip)
+            ..self.marks.get(id)
         };
-        self.set_whole_mark(ip, mark, now);
+        self.set_whole_mark(id, mark, now);
     }
 
     /// Why a backend must stay in service, if it must: too few of its tag would be left. Counted are those
     /// that no operator has taken out, and that have not vanished. One that has vanished stays only as the last.
-    pub(super) fn floor(&self, ip: BackendId, view: &View, now: Mono) -> Option<Decision> {
-        let backend = view.backends.get(&ip)?;
+    pub(super) fn floor(&self, id: BackendId, view: &View, now: Mono) -> Option<Decision> {
+        let backend = view.backends.get(&id)?;
         if !PairRole::serves(backend.role) || self.agrees_on_failover(&backend.tag, view, now) {
             return None;
         }
@@ -497,9 +497,9 @@ impl Health {
             }
             let mark = self.marks.get(other);
             let is_leaving = mark.kind == Kind::Falling || mark.withdrawn_weight().is_some();
-            if !it.down && it.vhosts > 0 && !is_leaving {
+            if !it.down && it.weight > 0 && !is_leaving {
                 serving += 1;
-                is_serving |= other == ip;
+                is_serving |= other == id;
             } else if is_leaving || it.down && mark.is_down_by_health() {
                 by_health += 1;
             }
@@ -524,7 +524,7 @@ struct Ramp {
     step: u8,
 }
 
-/// Whether a backend is up or down as it was before health changed that. A director that was away may bring such
+/// Whether a backend is up or down as it was before health changed that. A proxy that was away may bring such
 /// news, and the ring may take it: anyone who really changes a state gives it a later time.
 fn is_old_news(backend: &Backend, mark: Mark) -> bool {
     mark.at > 0 && backend.changed.0 <= mark.at

@@ -15,11 +15,11 @@ pub enum Obstacle {
     Unchecked,
     /// The ring was not complete yet.
     NotJoined,
-    /// A director of the ring is no Homing, or has no vote.
+    /// A proxy of the ring is no Homing, or has no vote.
     Mixed(MemberId),
-    /// This many directors' votes count here, and this many are needed.
+    /// This many proxies' votes count here, and this many are needed.
     NoQuorum(u32, u32),
-    /// Another director decides.
+    /// Another proxy decides.
     Other(MemberId),
 }
 

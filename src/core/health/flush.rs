@@ -10,7 +10,7 @@ use homing_wire::identity::BackendId;
 /// not know yet that the backend is down.
 pub(super) const AGAIN: u64 = 5 * Mono::SECOND;
 
-/// An order to leave.
+/// A command to leave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FlushState {
     /// Users are being moved.
@@ -21,31 +21,31 @@ pub(super) enum FlushState {
 
 impl Health {
     /// All users of a backend were looked at that [`Request::ResetUsers`] was asked for, or it was refused.
-    pub fn flushed(&mut self, ip: BackendId, now: Mono) {
-        if let Some(left) = self.left.get_mut(&ip) {
+    pub fn flushed(&mut self, backend: BackendId, now: Mono) {
+        if let Some(left) = self.left.get_mut(&backend) {
             *left = FlushState::Over(now);
         }
     }
 
     /// The next failure of a backend is another one, whose users leave at once.
     pub(super) fn forget_flushes(&mut self, view: &View) {
-        let is_down = |ip: &BackendId| view.backends.get(ip).is_some_and(|it| it.down);
-        self.left.retain(|ip, _| is_down(ip));
+        let is_down = |backend: &BackendId| view.backends.get(backend).is_some_and(|it| it.down);
+        self.left.retain(|backend, _| is_down(backend));
     }
 
     /// Has the users of a backend leave, if they can go where it is better.
-    pub(super) fn empty(&mut self, ip: BackendId, backend: &Backend, view: &View, now: Mono) {
-        let lately = match self.left.get(&ip) {
+    pub(super) fn empty(&mut self, id: BackendId, backend: &Backend, view: &View, now: Mono) {
+        let lately = match self.left.get(&id) {
             None => false,
             Some(FlushState::Moving) => true,
             Some(FlushState::Over(at)) => now.since(*at) < AGAIN,
         };
-        if backend.users == 0 || lately || !self.has_room_elsewhere(ip, backend, view, now) {
+        if backend.users == 0 || lately || !self.has_room_elsewhere(id, backend, view, now) {
             return;
         }
-        self.left.insert(ip, FlushState::Moving);
+        self.left.insert(id, FlushState::Moving);
         let flush = Request::ResetUsers {
-            host: Some(ip),
+            backend: Some(id),
             max: None,
         };
         self.steps.push(Step::Ask(flush));
@@ -54,20 +54,20 @@ impl Health {
     /// Whether users that leave a backend get to one that works. They wait until those are down that are about to be,
     /// and until it is known of each other one whether it fails too. They do not wait for one whose fence command has
     /// failed: that may last, and most of them go elsewhere.
-    fn has_room_elsewhere(&self, ip: BackendId, backend: &Backend, view: &View, now: Mono) -> bool {
+    fn has_room_elsewhere(&self, id: BackendId, backend: &Backend, view: &View, now: Mono) -> bool {
         let others = view.backends.iter();
         let mut others = others
-            .filter(|(other, it)| **other != ip && it.tag == backend.tag && takes_users(it))
+            .filter(|(other, it)| **other != id && it.tag == backend.tag && takes_users(it))
             .filter(|(other, backend)| {
                 let status = self.fence_status(**other, backend, now);
                 !status.is_some_and(|status| status.is_failure())
             })
             .peekable();
         others.peek().is_some()
-            && others.all(|(&other, _)| !self.may_fail_too(other, ip, view, now))
+            && others.all(|(&other, _)| !self.may_fail_too(other, id, view, now))
     }
 
-    fn may_fail_too(&self, other: BackendId, ip: BackendId, view: &View, now: Mono) -> bool {
+    fn may_fail_too(&self, other: BackendId, backend: BackendId, view: &View, now: Mono) -> bool {
         match self.marks.get(other).kind {
             // Its state is an operator's.
             Kind::Held => return false,
@@ -79,7 +79,7 @@ impl Health {
             Verdict::Failed => true,
             // A failure that begins later is another one: else somebody would always be in doubt in a large tier.
             Verdict::Unknown => {
-                let down_since = now.0.saturating_sub(self.marks.age(ip, now));
+                let down_since = now.0.saturating_sub(self.marks.age(backend, now));
                 let began = |since: Mono| since.0 <= down_since;
                 let mut watches = self.watches_of(other);
                 watches.any(|(probe, watch)| {

@@ -1,13 +1,13 @@
-//! Health of backends: what this director's own probes say, what the other directors say, and what is ordered
+//! Health of backends: what this proxy's own probes say, what the other proxies say, and what is ordered
 //! because of it (docs/rules/failover.md).
 //!
-//! Pure: results of probes, lines of other directors and the state of the ring go in, orders for the ring and
+//! Pure: results of probes, lines of other proxies and the state of the ring go in, orders for the ring and
 //! lines for the log come out. It orders nothing by a way of its own: its orders are those of an operator.
 //!
 //! | module | what it is about |
 //! |---|---|
 //! | [`check`] | one check of one backend: rise, fall, when it is made again |
-//! | [`votes`] | what the other directors say |
+//! | [`votes`] | what the other proxies say |
 //! | [`marks`] | who has set a backend's state, and its weight |
 //! | `decide`, `decision` | what is ordered, and its words |
 //! | `fence` | the fence command, which must succeed before a backend goes down |
@@ -19,14 +19,14 @@
 //! | `relapse` | backends that go up and down |
 //! | `recalled` | marks of the state on disk |
 //! | [`rows`] | what an operator is shown |
-//! | [`already_sent`] | what another director was told already |
+//! | [`already_sent`] | what another proxy was told already |
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use super::pairs::PairRole;
-use super::ring::{Level, Order, Request};
+use super::ring::{Level, Request, TierCommand};
 use super::{Mono, Wall};
 use homing_wire::health::{DefaultCheck, Line, MarkLine, STEPS};
 pub use homing_wire::health::{Kind, Mark, Verdict};
@@ -87,7 +87,7 @@ pub struct Policy {
     pub checks: Vec<Plan>,
     /// What a witness is to check. Empty unless this is a proxy without written checks.
     pub default_checks: Vec<DefaultCheck>,
-    /// This many directors must agree; 0: the majority of all.
+    /// This many proxies must agree; 0: the majority of all.
     pub quorum: u32,
     /// This many of a hundred of a tag's backends stay in service, whatever their health.
     pub floor: u32,
@@ -97,7 +97,7 @@ pub struct Policy {
     pub relapse_wait: u64,
     /// Whether anything is ordered. Else it is only told.
     pub act: bool,
-    /// The time limit of the fence command; `None`: this director has no such command.
+    /// The time limit of the fence command; `None`: this proxy has no such command.
     pub fence_limit: Option<Duration>,
 }
 
@@ -107,7 +107,7 @@ pub struct Backend {
     /// Its tag.
     pub tag: Vec<u8>,
     /// Its weight.
-    pub vhosts: u32,
+    pub weight: u32,
     /// Out of service.
     pub down: bool,
     /// An operator's drain keeps its weight at 0.
@@ -129,13 +129,13 @@ pub struct Backend {
 pub struct View {
     /// Who we are in the ring.
     pub me: MemberId,
-    /// All directors of the ring, reachable or not, this one included.
-    pub directors: BTreeSet<MemberId>,
+    /// All proxies of the ring, reachable or not, this one included.
+    pub proxies: BTreeSet<MemberId>,
     /// Our neighbours, and whether they have said that they are Homing.
     pub neighbours: Vec<(MemberId, bool)>,
     /// The ring has been complete.
     pub handshaked: bool,
-    /// Both neighbours are there, or there are no other directors.
+    /// Both neighbours are there, or there are no other proxies.
     pub joined: bool,
     /// The backends.
     pub backends: BTreeMap<BackendId, Backend>,
@@ -163,15 +163,15 @@ pub enum Step {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Probe {
     /// Of this backend.
-    pub ip: BackendId,
+    pub backend: BackendId,
     /// By the check of this number in [`Policy::checks`].
     pub check: usize,
 }
 
 impl Probe {
     /// All probes of a backend, as a range of keys.
-    fn all_of(ip: BackendId) -> RangeInclusive<Probe> {
-        let of = |check| Probe { ip, check };
+    fn all_of(backend: BackendId) -> RangeInclusive<Probe> {
+        let of = |check| Probe { backend, check };
         of(0)..=of(usize::MAX)
     }
 }
@@ -194,7 +194,7 @@ pub struct Health {
     /// Counts what the others have not heard about.
     news: u64,
     /// What was last ordered of a backend, and when.
-    asked: BTreeMap<BackendId, (Order, Mono)>,
+    asked: BTreeMap<BackendId, (TierCommand, Mono)>,
     /// Backends that are down, whose users were ordered to leave.
     left: BTreeMap<BackendId, flush::FlushState>,
     common_failures: common_failures::CommonFailures,
@@ -251,7 +251,7 @@ impl Health {
         &self.policy
     }
 
-    /// What the other directors say.
+    /// What the other proxies say.
     pub fn votes(&self) -> &Votes {
         &self.votes
     }
@@ -278,7 +278,7 @@ impl Health {
         let backend = self
             .view
             .as_ref()
-            .and_then(|view| view.backends.get(&probe.ip));
+            .and_then(|view| view.backends.get(&probe.backend));
         let plan = self.policy.checks.get(probe.check);
         backend.is_some_and(|backend| backend.is_dormant)
             && plan.is_some_and(|plan| plan.backends.is_empty())
@@ -286,13 +286,13 @@ impl Health {
 
     /// Of dormant backends only a waiting standby is checked unnamed. A host that answers says nothing of a failed
     /// primary's repair.
-    fn concerns(plan: &Plan, ip: BackendId, backend: &Backend) -> bool {
+    fn concerns(plan: &Plan, id: BackendId, backend: &Backend) -> bool {
         (!backend.is_dormant
             || backend.role == Some(PairRole::Standby)
             || !plan.backends.is_empty())
             && plan.tag.as_ref().is_none_or(|tag| *tag == backend.tag)
             && !plan.except_tags.contains(&backend.tag)
-            && (plan.backends.is_empty() || plan.backends.contains(&ip))
+            && (plan.backends.is_empty() || plan.backends.contains(&id))
     }
 
     /// Probes that must be made now, `most` at most. `random` gives any numbers.
@@ -322,7 +322,7 @@ impl Health {
             && plan.awaits_greeting
             && !self.probes_host_only(probe)
         {
-            self.note_sign_of_life(probe.ip, Some(plan.port), now);
+            self.note_sign_of_life(probe.backend, Some(plan.port), now);
         }
         let Some(watch) = self.watches.get_mut(&probe) else {
             return;
@@ -337,7 +337,7 @@ impl Health {
         if !changed {
             return;
         }
-        let (ip, name) = (super::ip_text::ip_text(probe.ip), &plan.name);
+        let (ip, name) = (super::ip_text::ip_text(probe.backend), &plan.name);
         let step = match watch.state {
             State::Down => {
                 let why = watch.error.as_deref().unwrap_or_default();
@@ -363,16 +363,16 @@ impl Health {
     }
 
     /// The checks of a backend that have a part in votes.
-    fn watches_of(&self, ip: BackendId) -> impl Iterator<Item = (&Probe, &Watch)> {
-        let all = self.watches.range(Probe::all_of(ip));
+    fn watches_of(&self, backend: BackendId) -> impl Iterator<Item = (&Probe, &Watch)> {
+        let all = self.watches.range(Probe::all_of(backend));
         all.filter(|(probe, _)| self.policy.checks[probe.check].failover)
     }
 
     /// Our own verdict about a backend, since when, and why. Checks that fail at too many backends have no part in it.
-    pub fn verdict(&self, ip: BackendId) -> (Verdict, Wall, &str) {
+    pub fn verdict(&self, backend: BackendId) -> (Verdict, Wall, &str) {
         let (mut good, mut since) = (None, Wall::default());
         let mut full = None;
-        for (&probe, watch) in self.watches_of(ip) {
+        for (&probe, watch) in self.watches_of(backend) {
             since = since.max(watch.since);
             if self.common_failures.leaves_out(probe) {
                 continue;
@@ -395,7 +395,7 @@ impl Health {
         full.unwrap_or((verdict, since, ""))
     }
 
-    /// A director has said something on a connection whose first line told that it is `from`.
+    /// A proxy has said something on a connection whose first line told that it is `from`.
     pub fn heard(&mut self, from: MemberId, line: &Line, now: Mono) {
         match line {
             Line::Mark(line) => self.merge_mark(line, now),
@@ -408,53 +408,53 @@ impl Health {
     fn merge_mark(&mut self, line: &MarkLine, now: Mono) {
         if self.marks.merge(line, MAX_BACKENDS, now) {
             // What was ordered before belongs to another state.
-            self.asked.remove(&line.ip);
+            self.asked.remove(&line.backend);
         }
     }
 
-    /// The connection on which a director spoke has ended.
+    /// The connection on which a proxy spoke has ended.
     pub fn lost(&mut self, from: MemberId) {
         self.votes.lost(from);
     }
 
     /// An operator has taken a backend up or down by hand, by whatever tool: it stays so.
-    pub fn hold(&mut self, ip: BackendId) {
-        self.wish(ip, Kind::Held);
+    pub fn hold(&mut self, backend: BackendId) {
+        self.wish(backend, Kind::Held);
     }
 
     /// An operator leaves a backend to health again. One that is down counts as taken down by health.
-    pub fn release(&mut self, ip: BackendId) {
-        self.wish(ip, Kind::Auto);
+    pub fn release(&mut self, backend: BackendId) {
+        self.wish(backend, Kind::Auto);
     }
 
     /// An operator removes a backend. It is a new one when it is added again, and nobody holds it.
-    pub fn removed(&mut self, ip: BackendId, now: Mono) {
-        self.wishes.retain(|(other, _)| *other != ip);
-        self.weighed.remove(&ip);
-        self.set_whole_mark(ip, Mark::AUTO, now);
+    pub fn removed(&mut self, backend: BackendId, now: Mono) {
+        self.wishes.retain(|(other, _)| *other != backend);
+        self.weighed.remove(&backend);
+        self.set_whole_mark(backend, Mark::AUTO, now);
     }
 
     /// Whether a backend is up or down, now that somebody may just have changed that, shows at the next look.
-    fn wish(&mut self, ip: BackendId, kind: Kind) {
-        self.wishes.retain(|(other, _)| *other != ip);
+    fn wish(&mut self, backend: BackendId, kind: Kind) {
+        self.wishes.retain(|(other, _)| *other != backend);
         if self.wishes.len() < MAX_BACKENDS {
-            self.wishes.push((ip, kind));
+            self.wishes.push((backend, kind));
         }
     }
 
     fn grant_wishes(&mut self, view: &View, now: Mono) {
-        for (ip, wish) in std::mem::take(&mut self.wishes) {
-            let Some(backend) = view.backends.get(&ip) else {
+        for (id, wish) in std::mem::take(&mut self.wishes) {
+            let Some(backend) = view.backends.get(&id) else {
                 continue;
             };
             if wish == Kind::Held {
-                self.restore_for_operator(ip, backend);
-            } else if self.recalled.has(ip) {
+                self.restore_for_operator(id, backend);
+            } else if self.recalled.has(id) {
                 // The saved mark would undo the release.
-                self.wishes.push((ip, wish));
+                self.wishes.push((id, wish));
                 continue;
             }
-            let mark = self.marks.get(ip);
+            let mark = self.marks.get(id);
             let kind = match (wish, mark.kind, backend.down) {
                 (Kind::Held, ..) => Kind::Held,
                 (_, Kind::Held | Kind::Auto, true) => self.mark_when_down(backend),
@@ -464,22 +464,22 @@ impl Health {
                 // Health is at it already.
                 _ => continue,
             };
-            self.set_mark(ip, kind, now);
+            self.set_mark(id, kind, now);
         }
     }
 
-    fn set_mark(&mut self, ip: BackendId, kind: Kind, now: Mono) {
-        let mark = self.marks.get(ip);
-        self.set_whole_mark(ip, Mark { kind, ..mark }, now);
+    fn set_mark(&mut self, backend: BackendId, kind: Kind, now: Mono) {
+        let mark = self.marks.get(backend);
+        self.set_whole_mark(backend, Mark { kind, ..mark }, now);
     }
 
-    fn set_whole_mark(&mut self, ip: BackendId, mark: Mark, now: Mono) {
+    fn set_whole_mark(&mut self, backend: BackendId, mark: Mark, now: Mono) {
         let Some(me) = self.me else {
             return;
         };
-        if self.marks.set(ip, mark, me, now) {
+        if self.marks.set(backend, mark, me, now) {
             self.news += 1;
-            self.asked.remove(&ip);
+            self.asked.remove(&backend);
         }
     }
 
@@ -494,8 +494,8 @@ impl Health {
     ) -> Vec<Step> {
         self.now = now;
         self.watch_backends(&view, &mut random, now, wall);
-        self.votes.forget_strangers(&view.directors);
-        let is_there = |ip: BackendId| view.backends.contains_key(&ip);
+        self.votes.forget_strangers(&view.proxies);
+        let is_there = |backend: BackendId| view.backends.contains_key(&backend);
         // Before the ring is complete the list is that of the settings.
         if view.handshaked {
             self.marks.forget_absent(is_there, now);
@@ -504,7 +504,7 @@ impl Health {
         self.grant_wishes(&view, now);
         self.heed_weights(&view, now);
         self.take_recalled(view.handshaked, &view.backends, now);
-        self.asked.retain(|ip, _| is_there(*ip));
+        self.asked.retain(|backend, _| is_there(*backend));
         self.forget_flushes(&view);
         self.find_common(&view, now);
         self.name_tags_left_alone(&view);
@@ -525,13 +525,14 @@ impl Health {
     ) {
         let checks = &self.policy.checks;
         self.watches.retain(|probe, _| {
-            let backend = view.backends.get(&probe.ip);
-            backend.is_some_and(|backend| Self::concerns(&checks[probe.check], probe.ip, backend))
+            let backend = view.backends.get(&probe.backend);
+            backend
+                .is_some_and(|backend| Self::concerns(&checks[probe.check], probe.backend, backend))
         });
-        for (&ip, backend) in &view.backends {
+        for (&id, backend) in &view.backends {
             for (check, plan) in checks.iter().enumerate() {
-                if Self::concerns(plan, ip, backend) {
-                    let watch = self.watches.entry(Probe { ip, check });
+                if Self::concerns(plan, id, backend) {
+                    let watch = self.watches.entry(Probe { backend: id, check });
                     watch.or_insert_with(|| Watch::new(plan.rhythm, random(), now, wall));
                 }
             }

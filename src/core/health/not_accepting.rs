@@ -25,75 +25,75 @@ impl Health {
         };
         let is_in_doubt = |(probe, watch): &(&Probe, &Watch)| {
             let plan = &self.policy.checks[probe.check];
-            let is_up = || view.backends.get(&probe.ip).is_some_and(|it| !it.down);
+            let is_up = || view.backends.get(&probe.backend).is_some_and(|it| !it.down);
             plan.failover
                 && watch.needs_sign_of_life(plan.rhythm, now)
                 && is_up()
                 // With one probe to the verdict, the others' votes would change too late.
-                && (plan.rhythm.fall == 1 || self.may_get_quorum(probe.ip, view, now))
+                && (plan.rhythm.fall == 1 || self.may_get_quorum(probe.backend, view, now))
         };
         let watches = self.watches.iter().filter(is_in_doubt);
-        watches.map(|(probe, _)| probe.ip).collect()
+        watches.map(|(probe, _)| probe.backend).collect()
     }
 
-    /// Whether too few others find a backend good to outvote a failure. Otherwise only this director's path to it may be
+    /// Whether too few others find a backend good to outvote a failure. Otherwise only this proxy's path to it may be
     /// cut. A probe would then end a silent session, which outlasts the cut if nothing is sent.
-    fn may_get_quorum(&self, ip: BackendId, view: &View, now: Mono) -> bool {
-        let good = self.votes.tally(ip, Insight::default(), now).good;
-        let all = u32::try_from(view.directors.len().max(1)).unwrap_or(u32::MAX);
+    fn may_get_quorum(&self, backend: BackendId, view: &View, now: Mono) -> bool {
+        let good = self.votes.tally(backend, Insight::default(), now).good;
+        let all = u32::try_from(view.proxies.len().max(1)).unwrap_or(u32::MAX);
         all.saturating_sub(good) >= self.quorum(view)
     }
 
     /// A backend has completed a command of a session at this time.
-    pub fn session_passed(&mut self, ip: BackendId, at: Mono) {
-        self.note_sign_of_life(ip, None, at);
+    pub fn session_passed(&mut self, backend: BackendId, at: Mono) {
+        self.note_sign_of_life(backend, None, at);
     }
 
     /// `port`: where the backend has greeted. That says nothing for the checks of the same port.
-    pub(super) fn note_sign_of_life(&mut self, ip: BackendId, port: Option<u16>, at: Mono) {
-        let before = self.sees_life(ip);
-        for (probe, watch) in self.watches.range_mut(Probe::all_of(ip)) {
+    pub(super) fn note_sign_of_life(&mut self, backend: BackendId, port: Option<u16>, at: Mono) {
+        let before = self.sees_life(backend);
+        for (probe, watch) in self.watches.range_mut(Probe::all_of(backend)) {
             if Some(self.policy.checks[probe.check].port) != port {
                 watch.note_sign_of_life(at);
             }
         }
-        self.news += u64::from(self.sees_life(ip) != before);
+        self.news += u64::from(self.sees_life(backend) != before);
     }
 
-    /// Whether a greeting is missing here, while this director itself sees the backend work.
-    pub(super) fn sees_life(&self, ip: BackendId) -> bool {
-        self.watches_of(ip).any(|(probe, watch)| {
+    /// Whether a greeting is missing here, while this proxy itself sees the backend work.
+    pub(super) fn sees_life(&self, backend: BackendId) -> bool {
+        self.watches_of(backend).any(|(probe, watch)| {
             let rhythm = self.policy.checks[probe.check].rhythm;
             watch.lacks_only_greeting(rhythm) && watch.has_sign_of_life(rhythm)
         })
     }
 
-    /// Whether a check fails only because its backend is full. A witness has no sessions, so any director's sign counts.
+    /// Whether a check fails only because its backend is full. A witness has no sessions, so any proxy's sign counts.
     pub(super) fn is_full(&self, probe: Probe, watch: &Watch) -> bool {
         let rhythm = self.policy.checks[probe.check].rhythm;
-        // A director's next process needs a failed probe of its own before it reports a sign.
+        // A proxy's next process needs a failed probe of its own before it reports a sign.
         let grace = (u64::from(rhythm.fall) + 1) * (rhythm.interval + rhythm.timeout);
-        let others_see_life = || self.votes.any_sees_life(probe.ip, grace, self.now);
+        let others_see_life = || self.votes.any_sees_life(probe.backend, grace, self.now);
         watch.lacks_only_greeting(rhythm) && (watch.has_sign_of_life(rhythm) || others_see_life())
     }
 
     /// The decision about a backend in service that is not accepting, or has lost its weight for that. `None`: neither.
     pub(super) fn judge_acceptance(
         &mut self,
-        ip: BackendId,
+        id: BackendId,
         backend: &Backend,
         consensus: Verdict,
         view: &View,
         now: Mono,
     ) -> Option<Decision> {
-        let mark = self.marks.get(ip);
-        let gets_new_users = backend.vhosts > 0;
+        let mark = self.marks.get(id);
+        let gets_new_users = backend.weight > 0;
         if let Some(weight) = mark.withdrawn_weight() {
             if consensus == Verdict::Failed {
-                return self.restore_before_failover(ip, backend, weight, view, now);
+                return self.restore_before_failover(id, backend, weight, view, now);
             }
             if self.obstacle.is_none() {
-                self.tend_withdrawal(ip, backend, weight, consensus, now);
+                self.tend_withdrawal(id, backend, weight, consensus, now);
             }
             // A drain keeps the mark beyond the overload.
             return Some(match consensus {
@@ -103,13 +103,13 @@ impl Health {
         }
         let counts_alone = !matches!(self.obstacle, None | Some(Obstacle::Other(_)));
         let verdict = match consensus {
-            Verdict::Unknown if counts_alone => self.verdict(ip).0,
+            Verdict::Unknown if counts_alone => self.verdict(id).0,
             agreed => agreed,
         };
         if verdict != Verdict::NotAccepting {
             return None;
         }
-        if self.obstacle.is_none() && self.withdraw(ip, backend, view, now) {
+        if self.obstacle.is_none() && self.withdraw(id, backend, view, now) {
             return Some(Decision::NotAccepting {
                 gets_new_users: false,
             });
@@ -121,100 +121,100 @@ impl Health {
     /// without.
     pub(super) fn withdraw(
         &mut self,
-        ip: BackendId,
+        id: BackendId,
         backend: &Backend,
         view: &View,
         now: Mono,
     ) -> bool {
-        let gets_new_users = backend.vhosts > 0 && PairRole::serves(backend.role);
-        if !gets_new_users || self.floor(ip, view, now).is_some() {
+        let gets_new_users = backend.weight > 0 && PairRole::serves(backend.role);
+        if !gets_new_users || self.floor(id, view, now).is_some() {
             return false;
         }
-        let mark = self.marks.get(ip);
+        let mark = self.marks.get(id);
         let mark = Mark {
             kind: Kind::Auto,
-            weight: mark.weight.or(Some(backend.vhosts)),
+            weight: mark.weight.or(Some(backend.weight)),
             ..mark
         };
-        self.set_whole_mark(ip, mark, now);
+        self.set_whole_mark(id, mark, now);
         true
     }
 
     /// Keeps the weight at 0 until the backend is good, and then begins a slow start.
     fn tend_withdrawal(
         &mut self,
-        ip: BackendId,
+        id: BackendId,
         backend: &Backend,
         weight: u32,
         consensus: Verdict,
         now: Mono,
     ) {
-        if backend.vhosts > 0 && !is_step(weight, backend.vhosts) {
+        if backend.weight > 0 && !is_step(weight, backend.weight) {
             // An operator has given it.
-            return self.end_slow_start(ip, backend, now);
+            return self.end_slow_start(id, backend, now);
         }
-        if consensus != Verdict::Good && self.is_checked(ip, now) {
-            if backend.vhosts > 0 && consensus == Verdict::NotAccepting {
-                self.ask(ip, update(ip, 0), now);
+        if consensus != Verdict::Good && self.is_checked(id, now) {
+            if backend.weight > 0 && consensus == Verdict::NotAccepting {
+                self.ask(id, update(id, 0), now);
             }
             return;
         }
-        let Some(step) = (0..STEPS).rfind(|step| share(weight, *step) == backend.vhosts) else {
+        let Some(step) = (0..STEPS).rfind(|step| share(weight, *step) == backend.weight) else {
             let first = match self.policy.slow_start {
                 0 => weight,
                 _ => share(weight, 0),
             };
-            return self.restore(ip, backend, first, now);
+            return self.restore(id, backend, first, now);
         };
-        if !self.is_withdrawal_under_way(ip, now) {
-            self.begin(ip, Kind::Rising(step), now);
+        if !self.is_withdrawal_under_way(id, now) {
+            self.begin(id, Kind::Rising(step), now);
         }
     }
 
     /// Gives a full backend that has failed its weight back. `None`: it fails over now, like any other.
     fn restore_before_failover(
         &mut self,
-        ip: BackendId,
+        id: BackendId,
         backend: &Backend,
         weight: u32,
         view: &View,
         now: Mono,
     ) -> Option<Decision> {
-        let has_weight = backend.vhosts > 0 && !self.is_withdrawal_under_way(ip, now);
+        let has_weight = backend.weight > 0 && !self.is_withdrawal_under_way(id, now);
         if has_weight || backend.is_drained || self.obstacle.is_some() {
             return None;
         }
-        if let Some(kept) = self.floor(ip, view, now) {
+        if let Some(kept) = self.floor(id, view, now) {
             return Some(kept);
         }
-        if backend.vhosts == 0 {
-            self.restore(ip, backend, weight, now);
+        if backend.weight == 0 {
+            self.restore(id, backend, weight, now);
         }
         Some(Decision::Falling)
     }
 
     /// Orders a weight, which would end an operator's drain.
-    pub(super) fn restore(&mut self, ip: BackendId, backend: &Backend, weight: u32, now: Mono) {
+    pub(super) fn restore(&mut self, id: BackendId, backend: &Backend, weight: u32, now: Mono) {
         if !backend.is_drained {
-            self.ask(ip, update(ip, weight), now);
+            self.ask(id, update(id, weight), now);
         }
     }
 
-    /// An operator holds the backend. The director that learns of it orders the weight, as no later mark says that 0 was
+    /// An operator holds the backend. The proxy that learns of it orders the weight, as no later mark says that 0 was
     /// health's.
-    pub(super) fn restore_for_operator(&mut self, ip: BackendId, backend: &Backend) {
-        if let Some(weight) = self.marks.get(ip).withdrawn_weight()
-            && backend.vhosts == 0
+    pub(super) fn restore_for_operator(&mut self, id: BackendId, backend: &Backend) {
+        if let Some(weight) = self.marks.get(id).withdrawn_weight()
+            && backend.weight == 0
             && !backend.is_drained
         {
-            let order = Request::Order(update(ip, weight));
-            self.steps.push(Step::Ask(order));
+            let command = Request::Command(update(id, weight));
+            self.steps.push(Step::Ask(command));
         }
     }
 
     /// Whether weight 0 was ordered lately, and may still arrive.
-    fn is_withdrawal_under_way(&self, ip: BackendId, now: Mono) -> bool {
-        let asked = self.asked.get(&ip);
-        asked.is_some_and(|(order, at)| *order == update(ip, 0) && now.since(*at) < AGAIN)
+    fn is_withdrawal_under_way(&self, backend: BackendId, now: Mono) -> bool {
+        let asked = self.asked.get(&backend);
+        asked.is_some_and(|(command, at)| *command == update(backend, 0) && now.since(*at) < AGAIN)
     }
 }

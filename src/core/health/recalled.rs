@@ -2,7 +2,7 @@
 //!
 //! The others come first: what they tell of a backend is later than any file. So the marks of the file are kept
 //! aside until the ring has been complete for [`WAIT`], and only those are taken of which nobody has told anything,
-//! neither a director nor an operator. Nothing is ordered before that.
+//! neither a proxy nor an operator. Nothing is ordered before that.
 
 use std::collections::BTreeMap;
 
@@ -28,8 +28,8 @@ impl Recalled {
     }
 
     /// Whether a mark of this backend is kept aside.
-    pub(super) fn has(&self, ip: BackendId) -> bool {
-        self.marks.iter().any(|line| line.ip == ip)
+    pub(super) fn has(&self, backend: BackendId) -> bool {
+        self.marks.iter().any(|line| line.backend == backend)
     }
 
     /// Those that must be taken now.
@@ -56,15 +56,21 @@ impl Health {
     /// All marks, those included that are still kept aside: what the next state on disk is to have.
     pub fn all_marks(&self) -> Vec<MarkLine> {
         let aside = self.recalled.marks.iter();
-        let mut all: BTreeMap<BackendId, MarkLine> = aside.map(|line| (line.ip, *line)).collect();
-        all.extend(self.marks.iter().map(|line| (line.ip, line)));
+        let mut all: BTreeMap<BackendId, MarkLine> =
+            aside.map(|line| (line.backend, *line)).collect();
+        all.extend(self.marks.iter().map(|line| (line.backend, line)));
         all.into_values().collect()
     }
 
     /// The mark of a backend, or that of the state on disk as long as the others may still tell a later one.
-    pub(super) fn known_mark(&self, ip: BackendId) -> Mark {
-        let known = self.marks.entry(ip).map(|entry| entry.mark);
-        let aside = || self.recalled.marks.iter().find(|line| line.ip == ip);
+    pub(super) fn known_mark(&self, backend: BackendId) -> Mark {
+        let known = self.marks.entry(backend).map(|entry| entry.mark);
+        let aside = || {
+            self.recalled
+                .marks
+                .iter()
+                .find(|line| line.backend == backend)
+        };
         let mark = known.or_else(|| aside().map(|line| line.mark));
         mark.unwrap_or(Mark::AUTO)
     }
@@ -76,9 +82,9 @@ impl Health {
         now: Mono,
     ) {
         for line in self.recalled.due(handshaked, now) {
-            let backend = backends.get(&line.ip);
+            let backend = backends.get(&line.backend);
             let is_true = backend.is_some_and(|backend| fits(&line, backend));
-            if is_true && self.marks.entry(line.ip).is_none() {
+            if is_true && self.marks.entry(line.backend).is_none() {
                 self.marks.merge(&line, MAX_BACKENDS, now);
                 self.news += 1;
             }
@@ -86,7 +92,7 @@ impl Health {
     }
 }
 
-/// Whether the backend is what the mark was about. Directors that were not cut off may have undone the work of health
+/// Whether the backend is what the mark was about. Proxies that were not cut off may have undone the work of health
 /// meanwhile.
 fn fits(line: &MarkLine, backend: &Backend) -> bool {
     match line.mark.kind {

@@ -29,42 +29,42 @@ impl Relapses {
 }
 
 impl Health {
-    /// Counts relapses. All directors do, so that anyone who decides next knows them.
+    /// Counts relapses. All proxies do, so that anyone who decides next knows them.
     pub(super) fn count_relapses(&mut self, view: &View, now: Mono) {
         let limit = self.policy.relapse_wait;
-        for (&ip, backend) in &view.backends {
-            let kind = self.marks.get(ip).kind;
+        for (&id, backend) in &view.backends {
+            let kind = self.marks.get(id).kind;
             let is_down = backend.down && matches!(kind, Kind::Falling | Kind::Down);
             if kind == Kind::Held {
-                self.relapses.remove(&ip);
+                self.relapses.remove(&id);
             } else if is_down {
-                let is_good = self.consensus(ip, view, now) == Verdict::Good;
-                let known = self.relapses.entry(ip).or_default();
+                let is_good = self.consensus(id, view, now) == Verdict::Good;
+                let known = self.relapses.entry(id).or_default();
                 if known.back.take().is_some() {
                     known.count = known.count.saturating_add(1);
                 }
                 known.good = known.good.or(Some(now)).filter(|_| is_good);
-            } else if let Some(known) = self.relapses.get_mut(&ip).filter(|_| !backend.down) {
+            } else if let Some(known) = self.relapses.get_mut(&id).filter(|_| !backend.down) {
                 let back = *known.back.get_or_insert(now);
                 if now.since(back) >= limit {
-                    self.relapses.remove(&ip);
+                    self.relapses.remove(&id);
                 }
             }
         }
-        let is_there = |ip: &BackendId| view.backends.contains_key(ip);
-        self.relapses.retain(|ip, _| is_there(ip));
+        let is_there = |id: &BackendId| view.backends.contains_key(id);
+        self.relapses.retain(|id, _| is_there(id));
     }
 
     /// For how many more seconds a backend that is good again stays down, since it has failed again too often. Not
     /// while one that takes users in its place has failed.
     pub(super) fn must_wait(
         &self,
-        ip: BackendId,
+        id: BackendId,
         backend: &Backend,
         view: &View,
         now: Mono,
     ) -> u64 {
-        let Some(known) = self.relapses.get(&ip) else {
+        let Some(known) = self.relapses.get(&id) else {
             return 0;
         };
         let wait = known.wait(self.policy.relapse_wait);

@@ -7,11 +7,11 @@ use crate::times::Took;
 use crate::{Mono, Wall};
 use homing_wire::identity::BackendId;
 
-/// A check of a backend, as this director sees it.
+/// A check of a backend, as this proxy sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Row {
     /// The backend.
-    pub ip: BackendId,
+    pub backend: BackendId,
     /// Its tag; empty for none.
     pub tag: Vec<u8>,
     /// Name of the check.
@@ -26,9 +26,9 @@ pub struct Row {
     pub took: Option<Took>,
     /// The last probe has failed, or too many of the last ones have.
     pub is_failing: bool,
-    /// What all directors say of the backend, by all of their checks, this one included.
+    /// What all proxies say of the backend, by all of their checks, this one included.
     pub tally: Tally,
-    /// The same without this director.
+    /// The same without this proxy.
     pub others: Tally,
     /// How many must agree.
     pub quorum: u32,
@@ -37,7 +37,7 @@ pub struct Row {
     /// Who has set its state.
     pub mark: Mark,
     /// Its weight in the ring.
-    pub vhosts: u32,
+    pub weight: u32,
     /// It is out of service.
     pub down: bool,
 }
@@ -57,10 +57,10 @@ impl Health {
             return Vec::new();
         };
         let quorum = self.quorum(view);
-        let row = |ip: BackendId, check: &str, watch: Option<&Watch>| {
-            let backend = view.backends.get(&ip)?;
+        let row = |id: BackendId, check: &str, watch: Option<&Watch>| {
+            let backend = view.backends.get(&id)?;
             Some(Row {
-                ip,
+                backend: id,
                 tag: backend.tag.clone(),
                 check: check.to_owned(),
                 state: watch.map_or(State::Unknown, |watch| watch.state),
@@ -68,25 +68,31 @@ impl Health {
                 error: watch.and_then(|watch| watch.error.clone()),
                 took: watch.and_then(|watch| watch.times.took()),
                 is_failing: watch.is_some_and(|watch| watch.in_trouble().is_some()),
-                tally: self.tally(ip, now),
-                others: self.votes.tally(ip, Insight::default(), now),
+                tally: self.tally(id, now),
+                others: self.votes.tally(id, Insight::default(), now),
                 quorum,
-                decision: self.decisions.get(&ip).cloned().unwrap_or_default(),
-                mark: self.known_mark(ip),
-                vhosts: backend.vhosts,
+                decision: self.decisions.get(&id).cloned().unwrap_or_default(),
+                mark: self.known_mark(id),
+                weight: backend.weight,
                 down: backend.down,
             })
         };
         let of_check = |(probe, watch): (&Probe, &Watch)| {
-            row(probe.ip, &self.policy.checks[probe.check].name, Some(watch))
+            row(
+                probe.backend,
+                &self.policy.checks[probe.check].name,
+                Some(watch),
+            )
         };
         let is_unchecked = |line: &MarkLine| {
-            line.mark.is_down_by_health() && self.watches_of(line.ip).next().is_none()
+            line.mark.is_down_by_health() && self.watches_of(line.backend).next().is_none()
         };
         let marks = self.all_marks().into_iter().filter(is_unchecked);
-        let mut rows: Vec<Row> = marks.filter_map(|line| row(line.ip, "", None)).collect();
+        let mut rows: Vec<Row> = marks
+            .filter_map(|line| row(line.backend, "", None))
+            .collect();
         rows.extend(self.watches.iter().filter_map(of_check));
-        rows.sort_by_key(|row| row.ip);
+        rows.sort_by_key(|row| row.backend);
         rows
     }
 }

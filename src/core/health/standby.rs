@@ -7,28 +7,35 @@ use homing_wire::identity::BackendId;
 
 /// The standby that would take over a tag if its primaries were down.
 pub(super) fn ready_standby(tag: &[u8], view: &View) -> Option<BackendId> {
-    let is_ready = |it: &Backend| it.role == Some(PairRole::Standby) && !it.down && it.vhosts > 0;
+    let is_ready = |it: &Backend| it.role == Some(PairRole::Standby) && !it.down && it.weight > 0;
     let mut backends = view.backends.iter();
     let found = backends.find(|(_, it)| it.tag == tag && is_ready(it));
-    found.map(|(ip, _)| *ip)
+    found.map(|(backend, _)| *backend)
 }
 
 impl Health {
     /// Whether all primaries of a tag that are up fail a check here, while its standby passes all. Then nothing has
     /// failed that both sides share.
     pub(super) fn sees_failover(&self, tag: &[u8], view: &View) -> bool {
-        let fails = |ip| self.watches_of(ip).any(|it| it.1.in_trouble().is_some());
-        let passes = |ip| self.watches_of(ip).all(|it| it.1.says() == Verdict::Good);
+        let fails = |backend| {
+            self.watches_of(backend)
+                .any(|it| it.1.in_trouble().is_some())
+        };
+        let passes = |backend| {
+            self.watches_of(backend)
+                .all(|it| it.1.says() == Verdict::Good)
+        };
         ready_standby(tag, view).is_some_and(passes) && self.can_all_primaries_go(tag, view, fails)
     }
 
     /// Whether a quorum sees the same, so that the floor does not hold. A standby that no check concerns is healthy.
     pub(super) fn agrees_on_failover(&self, tag: &[u8], view: &View, now: Mono) -> bool {
-        let says = |ip, verdict| self.consensus(ip, view, now) == verdict;
-        let is_healthy = |ip| says(ip, Verdict::Good) || self.watches_of(ip).next().is_none();
+        let says = |backend, verdict| self.consensus(backend, view, now) == verdict;
+        let is_healthy =
+            |backend| says(backend, Verdict::Good) || self.watches_of(backend).next().is_none();
         ready_standby(tag, view).is_some_and(is_healthy)
             && self.sees_failover(tag, view)
-            && self.can_all_primaries_go(tag, view, |ip| says(ip, Verdict::Failed))
+            && self.can_all_primaries_go(tag, view, |backend| says(backend, Verdict::Failed))
     }
 
     /// Whether a standby that is down must stay so, because no primary works from which it could catch up. Once up, it
@@ -44,13 +51,13 @@ impl Health {
             .iter()
             .filter(|(_, other)| is_primary(other))
             .peekable();
-        let fails = |ip| {
-            self.consensus(ip, view, now) == Verdict::Failed
+        let fails = |id| {
+            self.consensus(id, view, now) == Verdict::Failed
                 || self
-                    .watches_of(ip)
+                    .watches_of(id)
                     .any(|(_, watch)| watch.in_trouble().is_some())
         };
-        primaries.peek().is_some() && primaries.all(|(&ip, primary)| primary.down || fails(ip))
+        primaries.peek().is_some() && primaries.all(|(&id, primary)| primary.down || fails(id))
     }
 
     /// A primary that an operator holds stays up, and with it the tag stays where it is.
@@ -63,6 +70,6 @@ impl Health {
         let is_up = |it: &Backend| it.role == Some(PairRole::Primary) && !it.down;
         let backends = view.backends.iter();
         let mut up = backends.filter(|(_, it)| it.tag == tag && is_up(it));
-        up.all(|(&ip, _)| fails(ip) && self.marks.get(ip).kind != Kind::Held)
+        up.all(|(&backend, _)| fails(backend) && self.marks.get(backend).kind != Kind::Held)
     }
 }

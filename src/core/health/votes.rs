@@ -1,4 +1,4 @@
-//! What the other directors say of backends and of the ring.
+//! What the other proxies say of backends and of the ring.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,14 +8,14 @@ use homing_wire::health::{DefaultCheck, KNOWS_FENCE, KNOWS_NOT_ACCEPTING, Line};
 use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
 
-/// Directors say something every second ([`Line::Beat`]). After this silence a director does not count any more: its
+/// Proxies say something every second ([`Line::Beat`]). After this silence a proxy does not count any more: its
 /// votes may be old, and it may have lost its network.
 pub const FRESH: u64 = 5 * Mono::SECOND;
 
-/// Most default checks that are kept of one director: one for each protocol, in a thousand tags.
+/// Most default checks that are kept of one proxy: one for each protocol, in a thousand tags.
 const MAX_DEFAULT_CHECKS: usize = 4096;
 
-/// Another director.
+/// Another proxy.
 #[derive(Clone, Debug, Default)]
 struct Peer {
     /// When all that it had to say was said last; `None`: not on this connection.
@@ -35,7 +35,7 @@ struct Peer {
     arriving_checks: Option<Vec<DefaultCheck>>,
 }
 
-/// A director whose votes count.
+/// A proxy whose votes count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Voter {
     /// Who.
@@ -65,11 +65,11 @@ pub struct Votes {
     peers: BTreeMap<MemberId, Peer>,
     /// What each has said last, on whichever connection.
     default_checks: BTreeMap<MemberId, Vec<DefaultCheck>>,
-    /// When a director has last said that it sees a backend work, unless one has taken that back since.
+    /// When a proxy has last said that it sees a backend work, unless one has taken that back since.
     last_alive: BTreeMap<BackendId, Mono>,
 }
 
-/// How many directors say what.
+/// How many proxies say what.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
     /// It has failed.
@@ -80,7 +80,7 @@ pub struct Tally {
     pub not_accepting: u32,
 }
 
-/// What this director knows of a failure, and older ones cannot see.
+/// What this proxy knows of a failure, and older ones cannot see.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Insight {
     /// The backend fails with too many others.
@@ -90,7 +90,7 @@ pub struct Insight {
 }
 
 impl Votes {
-    /// A director has said something.
+    /// A proxy has said something.
     pub fn heard(&mut self, from: MemberId, line: &Line, now: Mono) {
         let peer = self.peers.entry(from).or_default();
         match line {
@@ -101,21 +101,25 @@ impl Votes {
                     ..Peer::default()
                 }
             }
-            Line::Vote { ip, verdict, .. } => {
-                if peer.votes.len() < MAX_BACKENDS || peer.votes.contains_key(ip) {
-                    peer.votes.insert(*ip, *verdict);
+            Line::Vote {
+                backend, verdict, ..
+            } => {
+                if peer.votes.len() < MAX_BACKENDS || peer.votes.contains_key(backend) {
+                    peer.votes.insert(*backend, *verdict);
                 }
             }
-            Line::Alive(ip, true) if peer.votes.contains_key(ip) => drop(peer.alive.insert(*ip)),
-            Line::Alive(ip, _) => {
-                if peer.alive.remove(ip) {
-                    self.last_alive.remove(ip);
+            Line::Alive(backend, true) if peer.votes.contains_key(backend) => {
+                peer.alive.insert(*backend);
+            }
+            Line::Alive(backend, _) => {
+                if peer.alive.remove(backend) {
+                    self.last_alive.remove(backend);
                 }
             }
-            Line::Gone(ip) => {
-                peer.votes.remove(ip);
-                peer.alive.remove(ip);
-                self.last_alive.remove(ip);
+            Line::Gone(backend) => {
+                peer.votes.remove(backend);
+                peer.alive.remove(backend);
+                self.last_alive.remove(backend);
             }
             Line::Ring { joined, neighbours } => {
                 peer.joined = *joined;
@@ -132,7 +136,7 @@ impl Votes {
             }
             Line::Beat(_) => {
                 peer.beat = Some(now);
-                (self.last_alive).extend(peer.alive.iter().map(|ip| (*ip, now)));
+                (self.last_alive).extend(peer.alive.iter().map(|backend| (*backend, now)));
                 if let Some(checks) = peer.arriving_checks.take() {
                     self.default_checks.insert(from, checks);
                 }
@@ -141,7 +145,7 @@ impl Votes {
         }
     }
 
-    /// A director's connection has ended. It stays known as a voter.
+    /// A proxy's connection has ended. It stays known as a voter.
     pub fn lost(&mut self, from: MemberId) {
         if let Some(peer) = self.peers.get_mut(&from) {
             *peer = Peer {
@@ -151,13 +155,13 @@ impl Votes {
         }
     }
 
-    /// Directors that have been removed from the ring do not count any more.
-    pub fn forget_strangers(&mut self, directors: &BTreeSet<MemberId>) {
-        self.peers.retain(|id, _| directors.contains(id));
-        self.default_checks.retain(|id, _| directors.contains(id));
+    /// Proxies that have been removed from the ring do not count any more.
+    pub fn forget_strangers(&mut self, proxies: &BTreeSet<MemberId>) {
+        self.peers.retain(|id, _| proxies.contains(id));
+        self.default_checks.retain(|id, _| proxies.contains(id));
     }
 
-    /// The default checks of the lowest director that has any, if possible of one that is heard. They outlast its
+    /// The default checks of the lowest proxy that has any, if possible of one that is heard. They outlast its
     /// connection: a witness is needed most while a proxy is down.
     pub fn default_checks(&self, now: Mono) -> &[DefaultCheck] {
         let heard = self
@@ -176,7 +180,7 @@ impl Votes {
             .map(|(id, peer)| (*id, peer))
     }
 
-    /// Directors whose votes count now.
+    /// Proxies whose votes count now.
     pub fn voters(&self, now: Mono) -> impl Iterator<Item = Voter> {
         self.fresh(now).map(|(id, peer)| Voter {
             id,
@@ -187,44 +191,47 @@ impl Votes {
         })
     }
 
-    /// Whether another director of the ring has a fence command, or had one when it was last heard.
+    /// Whether another proxy of the ring has a fence command, or had one when it was last heard.
     pub fn any_has_fence_command(&self) -> bool {
         self.peers.values().any(|peer| peer.has_fence_command)
     }
 
-    /// Directors that have voted, and have said nothing for `limit` nanoseconds or are no longer connected.
+    /// Proxies that have voted, and have said nothing for `limit` nanoseconds or are no longer connected.
     pub fn silent(&self, limit: u64, now: Mono) -> impl Iterator<Item = MemberId> {
         let is_silent = move |peer: &Peer| peer.beat.is_none_or(|at| now.since(at) >= limit);
         let silent = self.peers.iter().filter(move |(_, peer)| is_silent(peer));
         silent.map(|(id, _)| *id)
     }
 
-    /// Whether a director has ever voted, in the life of this process.
+    /// Whether a proxy has ever voted, in the life of this process.
     pub fn has_voted(&self, id: MemberId) -> bool {
         self.peers.contains_key(&id)
     }
 
-    /// What those whose votes count say of a backend. The `failed` of a director whose version lacks this one's `insight`
+    /// What those whose votes count say of a backend. The `failed` of a proxy whose version lacks this one's `insight`
     /// counts as this one would vote.
-    pub fn tally(&self, ip: BackendId, insight: Insight, now: Mono) -> Tally {
+    pub fn tally(&self, backend: BackendId, insight: Insight, now: Mono) -> Tally {
         let mut tally = Tally::default();
         for (_, peer) in self.fresh(now) {
-            tally.add(match peer.votes.get(&ip).copied().unwrap_or_default() {
-                Verdict::Failed if insight.is_shared && peer.minor == 0 => Verdict::Unknown,
-                Verdict::Failed if insight.is_full && peer.minor < KNOWS_NOT_ACCEPTING => {
-                    Verdict::NotAccepting
-                }
-                vote => vote,
-            });
+            tally.add(
+                match peer.votes.get(&backend).copied().unwrap_or_default() {
+                    Verdict::Failed if insight.is_shared && peer.minor == 0 => Verdict::Unknown,
+                    Verdict::Failed if insight.is_full && peer.minor < KNOWS_NOT_ACCEPTING => {
+                        Verdict::NotAccepting
+                    }
+                    vote => vote,
+                },
+            );
         }
         tally
     }
 
-    /// Whether a director whose votes count sees a backend work that does not greet it. The word of one that has fallen
+    /// Whether a proxy whose votes count sees a backend work that does not greet it. The word of one that has fallen
     /// silent, as in an upgrade, lasts for `grace` nanoseconds.
-    pub fn any_sees_life(&self, ip: BackendId, grace: u64, now: Mono) -> bool {
-        self.fresh(now).any(|(_, peer)| peer.alive.contains(&ip))
-            || (self.last_alive.get(&ip)).is_some_and(|at| now.since(*at) < grace)
+    pub fn any_sees_life(&self, backend: BackendId, grace: u64, now: Mono) -> bool {
+        self.fresh(now)
+            .any(|(_, peer)| peer.alive.contains(&backend))
+            || (self.last_alive.get(&backend)).is_some_and(|at| now.since(*at) < grace)
     }
 
     /// The neighbours of those whose votes count, and whether they have said that they are Homing.
@@ -255,13 +262,13 @@ impl Tally {
 mod tests {
     use super::*;
 
-    fn director(n: u8) -> MemberId {
+    fn proxy(n: u8) -> MemberId {
         MemberId::new([10, 0, 0, n].into(), 9090)
     }
 
     fn vote(verdict: Verdict) -> Line {
         Line::Vote {
-            ip: [10, 1, 0, 1].into(),
+            backend: [10, 1, 0, 1].into(),
             verdict,
             since: 0,
             why: String::new(),
@@ -271,44 +278,47 @@ mod tests {
     #[test]
     fn a_vote_counts_from_the_first_beat_until_five_seconds_after_the_last() {
         let mut votes = Votes::default();
-        let ip = [10, 1, 0, 1].into();
+        let backend = [10, 1, 0, 1].into();
         let failed = Tally {
             failed: 1,
             ..Tally::default()
         };
-        votes.heard(director(1), &vote(Verdict::Failed), Mono(0));
+        votes.heard(proxy(1), &vote(Verdict::Failed), Mono(0));
         assert_eq!(
-            votes.tally(ip, Insight::default(), Mono(0)),
+            votes.tally(backend, Insight::default(), Mono(0)),
             Tally::default(),
             "it has not said all yet"
         );
-        votes.heard(director(1), &Line::Beat(1), Mono(10));
-        assert_eq!(votes.tally(ip, Insight::default(), Mono(10)), failed);
-        assert_eq!(votes.tally(ip, Insight::default(), Mono(9 + FRESH)), failed);
-        let silent = |votes: &Votes, now| votes.silent(FRESH, Mono(now)).collect::<Vec<_>>();
-        assert_eq!(silent(&votes, 9 + FRESH), []);
-        assert_eq!(silent(&votes, 10 + FRESH), [director(1)]);
+        votes.heard(proxy(1), &Line::Beat(1), Mono(10));
+        assert_eq!(votes.tally(backend, Insight::default(), Mono(10)), failed);
         assert_eq!(
-            votes.tally(ip, Insight::default(), Mono(10 + FRESH)),
-            Tally::default()
-        );
-        votes.heard(director(1), &Line::Beat(2), Mono(11 + FRESH));
-        assert_eq!(
-            votes.tally(ip, Insight::default(), Mono(11 + FRESH)),
+            votes.tally(backend, Insight::default(), Mono(9 + FRESH)),
             failed
         );
-        votes.lost(director(1));
+        let silent = |votes: &Votes, now| votes.silent(FRESH, Mono(now)).collect::<Vec<_>>();
+        assert_eq!(silent(&votes, 9 + FRESH), []);
+        assert_eq!(silent(&votes, 10 + FRESH), [proxy(1)]);
         assert_eq!(
-            votes.tally(ip, Insight::default(), Mono(11 + FRESH)),
+            votes.tally(backend, Insight::default(), Mono(10 + FRESH)),
             Tally::default()
         );
-        assert!(votes.has_voted(director(1)));
+        votes.heard(proxy(1), &Line::Beat(2), Mono(11 + FRESH));
+        assert_eq!(
+            votes.tally(backend, Insight::default(), Mono(11 + FRESH)),
+            failed
+        );
+        votes.lost(proxy(1));
+        assert_eq!(
+            votes.tally(backend, Insight::default(), Mono(11 + FRESH)),
+            Tally::default()
+        );
+        assert!(votes.has_voted(proxy(1)));
         votes.forget_strangers(&BTreeSet::new());
-        assert!(!votes.has_voted(director(1)));
+        assert!(!votes.has_voted(proxy(1)));
     }
 
     #[test]
-    fn default_checks_count_when_they_are_complete_and_outlast_their_director() {
+    fn default_checks_count_when_they_are_complete_and_outlast_their_proxy() {
         let check = |port| DefaultCheck {
             protocol: "pop3".to_owned(),
             port,
@@ -319,7 +329,7 @@ mod tests {
         let mut votes = Votes::default();
         let mut hear = |from, lines: &[Line]| {
             for line in lines {
-                votes.heard(director(from), line, Mono(0));
+                votes.heard(proxy(from), line, Mono(0));
             }
             Vec::from_iter(votes.default_checks(Mono(0)).iter().map(|check| check.port))
         };
@@ -337,9 +347,9 @@ mod tests {
             hear(3, &[Line::Checks, Line::Check(check(3)), Line::Beat(1)]),
             [1]
         );
-        votes.lost(director(2));
+        votes.lost(proxy(2));
         assert_eq!(votes.default_checks(Mono(0)), [check(3)]);
-        votes.lost(director(3));
+        votes.lost(proxy(3));
         assert_eq!(votes.default_checks(Mono(0)), [check(1)]);
     }
 
@@ -347,7 +357,7 @@ mod tests {
     fn an_earlier_release_cannot_tell_a_full_backend_from_a_dead_one() {
         let mut votes = Votes::default();
         for (from, minor) in [(1, KNOWS_NOT_ACCEPTING - 1), (2, KNOWS_NOT_ACCEPTING)] {
-            let me = director(from);
+            let me = proxy(from);
             for line in [
                 Line::Hello { minor, me },
                 vote(Verdict::Failed),
@@ -369,10 +379,10 @@ mod tests {
     #[test]
     fn a_new_connection_begins_anew() {
         let mut votes = Votes::default();
-        let ip = [10, 1, 0, 1].into();
+        let backend = [10, 1, 0, 1].into();
         let hello = Line::Hello {
             minor: 0,
-            me: director(1),
+            me: proxy(1),
         };
         for line in [
             hello.clone(),
@@ -381,23 +391,23 @@ mod tests {
             hello,
             Line::Beat(0),
         ] {
-            votes.heard(director(1), &line, Mono(0));
+            votes.heard(proxy(1), &line, Mono(0));
         }
         assert_eq!(
-            votes.tally(ip, Insight::default(), Mono(0)),
+            votes.tally(backend, Insight::default(), Mono(0)),
             Tally::default()
         );
-        votes.heard(director(1), &vote(Verdict::Good), Mono(0));
+        votes.heard(proxy(1), &vote(Verdict::Good), Mono(0));
         assert_eq!(
-            votes.tally(ip, Insight::default(), Mono(0)),
+            votes.tally(backend, Insight::default(), Mono(0)),
             Tally {
                 good: 1,
                 ..Tally::default()
             }
         );
-        votes.heard(director(1), &Line::Gone(ip), Mono(0));
+        votes.heard(proxy(1), &Line::Gone(backend), Mono(0));
         assert_eq!(
-            votes.tally(ip, Insight::default(), Mono(0)),
+            votes.tally(backend, Insight::default(), Mono(0)),
             Tally::default()
         );
     }

@@ -1,4 +1,4 @@
-//! The homes that Homing has changed (docs/rules/homes.md, home records). Every director keeps all of them.
+//! The homes that Homing has changed (docs/rules/homes.md, home records). Every proxy keeps all of them.
 //!
 //! Each name has one state, and the later stamp wins. A removed record leaves its name and stamp behind, so that no
 //! outdated file brings it back.
@@ -9,7 +9,7 @@
 //! |---|---|
 //! | `group` | one group in memory |
 //! | `file` | the records in bytes |
-//! | `stamp` | tells a restored file from the director's own |
+//! | `stamp` | tells a restored file from the proxy's own |
 
 mod file;
 mod group;
@@ -92,7 +92,7 @@ struct UnsavedChange {
     name: Arc<[u8]>,
 }
 
-/// All home records of one director.
+/// All home records of one proxy.
 #[derive(Clone, Debug, Default)]
 pub struct HomeRecords {
     /// Empty until the first record.
@@ -119,7 +119,7 @@ fn group_of(name: &[u8]) -> usize {
     }
 }
 
-/// Directors of all versions compare sums of this, so it must not change.
+/// Proxies of all versions compare sums of this, so it must not change.
 fn hash(name: &[u8], stamp: u64, tag: Option<&[u8]>) -> u64 {
     let mut hasher = SipHasher13::new_with_keys(stamp, tag.map_or(0, |tag| tag.len() as u64 + 1));
     hasher.write(name);
@@ -170,7 +170,7 @@ impl HomeRecords {
         entries.filter_map(|(name, entry)| Some((name, self.record_of(entry)?)))
     }
 
-    /// All that another director needs to know of a group. With `last`: only the names behind that one.
+    /// All that another proxy needs to know of a group. With `last`: only the names behind that one.
     pub fn lines(
         &self,
         group: usize,
@@ -181,7 +181,7 @@ impl HomeRecords {
         entries.map(|(name, entry)| self.line(name, entry))
     }
 
-    /// The line of a change that is made here and now. Its stamp is even, and later than all that this director knows.
+    /// The line of a change that is made here and now. Its stamp is even, and later than all that this proxy knows.
     ///
     /// # Errors
     /// See [`HomeRecordError`].
@@ -238,13 +238,13 @@ impl HomeRecords {
         self.saved < self.version
     }
 
-    /// Whether the present state of a name is on this director's disk.
+    /// Whether the present state of a name is on this proxy's disk.
     pub fn is_saved(&self, name: &[u8]) -> bool {
         self.lists_changes_since(self.saved)
             && self.unsaved.iter().all(|change| *change.name != *name)
     }
 
-    /// Whether [`HomeRecords::is_initialised`] holds on this director's disk too.
+    /// Whether [`HomeRecords::is_initialised`] holds on this proxy's disk too.
     pub fn is_initialised_on_disk(&self) -> bool {
         self.is_initialised() && self.is_saved(MARK)
     }

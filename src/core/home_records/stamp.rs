@@ -1,4 +1,4 @@
-//! The stamp file, by which a director tells its own file of home records from a restored one.
+//! The stamp file, by which a proxy tells its own file of home records from a restored one.
 //!
 //! ```text
 //! HOMING-HOMES-STAMP 1 <highest stamp of the records> <when this file was created, in nanoseconds>
@@ -56,7 +56,7 @@ impl StampFile {
 }
 
 impl HomeRecords {
-    /// Takes the records of a file for those of a backup. They are not initialised until another director or an operator
+    /// Takes the records of a file for those of a backup. They are not initialised until another proxy or an operator
     /// says so.
     pub fn treat_as_restored(&mut self) {
         if !self.is_initialised() {

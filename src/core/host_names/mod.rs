@@ -2,7 +2,7 @@
 //! names).
 //!
 //! Pure: what resolutions gave and what the list of backends shows go in, requests for the ring and lines for the log
-//! come out. The list shows the result of a request. A change is asked for by one director of a ring: the one whose
+//! come out. The list shows the result of a request. A change is asked for by one proxy of a ring: the one whose
 //! place comes first, unless it does not have the name, or is not there.
 
 use crate::words::counted;
@@ -10,13 +10,13 @@ use std::collections::BTreeMap;
 
 use super::Mono;
 use super::ip_text::ip_text;
-use super::ring::{Level, Order};
+use super::ring::{Level, TierCommand};
 use homing_wire::identity::BackendId;
 
 /// Successive resolutions that an address must be missing from. One wrong answer of a name server, or a
 /// change that is taken back at once, moves nobody.
 const MISSES: u8 = 3;
-/// How much longer each director waits than the one before it: as long as a ring may take to agree.
+/// How much longer each proxy waits than the one before it: as long as a ring may take to agree.
 const TURN: u64 = 5 * Mono::SECOND;
 /// A request is made again if the list does not show it after this: it has waited for a synced ring for up to
 /// 30 s before it ran, and as long for its answer.
@@ -29,7 +29,7 @@ pub const MAX_ADDRESSES: usize = 256;
 /// place for ever.
 const STAY: u64 = 60 * Mono::SECOND;
 /// Weight of a new address whose name has no other: that of a backend in the settings.
-const DEFAULT_VHOSTS: u32 = 100;
+const DEFAULT_WEIGHT: u32 = 100;
 /// Most addresses that are remembered of a name, those included that it has lost: a ring that does not agree
 /// for long lets none be forgotten.
 const MAX_KNOWN: usize = 4 * MAX_ADDRESSES;
@@ -62,7 +62,7 @@ struct Name {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Seen {
     /// Its weight.
-    pub vhosts: u32,
+    pub weight: u32,
     /// Users that it has; may count some that have just expired.
     pub users: u64,
 }
@@ -70,9 +70,9 @@ pub struct Seen {
 /// How things are.
 #[derive(Clone, Debug, Default)]
 pub struct View {
-    /// All directors agree on the backends. Nothing is asked for else.
+    /// All proxies agree on the backends. Nothing is asked for else.
     pub synced: bool,
-    /// Our place among the directors of the ring by address, from 0.
+    /// Our place among the proxies of the ring by address, from 0.
     pub rank: usize,
     /// The backends.
     pub backends: BTreeMap<BackendId, Seen>,
@@ -83,14 +83,14 @@ pub struct View {
 struct Address {
     /// The name's number.
     at: usize,
-    ip: BackendId,
+    backend: BackendId,
 }
 
 /// What to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
     /// To be asked of the ring.
-    Ask(Order),
+    Ask(TierCommand),
     /// The ring is to move all users of this backend elsewhere.
     Flush(BackendId),
     /// For the log.
@@ -130,7 +130,7 @@ impl HostNames {
         addresses: impl IntoIterator<Item = (&'a str, &'a str, BackendId)>,
     ) -> HostNames {
         let mut names = HostNames::default();
-        for (name, tag, ip) in addresses {
+        for (name, tag, backend) in addresses {
             let at = names
                 .list
                 .iter()
@@ -146,7 +146,7 @@ impl HostNames {
                 names.list.len() - 1
             });
             let here = State::Here { missed: 0 };
-            names.list[at].addresses.insert(ip, here);
+            names.list[at].addresses.insert(backend, here);
         }
         names
     }
@@ -187,16 +187,16 @@ impl HostNames {
             self.asked.retain(|_, asked| now.since(*asked) < AGAIN);
             for at in 0..self.list.len() {
                 let all: Vec<_> = self.list[at].addresses.clone().into_iter().collect();
-                for (ip, state) in all {
-                    let next = self.next(Address { at, ip }, state, view, now);
+                for (backend, state) in all {
+                    let next = self.next(Address { at, backend }, state, view, now);
                     let addresses = &mut self.list[at].addresses;
                     match next {
                         Some(state) => {
-                            addresses.insert(ip, state);
+                            addresses.insert(backend, state);
                         }
                         None => {
-                            addresses.remove(&ip);
-                            self.asked.remove(&ip);
+                            addresses.remove(&backend);
+                            self.asked.remove(&backend);
                         }
                     }
                 }
@@ -207,39 +207,39 @@ impl HostNames {
 
     /// The state that follows; `None`: the address is forgotten.
     fn next(&mut self, whose: Address, state: State, view: &View, now: Mono) -> Option<State> {
-        let seen = view.backends.get(&whose.ip).copied();
+        let seen = view.backends.get(&whose.backend).copied();
         let delay = TURN.saturating_mul(view.rank as u64);
         let is_due = |since: Mono| now.since(since) >= delay;
         match (state, seen) {
             (State::Here { .. }, _) => {}
-            (State::New { drained, .. }, Some(seen)) if !drained || seen.vhosts > 0 => {
-                self.asked.remove(&whose.ip);
+            (State::New { drained, .. }, Some(seen)) if !drained || seen.weight > 0 => {
+                self.asked.remove(&whose.backend);
                 return Some(State::Here { missed: 0 });
             }
             (State::New { since, .. }, _) => {
-                if is_due(since) && self.may_ask(whose.ip, now) {
+                if is_due(since) && self.may_ask(whose.backend, now) {
                     self.welcome(whose, seen.is_some(), view);
                 }
             }
             // Somebody has removed it.
             (State::Lost { .. } | State::Drained { .. } | State::Kept, None) => return None,
             (State::Lost { .. }, Some(_)) if self.is_held(whose) => return None,
-            (State::Lost { .. }, Some(Seen { vhosts: 0, .. })) => {
-                self.asked.remove(&whose.ip);
+            (State::Lost { .. }, Some(Seen { weight: 0, .. })) => {
+                self.asked.remove(&whose.backend);
                 return Some(State::Drained {
                     since: now,
                     empty: None,
                 });
             }
             (State::Lost { since }, Some(seen)) => {
-                if is_due(since) && self.may_ask(whose.ip, now) {
-                    self.drain(whose, seen.vhosts);
+                if is_due(since) && self.may_ask(whose.backend, now) {
+                    self.drain(whose, seen.weight);
                 }
             }
-            (State::Drained { .. }, Some(seen)) if seen.vhosts > 0 => {
-                let (ip, vhosts) = (ip_text(whose.ip), seen.vhosts);
+            (State::Drained { .. }, Some(seen)) if seen.weight > 0 => {
+                let (ip, weight) = (ip_text(whose.backend), seen.weight);
                 let text = format!(
-                    "{ip} has weight {vhosts} again: it stays, although the name has lost it"
+                    "{ip} has weight {weight} again: it stays, although the name has lost it"
                 );
                 self.say(whose, Level::Info, &text);
                 return Some(State::Kept);
@@ -247,23 +247,27 @@ impl HostNames {
             (State::Drained { since, empty }, Some(seen)) => {
                 if seen.users == 0 && empty.is_none() {
                     // That its users were to leave keeps nobody from removing it.
-                    self.asked.remove(&whose.ip);
+                    self.asked.remove(&whose.backend);
                 }
                 let empty = (seen.users == 0).then(|| empty.unwrap_or(now));
                 let stayed = empty.is_none() && is_due(since.after(self.stay));
-                if stayed && now >= since.after(self.stay) && self.may_ask(whose.ip, now) {
-                    let (ip, users) = (ip_text(whose.ip), seen.users);
+                if stayed && now >= since.after(self.stay) && self.may_ask(whose.backend, now) {
+                    let (ip, users) = (ip_text(whose.backend), seen.users);
                     let text = format!(
                         "{ip} still has {users}: moving them elsewhere",
                         users = counted(users, "user")
                     );
                     self.say(whose, Level::Warning, &text);
-                    self.steps.push(Step::Flush(whose.ip));
+                    self.steps.push(Step::Flush(whose.backend));
                 }
-                if empty.is_some_and(is_due) && self.may_ask(whose.ip, now) {
-                    let text = format!("{} has no users any more: removing it", ip_text(whose.ip));
+                if empty.is_some_and(is_due) && self.may_ask(whose.backend, now) {
+                    let text = format!(
+                        "{} has no users any more: removing it",
+                        ip_text(whose.backend)
+                    );
                     self.say(whose, Level::Info, &text);
-                    self.steps.push(Step::Ask(Order::Remove(whose.ip)));
+                    self.steps
+                        .push(Step::Ask(TierCommand::Remove(whose.backend)));
                 }
                 return Some(State::Drained { since, empty });
             }
@@ -274,38 +278,41 @@ impl HostNames {
 
     /// The name has got an address: it becomes a backend, or gets its weight back.
     fn welcome(&mut self, whose: Address, is_there: bool, view: &View) {
-        let ip = whose.ip;
-        let vhosts = self.weight(whose.at, view);
+        let backend = whose.backend;
+        let weight = self.weight(whose.at, view);
         let name = &self.list[whose.at];
-        let order = match is_there {
-            true => Order::UpdateBackend {
-                ip,
+        let command = match is_there {
+            true => TierCommand::UpdateBackend {
+                backend,
                 tag: None,
-                vhosts: Some(vhosts),
+                weight: Some(weight),
             },
-            false => Order::AddNamed {
-                ip,
+            false => TierCommand::AddNamed {
+                backend,
                 name: name.name.clone(),
                 tag: name.tag.clone().into_bytes(),
-                vhosts,
+                weight,
             },
         };
-        let text = format!("it has {} now, which gets weight {vhosts}", ip_text(ip));
+        let text = format!(
+            "it has {} now, which gets weight {weight}",
+            ip_text(backend)
+        );
         self.say(whose, Level::Info, &text);
-        self.steps.push(Step::Ask(order));
+        self.steps.push(Step::Ask(command));
     }
 
-    fn drain(&mut self, whose: Address, vhosts: u32) {
-        let ip = ip_text(whose.ip);
+    fn drain(&mut self, whose: Address, weight: u32) {
+        let ip = ip_text(whose.backend);
         let text = format!(
             "{ip} was missing from {MISSES} lookups: it gets weight 0, its users are moved a moment later, and it \
-             is removed; to keep it, give it a weight then: homing backend weight {ip} {vhosts}"
+             is removed; to keep it, give it a weight then: homing backend weight {ip} {weight}"
         );
         self.say(whose, Level::Warning, &text);
-        self.steps.push(Step::Ask(Order::UpdateBackend {
-            ip: whose.ip,
+        self.steps.push(Step::Ask(TierCommand::UpdateBackend {
+            backend: whose.backend,
             tag: None,
-            vhosts: Some(0),
+            weight: Some(0),
         }));
     }
 
@@ -313,8 +320,8 @@ impl HostNames {
     fn weight(&self, at: usize, view: &View) -> u32 {
         let addresses = self.list[at].addresses.iter();
         let here = addresses.filter(|(_, state)| matches!(state, State::Here { .. }));
-        let weights = here.filter_map(|(ip, _)| Some(view.backends.get(ip)?.vhosts));
-        weights.max().unwrap_or(DEFAULT_VHOSTS)
+        let weights = here.filter_map(|(backend, _)| Some(view.backends.get(backend)?.weight));
+        weights.max().unwrap_or(DEFAULT_WEIGHT)
     }
 
     /// Whether another name has this address.
@@ -322,16 +329,16 @@ impl HostNames {
         let others = self.list.iter().enumerate();
         let mut others = others.filter(|(at, _)| *at != whose.at);
         others.any(|(_, name)| {
-            let state = name.addresses.get(&whose.ip);
+            let state = name.addresses.get(&whose.backend);
             matches!(state, Some(State::Here { .. } | State::New { .. }))
         })
     }
 
     /// Whether a request about a backend may be made, which is then taken for made.
-    fn may_ask(&mut self, ip: BackendId, now: Mono) -> bool {
-        let free = !self.asked.contains_key(&ip);
+    fn may_ask(&mut self, backend: BackendId, now: Mono) -> bool {
+        let free = !self.asked.contains_key(&backend);
         if free {
-            self.asked.insert(ip, now);
+            self.asked.insert(backend, now);
         }
         free
     }
@@ -367,19 +374,19 @@ impl Name {
         }
         self.too_many = too_many;
         found.truncate(MAX_ADDRESSES);
-        for (ip, state) in &mut self.addresses {
-            *state = match found.binary_search(ip) {
+        for (backend, state) in &mut self.addresses {
+            *state = match found.binary_search(backend) {
                 Ok(_) => state.found(now),
                 Err(_) => state.missed(now),
             };
         }
-        for ip in found {
+        for backend in found {
             if self.addresses.len() < MAX_KNOWN {
                 let new = State::New {
                     since: now,
                     drained: false,
                 };
-                self.addresses.entry(ip).or_insert(new);
+                self.addresses.entry(backend).or_insert(new);
             }
         }
     }

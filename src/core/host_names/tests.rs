@@ -13,7 +13,7 @@ fn at(seconds: u64) -> Mono {
     Mono(seconds * Mono::SECOND)
 }
 
-/// A director that has one name, and the ring's list.
+/// A proxy that has one name, and the ring's list.
 struct Rig {
     names: HostNames,
     view: View,
@@ -36,8 +36,8 @@ impl Rig {
         rig
     }
 
-    fn list(&mut self, last: u8, vhosts: u32, users: u64) {
-        self.view.backends.insert(ip(last), Seen { vhosts, users });
+    fn list(&mut self, last: u8, weight: u32, users: u64) {
+        self.view.backends.insert(ip(last), Seen { weight, users });
     }
 
     /// The name has these addresses now.
@@ -50,12 +50,12 @@ impl Rig {
         self.names.decide(&self.view, at(seconds))
     }
 
-    fn orders(&mut self, seconds: u64) -> Vec<Order> {
+    fn orders(&mut self, seconds: u64) -> Vec<TierCommand> {
         let orders = self
             .steps(seconds)
             .into_iter()
             .filter_map(|step| match step {
-                Step::Ask(order) => Some(order),
+                Step::Ask(command) => Some(command),
                 Step::Say(..) | Step::Flush(_) => None,
             });
         orders.collect()
@@ -73,20 +73,20 @@ impl Rig {
     }
 }
 
-fn add(last: u8, vhosts: u32) -> Order {
-    Order::AddNamed {
-        ip: ip(last),
+fn add(last: u8, weight: u32) -> TierCommand {
+    TierCommand::AddNamed {
+        backend: ip(last),
         name: WEB.to_owned(),
         tag: b"blue".to_vec(),
-        vhosts,
+        weight,
     }
 }
 
-fn weigh(last: u8, vhosts: u32) -> Order {
-    Order::UpdateBackend {
-        ip: ip(last),
+fn weigh(last: u8, weight: u32) -> TierCommand {
+    TierCommand::UpdateBackend {
+        backend: ip(last),
         tag: None,
-        vhosts: Some(vhosts),
+        weight: Some(weight),
     }
 }
 
@@ -124,7 +124,7 @@ fn a_request_that_shows_no_effect_is_made_again() {
 }
 
 #[test]
-fn each_director_waits_for_those_before_it() {
+fn each_proxy_waits_for_those_before_it() {
     for rank in 0..4 {
         let mut rig = Rig::new(&[1]);
         rig.view.rank = rank;
@@ -176,7 +176,7 @@ fn an_address_missing_three_times_is_drained_and_removed_when_it_is_empty() {
     rig.list(1, 0, 0);
     assert_eq!(rig.steps(166), []);
     assert_eq!(rig.steps(170), []);
-    assert_eq!(rig.orders(171), [Order::Remove(ip(1))]);
+    assert_eq!(rig.orders(171), [TierCommand::Remove(ip(1))]);
     rig.view.backends.remove(&ip(1));
     assert_eq!(rig.steps(172), []);
     assert!(!rig.names.is_busy());
@@ -203,7 +203,7 @@ fn users_do_not_stay_for_ever_at_an_address_that_its_name_has_lost() {
     assert!(!flushes(&mut rig, 65));
     assert!(flushes(&mut rig, 140));
     rig.list(1, 0, 0);
-    assert_eq!(rig.orders(141), [Order::Remove(ip(1))]);
+    assert_eq!(rig.orders(141), [TierCommand::Remove(ip(1))]);
 }
 
 #[test]

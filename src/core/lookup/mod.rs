@@ -1,4 +1,4 @@
-//! What an auth reply asks of the director, and how the answer is written
+//! What an auth reply asks of the proxy, and how the answer is written
 //! (docs/protocol/login.md, what is rewritten).
 
 use std::borrow::Cow;
@@ -262,13 +262,13 @@ const IP_MAX: usize = 39;
 static HOSTIP: LazyLock<memmem::Finder<'static>> =
     LazyLock::new(|| memmem::Finder::new("\thostip="));
 
-/// Appends the answered line, LF included. `director_hash`: also tell the login process the
+/// Appends the answered line, LF included. `proxy_hash`: also tell the login process the
 /// user's hash, by which its sessions can be ended (auth protocol 1.3 and later).
 pub fn write_answer(
     line: &[u8],
     answer: Answer,
     backend: &BackendView,
-    director_hash: Option<UserHash>,
+    proxy_hash: Option<UserHash>,
     out: &mut Vec<u8>,
 ) {
     // `out` has lines with passwords: this one, and those before it.
@@ -290,7 +290,7 @@ pub fn write_answer(
                 out.extend_from_slice(b"\thostip=");
                 out.extend_from_slice(ip_text(locator).as_bytes());
             }
-            if let Some(hash) = director_hash {
+            if let Some(hash) = proxy_hash {
                 out.extend_from_slice(b"\tuser_director_hash=");
                 push_number(u64::from(hash.0), out);
             }
@@ -319,7 +319,7 @@ pub fn write_wrong_password(line: &[u8], user: &[u8], out: &mut Vec<u8>) {
     out.push(b'\n');
 }
 
-/// Appends the refusal of a login whose name no part of Dovecot 2.4 could hand on; the mail reader is told so.
+/// Appends the refusal of a login whose name no part of Dovecot 2.4 could hand on; the mail client is told so.
 pub fn write_too_long(line: &[u8], out: &mut Vec<u8>) {
     let id = line.split(|&byte| byte == b'\t').nth(1).unwrap_or_default();
     out.extend_from_slice(b"FAIL\t");

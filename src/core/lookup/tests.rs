@@ -16,13 +16,13 @@ use homing_wire::identity::BackendId;
 fn lab() -> Snapshot {
     let vm: BackendId = [127, 0, 0, 1].into();
     let other: BackendId = [127, 61, 0, 12].into();
-    let ring = |ip, slot| HashRing::build([(ip, 100, BackendSlot(slot))].into_iter());
-    let view = |ip, name| {
+    let ring = |id, slot| HashRing::build([(id, 100, BackendSlot(slot))].into_iter());
+    let view = |id, name| {
         Some(BackendView {
-            ip,
-            locator: Some(ip.default_locator()),
+            id,
+            locator: Some(id.default_locator()),
             name: None,
-            suffix: suffix(&ip.to_string(), name, 30),
+            suffix: suffix(&id.to_string(), name, 30),
             shown: Default::default(),
         })
     };

@@ -1,4 +1,4 @@
-//! What is remembered of one director.
+//! What is remembered of one proxy.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -7,11 +7,11 @@ use super::{BACK_OFF, SECOND, SHORT_LIVED};
 use crate::{Mono, Wall};
 use homing_wire::ring::MemberId;
 
-/// Pause before a Homing director that could not be reached is dialled again; it doubles with every
+/// Pause before a Homing proxy that could not be reached is dialled again; it doubles with every
 /// attempt up to the second value.
 const HOMING_BACK_OFF: u64 = SECOND;
 const HOMING_BACK_OFF_MAX: u64 = 4 * SECOND;
-/// So much is added to the pause, different for every pair of directors: those that lost the same one do
+/// So much is added to the pause, different for every pair of proxies: those that lost the same one do
 /// not all come at the same moment.
 const JITTER: u64 = SECOND;
 /// Pause before the best right is dialled again while another one has its place.
@@ -22,34 +22,34 @@ const RESTART_PAUSE: u64 = 5 * SECOND;
 /// Failures after which it counts as down, and not as being restarted.
 const RESTARTS: u32 = 2;
 
-/// Most copies of one USER-WEAK that are passed on. A healthy ring shows every director two, one
+/// Most copies of one USER-WEAK that are passed on. A healthy ring shows every proxy two, one
 /// from each side; a line whose issuer has left would otherwise go round for ever.
 const WEAK_COPIES: u8 = 4;
 
-/// USER-WEAK lines of one director whose copies are counted; those are all that it can have under
+/// USER-WEAK lines of one proxy whose copies are counted; those are all that it can have under
 /// way at one time, unless thousands of users come near their end in one second.
 const WEAK_LINES: usize = 4096;
 
-/// Of this many times that a director has joined another one copies may still be under way.
+/// Of this many times that a proxy has joined another one copies may still be under way.
 const JOINS: usize = 16;
 
-/// Most DIRECTOR lines about one director that are passed on in [`NAMED_PERIOD`]: two copies of each
-/// come, one from each side. Only the director that is named stops them; while it has no connection
+/// Most DIRECTOR lines about one proxy that are passed on in [`NAMED_PERIOD`]: two copies of each
+/// come, one from each side. Only the proxy that is named stops them; while it has no connection
 /// they would go round for ever, and where there are more than two connections, multiply.
 ///
-/// A ring of ten that comes together, with a member that is started again at once, needs more than eight. A director that
+/// A ring of ten that comes together, with a member that is started again at once, needs more than eight. A proxy that
 /// misses the line takes what the member says for old news for up to two minutes.
 const NAMED_LINES: u8 = 64;
 const NAMED_PERIOD: u64 = 10 * SECOND;
 
-/// One director.
+/// One proxy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
     /// Who it is.
     pub id: MemberId,
     /// Where its ring listener is now. Unless it is named, its own connections come from the same host.
     pub(super) locator: SocketAddr,
-    /// Highest sequence number taken from it; of this director, the last one given out.
+    /// Highest sequence number taken from it; of this proxy, the last one given out.
     pub last_seq: u32,
     /// Which of the 64 numbers before it were here: the lowest bit is the one just before.
     earlier: u64,
@@ -73,7 +73,7 @@ pub struct Member {
     pub last_dialled: Option<Mono>,
     /// It was dialled, or could not be reached, in the present search for a right ([`super::Members::begin_search`]).
     pub(super) tried: bool,
-    /// It is a Homing director, as far as we know: it was one when it said VERSION last. One that has
+    /// It is a Homing proxy, as far as we know: it was one when it said VERSION last. One that has
     /// not said it to us is taken for one while all that have are.
     pub homing: bool,
     /// It has said VERSION to us.
@@ -82,13 +82,13 @@ pub struct Member {
     network_failure: Option<Mono>,
     /// How often in a row.
     failures: u32,
-    /// Spreads attempts of several directors in time.
+    /// Spreads attempts of several proxies in time.
     jitter: u64,
     /// When it sent garbage.
     protocol_failure: Option<Mono>,
     /// Copies of its USER-WEAK lines that were passed on, in order of their numbers.
     weak: VecDeque<(u32, u8)>,
-    /// The last times that it joined a director, the newest first, by its own numbers.
+    /// The last times that it joined a proxy, the newest first, by its own numbers.
     joined: VecDeque<u32>,
     /// Its last questions about quiet sessions, the newest first.
     asked: VecDeque<u32>,
@@ -99,7 +99,7 @@ pub struct Member {
     rejection: Option<(Rejection, Mono)>,
 }
 
-/// Why a director that answers our dial does not become a neighbour.
+/// Why a proxy that answers our dial does not become a neighbour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rejection {
     /// It has proved who it is, and does not list us or rejects our certificate.
@@ -115,14 +115,14 @@ pub struct Parked {
     pub seq: u32,
     /// Lowest minor version so far, ours included.
     pub minor: u32,
-    /// Its director's clock.
+    /// Its proxy's clock.
     pub time: u32,
-    /// Its director's hosts hash.
+    /// Its proxy's hosts hash.
     pub hosts_hash: u32,
 }
 
 impl Member {
-    /// A director of whom nothing is known.
+    /// A proxy of whom nothing is known.
     pub fn new(id: MemberId) -> Member {
         Member {
             id,
@@ -184,13 +184,13 @@ impl Member {
     }
 
     /// The numbers of its commands are not known any more.
-    pub(super) fn forget_orders(&mut self) {
+    pub(super) fn forget_commands(&mut self) {
         self.last_seq = 0;
         self.earlier = 0;
     }
 
     pub(super) fn restarted(&mut self) {
-        self.forget_orders();
+        self.forget_commands();
         self.last_sync_seq = 0;
         self.last_sync_time = 0;
         self.last_sync_count = 0;
@@ -214,7 +214,7 @@ impl Member {
         self.failures = self.failures.saturating_add(1);
     }
 
-    /// What is different from director to director, at random.
+    /// What is different from proxy to proxy, at random.
     pub(super) fn set_jitter(&mut self, seed: u64) {
         self.jitter = seed % JITTER;
     }
@@ -297,7 +297,7 @@ impl Member {
         !self.removed && self.dialled_from().is_none_or(|from| from <= now)
     }
 
-    /// It has joined a director, with this number; `false`: that is known. Numbers are only compared, so that a clock may be
+    /// It has joined a proxy, with this number; `false`: that is known. Numbers are only compared, so that a clock may be
     /// set back.
     pub fn has_joined(&mut self, number: u32) -> bool {
         is_new(number, &mut self.joined)
@@ -308,7 +308,7 @@ impl Member {
         is_new(number, &mut self.asked)
     }
 
-    /// An operator has given it an order, with this number; `false`: that is known.
+    /// An operator has given it a command, with this number; `false`: that is known.
     pub fn has_ordered(&mut self, number: u32) -> bool {
         let is_new = number > self.ordered;
         self.ordered = self.ordered.max(number);
@@ -337,7 +337,7 @@ impl Member {
         lines < NAMED_LINES
     }
 
-    /// Whether a USER-WEAK line of this director may be passed on once more.
+    /// Whether a USER-WEAK line of this proxy may be passed on once more.
     pub fn pass_weak(&mut self, seq: u32) -> bool {
         match self.weak.binary_search_by_key(&seq, |line| line.0) {
             Ok(at) => {

@@ -1,4 +1,4 @@
-//! The directors of a ring: who they are, in which order they stand, what this director remembers
+//! The proxies of a ring: who they are, in which order they stand, what this proxy remembers
 //! of each (docs/protocol/ring.md, members).
 //!
 //! Values and decisions only; connections and timers are those of [`super::ring`].
@@ -21,19 +21,19 @@ pub use member::{Member, Parked, Rejection};
 pub use order::Walk;
 pub use sync::{OwnRound, OwnSync, SyncVerdict};
 
-/// Most directors of a ring, removed ones included. Every change travels round the whole ring, so
+/// Most proxies of a ring, removed ones included. Every change travels round the whole ring, so
 /// real ones have a handful; a peer that names new ones all day must not fill the memory.
 pub const MAX_MEMBERS: usize = 1024;
 
 const SECOND: u64 = Mono::SECOND;
-/// How long a director that failed is not dialled, and one that sent garbage not accepted.
+/// How long a proxy that failed is not dialled, and one that sent garbage not accepted.
 const BACK_OFF: u64 = 60 * SECOND;
 /// A connection that was lost sooner counts as one that failed.
 const SHORT_LIVED: u64 = 40 * SECOND;
-/// How long a director that reaches nobody after its start keeps trying before it serves alone.
+/// How long a proxy that reaches nobody after its start keeps trying before it serves alone.
 const GRACE: u64 = 20 * SECOND;
 
-/// The sorted list of directors, this one included.
+/// The sorted list of proxies, this one included.
 #[derive(Clone, Debug)]
 pub struct Members {
     /// By [`MemberId`]'s order, without duplicates.
@@ -55,7 +55,7 @@ pub struct TooManyMembers;
 /// What the origin of a command says about it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Seen {
-    /// A new one of a known director: carry it out, forward it with its origin.
+    /// A new one of a known proxy: carry it out, forward it with its origin.
     New,
     /// It was here before.
     Duplicate,
@@ -63,10 +63,10 @@ pub enum Seen {
     NoOrigin,
 }
 
-/// Why the director that says ME is not taken as a neighbour.
+/// Why the proxy that says ME is not taken as a neighbour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum MeRefused {
-    /// It says that it is this director.
+    /// It says that it is this proxy.
     #[error("it announces our own address and port")]
     Ourselves,
     /// Its connection comes from another address.
@@ -83,7 +83,7 @@ pub enum MeRefused {
         "the name that it proves is not in the list of proxies: `homing proxy add name:HOST` adds one"
     )]
     UnlistedName,
-    /// Its certificate is that of another director.
+    /// Its certificate is that of another proxy.
     #[error("it announces another name than it proves")]
     OtherName,
     /// Two processes have its name, and it is not the one that its left has dialled.
@@ -105,17 +105,17 @@ impl MeRefused {
     }
 }
 
-/// What to do when no director could be dialled.
+/// What to do when no proxy could be dialled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unreachable {
     /// Try all of them again in a second; their failures are forgotten.
     TryAgain,
-    /// This director is alone, and serves.
+    /// This proxy is alone, and serves.
     Alone,
 }
 
 impl Members {
-    /// This director, and those of the settings (with or without this one).
+    /// This proxy, and those of the settings (with or without this one).
     ///
     /// # Errors
     /// [`TooManyMembers`].
@@ -136,7 +136,7 @@ impl Members {
         Ok(members)
     }
 
-    /// Makes attempts to reach others come at other times than those of other directors; `seed` should
+    /// Makes attempts to reach others come at other times than those of other proxies; `seed` should
     /// be random.
     pub fn set_jitter(&mut self, seed: u64) {
         self.seed = seed;
@@ -145,7 +145,7 @@ impl Members {
         }
     }
 
-    /// This director.
+    /// This proxy.
     pub fn me(&self) -> MemberId {
         self.me
     }
@@ -161,7 +161,7 @@ impl Members {
         self.list.iter()
     }
 
-    /// What is known of a director.
+    /// What is known of a proxy.
     pub fn get(&self, id: MemberId) -> Option<&Member> {
         self.position(id).ok().map(|at| &self.list[at])
     }
@@ -171,7 +171,7 @@ impl Members {
         self.position(id).ok().map(|at| &mut self.list[at])
     }
 
-    /// Adds a director if it is not there. `true`: it was not.
+    /// Adds a proxy if it is not there. `true`: it was not.
     ///
     /// # Errors
     /// [`TooManyMembers`].
@@ -189,8 +189,8 @@ impl Members {
         Ok(true)
     }
 
-    /// Marks a director as removed; it is kept until [`Members::purge`]. `true`: it was not marked.
-    /// Never this director, whom the others simply leave.
+    /// Marks a proxy as removed; it is kept until [`Members::purge`]. `true`: it was not marked.
+    /// Never this proxy, whom the others simply leave.
     pub fn remove(&mut self, id: MemberId) -> bool {
         if id == self.me {
             return false;
@@ -199,19 +199,19 @@ impl Members {
             .is_some_and(|member| !std::mem::replace(&mut member.removed, true))
     }
 
-    /// Forgets removed directors: when the ring is synced, or 30 s after the removal.
+    /// Forgets removed proxies: when the ring is synced, or 30 s after the removal.
     pub fn purge(&mut self) {
         self.list.retain(|member| !member.removed);
         self.check_invariants();
     }
 
-    /// Where a director is dialled. One that is not in the list has its default locator.
+    /// Where a proxy is dialled. One that is not in the list has its default locator.
     pub fn locator(&self, id: MemberId) -> SocketAddr {
         self.get(id)
             .map_or(id.default_locator(), |member| member.locator)
     }
 
-    /// Gives a director another locator. Returns whether it is in the list.
+    /// Gives a proxy another locator. Returns whether it is in the list.
     pub fn relocate(&mut self, id: MemberId, locator: SocketAddr) -> bool {
         let Some(member) = self.get_mut(id) else {
             return false;
@@ -220,17 +220,17 @@ impl Members {
         true
     }
 
-    /// Whether a connection from this address may come in: a director of the list is there.
-    /// One of several at an address may be removed. A named director may come from anywhere.
+    /// Whether a connection from this address may come in: a proxy of the list is there.
+    /// One of several at an address may be removed. A named proxy may come from anywhere.
     pub fn admits(&self, ip: IpAddr) -> bool {
         let is_there = |member: &Member| member.locator.ip() == ip && !member.removed;
         self.are_named() || self.list.iter().any(is_there)
     }
 
-    /// Whether the director that says ME on a connection from `source` may stay.
+    /// Whether the proxy that says ME on a connection from `source` may stay.
     ///
     /// # Errors
-    /// Why not. Nothing of the director may be changed then, in particular not its counters.
+    /// Why not. Nothing of the proxy may be changed then, in particular not its counters.
     pub fn check_me(&self, id: MemberId, source: IpAddr, now: Mono) -> Result<(), MeRefused> {
         if id == self.me {
             return Err(MeRefused::Ourselves);
@@ -239,7 +239,7 @@ impl Members {
             return Err(MeRefused::WrongSource);
         }
         let member = self.get(id).ok_or(MeRefused::Unlisted)?;
-        // In a ring of addresses a removed director is not let in by its address.
+        // In a ring of addresses a removed proxy is not let in by its address.
         if self.are_named() && member.removed {
             return Err(MeRefused::Unlisted);
         }
@@ -249,7 +249,7 @@ impl Members {
         Ok(())
     }
 
-    /// Whether every other director has said that it is a Homing director.
+    /// Whether every other proxy has said that it is a Homing proxy.
     pub fn are_all_homing(&self) -> bool {
         let others = self.list.iter().filter(|member| member.id != self.me);
         others
@@ -257,7 +257,7 @@ impl Members {
             .all(|member| member.met && member.homing)
     }
 
-    /// A director has said VERSION: which program it is decides how soon it is dialled again, and what
+    /// A proxy has said VERSION: which program it is decides how soon it is dialled again, and what
     /// those are taken for that were not met yet.
     pub fn note_program(&mut self, id: MemberId, homing: bool) {
         if let Some(member) = self.get_mut(id) {
@@ -270,9 +270,9 @@ impl Members {
         }
     }
 
-    /// A director has started again, as far as one can know: its counters begin at 0. To be called
+    /// A proxy has started again, as far as one can know: its counters begin at 0. To be called
     /// when it says ME to us, when we dial it, and when a DIRECTOR line names it. Nothing happens
-    /// for this director, whose own counter is not to be touched by others.
+    /// for this proxy, whose own counter is not to be touched by others.
     pub fn restarted(&mut self, id: MemberId) {
         if id == self.me {
             return;
@@ -283,10 +283,10 @@ impl Members {
     }
 
     /// The effects of earlier orders are gone, so their numbers are forgotten too.
-    pub fn forget_orders(&mut self) {
+    pub fn forget_commands(&mut self) {
         let me = self.me;
         for member in self.list.iter_mut().filter(|member| member.id != me) {
-            member.forget_orders();
+            member.forget_commands();
         }
     }
 
@@ -306,8 +306,8 @@ impl Members {
     /// Takes note of a command's origin and says whether it was here before. Our own commands are
     /// duplicates when they come back, except after a restart: then they count as new once, and our
     /// counter goes on from them.
-    pub fn take_seq(&mut self, director: MemberId, seq: u32) -> Seen {
-        match self.get_mut(director) {
+    pub fn take_seq(&mut self, proxy: MemberId, seq: u32) -> Seen {
+        match self.get_mut(proxy) {
             None => Seen::NoOrigin,
             Some(member) if member.removed => Seen::NoOrigin,
             Some(member) if seq <= member.last_seq => Seen::Duplicate,
@@ -319,10 +319,10 @@ impl Members {
     }
 
     /// Whether a duplicate by its number is none: a later command has overtaken it, since it came the other way round a
-    /// ring of which a director has just gone.
-    pub fn take_overtaken(&mut self, director: MemberId, seq: u32) -> bool {
-        let is_other = director != self.me;
-        let member = self.get_mut(director).filter(|it| is_other && !it.removed);
+    /// ring of which a proxy has just gone.
+    pub fn take_overtaken(&mut self, proxy: MemberId, seq: u32) -> bool {
+        let is_other = proxy != self.me;
+        let member = self.get_mut(proxy).filter(|it| is_other && !it.removed);
         member.is_some_and(|member| member.take_overtaken(seq))
     }
 
@@ -332,12 +332,12 @@ impl Members {
         self.first_alone = Some(now);
     }
 
-    /// The time of [`Members::begin_grace`], or else when no director was found for the first time.
+    /// The time of [`Members::begin_grace`], or else when no proxy was found for the first time.
     pub fn grace_began(&self) -> Option<Mono> {
         self.first_alone
     }
 
-    /// No director of the list could be dialled, and there are others: keep trying for a while after
+    /// No proxy of the list could be dialled, and there are others: keep trying for a while after
     /// the start of the process, then be alone. The grace is given once.
     pub fn unreachable(&mut self, now: Mono) -> Unreachable {
         if self.list.len() == 1 {

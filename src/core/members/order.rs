@@ -1,4 +1,4 @@
-//! The order of directors: the walk round the ring, better neighbours, and the next director to dial
+//! The order of proxies: the walk round the ring, better neighbours, and the next proxy to dial
 //! (docs/protocol/ring.md, left and right).
 
 use std::cmp::Ordering;
@@ -7,8 +7,8 @@ use super::{Member, Members};
 use crate::Mono;
 use homing_wire::ring::MemberId;
 
-/// All other directors in the order in which a walk upwards meets them: from the one behind this
-/// director to the end of the list, then from its beginning.
+/// All other proxies in the order in which a walk upwards meets them: from the one behind this
+/// proxy to the end of the list, then from its beginning.
 pub type Walk<'a> = std::iter::Chain<std::slice::Iter<'a, Member>, std::slice::Iter<'a, Member>>;
 
 impl Members {
@@ -19,8 +19,8 @@ impl Members {
         after.iter().chain(&self.list[..me])
     }
 
-    /// Which of two directors the walk meets earlier: `Greater` if `a`, the sign that the rules of
-    /// the protocol use. This director is met last.
+    /// Which of two proxies the walk meets earlier: `Greater` if `a`, the sign that the rules of
+    /// the protocol use. This proxy is met last.
     pub fn order(&self, a: MemberId, b: MemberId) -> Ordering {
         let place = |id: MemberId| {
             let lap = match id.cmp(&self.me) {
@@ -33,24 +33,24 @@ impl Members {
         place(b).cmp(&place(a))
     }
 
-    /// Whether `a` should be this director's right rather than `b`.
+    /// Whether `a` should be this proxy's right rather than `b`.
     pub fn is_better_right(&self, a: MemberId, b: MemberId) -> bool {
         self.order(a, b).is_gt()
     }
 
-    /// Whether `a` should be this director's left rather than `b`.
+    /// Whether `a` should be this proxy's left rather than `b`.
     pub fn is_better_left(&self, a: MemberId, b: MemberId) -> bool {
         self.order(a, b).is_lt()
     }
 
-    /// Who should be this director's right; `None`: there is no other.
+    /// Who should be this proxy's right; `None`: there is no other.
     pub fn preferred_right(&self) -> Option<MemberId> {
         self.walk()
             .find(|member| !member.removed)
             .map(|member| member.id)
     }
 
-    /// Who should be this director's left; `None`: there is no other.
+    /// Who should be this proxy's left; `None`: there is no other.
     pub fn preferred_left(&self) -> Option<MemberId> {
         self.walk()
             .rfind(|member| !member.removed)

@@ -3,15 +3,15 @@
 use super::Member;
 use homing_wire::ring::Sync;
 
-/// Copies of one SYNC that are passed on; a line whose director has left would go round for ever.
+/// Copies of one SYNC that are passed on; a line whose proxy has left would go round for ever.
 const COPIES: u32 = 4;
 /// A SYNC with a lower number is an old one, unless its clock is ahead by this many seconds: then
-/// its director has started again and counts from the beginning.
+/// its proxy has started again and counts from the beginning.
 const RESTART_LEAD: u64 = 120;
-/// The same for a Homing director. Its numbers may have run ahead of the clock, from which its next process counts.
+/// The same for a Homing proxy. Its numbers may have run ahead of the clock, from which its next process counts.
 const HOMING_RESTART_LEAD: u64 = 30;
 
-/// What to do with another director's SYNC.
+/// What to do with another proxy's SYNC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SyncVerdict {
     /// An old one: drop it.
@@ -26,7 +26,7 @@ pub enum SyncVerdict {
     Repair,
 }
 
-/// This director's own round.
+/// This proxy's own round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OwnRound {
     /// Number of our newest SYNC.
@@ -47,7 +47,7 @@ pub enum OwnSync {
     Ignore,
     /// Our backends have changed meanwhile: send it again, with the same number.
     SendAgain,
-    /// All directors agree. Carries the lowest minor version of the ring.
+    /// All proxies agree. Carries the lowest minor version of the ring.
     Complete(u32),
 }
 
@@ -60,7 +60,7 @@ impl SyncVerdict {
 }
 
 impl Member {
-    /// Takes note of a SYNC of this director, removed or not, and says what to do with it. `now` is
+    /// Takes note of a SYNC of this proxy, removed or not, and says what to do with it. `now` is
     /// the wall clock in seconds, for lines without a time.
     pub fn receive_sync(&mut self, sync: &Sync, our_hash: u32, now: u64) -> SyncVerdict {
         self.heard_sync(sync.seq);
@@ -100,7 +100,7 @@ impl Member {
 }
 
 impl OwnRound {
-    /// A SYNC that names this director came in. `our_minor` is what we speak.
+    /// A SYNC that names this proxy came in. `our_minor` is what we speak.
     pub fn receive(self, sync: &Sync, our_minor: u32) -> OwnSync {
         // Without both neighbours nothing of ours can have gone round.
         let current = (self.since..=self.seq).contains(&sync.seq);

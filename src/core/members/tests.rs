@@ -26,7 +26,7 @@ fn lasts(ids: impl Iterator<Item = MemberId>) -> Vec<u8> {
 }
 
 #[test]
-fn directors_are_sorted_by_family_address_and_port() {
+fn proxies_are_sorted_by_family_address_and_port() {
     let me = id(1);
     let with = |ip: &str, port| MemberId::new(ip.parse().expect("an address"), port);
     let sorted = [
@@ -59,7 +59,7 @@ fn the_walk_of_a_recorded_ring() {
 }
 
 #[test]
-fn removed_directors_are_nobodys_neighbours_until_they_are_purged() {
+fn removed_proxies_are_nobodys_neighbours_until_they_are_purged() {
     let mut members = ring(43, 41..=45);
     assert!(members.remove(id(44)) && !members.remove(id(44)));
     assert!(!members.remove(id(43)) && !members.remove(id(99)));
@@ -85,7 +85,7 @@ fn the_rank_counts_those_before_us_that_are_not_removed() {
 
 /// T17.
 #[test]
-fn a_removed_director_does_not_shut_its_sibling_out() {
+fn a_removed_proxy_does_not_shut_its_sibling_out() {
     let sibling = MemberId::new(id(44).default_locator().ip(), 17791);
     let mut members = Members::new(id(43), [id(44), sibling]).expect("few");
     members.remove(id(44));
@@ -140,7 +140,7 @@ fn a_connection_that_lived_is_no_failure() {
 }
 
 #[test]
-fn a_director_that_reaches_nobody_waits_once() {
+fn a_proxy_that_reaches_nobody_waits_once() {
     let mut members = ring(43, [44]);
     members.get_mut(id(44)).unwrap().protocol_failed(at(100));
     for second in 100..=120 {
@@ -210,7 +210,7 @@ fn a_weak_line_goes_round_a_few_times_only() {
 
 fn sync(seq: u32, time: u32, hosts_hash: u32) -> Sync {
     Sync {
-        director: id(44),
+        proxy: id(44),
         seq,
         minor: 9,
         time: Some(time),
@@ -238,7 +238,7 @@ fn copies_one_to_four_of_a_sync_pass() {
 }
 
 #[test]
-fn an_old_sync_is_dropped_unless_its_director_has_restarted() {
+fn an_old_sync_is_dropped_unless_its_proxy_has_restarted() {
     let mut member = Member::new(id(44));
     assert_eq!(receive(&mut member, 9, 1000), SyncVerdict::Forward);
     assert_eq!(receive(&mut member, 8, 1029), SyncVerdict::Stale);
@@ -303,7 +303,7 @@ fn our_own_sync_comes_back() {
 }
 
 #[test]
-fn a_director_line_ends_at_the_one_before_the_dead() {
+fn a_proxy_line_ends_at_the_one_before_the_dead() {
     let members = ring(43, 41..=45);
     assert!(members.ends_director_line(id(44), Some(id(45))));
     assert!(!members.ends_director_line(id(45), Some(id(45))));
@@ -339,7 +339,7 @@ proptest! {
         }
     }
 
-    /// However SYNCs of one director come, each is passed on a bounded number of times.
+    /// However SYNCs of one proxy come, each is passed on a bounded number of times.
     #[test]
     fn no_sync_circles_for_ever(
         lines in prop::collection::vec((0u32..4, 0u32..300), 1..60),

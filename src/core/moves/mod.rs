@@ -1,7 +1,7 @@
 //! How a user moves: from USER-MOVE to its first login at the new backend
 //! (docs/protocol/ring.md, moves).
 //!
-//! A move goes round the ring. Every director ends the user's sessions and tells its right so when
+//! A move goes round the ring. Every proxy ends the user's sessions and tells its right so when
 //! its left has said the same; when that is home again everybody knows, waits a moment, and lets
 //! the user in. [`Moves`] has a record for each user that is on this way here, from
 //! [`Moves::begin`] to [`Effect::Ended`], and nothing else: where the user lives, and that its
@@ -11,13 +11,13 @@
 //!
 //! * An entry is marked as killing before [`Moves::begin`], and unmarked at [`Effect::Ended`]. So
 //!   there are no more records than users, which `user_table_limit` bounds; no other limit is needed.
-//! * USER-MOVE is written before the effects of [`Moves::begin`] are carried out: a director that
+//! * USER-MOVE is written before the effects of [`Moves::begin`] are carried out: a proxy that
 //!   hears USER-KILLED first takes no notice of it.
 //! * When entries go away with their backend, [`Moves::forget`] is called for those that moved.
 //! * A kick or script that was aborted is not answered any more: the user may be moved again
 //!   meanwhile, and nothing but its key is said here.
 //!
-//! A move that begins elsewhere while the user's last one is still on its way here joins it. Its director waits for
+//! A move that begins elsewhere while the user's last one is still on its way here joins it. Its proxy waits for
 //! our USER-KILLED all the same, and those behind us too: see `JoinedMove`.
 //!
 //! When the connection to the right is lost, nothing is told here: a line that was to come is gone, and
@@ -30,7 +30,7 @@ use std::fmt;
 use super::{Mono, TagId, UserHash, UserKey};
 use homing_wire::identity::BackendId;
 
-/// How long a move may take, from its beginning to the end of its flush script. A director that has
+/// How long a move may take, from its beginning to the end of its flush script. A proxy that has
 /// missed USER-MOVE never passes USER-KILLED on, and a line may be lost with its connection; nothing
 /// but time ends the move then, and the user's lookups wait so long. This is what Dovecot has, and the
 /// default of `move_timeout`: with less than others a user would be let in while those still end its
@@ -88,11 +88,11 @@ impl fmt::Display for State {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Old {
     /// Its address.
-    pub ip: BackendId,
+    pub backend: BackendId,
     /// Whether it was down.
     pub down: bool,
     /// Its weight.
-    pub vhosts: u32,
+    pub weight: u32,
 }
 
 /// A move that begins here.
@@ -100,7 +100,7 @@ pub struct Old {
 pub struct Begin {
     /// The user, under the tag of its new backend.
     pub key: UserKey,
-    /// This director issued it; `false`: another one did.
+    /// This proxy issued it; `false`: another one did.
     pub ours: bool,
     /// The backend that the user had, be it the new one; `None`: it was unknown here.
     pub old: Option<Old>,
@@ -161,7 +161,7 @@ pub struct Context {
     pub limit: u64,
     /// A flush script is configured.
     pub flush_script: bool,
-    /// Every other director of the ring is a Homing one.
+    /// Every other proxy of the ring is a Homing one.
     pub all_homing: bool,
 }
 
@@ -172,7 +172,7 @@ pub struct Moving {
     pub key: UserKey,
     /// How far it is.
     pub state: State,
-    /// This director issued it.
+    /// This proxy issued it.
     pub ours: bool,
     /// When it began.
     pub since: Mono,
@@ -469,7 +469,7 @@ impl Moves {
             state: record.state,
             ours: record.ours,
             since: record.since,
-            old: record.old.map(|old| old.ip),
+            old: record.old.map(|old| old.backend),
             new: record.new,
         })
     }

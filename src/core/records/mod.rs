@@ -1,7 +1,7 @@
-//! Decisions that every director keeps until they are lifted, also on disk: suspended users, tags that have failed over,
+//! Decisions that every proxy keeps until they are lifted, also on disk: suspended users, tags that have failed over,
 //! bans, and the addresses of named backends (docs/protocol/ring.md, records).
 //!
-//! Each key has one state, and the later stamp wins. So directors agree in whatever order the changes arrive.
+//! Each key has one state, and the later stamp wins. So proxies agree in whatever order the changes arrive.
 //!
 //! | module | what it does |
 //! |---|---|
@@ -25,8 +25,8 @@ use of_kind::{KeyState, RecordsOfKind};
 pub const MAX_RECORDS: usize = 10_000;
 /// Most records of bans, lifted ones included. The ban that expires first makes room.
 pub const MAX_BANS: usize = 20_000;
-/// Lifted records of a kind that are remembered, for a director that was away and still has them. A migration does not
-/// go on while a director is away, so few are lifted meanwhile.
+/// Lifted records of a kind that are remembered, for a proxy that was away and still has them. A migration does not
+/// go on while a proxy is away, so few are lifted meanwhile.
 const MAX_LIFTED: usize = 4096;
 
 /// What a record is about. The numbers are those of the ring and of the file.
@@ -96,7 +96,7 @@ pub enum RecordError {
     TooManyBans,
 }
 
-/// All records of one director. A clone costs the same however many they are.
+/// All records of one proxy. A clone costs the same however many they are.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Records {
     kinds: [RecordsOfKind; RecordKind::ALL.len()],
@@ -144,7 +144,7 @@ impl Records {
         self.kinds[kind as usize].in_force
     }
 
-    /// Whether the present state of a key, in force or not, is on this director's disk.
+    /// Whether the present state of a key, in force or not, is on this proxy's disk.
     pub fn is_saved(&self, kind: RecordKind, key: &[u8]) -> bool {
         let state = self.kinds[kind as usize].get(key);
         state.is_none_or(|it| it.version <= self.saved)
@@ -180,12 +180,12 @@ impl Records {
         self.kinds.iter().map(RecordsOfKind::len).sum()
     }
 
-    /// All that another director, or the next process, needs to know.
+    /// All that another proxy, or the next process, needs to know.
     pub fn lines(&self) -> impl Iterator<Item = RecordLine> {
         self.kinds.iter().flat_map(RecordsOfKind::lines)
     }
 
-    /// The line of a change that is made here and now. It is later than all that this director knows.
+    /// The line of a change that is made here and now. It is later than all that this proxy knows.
     ///
     /// # Errors
     /// See [`RecordError`].
@@ -212,7 +212,7 @@ impl Records {
         }
     }
 
-    /// Whether [`Records::take`] would change something. Then the line goes on to the other directors.
+    /// Whether [`Records::take`] would change something. Then the line goes on to the other proxies.
     pub fn is_news(&self, line: &RecordLine) -> bool {
         let Some(kind) = RecordKind::of(line.kind) else {
             return false;
@@ -254,7 +254,7 @@ impl Records {
         self.expired(now).next().is_some()
     }
 
-    /// Removes the records of bans that are of no use any more. Each director does that by its own clock.
+    /// Removes the records of bans that are of no use any more. Each proxy does that by its own clock.
     pub fn forget_expired(&mut self, now: Wall) {
         self.version += 1;
         let expired = Vec::from_iter(self.expired(now).map(<[u8]>::to_vec));

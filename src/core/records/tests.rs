@@ -145,7 +145,7 @@ fn every_truncation_and_every_changed_byte_of_the_file_is_found() {
 
 proptest! {
     #[test]
-    fn directors_agree_in_whatever_order_they_hear_the_lines(
+    fn proxies_agree_in_whatever_order_they_hear_the_lines(
         lines in prop::collection::vec((prop::sample::select(&[0, 1, 2, 9]), "[ab\t\r\n\x01]{0,2}", 0..4u64, prop::option::of("[xy]")), 0..20)
     ) {
         let lines = Vec::from_iter(lines.into_iter().map(|(kind, key, stamp, text)| RecordLine {

@@ -1,8 +1,8 @@
-//! The machine of the director ring (docs/protocol/ring.md).
+//! The machine of the proxy ring (docs/protocol/ring.md).
 //!
 //! It belongs to one thread. [`Ring::handle`] takes one [`Input`] and changes everything that follows from it. Afterwards
 //! the driver takes the [`Output`]s, and writes the bytes that wait in [`Ring::unwritten`]. Users are in a [`Table`] that
-//! the driver shares with the serving cores. A director without others is a ring of one, and synced from the start.
+//! the driver shares with the serving cores. A proxy without others is a ring of one, and synced from the start.
 //!
 //! [`Ring`] owns the parts, and `dispatch` has the order in which they run. Each part keeps its state private, and is
 //! handed the parts below it that it needs. No part calls one above it: it returns a value, or leaves an event.
@@ -21,9 +21,9 @@
 //! | `records`, `standbys` | suspensions, bans, home records and user maps; failovers of whole tags |
 //! | `locators` | the addresses of named backends |
 //! | `commands`, `drains` | operators' commands that wait; backends that are emptied gradually |
-//! | `queries` | operators' questions to all directors |
+//! | `queries` | operators' questions to all proxies |
 //! | `dispatch` | which part handles what, and in which order |
-//! | `rejoin` | this director has stalled, lost its lease, or is refused by a majority |
+//! | `rejoin` | this proxy has stalled, lost its lease, or is refused by a majority |
 //! | `upgrade` | what the next process inherits |
 //! | `report` | what operators are told |
 
@@ -40,10 +40,10 @@ use super::snapshot::Snapshot;
 use super::snapshot_builder::SnapshotBuilder;
 use super::state::SavedBackend;
 use super::{UserKey, Wall};
-use homing_wire::carry_over::RingKnowledge;
 use homing_wire::dns_name::DnsName;
 use homing_wire::identity::BackendId;
 use homing_wire::ring::{Drain as DrainLine, MemberId};
+use homing_wire::upgrade_state::RingKnowledge;
 
 mod backends;
 mod commands;
@@ -72,10 +72,10 @@ pub use backends::Recall;
 pub use commands::{GracePeriod, MAX_REQUESTS};
 pub use drains::{DrainState, Draining, MAX_DRAINS, MAX_RATE};
 pub use driver::{
-    Answer, Asker, Change, ConnId, Event, FailbackError, FailoverRequest, Flush, FlushResult,
-    Gently, HomesEvent, Input, Kick, Level, Limits, LocalTask, LocatorEvent, Notice, Now, Order,
-    OrderError, Output, Permission, Promote, QueryEvent, QueryInput, Request, RequestError,
-    Resolved, Setting, Staying, Table, TagEvent, Ticket, Tls, VoteObstacle,
+    Answer, Asker, Change, CommandError, ConnId, Event, FailbackError, FailoverRequest, Flush,
+    FlushResult, Graceful, HomesEvent, Input, Kick, Level, Limits, LocalTask, LocatorEvent, Notice,
+    Now, Output, Permission, Promote, QueryEvent, QueryInput, Request, RequestError, Resolved,
+    Setting, Staying, Table, TagEvent, Ticket, TierCommand, Tls, VoteObstacle,
 };
 pub use leases::{FencingStatus, RETRANSMIT};
 pub use locators::stored_locators;
@@ -124,14 +124,14 @@ pub struct Ring {
     carried: CarriedCommands,
     /// What the process before knew of the others, until [`Input::Start`] uses it.
     inherited: Option<RingKnowledge>,
-    /// An authenticated majority refused this director at the end of the last input.
+    /// An authenticated majority refused this proxy at the end of the last input.
     is_excluded: bool,
     /// [`Input::Leave`] has come.
     is_leaving: bool,
 }
 
 impl Ring {
-    /// A director of the settings. `me`: who we are in the list of directors. A director without others may call itself
+    /// A proxy of the settings. `me`: who we are in the list of proxies. A proxy without others may call itself
     /// anything. Nothing is done before [`Input::Start`].
     ///
     /// # Errors
@@ -183,7 +183,7 @@ impl Ring {
         self.tier.enable_fencing();
     }
 
-    /// The director's backends are these saved ones ([`SnapshotBuilder::recall`]). `gone` had been removed, at that time or
+    /// The proxy's backends are these saved ones ([`SnapshotBuilder::recall`]). `gone` had been removed, at that time or
     /// at an unknown one. Before [`Input::Start`].
     pub fn recall_backends(&mut self, backends: Vec<SavedBackend>, gone: Vec<(BackendId, Wall)>) {
         self.backend_lines.remember(backends, gone, &mut self.tier);
@@ -214,20 +214,20 @@ impl Ring {
         self.tier.switches.add_stray(key, &mut self.tier.mesh);
     }
 
-    /// A director is at `locator` now: it is dialled there and, unless it is named, admitted only from that host. Its id,
-    /// its place in the ring and its open connections stay, and no other director is told. Returns whether it is listed.
+    /// A proxy is at `locator` now: it is dialled there and, unless it is named, admitted only from that host. Its id,
+    /// its place in the ring and its open connections stay, and no other proxy is told. Returns whether it is listed.
     ///
-    /// The driver reads this director's own locator once, before [`Input::Start`].
+    /// The driver reads this proxy's own locator once, before [`Input::Start`].
     pub fn relocate_member(&mut self, member: MemberId, locator: SocketAddr) -> bool {
         self.tier.mesh.relocate(member, locator)
     }
 
-    /// Takes the name of a director of the settings, or one that was saved. Before [`Input::Start`].
+    /// Takes the name of a proxy of the settings, or one that was saved. Before [`Input::Start`].
     pub fn learn_member_name(&mut self, name: &DnsName) {
         self.tier.mesh.learn_name(name);
     }
 
-    /// The names of the directors that are not removed. Empty in a ring of addresses.
+    /// The names of the proxies that are not removed. Empty in a ring of addresses.
     pub fn member_names(&self) -> BTreeMap<MemberId, DnsName> {
         self.tier.mesh.names()
     }
@@ -344,7 +344,7 @@ impl Ring {
         self.tier.ring_state()
     }
 
-    /// The directors.
+    /// The proxies.
     pub fn members(&self) -> &Members {
         self.tier.mesh.members()
     }

@@ -1,6 +1,6 @@
-//! Questions of an operator to all directors (docs/protocol/ring.md, queries).
+//! Questions of an operator to all proxies (docs/protocol/ring.md, queries).
 //!
-//! A query spreads in both directions, so one director that is stopped or cannot read it hides no other. Each answer
+//! A query spreads in both directions, so one proxy that is stopped or cannot read it hides no other. Each answer
 //! goes back the way that its query came. Answers have a queue of their own, and yield to all other lines.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -16,11 +16,11 @@ const ROUTE_LIFETIME: Duration = Duration::from_secs(5);
 /// Most queries of one asker within [`ROUTE_LIFETIME`]. Further ones are dropped, which bounds the work that they cause.
 /// A busy asker takes nothing from another.
 const MAX_ROUTES: usize = 256;
-/// No useful ring has more directors.
+/// No useful ring has more proxies.
 const MAX_HOPS: u32 = 64;
 /// Parts are written while fewer bytes wait for a connection: an eighth of the smallest `director_output_buffer_size`.
 const MAX_BACKLOG: usize = 8 * 1024;
-/// Most parts that wait for one connection: 7 MB, or the longest answers of 26 directors.
+/// Most parts that wait for one connection: 7 MB, or the longest answers of 26 proxies.
 const MAX_QUEUED: usize = 8192;
 
 /// The way back to the asker of a query.
@@ -144,7 +144,7 @@ impl Queries {
         }
     }
 
-    /// A part without a way back or without room is dropped. The asker then names its director.
+    /// A part without a way back or without room is dropped. The asker then names its proxy.
     fn route_answer(&mut self, part: AnswerPart, mesh: &mut Mesh) {
         let Some(route) = self.routes.get(part.id, mesh.now().mono) else {
             return;

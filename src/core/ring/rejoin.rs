@@ -1,4 +1,4 @@
-//! A director that the others may have given up joins the ring again (docs/protocol/ring.md, a director that stood
+//! A proxy that the others may have given up joins the ring again (docs/protocol/ring.md, a proxy that stood
 //! still).
 //!
 //! It has stood still, or its lease has expired. Either way the others may have moved users without it. It keeps what it
@@ -12,7 +12,7 @@ use super::driver::{Event, Level, Notice, Permission, Table};
 use crate::users::Shard;
 use homing_wire::time::nanos;
 
-/// Neighbours give a silent director up 6 s after their PING at the earliest. It must have stopped by then.
+/// Neighbours give a silent proxy up 6 s after their PING at the earliest. It must have stopped by then.
 const STALL: Duration = Duration::from_secs(5);
 /// The driver may sleep for a second, so a shorter limit would find stalls that are none.
 const SHORTEST_STALL: Duration = Duration::from_secs(2);
@@ -60,7 +60,7 @@ impl Ring {
         self.tier.leases.suspended(time);
     }
 
-    /// Fences this director if its lease has expired. Nothing that is known here counts against a majority any more then.
+    /// Fences this proxy if its lease has expired. Nothing that is known here counts against a majority any more then.
     pub(super) fn check_lease<T: Table>(&mut self, table: &mut T) {
         let tier = &mut self.tier;
         let now = tier.now().mono;
@@ -75,7 +75,7 @@ impl Ring {
         self.end_lease(table);
     }
 
-    /// A director that a majority refuses ends its sessions, and joins again when it is let in. That majority moves users
+    /// A proxy that a majority refuses ends its sessions, and joins again when it is let in. That majority moves users
     /// without it.
     pub(super) fn follow_refusals<T: Table>(&mut self, table: &mut T) {
         let tier = &mut self.tier;
@@ -129,7 +129,7 @@ impl Ring {
         tier.change_all_users(table, Shard::remember_all);
     }
 
-    /// With fencing: what a director with a lease has told one without is outdated once it is gone.
+    /// With fencing: what a proxy with a lease has told one without is outdated once it is gone.
     pub(super) fn watch_informant<T: Table>(&mut self, table: &mut T) {
         let tier = &mut self.tier;
         if !tier.has_fencing() {

@@ -28,7 +28,7 @@ impl Ring {
         self.tier.mesh.right_member()
     }
 
-    /// The director that [`Entry::decided_by`](crate::users::Entry::decided_by) names. `None`: this one.
+    /// The proxy that [`Entry::decided_by`](crate::users::Entry::decided_by) names. `None`: this one.
     pub fn decider(&self, number: u16) -> Option<MemberId> {
         self.tier.deciders.get(number)
     }
@@ -38,19 +38,19 @@ impl Ring {
         self.tier.drains.shown(&self.tier.mesh)
     }
 
-    /// Where this director stands.
+    /// Where this proxy stands.
     pub fn view(&self) -> RingView {
         let mesh = &self.tier.mesh;
-        let directors: BTreeSet<MemberId> = mesh.listed().collect();
+        let proxies: BTreeSet<MemberId> = mesh.listed().collect();
         let named = self
             .backends()
             .iter()
-            .filter_map(|backend| Some((backend.ip, backend.name.clone()?)));
+            .filter_map(|backend| Some((backend.id, backend.name.clone()?)));
         let needs_vote = mesh.is_named() && self.tier.has_fencing();
         RingView {
             me: mesh.me(),
-            joined: directors.len() == 1 || mesh.has_both_neighbours(),
-            directors,
+            joined: proxies.len() == 1 || mesh.has_both_neighbours(),
+            proxies,
             locators: mesh.locators(),
             member_names: mesh.names(),
             neighbours: mesh
@@ -76,11 +76,11 @@ impl Ring {
         }
     }
 
-    /// What keeps this director apart from others of its list.
+    /// What keeps this proxy apart from others of its list.
     pub fn split(&self) -> Split {
         let mesh = &self.tier.mesh;
         Split {
-            directors: mesh.listed().count(),
+            proxies: mesh.listed().count(),
             unreached: mesh.unreached(),
             rejections: mesh.rejections(),
             is_excluded: self.is_excluded,
@@ -101,11 +101,11 @@ impl Ring {
             drain: self
                 .drains()
                 .into_iter()
-                .find(|drain| Some(drain.ip) == backend),
+                .find(|drain| Some(drain.backend) == backend),
         }
     }
 
-    /// The ring as it is now: connections whose peers have not said who they are, then all directors in their order.
+    /// The ring as it is now: connections whose peers have not said who they are, then all proxies in their order.
     pub fn report(&self, now: Now) -> Report {
         let mut rows = Vec::new();
         let mut by_member: BTreeMap<MemberId, Vec<(ConnId, &PeerConnection)>> = BTreeMap::new();
@@ -129,12 +129,12 @@ impl Ring {
         now: Now,
     ) -> Vec<DirectorRow> {
         let mesh = &self.tier.mesh;
-        let director = member.id;
+        let proxy = member.id;
         let failed_ago = member.last_failed().map(|at| now.mono.duration_since(at));
         let last_failed = failed_ago.map_or(0, |ago| now.wall.0.saturating_sub(ago.as_secs()));
-        if director == mesh.me() {
+        if proxy == mesh.me() {
             return vec![DirectorRow::Ourselves {
-                director,
+                proxy,
                 last_failed,
                 ring: ring_status(mesh, now.wall),
                 sync_ms: milliseconds(self.tier.rounds.took()),
@@ -142,7 +142,7 @@ impl Ring {
         }
         if connections.is_empty() {
             return vec![DirectorRow::Unconnected {
-                director,
+                proxy,
                 removed: member.removed,
                 last_failed,
             }];
@@ -150,7 +150,7 @@ impl Ring {
         let rows = connections
             .iter()
             .map(|&(id, peer)| DirectorRow::Connection {
-                director,
+                proxy,
                 kind: kind_of(id, peer, mesh),
                 last_failed,
                 traffic: traffic(peer),

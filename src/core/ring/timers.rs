@@ -15,7 +15,7 @@ pub(crate) enum Timer {
     BetterRight,
     /// Dial the right directly while it is reached through a tunnel.
     DirectWay,
-    /// Begin another search for a right: nobody was reached, and this director may not serve alone.
+    /// Begin another search for a right: nobody was reached, and this proxy may not serve alone.
     Search,
     /// Forget removed members.
     Purge,

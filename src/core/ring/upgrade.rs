@@ -1,6 +1,6 @@
-//! What an upgrade keeps: a director's knowledge of the others, and its commands (docs/protocol/takeover.md).
+//! What an upgrade keeps: a proxy's knowledge of the others, and its commands (docs/protocol/upgrade.md).
 //!
-//! A process that starts must presume the worst: that any director may hold a lease from the process before, and that
+//! A process that starts must presume the worst: that any proxy may hold a lease from the process before, and that
 //! the missing ones are about to start. It finds out by waiting. The process that it takes over from has done that.
 //!
 //! The old process gives its knowledge after its last input, so it has granted no lease that the new one does not know.
@@ -9,24 +9,24 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::Ring;
-use super::commands::{FlushOrder, GracePeriod, GracefulCommand};
-use super::driver::{Order, OrderError, Request, RequestError, Table};
+use super::commands::{FlushCommand, GracePeriod, GracefulCommand};
+use super::driver::{CommandError, Request, RequestError, Table, TierCommand};
 use super::tier::questions::SingleMove;
 use crate::records::Records;
 use crate::{Mono, UserHash, bans};
-use homing_wire::carry_over::{
+use homing_wire::ring::{MemberId, RecordLine};
+use homing_wire::upgrade_state::{
     GracefulAction, RingKnowledge, StoredBan, StoredLocator, WaitingCommand,
 };
-use homing_wire::ring::{MemberId, RecordLine};
 
 /// A resumed move may wait at least this long, so that a lost question can be repeated.
 const SHORTEST_WAIT: Duration = Duration::from_secs(5);
 
-fn address(director: MemberId) -> SocketAddr {
-    director.released_form()
+fn address(proxy: MemberId) -> SocketAddr {
+    proxy.released_form()
 }
 
-fn director_at(address: SocketAddr) -> MemberId {
+fn proxy_at(address: SocketAddr) -> MemberId {
     MemberId::new(address.ip(), address.port())
 }
 
@@ -34,31 +34,31 @@ impl Ring {
     /// Returns what the next process inherits. [`super::Input::Leave`] must be the next input.
     ///
     /// Commands that are carried out and not yet confirmed are answered: the next process must not repeat them.
-    pub fn bequeath(&mut self) -> RingKnowledge {
+    pub fn save_for_upgrade(&mut self) -> RingKnowledge {
         let mesh = &mut self.tier.mesh;
         self.replies
             .fail_all(self.queue.take_pending(), RequestError::TimedOut, mesh);
         self.replies
-            .fail_all(self.ballots.give_up(), OrderError::VotersUndecided, mesh);
+            .fail_all(self.ballots.give_up(), CommandError::VotersUndecided, mesh);
         self.failovers.give_up(mesh);
-        let directors = || mesh.members().iter().map(|member| member.id);
+        let proxies = || mesh.members().iter().map(|member| member.id);
         let is_passed_over =
-            |director: &MemberId| *director != mesh.me() && mesh.is_better_than_right(*director);
+            |proxy: &MemberId| *proxy != mesh.me() && mesh.is_better_than_right(*proxy);
         RingKnowledge {
             me: address(mesh.me()),
-            directors: directors().map(address).collect(),
-            unreachable: directors().filter(is_passed_over).map(address).collect(),
+            proxies: proxies().map(address).collect(),
+            unreachable: proxies().filter(is_passed_over).map(address).collect(),
             searches_since: mesh.members().grace_began().map(|since| since.0),
             is_alone: mesh.right().is_none() && mesh.is_settled_alone(),
             compares_until: mesh.standing().begun_alone_until().map(|until| until.0),
-            grants: self.roll_calls.grants_mut().bequeath(),
+            grants: self.roll_calls.grants_mut().save_for_upgrade(),
             unfenced: self.tier.leases.unfenced().map(address).collect(),
             leftovers_until: self.tier.leases.leftovers_until().0,
             has_tasks: self.task_waits.is_needed(),
         }
     }
 
-    /// Takes what [`Ring::bequeath`] has returned in the process before. It counts from [`super::Input::Start`] on.
+    /// Takes what [`Ring::save_for_upgrade`] has returned in the process before. It counts from [`super::Input::Start`] on.
     pub fn inherit(&mut self, knowledge: RingKnowledge) {
         self.inherited = Some(knowledge);
     }
@@ -107,7 +107,7 @@ impl Ring {
         self.roll_calls.presume_leases(&self.tier.mesh);
     }
 
-    /// The end of [`super::Input::Start`]. Without an inheritance this director begins as after a crash.
+    /// The end of [`super::Input::Start`]. Without an inheritance this proxy begins as after a crash.
     pub(super) fn begin_with_knowledge<T: Table>(&mut self, table: &T) {
         let now = self.tier.now().mono;
         self.tier.mesh.members_mut().begin_grace(now);
@@ -117,7 +117,7 @@ impl Ring {
         if knowledge.has_tasks {
             self.task_waits.set_needed();
         }
-        let unfenced = knowledge.unfenced.iter().copied().map(director_at);
+        let unfenced = knowledge.unfenced.iter().copied().map(proxy_at);
         self.tier
             .leases
             .inherit_knowledge(Mono(knowledge.leftovers_until), unfenced);
@@ -130,11 +130,11 @@ impl Ring {
         self.roll_calls.grants_mut().inherit(&knowledge.grants);
     }
 
-    /// False: the new settings name this director differently, or list one that the old process has never looked for.
+    /// False: the new settings name this proxy differently, or list one that the old process has never looked for.
     fn is_same_ring(&self, knowledge: &RingKnowledge) -> bool {
-        let mut directors = self.members().iter().map(|member| address(member.id));
+        let mut proxies = self.members().iter().map(|member| address(member.id));
         knowledge.me == address(self.tier.mesh.me())
-            && directors.all(|director| knowledge.directors.contains(&director))
+            && proxies.all(|proxy| knowledge.proxies.contains(&proxy))
     }
 
     /// Goes on with the search for the others where the old process has left it.
@@ -144,9 +144,9 @@ impl Ring {
             mesh.members_mut().begin_grace(Mono(since));
         }
         for &unreachable in &knowledge.unreachable {
-            mesh.note_unreached(director_at(unreachable));
+            mesh.note_unreached(proxy_at(unreachable));
         }
-        // The ring's listener is served before the start, so a director may have come back already.
+        // The ring's listener is served before the start, so a proxy may have come back already.
         let has_met_nobody =
             !mesh.has_connection(|peer| peer.is_connected) && !mesh.standing().is_handshaked();
         if knowledge.is_alone && has_met_nobody && mesh.may_serve_alone() {
@@ -178,17 +178,17 @@ impl Ring {
         let now = self.tier.now().mono;
         let ticket = self.replies.note_unattended(&command);
         let until = command.until.map(Mono);
-        let (user, order) = match command.action {
+        let (user, tier_command) = match command.action {
             GracefulAction::Flush(backends, max_moves) => {
-                let order = FlushOrder {
+                let tier_command = FlushCommand {
                     ticket,
                     backends,
                     max_moves,
                     until,
                 };
-                let begun = self
-                    .flushes
-                    .begin(order, self.carried.flushes(), &mut self.tier.mesh);
+                let begun =
+                    self.flushes
+                        .begin(tier_command, self.carried.flushes(), &mut self.tier.mesh);
                 return self.answer_if_failed(ticket, begun);
             }
             GracefulAction::Move(user, to) if until.is_none() => {
@@ -198,12 +198,12 @@ impl Ring {
                     .task_waits
                     .add_single_move(SingleMove { ticket, user, to }, Some(until));
             }
-            GracefulAction::Move(user, to) => (user, Order::Move(UserHash(user), to)),
-            GracefulAction::Kick(user, name) => (user, Order::KickUser(name)),
+            GracefulAction::Move(user, to) => (user, TierCommand::Move(UserHash(user), to)),
+            GracefulAction::Kick(user, name) => (user, TierCommand::KickUser(name)),
         };
         let waiting = GracefulCommand {
             ticket,
-            request: Request::Order(order),
+            request: Request::Command(tier_command),
             user: UserHash(user),
             grace: GracePeriod::new(now, until.unwrap_or(now)),
         };

@@ -20,7 +20,7 @@ use homing_wire::ring::MemberId;
 pub struct Whereabouts {
     /// Its entry; `None`: it is unknown.
     pub entry: Option<Entry>,
-    /// Who placed it, or moved it last; `None`: this director.
+    /// Who placed it, or moved it last; `None`: this proxy.
     pub decider: Option<MemberId>,
     /// Its move, and for how many seconds it has been under way.
     pub moving: Option<(Moving, u64)>,
@@ -28,36 +28,36 @@ pub struct Whereabouts {
     pub drain: Option<Draining>,
 }
 
-/// The ring as this director sees it, for the health of backends.
+/// The ring as this proxy sees it, for the health of backends.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RingView {
     /// Who we are.
     pub me: MemberId,
-    /// All directors that are not removed, this one included.
-    pub directors: BTreeSet<MemberId>,
-    /// Where each of `directors` is now.
+    /// All proxies that are not removed, this one included.
+    pub proxies: BTreeSet<MemberId>,
+    /// Where each of `proxies` is now.
     pub locators: BTreeMap<MemberId, SocketAddr>,
-    /// The DNS names of `directors`. Empty in a ring of addresses.
+    /// The DNS names of `proxies`. Empty in a ring of addresses.
     pub member_names: BTreeMap<MemberId, DnsName>,
     /// Our neighbours, and whether they have said that they are Homing.
     pub neighbours: Vec<(MemberId, bool)>,
     /// When each neighbour has said something last.
     pub heard: Vec<(MemberId, Mono)>,
-    /// Directors that should be our neighbours, and are not: others have their places.
+    /// Proxies that should be our neighbours, and are not: others have their places.
     pub skipped: BTreeSet<MemberId>,
-    /// Directors whose proxies refuse mail clients after `homing leave`, this one included.
+    /// Proxies whose proxies refuse mail clients after `homing leave`, this one included.
     pub absent: BTreeSet<MemberId>,
     /// When the others will refuse our certificate. Only the driver knows it.
     pub certificate_expires: Option<Wall>,
     /// The ring has been complete.
     pub handshaked: bool,
-    /// Both neighbours are there, or there are no other directors.
+    /// Both neighbours are there, or there are no other proxies.
     pub joined: bool,
-    /// The right, if it is reached through other directors.
+    /// The right, if it is reached through other proxies.
     pub tunnel: Option<MemberId>,
     /// `None`: fencing is off.
     pub fencing: Option<FencingStatus>,
-    /// The directors that this one does not reach, or that reject it.
+    /// The proxies that this one does not reach, or that reject it.
     pub split: Split,
     /// With fencing in a ring of names: why this process gets no lease.
     pub vote_obstacle: Option<VoteObstacle>,
@@ -72,10 +72,10 @@ pub struct RingView {
 }
 
 impl RingView {
-    /// The host on which a director is now. `None`: it is not in the list, or DNS has given no address yet.
-    pub fn host_of(&self, director: MemberId) -> Option<IpAddr> {
-        let locator = self.locators.get(&director)?;
-        (!director.is_named() || *locator != director.default_locator()).then(|| locator.ip())
+    /// The host on which a proxy is now. `None`: it is not in the list, or DNS has given no address yet.
+    pub fn host_of(&self, proxy: MemberId) -> Option<IpAddr> {
+        let locator = self.locators.get(&proxy)?;
+        (!proxy.is_named() || *locator != proxy.default_locator()).then(|| locator.ip())
     }
 }
 

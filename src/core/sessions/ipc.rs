@@ -15,11 +15,11 @@ const PIPELINE: usize = 64;
 /// What ipc was asked last, and has not answered.
 #[derive(Debug)]
 enum IpcRequest {
-    /// An order.
+    /// A command.
     Kick(Sent),
     /// All sessions; an answer must have come by then.
     List(Mono),
-    /// One more kick for an order whose first one was answered.
+    /// One more kick for a command whose first one was answered.
     More(KickId, Mono),
 }
 
@@ -42,7 +42,7 @@ fn command<'k>(kick: &'k Kick, locators: &Locators) -> Command<'k> {
         },
         Kick::User(name) | Kick::AtDovecot(name) => Command::KickUser(name),
         Kick::Alt(field, value) => Command::KickAlt { field, value },
-        Kick::AtAddress { name, .. } => Command::KickHost(name.as_bytes()),
+        Kick::AtAddress { name, .. } => Command::KickBackend(name.as_bytes()),
     }
 }
 

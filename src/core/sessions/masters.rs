@@ -1,6 +1,6 @@
 //! Sessions of master users (`ann*admin`) at the login processes of Dovecot 2.3.
 //!
-//! These hash the whole login name, while the director cuts it before `auth_master_user_separator`. So a kick of
+//! These hash the whole login name, while the proxy cuts it before `auth_master_user_separator`. So a kick of
 //! ann's hash does not find them. They are found in a list of all sessions, and ended by the hash that their login
 //! process computes. One list does for all kicks that were answered before it was asked for.
 
@@ -28,7 +28,7 @@ pub struct Names {
 }
 
 impl Names {
-    /// The hash by which the director knows a master user's session, and that by which its login process does;
+    /// The hash by which the proxy knows a master user's session, and that by which its login process does;
     /// `None`: it is no master user's.
     fn hashes(&self, name: &[u8]) -> Option<(UserHash, UserHash)> {
         let user = cut_master_user(name, Some(self.separator));
@@ -52,7 +52,7 @@ struct Check {
     fault: Option<String>,
 }
 
-/// One more kick for an order.
+/// One more kick for a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct More {
     /// The order.
@@ -219,7 +219,7 @@ mod tests {
     fn machine(kicks: Vec<Kick>) -> Sessions {
         let mut machine = Sessions::new(REPLY_LIMIT).with_names(Some(names()));
         for (id, kick) in (1..).zip(kicks) {
-            machine.handle(Input::Order(KickId(id), kick), NOW);
+            machine.handle(Input::Command(KickId(id), kick), NOW);
         }
         machine
     }
@@ -284,7 +284,7 @@ mod tests {
         assert!(said.contains("could not be ended: no"), "{said}");
         assert_eq!((over, machine.counts().failed), (vec![1], 1));
         // The connection ends while the sessions are listed.
-        did(&mut machine, Input::Order(KickId(2), moved("bob")));
+        did(&mut machine, Input::Command(KickId(2), moved("bob")));
         did(&mut machine, Input::Received(b"+1\n"));
         assert_eq!(did(&mut machine, Input::Ended).1, [2]);
     }

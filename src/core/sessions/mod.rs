@@ -1,7 +1,7 @@
 //! Ending sessions: what is said to the Dovecot whose login processes have them
 //! (docs/protocol/kicks.md, what Homing sends).
 //!
-//! Orders go in ([`Input::Order`]), each is over once ([`Output::Over`]), whatever came of it: a move
+//! Orders go in ([`Input::Command`]), each is over once ([`Output::Over`]), whatever came of it: a move
 //! must not hang because a session cannot be ended. Dovecot 2.3's ipc passes a command on to all
 //! processes, and answers in order. Dovecot 2.4's anvil knows who has which session, and takes one
 //! command at a time; processes that serve one connection each do not follow it, and are told
@@ -38,7 +38,7 @@ use late::Late;
 pub use end_request::{EndRequest, Progress};
 pub use masters::Names;
 
-/// Orders that may wait. Other directors may order as many as they like; an operator moves a hundred
+/// Orders that may wait. Other proxies may order as many as they like; an operator moves a hundred
 /// users at a time.
 pub const WAITING_MAX: usize = 65_536;
 /// How long an answer may take before the connection is given up, the default of `kick_timeout`: a move
@@ -84,8 +84,8 @@ pub struct Target {
 #[derive(Clone, Debug)]
 pub enum Input<'a> {
     /// End these sessions.
-    Order(KickId, Kick),
-    /// An order that nobody waits for any more. If it was not carried out yet, it never is.
+    Command(KickId, Kick),
+    /// A command that nobody waits for any more. If it was not carried out yet, it never is.
     Abort(KickId),
     /// [`Output::Connect`] has found this service.
     Connected(Service),
@@ -134,7 +134,7 @@ enum ServiceConnection {
     Anvil(Anvil),
 }
 
-/// An order that has been sent.
+/// A command that has been sent.
 #[derive(Debug)]
 struct Sent {
     id: KickId,
@@ -215,7 +215,7 @@ impl Sessions {
     /// Something has happened.
     pub fn handle(&mut self, input: Input<'_>, now: Mono) {
         match input {
-            Input::Order(id, kick) => self.order(id, kick, now),
+            Input::Command(id, kick) => self.order(id, kick, now),
             Input::Abort(id) => self.abort(id),
             Input::Connected(service) => self.connected(service, now),
             Input::Unreachable(why) => {

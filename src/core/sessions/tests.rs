@@ -81,7 +81,7 @@ impl Rig {
     }
 
     fn order(&mut self, id: u64, kick: Kick) -> Vec<Did> {
-        self.feed(Input::Order(KickId(id), kick))
+        self.feed(Input::Command(KickId(id), kick))
     }
 
     fn said(&mut self, text: &str) -> Vec<Did> {

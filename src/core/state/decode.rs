@@ -9,7 +9,8 @@ use super::{
     BACKENDS, DOWN, DRAINS, FLUSHING, GONE, HEAD, Head, LAST, LISTED, Listed, MAGIC, MARKED, Saved,
 };
 use super::{
-    MAX_SECTION, NO_VHOSTS, NO_WEIGHT, RISING, STAMPED, SavedBackend, SavedUser, USERS, VERSION,
+    MAX_SECTION, NO_DRAIN_WEIGHT, NO_WEIGHT, RISING, STAMPED, SavedBackend, SavedUser, USERS,
+    VERSION,
 };
 use crate::Wall;
 use crate::backends::{MAX_BACKENDS, MAX_GONE};
@@ -338,17 +339,17 @@ impl<'a> Payload<'a> {
 
     fn drain(&mut self) -> Option<Drain> {
         let (number, rate, state) = (self.u32()?, self.u32()?, self.u32()?);
-        let vhosts = Some(self.u32()?).filter(|it| *it != NO_VHOSTS);
+        let weight = Some(self.u32()?).filter(|it| *it != NO_DRAIN_WEIGHT);
         let (begun, moved) = (self.u64()?, self.u64()?);
         Some(Drain {
             number,
             rate,
             state,
-            vhosts,
+            weight,
             begun,
             moved,
-            ip: BackendId::new(self.address()?),
-            director: MemberId::new(self.address()?, self.u16()?),
+            backend: BackendId::new(self.address()?),
+            proxy: MemberId::new(self.address()?, self.u16()?),
             // Files of before end here.
             until: self.u64().unwrap_or(0),
         })
@@ -400,15 +401,15 @@ impl<'a> Payload<'a> {
 
     fn listed(&mut self) -> Option<Listed> {
         Some(Listed {
-            vhosts: self.u32()?,
-            ip: BackendId::new(self.address()?),
+            weight: self.u32()?,
+            backend: BackendId::new(self.address()?),
             tag: self.text()?.to_owned(),
             name: self.name()?,
         })
     }
 
     fn backend(&mut self) -> Option<SavedBackend> {
-        let vhosts = self.u32()?;
+        let weight = self.u32()?;
         let flags = self.u8()?;
         let last_updown_change = Wall(self.u64()?);
         let ip = self.address()?;
@@ -430,10 +431,10 @@ impl<'a> Payload<'a> {
             },
         };
         Some(SavedBackend {
-            ip: BackendId::new(ip),
+            id: BackendId::new(ip),
             name,
             tag,
-            vhosts,
+            weight,
             down: flags & DOWN != 0,
             mark,
             last_updown_change,
@@ -449,7 +450,7 @@ impl<'a> Payload<'a> {
         })
     }
 
-    fn mark(&mut self, ip: BackendId) -> Option<MarkLine> {
+    fn mark(&mut self, backend: BackendId) -> Option<MarkLine> {
         let kind = match self.u8()? {
             0 => Kind::Auto,
             1 => Kind::Held,
@@ -461,7 +462,7 @@ impl<'a> Payload<'a> {
         let (at, version) = (self.u64()?, self.u64()?);
         let by = MemberId::new(self.address()?, self.u16()?);
         Some(MarkLine {
-            ip,
+            backend,
             version,
             by,
             mark: Mark { kind, weight, at },

@@ -6,7 +6,7 @@ use super::{
     BACKENDS, DOWN, DRAINS, FLUSHING, GONE, HEAD, Head, LAST, LISTED, Listed, MAGIC, MARKED,
     SavedBackend,
 };
-use super::{MAX_SECTION, NO_VHOSTS, NO_WEIGHT, RISING, STAMPED, SavedUser, USERS, VERSION};
+use super::{MAX_SECTION, NO_DRAIN_WEIGHT, NO_WEIGHT, RISING, STAMPED, SavedUser, USERS, VERSION};
 use crate::Wall;
 use homing_wire::health::{Kind, MarkLine};
 use homing_wire::identity::BackendId;
@@ -89,8 +89,8 @@ impl Encoder {
     pub fn gone(&mut self, gone: &[(BackendId, Wall)], out: &mut Vec<u8>) {
         for gone in gone.chunks(SECTION_ROWS) {
             section(GONE, out, |out| {
-                for (ip, when) in gone {
-                    address(ip.released_form(), out);
+                for (backend, when) in gone {
+                    address(backend.released_form(), out);
                     out.extend(when.0.to_le_bytes());
                 }
             });
@@ -103,7 +103,7 @@ impl Encoder {
             section(FLUSHING, out, |out| {
                 flushing
                     .iter()
-                    .for_each(|ip| address(ip.released_form(), out))
+                    .for_each(|backend| address(backend.released_form(), out))
             });
         }
     }
@@ -168,7 +168,7 @@ fn section(kind: [u8; 4], out: &mut Vec<u8>, payload: impl FnOnce(&mut Vec<u8>))
     out.extend(crc.to_le_bytes());
 }
 
-/// The rest is cut off; no text of a director is so long.
+/// The rest is cut off; no text of a proxy is so long.
 fn text(bytes: &[u8], out: &mut Vec<u8>) {
     let length = u16::try_from(bytes.len()).unwrap_or(u16::MAX);
     out.extend(length.to_le_bytes());
@@ -186,8 +186,8 @@ fn write_listed(listed: &[Listed], out: &mut Vec<u8>) {
                 && let Some(it) = left.next()
             {
                 record.clear();
-                record.extend(it.vhosts.to_le_bytes());
-                address(it.ip.released_form(), &mut record);
+                record.extend(it.weight.to_le_bytes());
+                address(it.backend.released_form(), &mut record);
                 text(&it.tag, &mut record);
                 text(
                     it.name.as_deref().unwrap_or_default().as_bytes(),
@@ -205,10 +205,10 @@ fn write_listed(listed: &[Listed], out: &mut Vec<u8>) {
 fn write_backend(backend: &SavedBackend, out: &mut Vec<u8>) {
     let down = if backend.down { DOWN } else { 0 };
     let marked = if backend.mark.is_some() { MARKED } else { 0 };
-    out.extend(backend.vhosts.to_le_bytes());
+    out.extend(backend.weight.to_le_bytes());
     out.push(down | marked | STAMPED);
     out.extend(backend.last_updown_change.0.to_le_bytes());
-    address(backend.ip.released_form(), out);
+    address(backend.id.released_form(), out);
     text(&backend.tag, out);
     text(backend.name.as_deref().unwrap_or_default().as_bytes(), out);
     if let Some(line) = &backend.mark {
@@ -222,12 +222,12 @@ fn write_drain(drain: &Drain, out: &mut Vec<u8>) {
     out.extend(drain.number.to_le_bytes());
     out.extend(drain.rate.to_le_bytes());
     out.extend(drain.state.to_le_bytes());
-    out.extend(drain.vhosts.unwrap_or(NO_VHOSTS).to_le_bytes());
+    out.extend(drain.weight.unwrap_or(NO_DRAIN_WEIGHT).to_le_bytes());
     out.extend(drain.begun.to_le_bytes());
     out.extend(drain.moved.to_le_bytes());
-    address(drain.ip.released_form(), out);
-    address(drain.director.released_form().ip(), out);
-    out.extend(drain.director.released_form().port().to_le_bytes());
+    address(drain.backend.released_form(), out);
+    address(drain.proxy.released_form().ip(), out);
+    out.extend(drain.proxy.released_form().port().to_le_bytes());
     out.extend(drain.until.to_le_bytes());
 }
 

@@ -1,4 +1,4 @@
-//! `director_mail_servers`, as it was when it was last read: what has been changed in it since is an order, what
+//! `director_mail_servers`, as it was when it was last read: what has been changed in it since is a command, what
 //! differs from it otherwise was ordered by command and stays.
 
 use std::fmt;
@@ -13,13 +13,13 @@ use homing_wire::ring::Stamps;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listed {
     /// Address.
-    pub ip: BackendId,
+    pub backend: BackendId,
     /// Host name, if it is listed by one; without blanks and control characters.
     pub name: Option<String>,
     /// Tag; empty for none.
     pub tag: Vec<u8>,
     /// Its weight.
-    pub vhosts: u32,
+    pub weight: u32,
 }
 
 /// What was changed in the settings, and is carried out.
@@ -30,7 +30,7 @@ pub enum Change {
     /// A backend is gone.
     Removed(BackendId),
     /// It has this weight now.
-    Vhosts(BackendId, u32),
+    Weight(BackendId, u32),
     /// It has another tag: its users are forgotten.
     Tag(BackendId),
     /// It has another host name.
@@ -40,17 +40,19 @@ pub enum Change {
 impl fmt::Display for Change {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Change::Added(ip) => write!(f, "backend {} is added", ip_text(*ip)),
-            Change::Removed(ip) => write!(f, "backend {} is removed", ip_text(*ip)),
-            Change::Vhosts(ip, vhosts) => {
-                write!(f, "backend {} has {vhosts} vhosts", ip_text(*ip))
+            Change::Added(backend) => write!(f, "backend {} is added", ip_text(*backend)),
+            Change::Removed(backend) => write!(f, "backend {} is removed", ip_text(*backend)),
+            Change::Weight(backend, weight) => {
+                write!(f, "backend {} has {weight} vhosts", ip_text(*backend))
             }
-            Change::Tag(ip) => write!(
+            Change::Tag(backend) => write!(
                 f,
                 "backend {} has another tag, its users are forgotten",
-                ip_text(*ip)
+                ip_text(*backend)
             ),
-            Change::Name(ip) => write!(f, "backend {} has another host name", ip_text(*ip)),
+            Change::Name(backend) => {
+                write!(f, "backend {} has another host name", ip_text(*backend))
+            }
         }
     }
 }
@@ -62,35 +64,37 @@ pub fn follow(
     now: Wall,
 ) -> Vec<Change> {
     let mut changes = Vec::new();
-    let find = |list: &[Listed], ip| list.iter().position(|it| it.ip == ip);
-    for gone in before.iter().filter(|it| find(after, it.ip).is_none()) {
+    let find = |list: &[Listed], id| list.iter().position(|it| it.backend == id);
+    for gone in before.iter().filter(|it| find(after, it.backend).is_none()) {
         let count = backends.len();
-        backends.retain(|backend| backend.ip != gone.ip);
+        backends.retain(|backend| backend.id != gone.backend);
         if backends.len() < count {
-            changes.push(Change::Removed(gone.ip));
+            changes.push(Change::Removed(gone.backend));
         }
     }
     for new in after {
-        let known = backends.iter_mut().find(|backend| backend.ip == new.ip);
+        let known = backends
+            .iter_mut()
+            .find(|backend| backend.id == new.backend);
         let first = changes.len();
-        match (find(before, new.ip).map(|at| &before[at]), known) {
+        match (find(before, new.backend).map(|at| &before[at]), known) {
             (None, None) => {
                 backends.push(added(new, now));
-                changes.push(Change::Added(new.ip));
+                changes.push(Change::Added(new.backend));
             }
             (Some(old), Some(known)) => {
-                if old.vhosts != new.vhosts && known.vhosts != new.vhosts {
-                    known.vhosts = new.vhosts;
-                    changes.push(Change::Vhosts(new.ip, new.vhosts));
+                if old.weight != new.weight && known.weight != new.weight {
+                    known.weight = new.weight;
+                    changes.push(Change::Weight(new.backend, new.weight));
                 }
                 if old.tag != new.tag && known.tag != new.tag {
                     known.tag.clone_from(&new.tag);
                     known.stamps.emptied = now.0;
-                    changes.push(Change::Tag(new.ip));
+                    changes.push(Change::Tag(new.backend));
                 }
                 if old.name != new.name && known.name != new.name {
                     known.name.clone_from(&new.name);
-                    changes.push(Change::Name(new.ip));
+                    changes.push(Change::Name(new.backend));
                 }
                 if changes.len() > first {
                     known.stamps.ordered = now.0.max(known.stamps.ordered + 1);
@@ -105,10 +109,10 @@ pub fn follow(
 
 fn added(new: &Listed, now: Wall) -> SavedBackend {
     SavedBackend {
-        ip: new.ip,
+        id: new.backend,
         name: new.name.clone(),
         tag: new.tag.clone(),
-        vhosts: new.vhosts,
+        weight: new.weight,
         down: false,
         mark: None,
         last_updown_change: Wall(0),
@@ -127,12 +131,12 @@ mod tests {
         [10, 0, 0, n].into()
     }
 
-    fn listed(n: u8, vhosts: u32) -> Listed {
+    fn listed(n: u8, weight: u32) -> Listed {
         Listed {
-            ip: ip(n),
+            backend: ip(n),
             name: None,
             tag: Vec::new(),
-            vhosts,
+            weight,
         }
     }
 
@@ -144,7 +148,7 @@ mod tests {
         let mut backends: Vec<_> = before.iter().map(|it| added(it, Wall(5))).collect();
         // By command: 1 is down, 2 has another weight, 3 is removed, 9 was added.
         backends[0].down = true;
-        backends[1].vhosts = 30;
+        backends[1].weight = 30;
         backends.remove(2);
         backends.push(added(&listed(9, 70), Wall(6)));
         assert_eq!(follow(&mut backends, (&before, &before), NOW), []);
@@ -155,12 +159,12 @@ mod tests {
         let changes = follow(&mut backends, (&before, &after), NOW);
         let wanted = [
             Change::Removed(ip(4)),
-            Change::Vhosts(ip(5), 200),
+            Change::Weight(ip(5), 200),
             Change::Tag(ip(5)),
             Change::Added(ip(6)),
         ];
         assert_eq!(changes, wanted);
-        let rows = backends.iter().map(|it| (it.ip, it.vhosts, it.down));
+        let rows = backends.iter().map(|it| (it.id, it.weight, it.down));
         let rows: Vec<_> = rows.collect();
         let wanted = [
             (1, 100, true),
@@ -169,7 +173,7 @@ mod tests {
             (9, 70, false),
             (6, 50, false),
         ];
-        assert_eq!(rows, wanted.map(|(n, vhosts, down)| (ip(n), vhosts, down)));
+        assert_eq!(rows, wanted.map(|(n, weight, down)| (ip(n), weight, down)));
         assert_eq!(backends[2].stamps.ordered, NOW.0);
     }
 }

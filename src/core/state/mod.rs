@@ -1,4 +1,4 @@
-//! A director's state in bytes: backends and users, for a file that outlives a power cut. Nothing in it
+//! A proxy's state in bytes: backends and users, for a file that outlives a power cut. Nothing in it
 //! belongs to one process or one machine's byte order, so that it can as well go from process to process.
 //!
 //! ```text
@@ -14,7 +14,7 @@
 //! | `BACK` | any | backends: length of the rest u16, weight u32, flags u8 (1 down, 2 a mark follows, 4 stamps follow), time of the last change of up and down u64, family u8 (4 or 6), address, tag text, host name text, the mark if there is one, the stamps if there are some; what follows in that length is for later versions |
 //! | `GONE` | any | removed backends: address (family u8 and bytes), when u64 |
 //! | `FLSH` | any | backends that were being flushed: address |
-//! | `DRAN` | any | drains: length of the rest u16, number u32, rate u32, state u32, weight before u32 (2³²−1: none), begun u64, users moved u64, address, the director that does it: address, port u16; and until when it is gentle u64 (0: it is not, and may be left out) |
+//! | `DRAN` | any | drains: length of the rest u16, number u32, rate u32, state u32, weight before u32 (2³²−1: none), begun u64, users moved u64, address, the proxy that does it: address, port u16; and until when it is graceful u64 (0: it is not, and may be left out) |
 //! | `LIST` | any | `director_mail_servers` as last read: length of the rest u16, weight u32, address, tag text, host name text |
 //! | `USER` | any | groups: index of the backend among all u16, users u16, then for each user its hash u32 and when it was last refreshed u32, seconds since 1970 |
 //! | `LAST` | 1 | backends u32, users u64 |
@@ -70,7 +70,7 @@ const DOWN: u8 = 1;
 const MARKED: u8 = 2;
 const STAMPED: u8 = 4;
 /// Of a drain: the backend had no weight before.
-const NO_VHOSTS: u32 = u32::MAX;
+const NO_DRAIN_WEIGHT: u32 = u32::MAX;
 /// Of a mark: the first step of a slow start, and no weight.
 const RISING: u8 = 4;
 const NO_WEIGHT: u32 = u32::MAX;
@@ -104,13 +104,13 @@ impl Head {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SavedBackend {
     /// Address.
-    pub ip: BackendId,
+    pub id: BackendId,
     /// Host name it was configured by; without blanks and control characters.
     pub name: Option<String>,
     /// Tag; empty for none.
     pub tag: Vec<u8>,
     /// Its weight.
-    pub vhosts: u32,
+    pub weight: u32,
     /// Out of service.
     pub down: bool,
     /// Who has set its state, and its weight, if health or an operator has; of this backend.
@@ -127,11 +127,11 @@ impl SavedBackend {
         self.mark.is_some_and(|line| line.mark.kind == Kind::Held)
     }
 
-    /// As other directors would tell of it.
+    /// As other proxies would tell of it.
     pub fn as_line(&self) -> HostLine<'_> {
         HostLine {
-            ip: self.ip,
-            vhosts: self.vhosts,
+            id: self.id,
+            weight: self.weight,
             tag: &self.tag,
             down: self.down,
             changed: self.last_updown_change,
@@ -196,7 +196,7 @@ impl Saved {
         now.0.checked_sub(self.head.created.0)
     }
 
-    /// Why its users mean nothing to a director with these settings; `None`: they are right.
+    /// Why its users mean nothing to a proxy with these settings; `None`: they are right.
     pub fn misfit(&self, username_hash: &str, separator: Option<u8>) -> Option<String> {
         let head = &self.head;
         let same = |text: &str| {

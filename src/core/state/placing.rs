@@ -27,9 +27,9 @@ impl Places {
         for view in snapshot.backends.iter() {
             places.push(view.as_ref().and_then(|view| {
                 let tag = tags.get(&view.shown.tag).copied().unwrap_or_default();
-                let mark = marks.iter().find(|line| line.ip == view.ip);
+                let mark = marks.iter().find(|line| line.backend == view.id);
                 backends.push(saved(view, tag, mark.copied()));
-                Some((view.ip, u16::try_from(backends.len() - 1).ok()?))
+                Some((view.id, u16::try_from(backends.len() - 1).ok()?))
             }));
         }
         (backends, Places(places))
@@ -39,8 +39,8 @@ impl Places {
     /// `behind`: by how many seconds more the reader's clock is on.
     pub fn place(&self, entry: &Entry, now: &Snapshot, behind: i64) -> Option<Placed> {
         let slot: BackendSlot = entry.backend();
-        let (ip, backend) = (*self.0.get(usize::from(slot.0))?)?;
-        let is_same = now.backend(slot).is_some_and(|view| view.ip == ip);
+        let (id, backend) = (*self.0.get(usize::from(slot.0))?)?;
+        let is_same = now.backend(slot).is_some_and(|view| view.id == id);
         let stamp = Wall(entry.stamp().0.saturating_add_signed(behind));
         is_same.then(|| Placed {
             backend,
@@ -52,10 +52,10 @@ impl Places {
 fn saved(view: &BackendView, tag: &[u8], mark: Option<MarkLine>) -> SavedBackend {
     let shown = &view.shown;
     SavedBackend {
-        ip: view.ip,
+        id: view.id,
         name: view.name.as_deref().map(str::to_owned),
         tag: tag.to_owned(),
-        vhosts: shown.vhosts,
+        weight: shown.weight,
         down: shown.down,
         mark,
         last_updown_change: shown.last_updown_change,
@@ -84,10 +84,10 @@ mod tests {
             hasher: ahash::RandomState::with_seed(1),
         };
         let seeds = last.map(|n| Seed {
-            ip: [10, 0, 0, n].into(),
+            backend: [10, 0, 0, n].into(),
             name: None,
             tag: if n == 3 { "eu" } else { "" },
-            vhosts: 100,
+            weight: 100,
         });
         let mut builder = SnapshotBuilder::new(config, seeds.into_iter()).unwrap();
         builder.snapshot(RingState::alone())

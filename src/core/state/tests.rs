@@ -7,9 +7,9 @@ use homing_wire::health::Mark;
 use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
 
-fn marked(ip: BackendId) -> MarkLine {
+fn marked(backend: BackendId) -> MarkLine {
     MarkLine {
-        ip,
+        backend,
         version: 1 << 40,
         by: MemberId::new("2001:db8::7".parse().unwrap(), 9090),
         mark: Mark {
@@ -20,28 +20,28 @@ fn marked(ip: BackendId) -> MarkLine {
     }
 }
 
-fn drain(vhosts: Option<u32>) -> Drain {
+fn drain(weight: Option<u32>) -> Drain {
     Drain {
-        ip: [10, 0, 0, 1].into(),
-        director: marked([10, 0, 0, 1].into()).by,
+        backend: [10, 0, 0, 1].into(),
+        proxy: marked([10, 0, 0, 1].into()).by,
         number: 1_790_000_001,
         state: 1,
         rate: 20,
-        vhosts,
+        weight,
         begun: 1_790_000_000,
         moved: 7,
-        until: vhosts.map_or(0, |_| 1_790_000_600),
+        until: weight.map_or(0, |_| 1_790_000_600),
     }
 }
 
 fn saved(n: u32) -> Saved {
-    let backend = |ip: BackendId, tag: &[u8], name: Option<&str>| SavedBackend {
-        ip,
+    let backend = |id: BackendId, tag: &[u8], name: Option<&str>| SavedBackend {
+        id,
         name: name.map(str::to_owned),
         tag: tag.to_owned(),
-        vhosts: 70,
+        weight: 70,
         down: tag.is_empty(),
-        mark: name.is_some().then(|| marked(ip)),
+        mark: name.is_some().then(|| marked(id)),
         last_updown_change: Wall(5),
         stamps: Stamps {
             ordered: 1_790_000_000,
@@ -59,10 +59,10 @@ fn saved(n: u32) -> Saved {
             username_hash: "%Lu".to_owned(),
             master_user_separator: Some(b'*'),
             listed: Some(vec![Listed {
-                ip: [10, 0, 0, 1].into(),
+                backend: [10, 0, 0, 1].into(),
                 name: Some("a.example".to_owned()),
                 tag: b"t".to_vec(),
-                vhosts: 100,
+                weight: 100,
             }]),
         },
         backends: vec![
@@ -165,7 +165,7 @@ fn every_mark_comes_back_as_it_was() {
     for kind in kinds.into_iter().chain(steps) {
         for weight in [None, Some(0), Some(100)] {
             for backend in &mut all.backends {
-                let line = marked(backend.ip);
+                let line = marked(backend.id);
                 let mark = Mark {
                     kind,
                     weight,

@@ -156,7 +156,7 @@ fn hash_of(expanded: &[u8]) -> UserHash {
     ]))
 }
 
-/// Directors cannot say 0 to each other (a Dovecot that reads it dies), so it counts as 1.
+/// Proxies cannot say 0 to each other (a Dovecot that reads it dies), so it counts as 1.
 fn never_zero(first_word: u32) -> UserHash {
     UserHash(first_word.max(1))
 }

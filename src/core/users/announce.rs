@@ -12,7 +12,7 @@ pub enum Announce {
     Nothing,
     /// Nothing, but a lookup waits for what has been settled meanwhile: it must be tried again.
     Settled,
-    /// Another director must be asked.
+    /// Another proxy must be asked.
     Ask,
     /// USER, as it is stored.
     User(Entry),

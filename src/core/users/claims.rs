@@ -10,7 +10,7 @@ use homing_wire::identity::BackendId;
 pub enum Home {
     /// There.
     At(BackendId),
-    /// The user is being moved, or this director does not know yet where it lives.
+    /// The user is being moved, or this proxy does not know yet where it lives.
     Wait(DelayReason),
     /// No backend can take the user.
     Nowhere,
@@ -27,23 +27,23 @@ impl Home {
         let backend = slot.and_then(|slot| snapshot.backend(slot));
         match backend {
             Some(backend) if backend.shown.is_switching => Home::Wait(DelayReason::Killing),
-            Some(backend) => Home::At(backend.ip),
+            Some(backend) => Home::At(backend.id),
             None => Home::Nowhere,
         }
     }
 }
 
-/// Why the user may have sessions elsewhere than this director would say.
+/// Why the user may have sessions elsewhere than this proxy would say.
 fn doubt(known: Option<&Entry>, snapshot: &Snapshot) -> Option<DelayReason> {
     match known {
         Some(entry) if entry.is_killing() => Some(DelayReason::Killing),
-        // A joining director knows only what a complete ring has told it.
+        // A joining proxy knows only what a complete ring has told it.
         Some(entry) if !snapshot.handshaked => {
             (!snapshot.asks || entry.is_remembered()).then_some(DelayReason::NotHandshaked)
         }
         Some(_) => None,
         None if !snapshot.handshaked => Some(DelayReason::NotHandshaked),
-        // Another director may have placed the user by other backends.
+        // Another proxy may have placed the user by other backends.
         None => (!snapshot.synced).then_some(DelayReason::NotSynced),
     }
 }
@@ -72,8 +72,8 @@ impl Verdict {
             Decision::Refuse(_) => Verdict::Refused,
             Decision::Go(slot) => match snapshot.backend(slot) {
                 None => Verdict::Later(DelayReason::NoBackend),
-                Some(home) if home.ip == accepted_by => Verdict::Granted,
-                Some(home) => Verdict::Elsewhere(home.ip),
+                Some(home) if home.id == accepted_by => Verdict::Granted,
+                Some(home) => Verdict::Elsewhere(home.id),
             },
         }
     }

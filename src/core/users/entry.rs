@@ -15,7 +15,7 @@ pub struct Entry {
     backend: u16,
     tag: u16,
     flags: u16,
-    /// Director that made the assignment; 0: this one.
+    /// Proxy that made the assignment; 0: this one.
     decided_by: u16,
 }
 
@@ -90,7 +90,7 @@ impl Entry {
         self.set_announced(stamp);
     }
 
-    /// The refresh time that was announced to the other directors, or is about to be. [`Entry::stamp`] is up to
+    /// The refresh time that was announced to the other proxies, or is about to be. [`Entry::stamp`] is up to
     /// `MAX_UNANNOUNCED` seconds later.
     pub fn announced(&self) -> Wall {
         Wall(self.stamp().0 - u64::from(self.flags >> UNANNOUNCED_SHIFT))
@@ -137,7 +137,7 @@ impl Entry {
         self.set_flag(QUEUED, queued);
     }
 
-    /// Whether it is only remembered from before this director started, and nobody in a complete ring has said
+    /// Whether it is only remembered from before this proxy started, and nobody in a complete ring has said
     /// it since.
     pub fn is_remembered(&self) -> bool {
         self.flags & REMEMBERED != 0
@@ -160,14 +160,14 @@ impl Entry {
         }
     }
 
-    /// Which director made the assignment, by its number in the ring core; 0: this one.
+    /// Which proxy made the assignment, by its number in the ring core; 0: this one.
     pub fn decided_by(&self) -> u16 {
         self.decided_by
     }
 
-    /// Remembers which director made the assignment.
-    pub fn set_decided_by(&mut self, director: u16) {
-        self.decided_by = director;
+    /// Remembers which proxy made the assignment.
+    pub fn set_decided_by(&mut self, proxy: u16) {
+        self.decided_by = proxy;
     }
 
     fn set_flag(&mut self, flag: u16, on: bool) {

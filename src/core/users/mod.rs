@@ -10,7 +10,7 @@
 //! |---|---|
 //! | `shard` | one part of the table: a user logs in, is kept alive, expires |
 //! | `table`, `entry` | how a shard stores its users; one user in 16 bytes |
-//! | `remote_update` | what other directors say of a user, and which backend wins if two directors placed it |
+//! | `remote_update` | what other proxies say of a user, and which backend wins if two proxies placed it |
 //! | `announce` | what the ring announces about a user |
 //! | `moving` | a user who is moved, or whose sessions are being ended |
 //! | `claims` | logins through Homing's own proxy, before and after the password |

@@ -2,7 +2,7 @@
 //!
 //! [`crate::moves::Moves`] decides how long a move lasts. The entry only has a flag for it. A move leaves a weak user
 //! weak, as in Dovecot: its confirmation may still be under way with the old backend. A weak entry takes the backend of
-//! the confirmation, and any other entry keeps its own. So directors that treated the flag differently would send the
+//! the confirmation, and any other entry keeps its own. So proxies that treated the flag differently would send the
 //! user to two backends.
 
 use super::shard::is_live;
@@ -23,7 +23,7 @@ pub struct Started {
     pub removed: u32,
 }
 
-/// What an operator's order to move a user comes to.
+/// What an operator's command to move a user comes to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ordered {
     /// It is being moved: try again later.
@@ -35,9 +35,9 @@ pub enum Ordered {
 }
 
 impl Shard {
-    /// What an operator's order to move a user to `backend` comes to. A move that another director
+    /// What an operator's command to move a user to `backend` comes to. A move that another proxy
     /// has begun ([`Shard::start_move`]) is not asked.
-    pub fn order_move(
+    pub fn command_move(
         &mut self,
         key: UserKey,
         backend: BackendSlot,
@@ -142,7 +142,7 @@ impl Shard {
         Some(*entry)
     }
 
-    /// Postpones the expiry of a user who is being moved. Returns the entry, which the other directors must be sent.
+    /// Postpones the expiry of a user who is being moved. Returns the entry, which the other proxies must be sent.
     pub fn renew_moving(&mut self, key: UserKey, now: Wall, snapshot: &Snapshot) -> Option<Entry> {
         let entry = self.live(key, now, snapshot)?;
         if !entry.is_killing() || entry.is_weak() {

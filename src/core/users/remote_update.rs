@@ -1,4 +1,4 @@
-//! What the other directors say of a user, and what to answer
+//! What the other proxies say of a user, and what to answer
 //! (docs/protocol/ring.md, users).
 //!
 //! Called by the machine of the ring; without others nobody says anything.
@@ -16,7 +16,7 @@ use crate::{BackendSlot, Refusal, UserKey, Wall};
 /// a quarter of the expiry is shorter. Such lines would go round for ever otherwise.
 const DAMPING: u64 = 15;
 
-/// Directors that have flushed a backend together remember times that differ by less, in seconds.
+/// Proxies that have flushed a backend together remember times that differ by less, in seconds.
 const ONE_FLUSH: u64 = 10;
 
 /// A USER, `U` or USER-WEAK line. Its backend is known to the snapshot, and the key's tag is that
@@ -37,21 +37,21 @@ pub struct RemoteUpdate {
     pub from: u16,
     /// Whether the line, or what is known here, may be of before a start.
     pub past: StaleSide,
-    /// It is part of a handshake, in which a director tells all that it knows.
+    /// It is part of a handshake, in which a proxy tells all that it knows.
     pub handed: bool,
-    /// When this director started: a user with an earlier time has not logged in since.
+    /// When this proxy started: a user with an earlier time has not logged in since.
     pub started: Wall,
 }
 
-/// Whose news of a user may be outdated, since that director is in no complete ring yet.
+/// Whose news of a user may be outdated, since that proxy is in no complete ring yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum StaleSide {
     /// Nobody's.
     #[default]
     Neither,
-    /// This director: what it remembers counts less than any line.
+    /// This proxy: what it remembers counts less than any line.
     Ours,
-    /// This director, which the others may have given up: all that it knows counts less than any line, also users whose
+    /// This proxy, which the others may have given up: all that it knows counts less than any line, also users whose
     /// sessions have refreshed them since.
     Outdated,
     /// The line's: it counts less than what is known here.
@@ -83,7 +83,7 @@ pub struct UpdateResult {
     pub forced: bool,
     /// The line is older than what is known here: all others must hear that, also if the line was part of a handshake.
     pub insists: bool,
-    /// Two directors had decided differently: the user's sessions on all backends but this one end,
+    /// Two proxies had decided differently: the user's sessions on all backends but this one end,
     /// here and, by USER-KICK-HASH, everywhere. Goes out before anything else about the user.
     pub kick: Option<BackendSlot>,
     /// Lookups of this user that wait may go on: it is no longer weak, or known at last.
@@ -98,10 +98,10 @@ pub struct UpdateResult {
     pub stored: Option<Entry>,
 }
 
-/// The directors that learn of a change.
+/// The proxies that learn of a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Recipients {
-    /// All but the director that the line came from.
+    /// All but the proxy that the line came from.
     NotTheSender,
     /// All.
     Everybody,
@@ -130,7 +130,7 @@ pub enum WeakCopy {
 }
 
 impl WeakCopy {
-    /// From what the origin says; `ours`: this director issued it.
+    /// From what the origin says; `ours`: this proxy issued it.
     pub fn of(seen: Seen, ours: bool) -> WeakCopy {
         match (seen, ours) {
             (Seen::New | Seen::NoOrigin, _) => WeakCopy::First,
@@ -191,7 +191,7 @@ impl UpdateResult {
         match (goes_on, is_weak) {
             (false, _) => Announcement::Nothing,
             (true, true) => Announcement::Weak(audience),
-            // The director that asked hears that the user is not weak here, and need not wait for its line: those
+            // The proxy that asked hears that the user is not weak here, and need not wait for its line: those
             // whom it asked may all stop it.
             (true, false) => Announcement::User(Recipients::Everybody),
         }
@@ -199,7 +199,7 @@ impl UpdateResult {
 }
 
 impl Shard {
-    /// Another director says something of a user. `admit` is asked before a new one is taken in.
+    /// Another proxy says something of a user. `admit` is asked before a new one is taken in.
     ///
     /// A `U` line is the same as a USER line here.
     pub fn hear(
@@ -307,7 +307,7 @@ impl Shard {
         });
     }
 
-    /// Users that are remembered are now told to everybody: some directors were not handed them. True: there
+    /// Users that are remembered are now told to everybody: some proxies were not handed them. True: there
     /// are some.
     pub fn tell_remembered(&mut self) -> bool {
         let mut some = false;
@@ -384,7 +384,7 @@ fn known(
         entry.set_announced(entry.stamp());
         hearing.outcome = Outcome::Changed;
     }
-    // Its confirmation came from a director whose clock is behind ours: the lookups that wait may go on
+    // Its confirmation came from a proxy whose clock is behind ours: the lookups that wait may go on
     // for this second. They would ask again at once, and get the same answer, for ever.
     if hearing.wake && snapshot.expiry.is_near(entry.stamp(), now) {
         entry.set_stamp(snapshot.expiry.nearest(now));
@@ -422,7 +422,7 @@ fn choose(
         }
         (false, false) if heard.backend == ours => ours,
         (false, false) if heard.past == StaleSide::Outdated => heard.backend,
-        // Also near its expiry: where users expire sooner than a move may take, directors that are not told about the
+        // Also near its expiry: where users expire sooner than a move may take, proxies that are not told about the
         // move may have placed the user again.
         (false, false) if entry.is_killing() => ours,
         (false, false) if heard.past == StaleSide::Theirs && !is_remembered => ours,
@@ -438,7 +438,7 @@ fn choose(
         (false, false) if snapshot.expiry.is_near(entry.stamp(), now) => heard.backend,
         (false, false) if heard.late => ours,
         (false, false) => {
-            // A login of now counts more than what another director may only remember. In answer to that everybody goes by
+            // A login of now counts more than what another proxy may only remember. In answer to that everybody goes by
             // the address, or two whose clocks differ would never agree.
             let is_later = heard.handed && stamp < heard.started && entry.stamp() >= heard.started;
             let winner = match is_later {
@@ -471,7 +471,7 @@ fn choose_later(
     hearing.insists = winner == ours;
     hearing.forced = hearing.insists;
     if heard.past != StaleSide::Both {
-        // Where directors were apart, and not off, there may be sessions at both.
+        // Where proxies were apart, and not off, there may be sessions at both.
         hearing.kick = Some(winner);
         // Two whose clocks differ may both find theirs later: the next time the address decides.
         entry.set_remembered(heard.handed || winner != ours);
@@ -485,20 +485,20 @@ fn emptied(backend: BackendSlot, snapshot: &Snapshot) -> Wall {
     view.map_or(Wall(0), |view| view.shown.emptied)
 }
 
-/// Whether a user was forgotten by a flush, as the directors remember it that took part.
+/// Whether a user was forgotten by a flush, as the proxies remember it that took part.
 fn is_before_flush(stamp: Wall, emptied: Wall) -> bool {
     missed_flush(stamp.0, emptied.0)
 }
 
-/// Whether a director that was flushed at `known` last has missed the flush of `emptied`.
+/// Whether a proxy that was flushed at `known` last has missed the flush of `emptied`.
 pub(crate) fn missed_flush(known: u64, emptied: u64) -> bool {
     known + ONE_FLUSH < emptied
 }
 
-/// Two directors decided differently: the lower address wins, no matter who was first.
+/// Two proxies decided differently: the lower address wins, no matter who was first.
 fn lower(ours: BackendSlot, theirs: BackendSlot, snapshot: &Snapshot) -> BackendSlot {
     match (snapshot.backend(ours), snapshot.backend(theirs)) {
-        (Some(a), Some(b)) if ip_order(b.ip, a.ip).is_lt() => theirs,
+        (Some(a), Some(b)) if ip_order(b.id, a.id).is_lt() => theirs,
         _ => ours,
     }
 }

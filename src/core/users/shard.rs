@@ -33,7 +33,7 @@ pub enum Note {
     Announce,
     /// The user is near its expiry and its backend is not the ring's choice: confirm it.
     Confirm,
-    /// The user is unknown, or near its expiry, at a director that is joining: ask another one.
+    /// The user is unknown, or near its expiry, at a proxy that is joining: ask another one.
     Ask,
 }
 
@@ -136,7 +136,7 @@ impl Shard {
         }
     }
 
-    /// A login at a director that is joining. It decides nothing by itself: a user that others have told
+    /// A login at a proxy that is joining. It decides nothing by itself: a user that others have told
     /// of goes where it lives, any other is asked for.
     fn ask(&mut self, via: Via, key: UserKey, now: Wall, snapshot: &Snapshot) -> Login {
         if !snapshot.asks {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::Shared;
 use super::listening::Which;
 use crate::tasks::{blocking, sleep};
-use homing_director::listener::BoundListener;
+use homing_cluster::listener::BoundListener;
 use homing_settings::ListenerKind;
 
 /// Between two tries to make it: an operator who has made its directory should not have to wait.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crossbeam::channel::{TryRecvError, bounded};
 
 use crate::tasks::sleep;
-use homing_net::threads::{self, Cpus};
+use homing_os::threads::{self, Cpus};
 
 /// How often control looks whether the work is done.
 const PAUSE: Duration = Duration::from_millis(20);

@@ -6,8 +6,8 @@ use super::{STATUS_PAUSE, Shared};
 use crate::keeper::{KeeperError, KeeperEvent};
 use crate::start::admin::gate;
 use crate::tasks::{readable, sleep};
-use homing_director::listener::{BoundListener, Gate, Service};
-use homing_relay::takeover::Carried;
+use homing_cluster::listener::{BoundListener, Gate, Service};
+use homing_dovecot::upgrade::Carried;
 use homing_settings::{ListenAddress, ListenerKind, listener_kinds, place_text};
 
 /// A listener that somebody else has made: systemd or Dovecot's master.
@@ -133,7 +133,7 @@ impl Shared {
         // The one before goes on for a moment.
         let number = self.listens.replace(self.listens.get() + 1);
         let kind = listener.kind;
-        // The admin thread carries out the commands that come by HTTP, and answers the queries of other directors.
+        // The admin thread carries out the commands that come by HTTP, and answers the queries of other proxies.
         let started = match kind {
             ListenerKind::Http | ListenerKind::Ring => self.admin.start(),
             _ => Ok(()),

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use homing_net::process_channel::{Channel, ChannelError};
-use homing_net::threads::{self, Cpus};
-use homing_proxy::Handover;
-use homing_wire::takeover::Follows;
+use homing_os::process_channel::{Channel, ChannelError};
+use homing_os::threads::{self, Cpus};
+use homing_proxy::SessionTransfer;
+use homing_wire::upgrade::Follows;
 use homing_wire::words::counted;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -14,7 +14,7 @@ use super::Shared;
 use super::upgrade::{Succession, Successor, UpgradeError};
 use crate::signals::{ControlSource, Notice};
 use crate::systemd;
-use crate::takeover::give::NewProcess;
+use crate::upgrade::give::NewProcess;
 
 impl Shared {
     /// Ends everything that the other process does not do already.
@@ -37,12 +37,12 @@ impl Shared {
         self.http.retire();
         self.health.leave();
         self.leave_ring_to(next, successor.admin);
-        let mut handover = self.mail.handover(self.lookups.user_table());
+        let mut transfer = self.mail.transfer(self.lookups.user_table());
         let served = match (moves, clients) {
-            (true, _) => self.move_or_fall_back(next, &mut handover, how, source),
+            (true, _) => self.move_or_fall_back(next, &mut transfer, how, source),
             (false, Some(_)) => {
                 next.gone(Follows::Sessions);
-                self.see_clients_off(next, &mut handover, Handover::begin);
+                self.see_clients_off(next, &mut transfer, SessionTransfer::begin);
                 Ok(())
             }
             (false, None) => {
@@ -71,11 +71,11 @@ impl Shared {
     fn move_or_fall_back(
         &self,
         next: &mut NewProcess,
-        handover: &mut Handover,
+        transfer: &mut SessionTransfer,
         how: &Succession,
         source: &mut ControlSource,
     ) -> Result<(), UpgradeError> {
-        let mut moved = move_sessions(next, handover);
+        let mut moved = move_sessions(next, transfer);
         if let Err(error) = moved {
             let why = next.end(error);
             if self.is_told_to_end(source) {
@@ -85,7 +85,7 @@ impl Shared {
             // The other process has told the watchdog until it failed, which may be long ago.
             let _ = systemd::notify("WATCHDOG=1");
             *next = self.fall_back(how)?;
-            moved = move_sessions(next, handover);
+            moved = move_sessions(next, transfer);
         }
         let (count, pid) = (moved.map_err(|error| next.end(error))?, next.pid());
         tracing::info!(
@@ -94,7 +94,7 @@ impl Shared {
         );
         self.step_down(next);
         self.pass_signals_on(pid, source);
-        self.see_clients_off(next, handover, Handover::settle);
+        self.see_clients_off(next, transfer, SessionTransfer::settle);
         Ok(())
     }
 
@@ -134,8 +134,8 @@ impl Shared {
     fn see_clients_off(
         &self,
         next: &NewProcess,
-        handover: &mut Handover,
-        first: fn(&mut Handover, &mut Channel) -> Result<(), ChannelError>,
+        transfer: &mut SessionTransfer,
+        first: fn(&mut SessionTransfer, &mut Channel) -> Result<(), ChannelError>,
     ) {
         if !self.mail.is_idle() {
             let seconds = self.mail.shutdown_timeout().as_secs();
@@ -145,9 +145,9 @@ impl Shared {
             );
         }
         let channel = &mut *next.channel().lock();
-        let mut told = first(handover, channel);
+        let mut told = first(transfer, channel);
         while told.is_ok() && !self.mail.have_ended() {
-            told = handover.turn(channel);
+            told = transfer.turn(channel);
         }
         if let Err(error) = told {
             tracing::info!("mail clients must reconnect now: {error}");
@@ -156,15 +156,18 @@ impl Shared {
 }
 
 /// Returns how many sessions have moved, when all have that can.
-fn move_sessions(next: &mut NewProcess, handover: &mut Handover) -> Result<usize, ChannelError> {
+fn move_sessions(
+    next: &mut NewProcess,
+    transfer: &mut SessionTransfer,
+) -> Result<usize, ChannelError> {
     next.gone(Follows::Moves);
     let _ = systemd::notify("WATCHDOG=1");
     let channel = &mut *next.channel().lock();
-    handover.begin(channel)?;
+    transfer.begin(channel)?;
     loop {
-        match handover.moved() {
+        match transfer.moved() {
             Some(count) => return Ok(count),
-            None => handover.turn(channel)?,
+            None => transfer.turn(channel)?,
         }
     }
 }

@@ -1,8 +1,8 @@
 //! The control executor: signals, listeners that come and go, the rolling sweep, and what is told to
-//! the process that started us. It serves neither lookups nor the director ring, so that it may wait and take
+//! the process that started us. It serves neither lookups nor the proxy ring, so that it may wait and take
 //! its time; it shares its CPU with the ring thread.
 //!
-//! At the end of the process listeners close first, then the serving cores, and the ring last. So other directors still
+//! At the end of the process listeners close first, then the serving cores, and the ring last. So other proxies still
 //! learn of the last logins.
 //!
 //! | module | what it is about |
@@ -19,15 +19,14 @@
 //! | `mail_clients` | mail clients are let go at an orderly end |
 //! | `ready` | systemd and `/readyz` hear that logins are answered |
 //! | `state_lines` | what SIGUSR1 logs |
-//! | `upgrade`, `carry_over` | another process takes over; bans, keys and commands that go with it |
-//! | `late_carry_over` | so do the knowledge of the ring, and the connections of operators |
+//! | `upgrade`, `upgrade_state` | another process takes over; bans, keys and commands that go with it |
+//! | `late_upgrade_state` | so do the knowledge of the ring, and the connections of operators |
 //! | `make_way` | this process hands its mail clients over, and ends |
 
-mod carry_over;
 mod certificates;
 mod default_admin;
 mod elsewhere;
-mod late_carry_over;
+mod late_upgrade_state;
 mod listening;
 mod mail_clients;
 mod make_way;
@@ -39,6 +38,7 @@ mod renewals;
 mod shared_handles;
 mod state_lines;
 mod upgrade;
+mod upgrade_state;
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -55,46 +55,46 @@ use super::keeper::{Keeper, KeeperEvent};
 use super::signals::{ControlSource, Notice};
 use super::sockets::default_admin::DefaultAdmin;
 use super::systemd;
-use super::takeover::give::is_fallback;
-use super::takeover::listeners::ListenerChange;
-use super::takeover::restart;
-use super::takeover::take::{InheritedState, LeavingProcess};
 use super::tasks::{Tasks, begin, readable, sleep};
+use super::upgrade::give::is_fallback;
+use super::upgrade::listeners::ListenerChange;
+use super::upgrade::restart;
+use super::upgrade::take::{InheritedState, LeavingProcess};
+use homing_admin::DaemonHandles;
+use homing_admin::admin_io;
+use homing_admin::admin_io::Configured;
+use homing_admin::admin_io::admin_thread::AdminThread;
+use homing_admin::admin_io::transfer::HandedOperator;
+use homing_admin::http_io;
+use homing_admin::http_io::{HttpThread, Phase};
 use homing_api::Context;
+use homing_cluster::cores::Message;
+use homing_cluster::executor;
+use homing_cluster::health::{self, HealthThread};
+use homing_cluster::host_names::{self, HostNamesThread};
+use homing_cluster::lookup_service::{LookupService, StartError};
+use homing_cluster::member_names::{self, MemberNames};
+use homing_cluster::messages::health::HealthHandle;
+use homing_cluster::named_backends::NamedBackendsThread;
+use homing_cluster::ring_io::ring_thread::RingThread;
+use homing_cluster::ring_io::{self, Driver};
+use homing_cluster::ring_tls::Certificates;
+use homing_cluster::sessions;
+use homing_cluster::state::{self, SavedUsers, StateThread};
+use homing_cluster::user_map::{MapFile, UserMapLoader};
 use homing_core::host_names::HostNames;
 use homing_core::ring::Input;
 use homing_core::snapshot::Snapshot;
-use homing_director::cores::Message;
-use homing_director::director_tls::Certificates;
-use homing_director::executor;
-use homing_director::health::{self, HealthThread};
-use homing_director::host_names::{self, HostNamesThread};
-use homing_director::lookup_service::{LookupService, StartError};
-use homing_director::member_names::{self, MemberNames};
-use homing_director::messages::health::HealthHandle;
-use homing_director::named_backends::NamedBackendsThread;
-use homing_director::ring_io::ring_thread::RingThread;
-use homing_director::ring_io::{self, Driver};
-use homing_director::sessions;
-use homing_director::state::{self, SavedUsers, StateThread};
-use homing_director::user_map::{MapFile, UserMapLoader};
-use homing_net::threads;
-use homing_operator::DaemonHandles;
-use homing_operator::admin_io;
-use homing_operator::admin_io::Configured;
-use homing_operator::admin_io::admin_thread::AdminThread;
-use homing_operator::admin_io::handover::HandedOperator;
-use homing_operator::http_io;
-use homing_operator::http_io::{HttpThread, Phase};
+use homing_dovecot::upgrade::Carried;
+use homing_os::threads;
 use homing_proxy::MailThreads;
 use homing_proxy::config::ServiceBuilder;
 use homing_proxy::registry::Registry;
-use homing_relay::takeover::Carried;
-use homing_settings::MailServer;
+use homing_settings::ConfiguredBackend;
 use homing_settings::network::SystemNetwork;
 use homing_settings::{Config, Listener, Loaded, Problem};
-use homing_wire::carry_over::WaitingCommand;
 use homing_wire::health::MarkLine;
+use homing_wire::upgrade_state::WaitingCommand;
 use homing_wire::words::counted;
 use listening::{Accepted, Which};
 use periodic::{report_status, sweep, watch_kernel_limits, watch_over};
@@ -161,9 +161,9 @@ pub struct Control {
     pub origin: Origin,
     /// Tokens and certificate of HTTP; a reload replaces them.
     pub http: Arc<ArcSwap<http_io::HttpCredentials>>,
-    /// The port at which directors exchange their votes on backends.
+    /// The port at which proxies exchange their votes on backends.
     pub health_port: Option<u16>,
-    /// For connections between directors; `None`: they are plain.
+    /// For connections between proxies; `None`: they are plain.
     pub certificates: Option<Arc<Certificates>>,
     /// How mail clients are served; `None`: there are no listeners for them.
     pub mail: Option<ServiceBuilder>,
@@ -214,7 +214,7 @@ struct Shared {
     kept: Vec<Listener>,
     default_admin: Option<DefaultAdmin>,
     stop: Cell<bool>,
-    process: Arc<homing_operator::ProcessRecord>,
+    process: Arc<homing_admin::ProcessRecord>,
     /// What this process was told while it could do nothing about it.
     put_off: RefCell<VecDeque<Notice>>,
     /// How many listeners were accepted from: the number of the next one.
@@ -236,7 +236,7 @@ struct Shared {
 /// # Errors
 /// The executor cannot be made.
 pub fn run(mut control: Control) -> Result<(), StartError> {
-    carry_over::inherit(&mut control);
+    upgrade_state::inherit(&mut control);
     let mut origin = control.origin;
     let handles = SharedHandles::new(&control.own, control.user_map)?;
     // Taken before the ring thread can change it.
@@ -427,10 +427,10 @@ fn configured(reload: &Reload) -> Configured {
     Arc::new(move || match read() {
         Ok(loaded) => {
             let servers = &loaded.settings.director_mail_servers;
-            for name in servers.iter().filter_map(MailServer::dns_name) {
-                homing_net::known_names::learn(&name);
+            for name in servers.iter().filter_map(ConfiguredBackend::dns_name) {
+                homing_os::known_names::learn(&name);
             }
-            Some(servers.iter().map(|server| server.ip).collect())
+            Some(servers.iter().map(|server| server.id).collect())
         }
         Err(problems) => {
             for problem in problems {
@@ -451,7 +451,7 @@ async fn look_after(
     let takes_over = leaving.is_some();
     let shared = Rc::new(shared);
     if let Some(leaving) = leaving {
-        late_carry_over::await_departure(&shared, leaving).await;
+        late_upgrade_state::await_departure(&shared, leaving).await;
     }
     shared.ring.feed(Input::Start);
     shared.ring.feed(Input::Upgrading(false));

@@ -1,4 +1,4 @@
-//! What control does again and again while the director serves.
+//! What control does again and again while the proxy serves.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -8,11 +8,11 @@ use super::{STATUS_PAUSE, Shared};
 use crate::dovecot_master::StatusReporter;
 use crate::tasks::sleep;
 use crate::watchdog::Watchdog;
+use homing_cluster::named_servers::NamedServersThread;
+use homing_cluster::resolver_files::ResolverFile;
 use homing_core::ring::Input;
 use homing_core::users::SHARDS;
-use homing_director::named_servers::NamedServersThread;
-use homing_director::resolver_files::ResolverFile;
-use homing_net::clock;
+use homing_os::clock;
 use homing_proxy::capacity::KernelLimits;
 
 /// Every shard is swept once in this many rounds of [`SWEEP_PAUSE`].
@@ -63,7 +63,7 @@ pub(super) async fn report_status(mut master: StatusReporter, shared: Rc<Shared>
     }
 }
 
-/// Tells systemd's watchdog that the director lives.
+/// Tells systemd's watchdog that the proxy lives.
 pub(super) async fn watch_over(shared: Rc<Shared>) {
     let watchdog = Watchdog {
         cores: Arc::clone(shared.lookups.cores()),

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use super::Shared;
 use crate::tasks::sleep;
-use homing_net::clock;
+use homing_os::clock;
 use homing_settings::ListenAddress;
 
 const PAUSE: Duration = Duration::from_millis(20);

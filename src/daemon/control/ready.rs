@@ -6,14 +6,14 @@ use std::time::Duration;
 use super::Shared;
 use crate::systemd;
 use crate::tasks::sleep;
-use homing_net::clock;
-use homing_operator::http_io::Phase;
+use homing_admin::http_io::Phase;
+use homing_os::clock;
 
 /// A ring that has not come together by then is no reason to fail a start, which systemd would after 90 s.
 const LIMIT: Duration = Duration::from_secs(20);
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// Tells systemd as soon as a login that comes now is answered now: a director that joins a ring knows no users
+/// Tells systemd as soon as a login that comes now is answered now: a proxy that joins a ring knows no users
 /// before its neighbours have told it of them, or can be asked.
 pub(super) async fn tell(shared: Rc<Shared>) {
     let limit = clock::mono().after(clock::nanos(LIMIT));

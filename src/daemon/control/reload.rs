@@ -7,9 +7,9 @@ use super::{Read, Reload, Shared};
 use crate::signals::{ControlSource, Notice};
 use crate::systemd;
 use homing_api::process::ReloadResult;
-use homing_director::director_tls::Certificates;
-use homing_director::messages::{health, ring};
-use homing_director::user_map::{PreparedMap, UserMapError};
+use homing_cluster::messages::{health, ring};
+use homing_cluster::ring_tls::Certificates;
+use homing_cluster::user_map::{PreparedMap, UserMapError};
 use homing_proxy::config::ProxyFiles;
 use homing_settings::Config;
 
@@ -17,7 +17,7 @@ use homing_settings::Config;
 pub struct Reloaded {
     /// Settings that need a restart still have their old values here.
     pub config: Arc<Config>,
-    /// For connections between directors; `None`: they are plain.
+    /// For connections between proxies; `None`: they are plain.
     pub certificates: Option<Arc<Certificates>>,
     /// For the mail proxy.
     pub proxy_files: ProxyFiles,

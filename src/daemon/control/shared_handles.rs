@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use homing_director::member_names::MemberNames;
-use homing_director::messages::health::HealthHandle;
-use homing_director::messages::ring::Replies;
-use homing_director::ring_history::RingHistory;
-use homing_director::state::StateDisk;
-use homing_director::user_map::UserMapLoader;
-use homing_operator::ProcessRecord;
+use homing_admin::ProcessRecord;
+use homing_cluster::member_names::MemberNames;
+use homing_cluster::messages::health::HealthHandle;
+use homing_cluster::messages::ring::Replies;
+use homing_cluster::ring_history::RingHistory;
+use homing_cluster::state::StateDisk;
+use homing_cluster::user_map::UserMapLoader;
 use homing_proxy::registry::Registry;
 
 pub(super) struct SharedHandles {

@@ -2,7 +2,7 @@
 
 use super::Shared;
 use homing_core::ip_text::ip_text;
-use homing_net::clock;
+use homing_os::clock;
 
 impl Shared {
     /// One line about users, the ring and lookups each, and one about each core (SIGUSR1).
@@ -13,7 +13,7 @@ impl Shared {
         let mut line = format!("users: total={}", users.iter().sum::<u64>());
         for (backend, users) in snapshot.backends.iter().zip(&users) {
             if let Some(backend) = backend {
-                line.push_str(&format!(" backend {}={users}", ip_text(backend.ip)));
+                line.push_str(&format!(" backend {}={users}", ip_text(backend.id)));
             }
         }
         tracing::info!("{line}");

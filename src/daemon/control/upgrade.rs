@@ -11,17 +11,17 @@ use super::{Reload, Shared};
 use crate::keeper::{Keeper, KeeperError, messages};
 use crate::signals::{ControlSource, Notice};
 use crate::systemd;
-use crate::takeover::DEFAULT_ADMIN;
-use crate::takeover::give::{HandoverError, HandoverState, ListenerOffer, NewProcess, Program};
 use crate::tasks::sleep;
+use crate::upgrade::DEFAULT_ADMIN;
+use crate::upgrade::give::{ListenerOffer, NewProcess, Program, TransferError, TransferredState};
+use homing_admin::admin_io::transfer::RestingAdmin;
+use homing_cluster::cores::Cores;
+use homing_cluster::pause::Paused;
 use homing_core::ring::Input;
 use homing_core::state::Head;
-use homing_director::cores::Cores;
-use homing_director::pause::Paused;
-use homing_net::clock;
-use homing_operator::admin_io::handover::RestingAdmin;
+use homing_os::clock;
 use homing_settings::mail::serves_only_mail;
-use homing_wire::takeover::{Listeners, Offer};
+use homing_wire::upgrade::{Listeners, Offer};
 use homing_wire::words::counted;
 
 /// Users that are being moved are waited for, for longer than a move takes by default: the next process
@@ -67,7 +67,7 @@ pub(super) enum UpgradeError {
     #[error("the new process would lose the good certificate of {}: {why}", .file.display())]
     Certificate { file: PathBuf, why: String },
     #[error("the new process would replace the user map in use by one that is rejected: {0}")]
-    UserMap(homing_director::user_map::UserMapError),
+    UserMap(homing_cluster::user_map::UserMapError),
     #[error("the old program cannot accept the mail clients with this configuration")]
     NoFallback,
     #[error("cannot copy the socket of the keeper process: {0}")]
@@ -77,7 +77,7 @@ pub(super) enum UpgradeError {
     #[error(transparent)]
     Thread(BlockingError),
     #[error(transparent)]
-    Handover(#[from] HandoverError),
+    SessionTransfer(#[from] TransferError),
 }
 
 /// Another process serves now.
@@ -260,16 +260,16 @@ impl Shared {
         next: &mut NewProcess,
         head: &Head,
         cores: Option<&Cores>,
-    ) -> Result<homing_wire::takeover::End, HandoverError> {
+    ) -> Result<homing_wire::upgrade::End, TransferError> {
         let keeper = self.keeper.borrow();
         let held = self.held.borrow();
         let marks = self.handle.marks();
-        let mut shown = HandoverState {
+        let mut shown = TransferredState {
             cores,
             user_table: self.lookups.user_table(),
             head,
             marks: &marks,
-            carry_over: self.carry_over(next),
+            upgrade_state: self.upgrade_state(next),
             listeners: Listeners {
                 keeper: keeper.is_some(),
                 ..Listeners::default()

@@ -13,7 +13,7 @@ use super::messages::{COMMIT, DONE, decode_listeners, encode_problem, is_same, r
 use super::slot::{self, Slot};
 use super::{LISTENER_LIMIT, is_packet_socket};
 use crate::sockets::{BindClass, BindError, access_obstacle, obstacle_beside};
-use homing_net::io::wait;
+use homing_os::io::wait;
 use homing_settings::{self as settings, Listener, place_text};
 
 /// How long the new process may take to discard what was said to the old one. It needs microseconds.

@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{KeeperError, KeeperEvent, LISTENER_LIMIT};
 use crate::sockets::{BindClass, BindError};
-use homing_net::descriptors;
+use homing_os::descriptors;
 use homing_settings::Certificate;
 use homing_settings::{ListenAddress, Listener, ListenerKind};
 

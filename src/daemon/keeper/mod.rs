@@ -11,7 +11,7 @@
 //! become often may not (`files`). Sockets that systemd keeps for the next start stay where they are (`store`).
 //! Both ends are one program at the start. Later the keeper may be of an older
 //! version, since a main process that takes over keeps it: messages change only with the version of
-//! [`homing_wire::takeover`].
+//! [`homing_wire::upgrade`].
 //!
 //! | module | what it is about |
 //! |---|---|
@@ -22,7 +22,7 @@
 //! | `watch` | notices what is made or removed near a listener |
 //! | `files` | certificates and keys that the main process may ask for |
 //! | `store` | sockets that systemd keeps for the next start |
-//! | `rescue` | the keeper of a director whose unit had systemd keep no sockets |
+//! | `rescue` | the keeper of a proxy whose unit had systemd keep no sockets |
 //! | `confine` | gives up the rights that the keeper does not need |
 
 mod change;
@@ -50,7 +50,7 @@ use socket2::{Domain, SockRef, Type};
 
 use super::sockets::BindClass;
 use super::systemd;
-use homing_net::io::wait;
+use homing_os::io::wait;
 use homing_settings::{Listener, MAX_LISTENERS};
 
 pub use files::read_certificates;

@@ -59,7 +59,7 @@ pub fn run() -> ExitCode {
 }
 
 fn first_message(main: BorrowedFd<'_>) -> Option<Vec<Listener>> {
-    homing_net::io::wait(main, PollFlags::POLLIN, FIRST_MESSAGE_MS).ok()?;
+    homing_os::io::wait(main, PollFlags::POLLIN, FIRST_MESSAGE_MS).ok()?;
     let (bytes, _) = receive(main).ok().filter(|(bytes, _)| !bytes.is_empty())?;
     let listeners = decode_listeners(std::str::from_utf8(&bytes).ok()?).ok()?;
     (listeners.len() <= LISTENER_LIMIT).then_some(listeners)

@@ -10,7 +10,7 @@ use super::{
     FILES_MS, Keeper, KeeperError, KeeperEvent, next_event, read_certificates, round, socket_pair,
 };
 use crate::sockets::BindError;
-use homing_net::io::wait;
+use homing_os::io::wait;
 use homing_proxy::certificate_files::Content;
 use homing_settings::Listener;
 

@@ -1,7 +1,7 @@
-//! A director that was started before its unit had systemd keep sockets has a keeper that removes them when the main
+//! A proxy that was started before its unit had systemd keep sockets has a keeper that removes them when the main
 //! process ends, also after another program has taken over. Login processes that find none then wait for minutes. So
 //! before such a main process is told to end, its sockets are given to systemd, and that keeper is killed. The main process
-//! leaves its connections there itself (`crate::takeover::restart`).
+//! leaves its connections there itself (`crate::upgrade::restart`).
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -14,7 +14,7 @@ use nix::unistd::{getegid, geteuid, getgroups};
 use super::{BindError, directory_of, node, tcp_socket};
 use homing_settings::{ListenAddress, Listener};
 
-/// The fault, if there is one. Whether somebody listens there already is not asked: it may be the director that
+/// The fault, if there is one. Whether somebody listens there already is not asked: it may be the proxy that
 /// runs.
 pub fn bind_obstacle(listener: &Listener) -> Option<BindError> {
     match &listener.place {

@@ -7,7 +7,7 @@ use std::os::unix::fs::FileTypeExt;
 use std::path::Path;
 
 use crate::preflight::Refused;
-use homing_net::io::PATH_LIMIT;
+use homing_os::io::PATH_LIMIT;
 
 /// What to do about a [`BindError`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

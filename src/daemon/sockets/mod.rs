@@ -1,7 +1,7 @@
 //! Makes what a [`Listener`] asks for: a listening socket or a FIFO, with its mode and owner set
 //! before anybody can use it; and removes it again, but nothing that somebody else made.
 //!
-//! Two directors on one path would split the users between them, so a path on which something answers is never taken
+//! Two proxies on one path would split the users between them, so a path on which something answers is never taken
 //! over. A socket that does not answer is left from a crash, and is replaced.
 
 mod bind_check;
@@ -24,8 +24,8 @@ use nix::unistd::{getegid, geteuid, mkfifo};
 use socket2::{Domain, SockAddr, Socket, Type};
 
 use homing_core::Mono;
-use homing_net::io::PATH_LIMIT;
-use homing_net::{BACKLOG, clock};
+use homing_os::io::PATH_LIMIT;
+use homing_os::{BACKLOG, clock};
 use homing_settings::{ListenAddress, Listener, ListenerKind};
 
 pub use bind_check::bind_obstacle;

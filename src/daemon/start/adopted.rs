@@ -6,7 +6,7 @@ use crate::control::Handed;
 use crate::keeper::{self, KeeperEvent};
 use crate::preflight::Refused;
 use crate::systemd;
-use crate::takeover::restart;
+use crate::upgrade::restart;
 use homing_settings::{self as settings, Config};
 
 /// What there is to listen on.

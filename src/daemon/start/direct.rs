@@ -1,4 +1,4 @@
-//! From settings to a running director, however its process was started; and what a reload changes.
+//! From settings to a running proxy, however its process was started; and what a reload changes.
 
 use std::os::fd::OwnedFd;
 use std::rc::Rc;
@@ -13,14 +13,14 @@ use super::{RunOptions, http, ring};
 use crate::control::{self, Control, Origin, Read, ReadAgain, Reload, Reloaded, SecretTargets};
 use crate::preflight::{self, Refused};
 use crate::signals::{self, ControlSource};
-use homing_director::director_tls::Certificates;
-use homing_director::lookup_service::{LookupService, check_auth_paths};
-use homing_director::privileges;
-use homing_director::ring_io::Driver;
-use homing_director::sessions;
-use homing_director::user_map::UserMapLoader;
-use homing_net::{random, sandbox};
-use homing_operator::http_io;
+use homing_admin::http_io;
+use homing_cluster::lookup_service::{LookupService, check_auth_paths};
+use homing_cluster::privileges;
+use homing_cluster::ring_io::Driver;
+use homing_cluster::ring_tls::Certificates;
+use homing_cluster::sessions;
+use homing_cluster::user_map::UserMapLoader;
+use homing_os::{random, sandbox};
 use homing_proxy::config::{ProxyFiles, ServiceBuilder};
 use homing_proxy::registry::Registry;
 use homing_settings::network::SystemNetwork;
@@ -83,13 +83,14 @@ pub(super) fn direct(
     privileges::forbid_dumps();
     if settings.sandbox {
         let failed = |error| Refused::environment(format!("the sandbox has no thread: {error}"));
+        homing_tls::open_lazy_files();
         sandbox::enable().map_err(failed)?;
     }
     let secrets = SecretTargets::of(&settings);
     let shared = SharedConfig::new(settings);
     let settings = shared.current();
     let own = Arc::new(Registry::new(shared.clone()));
-    // Nobody is served yet who could be placed elsewhere. The director before this one knew them all.
+    // Nobody is served yet who could be placed elsewhere. The proxy before this one knew them all.
     let learnt = match &origin.before {
         None => sessions::learn(&settings),
         Some(_) => Vec::new(),
@@ -119,7 +120,7 @@ pub(super) fn direct(
         .start(origin.map_file.take())
         .map_err(Refused::config)?;
     let http = Arc::new(ArcSwap::from_pointee(http::config(&settings)?));
-    // Other directors listen for votes on the same port.
+    // Other proxies listen for votes on the same port.
     let port =
         |(kind, place): (_, &ListenAddress)| place.tcp().filter(|_| kind == ListenerKind::Health);
     let health = match origin.master {
@@ -181,7 +182,7 @@ pub(super) fn control_source(death_watch: Option<OwnedFd>) -> Result<ControlSour
         .map_err(|error| Refused::environment(format!("signals cannot be watched: {error}")))
 }
 
-/// The director's state from the settings, and the cores that serve it.
+/// The proxy's state from the settings, and the cores that serve it.
 ///
 /// `own`: the sessions of Homing's own proxy. `serves_dovecot`: a listener needs threads for lookups.
 fn start_tier(
@@ -192,9 +193,9 @@ fn start_tier(
 ) -> Result<(LookupService, Driver, Option<Arc<Certificates>>), Refused> {
     let settings = &config.current();
     if let Some(path) = &settings.state_path {
-        before.records = homing_director::state::read_records(path).map_err(Refused::config)?;
+        before.records = homing_cluster::state::read_records(path).map_err(Refused::config)?;
         before.home_records =
-            homing_director::state::read_home_records(path).map_err(Refused::config)?;
+            homing_cluster::state::read_home_records(path).map_err(Refused::config)?;
     }
     let vote_file = ring::open_vote_file(settings, &mut before);
     let ring = ring::build(settings, before)?;

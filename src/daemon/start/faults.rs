@@ -12,12 +12,12 @@ use super::{http, ring};
 use crate::keeper::preview_certificates;
 use crate::preflight::{self, Exit, Refused};
 use crate::sockets::bind_obstacle;
+use homing_cluster::health::target::Target;
+use homing_cluster::privileges::{self, Account, PrivilegeError};
+use homing_cluster::state;
+use homing_cluster::user_map::MapFile;
 use homing_core::Wall;
-use homing_director::health::target::Target;
-use homing_director::privileges::{self, Account, PrivilegeError};
-use homing_director::state;
-use homing_director::user_map::MapFile;
-use homing_net::clock;
+use homing_os::clock;
 use homing_proxy as proxy;
 use homing_proxy::certificate_files::Content;
 use homing_proxy::certificates::CertificateFile;
@@ -29,7 +29,7 @@ use homing_settings::{Config, FlushUri, Listener};
 pub struct Fault {
     /// The cause and the remedy.
     pub sentence: String,
-    /// With which status a start ends for it; `None`: the director starts, and something will not work.
+    /// With which status a start ends for it; `None`: the proxy starts, and something will not work.
     pub ends: Option<Exit>,
 }
 
@@ -186,7 +186,7 @@ pub(super) fn map_file(settings: &Config) -> Result<Option<MapFile>, Refused> {
 /// # Errors
 /// The file is refused, or the socketmap does not answer.
 pub fn user_map(settings: &Config, who: Option<&Account>) -> Result<Option<String>, Fault> {
-    let check = || homing_director::user_map::check(settings);
+    let check = || homing_cluster::user_map::check(settings);
     let checked = who.map_or_else(|| Ok(check()), |who| who.borrowed(check));
     let checked = checked.map_err(|error| Fault::ending(Refused::config(error)))?;
     checked.map_err(|error| {
@@ -286,7 +286,7 @@ fn files(subject: &Subject<'_>, warnings: &mut Vec<String>) -> Vec<Fault> {
     faults
 }
 
-/// What will not work for the user who runs, though the director does.
+/// What will not work for the user who runs, though the proxy does.
 fn permission_warnings(subject: &Subject<'_>) -> Vec<String> {
     let settings = subject.settings;
     let mut said = Vec::new();

@@ -2,7 +2,7 @@
 
 use crate::dovecot_master::Inherited;
 use crate::preflight::Refused;
-use homing_operator::http_io::HttpCredentials;
+use homing_admin::http_io::HttpCredentials;
 use homing_settings::ListenerKind;
 
 /// Tokens and certificates.

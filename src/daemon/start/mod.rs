@@ -2,7 +2,7 @@
 //!
 //! | module | what it is about |
 //! |---|---|
-//! | [`run`], `takeover` | `homing run`, and the same in the place of a running process |
+//! | [`run`], `upgrade` | `homing run`, and the same in the place of a running process |
 //! | [`direct`] | starts the threads; what a reload changes |
 //! | [`ring`], `admin`, [`http`] | what the ring, admin and HTTP listeners need of the configuration |
 //! | `waiting` | waits for DNS and for this machine's addresses |
@@ -21,7 +21,7 @@ mod log_filter;
 pub mod ring;
 pub mod run;
 mod state;
-mod takeover;
+mod upgrade;
 mod waiting;
 
 use std::path::PathBuf;

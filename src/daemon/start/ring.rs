@@ -4,6 +4,10 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use crate::preflight::Refused;
+use homing_cluster::member_names::read_saved;
+use homing_cluster::ring_io::{limits, standbys};
+use homing_cluster::ring_tls::{Certificates, Subject};
+use homing_cluster::state::VoteFile;
 use homing_core::home_records::HomeRecords;
 use homing_core::host_names::HostNames;
 use homing_core::records::Records;
@@ -11,17 +15,13 @@ use homing_core::ring::{Now, Ring};
 use homing_core::snapshot_builder::{Config, Seed, SnapshotBuilder};
 use homing_core::state::SavedBackend;
 use homing_core::{Mono, Wall};
-use homing_director::director_tls::{Certificates, Subject};
-use homing_director::member_names::read_saved;
-use homing_director::ring_io::{limits, standbys};
-use homing_director::state::VoteFile;
-use homing_net::clock;
-use homing_net::{known_names, random};
+use homing_os::clock;
+use homing_os::{known_names, random};
 use homing_wire::identity::BackendId;
 use homing_wire::named_member::SavedMember;
 use homing_wire::ring::{Drain, MemberId, SavedVotes};
 
-/// Whom a director without others takes itself for; nobody can connect to port 0.
+/// Whom a proxy without others takes itself for; nobody can connect to port 0.
 const NOBODY: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
 /// What the ring begins with after a restart.
@@ -37,16 +37,16 @@ pub struct SavedRing {
     pub records: Records,
     /// The homes that Homing had changed.
     pub home_records: HomeRecords,
-    /// The named directors, with their last addresses.
+    /// The named proxies, with their last addresses.
     pub members: Vec<SavedMember>,
-    /// A named director's vote, and the voters.
+    /// A named proxy's vote, and the voters.
     pub votes: Option<SavedVotes>,
 }
 
-/// The director of these settings, with its place among the others or alone.
+/// The proxy of these settings, with its place among the others or alone.
 pub fn build(settings: &homing_settings::Config, before: SavedRing) -> Result<Ring, Refused> {
     let (saved, removed) = (&before.backends, &before.gone);
-    let me = settings.director_self.unwrap_or(NOBODY);
+    let me = settings.own_member.unwrap_or(NOBODY);
     let others = settings.director_servers.iter().filter(|&&it| it != me);
     // With fencing only a majority changes the list.
     let added = before
@@ -57,20 +57,20 @@ pub fn build(settings: &homing_settings::Config, before: SavedRing) -> Result<Ri
         mono: clock::mono(),
         wall: clock::wall(),
     };
-    let mut director = director(settings)?;
-    *director.change_records() = before.records;
-    *director.change_home_records() = before.home_records;
-    let mut director = director.with_standbys(standbys(settings));
+    let mut proxy = proxy(settings)?;
+    *proxy.change_records() = before.records;
+    *proxy.change_home_records() = before.home_records;
+    let mut proxy = proxy.with_standbys(standbys(settings));
     let mut gone = None;
     // The removal of an SRV target lasts, also that of the last backend.
     if !saved.is_empty() || removed.iter().any(|(backend, _)| backend.is_named()) {
-        match director.recall(saved, removed, now.wall) {
+        match proxy.recall(saved, removed, now.wall) {
             Ok(()) => gone = Some(super::state::differences(settings, saved, removed)),
             Err(error) => tracing::error!("state: its backends are not used: {error}"),
         }
     }
     let mut ring = Ring::new(
-        director,
+        proxy,
         id(me),
         others
             .map(|&address| id(address))
@@ -80,7 +80,7 @@ pub fn build(settings: &homing_settings::Config, before: SavedRing) -> Result<Ri
     )
     .map_err(|error| Refused::config(format!("director_servers: {error}")))?;
     let saved_names = before.members.iter().map(|member| &member.name);
-    for name in settings.director_names.values().chain(saved_names) {
+    for name in settings.proxy_names.values().chain(saved_names) {
         known_names::learn(name);
         ring.learn_member_name(name);
     }
@@ -102,12 +102,12 @@ pub fn build(settings: &homing_settings::Config, before: SavedRing) -> Result<Ri
     Ok(ring)
 }
 
-/// The named directors that the process before knew. `carried`: what it has said in an upgrade.
+/// The named proxies that the process before knew. `carried`: what it has said in an upgrade.
 pub(super) fn saved_members(
     settings: &homing_settings::Config,
     carried: Option<&str>,
 ) -> Vec<SavedMember> {
-    let Some(me) = settings.director_self.map(id).filter(|me| me.is_named()) else {
+    let Some(me) = settings.own_member.map(id).filter(|me| me.is_named()) else {
         return Vec::new();
     };
     let mut members = match (carried, &settings.state_path) {
@@ -116,7 +116,7 @@ pub(super) fn saved_members(
         (None, None) => Vec::new(),
     };
     match members.iter_mut().find(|member| member.id() == me) {
-        // After a restart this director may be elsewhere, and waits for its name.
+        // After a restart this proxy may be elsewhere, and waits for its name.
         Some(own) => own.address = own.address.filter(|_| carried.is_some()),
         // They are those of another ring.
         None => members.clear(),
@@ -124,7 +124,7 @@ pub(super) fn saved_members(
     members
 }
 
-/// Opens the file in which a named director keeps its vote. `before` gets the votes in it, unless an upgrade has brought
+/// Opens the file in which a named proxy keeps its vote. `before` gets the votes in it, unless an upgrade has brought
 /// later ones.
 pub(super) fn open_vote_file(
     settings: &homing_settings::Config,
@@ -133,7 +133,7 @@ pub(super) fn open_vote_file(
     let path = settings
         .state_path
         .as_ref()
-        .filter(|_| settings.has_named_directors())?;
+        .filter(|_| settings.has_named_proxies())?;
     match VoteFile::open(path) {
         Ok((file, saved)) => {
             before.votes = before.votes.take().or(saved);
@@ -153,7 +153,7 @@ fn id(address: SocketAddr) -> MemberId {
     MemberId::new(address.ip(), address.port())
 }
 
-fn director(settings: &homing_settings::Config) -> Result<SnapshotBuilder, Refused> {
+fn proxy(settings: &homing_settings::Config) -> Result<SnapshotBuilder, Refused> {
     let template = settings
         .username_template()
         .map_err(|error| Refused::config(format!("director_username_hash: {error}")))?;
@@ -164,10 +164,10 @@ fn director(settings: &homing_settings::Config) -> Result<SnapshotBuilder, Refus
         hasher: ahash::RandomState::with_seed(random::seed() as usize),
     };
     let seeds = settings.director_mail_servers.iter().map(|server| Seed {
-        ip: server.ip,
+        backend: server.id,
         name: server.name.as_deref(),
         tag: &server.tag,
-        vhosts: server.vhosts,
+        weight: server.weight,
     });
     SnapshotBuilder::new(config, seeds)
         .map_err(|error| Refused::config(format!("director_mail_servers: {error}")))
@@ -177,8 +177,8 @@ fn director(settings: &homing_settings::Config) -> Result<SnapshotBuilder, Refus
 pub fn names(settings: &homing_settings::Config) -> HostNames {
     let servers = settings.director_mail_servers.iter();
     let names = HostNames::new(servers.filter_map(|server| {
-        let name = server.name.as_deref().filter(|_| !server.ip.is_named())?;
-        Some((name, server.tag.as_str(), server.ip))
+        let name = server.name.as_deref().filter(|_| !server.id.is_named())?;
+        Some((name, server.tag.as_str(), server.id))
     }));
     names.expire_after(u64::from(settings.director_user_expire) * Mono::SECOND)
 }
@@ -187,8 +187,8 @@ pub fn names(settings: &homing_settings::Config) -> HostNames {
 pub fn certificates(
     settings: &homing_settings::Config,
 ) -> Result<(Option<Arc<Certificates>>, Vec<String>), Refused> {
-    let own = settings.director_self.map(|me| {
-        let name = settings.director_names.get(&id(me)).cloned();
+    let own = settings.own_member.map(|me| {
+        let name = settings.proxy_names.get(&id(me)).cloned();
         name.map_or(Subject::Address(me.ip()), Subject::Name)
     });
     if let Some(file) = &settings.director_ring_secret_file {
@@ -197,7 +197,7 @@ pub fn certificates(
         return Ok((Some(Arc::new(certificates)), Vec::new()));
     }
     let Some(files) = &settings.ring_tls() else {
-        if settings.has_named_directors() {
+        if settings.has_named_proxies() {
             let what = "director_servers: the named proxies stay until a restart, and need a secret or certificates";
             return Err(Refused::config(what));
         }

@@ -1,4 +1,4 @@
-//! `homing run` and `homing dovecot-service`: from the settings to a running director. Nothing
+//! `homing run` and `homing dovecot-service`: from the settings to a running proxy. Nothing
 //! listens before everything is known to be right.
 
 use std::os::fd::OwnedFd;
@@ -11,7 +11,7 @@ use super::direct::{
 };
 use super::faults::{self, Subject};
 use super::log::{self, Level};
-use super::takeover::{succession, take_over};
+use super::upgrade::{succession, take_over};
 use super::waiting::{self, Waited};
 use super::{RunOptions, http, refuse, state};
 use crate::control::{Handed, Origin};
@@ -21,11 +21,11 @@ use crate::keeper::{Keeper, Readable};
 use crate::preflight::{self, Exit, Refused};
 use crate::sockets::default_admin::DefaultAdmin;
 use crate::systemd;
-use crate::takeover::give::OPTION;
-use crate::takeover::restart;
-use crate::takeover::take::OldProcess;
-use homing_director::privileges;
-use homing_director::sessions;
+use crate::upgrade::give::OPTION;
+use crate::upgrade::restart;
+use crate::upgrade::take::OldProcess;
+use homing_cluster::privileges;
+use homing_cluster::sessions;
 use homing_settings::network::SystemNetwork;
 use homing_settings::{self as settings, Config, ListenerKind, Loaded, Problem, Sockets};
 
@@ -153,7 +153,7 @@ pub fn dovecot_service(args: &RunOptions) -> ExitCode {
 
 /// The first line of the log.
 fn log_start() {
-    tracing::info!("homing {} starts", homing_net::release::name());
+    tracing::info!("homing {} starts", homing_os::release::name());
 }
 
 fn no_log(error: std::io::Error) -> Refused {

@@ -6,13 +6,13 @@ use std::sync::atomic::AtomicBool;
 use nix::unistd::{Gid, Uid};
 
 use super::ring::SavedRing;
+use homing_cluster::privileges;
+use homing_cluster::state::{self, SavedUsers, Setup, Unread};
 use homing_core::Wall;
 use homing_core::ip_text::ip_text;
 use homing_core::state::{Head, Listed, Saved, SavedBackend, SavedUser, follow};
 use homing_core::words::counted;
-use homing_director::privileges;
-use homing_director::state::{self, SavedUsers, Setup, Unread};
-use homing_net::{clock, known_names};
+use homing_os::{clock, known_names};
 use homing_proxy::config::{own_certificate_file, tls_list};
 use homing_settings::Config;
 use homing_wire::health::MarkLine;
@@ -56,7 +56,7 @@ pub(super) fn recall(settings: &Config) -> SavedState {
     kept(settings, saved)
 }
 
-/// What a start has of a file, or of the director that it takes over from.
+/// What a start has of a file, or of the proxy that it takes over from.
 pub(super) fn kept(settings: &Config, saved: Option<Saved>) -> SavedState {
     let settled = Arc::new(AtomicBool::new(saved.is_none()));
     let setup = settings.state_path.as_ref().map(|path| Setup {
@@ -86,9 +86,9 @@ pub(super) fn head(settings: &Config) -> Head {
 fn learn_names(settings: &Config, saved: &Saved) {
     let listed = listed(settings);
     let listed = listed.iter().chain(saved.head.listed.iter().flatten());
-    let listed = listed.map(|backend| backend.ip.dns_name(backend.name.as_deref()));
+    let listed = listed.map(|backend| backend.backend.dns_name(backend.name.as_deref()));
     let saved = saved.backends.iter();
-    let saved = saved.map(|backend| backend.ip.dns_name(backend.name.as_deref()));
+    let saved = saved.map(|backend| backend.id.dns_name(backend.name.as_deref()));
     for name in listed.chain(saved).flatten() {
         known_names::learn(&name);
     }
@@ -97,7 +97,7 @@ fn learn_names(settings: &Config, saved: &Saved) {
 /// Flushes that ended with the process before.
 fn tell_flushes(saved: &Saved) {
     for ip in &saved.flushing {
-        let at = saved.backends.iter().position(|it| it.ip == *ip);
+        let at = saved.backends.iter().position(|it| it.id == *ip);
         let left = at.map_or(0, |at| saved.users[at].len());
         if left > 0 {
             let ip = ip_text(*ip);
@@ -119,7 +119,7 @@ fn take(settings: &Config, mut saved: Saved, settled: Arc<AtomicBool>) -> SavedS
     match saved.misfit(hash, settings.auth_master_user_separator) {
         Some(why) => tracing::warn!("state: its users are not used: {why}"),
         None => {
-            let of = |(backend, its): (&SavedBackend, _)| (backend.ip, its);
+            let of = |(backend, its): (&SavedBackend, _)| (backend.id, its);
             users.extend(saved.backends.iter().zip(saved.users).map(of));
         }
     }
@@ -127,12 +127,12 @@ fn take(settings: &Config, mut saved: Saved, settled: Arc<AtomicBool>) -> SavedS
         carry_out(settings, &mut saved.backends, saved.head.listed.as_deref());
     }
     // Those of a backend with another tag are other users.
-    let emptied = |ip| {
-        let backend = saved.backends.iter().find(|it| it.ip == ip);
+    let emptied = |id| {
+        let backend = saved.backends.iter().find(|it| it.id == id);
         backend.map_or(0, |it| it.stamps.emptied)
     };
-    for (ip, its) in &mut users {
-        let emptied = emptied(*ip);
+    for (id, its) in &mut users {
+        let emptied = emptied(*id);
         its.retain(|user: &SavedUser| user.stamp().0 > emptied);
     }
     SavedState {
@@ -156,16 +156,16 @@ fn take(settings: &Config, mut saved: Saved, settled: Arc<AtomicBool>) -> SavedS
 pub(super) fn listed(settings: &Config) -> Vec<Listed> {
     let servers = settings.director_mail_servers.iter();
     let listed = servers.map(|server| Listed {
-        ip: server.ip,
+        backend: server.id,
         name: server.name.clone(),
         tag: server.tag.clone().into_bytes(),
-        vhosts: server.vhosts,
+        weight: server.weight,
     });
     listed.collect()
 }
 
 /// Without a ring nobody else says what the backends are: what was changed in the settings since they were last
-/// read is a command. In a ring that would be one for each director, at the time of its restart.
+/// read is a command. In a ring that would be one for each proxy, at the time of its restart.
 fn carry_out(settings: &Config, backends: &mut Vec<SavedBackend>, before: Option<&[Listed]>) {
     let Some(before) = before else {
         tracing::info!(
@@ -210,11 +210,11 @@ pub(super) fn differences(
     let mut lines = Vec::new();
     let mut gone = removed.to_vec();
     for server in servers {
-        let ip = ip_text(server.ip);
-        match saved.iter().find(|backend| backend.ip == server.ip) {
+        let ip = ip_text(server.id);
+        match saved.iter().find(|backend| backend.id == server.id) {
             None => {
-                if removed.iter().all(|(ip, _)| *ip != server.ip) {
-                    gone.push((server.ip, Wall(0)));
+                if removed.iter().all(|(ip, _)| *ip != server.id) {
+                    gone.push((server.id, Wall(0)));
                 }
                 lines.push(format!(
                     "{ip} had been removed (to add it: homing backend add {ip})"
@@ -228,18 +228,18 @@ pub(super) fn differences(
                 );
             }
             Some(it) if it.down => lines.push(format!("{ip} is down")),
-            Some(it) if it.vhosts != server.vhosts => {
-                lines.push(format!("{ip} has weight {}", it.vhosts));
+            Some(it) if it.weight != server.weight => {
+                lines.push(format!("{ip} has weight {}", it.weight));
             }
             Some(_) => {}
         }
     }
-    let has_services = !settings.director_mail_services.is_empty();
+    let has_services = !settings.backend_services.is_empty();
     let added = saved
         .iter()
-        .filter(|backend| !(has_services && backend.ip.is_named()))
-        .filter(|it| servers.iter().all(|server| server.ip != it.ip));
-    lines.extend(added.map(|it| format!("{} had been added", ip_text(it.ip))));
+        .filter(|backend| !(has_services && backend.id.is_named()))
+        .filter(|it| servers.iter().all(|server| server.id != it.id));
+    lines.extend(added.map(|it| format!("{} had been added", ip_text(it.id))));
     for line in lines.iter().take(DIFFERENCES) {
         tracing::info!("state: not as in director_mail_servers: {line}");
     }

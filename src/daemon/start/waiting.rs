@@ -15,8 +15,8 @@ use crate::signals::{ControlSource, Notice};
 use crate::sockets::default_admin::DefaultAdmin;
 use crate::sockets::{self, Bound};
 use crate::{signals, systemd};
-use homing_net::io::{accept, wait, write};
-use homing_net::resolver::service_targets;
+use homing_os::io::{accept, wait, write};
+use homing_os::resolver::service_targets;
 use homing_settings::network::SystemNetwork;
 use homing_settings::{self as settings, Attempt, Config, ListenerKind, Loaded, Problem, Sockets};
 use homing_wire::admin::waiting_line;
@@ -62,7 +62,7 @@ fn unanswered_service(settings: &Config) -> Option<String> {
         return None;
     }
     let has_other_items = |tag: &str| settings.backend_tags().filter(|it| *it == tag).count() > 1;
-    let mut services = settings.director_mail_services.iter();
+    let mut services = settings.backend_services.iter();
     services.find_map(|service| {
         let lookup = has_other_items(&service.tag).then(|| service_targets(&service.name))?;
         Some(format!("backends: {service}: {}", lookup.err()?))
@@ -175,7 +175,7 @@ impl WaitingRoom {
             if let Ok(client) = accept(listener) {
                 // A socket that is closed with the client's greeting unread would be reset.
                 let _ = wait(&client, PollFlags::POLLIN, POLL_MILLISECONDS);
-                homing_net::io::read(client.as_fd(), &mut [0; 256]);
+                homing_os::io::read(client.as_fd(), &mut [0; 256]);
                 write(client.as_fd(), waiting_line(&self.causes).as_bytes());
             }
         }

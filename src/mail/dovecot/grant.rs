@@ -246,7 +246,7 @@ impl Said {
             false => String::from_utf8_lossy(&self.hostip).into_owned(),
         };
         Ok(Route {
-            host: address("host", &place)?.map(BackendId::new),
+            backend: address("host", &place)?.map(BackendId::new),
             name: Some(name).filter(|name| !name.is_empty() && name.parse::<IpAddr>().is_err()),
             port: self.port,
             tls: self.tls,

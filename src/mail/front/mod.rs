@@ -1,4 +1,4 @@
-//! What a mail reader is told before its login.
+//! What a mail client is told before its login.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use super::sasl::{Exchange, Mechanism};
 use super::scanner::Scanner;
 use super::{Protocol, Refusal, Secret};
 
-/// The dialogue with one mail reader.
+/// The dialogue with one mail client.
 #[derive(Debug)]
 pub struct Front {
     talk: ClientContext,

@@ -1,4 +1,4 @@
-//! A mail reader that speaks IMAP, before its login.
+//! A mail client that speaks IMAP, before its login.
 
 use super::command::{Argument, Command, Framed, Framing, SyntaxError, parse, tag};
 use crate::dialogue::Welcome;

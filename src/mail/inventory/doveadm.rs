@@ -10,7 +10,7 @@ use super::{
 };
 use crate::text::shown;
 
-/// Shows the folders whose names or patterns follow. Dovecot prints the values in an order of its own.
+/// Shows the folders whose names or patterns follow. Dovecot prints the values in a command of its own.
 pub const STATUS: [&str; 3] = ["mailbox status", "--", "messages uidnext uidvalidity guid"];
 /// The folders of all personal namespaces, as `fetch` finds them by `all`.
 ///

@@ -100,7 +100,7 @@ impl Rules {
 
     /// Translated, in lower case, with a domain, without blanks around it, master user and detail.
     ///
-    /// Only ASCII letters are lowered, as Dovecot's auth and director do it: lookups must lead to the same backend.
+    /// Only ASCII letters are lowered, as Dovecot's auth and proxy do it: lookups must lead to the same backend.
     pub(crate) fn plain(&self, typed: &[u8]) -> Vec<u8> {
         let mut name = without_blanks(self.cut_master(typed)).to_vec();
         if !self.translation.is_empty() {

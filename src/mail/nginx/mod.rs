@@ -296,7 +296,7 @@ impl Said<'_> {
             mailbox: Mailbox::Typed(credentials.mailbox().to_vec()),
             credentials: Arc::new(credentials),
             route: Route {
-                host: host.map(BackendId::new),
+                backend: host.map(BackendId::new),
                 port,
                 ..Route::default()
             },

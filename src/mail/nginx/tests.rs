@@ -89,7 +89,7 @@ fn a_server_may_name_the_backend_and_another_user() {
     let Verdict::Accepted(grant) = verdict else {
         panic!("{verdict:?}");
     };
-    assert_eq!(grant.route.host, Some([10, 0, 0, 9].into()));
+    assert_eq!(grant.route.backend, Some([10, 0, 0, 9].into()));
     assert_eq!(grant.route.port, Some(1143));
     assert_eq!(grant.credentials.user, b"ann smith");
     assert!(grant.credentials.proof == credentials().proof);

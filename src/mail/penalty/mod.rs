@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv6Addr};
 use std::time::Duration;
 
-use homing_wire::carry_over::{Failure, Generations, PenaltyShardWithPasswords};
+use homing_wire::upgrade_state::{Failure, Generations, PenaltyShardWithPasswords};
 
 pub use crate::generations::{AdditionCount, LocalCount};
 use crate::generations::{HashShard, TableShard, hashes_from_bytes, renew};

@@ -1,4 +1,4 @@
-//! A mail reader that speaks POP3, before its login.
+//! A mail client that speaks POP3, before its login.
 
 use super::{POLICIES, USUAL};
 use crate::Refusal;

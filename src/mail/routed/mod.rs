@@ -261,7 +261,7 @@ pub enum Action {
     /// Find a user's place, and enter a session there. It writes nothing to the user table.
     Hold(HoldId, Wanted),
     /// Enter the user into the user table, as a login does. Without an entry a change of the backends revokes the
-    /// hold, and does not wait. An entry cannot be taken back: other directors may rely on it at once.
+    /// hold, and does not wait. An entry cannot be taken back: other proxies may rely on it at once.
     Keep(HoldId),
     /// Note why the request of a hold has failed, for `homing why` and the status. [`Action::Release`] follows.
     Attribute(HoldId, FailureSource),

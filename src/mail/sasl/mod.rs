@@ -11,7 +11,7 @@ mod bearer;
 mod echo;
 mod scram;
 
-/// How a mail reader says who it is.
+/// How a mail client says who it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Mechanism {
     /// Name and password in one message.

@@ -115,7 +115,7 @@ impl Session {
                 self.wait_for_backend(why, trouble, now);
             }
             Outcome::StartTls => self.actions.push_back(Action::BackendTls),
-            Outcome::Challenge(text) => self.ask_reader(&text, now),
+            Outcome::Challenge(text) => self.ask_client(&text, now),
             Outcome::Accepted(welcome, rest) => self.claim(welcome, rest, now),
             Outcome::Refused(refusal, words) => {
                 self.hang_up();
@@ -221,7 +221,7 @@ impl Session {
             .is_some_and(|login| login.challenges > 0)
     }
 
-    fn ask_reader(&mut self, text: &[u8], now: Duration) {
+    fn ask_client(&mut self, text: &[u8], now: Duration) {
         // The reader's next message would be the proof, and never comes.
         if self.leave(now) {
             return;

@@ -199,7 +199,7 @@ impl<'a> Replay<'a> {
     }
 
     /// The reader sends a line. As from a socket, a long one comes in parts.
-    fn hear_reader(&mut self, text: &str) {
+    fn hear_client(&mut self, text: &str) {
         for part in spelled(text).chunks(4096) {
             self.session.from_client(part, self.now);
         }
@@ -215,7 +215,7 @@ impl<'a> Replay<'a> {
         if let Some(text) = line.strip_prefix("> ") {
             match self.relays {
                 true => self.to_backend.extend(spelled(text)),
-                false => self.hear_reader(text),
+                false => self.hear_client(text),
             }
         } else if let Some(request) = line.strip_prefix("auth < ") {
             self.read_auth(request);

@@ -1,4 +1,4 @@
-//! One connection of a mail reader, from the greeting to the relay.
+//! One connection of a mail client, from the greeting to the relay.
 //!
 //! The driver has the sockets, TLS and the clock. It tells what happens, then carries out every [`Action`] and sends what
 //! waits in [`Session::client_out`] and [`Session::backend_out`]. With [`Action::Relay`] the session's work is done: raw

@@ -12,8 +12,8 @@ use crate::auth::checks::number;
 use crate::auth::password_check::PasswordCheck;
 use crate::listen::listeners::Listeners;
 use homing_core::Mono;
-use homing_net::clock;
-use homing_net::io::{UnixAddress, read_until};
+use homing_os::clock;
+use homing_os::io::{UnixAddress, read_until};
 
 /// Auth is asked again after this time: it costs a moment, and Dovecot may have been reloaded.
 const RECHECK_INTERVAL: u64 = 10 * Mono::SECOND;

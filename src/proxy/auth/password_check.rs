@@ -9,11 +9,11 @@ use rustls::ClientConfig;
 
 use crate::backend::link::{BackendLink, public};
 use crate::config::SetupError;
-use homing_net::io::UnixAddress;
-use homing_net::trust::read_secret;
-use homing_net::{Tls, TlsError};
+use homing_os::io::UnixAddress;
 use homing_settings::Config;
 use homing_settings::mail_auth::{AuthServer, AuthServerAddress, MailAuth};
+use homing_tls::trust::read_secret;
+use homing_tls::{Tls, TlsError};
 use homing_wire::secret_file;
 
 /// Most bytes of extra headers: servers take no more.

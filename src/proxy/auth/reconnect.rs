@@ -4,9 +4,9 @@ use std::io;
 use std::time::Duration;
 
 use homing_core::Mono;
-use homing_net::clock::nanos;
-use homing_net::driver::{Driver, Sock};
-use homing_net::io::UnixAddress;
+use homing_os::clock::nanos;
+use homing_os::driver::{Driver, Sock};
+use homing_os::io::UnixAddress;
 
 /// The pause between two attempts to connect.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);

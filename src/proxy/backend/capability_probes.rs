@@ -31,12 +31,13 @@ use crate::routed::{Utf8Offers, take_saved_duplicates};
 use crate::tls::certificate_files::Mark;
 use homing_core::Mono;
 use homing_core::snapshot::BackendView;
-use homing_net::sandbox::{self, Files};
-use homing_net::threads::{self, Cpus};
-use homing_net::{TlsPeer, clock};
+use homing_dial::backend::{InquiryResult, UpstreamError, inquire_all};
+use homing_os::clock;
+use homing_os::sandbox::{self, Files};
+use homing_os::threads::{self, Cpus};
 use homing_settings::BackendTls;
 use homing_settings::OwnBackend;
-use homing_shared::backend::{InquiryResult, UpstreamError, inquire_all};
+use homing_tls::TlsPeer;
 use homing_user_table::{SnapshotCache, UserTable};
 
 /// How often the list of backends is looked at.
@@ -218,15 +219,15 @@ impl Worker {
             self.known.values_mut().for_each(|it| it.next = Mono(0));
         }
         let targets = self.targets();
-        let is_there = |(ip, port): &(BackendId, u16)| {
-            let address = BackendService::new(*ip, *port);
+        let is_there = |(backend, port): &(BackendId, u16)| {
+            let address = BackendService::new(*backend, *port);
             targets.iter().any(|(_, known)| *known == address)
         };
         let before = self.known.len();
         self.known.retain(|key, _| is_there(key));
         let has_gone = self.known.len() < before;
         let counts = &self.registry.counts;
-        let is_known = |ip| targets.iter().any(|(_, known)| known.id() == ip);
+        let is_known = |backend| targets.iter().any(|(_, known)| known.id() == backend);
         counts.forget_times(is_known);
         if has_gone {
             self.registry.traffic.retain_backends(is_known);
@@ -271,18 +272,18 @@ impl Worker {
             return pool.addresses().map(|to| (protocol, to)).collect();
         }
         let (link, snapshot) = (self.listeners.link(), Arc::clone(self.snapshot.load()));
-        let port = |ip| link.to(ip, &snapshot).config().backend_port(protocol);
+        let port = |id| link.to(id, &snapshot).config().backend_port(protocol);
         let backends = &snapshot.backends;
         let users = LazyCell::new(|| self.user_table.counted_per_backend(backends.len()));
         // Users of a backend that is being emptied log in there until they have left.
         let serves = |(slot, backend): &(usize, &BackendView)| {
-            !backend.shown.down && (backend.shown.vhosts > 0 || users[*slot] > 0)
+            !backend.shown.down && (backend.shown.weight > 0 || users[*slot] > 0)
         };
         let slots = backends.iter().enumerate();
         slots
             .filter_map(|(slot, backend)| Some((slot, backend.as_ref()?)))
             .filter(serves)
-            .map(|(_, backend)| (protocol, BackendService::new(backend.ip, port(backend.ip))))
+            .map(|(_, backend)| (protocol, BackendService::new(backend.id, port(backend.id))))
             .collect()
     }
 
@@ -426,27 +427,29 @@ impl Worker {
     /// Names backends to which all clients seem to be one.
     fn tell_trust(&self) {
         let mut trust: BTreeMap<BackendId, Trust> = BTreeMap::new();
-        for ((ip, _), known) in &self.known {
+        for ((backend, _), known) in &self.known {
             let Some(offered) = &known.offered else {
                 continue;
             };
-            let all = trust.entry(*ip).or_default();
+            let all = trust.entry(*backend).or_default();
             *all = match (*all, offered.trust) {
                 (Trust::No, _) | (_, Trust::No) => Trust::No,
                 (known, Trust::Unknown) => known,
                 (_, now) => now,
             };
-            let was = self.registry.counts.trust().get(ip).copied();
+            let was = self.registry.counts.trust().get(backend).copied();
             if let (Trust::No, Some(own)) = (offered.trust, known.own)
                 && was != Some(Trust::No)
             {
                 tracing::warn!(
-                    "backend {ip} does not trust this proxy: all clients share one address there, and one brute \
+                    "backend {backend} does not trust this proxy: all clients share one address there, and one brute \
                      force attack delays everybody. Add to its Dovecot: login_trusted_networks = {own}"
                 );
             }
         }
-        let own = |((ip, _), known): (&(BackendId, u16), &ProbedBackend)| Some((*ip, known.own?));
+        let own = |((backend, _), known): (&(BackendId, u16), &ProbedBackend)| {
+            Some((*backend, known.own?))
+        };
         let own = self.known.iter().filter_map(own).collect();
         if trust != self.registry.counts.trust() {
             let count = |is: Trust| trust.values().filter(|it| **it == is).count();

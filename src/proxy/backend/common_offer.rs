@@ -73,14 +73,14 @@ impl TagOffers {
             .iter()
             .flatten()
             .filter(|_| group.1.is_empty());
-        let tags = BTreeMap::from_iter(backends.clone().map(|it| (it.ip, it.shown.tag)));
+        let tags = BTreeMap::from_iter(backends.clone().map(|it| (it.id, it.shown.tag)));
         let mut heard: BTreeMap<TagId, Vec<Common>> = BTreeMap::new();
-        for (ip, offer) in answers {
-            let tag = tags.get(&ip).copied().unwrap_or_default();
+        for (backend, offer) in answers {
+            let tag = tags.get(&backend).copied().unwrap_or_default();
             heard.entry(tag).or_default().push(offer);
         }
         // A tag that was emptied gets nobody any more.
-        let wanted = backends.filter(|it| it.shown.vhosts > 0 || it.shown.down);
+        let wanted = backends.filter(|it| it.shown.weight > 0 || it.shown.down);
         let mut absent = BTreeSet::from_iter(wanted.map(|it| it.shown.tag));
         absent.retain(|it| !heard.contains_key(it));
         let last = self.last.entry(group.clone()).or_default();

@@ -12,17 +12,15 @@ use rustls::pki_types::CertificateDer;
 use homing_core::locators::Locators;
 use homing_core::snapshot::Snapshot;
 use homing_mail::check::Route;
-use homing_net::sandbox::run_unconfined;
-use homing_net::trust::certificates;
+use homing_os::sandbox::run_unconfined;
 use homing_settings::mail::{administers_backends, serves_mail};
 use homing_settings::{BackendTls, Config};
+use homing_tls::trust::certificates;
 
 use super::tls_choice::tls_mode;
+use homing_dial::backend::{DialPlan, Dialer, ProxyHeader, SourceAddresses, TlsPlan, UpstreamTls};
+use homing_dial::files::{Mark, SetupError, mark, tls_client};
 use homing_mail::origin::Origin;
-use homing_shared::backend::{
-    DialPlan, Dialer, ProxyHeader, SourceAddresses, TlsPlan, UpstreamTls,
-};
-use homing_shared::files::{Mark, SetupError, mark, tls_client};
 use homing_user_table::permit::Permit;
 use homing_wire::identity::BackendId;
 use homing_wire::identity::BackendService;
@@ -170,12 +168,12 @@ impl BackendLink {
             return None;
         }
         let mut backends = snapshot.backends.iter().flatten();
-        let tag = backends.find(|listed| listed.ip == backend)?.shown.tag;
+        let tag = backends.find(|listed| listed.id == backend)?.shown.tag;
         let (name, _) = snapshot.tags.iter().find(|(_, id)| **id == tag)?;
         self.tags.get(name)
     }
 
-    /// The link by which a backend of the director is reached.
+    /// The link by which a backend of the proxy is reached.
     pub(crate) fn to(&self, backend: BackendId, snapshot: &Snapshot) -> &BackendLink {
         self.own(backend, snapshot).map_or(self, Arc::as_ref)
     }
@@ -256,7 +254,7 @@ impl BackendLink {
         Arc::clone(&self.client)
     }
 
-    /// The name that a backend of the director must have in its certificate. `host`: its own, if it has one.
+    /// The name that a backend of the proxy must have in its certificate. `host`: its own, if it has one.
     pub(crate) fn name(&self, host: Option<Box<str>>) -> Option<Box<str>> {
         let common = self.config.mail_backend_tls_name.as_deref().map(Box::from);
         common.or(host)

@@ -1,4 +1,4 @@
-//! The proxy's side towards the backends. [`homing_shared::backend`] opens the connections.
+//! The proxy's side towards the backends. [`homing_dial::backend`] opens the connections.
 //!
 //! | module | what it does |
 //! |---|---|

@@ -38,7 +38,7 @@ pub(crate) struct ListenerSpec {
     pub local: Option<SocketAddr>,
     /// TLS begins with the first byte.
     pub implicit_tls: bool,
-    /// Its own backends; `None`: those of the director.
+    /// Its own backends; `None`: those of the proxy.
     pub pool: Option<Arc<Pool>>,
     /// Whether load balancers name their clients there.
     pub haproxy: Haproxy,
@@ -52,7 +52,7 @@ pub(crate) struct ListenerSpec {
     pub auth_headers: Vec<String>,
 }
 
-/// Backends that must offer the same: a protocol's, and which ones if they are not the director's. Those are named
+/// Backends that must offer the same: a protocol's, and which ones if they are not the proxy's. Those are named
 /// by their addresses at the start, so a group outlasts a change in DNS.
 pub(crate) type Group = (Protocol, Vec<BackendService>);
 
@@ -118,8 +118,8 @@ impl Pool {
     }
 
     /// The name by which an address was configured.
-    pub fn host_name(&self, ip: BackendId) -> Option<Box<str>> {
-        let found = self.present().find(|it| it.address.id() == ip)?;
+    pub fn host_name(&self, backend: BackendId) -> Option<Box<str>> {
+        let found = self.present().find(|it| it.address.id() == backend)?;
         found.name.map(Box::from)
     }
 

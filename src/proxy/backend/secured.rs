@@ -14,12 +14,12 @@ use arc_swap::ArcSwap;
 use crossbeam::channel::bounded;
 use homing_core::Mono;
 use homing_mail::dialogue::backend::StartTls;
-use homing_net::sandbox;
-use homing_net::threads::{self, Cpus};
+use homing_os::sandbox;
+use homing_os::threads::{self, Cpus};
 use homing_settings::{Config, SharedConfig};
 use parking_lot::Mutex;
 
-use homing_shared::files::kept_file;
+use homing_dial::files::kept_file;
 use homing_wire::identity::BackendId;
 use homing_wire::identity::BackendService;
 

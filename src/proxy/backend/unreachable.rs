@@ -12,11 +12,11 @@ use arc_swap::ArcSwap;
 use homing_core::Mono;
 use homing_core::locators::Locators;
 use homing_mail::health_check::{HealthDialogue, Protocol};
-use homing_net::clock;
+use homing_os::clock;
 use parking_lot::Mutex;
 
 use crate::backend::link::BackendLink;
-use homing_shared::backend::{DialPlan, UpstreamError, inquire_all};
+use homing_dial::backend::{DialPlan, UpstreamError, inquire_all};
 use homing_wire::identity::BackendId;
 use homing_wire::identity::BackendService;
 

@@ -181,11 +181,11 @@ impl Forecast<'_> {
             .settings
             .director_mail_servers
             .iter()
-            .filter(|it| it.vhosts > 0)
+            .filter(|it| it.weight > 0)
         {
             tags.entry(&backend.tag)
                 .or_default()
-                .push(backend.vhosts.into());
+                .push(backend.weight.into());
         }
         let all: u64 = tags.values().flatten().sum();
         let busiest = |mut weights: Vec<u64>| {
@@ -232,7 +232,7 @@ impl Forecast<'_> {
 
 #[cfg(test)]
 mod tests {
-    use homing_settings::MailServer;
+    use homing_settings::ConfiguredBackend;
 
     use super::*;
 
@@ -254,11 +254,11 @@ mod tests {
     };
 
     fn with_backends(backends: &[(&str, u32)]) -> Config {
-        let backend = |(number, &(tag, vhosts)): (u8, &(&str, u32))| MailServer {
-            ip: [10, 2, 0, number].into(),
+        let backend = |(number, &(tag, weight)): (u8, &(&str, u32))| ConfiguredBackend {
+            id: [10, 2, 0, number].into(),
             name: None,
             tag: tag.to_owned(),
-            vhosts,
+            weight,
         };
         Config {
             director_mail_servers: (1..).zip(backends).map(backend).collect(),

@@ -2,8 +2,9 @@
 
 use std::mem::replace;
 
-use homing_net::driver::Driver;
-use homing_net::{Stream, tcp};
+use homing_os::driver::Driver;
+use homing_os::tcp;
+use homing_tls::Stream;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::budget::{Budget, Charge, DEEP_COST, NARROW_COST, WIDE_COST};

@@ -4,8 +4,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use homing_net::Stream;
-use homing_net::driver::Driver;
+use homing_os::driver::Driver;
+use homing_tls::Stream;
 
 use super::buffers::Buffers;
 use crate::backend::unreachable::is_silence;

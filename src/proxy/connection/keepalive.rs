@@ -9,7 +9,7 @@ use std::ops::RangeInclusive;
 use std::os::fd::{AsRawFd, BorrowedFd};
 use std::time::Duration;
 
-use homing_net::driver::IdleLimit;
+use homing_os::driver::IdleLimit;
 use socket2::{SockRef, TcpKeepalive};
 
 /// A connection ends when its peer has answered neither data nor a probe for this long.

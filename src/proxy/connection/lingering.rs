@@ -4,10 +4,11 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use homing_core::Mono;
-use homing_net::clock::nanos;
-use homing_net::driver::Driver;
-use homing_net::io::unconfirmed;
-use homing_net::{Stream, tcp};
+use homing_os::clock::nanos;
+use homing_os::driver::Driver;
+use homing_os::io::unconfirmed;
+use homing_os::tcp;
+use homing_tls::Stream;
 
 /// How long a client that has no session may take for the last words.
 const LAST_WORDS: Duration = Duration::from_secs(30);

@@ -6,9 +6,9 @@ use std::ops::ControlFlow::{self, Break};
 
 use homing_core::Mono;
 use homing_mail::login_slots::WaitsFor;
-use homing_net::Stream;
-use homing_net::clock::nanos;
-use homing_net::driver::{Driver, Event};
+use homing_os::clock::nanos;
+use homing_os::driver::{Driver, Event};
+use homing_tls::Stream;
 
 use super::buffers::{Side, Sockets};
 use super::client_end::{BUSY_CHECK_INTERVAL, ClientEnd};

@@ -8,7 +8,7 @@ use ipnet::IpNet;
 
 use homing_core::bans::Bans;
 use homing_core::records::{RecordKind, Records};
-use homing_net::clock;
+use homing_os::clock;
 use homing_settings::SharedConfig;
 
 /// The bans that all mail threads read without a lock.

@@ -6,7 +6,7 @@ use std::path::Path;
 use nix::sys::resource::{Resource, getrlimit};
 use nix::unistd::{SysconfVar, sysconf};
 
-use homing_net::threads;
+use homing_os::threads;
 use homing_settings::Config;
 use homing_settings::mail::serves_only_mail;
 

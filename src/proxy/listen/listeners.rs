@@ -22,8 +22,8 @@ use crate::routed::{RoutedService, RoutedSpec};
 use crate::worker::link::{CommandQueue, ThreadCommand};
 use crate::worker::shutdown::Retirement;
 use homing_core::Mono;
-use homing_net::BACKLOG;
-use homing_net::clock;
+use homing_os::BACKLOG;
+use homing_os::clock;
 
 /// How long threads may take to learn about the end. A turn takes some milliseconds.
 const RETIRE_LIMIT: u64 = 2 * Mono::SECOND;

@@ -8,9 +8,9 @@ use parking_lot::Mutex;
 use crate::listen::listeners::Listeners;
 use crate::worker::shutdown::Retirement;
 use homing_core::Mono;
-use homing_net::clock;
+use homing_os::clock;
 use homing_wire::admin::{Presence, Reply};
-use homing_wire::carry_over::Leave;
+use homing_wire::upgrade_state::Leave;
 
 /// How operators reach the listeners.
 #[derive(Default)]
@@ -27,7 +27,7 @@ impl Maintenance {
         let _ = self.listeners.set(Arc::clone(listeners));
     }
 
-    /// Carries out an order. NOTFOUND: there is no mail proxy; TRYAGAIN: the log says why.
+    /// Carries out a command. NOTFOUND: there is no mail proxy; TRYAGAIN: the log says why.
     pub fn change(&self, order: Presence) -> Reply {
         let Some(listeners) = self.listeners.get() else {
             return Reply::NotFound;

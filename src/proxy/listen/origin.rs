@@ -8,7 +8,7 @@ use homing_mail::outbound::Word;
 use homing_mail::sasl::encode;
 use ipnet::IpNet;
 
-use homing_net::clock;
+use homing_os::clock;
 use homing_settings::Config;
 
 /// How many proxies may follow, as Dovecot says it.

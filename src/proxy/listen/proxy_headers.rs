@@ -16,7 +16,7 @@ use crate::config::Service;
 use crate::listen::origin::Peer;
 use crate::worker::token::Token;
 use homing_core::Mono;
-use homing_net::driver::{Driver, Sock};
+use homing_os::driver::{Driver, Sock};
 use homing_settings::Haproxy;
 
 /// Connections that may wait for their header. A load balancer sends it with its first packet.
@@ -84,7 +84,7 @@ impl Arrivals {
         }
         place.insert(Arrival {
             sock,
-            until: now.after(homing_net::clock::nanos(service.config.haproxy_timeout)),
+            until: now.after(homing_os::clock::nanos(service.config.haproxy_timeout)),
             service,
             addresses,
             is_partial,

@@ -3,13 +3,14 @@
 use std::io;
 use std::ops::ControlFlow;
 
-use homing_mail::log::BackendFailureKind;
-use homing_mail::session::{BackendManner, Destination};
-use homing_net::clock::nanos;
-use homing_net::{TlsErrorKind, TlsPeer, tcp};
-use homing_shared::backend::{
+use homing_dial::backend::{
     CONNECT_TIMEOUT, DialError, DialOptions, FENCED, Opening, ProxyHeader, UpstreamError,
 };
+use homing_mail::log::BackendFailureKind;
+use homing_mail::session::{BackendManner, Destination};
+use homing_os::clock::nanos;
+use homing_os::tcp;
+use homing_tls::{TlsErrorKind, TlsPeer};
 
 use super::backend_queue::BackendAdmission;
 use super::handshake::choose_records;

@@ -5,8 +5,8 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use homing_mail::Secret;
 use homing_mail::hello::{HelloProgress, newest_version};
 use homing_mail::log::elements;
-use homing_net::tcp::has_closed;
-use homing_net::{Tls, TlsError, client_identity};
+use homing_os::tcp::has_closed;
+use homing_tls::{Tls, TlsError, client_identity};
 use rustls::ServerConnection;
 
 use super::handshake::{Handshake, HandshakeFailure, choose_records};

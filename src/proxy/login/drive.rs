@@ -4,14 +4,15 @@ use std::io;
 use std::mem::take;
 use std::ops::ControlFlow::{self, Break, Continue};
 
+use homing_dial::backend::FENCED;
 use homing_mail::Secret;
 use homing_mail::check::{Request, Verdict};
 use homing_mail::log::{BackendFailureKind, elements};
 use homing_mail::session::Action;
-use homing_net::driver::Driver;
-use homing_net::{Stream, tcp};
-use homing_shared::backend::FENCED;
-use homing_wire::takeover::MailboxAnswer;
+use homing_os::driver::Driver;
+use homing_os::tcp;
+use homing_tls::Stream;
+use homing_wire::upgrade::MailboxAnswer;
 
 use super::handshake::{Handshake, HandshakeFailure};
 use super::password::Resumed;

@@ -4,8 +4,8 @@ use std::mem::take;
 
 use homing_mail::Secret;
 use homing_mail::hello::{HelloProgress, HelloScanner, MAX_HELLO_BYTES};
-use homing_net::{Stream, TlsError, TlsErrorKind, TlsPeer};
 use homing_settings::{CertificateDemand, Config, TlsRecords};
+use homing_tls::{Stream, TlsError, TlsErrorKind, TlsPeer};
 use homing_wire::tls::ClientCertificate;
 use homing_wire::wiping::append;
 

@@ -3,13 +3,13 @@
 
 use std::ops::ControlFlow;
 
+use homing_dial::backend::FENCED;
 use homing_mail::log::{BackendFailureKind, elements};
 use homing_mail::session::{Claim, Destination};
-use homing_net::tcp::has_closed;
-use homing_shared::backend::FENCED;
+use homing_os::tcp::has_closed;
 use homing_wire::home::{HomeFailure, HomeFault};
 use homing_wire::identity::BackendService;
-use homing_wire::takeover::PlaceAnswer;
+use homing_wire::upgrade::PlaceAnswer;
 
 use super::home::wanted;
 use super::route;

@@ -26,8 +26,8 @@ pub(super) fn place(
     now: Mono,
 ) -> UserBackend {
     let port = port(session, service);
-    let fixed = match session.route().and_then(|route| route.host) {
-        Some(host) => Some(placement.at(BackendService::new(host, port))),
+    let fixed = match session.route().and_then(|route| route.backend) {
+        Some(backend) => Some(placement.at(BackendService::new(backend, port))),
         None => match &service.pool {
             Some(pool) => pool.choose(now).map(|address| placement.at(address)),
             None => {
@@ -81,7 +81,7 @@ pub(super) fn own_link<'s>(
     backend: BackendId,
 ) -> Option<&'s BackendLink> {
     let is_pooled =
-        service.pool.is_some() && session.route().is_none_or(|route| route.host.is_none());
+        service.pool.is_some() && session.route().is_none_or(|route| route.backend.is_none());
     placement
         .own_link(&service.link, backend)
         .filter(|_| !is_pooled)
@@ -110,5 +110,5 @@ fn reached(
 
 /// Whether the auth service has said which backend it is, or the listener has its own: then the user is not placed.
 pub(super) fn is_fixed(session: &Session, service: &Service) -> bool {
-    service.pool.is_some() || session.route().is_some_and(|route| route.host.is_some())
+    service.pool.is_some() || session.route().is_some_and(|route| route.backend.is_some())
 }

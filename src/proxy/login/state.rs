@@ -6,12 +6,12 @@ use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
 use homing_core::{Mono, UserHash};
+use homing_dial::backend::Upstream;
 use homing_mail::login_slots::WaitsFor;
 use homing_mail::session::{Destination, Session};
-use homing_net::Stream;
-use homing_net::clock::nanos;
-use homing_net::driver::Driver;
-use homing_shared::backend::Upstream;
+use homing_os::clock::nanos;
+use homing_os::driver::Driver;
+use homing_tls::Stream;
 
 use super::backend_queue::BackendQueue;
 use super::handshake::{Handshake, before_handshake};

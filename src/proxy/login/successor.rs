@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use homing_wire::takeover::{MailboxAnswer, MailboxQuestion, PlaceQuestion};
+use homing_wire::upgrade::{MailboxAnswer, MailboxQuestion, PlaceQuestion};
 
 use crate::placement::home_gate::Wanted;
 use crate::registry::SessionGuard;

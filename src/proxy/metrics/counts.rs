@@ -212,13 +212,15 @@ impl Counts {
     /// How long logins at each backend take: from the password to its OK.
     pub fn times(&self) -> BTreeMap<BackendId, Took> {
         let times = self.times.entries();
-        let took = times.iter().filter_map(|(ip, it)| Some((*ip, it.took()?)));
+        let took = times
+            .iter()
+            .filter_map(|(backend, it)| Some((*backend, it.took()?)));
         took.collect()
     }
 
     /// Forgets backends that are no longer there.
     pub fn forget_times(&self, is_there: impl Fn(BackendId) -> bool) {
-        self.times.retain(|ip, _| is_there(ip));
+        self.times.retain(|backend, _| is_there(backend));
     }
 
     /// A client was refused or closed for lack of room.
@@ -309,12 +311,15 @@ impl Registry {
         self.counts.write_backends(out);
         self.counts.write_timeouts(out);
         write_reset_metrics(out);
-        let known = self.counts.trust().into_keys().map(|ip| (ip, 0));
+        let known = self.counts.trust().into_keys().map(|backend| (backend, 0));
         let waiting: BTreeMap<_, _> = known.chain(self.backend_turns.waiting()).collect();
         let help = "Logins that wait for their turn at the backend, because of mail_backend_max_logins or mail_backend_wait.";
         out.family("homing_mail_backend_logins_waiting", Kind::Gauge, help);
         let waiting = waiting.into_iter().take(BACKENDS_MAX);
-        out.samples("backend", waiting.map(|(ip, count)| (ip_text(ip), count)));
+        out.samples(
+            "backend",
+            waiting.map(|(backend, count)| (ip_text(backend), count)),
+        );
     }
 }
 
@@ -415,15 +420,18 @@ impl Counts {
         let help =
             "1 for each backend, with whether it trusts this proxy to forward client addresses.";
         out.family("homing_mail_backend_trust", Kind::Gauge, help);
-        for (ip, trust) in self.trust() {
-            out.sample(&[("backend", &ip_text(ip)), ("trust", trust.name())], true);
+        for (backend, trust) in self.trust() {
+            out.sample(
+                &[("backend", &ip_text(backend)), ("trust", trust.name())],
+                true,
+            );
         }
         let help = "Login time at the backend, from the password to its OK: the last login, and the 99th percentile.";
         out.family("homing_mail_backend_login_seconds", Kind::Gauge, help);
-        for (ip, took) in self.times().into_iter().take(BACKENDS_MAX) {
+        for (backend, took) in self.times().into_iter().take(BACKENDS_MAX) {
             for (of, micros) in [("last", took.last), ("p99", took.p99)] {
                 out.sample(
-                    &[("backend", &ip_text(ip)), ("of", of)],
+                    &[("backend", &ip_text(backend)), ("of", of)],
                     micros as f64 / 1e6,
                 );
             }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use homing_core::stats::{self, LONGEST_NANOS, LoginTimes};
 use homing_mail::Protocol;
-use homing_net::clock;
+use homing_os::clock;
 
 /// Each doubling of the time has 2^7 steps, as in [`stats::histogram`].
 const STEP_BITS: u32 = 7;

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use homing_core::times::{Times, Took};
-use homing_net::clock;
+use homing_os::clock;
 
 const KEPT: usize = 100;
 

@@ -6,7 +6,7 @@
 
 use homing_core::Mono;
 use homing_user_table::homes::Wake;
-use homing_wire::takeover::PlaceAnswer;
+use homing_wire::upgrade::PlaceAnswer;
 
 use super::home_gate::{Closed, HomeGate, Wanted};
 use super::{Placement, UserBackend};

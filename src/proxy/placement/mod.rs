@@ -19,13 +19,13 @@ use homing_core::kick_cause::{KickCause, KickedSession};
 use homing_core::snapshot::Snapshot;
 use homing_core::users::{Home, Verdict};
 use homing_core::{DelayReason, Mono, Refusal, TagId, UserHash, UserKey, Via};
-use homing_net::clock;
-use homing_shared::backend::Dialer;
+use homing_dial::backend::Dialer;
+use homing_os::clock;
 use homing_user_table::permit::{Lapse, Permit};
 use homing_user_table::{SnapshotCache, UserTable};
 use homing_wire::identity::BackendId;
 use homing_wire::identity::BackendService;
-use homing_wire::takeover::PlaceAnswer;
+use homing_wire::upgrade::PlaceAnswer;
 
 /// Sessions that end in a round because their mailboxes have other names or homes. All at once would hold up the others of
 /// their thread, and come back in a storm.
@@ -134,7 +134,7 @@ impl Placement {
     /// Whether an operator or the health checks have marked a backend as down.
     pub fn is_down(&mut self, backend: BackendId) -> bool {
         let mut backends = self.snapshot.load().backends.iter().flatten();
-        backends.any(|known| known.ip == backend && known.shown.down)
+        backends.any(|known| known.id == backend && known.shown.down)
     }
 
     /// A backend that was not chosen here.
@@ -229,7 +229,7 @@ impl Placement {
             user: session.hash,
             name: self.registry.sessions.naming().hash(&session.user),
             backend: key.map(|_| session.backend),
-            home: home.map(|it| it.ip),
+            home: home.map(|it| it.id),
             is_moving: known.is_some_and(|entry| entry.is_killing()),
         };
         self.registry.commands.lock().cause(kicked, snapshot, now)
@@ -278,7 +278,7 @@ impl Placement {
             };
         };
         if let Some(home) = snapshot.backend(entry.backend())
-            && home.ip != backend
+            && home.id != backend
         {
             return PlaceCheck::Elsewhere;
         }

@@ -2,7 +2,7 @@
 
 use homing_core::UserKey;
 use homing_core::snapshot::Snapshot;
-use homing_net::clock;
+use homing_os::clock;
 use homing_user_table::UserTable;
 use homing_wire::identity::BackendId;
 
@@ -14,10 +14,10 @@ pub(crate) fn has_left(
     backend: BackendId,
 ) -> bool {
     let known = table.peek(key, clock::wall(), snapshot);
-    // Not by `Home`, which waits while this director joins its ring.
+    // Not by `Home`, which waits while this proxy joins its ring.
     let slot = known
         .map(|entry| entry.backend())
         .or_else(|| snapshot.choose(key));
     let home = slot.and_then(|slot| snapshot.backend(slot));
-    known.is_some_and(|entry| entry.is_killing()) || home.is_some_and(|home| home.ip != backend)
+    known.is_some_and(|entry| entry.is_killing()) || home.is_some_and(|home| home.id != backend)
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicU32;
 use std::sync::atomic::Ordering::Relaxed;
 
 use ahash::RandomState;
-use homing_net::random;
+use homing_os::random;
 
 /// Keys that each shard of the index follows.
 const LEADERS: usize = 12;

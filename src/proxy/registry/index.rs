@@ -18,7 +18,7 @@ use homing_core::user_hash::Template;
 use homing_core::{Mono, UserHash};
 use homing_mail::name::Rules;
 use homing_mail::penalty::network;
-use homing_net::clock;
+use homing_os::clock;
 use homing_wire::identity::BackendId;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 
@@ -125,8 +125,8 @@ impl Shard {
     }
 
     /// The sessions of one backend, or those of each.
-    fn backends(&self, host: Option<BackendId>) -> impl Iterator<Item = &BTreeSet<Listed>> {
-        let bound = host.map_or(Bound::Unbounded, Bound::Included);
+    fn backends(&self, backend: Option<BackendId>) -> impl Iterator<Item = &BTreeSet<Listed>> {
+        let bound = backend.map_or(Bound::Unbounded, Bound::Included);
         self.by_backend
             .range((bound, bound))
             .map(|(_, all)| &all.listed)
@@ -380,11 +380,16 @@ impl SessionIndex {
     }
 
     /// The sessions at one backend, or at any, in no order.
-    pub fn at_backend(&self, host: Option<BackendId>) -> Vec<Arc<LiveSession>> {
+    pub fn at_backend(&self, backend: Option<BackendId>) -> Vec<Arc<LiveSession>> {
         let mut found = Vec::new();
         for shard in &self.shards {
             let shard = shard.lock();
-            found.extend(shard.backends(host).flatten().map(|it| Arc::clone(&it.0)));
+            found.extend(
+                shard
+                    .backends(backend)
+                    .flatten()
+                    .map(|it| Arc::clone(&it.0)),
+            );
         }
         found
     }
@@ -434,9 +439,13 @@ impl SessionIndex {
     }
 
     /// The sessions of a mailbox, or of all, at one backend, or at any. The oldest comes first.
-    pub fn find_for(&self, user: Option<&[u8]>, host: Option<BackendId>) -> Vec<Arc<LiveSession>> {
-        let mut found = user.map_or_else(|| self.at_backend(host), |user| self.of_name(user));
-        found.retain(|it| host.is_none_or(|host| it.about.backend == host));
+    pub fn find_for(
+        &self,
+        user: Option<&[u8]>,
+        backend: Option<BackendId>,
+    ) -> Vec<Arc<LiveSession>> {
+        let mut found = user.map_or_else(|| self.at_backend(backend), |user| self.of_name(user));
+        found.retain(|it| backend.is_none_or(|backend| it.about.backend == backend));
         found.sort_by_cached_key(|it| it.position.number);
         found
     }
@@ -453,7 +462,7 @@ impl SessionIndex {
     pub fn page(
         &self,
         user: Option<&[u8]>,
-        host: Option<BackendId>,
+        id: Option<BackendId>,
         after: &ListPosition,
         limit: usize,
     ) -> Vec<Arc<LiveSession>> {
@@ -468,13 +477,13 @@ impl SessionIndex {
             fits
         };
         if user.is_some() {
-            let found = self.find_for(user, host);
+            let found = self.find_for(user, id);
             let behind = found.iter().filter(|live| live.position > *after);
             behind.for_each(|live| _ = offer(live));
         } else {
             let behind = (Bound::Excluded(after), Bound::Unbounded);
             for shard in &self.shards {
-                for backend in shard.lock().backends(host) {
+                for backend in shard.lock().backends(id) {
                     backend
                         .range::<ListPosition, _>(behind)
                         .all(|it| offer(&it.0));

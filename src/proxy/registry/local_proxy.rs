@@ -1,4 +1,4 @@
-//! The registry as the director's threads see it.
+//! The registry as the proxy's threads see it.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -7,8 +7,8 @@ use homing_core::records::Records;
 use homing_core::ring::{Kick, LocalTask};
 use homing_core::snapshot::Snapshot;
 use homing_core::{Mono, UserHash};
-use homing_net::clock;
-use homing_shared::local_proxy::{KickedSessions, LocalProxy, ReturnCheck, SessionKicks};
+use homing_dial::local_proxy::{KickedSessions, LocalProxy, ReturnCheck, SessionKicks};
+use homing_os::clock;
 use homing_user_table::homes::{UserMap, Wake};
 use homing_wire::identity::BackendId;
 use homing_wire::ring::{LoginNews, MemberId, QuietTest};

@@ -30,7 +30,7 @@ use homing_core::ring::Kick;
 use homing_core::snapshot::Snapshot;
 use homing_core::{Mono, UserHash, UserKey};
 use homing_mail::name::Rules;
-use homing_net::clock;
+use homing_os::clock;
 use homing_user_table::UserTable;
 use homing_wire::identity::BackendId;
 use parking_lot::Mutex;

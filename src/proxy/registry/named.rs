@@ -43,7 +43,7 @@ impl Registry {
     pub fn placed_beside(&self, hash: UserHash, home: BackendId) -> Vec<Arc<LiveSession>> {
         let mut all = self.placed(hash, |snapshot| {
             let mut backends = snapshot.backends.iter().flatten();
-            Some(backends.find(|it| it.ip == home)?.shown.tag)
+            Some(backends.find(|it| it.id == home)?.shown.tag)
         });
         all.retain(|it| it.about.backend != home);
         all

@@ -2,7 +2,7 @@
 
 use homing_core::ring::GracePeriod;
 use homing_core::{Mono, UserHash};
-use homing_net::clock;
+use homing_os::clock;
 use homing_wire::ring::QuietTest;
 
 use super::expiring::ExpiringByUser;

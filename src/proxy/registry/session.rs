@@ -10,11 +10,11 @@ use homing_mail::Protocol;
 use homing_mail::name::Rules;
 use homing_mail::routed::RoutedProtocol;
 use homing_mail::scanner::Activity;
-use homing_net::clock::{self, nanos};
+use homing_os::clock::{self, nanos};
 use homing_wire::admin::MailSessionRow;
 use homing_wire::identity::BackendId;
 use homing_wire::identity::BackendService;
-use homing_wire::takeover::MailSession;
+use homing_wire::upgrade::MailSession;
 
 use super::owner::SessionOwner;
 
@@ -395,7 +395,7 @@ impl LiveSession {
     }
 
     /// For the process that has taken over.
-    pub(crate) fn to_takeover(&self) -> MailSession {
+    pub(crate) fn to_upgrade_record(&self) -> MailSession {
         let about = &self.about;
         MailSession {
             number: self.position.number,

@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use homing_core::ring::LocalTask;
 use homing_core::{Mono, UserHash};
 use homing_mail::routed::RoutedProtocol;
-use homing_net::clock;
+use homing_os::clock;
 
 use super::{Extras, Registry, SessionGuard, SessionInfo, SessionOwner};
 

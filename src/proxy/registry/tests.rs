@@ -5,7 +5,7 @@ use homing_core::user_hash::Template;
 use homing_mail::Protocol;
 use homing_mail::routed::RoutedProtocol;
 use homing_mail::scanner::Activity;
-use homing_net::mailbox::Mailbox;
+use homing_os::mailbox::Mailbox;
 use homing_user_table::homes::{MapResult, UserMap};
 
 use super::index::SHARDS;
@@ -229,12 +229,12 @@ fn the_pages_are_the_list_whatever_ends_meanwhile() {
             clock::mono(),
         )
     };
-    let host = BackendId::from([10, 0, 0, 3]);
+    let backend = BackendId::from([10, 0, 0, 3]);
     let ann = Some(&b"ann"[..]);
     for (whose, count) in [
         ((None, None), 100),
-        ((None, Some(host)), 20),
-        ((ann, Some(host)), 10),
+        ((None, Some(backend)), 20),
+        ((ann, Some(backend)), 10),
     ] {
         for limit in [1, 7, 100] {
             let mut alive: Vec<_> = (0..100).map(enter).collect();

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use homing_net::clock::nanos;
-use homing_net::{Stream, tcp};
+use homing_os::clock::nanos;
+use homing_os::tcp;
+use homing_tls::Stream;
 
 use crate::connection::keepalive::{SEND_LIMIT, keep_alive, probe_window};
 use crate::connection::lingering::untaken;

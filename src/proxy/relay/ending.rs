@@ -10,8 +10,9 @@ use homing_core::Mono;
 use homing_mail::Secret;
 use homing_mail::log::named;
 use homing_mail::scanner::{Activity, Outstanding, Violation};
-use homing_net::clock::nanos;
-use homing_net::{Stream, tcp};
+use homing_os::clock::nanos;
+use homing_os::tcp;
+use homing_tls::Stream;
 
 use super::session::{BackendClose, ClientFlow, Relay, RelayEnd};
 use crate::backend::closing::{EndedConnection, ResetReason, reset};

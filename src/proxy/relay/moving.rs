@@ -9,9 +9,9 @@ use homing_core::Mono;
 use homing_mail::Secret;
 use homing_mail::sasl::{Mechanism, Passed};
 use homing_mail::scanner::{Scanner, SessionProbe};
-use homing_net::Stream;
-use homing_net::driver::{Detached, Driver};
-use homing_wire::takeover::{Fault, Kind, decode, encode};
+use homing_os::driver::{Detached, Driver};
+use homing_tls::Stream;
+use homing_wire::upgrade::{Fault, Kind, decode, encode};
 use serde::{Deserialize, Serialize};
 
 use super::delivery::DeliveryWatch;
@@ -23,7 +23,7 @@ use crate::upgrade::Parcel;
 use crate::worker::context::SessionContext;
 use crate::worker::token::Token;
 
-/// [`homing_wire::takeover::SESSION_FORMAT`] goes up with any change of this, of [`Scanner`] or of [`Stream::export`].
+/// [`homing_wire::upgrade::SESSION_FORMAT`] goes up with any change of this, of [`Scanner`] or of [`Stream::export`].
 #[derive(Serialize, Deserialize)]
 struct MovedSession<'a> {
     /// The client's, and the backend's.
@@ -247,7 +247,7 @@ fn a_session_of_format_1_goes_on_within_its_literal() {
         (client.unsent, moved.typed),
         (&b"Subj"[..], Some(&b"Ann"[..]))
     );
-    assert!(Stream::import(homing_net::driver::Sock(0), backend.stream).is_ok());
+    assert!(Stream::import(homing_os::driver::Sock(0), backend.stream).is_ok());
     assert_eq!(
         (mechanism(moved.mechanism).name(), moved.width),
         ("CRAM-MD5", Width::Wide)

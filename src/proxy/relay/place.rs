@@ -4,8 +4,8 @@ use std::mem::replace;
 use std::ops::ControlFlow::{self, Continue};
 
 use homing_core::Mono;
-use homing_net::clock;
-use homing_net::metrics::Counter;
+use homing_os::clock;
+use homing_os::metrics::Counter;
 
 use super::session::{PlaceState, Relay, RelayEnd};
 use crate::placement::PlaceCheck;

@@ -10,9 +10,9 @@ use homing_mail::Secret;
 use homing_mail::log::Who;
 use homing_mail::sasl::Mechanism;
 use homing_mail::scanner::{Scanner, SessionProbe};
-use homing_net::Stream;
-use homing_net::clock::{self, nanos};
-use homing_net::driver::Driver;
+use homing_os::clock::{self, nanos};
+use homing_os::driver::Driver;
+use homing_tls::Stream;
 
 use super::delivery::{DeliveryWatch, LASTING};
 use crate::connection::buffers::Sockets;

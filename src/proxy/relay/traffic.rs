@@ -5,7 +5,7 @@ use std::ops::ControlFlow::{self, Continue};
 
 use homing_core::Mono;
 use homing_mail::Secret;
-use homing_net::driver::Driver;
+use homing_os::driver::Driver;
 
 use super::observation::trace_bytes;
 use super::session::{ClientFlow, Relay, RelayEnd};

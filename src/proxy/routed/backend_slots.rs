@@ -118,8 +118,8 @@ impl BackendSlots {
         out.family("homing_lmtp_backend_connections", Kind::Gauge, help);
         let loads = self.loads.lock();
         let busy = loads.iter().filter(|(_, load)| load.count > 0);
-        for (ip, load) in busy.take(BACKENDS_MAX) {
-            out.sample(&[("backend", &ip_text(*ip))], load.count);
+        for (backend, load) in busy.take(BACKENDS_MAX) {
+            out.sample(&[("backend", &ip_text(*backend))], load.count);
         }
     }
 }

@@ -12,8 +12,9 @@ use homing_mail::outbound::Word;
 use homing_mail::routed::{
     Action, Context, Dialogue, Event, HoldId, Peer, Reading, RoutedProtocol, UpstreamId,
 };
-use homing_net::driver::{self, Driver};
-use homing_net::{Stream, Tls, TlsError, TlsPeer, clock, tcp};
+use homing_os::driver::{self, Driver};
+use homing_os::{clock, tcp};
+use homing_tls::{Stream, Tls, TlsError, TlsPeer};
 use rustls::ServerConnection;
 
 use super::context::RoutedContext;

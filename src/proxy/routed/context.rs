@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use homing_core::Mono;
 use homing_mail::routed::UpstreamId;
-use homing_net::driver::Driver;
+use homing_os::driver::Driver;
 use slab::Slab;
 
 use super::passdb::Passdb;

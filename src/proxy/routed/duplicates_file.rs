@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crossbeam::channel::bounded;
-use homing_net::sandbox;
-use homing_net::threads::{self, Cpus};
+use homing_os::sandbox;
+use homing_os::threads::{self, Cpus};
 use homing_settings::Config;
 
 use crate::config::tls_list;

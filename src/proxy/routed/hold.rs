@@ -8,7 +8,7 @@ use homing_core::{Mono, UserKey};
 use homing_mail::dovecot::passdb::Found;
 use homing_mail::name::Rules;
 use homing_mail::routed::{FailureSource, Target, Wanted};
-use homing_net::clock::nanos;
+use homing_os::clock::nanos;
 use homing_wire::home::HomeFault;
 use homing_wire::identity::BackendService;
 

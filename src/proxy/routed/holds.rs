@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use homing_core::failures::Failure;
 use homing_core::{UserKey, Via};
+use homing_dial::backend::FENCED;
 use homing_mail::check::Route;
 use homing_mail::dialogue::backend::StartTls;
 use homing_mail::dovecot::passdb::Found;
@@ -14,12 +15,11 @@ use homing_mail::routed::{
     Event, FailureSource, HoldId, Outcome, Place, RoutedProtocol, Target, Unplaced, Wanted,
 };
 use homing_mail::session::{Claim, Destination};
-use homing_net::clock::nanos;
-use homing_shared::backend::FENCED;
+use homing_os::clock::nanos;
 use homing_user_table::homes::MIGRATION_WAIT;
 use homing_wire::identity::BackendId;
 use homing_wire::identity::BackendService;
-use homing_wire::takeover::PlaceAnswer;
+use homing_wire::upgrade::PlaceAnswer;
 
 use super::client::Client;
 use super::context::RoutedContext;
@@ -100,7 +100,7 @@ impl Client {
                 if self.service.spec.protocol == RoutedProtocol::QuotaStatus {
                     // Its port and its TLS are those of LMTP.
                     found.route = Route {
-                        host: found.route.host,
+                        backend: found.route.backend,
                         source: found.route.source,
                         ..Route::default()
                     };
@@ -192,7 +192,7 @@ impl Client {
         let wanted = home_gate::Wanted {
             mailbox: &mailbox,
             tag: &found.tag,
-            is_fixed: found.route.host.is_some(),
+            is_fixed: found.route.backend.is_some(),
         };
         let thread = env.link;
         let wake = || thread.waker(Token::RoutedClient(self.key));
@@ -200,8 +200,8 @@ impl Client {
             .pass(wanted, wake, env.placement, env.now)
             .map_err(unplaced)?
             .into();
-        let (key, backend) = match found.route.host {
-            Some(host) => (None, host),
+        let (key, backend) = match found.route.backend {
+            Some(id) => (None, id),
             None => {
                 let key = env.placement.identity(&tag, hash);
                 (key, home(key, env)?)

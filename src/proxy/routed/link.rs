@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use homing_core::Mono;
+use homing_dial::backend::Upstream;
 use homing_mail::Secret;
-use homing_net::clock::nanos;
-use homing_net::driver::{Driver, Sock};
-use homing_shared::backend::Upstream;
+use homing_os::clock::nanos;
+use homing_os::driver::{Driver, Sock};
 use homing_wire::identity::BackendService;
 use homing_wire::traffic::TrafficCounts;
 

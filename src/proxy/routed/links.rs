@@ -3,13 +3,14 @@
 use std::io;
 use std::os::fd::BorrowedFd;
 
+use homing_dial::backend::{CONNECT_TIMEOUT, DialError, DialOptions, FENCED, Opening, TlsPlan};
 use homing_mail::check::Route;
 use homing_mail::routed::{
     Event, HoldId, Peer, RoutedProtocol, Target, UpstreamFailure, UpstreamId,
 };
-use homing_net::clock::nanos;
-use homing_net::{TlsPeer, driver, tcp};
-use homing_shared::backend::{CONNECT_TIMEOUT, DialError, DialOptions, FENCED, Opening, TlsPlan};
+use homing_os::clock::nanos;
+use homing_os::{driver, tcp};
+use homing_tls::TlsPeer;
 use homing_wire::identity::BackendId;
 use homing_wire::identity::BackendService;
 
@@ -62,7 +63,7 @@ impl Client {
             .filter(|backend| !backend.shown.down);
         let route = Route::default();
         let targets = in_service
-            .map(|backend| self.target(backend.ip, &route, env))
+            .map(|backend| self.target(backend.id, &route, env))
             .collect();
         self.tell(Event::Backends(targets), env);
     }

@@ -42,7 +42,7 @@ use std::sync::Arc;
 
 use homing_core::Mono;
 use homing_mail::routed::{Event, RoutedProtocol};
-use homing_net::driver;
+use homing_os::driver;
 use homing_wire::identity::BackendId;
 use slab::Slab;
 

@@ -1,7 +1,7 @@
 //! What operators see of deliveries and commands: their traffic, the last deliveries, and traces.
 
 use homing_mail::routed::{Outcome, RoutedProtocol};
-use homing_net::clock;
+use homing_os::clock;
 use homing_wire::identity::{BackendId, BackendService};
 use homing_wire::trace::{TraceSource, TraceStep};
 use homing_wire::traffic::{DeliveryRow, TrafficCounts};

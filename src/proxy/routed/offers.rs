@@ -7,11 +7,11 @@ use std::time::Duration;
 use homing_core::Mono;
 use homing_core::snapshot::Snapshot;
 use homing_mail::lmtp::Utf8Probe;
-use homing_net::clock;
+use homing_os::clock;
 
 use crate::backend::link::Caller;
 use crate::listen::listeners::Listeners;
-use homing_shared::backend::inquire_all;
+use homing_dial::backend::inquire_all;
 use homing_wire::identity::BackendId;
 use homing_wire::identity::BackendService;
 
@@ -35,22 +35,22 @@ impl Utf8Offers {
             .iter()
             .flatten()
             .filter(|it| !it.shown.down);
-        let known = |ip| (ip, self.0.get(&ip).copied().unwrap_or_default());
-        self.0 = in_service.map(|it| known(it.ip)).collect();
+        let known = |backend| (backend, self.0.get(&backend).copied().unwrap_or_default());
+        self.0 = in_service.map(|it| known(it.id)).collect();
         let (now, link) = (clock::mono(), listeners.link());
         let due = self.0.iter_mut().filter(|(_, (_, next))| now >= *next);
         let due: Vec<_> = due.take(AT_ONCE).collect();
         if !due.is_empty() {
-            let route = |ip| {
-                let link = link.to(ip, snapshot);
-                let address = BackendService::new(ip, link.config().lmtp_backend_port);
+            let route = |backend| {
+                let link = link.to(backend, snapshot);
+                let address = BackendService::new(backend, link.config().lmtp_backend_port);
                 link.plan(address, Caller::Homing, || {
-                    link.name(snapshot.host_name(ip))
+                    link.name(snapshot.host_name(backend))
                 })
             };
             let probes = due
                 .iter()
-                .map(|(ip, _)| (Utf8Probe::default(), route(**ip)));
+                .map(|(backend, _)| (Utf8Probe::default(), route(**backend)));
             let answers = inquire_all(probes, link.inquiry_dialer(&snapshot.locators), timeout);
             for ((_, known), answer) in due.into_iter().zip(answers.unwrap_or_default()) {
                 let next = now.after(INTERVALS[usize::from(answer.is_err())]);

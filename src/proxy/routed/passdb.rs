@@ -9,9 +9,9 @@ use homing_mail::Secret;
 use homing_mail::dovecot::passdb::{self, Found, HANDSHAKE};
 use homing_mail::origin::Origin;
 use homing_mail::routed::{HoldId, Unplaced};
-use homing_net::clock::nanos;
-use homing_net::driver::{Driver, Event, Sock};
-use homing_net::io::UnixAddress;
+use homing_os::clock::nanos;
+use homing_os::driver::{Driver, Event, Sock};
+use homing_os::io::UnixAddress;
 use homing_wire::auth::MAX_LINE;
 use homing_wire::line::Splitter;
 

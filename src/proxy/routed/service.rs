@@ -8,10 +8,10 @@ use homing_mail::lmtp::{self, BackendTimeout, Lmtp};
 use homing_mail::name::Rules;
 use homing_mail::quota_status::QuotaStatusDialogue;
 use homing_mail::routed::{Dialogue, RoutedProtocol};
-use homing_net::io::UnixAddress;
-use homing_net::key_exchange::ServerConfigs;
+use homing_os::io::UnixAddress;
 use homing_settings::Config;
 use homing_settings::mail_auth::MailAuth;
+use homing_tls::key_exchange::ServerConfigs;
 use ipnet::IpNet;
 
 use crate::backend::link::BackendLink;

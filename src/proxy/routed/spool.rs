@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::mem::take;
 
 use homing_mail::routed::{Event, SpoolError, UpstreamId};
-use homing_net::tcp;
+use homing_os::tcp;
 
 use super::client::{Client, MAX_WAITING};
 use super::context::RoutedContext;

@@ -17,7 +17,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use crossbeam::channel::{Receiver, Sender, bounded, unbounded};
 use homing_mail::routed::{RoutedProtocol, SpoolError, UpstreamId};
-use homing_net::sandbox::{self, Files};
+use homing_os::sandbox::{self, Files};
 use homing_settings::Config;
 
 use crate::worker::link::{CommandQueue, ThreadCommand, ThreadLink};
@@ -228,7 +228,7 @@ fn unnamed_file(directory: &Path) -> io::Result<File> {
     {
         // NFS and some overlays have no O_TMPFILE.
         Err(error) if error.raw_os_error() == Some(libc::EOPNOTSUPP) => {
-            let path = directory.join(format!("homing-{:016x}", homing_net::random::seed()));
+            let path = directory.join(format!("homing-{:016x}", homing_os::random::seed()));
             let file = options.create_new(true).open(&path)?;
             std::fs::remove_file(path).map(|()| file)
         }

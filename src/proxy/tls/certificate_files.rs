@@ -7,12 +7,12 @@ use homing_mail::Secret;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroize;
 
-use homing_net::chain::{Chain, ChainError};
-use homing_net::pem::FormatError;
-use homing_net::trust::{self, TrustFileError};
+pub use homing_dial::files::Mark;
+use homing_dial::files::mark;
 use homing_settings::Certificate;
-pub use homing_shared::files::Mark;
-use homing_shared::files::mark;
+use homing_tls::chain::{Chain, ChainError};
+use homing_tls::pem::FormatError;
+use homing_tls::trust::{self, TrustFileError};
 
 /// Most certificates that a pattern may find.
 const MAX_FOUND: usize = 10_000;
@@ -130,7 +130,7 @@ pub fn missing<'p>(pairs: &'p [Certificate], contents: &[Content]) -> Vec<&'p Ce
 
 /// For another process.
 pub fn encode(contents: &[Content]) -> Secret {
-    homing_wire::takeover::encode(&contents)
+    homing_wire::upgrade::encode(&contents)
 }
 
 /// What [`encode`] has made. `None`: it is something else.

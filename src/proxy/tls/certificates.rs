@@ -14,10 +14,11 @@ use crate::tls::certificate_files::{CertificateFileError, Content, star};
 use crate::tls::certificate_set::{CertificateSet, date};
 use homing_core::Wall;
 use homing_core::availability::CertificateWarning;
-use homing_net::chain::CertificateFacts;
-use homing_net::{clock, trust};
+use homing_dial::files::kept_file;
+use homing_os::clock;
 use homing_settings::Certificate;
-use homing_shared::files::kept_file;
+use homing_tls::chain::CertificateFacts;
+use homing_tls::trust;
 
 /// Where Debian, Red Hat and SUSE keep the CAs that the system trusts.
 const ROOT_BUNDLES: [&str; 3] = [

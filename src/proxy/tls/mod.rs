@@ -20,8 +20,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use homing_mail::hello::{groups, is_of_wolfssl};
-use homing_net::key_exchange::{ServerConfigs, allowed_by};
 use homing_settings::{Config, SslOptions};
+use homing_tls::key_exchange::{ServerConfigs, allowed_by};
 use homing_wire::tls::TlsPolicy;
 use rustls::{ServerConfig, SignatureAlgorithm};
 

@@ -5,14 +5,15 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
-use homing_net::{clock, pem};
+use homing_os::clock;
 use homing_settings::Certificate;
+use homing_tls::pem;
 use rustls::pki_types::ServerName;
 use zeroize::Zeroizing;
 
 use crate::tls::certificate_files::Content;
 use crate::tls::certificate_set::CertificateSet;
-use homing_shared::files::kept_file;
+use homing_dial::files::kept_file;
 
 /// A certificate and its key.
 pub(crate) type Pem = Zeroizing<String>;

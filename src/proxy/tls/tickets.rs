@@ -14,13 +14,13 @@ use aws_lc_rs::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce};
 use aws_lc_rs::hkdf::{HKDF_SHA256, Salt};
 use aws_lc_rs::rand;
 use homing_mail::Secret;
-use homing_net::clock;
-use homing_net::trust::read_secret;
+use homing_os::clock;
 use homing_settings::Config;
 use homing_settings::mail::serves_mail;
-use homing_wire::carry_over::{self, TicketSecret};
+use homing_tls::trust::read_secret;
 use homing_wire::secret_file;
 use homing_wire::tls::TlsPolicy;
+use homing_wire::upgrade_state::{self, TicketSecret};
 use parking_lot::Mutex;
 use rustls::server::ProducesTickets;
 
@@ -182,7 +182,7 @@ impl TicketKeys {
         let secrets = self.secrets.load();
         let random = secrets.random.iter();
         let random = random.map(|(&period, secret)| TicketSecret { period, secret });
-        carry_over::write(&random.collect::<Vec<_>>(), payload);
+        upgrade_state::write(&random.collect::<Vec<_>>(), payload);
     }
 
     fn expire_at(&self, now: u64) {

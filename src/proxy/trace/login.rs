@@ -5,7 +5,7 @@ use std::mem::take;
 use homing_core::Mono;
 use homing_mail::Protocol;
 use homing_mail::trace::Tracer;
-use homing_net::clock;
+use homing_os::clock;
 use homing_wire::trace::TraceStep;
 
 use super::traces::{TracedConnection, Traces};

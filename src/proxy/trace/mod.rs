@@ -16,9 +16,9 @@ mod traces;
 pub(crate) use login::LoginTrace;
 pub(crate) use session::SessionTrace;
 pub(crate) use traces::TracedConnection;
-pub use traces::{MAX_DURATION, TooManyTraces, TraceBatch, TraceOrder, Traces};
+pub use traces::{MAX_DURATION, TooManyTraces, TraceBatch, TraceCommand, Traces};
 
-use homing_net::clock;
+use homing_os::clock;
 
 use crate::registry::{Registry, SessionOwner};
 use crate::worker::link::ThreadCommand;
@@ -33,12 +33,16 @@ impl Registry {
     ///
     /// # Errors
     /// It is a new one, and there is no room for it.
-    pub fn read_trace(&self, order: &TraceOrder) -> Result<TraceBatch, TooManyTraces> {
-        let mailbox = self.sessions.naming().rules.mailbox(order.user.as_bytes());
-        let batch = self.traces.read(order, mailbox, clock::mono())?;
+    pub fn read_trace(&self, command: &TraceCommand) -> Result<TraceBatch, TooManyTraces> {
+        let mailbox = self
+            .sessions
+            .naming()
+            .rules
+            .mailbox(command.user.as_bytes());
+        let batch = self.traces.read(command, mailbox, clock::mono())?;
         for live in self
             .sessions
-            .of_name(order.user.as_bytes())
+            .of_name(command.user.as_bytes())
             .iter()
             .take(MAX_SESSIONS)
         {

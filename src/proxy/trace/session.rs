@@ -5,7 +5,7 @@ use std::sync::Arc;
 use homing_core::Mono;
 use homing_mail::scanner::Scanner;
 use homing_mail::trace::Tracer;
-use homing_net::clock;
+use homing_os::clock;
 use homing_wire::trace::{TraceSource, TraceStep};
 
 use super::traces::{TracedConnection, Traces};

@@ -8,7 +8,7 @@ use std::time::Duration;
 use homing_core::Mono;
 use homing_core::log_limit::AUDIT;
 use homing_mail::log::shown;
-use homing_net::clock::nanos;
+use homing_os::clock::nanos;
 use homing_wire::identity::BackendId;
 use homing_wire::trace::{TraceLine, TraceStep};
 use parking_lot::Mutex;
@@ -24,7 +24,7 @@ const MAX_LINES: usize = 500;
 
 /// What an operator has asked for.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TraceOrder {
+pub struct TraceCommand {
     /// Random, and the same at all proxies.
     pub id: u64,
     /// As it was typed.
@@ -63,7 +63,7 @@ pub(crate) struct TracedConnection {
 
 #[derive(Debug)]
 struct Trace {
-    order: TraceOrder,
+    command: TraceCommand,
     mailbox: Vec<u8>,
     began: Mono,
     ends: Mono,
@@ -92,11 +92,11 @@ impl Traces {
     }
 
     /// The order of a trace that has not ended.
-    pub fn order(&self, id: u64, now: Mono) -> Option<TraceOrder> {
+    pub fn order(&self, id: u64, now: Mono) -> Option<TraceCommand> {
         let all = self.all.lock();
         all.iter()
-            .find(|trace| trace.order.id == id && now < trace.ends)
-            .map(|trace| trace.order.clone())
+            .find(|trace| trace.command.id == id && now < trace.ends)
+            .map(|trace| trace.command.clone())
     }
 
     /// Adds steps, each with its time in microseconds since 1970. Returns whether the mailbox is still traced.
@@ -123,17 +123,17 @@ impl Traces {
 
     pub(super) fn read(
         &self,
-        order: &TraceOrder,
+        command: &TraceCommand,
         mailbox: Vec<u8>,
         now: Mono,
     ) -> Result<TraceBatch, TooManyTraces> {
         self.remove_ended(now);
         let mut all = self.all.lock();
-        let index = match all.iter().position(|trace| trace.order.id == order.id) {
+        let index = match all.iter().position(|trace| trace.command.id == command.id) {
             Some(index) => index,
             None if all.len() >= MAX_TRACES => return Err(TooManyTraces),
             None => {
-                let arguments = if order.has_arguments {
+                let arguments = if command.has_arguments {
                     ", with arguments"
                 } else {
                     ""
@@ -142,10 +142,10 @@ impl Traces {
                     target: AUDIT,
                     "trace of <{}> begins for {}{arguments}",
                     shown(&mailbox),
-                    shown(order.operator.as_bytes())
+                    shown(command.operator.as_bytes())
                 );
                 all.push(Trace {
-                    order: order.clone(),
+                    command: command.clone(),
                     mailbox,
                     began: now,
                     ends: now,
@@ -168,7 +168,7 @@ impl Traces {
                 target: AUDIT,
                 "trace of <{}> has ended for {}",
                 shown(&ended.mailbox),
-                shown(ended.order.operator.as_bytes())
+                shown(ended.command.operator.as_bytes())
             );
         }
     }
@@ -185,7 +185,7 @@ impl Trace {
             return;
         }
         let mut step = step.clone();
-        step.arguments.take_if(|_| !self.order.has_arguments);
+        step.arguments.take_if(|_| !self.command.has_arguments);
         self.batch.lines.push(TraceLine {
             at_us,
             session: connection.session.clone(),
@@ -203,8 +203,8 @@ mod tests {
 
     use super::*;
 
-    fn order(id: u64) -> TraceOrder {
-        TraceOrder {
+    fn order(id: u64) -> TraceCommand {
+        TraceCommand {
             id,
             user: "ann".to_owned(),
             has_arguments: false,

@@ -21,7 +21,7 @@ use std::net::IpAddr;
 
 use crossbeam::utils::CachePadded;
 use homing_core::{Mono, UserHash};
-use homing_net::clock;
+use homing_os::clock;
 use homing_wire::identity::BackendId;
 use homing_wire::traffic::{DeliveryRow, TrafficCounts};
 use parking_lot::Mutex;

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use homing_core::Mono;
 use homing_core::ip_text::ip_text;
 use homing_mail::log::shown;
-use homing_net::clock;
+use homing_os::clock;
 use homing_wire::identity::BackendId;
 use homing_wire::metrics::{BACKENDS_MAX, Exposition, Kind};
 use homing_wire::traffic::{

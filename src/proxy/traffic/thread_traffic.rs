@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use ahash::RandomState;
 use homing_core::Mono;
 use homing_mail::penalty::network;
-use homing_net::random;
+use homing_os::random;
 use homing_wire::identity::BackendId;
 use homing_wire::traffic::TrafficCounts;
 

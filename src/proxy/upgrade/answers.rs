@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use homing_core::{Mono, UserHash};
-use homing_wire::takeover::{MailboxAnswer, MailboxQuestion, PlaceAnswer};
+use homing_wire::upgrade::{MailboxAnswer, MailboxQuestion, PlaceAnswer};
 
 use crate::placement::Placement;
 use crate::placement::confirm::{SecondLook, TableAccess};

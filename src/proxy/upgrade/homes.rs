@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use homing_wire::takeover::{MailHome, MailSession};
+use homing_wire::upgrade::{MailHome, MailSession};
 
 use crate::registry::LiveSession;
 
@@ -19,7 +19,10 @@ pub(super) fn frames(sessions: &[Arc<LiveSession>]) -> (Vec<MailHome>, Vec<MailS
         homes.extend(live.about.is_relayed.then(|| home(Some(Vec::new()))));
         homes.push(home(live.about.tag.as_deref().map(<[u8]>::to_vec)));
     }
-    (homes, sessions.iter().map(|it| it.to_takeover()).collect())
+    (
+        homes,
+        sessions.iter().map(|it| it.to_upgrade_record()).collect(),
+    )
 }
 
 /// Where the backend of a session comes from.

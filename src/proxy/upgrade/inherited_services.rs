@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use homing_mail::Secret;
-use homing_wire::carry_over::Capabilities;
+use homing_wire::upgrade_state::Capabilities;
 use zeroize::Zeroizing;
 
 use crate::auth::penalties::InheritedPenalties;

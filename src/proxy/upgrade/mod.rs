@@ -1,4 +1,4 @@
-//! Mail clients in an upgrade (docs/protocol/takeover.md).
+//! Mail clients in an upgrade (docs/protocol/upgrade.md).
 //!
 //! The new process first learns all sessions, and knows them as its own: it shows them, looks after their users, and has
 //! them ended when a user moves. Then the sessions themselves follow, in portions. Logins that are under way finish in
@@ -10,14 +10,14 @@
 //! | `new_process` | knows the sessions, answers, and gives portions to its mail threads |
 //! | `answers` | where the user of a login in the old process lives |
 //! | `homes` | where the backend of a session comes from |
-//! | [`carry_over`], [`inherited_services`] | bans, penalties, keys and capabilities for the next process |
+//! | [`upgrade_state`], [`inherited_services`] | bans, penalties, keys and capabilities for the next process |
 
 mod answers;
-pub mod carry_over;
 mod homes;
 pub mod inherited_services;
 mod new_process;
 mod old_process;
+pub mod upgrade_state;
 
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
@@ -25,14 +25,14 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use homing_mail::Secret;
-use homing_net::mailbox::Mailbox;
-use homing_net::sandbox;
-use homing_wire::takeover::MailboxQuestion;
+use homing_os::mailbox::Mailbox;
+use homing_os::sandbox;
+use homing_wire::upgrade::MailboxQuestion;
 
 use crate::config::Service;
 use crate::registry::{LiveSession, SessionGuard};
 pub(crate) use new_process::InheritedSessions;
-pub use old_process::Handover;
+pub use old_process::SessionTransfer;
 
 /// Sessions in a portion. They stand still together, and each has two of a frame's 250 descriptors.
 pub(crate) const PORTION: usize = 100;
@@ -72,7 +72,7 @@ pub(crate) enum Outgoing {
     Portion(usize, Vec<Parcel>),
     /// Where a user lives. With a session: whether that may begin.
     Question(Asker, MailboxQuestion, Option<Arc<LiveSession>>),
-    /// A thread has sent all sessions that it had at the takeover.
+    /// A thread has sent all sessions that it had at the upgrade.
     Emptied,
 }
 
@@ -88,7 +88,7 @@ pub struct Predecessor {
 }
 
 impl Predecessor {
-    /// Whether the sessions that it had at the takeover are still coming.
+    /// Whether the sessions that it had at the upgrade are still coming.
     pub fn is_moving(&self) -> bool {
         self.is_moving.load(Ordering::Relaxed)
     }

@@ -9,10 +9,10 @@ use std::time::Duration;
 use homing_core::{Mono, UserHash, UserKey};
 use homing_mail::Protocol;
 use homing_mail::routed::RoutedProtocol;
-use homing_net::clock;
-use homing_net::process_channel::{Channel, ChannelError, Frame};
-use homing_net::sandbox::{self, Files};
-use homing_wire::takeover::{
+use homing_os::clock;
+use homing_os::process_channel::{Channel, ChannelError, Frame};
+use homing_os::sandbox::{self, Files};
+use homing_wire::upgrade::{
     self, Fault, Kind, MailSession, MailboxAnswer, MailboxQuestion, MovedPortion, PlaceAnswer,
     decode, encode,
 };
@@ -177,7 +177,7 @@ impl InheritedSessions {
         if renews {
             self.next_renewal = now.after(RENEWAL);
             self.sent_until = until;
-            self.tell(Kind::Permit, &takeover::Permit { until, is_lease })?;
+            self.tell(Kind::Permit, &upgrade::Permit { until, is_lease })?;
         }
         Ok(())
     }

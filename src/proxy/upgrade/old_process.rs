@@ -6,11 +6,11 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use homing_core::{Mono, UserHash};
-use homing_net::clock;
-use homing_net::process_channel::{Channel, ChannelError, Frame};
+use homing_os::clock;
+use homing_os::process_channel::{Channel, ChannelError, Frame};
 use homing_user_table::UserTable;
 use homing_user_table::permit::Lapse;
-use homing_wire::takeover::{
+use homing_wire::upgrade::{
     self, Kind, MailboxAnswer, MailboxQuestion, MovedPortion, PlaceAnswer, decode, encode,
 };
 
@@ -32,10 +32,10 @@ const LEASE_MARGIN: u64 = 3 * Mono::SECOND;
 type OpenQuestion = (Asker, MailboxQuestion, Option<Arc<LiveSession>>);
 
 /// The mail clients of a process that another one has taken over from. If that dies, a third one can take its place.
-pub struct Handover {
+pub struct SessionTransfer {
     link: ThreadLink,
     user_table: Arc<UserTable>,
-    /// Mail threads that still have sessions from before the takeover.
+    /// Mail threads that still have sessions from before the upgrade.
     full_threads: usize,
     /// Threads that may send no portion now, and since when: their last one is on its way, or the list is.
     portions: BTreeMap<usize, Mono>,
@@ -46,7 +46,7 @@ pub struct Handover {
     /// The sessions that the new process knows, by their numbers.
     known: BTreeMap<u64, Weak<LiveSession>>,
     /// A permit counts a moment after it has come: sessions that were to end before it are gone by then.
-    renewed: Option<(Mono, takeover::Permit)>,
+    renewed: Option<(Mono, upgrade::Permit)>,
     /// When the last frame came.
     heard: Mono,
     next_look: Mono,
@@ -54,11 +54,11 @@ pub struct Handover {
     moved: usize,
 }
 
-impl Handover {
+impl SessionTransfer {
     /// `link`: that of the last thread, whose number is the count of mail threads.
-    pub(crate) fn new(link: &ThreadLink, user_table: &Arc<UserTable>) -> Handover {
+    pub(crate) fn new(link: &ThreadLink, user_table: &Arc<UserTable>) -> SessionTransfer {
         let full_threads = link.successor.get().map_or(0, |_| link.thread);
-        Handover {
+        SessionTransfer {
             full_threads,
             link: link.clone(),
             user_table: Arc::clone(user_table),
@@ -104,7 +104,7 @@ impl Handover {
         Ok(())
     }
 
-    /// How many sessions have moved, once all have that were there at the takeover and can.
+    /// How many sessions have moved, once all have that were there at the upgrade and can.
     pub fn moved(&self) -> Option<usize> {
         (self.full_threads == 0 && self.portions.is_empty() && self.waiting.is_empty())
             .then_some(self.moved)

@@ -4,7 +4,7 @@ use std::any::Any;
 use std::collections::BTreeMap;
 use std::os::fd::OwnedFd;
 
-use homing_net::driver::Driver;
+use homing_os::driver::Driver;
 
 use crate::config::Served;
 

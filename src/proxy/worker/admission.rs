@@ -11,9 +11,9 @@ use homing_core::failures::Reason;
 use homing_core::log_limit::left_out;
 use homing_core::say;
 use homing_mail::login_slots::{LoginSlots, Urgency};
-use homing_net::io::{has_hung_up, unread, write};
-use homing_net::wiping_allocator::make_slot;
-use homing_net::{clock, refusal, tcp};
+use homing_os::io::{has_hung_up, unread, write};
+use homing_os::wiping_allocator::make_slot;
+use homing_os::{clock, refusal, tcp};
 use socket2::SockRef;
 
 use super::Worker;
@@ -119,7 +119,7 @@ impl Worker {
         let Some(listener) = service.spec.address else {
             return true;
         };
-        let Some(client) = homing_net::peer(fd).map(|peer| peer.ip()) else {
+        let Some(client) = homing_os::peer(fd).map(|peer| peer.ip()) else {
             return false;
         };
         let is_allowed = is_in(&service.spec.allow, client);

@@ -12,8 +12,8 @@ use crate::config::Served;
 use crate::limits::session_limit::SessionLimit;
 use crate::worker::link::CommandQueue;
 use homing_core::Mono;
-use homing_net::mailbox::Mailbox;
-use homing_net::spread::{Load, place};
+use homing_os::mailbox::Mailbox;
+use homing_os::spread::{Load, place};
 
 /// A connection, what is served there, and when it was accepted.
 type Accepted = (OwnedFd, Served, Mono);

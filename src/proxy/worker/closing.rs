@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use homing_net::clock::{self, nanos};
+use homing_os::clock::{self, nanos};
 use homing_user_table::permit::Lapse;
 
 use super::Worker;

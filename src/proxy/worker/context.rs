@@ -10,7 +10,7 @@ use crate::placement::Placement;
 use crate::worker::link::ThreadLink;
 use crate::worker::timers::{TimerQueue, since};
 use homing_core::Mono;
-use homing_net::driver::{self, Driver};
+use homing_os::driver::{self, Driver};
 
 /// The parts of a mail thread that its connections share.
 pub(crate) struct ThreadResources {

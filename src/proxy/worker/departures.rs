@@ -17,7 +17,7 @@ const KEYS_A_TURN: usize = 10_000;
 
 /// The sessions of a thread on their way out, one portion at a time.
 pub(super) struct Departures {
-    /// The keys from before the takeover that are still to be visited.
+    /// The keys from before the upgrade that are still to be visited.
     pass: Range<usize>,
     /// Connections behind the pass that can move by now.
     late: Vec<usize>,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use homing_core::Mono;
 use homing_core::ring::GracePeriod;
-use homing_net::clock;
+use homing_os::clock;
 
 use super::Worker;
 use super::context::SessionContext;

@@ -15,10 +15,10 @@ use std::sync::{Arc, OnceLock};
 
 use crossbeam::channel::Sender;
 use homing_core::Mono;
-use homing_net::mailbox::Mailbox;
+use homing_os::mailbox::Mailbox;
 use homing_user_table::homes::Wake;
 use homing_wire::identity::BackendId;
-use homing_wire::takeover::MailboxAnswer;
+use homing_wire::upgrade::MailboxAnswer;
 
 use crate::auth::penalties::SharedPenalties;
 use crate::backend::secured::Secured;

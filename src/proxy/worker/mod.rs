@@ -47,10 +47,10 @@ use std::time::Duration;
 use homing_core::Mono;
 use homing_core::log_limit::LogLimit;
 use homing_mail::login_slots::{LoginSlots, WaitsFor};
-use homing_net::clock::{self, nanos};
-use homing_net::driver::{self, Event, WindowedDriver};
-use homing_net::sandbox::{self, Files};
-use homing_net::wiping_allocator::{keep_spare_blocks, wipe_freed_memory};
+use homing_os::clock::{self, nanos};
+use homing_os::driver::{self, Event, WindowedDriver};
+use homing_os::sandbox::{self, Files};
+use homing_os::wiping_allocator::{keep_spare_blocks, wipe_freed_memory};
 use slab::Slab;
 
 use self::accepting::ThreadListeners;
@@ -202,8 +202,8 @@ impl Worker {
     fn turn(&mut self) -> io::Result<()> {
         let start = clock::mono();
         let has_successor = self.state.departures_mut().is_some();
-        let prepares_handover = has_successor && !self.thread.io.prepare_handover();
-        let has_work = prepares_handover
+        let prepares_upgrade = has_successor && !self.thread.io.prepare_upgrade();
+        let has_work = prepares_upgrade
             || !self.thread.handshakes.is_empty()
             || !self.woken.is_empty()
             || !self.portions.is_empty()
@@ -225,7 +225,7 @@ impl Worker {
             self.tick(now);
         }
         self.adopt(now);
-        if !prepares_handover {
+        if !prepares_upgrade {
             self.depart(now);
         }
         if !self.state.is_open() || self.has_chores(now) {

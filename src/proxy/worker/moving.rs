@@ -3,7 +3,7 @@
 use std::os::fd::AsFd;
 
 use homing_core::Mono;
-use homing_net::wiping_allocator::make_slot;
+use homing_os::wiping_allocator::make_slot;
 
 use super::Worker;
 use super::link::{KickCommand, ThreadCommand};

@@ -1,8 +1,8 @@
 //! What a mail thread does when the proxy may not relay: after a pause of its own, and without a lease.
 
 use homing_core::Mono;
-use homing_net::clock;
-use homing_net::io::wait;
+use homing_os::clock;
+use homing_os::io::wait;
 use homing_user_table::permit::Lapse;
 use nix::poll::PollFlags;
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use homing_core::Mono;
 use homing_core::snapshot::Snapshot;
-use homing_net::clock;
+use homing_os::clock;
 use homing_wire::identity::BackendId;
 
 use super::timers::TICK;
@@ -163,8 +163,8 @@ fn forgotten(old: &Snapshot, new: &Snapshot) -> BTreeSet<BackendId> {
     let lost = old.backends.iter().enumerate().filter_map(|(slot, was)| {
         let was = was.as_ref()?;
         let is = new.backends.get(slot).and_then(Option::as_ref);
-        let is_same = is.is_some_and(|is| is.ip == was.ip && is.shown.emptied == was.shown.emptied);
-        (!is_same).then_some(was.ip)
+        let is_same = is.is_some_and(|is| is.id == was.id && is.shown.emptied == was.shown.emptied);
+        (!is_same).then_some(was.id)
     });
     lost.collect()
 }

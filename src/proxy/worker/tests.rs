@@ -10,11 +10,11 @@ use homing_core::snapshot::RingState;
 use homing_core::snapshot_builder::SnapshotBuilder;
 use homing_core::users::shard_of;
 use homing_core::{TagId, UserHash, UserKey};
+use homing_dial::local_proxy::LocalProxy as _;
 use homing_mail::Protocol;
-use homing_net::clock;
-use homing_net::threads::{self, Cpus};
+use homing_os::clock;
+use homing_os::threads::{self, Cpus};
 use homing_settings::{Config, ListenAddress, Listener, ListenerKind, SharedConfig};
-use homing_shared::local_proxy::LocalProxy as _;
 use homing_user_table::UserTable;
 use homing_wire::identity::BackendId;
 use nix::poll::PollFlags;
@@ -31,7 +31,7 @@ struct Rig {
     listener: TcpListener,
     registry: Arc<Registry>,
     user_table: Arc<UserTable>,
-    director: SnapshotBuilder,
+    proxy: SnapshotBuilder,
 }
 
 /// An IMAP backend that answers every command with OK and its own address.
@@ -71,12 +71,13 @@ impl Rig {
             ..Default::default()
         });
         serve(backend);
-        let mut director = homing_kit::user_table::director(&BACKENDS.map(|ip| (ip.into(), "")));
-        director
+        let mut proxy =
+            homing_kit::user_table::snapshot_builder(&BACKENDS.map(|ip| (ip.into(), "")));
+        proxy
             .change_backends()
             .down(BACKENDS[1].into(), clock::wall())
             .unwrap();
-        let snapshot = Arc::new(director.snapshot(RingState::alone()));
+        let snapshot = Arc::new(proxy.snapshot(RingState::alone()));
         let user_table = Arc::new(UserTable::new(snapshot, config.clone(), 1).unwrap());
         let (services, registry) = (ServiceBuilder::of(&config).unwrap(), Arc::default());
         let spawn: SpawnMail = |_, work| threads::spawn("mail", Cpus::All, work);
@@ -88,7 +89,7 @@ impl Rig {
             listener,
             registry,
             user_table,
-            director,
+            proxy,
         }
     }
 
@@ -118,12 +119,7 @@ impl Rig {
     /// Gives the user the second backend, in the table alone.
     fn move_user(&self, key: UserKey) {
         let (snapshot, now) = (self.user_table.snapshot(), clock::wall());
-        let to = self
-            .director
-            .backends()
-            .find(BACKENDS[1].into())
-            .unwrap()
-            .slot;
+        let to = self.proxy.backends().find(BACKENDS[1].into()).unwrap().slot;
         self.user_table.with_shard(shard_of(key.hash), |shard| {
             shard
                 .start_move(key, to, now, &snapshot, 0, || Ok(()))
@@ -240,11 +236,11 @@ fn a_move_kicks_a_login_and_is_not_complete_before_that_has_left() {
 fn a_change_of_the_backends_kicks_the_login_of_a_user_without_an_entry() {
     let mut rig = Rig::start();
     let login = pending_login(&rig, UserHash(7));
-    let backends = rig.director.change_backends();
+    let backends = rig.proxy.change_backends();
     backends.down(BACKENDS[0].into(), clock::wall()).unwrap();
     backends.up(BACKENDS[1].into(), clock::wall()).unwrap();
     let previous = rig.user_table.snapshot();
-    let current = Arc::new(rig.director.snapshot(RingState::alone()));
+    let current = Arc::new(rig.proxy.snapshot(RingState::alone()));
     rig.user_table.publish(Arc::clone(&current));
     rig.registry.snapshot_published(&previous, &current);
     assert!(login.live().is_kicked());
@@ -254,10 +250,10 @@ fn a_change_of_the_backends_kicks_the_login_of_a_user_without_an_entry() {
 fn the_sessions_of_a_removed_backend_end_without_the_sweep() {
     let mut rig = Rig::start();
     let (client, _) = rig.log_in();
-    let backends = rig.director.change_backends();
+    let backends = rig.proxy.change_backends();
     backends.remove(BACKENDS[0].into()).unwrap();
     backends.up(BACKENDS[1].into(), clock::wall()).unwrap();
-    let snapshot = rig.director.snapshot(RingState::alone());
+    let snapshot = rig.proxy.snapshot(RingState::alone());
     rig.user_table.publish(Arc::new(snapshot));
     assert_closed(client);
     assert_eq!(FOUND_BY_SWEEP.get(), 0);
@@ -269,7 +265,7 @@ fn clients_wait_in_the_queue_while_another_process_may_take_over() {
     read_line(&rig.connect(), "* OK");
     rig.mail.pause();
     for client in &[rig.connect(), rig.connect()] {
-        homing_net::io::wait(&rig.listener, PollFlags::POLLIN, 10_000u16).unwrap();
+        homing_os::io::wait(&rig.listener, PollFlags::POLLIN, 10_000u16).unwrap();
         let (_, from) = rig
             .listener
             .accept()

@@ -1,6 +1,6 @@
 //! How places and backends are written in a configuration file.
 
-use crate::{FlushUri, ListenAddress, MailServer};
+use crate::{ConfiguredBackend, FlushUri, ListenAddress};
 use homing_wire::name_text::with_prefix;
 
 /// A place as it is written in a configuration file.
@@ -12,10 +12,10 @@ pub fn place_text(place: &ListenAddress) -> String {
 }
 
 /// A backend as it is written in a configuration file, by its identity.
-pub fn mail_server(server: &MailServer) -> String {
-    let backend = match server.ip.dns_name(server.name.as_deref()) {
+pub fn configured_backend(server: &ConfiguredBackend) -> String {
+    let backend = match server.id.dns_name(server.name.as_deref()) {
         Some(name) => with_prefix(&name),
-        None => server.ip.to_string(),
+        None => server.id.to_string(),
     };
     match server.tag.as_str() {
         "" => backend,

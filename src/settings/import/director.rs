@@ -56,7 +56,7 @@ fn consistent_hashing(
         };
         return match version.filter(old) {
             None => match import.root.settings.get(OF_22) {
-                Some(set) => Err(ImportError::OfOldDirector { at: set.at.clone() }),
+                Some(set) => Err(ImportError::OfOldProxy { at: set.at.clone() }),
                 None => Ok(()),
             },
             Some(version) => Err(ImportError::NotYetConsistent {

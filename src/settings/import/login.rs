@@ -192,7 +192,7 @@ pub(super) fn networks(text: &str) -> String {
 
 /// What every Homing needs and a Dovecot without director does not have: a list of backends, which its passdb knows, and the
 /// socket for administrators.
-pub(super) fn without_director(import: &mut Import<'_>) -> Found {
+pub(super) fn without_proxy(import: &mut Import<'_>) -> Found {
     import
         .settings
         .push(("director_mail_servers", "[]".to_owned()));

@@ -127,7 +127,7 @@ pub enum ImportError {
          is set, and users would be placed differently here. Set it to yes on the Dovecot directors first. Later \
          Dovecots reject director_doveadm_port: delete the line if the file is theirs"
     )]
-    OfOldDirector {
+    OfOldProxy {
         /// `file:line`.
         at: String,
     },
@@ -157,7 +157,7 @@ pub enum ImportError {
          import the 2.3 one of the old director, or begin with the example in Homing's README.md. With --proxy \
          the listeners of its login processes are imported"
     )]
-    NoDirector {
+    NoProxy {
         /// `file:line`.
         at: String,
     },
@@ -325,12 +325,12 @@ const VERSION_24: &str = "dovecot_config_version";
 
 /// Whether there is something to import.
 fn check(name: &str, root: &Section, way: Way) -> Result<(), ImportError> {
-    let is_of_director = |key: &String| key.starts_with("director_");
+    let is_of_proxy = |key: &String| key.starts_with("director_");
     let is_there = match (way, root.settings.get(VERSION_24)) {
         (Way::Proxy, _) if ports::has_logins(root) => true,
         (Way::Proxy, _) => return Err(ImportError::NoLogins(name.to_owned())),
-        (_, Some(set)) => return Err(ImportError::NoDirector { at: set.at.clone() }),
-        _ => root.settings.keys().any(is_of_director) || listeners::are_asked_for(root),
+        (_, Some(set)) => return Err(ImportError::NoProxy { at: set.at.clone() }),
+        _ => root.settings.keys().any(is_of_proxy) || listeners::are_asked_for(root),
     };
     let nothing = || ImportError::Nothing(name.to_owned());
     is_there.then_some(()).ok_or_else(nothing)
@@ -360,8 +360,8 @@ fn translate<'c>(
         notes: Vec::new(),
     };
     // Debian's files have an empty service director on every machine.
-    let has_director = way != Way::Proxy || root.get("director_mail_servers").is_some();
-    if has_director {
+    let has_proxy = way != Way::Proxy || root.get("director_mail_servers").is_some();
+    if has_proxy {
         director::import(&mut import, name, conf.version.as_deref())?;
     }
     let mut listeners = match way {
@@ -375,8 +375,8 @@ fn translate<'c>(
             import.note(NoteKind::Change, SERVICE);
             listeners::with_networks(&mut import)
         }
-        Way::Proxy if has_director => listeners::import(&mut import),
-        Way::Proxy => vec![login::without_director(&mut import)],
+        Way::Proxy if has_proxy => listeners::import(&mut import),
+        Way::Proxy => vec![login::without_proxy(&mut import)],
     };
     if way == Way::Proxy {
         login::import(&mut import);

@@ -12,7 +12,7 @@ use ListenerKind::*;
 pub enum Clients {
     /// Dovecot's processes, at a path or an address.
     Dovecot,
-    /// Other directors. They are known by their addresses, so there is neither a path nor a list.
+    /// Other proxies. They are known by their addresses, so there is neither a path nor a list.
     Directors,
     /// Operators and their programs, at a path, or at an address with a list.
     Operators,
@@ -34,8 +34,8 @@ pub enum Transport {
 }
 
 /// All kinds of listeners but those for mail clients: the kind, its name, who connects, the names for it in Dovecot's
-/// director service, and the field of the daemon's control with the threads that accept from it. `None`: Dovecot's own
-/// director has no such listener, and Homing in its place knows it by its own name.
+/// proxy service, and the field of the daemon's control with the threads that accept from it. `None`: Dovecot's own
+/// proxy has no such listener, and Homing in its place knows it by its own name.
 ///
 /// `$make` is a macro that makes something of the table.
 #[macro_export]
@@ -50,11 +50,11 @@ macro_rules! listener_kinds {
             Authreply: "authreply", Dovecot, Some(&["authreply"]), lookups;
             /// Keep-alive lines of login processes: a FIFO or a stream socket.
             Notify: "notify", Dovecot, Some(&["notify"]), lookups;
-            /// Other directors.
+            /// Other proxies.
             Ring: "ring", Directors, Some(&["ring"]), ring;
             /// `doveadm director`.
             Admin: "admin", Operators, Some(&["admin", "doveadm"]), admin;
-            /// Other Homing directors: the health of backends.
+            /// Other Homing proxies: the health of backends.
             Health: "health", Directors, None, health;
             /// HTTP.
             Http: "http", Operators, None, http;
@@ -116,7 +116,7 @@ impl ListenerKind {
     /// The kind of a listener of Dovecot's director service (docs/protocol/configuration.md, listener classification).
     ///
     /// `name` is the section's name: a path for unix sockets and FIFOs, any word or nothing for TCP. `is_ours`: Homing is
-    /// the director there, not Dovecot's own.
+    /// the proxy there, not Dovecot's own.
     pub fn in_service(name: &str, transport: Transport, is_ours: bool) -> ListenerKind {
         let word = name.rsplit(['/', '-']).next().unwrap_or(name);
         let is_it = |kind: &ListenerKind| match kind.facts().2 {

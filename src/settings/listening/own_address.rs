@@ -9,7 +9,7 @@ use crate::tier::network::Network;
 use crate::tier::servers::{self, Entry, RING_PORT};
 use crate::{ListenAddress, ListenerKind, key};
 
-const DIRECTORS: &str = key::director_servers.name;
+const PROXIES: &str = key::director_servers.name;
 
 /// Gives those listeners their address, or reports why there is none.
 pub(crate) fn fill(document: &mut Document, network: &dyn Network, problems: &mut Problems<'_>) {
@@ -57,7 +57,7 @@ fn find(
     // What is wrong with the list itself is reported where it is read for good.
     let mut unreported = Problems::new("".as_ref(), "");
     let usual = port.unwrap_or(RING_PORT);
-    let entries = servers::director_entries(items, usual, network, &mut unreported);
+    let entries = servers::proxy_entries(items, usual, network, &mut unreported);
     if !unreported.errors.is_empty() || !servers::one_family(&entries, &mut unreported) {
         return None;
     }
@@ -90,7 +90,7 @@ fn find(
             "one entry for each machine, or an address in the ring listener",
         ),
     };
-    problems.network_error(is_temporary, Some(items[0].at), DIRECTORS, what, accepted);
+    problems.network_error(is_temporary, Some(items[0].at), PROXIES, what, accepted);
     None
 }
 

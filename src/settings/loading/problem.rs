@@ -23,7 +23,7 @@ pub struct Problem {
     pub what: String,
     /// What is accepted instead; may be empty.
     pub accepted: String,
-    /// Among the warnings: a fault with which the director starts nevertheless. `homing check` refuses it.
+    /// Among the warnings: a fault with which the proxy starts nevertheless. `homing check` refuses it.
     pub is_fault: bool,
     /// Among the errors: DNS or an address of this machine is missing, which may pass by itself.
     pub is_temporary: bool,
@@ -165,7 +165,7 @@ impl<'a> Problems<'a> {
         });
     }
 
-    /// Adds an error with which the director starts nevertheless.
+    /// Adds an error with which the proxy starts nevertheless.
     pub(crate) fn bearable(&mut self, at: Option<usize>, key: &str, what: String, accepted: &str) {
         let problem = self.problem(at, key, what, accepted.to_owned());
         self.warnings.push(problem);

@@ -21,7 +21,7 @@ use crate::tier::fencing;
 use crate::tier::health;
 use crate::tier::lookups::CachedNetwork;
 use crate::tier::named_backends;
-use crate::tier::named_directors;
+use crate::tier::named_proxies;
 use crate::tier::network::Network;
 use crate::tier::servers;
 use crate::tier::tags;
@@ -68,14 +68,14 @@ pub(crate) fn resolve(
     }
     let lists = [key::director_servers, key::director_mail_servers].map(|key| document.list(key));
     let network = &CachedNetwork::new(network, servers::host_names(lists[0], lists[1]));
-    let are_named = named_directors::are_named(lists[0]);
+    let are_named = named_proxies::are_named(lists[0]);
     if are_named {
         let handed = match sockets {
             Sockets::FromSettings => Some(&[][..]),
             Sockets::HandedOver(ring) => Some(&ring[..]),
             Sockets::Unseen => None,
         };
-        named_directors::resolve(&mut document, &mut s, handed, network, problems);
+        named_proxies::resolve(&mut document, &mut s, handed, network, problems);
     } else {
         own_address::fill(&mut document, network, problems);
     }
@@ -115,18 +115,17 @@ pub(crate) fn resolve(
     let has_names = named_backends::has_any(document.list(key::director_mail_servers));
     health::add_usual(&mut s, has_names);
     mail::check_backend_tls(document, &s, problems);
-    let (directors, backends) = (key::director_servers, key::director_mail_servers);
-    let (directors, at) = (document.list(directors), document.place(backends));
+    let (proxies, backends) = (key::director_servers, key::director_mail_servers);
+    let (proxies, at) = (document.list(proxies), document.place(backends));
     let backends = document.list(backends);
     let handed = match sockets {
         Sockets::FromSettings => Vec::new(),
         Sockets::HandedOver(ring) => ring.clone(),
-        Sockets::Unseen => vec![servers::likely_listener(directors)],
+        Sockets::Unseen => vec![servers::likely_listener(proxies)],
     };
     let ring = servers::ring_listeners(&handed, &s.listeners);
     if !are_named {
-        (s.director_servers, s.director_self) =
-            servers::directors(directors, &ring, network, problems);
+        (s.director_servers, s.own_member) = servers::proxies(proxies, &ring, network, problems);
     }
     named_backends::resolve(backends, at, &mut s, network, problems);
     s.mail_auth = MailAuth::of(document, &s, network, problems);
@@ -158,7 +157,7 @@ fn is_possible(listener: &Listener, network: &dyn Network) -> bool {
     !needs_ipv6 || network.is_local(Ipv6Addr::LOCALHOST.into())
 }
 
-/// Checks, also the usual ones for mail clients, whose results the other directors never learn about.
+/// Checks, also the usual ones for mail clients, whose results the other proxies never learn about.
 fn warn_of_lonely_checks(s: &Config, sockets: &Sockets, problems: &mut Problems<'_>) {
     let votes = s.listeners.iter().any(|it| it.kind == ListenerKind::Health);
     let is_ring = s.director_servers.len() > 1;
@@ -332,10 +331,10 @@ impl Check<'_, '_> {
                 "one of them",
             );
         }
-        let directors = self.document.list(key::director_servers);
+        let proxies = self.document.list(key::director_servers);
         if self.is_set(key::director_name)
-            && !directors.is_empty()
-            && !named_directors::are_named(directors)
+            && !proxies.is_empty()
+            && !named_proxies::are_named(proxies)
         {
             self.warning(
                 key::director_name,

@@ -280,13 +280,13 @@ pub(crate) fn check_backends(
         let mut backends = s
             .director_mail_servers
             .iter()
-            .filter(|server| !server.ip.is_named())
-            .map(|it| (it.ip, port(&it.tag)));
-        if let Some((ip, port)) = backends.find(|&(backend, port)| {
+            .filter(|server| !server.id.is_named())
+            .map(|it| (it.id, port(&it.tag)));
+        if let Some((id, port)) = backends.find(|&(backend, port)| {
             network.reaches(SocketAddr::new(backend.default_locator(), port), address)
         }) {
             let what =
-                format!("Backend {ip} is this proxy itself: it has a listener at port {port}");
+                format!("Backend {id} is this proxy itself: it has a listener at port {port}");
             let accepted = format!("backends on other machines, or at another port by {key}");
             problems.error(at, key::director_mail_servers.name, what, accepted);
         }

@@ -24,11 +24,11 @@ macro_rules! declare_settings {
         pub struct Config {
             $($(#[doc = $text])+ pub $name: $type,)*
             /// The entry of `director_servers` that is this process; `None` without a ring.
-            pub director_self: Option<SocketAddr>,
+            pub own_member: Option<SocketAddr>,
             /// The names of `director_servers`, which then has their ids. Empty in a ring of addresses.
-            pub director_names: std::collections::BTreeMap<homing_wire::identity::MemberId, homing_wire::dns_name::DnsName>,
+            pub proxy_names: std::collections::BTreeMap<homing_wire::identity::MemberId, homing_wire::dns_name::DnsName>,
             /// The `srv:` items of `director_mail_servers`, whose other items may be none.
-            pub director_mail_services: Vec<$crate::MailService>,
+            pub backend_services: Vec<$crate::MailService>,
             /// The `[[listener]]` tables. Empty when Dovecot's master hands the sockets over.
             pub listeners: Vec<Listener>,
             /// The host names among the `backends` of listeners.
@@ -70,9 +70,9 @@ macro_rules! declare_settings {
             pub(crate) fn unresolved() -> Config {
                 let mut config = Config {
                     $($name: Default::default(),)*
-                    director_self: None,
-                    director_names: Default::default(),
-                    director_mail_services: Vec::new(),
+                    own_member: None,
+                    proxy_names: Default::default(),
+                    backend_services: Vec::new(),
                     listeners: Vec::new(),
                     relays: Vec::new(),
                     health_checks: Vec::new(),
@@ -91,9 +91,9 @@ macro_rules! declare_settings {
                 $(if Reload::$reload != Reload::Live {
                     self.$name.clone_from(&running.$name);
                 })*
-                self.director_self = running.director_self;
-                self.director_names.clone_from(&running.director_names);
-                self.director_mail_services.clone_from(&running.director_mail_services);
+                self.own_member = running.own_member;
+                self.proxy_names.clone_from(&running.proxy_names);
+                self.backend_services.clone_from(&running.backend_services);
                 self.listeners.clone_from(&running.listeners);
                 self.relays.clone_from(&running.relays);
             }
@@ -115,7 +115,7 @@ pub enum Reload {
     Live,
     /// After a restart.
     Restart,
-    /// Never in a running director: the ring decides, commands change it.
+    /// Never in a running proxy: the ring decides, commands change it.
     RingDecides,
 }
 

@@ -15,7 +15,7 @@ use crate::grammar::{ranges, written};
 use crate::listening::listener;
 use crate::proxy::mail_auth::MailAuth;
 use crate::tier::user_map::UserMapSource;
-use crate::{FlushUri, MailServer};
+use crate::{ConfiguredBackend, FlushUri};
 
 /// Why the text of a value is refused.
 #[derive(Debug, thiserror::Error)]
@@ -174,7 +174,7 @@ shown! {
     Vec<IpAddr>: List => |addresses| joined(addresses, |it| it);
     Vec<BackendId>: List => |backends| joined(backends, |backend| backend);
     Vec<SocketAddr>: List => |addresses| joined(addresses, |it| it);
-    Vec<MailServer>: List => |servers| joined(servers, written::mail_server);
+    Vec<ConfiguredBackend>: List => |servers| joined(servers, written::configured_backend);
     Vec<IpNet>: List, "networks, as 10.0.0.0/8" => |networks| joined(networks, |it| it);
     // An older name of a setting has no value of its own.
     (): Text => |()| String::new();

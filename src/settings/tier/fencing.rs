@@ -1,6 +1,6 @@
 //! What `director_fencing` needs of the other settings.
 
-use homing_wire::ring::{MAX_ROLL_DIRECTORS, MAX_VOTERS};
+use homing_wire::ring::{MAX_ROLL_PROXIES, MAX_VOTERS};
 use homing_wire::words::counted;
 
 use crate::listening::listener_kind::Clients;
@@ -8,7 +8,7 @@ use crate::loading::problem::Problems;
 use crate::{Config, key};
 
 const KEY: &str = key::director_fencing.name;
-/// With a shorter `director_user_expire` a majority may forget a user while a director that is cut off still serves it.
+/// With a shorter `director_user_expire` a majority may forget a user while a proxy that is cut off still serves it.
 const MIN_USER_EXPIRE: u32 = 180;
 
 /// `at`: where the setting is in the file.
@@ -16,26 +16,26 @@ pub(crate) fn check(s: &Config, at: Option<usize>, has_dovecot: bool, problems: 
     if !s.director_fencing {
         return;
     }
-    let directors = s.director_servers.len();
-    let most = match s.has_named_directors() {
+    let proxies = s.director_servers.len();
+    let most = match s.has_named_proxies() {
         true => MAX_VOTERS,
-        false => MAX_ROLL_DIRECTORS,
+        false => MAX_ROLL_PROXIES,
     };
-    // Two directors are a step in the replacement of one of three, so a start must accept them.
-    if directors == 2 {
+    // Two proxies are a step in the replacement of one of three, so a start must accept them.
+    if proxies == 2 {
         let what = "director_servers has 2 members: if one is down, the other is fenced; add a third one or a witness";
         problems.warning(at, KEY, what);
-    } else if !(3..=most).contains(&directors) {
+    } else if !(3..=most).contains(&proxies) {
         let what = format!(
-            "director_servers has {directors}",
-            directors = counted(directors, "member")
+            "director_servers has {proxies}",
+            proxies = counted(proxies, "member")
         );
         let accepted = format!(
             "3 to {most} proxies; for two add a witness, a proxy without listeners for clients"
         );
         problems.error(at, KEY, what, accepted);
     }
-    if s.has_named_directors() && s.state_path.is_none() {
+    if s.has_named_proxies() && s.state_path.is_none() {
         let what = "named proxies keep their votes beside state_path: without it each start waits up to 32 s for a \
                     lease";
         problems.warning(at, KEY, what);

@@ -196,7 +196,7 @@ pub(super) fn new(protocol: Protocol, port: u16) -> HealthCheck {
 }
 
 impl Config {
-    /// Whether all its listeners are for directors and operators. Dovecot's master passes its listeners, so settings
+    /// Whether all its listeners are for proxies and operators. Dovecot's master passes its listeners, so settings
     /// without any are not those of a witness.
     pub fn is_witness(&self) -> bool {
         let is_inner = |listener: &Listener| {
@@ -214,7 +214,7 @@ impl Config {
     }
 }
 
-/// The protocols whose clients log in at the backends of the director.
+/// The protocols whose clients log in at the backends of the proxy.
 pub(crate) fn served(config: &Config) -> impl Iterator<Item = MailProtocol> {
     MailProtocol::ALL.into_iter().filter(|it| {
         let mut listeners = config.listeners.iter();

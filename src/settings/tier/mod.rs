@@ -1,10 +1,10 @@
-//! The settings of the tier: its directors, its backends, and where users live.
+//! The settings of the tier: its proxies, its backends, and where users live.
 //!
 //! | module | what |
 //! |---|---|
 //! | `server_address` | the auth server, the socketmap and relays, as DNS has them now |
 //! | `servers` | the two server lists |
-//! | `named_directors` | a list of directors that are known by name |
+//! | `named_proxies` | a list of proxies that are known by name |
 //! | `lookups` | their host names, looked up side by side |
 //! | `network` | what settings need to know of this machine and its network |
 //! | `fencing` | what `director_fencing` needs of the other settings |
@@ -18,7 +18,7 @@ pub(crate) mod fencing;
 pub mod health;
 pub(crate) mod lookups;
 pub(crate) mod named_backends;
-pub(crate) mod named_directors;
+pub(crate) mod named_proxies;
 pub mod network;
 pub(crate) mod server_address;
 pub(crate) mod servers;

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use super::network::Network;
-use super::servers::{self, MAX_BACKENDS, START_VHOSTS};
+use super::servers::{self, MAX_BACKENDS, START_WEIGHT};
 use crate::grammar::backend_name::InvalidItem;
-use crate::grammar::written::mail_server;
+use crate::grammar::written::configured_backend;
 use crate::loading::document::Item;
 use crate::loading::problem::Problems;
-use crate::{Config, MailServer, key};
+use crate::{Config, ConfiguredBackend, key};
 use homing_wire::dns_name::DnsName;
 use homing_wire::identity::BackendId;
 use homing_wire::name_text::prefixed_name;
@@ -37,10 +37,10 @@ impl fmt::Display for MailService {
     }
 }
 
-impl MailServer {
+impl ConfiguredBackend {
     /// The name that is its identity; `None`: an address is.
     pub fn dns_name(&self) -> Option<DnsName> {
-        self.ip.dns_name(self.name.as_deref())
+        self.id.dns_name(self.name.as_deref())
     }
 }
 
@@ -48,13 +48,13 @@ impl Config {
     /// Whether `director_mail_servers` has an item with a prefix.
     pub(crate) fn has_named_backends(&self) -> bool {
         let mut servers = self.director_mail_servers.iter();
-        !self.director_mail_services.is_empty() || servers.any(|server| server.ip.is_named())
+        !self.backend_services.is_empty() || servers.any(|server| server.id.is_named())
     }
 
     /// The tag of each item of `director_mail_servers`, with repetitions. An SRV set counts although it may be empty.
     pub fn backend_tags(&self) -> impl Iterator<Item = &str> {
         let servers = self.director_mail_servers.iter();
-        let services = self.director_mail_services.iter();
+        let services = self.backend_services.iter();
         let of_servers = servers.map(|server| server.tag.as_str());
         of_servers.chain(services.map(|service| service.tag.as_str()))
     }
@@ -62,8 +62,8 @@ impl Config {
 
 /// The value of `director_mail_servers`, with its SRV sets.
 pub(crate) fn show(config: &Config) -> String {
-    let servers = config.director_mail_servers.iter().map(mail_server);
-    let services = config.director_mail_services.iter();
+    let servers = config.director_mail_servers.iter().map(configured_backend);
+    let services = config.backend_services.iter();
     Vec::from_iter(servers.chain(services.map(MailService::to_string))).join(" ")
 }
 
@@ -86,26 +86,26 @@ pub(crate) fn resolve(
     others.retain(|item| !named.take(item, network, problems));
     let mut all = match others.is_empty() && !items.is_empty() {
         true => Vec::new(),
-        false => servers::mail_servers(&others, at, network, problems),
+        false => servers::configured_backends(&others, at, network, problems),
     };
-    if let Some(server) = all.iter().find(|server| server.ip.is_named()) {
-        let what = format!("{} is in 100::/64, which is reserved", server.ip);
+    if let Some(server) = all.iter().find(|server| server.id.is_named()) {
+        let what = format!("{} is in 100::/64, which is reserved", server.id);
         problems.error(at, KEY, what, "another address, or name:HOST");
     }
     all.extend(named.servers.into_values());
-    all.sort_by_key(|server| server.ip);
+    all.sort_by_key(|server| server.id);
     if all.len() > MAX_BACKENDS {
         let accepted = format!("at most {MAX_BACKENDS} backends");
         problems.error(at, KEY, "Too many backends", accepted);
     }
     config.director_mail_servers = all;
-    config.director_mail_services = named.services.into_values().collect();
+    config.backend_services = named.services.into_values().collect();
 }
 
 /// The items that have a prefix.
 #[derive(Default)]
 struct NamedItems {
-    servers: BTreeMap<BackendId, MailServer>,
+    servers: BTreeMap<BackendId, ConfiguredBackend>,
     services: BTreeMap<DnsName, MailService>,
 }
 
@@ -136,15 +136,15 @@ impl NamedItems {
             let earlier = self.services.insert(service.name.clone(), service);
             (written, earlier.map(|service| service.to_string()))
         } else {
-            let server = MailServer {
-                ip: BackendId::of_name(&name),
+            let server = ConfiguredBackend {
+                id: BackendId::of_name(&name),
                 name: Some(name.into()),
                 tag,
-                vhosts: START_VHOSTS,
+                weight: START_WEIGHT,
             };
-            let written = mail_server(&server);
-            let earlier = self.servers.insert(server.ip, server);
-            (written, earlier.as_ref().map(mail_server))
+            let written = configured_backend(&server);
+            let earlier = self.servers.insert(server.id, server);
+            (written, earlier.as_ref().map(configured_backend))
         };
         match earlier {
             None => {}

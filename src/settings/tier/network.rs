@@ -4,7 +4,7 @@ use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs, UdpSocket};
 use std::path::{Path, PathBuf};
 
-use homing_net::resolver;
+use homing_os::resolver;
 use homing_wire::dns_name::DnsName;
 use homing_wire::named_member::DamagedLine;
 use ipnet::IpNet;

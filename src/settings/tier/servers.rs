@@ -8,28 +8,28 @@ use super::network::{Network, is_temporary};
 use crate::grammar::address::{parse_address, split_host_port, warn_if_unusual};
 use crate::grammar::kinds;
 use crate::grammar::ranges::{self, ends_of_range};
-use crate::grammar::written::mail_server;
+use crate::grammar::written::configured_backend;
 use crate::key;
 use crate::loading::document::Item;
 use crate::loading::problem::{Problem, Problems};
 use crate::schema::table::Spec;
-use crate::{Listener, ListenerKind, MailServer};
+use crate::{ConfiguredBackend, Listener, ListenerKind};
 use homing_wire::identity::{BackendId, MemberId};
 use homing_wire::named_member::NamedMember;
 
 /// Most backends: they are numbered with 16 bits, and slots of removed ones are kept for a while.
 pub const MAX_BACKENDS: usize = 16_384;
-/// Most directors: a change takes one turn of the ring, so real rings are far smaller.
-pub const MAX_DIRECTORS: usize = 1_024;
+/// Most proxies: a change takes one turn of the ring, so real rings are far smaller.
+pub const MAX_PROXIES: usize = 1_024;
 /// Virtual nodes of a backend at start.
-pub const START_VHOSTS: u32 = 100;
+pub const START_WEIGHT: u32 = 100;
 
-/// The port that Dovecot's manual gives directors.
+/// The port that Dovecot's manual gives proxies.
 pub(crate) const RING_PORT: u16 = 9090;
 /// The port of a health listener without an address. The manual has 9091 for admin listeners.
 pub(crate) const HEALTH_PORT: u16 = 9092;
 
-const DIRECTORS: &str = key::director_servers.name;
+const PROXIES: &str = key::director_servers.name;
 const BACKENDS: &str = key::director_mail_servers.name;
 
 /// One entry of `director_servers` with its place in the file.
@@ -40,15 +40,15 @@ pub(crate) struct Entry<'i> {
     pub(crate) name: Option<&'i str>,
 }
 
-/// The directors, sorted, and which of them we are. `ring` are our ring listeners in their order.
+/// The proxies, sorted, and which of them we are. `ring` are our ring listeners in their order.
 /// Says nothing more when the list or a listener is faulty already.
-pub(crate) fn directors(
+pub(crate) fn proxies(
     items: &[Item],
     ring: &[SocketAddr],
     network: &dyn Network,
     problems: &mut Problems<'_>,
 ) -> (Vec<SocketAddr>, Option<SocketAddr>) {
-    let faulty = |p: &Problem| p.key == DIRECTORS || p.key.starts_with("listener");
+    let faulty = |p: &Problem| p.key == PROXIES || p.key.starts_with("listener");
     let Some(first) = items
         .first()
         .filter(|_| !problems.errors.iter().any(faulty))
@@ -60,7 +60,7 @@ pub(crate) fn directors(
         return (Vec::new(), None);
     };
     let before = problems.errors.len();
-    let entries = director_entries(items, own.port(), network, problems);
+    let entries = proxy_entries(items, own.port(), network, problems);
     if problems.errors.len() > before || !one_family(&entries, problems) {
         return (Vec::new(), None);
     }
@@ -71,27 +71,27 @@ pub(crate) fn directors(
     (entries.iter().map(|e| e.address).collect(), me)
 }
 
-/// Reports a list of directors without a ring listener.
+/// Reports a list of proxies without a ring listener.
 pub(crate) fn lacks_ring_listener(at: Option<usize>, problems: &mut Problems<'_>) {
     let what = "No inet_listeners defined for director service (for standalone keep director_servers empty)";
-    problems.error(at, DIRECTORS, what, "a [[listener]] of type \"ring\"");
+    problems.error(at, PROXIES, what, "a [[listener]] of type \"ring\"");
 }
 
 /// Where a ring listener probably is that nobody has seen yet: everywhere, on the port of the list.
-pub(crate) fn likely_listener(directors: &[Item]) -> SocketAddr {
+pub(crate) fn likely_listener(proxies: &[Item]) -> SocketAddr {
     let port = |item: &Item| kinds::port(split_host_port(&item.text)?.1?).ok();
-    let port = directors.iter().find_map(port).unwrap_or(RING_PORT);
+    let port = proxies.iter().find_map(port).unwrap_or(RING_PORT);
     SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), port)
 }
 
-/// Our ring listeners, in the order in which a director looks at them.
+/// Our ring listeners, in the order in which a proxy looks at them.
 pub(crate) fn ring_listeners(handed: &[SocketAddr], listeners: &[Listener]) -> Vec<SocketAddr> {
     let rings = listeners.iter().filter(|it| it.kind == ListenerKind::Ring);
     let own = rings.filter_map(|it| it.place.tcp());
     handed.iter().copied().chain(own).collect()
 }
 
-pub(crate) fn director_entries<'i>(
+pub(crate) fn proxy_entries<'i>(
     items: &'i [Item],
     port: u16,
     network: &dyn Network,
@@ -99,10 +99,10 @@ pub(crate) fn director_entries<'i>(
 ) -> Vec<Entry<'i>> {
     let mut entries = BTreeMap::new();
     for item in items {
-        match director_item(&item.text, network) {
+        match proxy_item(&item.text, network) {
             Ok((ips, item_port)) => {
                 let host = host_part(&item.text);
-                warn_if_unusual(host, Some(item.at), DIRECTORS, problems);
+                warn_if_unusual(host, Some(item.at), PROXIES, problems);
                 for ip in ips {
                     // Neighbours are known by the address that their packets come from.
                     let address = SocketAddr::new(ip.to_canonical(), item_port.unwrap_or(port));
@@ -116,13 +116,13 @@ pub(crate) fn director_entries<'i>(
             Err(wrong) => wrong.report(item, key::director_servers, problems),
         }
     }
-    if entries.len() > MAX_DIRECTORS {
+    if entries.len() > MAX_PROXIES {
         let what = format!("{} proxies are too many", entries.len());
         problems.error(
             Some(items[0].at),
-            DIRECTORS,
+            PROXIES,
             what,
-            format!("at most {MAX_DIRECTORS}"),
+            format!("at most {MAX_PROXIES}"),
         );
     }
     let entries: Vec<_> = entries.into_values().collect();
@@ -130,7 +130,7 @@ pub(crate) fn director_entries<'i>(
         .iter()
         .filter_map(|entry| Some((entry.name?, entry.address.ip(), entry.at)));
     let all: Vec<IpAddr> = entries.iter().map(|entry| entry.address.ip()).collect();
-    warn_of_loopback(DIRECTORS, named, &all, problems);
+    warn_of_loopback(PROXIES, named, &all, problems);
     entries
 }
 
@@ -164,7 +164,7 @@ impl Wrong {
     }
 }
 
-fn director_item(item: &str, network: &dyn Network) -> Result<(Vec<IpAddr>, Option<u16>), Wrong> {
+fn proxy_item(item: &str, network: &dyn Network) -> Result<(Vec<IpAddr>, Option<u16>), Wrong> {
     let invalid = || format!("Invalid proxy host:port in '{item}'");
     let (host, port) = split_host_port(item).ok_or_else(invalid)?;
     if let Some(what) = ranges::refusal(host) {
@@ -212,16 +212,16 @@ fn is_name(host: &str) -> bool {
 }
 
 /// All names that will be looked up.
-pub(crate) fn host_names<'i>(directors: &'i [Item], backends: &'i [Item]) -> BTreeSet<&'i str> {
+pub(crate) fn host_names<'i>(proxies: &'i [Item], backends: &'i [Item]) -> BTreeSet<&'i str> {
     let backends = backends.iter().map(|item| {
         let text = item.text.as_str();
         text.split_once('@').map_or(text, |(place, _)| place)
     });
     let backends = backends.filter(|place| ends_of_range(place).is_none());
-    let directors = directors
+    let proxies = proxies
         .iter()
         .filter(|item| !NamedMember::is_meant_by(&item.text));
-    let hosts = directors.map(|item| host_part(&item.text));
+    let hosts = proxies.map(|item| host_part(&item.text));
     let hosts = hosts.chain(backends);
     hosts
         .filter(|host| parse_address(host).is_none() && is_name(host) && !ranges::is_part(host))
@@ -263,7 +263,7 @@ pub(crate) fn one_family(entries: &[Entry<'_>], problems: &mut Problems<'_>) -> 
         );
         problems.error(
             Some(odd.at),
-            DIRECTORS,
+            PROXIES,
             what,
             "addresses of one family for all proxies",
         );
@@ -305,11 +305,11 @@ fn ourselves(
     // With a wildcard listener, this machine's address may be late.
     let is_temporary = me.is_none() && hidden.is_none();
     let at = entries.first().map(|e| e.at);
-    problems.network_error(is_temporary, at, DIRECTORS, what, accepted);
+    problems.network_error(is_temporary, at, PROXIES, what, accepted);
     None
 }
 
-/// A director that is listed twice under different addresses would dial itself for ever.
+/// A proxy that is listed twice under different addresses would dial itself for ever.
 fn refuse_second_selves(
     entries: &[Entry<'_>],
     me: SocketAddr,
@@ -323,23 +323,18 @@ fn refuse_second_selves(
                 "{} is this proxy too, which is listed as {me}",
                 other.address
             );
-            problems.error(
-                Some(other.at),
-                DIRECTORS,
-                what,
-                "one address for each proxy",
-            );
+            problems.error(Some(other.at), PROXIES, what, "one address for each proxy");
         }
     }
 }
 
 /// The backends, sorted by address and tag, identical ones merged.
-pub(crate) fn mail_servers(
+pub(crate) fn configured_backends(
     items: &[Item],
     at: Option<usize>,
     network: &dyn Network,
     problems: &mut Problems<'_>,
-) -> Vec<MailServer> {
+) -> Vec<ConfiguredBackend> {
     let accepts = key::director_mail_servers.accepts();
     if problems.errors.iter().any(|p| p.key == BACKENDS) {
         return Vec::new();
@@ -351,7 +346,7 @@ pub(crate) fn mail_servers(
     if refuse_miswritten_ranges(items, &accepts, problems) {
         return Vec::new();
     }
-    let mut found: BTreeMap<(IpAddr, String), MailServer> = BTreeMap::new();
+    let mut found: BTreeMap<(IpAddr, String), ConfiguredBackend> = BTreeMap::new();
     let mut last_tags: BTreeMap<IpAddr, &str> = BTreeMap::new();
     for item in items {
         let (place, tag) = item.text.split_once('@').unwrap_or((&item.text, ""));
@@ -379,13 +374,13 @@ pub(crate) fn mail_servers(
     let named = found.values().filter_map(|server| {
         Some((
             server.name.as_deref()?,
-            server.ip.default_locator(),
+            server.id.default_locator(),
             at.unwrap_or(0),
         ))
     });
     let all: Vec<IpAddr> = found
         .values()
-        .map(|server| server.ip.default_locator())
+        .map(|server| server.id.default_locator())
         .collect();
     warn_of_loopback(BACKENDS, named, &all, problems);
     found.into_values().collect()
@@ -412,17 +407,17 @@ fn add_backend(
     tag: &str,
     name: Option<&str>,
     at: usize,
-    found: &mut BTreeMap<(IpAddr, String), MailServer>,
+    found: &mut BTreeMap<(IpAddr, String), ConfiguredBackend>,
     problems: &mut Problems<'_>,
 ) {
-    let server = MailServer {
-        ip: BackendId::new(ip),
+    let server = ConfiguredBackend {
+        id: BackendId::new(ip),
         name: name.map(str::to_owned),
         tag: tag.to_owned(),
-        vhosts: START_VHOSTS,
+        weight: START_WEIGHT,
     };
     if let Some(first) = found.get_mut(&(ip, tag.to_owned())) {
-        let shown = mail_server(&server);
+        let shown = configured_backend(&server);
         let what =
             format!("{shown} is listed more than once: it counts once, with the usual share");
         problems.warning(Some(at), BACKENDS, what);
@@ -435,11 +430,11 @@ fn add_backend(
 /// Backends are told apart by address alone, in the ring and in orders. Of several tags the last one in the list
 /// counts, as in a ring of Dovecot's directors, unless that leaves a tag without any backend.
 fn one_tag_each(
-    mut found: BTreeMap<(IpAddr, String), MailServer>,
+    mut found: BTreeMap<(IpAddr, String), ConfiguredBackend>,
     last_tags: &BTreeMap<IpAddr, &str>,
     at: Option<usize>,
     problems: &mut Problems<'_>,
-) -> BTreeMap<(IpAddr, String), MailServer> {
+) -> BTreeMap<(IpAddr, String), ConfiguredBackend> {
     let counts = |(ip, tag): &(IpAddr, String)| last_tags.get(ip) == Some(&&**tag);
     let served: BTreeSet<String> = found
         .keys()

@@ -68,7 +68,7 @@ impl Config {
         let mut config = Config {
             tags: Vec::new(),
             director_mail_servers: Vec::new(),
-            director_mail_services: Vec::new(),
+            backend_services: Vec::new(),
             health_checks: Vec::new(),
             ..self.clone()
         };
@@ -197,7 +197,7 @@ pub(crate) fn check(tags: &[WrittenTag], config: &Config, problems: &mut Problem
     }
 }
 
-/// A director starts nevertheless: its ring may have backends that were added by a command.
+/// A proxy starts nevertheless: its ring may have backends that were added by a command.
 fn check_name(tag: &WrittenTag, config: &Config, problems: &mut Problems<'_>) {
     let name = &tag.settings.name;
     let mut known = Vec::from_iter(config.backend_tags());
@@ -224,7 +224,7 @@ fn check_standby(tag: &WrittenTag, config: &Config, problems: &mut Problems<'_>)
         problems.error(tag.standby_at, "tag.standby", what, accepted);
     };
     let servers = config.director_mail_servers.iter();
-    let own = Vec::from_iter(servers.filter(|it| it.tag == *name).map(|it| it.ip));
+    let own = Vec::from_iter(servers.filter(|it| it.tag == *name).map(|it| it.id));
     let is_listed = own.contains(&standby);
     let standby = match standby.is_named() {
         true => tag.standby_text.clone(),

@@ -4,7 +4,7 @@
 //! | module | what it does |
 //! |---|---|
 //! | `search` | the way of one login, delivery or lookup through the gate |
-//! | `questions` | what searches ask the ring, and what other directors have asked lately |
+//! | `questions` | what searches ask the ring, and what other proxies have asked lately |
 //! | `waiting` | searches that wait for the next snapshot |
 
 mod questions;
@@ -96,7 +96,7 @@ impl dyn UserMap + '_ {
         records.get(&self.key(mailbox))
     }
 
-    /// Whether a director that has gone may have given a mailbox another home.
+    /// Whether a proxy that has gone may have given a mailbox another home.
     pub fn is_in_open_dispute(&self, mailbox: &[u8], snapshot: &Snapshot) -> bool {
         snapshot.homes.open_dispute.is_some_and(|dispute| {
             let mut groups = self.groups_of(mailbox).into_iter();
@@ -104,7 +104,7 @@ impl dyn UserMap + '_ {
         })
     }
 
-    /// Whether it requires home records, and this director has none.
+    /// Whether it requires home records, and this proxy has none.
     pub fn lacks_records(&self, snapshot: &Snapshot) -> bool {
         self.requires_records() && !snapshot.home_records.is_initialised()
     }
@@ -132,7 +132,7 @@ pub struct Homes {
     has_map: AtomicBool,
     generation: AtomicU64,
     questions: Mutex<Questions>,
-    /// Counts the tags that directors have announced, so that most searches need not take the lock.
+    /// Counts the tags that proxies have announced, so that most searches need not take the lock.
     announcements: AtomicU64,
     /// See [`Homes::confirm_map`].
     confirmations: AtomicU64,
@@ -153,7 +153,7 @@ impl Homes {
         self.wake_ring.get().inspect(|wake| wake());
     }
 
-    /// An operator says that the map in force is right, whatever a missing director had.
+    /// An operator says that the map in force is right, whatever a missing proxy had.
     pub fn confirm_map(&self) {
         self.confirmations.fetch_add(1, Ordering::SeqCst);
         self.wake_ring.get().inspect(|wake| wake());

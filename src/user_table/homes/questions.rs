@@ -1,4 +1,4 @@
-//! What searches ask the ring, and which tags directors have announced in their questions.
+//! What searches ask the ring, and which tags proxies have announced in their questions.
 
 use std::collections::HashMap;
 use std::sync::atomic::Ordering;
@@ -20,12 +20,12 @@ const CLEAR_FOR: u64 = 60 * Mono::SECOND;
 /// Where another thread leaves an answer.
 pub(super) type AnswerSlot<T> = Arc<OnceLock<T>>;
 
-/// The last tag at which some director was about to begin a session of a user.
+/// The last tag at which some proxy was about to begin a session of a user.
 struct Announced {
     tag: Vec<u8>,
     /// [`Homes::announcements`] after it.
     number: u64,
-    /// Until then no director has sessions of the user at another tag.
+    /// Until then no proxy has sessions of the user at another tag.
     clear_until: Mono,
 }
 
@@ -98,7 +98,7 @@ impl Homes {
         }
     }
 
-    /// For the ring: whether this director's map gives another answer. If not, searches that have found another tag
+    /// For the ring: whether this proxy's map gives another answer. If not, searches that have found another tag
     /// begin again. The caller looks for sessions afterwards, so either it sees a login or the login sees this.
     pub fn disputes(
         &self,

@@ -14,7 +14,7 @@ use homing_core::suspension::is_brief;
 use homing_core::users::shard_of;
 use homing_core::{Mono, UserHash};
 use homing_mail::name::other_spellings;
-use homing_net::clock;
+use homing_os::clock;
 use homing_wire::home::{HomeFailure, HomeFault};
 use homing_wire::ring::{HomeQuestion, Objection};
 
@@ -41,7 +41,7 @@ pub enum HomeRefusal {
     MapFailed(MapFailure),
     /// `homing suspend` or `homing migrate`.
     Suspended,
-    /// The maps of two directors give different answers for this user.
+    /// The maps of two proxies give different answers for this user.
     Disputed,
     /// The user's home has changed, and this ring cannot end the sessions at the old one.
     Unsupported(Unsupported),
@@ -251,7 +251,7 @@ impl HomeSearch {
         has_room
     }
 
-    /// Whether a director that has gone may have given the user another home.
+    /// Whether a proxy that has gone may have given the user another home.
     fn is_in_open_dispute(&self, map: Option<&dyn UserMap>, snapshot: &Snapshot) -> bool {
         self.is_from_map && map.is_some_and(|map| map.is_in_open_dispute(&self.mailbox, snapshot))
     }
@@ -303,7 +303,7 @@ impl HomeSearch {
         }
     }
 
-    /// Whether another director may give another tag, or may have sessions of the user at one.
+    /// Whether another proxy may give another tag, or may have sessions of the user at one.
     fn needs_ring(
         &self,
         map: Option<&dyn UserMap>,

@@ -7,8 +7,8 @@ use homing_core::records::{RecordChange, RecordKind};
 use homing_core::snapshot::{RingState, Snapshot};
 use homing_core::snapshot_builder::SnapshotBuilder;
 use homing_core::{Mono, UserHash, UserKey, Via};
-use homing_kit::user_table::{director, room_for};
-use homing_net::clock;
+use homing_kit::user_table::{room_for, snapshot_builder};
+use homing_os::clock;
 use homing_wire::ring::{HomeQuestion, Objection};
 
 use super::HomeStatus::{At, Pending, Refused};
@@ -44,7 +44,8 @@ struct Proxy {
 
 impl Proxy {
     fn new() -> Proxy {
-        let mut builder = director(&[([10, 0, 0, 1].into(), "old"), ([10, 0, 0, 2].into(), "new")]);
+        let mut builder =
+            snapshot_builder(&[([10, 0, 0, 1].into(), "old"), ([10, 0, 0, 2].into(), "new")]);
         let snapshot = Arc::new(builder.snapshot(RingState::alone()));
         let table = UserTable::new(snapshot, room_for(10), 1).unwrap();
         let map = Arc::new(OneTag(Mutex::new("old")));

@@ -77,14 +77,16 @@ pub enum Whose {
 #[serde(deny_unknown_fields)]
 pub struct Weight {
     /// Its address.
-    pub ip: BackendId,
+    #[serde(rename = "ip")]
+    pub backend: BackendId,
     /// The name that `ip` stands for. Without it a named backend cannot be added.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<DnsName>,
     /// Its tag; `None`: not said. Never empty.
     pub tag: Option<TextArg>,
     /// Its weight, however large; `None`: the one that it has, or the default.
-    pub vhosts: Option<u32>,
+    #[serde(rename = "vhosts")]
+    pub weight: Option<u32>,
 }
 
 impl User {
@@ -167,8 +169,8 @@ impl<'a> ArgumentReader<'a> {
     /// An address that may be absent or empty.
     pub(super) fn host_or_all(&mut self) -> Read<Option<BackendId>> {
         let value = self.optional_text()?;
-        let host = value.map(|value| backend(&value).ok_or_else(|| self.bad("address", &value)));
-        host.transpose()
+        let id = value.map(|value| backend(&value).ok_or_else(|| self.bad("address", &value)));
+        id.transpose()
     }
 
     pub(super) fn network(&mut self) -> Read<Network> {
@@ -201,16 +203,16 @@ impl<'a> ArgumentReader<'a> {
         let host = self.text("address")?;
         let at = memchr(b'@', &host).unwrap_or(host.len());
         let tag = host.get(at + 1..).filter(|tag| !tag.is_empty());
-        let ip = backend(&host[..at]).ok_or_else(|| self.bad("address", &host))?;
-        let vhosts = match is_needed {
+        let id = backend(&host[..at]).ok_or_else(|| self.bad("address", &host))?;
+        let weight = match is_needed {
             true => Some(self.number("weight")?),
             false => self.optional_number("weight")?,
         };
         Ok(Weight {
-            ip,
+            backend: id,
             name: backend_name(&host[..at]),
             tag: tag.map(TextArg::from),
-            vhosts: vhosts.filter(|vhosts| *vhosts != NOT_GIVEN),
+            weight: weight.filter(|weight| *weight != NOT_GIVEN),
         })
     }
 
@@ -228,9 +230,9 @@ impl<'a> ArgumentReader<'a> {
     }
 
     /// The rest of the line.
-    pub(super) fn gentle_command(&self) -> Read<Box<Command>> {
+    pub(super) fn graceful_command(&self) -> Read<Box<Command>> {
         let line = self.rest.unwrap_or_default();
-        let command = Some(Box::new(parse(line)?)).filter(|it| it.can_be_gentle());
+        let command = Some(Box::new(parse(line)?)).filter(|it| it.can_be_graceful());
         command.ok_or_else(|| self.bad("order", line))
     }
 }
@@ -307,9 +309,9 @@ arguments! {
     Weight => |weight, name, line| {
         let tag = weight.tag.as_deref().map(|tag| [b"@", tag].concat());
         let named = weight.name.as_ref().map(|name| format!("{PREFIX}{}", name.written()));
-        let backend = named.unwrap_or_else(|| ip_text(weight.ip));
+        let backend = named.unwrap_or_else(|| ip_text(weight.backend));
         line.push(&[backend.into_bytes(), tag.unwrap_or_default()].concat());
-        weight.vhosts.write(name, line);
+        weight.weight.write(name, line);
     };
     Whose => |whose, name, line| match whose {
         Whose::User { user, except } => {

@@ -65,20 +65,20 @@ commands! {
     "HOST-LIST" HostList
     /// Backends of the settings that are not in the list.
     "HOST-LIST-REMOVED" HostListRemoved
-    /// The directors: [`super::Peer`]s.
+    /// The proxies: [`super::Peer`]s.
     "DIRECTOR-LIST" DirectorList {
         /// The rows also say what is encrypted. Dovecot ignores the argument.
         #[serde(default)]
         tls: bool = sole_flag("tls"),
     }
-    /// Adds a director.
+    /// Adds a proxy.
     "DIRECTOR-ADD" DirectorAdd {
         /// Its address.
         ip: IpAddr = address(),
         /// Its port; `None`: the same as ours.
         port: Option<u16> = port(),
     }
-    /// Removes a director.
+    /// Removes a proxy.
     "DIRECTOR-REMOVE" DirectorRemove {
         /// Its address.
         ip: IpAddr = address(),
@@ -100,7 +100,8 @@ commands! {
     /// Moves users to where they belong.
     "HOST-RESET-USERS" HostResetUsers {
         /// Those of this backend; `None`: of all.
-        host: Option<BackendId> = host_or_all(),
+        #[serde(rename = "host")]
+        backend: Option<BackendId> = host_or_all(),
         /// Maximum number of concurrent moves; `None`: `director_max_parallel_moves`.
         max_parallel: Option<NonZeroU32> = optional_number("number of parallel moves"),
     }
@@ -122,9 +123,10 @@ commands! {
         /// The user, under the backend's tag.
         user: User = user(),
         /// The new backend.
-        host: BackendId = host(),
+        #[serde(rename = "host")]
+        backend: BackendId = host(),
     }
-    /// Ends a user's sessions at all directors.
+    /// Ends a user's sessions at all proxies.
     "USER-KICK" UserKick {
         /// The login name.
         user: TextArg = text("user"),
@@ -148,7 +150,8 @@ commands! {
     /// A backend's users leave it gradually.
     "HOMING-DRAIN" DrainBegin {
         /// The backend.
-        ip: BackendId = host(),
+        #[serde(rename = "ip")]
+        backend: BackendId = host(),
         /// Users a second.
         rate: NonZeroU32 = number("number of users a second"),
     }
@@ -157,28 +160,30 @@ commands! {
     /// The drains: [`super::DrainRow`]s.
     "HOMING-DRAIN-LIST" DrainList
     /// A command that ends sessions waits until nothing is under way in them.
-    "HOMING-GENTLY" Gently {
+    "HOMING-GENTLY" Graceful {
         /// The longest wait.
         seconds: u32 = number("number of seconds"),
-        /// One of those that [`Command::can_be_gentle`].
-        command: Box<Command> = gentle_command(),
+        /// One of those that [`Command::can_be_graceful`].
+        command: Box<Command> = graceful_command(),
     }
-    /// Which directors have not confirmed that the sessions of earlier commands are gone.
+    /// Which proxies have not confirmed that the sessions of earlier commands are gone.
     "HOMING-CONFIRMED" Confirmations
     /// Counts somebody's sessions, and remembers them.
     "HOMING-SESSIONS" Sessions(whose: Whose = whose())
     /// How many of the sessions that were remembered last are still there.
     "HOMING-SESSIONS-LEFT" SessionsLeft {
-        /// Counts only those that should have ended: an [`super::Astray`].
+        /// Counts only those that should have ended: an [`super::Misplaced`].
         #[serde(default)]
-        astray: bool = sole_flag("astray"),
+        #[serde(rename = "astray")]
+        misplaced: bool = sole_flag("astray"),
     }
     /// The sessions of the mail proxy: [`super::MailSessionRow`]s.
     "HOMING-MAIL-SESSIONS" MailSessions {
         /// Of this login name; `None`: of all.
         user: Option<TextArg> = optional_text(),
         /// At this backend; `None`: at any.
-        host: Option<BackendId> = host_or_all(),
+        #[serde(rename = "host")]
+        backend: Option<BackendId> = host_or_all(),
     }
     /// Whether backends take clients' addresses from the mail proxy: [`super::TrustRow`]s.
     "HOMING-MAIL-TRUST" MailTrust
@@ -219,18 +224,18 @@ commands! {
 impl Command {
     /// The same command. With `seconds` it waits for quiet sessions, that long at most.
     #[must_use]
-    pub fn gently(self, seconds: Option<u32>) -> Command {
+    pub fn gracefully(self, seconds: Option<u32>) -> Command {
         match seconds {
             None => self,
             Some(seconds) => {
                 let command = Box::new(self);
-                Command::Gently { seconds, command }
+                Command::Graceful { seconds, command }
             }
         }
     }
 
-    /// Whether it can stand in [`Command::Gently`].
-    pub fn can_be_gentle(&self) -> bool {
+    /// Whether it can stand in [`Command::Graceful`].
+    pub fn can_be_graceful(&self) -> bool {
         matches!(
             self,
             Command::UserMove { .. }
@@ -273,14 +278,14 @@ mod tests {
 
     fn weight(needed: bool) -> impl Strategy<Value = Weight> {
         let tag = prop::option::of("[a-z@\t]{1,5}".prop_map(|t| TextArg::from(&*t)));
-        let vhosts = prop_oneof![Just(None), (0..u32::MAX).prop_map(Some)];
-        (any::<BackendId>(), tag, vhosts).prop_map(move |(ip, tag, vhosts)| {
-            let vhosts = if needed { vhosts.or(Some(7)) } else { vhosts };
+        let weight = prop_oneof![Just(None), (0..u32::MAX).prop_map(Some)];
+        (any::<BackendId>(), tag, weight).prop_map(move |(backend, tag, weight)| {
+            let weight = if needed { weight.or(Some(7)) } else { weight };
             Weight {
-                ip,
+                backend,
                 name: None,
                 tag,
-                vhosts,
+                weight,
             }
         })
     }
@@ -301,7 +306,7 @@ mod tests {
 
     fn any_command() -> impl Strategy<Value = Command> {
         (any::<Option<u32>>(), any_plain_command()).prop_map(|(seconds, command)| match seconds {
-            Some(seconds) if command.can_be_gentle() => Command::Gently {
+            Some(seconds) if command.can_be_graceful() => Command::Graceful {
                 seconds,
                 command: Box::new(command),
             },
@@ -329,8 +334,12 @@ mod tests {
             any::<BackendId>().prop_map(Command::HostDown),
             any::<BackendId>().prop_map(Command::HostRemove),
             any::<Option<BackendId>>().prop_map(Command::HostFlush),
-            (any::<Option<BackendId>>(), max)
-                .prop_map(|(host, max_parallel)| Command::HostResetUsers { host, max_parallel }),
+            (any::<Option<BackendId>>(), max).prop_map(|(backend, max_parallel)| {
+                Command::HostResetUsers {
+                    backend,
+                    max_parallel,
+                }
+            }),
             (user(), bytes(), any::<bool>()).prop_map(|(user, tag, why)| Command::UserLookup {
                 user,
                 tag,
@@ -338,7 +347,7 @@ mod tests {
             }),
             (any::<BackendId>(), 1..=u32::MAX).prop_map(|(ip, rate)| {
                 let rate = NonZeroU32::new(rate).expect("from 1 on");
-                Command::DrainBegin { ip, rate }
+                Command::DrainBegin { backend: ip, rate }
             }),
             any::<BackendId>().prop_map(Command::DrainCancel),
             Just(Command::DrainList),
@@ -351,7 +360,7 @@ mod tests {
                 prop::option::of("[a-z@	]{1,9}".prop_map(|name| TextArg::from(&*name))),
                 any::<Option<BackendId>>()
             )
-                .prop_map(|(user, host)| Command::MailSessions { user, host }),
+                .prop_map(|(user, backend)| Command::MailSessions { user, backend }),
             any_ban(),
             any::<Option<u32>>().prop_map(Command::Leave),
             Just(Command::Join),
@@ -361,11 +370,13 @@ mod tests {
             (user(), any::<Option<BackendId>>())
                 .prop_map(|(user, except)| Command::Sessions(Whose::User { user, except })),
             bytes().prop_map(|name| Command::Sessions(Whose::Name(name))),
-            any::<Option<BackendId>>().prop_map(|host| Command::Sessions(Whose::Backend(host))),
-            any::<bool>().prop_map(|astray| Command::SessionsLeft { astray }),
+            any::<Option<BackendId>>()
+                .prop_map(|backend| Command::Sessions(Whose::Backend(backend))),
+            any::<bool>().prop_map(|misplaced| Command::SessionsLeft { misplaced }),
             bytes().prop_map(Command::Request),
             any::<Option<BackendId>>().prop_map(Command::UserList),
-            (user(), any::<BackendId>()).prop_map(|(user, host)| Command::UserMove { user, host }),
+            (user(), any::<BackendId>())
+                .prop_map(|(user, backend)| Command::UserMove { user, backend }),
             (bytes(), any::<bool>()).prop_map(|(user, nowait)| Command::UserKick { user, nowait }),
             (bytes(), bytes(), any::<bool>()).prop_map(|(field, value, nowait)| {
                 Command::UserKickAlt {
@@ -379,7 +390,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_director_reads_what_was_written(command in any_command()) {
+        fn a_proxy_reads_what_was_written(command in any_command()) {
             let line = command.line();
             prop_assert!(!line.contains(&b'\n') && !line.contains(&b'\r'));
             prop_assert_eq!(parse(&line), Ok(command));

@@ -1,4 +1,4 @@
-//! What can be wrong with a line. [`AdminError`] blames the client, [`Unexpected`] the director.
+//! What can be wrong with a line. [`AdminError`] blames the client, [`Unexpected`] the proxy.
 
 use thiserror::Error;
 
@@ -43,7 +43,7 @@ pub(super) fn shown(bytes: &[u8]) -> String {
     format!("\"{}\"{dots}", cut.escape_ascii())
 }
 
-/// A line of a director that is not what the command's answer should be. The director is at fault, or
+/// A line of a proxy that is not what the command's answer should be. The proxy is at fault, or
 /// it is none. Its words are cut short and escaped.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("invalid {what} from the proxy: {line}")]

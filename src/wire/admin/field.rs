@@ -89,7 +89,7 @@ impl FieldCodec<Option<u64>> for ZeroIsNone {
 }
 
 /// Gives a struct `write` and `read`, from its fields in the order of the line. A field is [`Plain`], unless another
-/// codec follows its name. Older directors lack the fields behind `;`, so the last of these are left out while empty.
+/// codec follows its name. Older proxies lack the fields behind `;`, so the last of these are left out while empty.
 macro_rules! row_codec {
     (@codec) => { $crate::admin::field::Plain };
     (@codec $codec:expr) => { $codec };

@@ -15,7 +15,7 @@ const VALUES_PER_ROW: usize = 128;
 pub enum HistogramRow {
     /// The first row.
     Cores {
-        /// Serving cores of the director.
+        /// Serving cores of the proxy.
         total: u64,
         /// Those whose lookups are counted in the rows that follow.
         counted: u64,

@@ -13,15 +13,16 @@ use crate::line::{escape_into, fields};
 pub enum Reply {
     /// Done, or begun.
     Ok,
-    /// No such backend or director.
+    /// No such backend or proxy.
     NotFound,
     /// The user is being moved, too many kicks are under way, or the name cannot be hashed.
     TryAgain,
     /// The ring was not synced in 30 s. Says nothing of whether the change was made: not, if the
     /// command still waited to run.
     SyncTimedOut,
-    /// [`super::MAX_VHOSTS`].
-    TooManyVhosts,
+    /// [`super::MAX_WEIGHT`].
+    #[serde(rename = "too_many_vhosts")]
+    WeightTooHigh,
     /// The backend has another tag.
     TagCannotChange,
     /// The backend has changed since the ring was synced.
@@ -31,14 +32,14 @@ pub enum Reply {
 }
 
 impl Reply {
-    /// The reply of one line; `None`: words that no director should say.
+    /// The reply of one line; `None`: words that no proxy should say.
     pub fn read(line: &[u8]) -> Option<Reply> {
         [
             Reply::Ok,
             Reply::NotFound,
             Reply::TryAgain,
             Reply::SyncTimedOut,
-            Reply::TooManyVhosts,
+            Reply::WeightTooHigh,
             Reply::TagCannotChange,
             Reply::BeingUpdated,
             Reply::Trusted,
@@ -54,7 +55,7 @@ impl Reply {
             Reply::NotFound => "NOTFOUND",
             Reply::TryAgain => "TRYAGAIN",
             Reply::SyncTimedOut => "Ring sync timed out",
-            Reply::TooManyVhosts => "vhost count too large",
+            Reply::WeightTooHigh => "vhost count too large",
             Reply::TagCannotChange => "host tag can't be changed",
             Reply::BeingUpdated => "host is already being updated - try again later",
             Reply::Trusted => "this network is never banned",
@@ -85,7 +86,7 @@ pub type Fact = (String, String);
 impl LookupRow {
     /// Appends the row, with facts in fields of their own, each `name=value`.
     pub fn write(&self, facts: &[Fact], out: &mut Vec<u8>) {
-        let text = |ip: Option<BackendId>| ip.map(ip_text).unwrap_or_default();
+        let text = |backend: Option<BackendId>| backend.map(ip_text).unwrap_or_default();
         let (current, expires) = self.current.unzip();
         let (current, hashed, initial) = (text(current), text(self.hashed), text(self.initial));
         let expires = expires.unwrap_or(0);
@@ -117,7 +118,7 @@ impl LookupRow {
 
 /// Sessions that should have ended and have not.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Astray {
+pub struct Misplaced {
     /// How many; `None`: nobody can list them, and nobody can end any.
     pub count: Option<u64>,
     /// Why, as far as it is known; else empty.

@@ -14,7 +14,7 @@ fn written(write: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
     line
 }
 
-fn director() -> MemberId {
+fn proxy() -> MemberId {
     MemberId::new(IpAddr::from([127, 61, 0, 32]), 21090)
 }
 
@@ -45,28 +45,28 @@ fn seen() -> Peer {
 }
 
 #[test]
-fn directors_of_all_four_kinds_come_back() {
+fn proxies_of_all_four_kinds_come_back() {
     let known = |kind: &str, last_failed| Peer {
-        address: Some(director().released_form().ip()),
-        port: Some(director().released_form().port()),
+        address: Some(proxy().released_form().ip()),
+        port: Some(proxy().released_form().port()),
         kind: kind.to_owned(),
         last_failed: Some(last_failed),
         ..Peer::default()
     };
     let ourselves = DirectorRow::Ourselves {
-        director: director(),
+        proxy: proxy(),
         last_failed: 9,
         ring: RingStatus::Syncing(6),
         sync_ms: 12,
     };
     let connection = DirectorRow::Connection {
-        director: director(),
+        proxy: proxy(),
         kind: ConnKind::Left,
         last_failed: 9,
         traffic: TRAFFIC,
     };
     let gone = DirectorRow::Unconnected {
-        director: director(),
+        proxy: proxy(),
         removed: true,
         last_failed: 9,
     };
@@ -83,8 +83,8 @@ fn directors_of_all_four_kinds_come_back() {
         (
             connection,
             Peer {
-                address: Some(director().released_form().ip()),
-                port: Some(director().released_form().port()),
+                address: Some(proxy().released_form().ip()),
+                port: Some(proxy().released_form().port()),
                 kind: "left".to_owned(),
                 last_failed: Some(9),
                 ..seen()
@@ -146,22 +146,22 @@ fn fields_of_a_later_version_are_not_looked_at() {
 proptest! {
     #[test]
     fn backends_come_back(
-        ip: BackendId, vhosts: u32, users: u64, tag: Vec<u8>, down: bool, last_updown_change: u64,
+        id: BackendId, weight: u32, users: u64, tag: Vec<u8>, down: bool, last_updown_change: u64,
     ) {
-        let role = (vhosts % 2 == 0).then(|| super::PairRole::of(down, users % 2 == 0));
-        let name = (vhosts % 3 == 0).then(|| "imap-0.example.org".parse().unwrap());
-        let locator = (users % 3 == 0).then(|| ip.released_form());
-        let row = Host { ip, vhosts, users, tag, down, last_updown_change, role, name, locator };
+        let role = (weight % 2 == 0).then(|| super::PairRole::of(down, users % 2 == 0));
+        let name = (weight % 3 == 0).then(|| "imap-0.example.org".parse().unwrap());
+        let locator = (users % 3 == 0).then(|| id.released_form());
+        let row = Host { id, weight, users, tag, down, last_updown_change, role, name, locator };
         let read = Host::read(&written(|out| row.write(out)));
         prop_assert_eq!(read, Ok(row));
     }
 
     #[test]
     fn users_and_lookups_come_back(
-        hash: u32, expires: u64, ip: BackendId,
+        hash: u32, expires: u64, backend: BackendId,
         current: Option<(BackendId, u64)>, hashed: Option<BackendId>, initial: Option<BackendId>,
     ) {
-        let row = UserRow { hash, expires, ip };
+        let row = UserRow { hash, expires, backend };
         prop_assert_eq!(UserRow::read(&written(|out| row.write(out))), Ok(row));
         let row = LookupRow { current, hashed, initial };
         prop_assert_eq!(LookupRow::read(&written(|out| row.write(&[], out))), Some((row, vec![])));
@@ -169,21 +169,21 @@ proptest! {
 
     #[test]
     fn drains_and_facts_come_back(
-        ip: BackendId, rate: u32, state: String, moved: u64, vhosts: Option<u32>, begun: u64,
-        director: Option<(IpAddr, u16)>, until: Option<u64>,
+        backend: BackendId, rate: u32, state: String, moved: u64, weight: Option<u32>, begun: u64,
+        proxy: Option<(IpAddr, u16)>, until: Option<u64>,
         facts in prop::collection::vec(("[a-z]{1,5}", any::<String>()), 0..4),
     ) {
-        let director = director.map(std::net::SocketAddr::from);
-        let row = DrainRow { ip, rate, state, moved, vhosts, begun, director, until };
+        let proxy = proxy.map(std::net::SocketAddr::from);
+        let row = DrainRow { backend, rate, state, moved, weight, begun, proxy, until };
         prop_assert_eq!(DrainRow::read(&written(|out| row.write(out))), Ok(row));
-        let row = LookupRow { current: None, hashed: Some(ip), initial: None };
+        let row = LookupRow { current: None, hashed: Some(backend), initial: None };
         let line = written(|out| row.write(&facts, out));
         prop_assert_eq!(LookupRow::read(&line), Some((row, facts)));
     }
 
     #[test]
     fn health_comes_back(
-        ip: BackendId,
+        backend: BackendId,
         texts in prop::array::uniform9(any::<String>()),
         numbers: (u64, u32, u32, u32, u32, u32, u64),
         times: [Option<u64>; 4],
@@ -191,9 +191,9 @@ proptest! {
         let [tag, check, state, decision, reason, set_by, error, order, ordered_by] = texts;
         let [error, order, ordered_by] = [error, order, ordered_by].map(|it| Some(it).filter(|it| !it.is_empty()));
         let [took_us, took_p99_us, login_us, login_p99_us] = times;
-        let (since, votes_failed, votes_good, quorum, vhosts, weight, ordered_at) = numbers;
+        let (since, votes_failed, votes_good, quorum, current_weight, full_weight, ordered_at) = numbers;
         let row = HealthRow {
-            ip, tag, check, state, since, votes_failed, votes_good, quorum, decision, reason, set_by, vhosts, weight, error,
+            backend, tag, check, state, since, votes_failed, votes_good, quorum, decision, reason, set_by, current_weight, full_weight, error,
             took_us, took_p99_us, login_us, login_p99_us, order, ordered_by,
             ordered_at: Some(ordered_at).filter(|it| *it > 0),
         };

@@ -15,9 +15,11 @@ use crate::identity::BackendId;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Host {
     /// Its address.
-    pub ip: BackendId,
+    #[serde(rename = "ip")]
+    pub id: BackendId,
     /// Its weight.
-    pub vhosts: u32,
+    #[serde(rename = "vhosts")]
+    pub weight: u32,
     /// Users on it now.
     pub users: u64,
     /// Its tag, empty for none.
@@ -30,7 +32,7 @@ pub struct Host {
     /// `None`: its tag has no standby.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<PairRole>,
-    /// The name that `ip` stands for; `None`: the backend is known by its address.
+    /// The name that `id` stands for; `None`: the backend is known by its address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<DnsName>,
     /// Where a named backend is dialled now; `None`: nowhere, or it is not a named one.
@@ -38,19 +40,20 @@ pub struct Host {
     pub locator: Option<IpAddr>,
 }
 
-row_codec!(Host, "HOST-LIST": ip, vhosts, users, tag, down = Flag("U", "D"), last_updown_change; role = RoleField, name, locator);
+row_codec!(Host, "HOST-LIST": id, weight, users, tag, down = Flag("U", "D"), last_updown_change; role = RoleField, name, locator);
 
 /// A backend of the settings, or of an SRV set, that is not in the list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemovedHost {
     /// Its address.
-    pub ip: BackendId,
-    /// The name that `ip` stands for; `None`: the backend is known by its address.
+    #[serde(rename = "ip")]
+    pub id: BackendId,
+    /// The name that `id` stands for; `None`: the backend is known by its address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<DnsName>,
 }
 
-row_codec!(RemovedHost, "HOST-LIST-REMOVED": ip; name);
+row_codec!(RemovedHost, "HOST-LIST-REMOVED": id; name);
 
 /// A row of USER-LIST.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,16 +63,18 @@ pub struct UserRow {
     /// When it will be forgotten, seconds since 1970.
     pub expires: u64,
     /// Its backend.
-    pub ip: BackendId,
+    #[serde(rename = "ip")]
+    pub backend: BackendId,
 }
 
-row_codec!(UserRow, "USER-LIST": hash, expires, ip);
+row_codec!(UserRow, "USER-LIST": hash, expires, backend);
 
 /// A row of HOMING-DRAIN-LIST.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DrainRow {
     /// The backend.
-    pub ip: BackendId,
+    #[serde(rename = "ip")]
+    pub backend: BackendId,
     /// Users a second.
     pub rate: u32,
     /// How it is, a word of docs/protocol/admin.md, drains.
@@ -77,16 +82,18 @@ pub struct DrainRow {
     /// Users that have left, or are leaving.
     pub moved: u64,
     /// The backend's weight before; `None`: it had none.
-    pub vhosts: Option<u32>,
+    #[serde(rename = "vhosts")]
+    pub weight: Option<u32>,
     /// When it began, seconds since 1970.
     pub begun: u64,
-    /// The director that does it; `None`: the one that was asked, of the first release.
-    pub director: Option<SocketAddr>,
+    /// The proxy that does it; `None`: the one that was asked, of the first release.
+    #[serde(rename = "director")]
+    pub proxy: Option<SocketAddr>,
     /// Users leave when their sessions are quiet, and then in any case, seconds since 1970; `None`: they do not wait.
     pub until: Option<u64>,
 }
 
-row_codec!(DrainRow, "HOMING-DRAIN-LIST": ip, rate, state, moved, vhosts, begun; director, until);
+row_codec!(DrainRow, "HOMING-DRAIN-LIST": backend, rate, state, moved, weight, begun; proxy, until);
 
 /// A check of a backend, as the asked proxy sees it, and what was decided about the backend.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -94,7 +101,7 @@ row_codec!(DrainRow, "HOMING-DRAIN-LIST": ip, rate, state, moved, vhosts, begun;
 pub struct HealthRow {
     /// The backend.
     #[serde(rename = "address", serialize_with = "ip_json")]
-    pub ip: BackendId,
+    pub backend: BackendId,
     /// Its tag, empty for none.
     pub tag: String,
     /// Name of the check; empty for a backend that health has taken down and that no check concerns any more.
@@ -116,9 +123,11 @@ pub struct HealthRow {
     /// Who decides about the backend's state: `auto`, `health` or `hand`.
     pub set_by: String,
     /// Its weight now.
-    pub vhosts: u32,
+    #[serde(rename = "vhosts")]
+    pub current_weight: u32,
     /// The weight that an operator has given it.
-    pub weight: u32,
+    #[serde(rename = "weight")]
+    pub full_weight: u32,
     /// Why the last probe failed.
     pub error: Option<String>,
     /// How long the last probe took, in microseconds; null: there was none, or an older proxy was asked.
@@ -139,7 +148,7 @@ pub struct HealthRow {
 }
 
 row_codec!(HealthRow, "HOMING-HEALTH":
-    ip, tag, check, state, since, votes_failed, votes_good, quorum, decision, reason, set_by, vhosts, weight, error;
+    backend, tag, check, state, since, votes_failed, votes_good, quorum, decision, reason, set_by, current_weight, full_weight, error;
     took_us, took_p99_us, login_us, login_p99_us, order, ordered_by, ordered_at = ZeroIsNone);
 
 /// A row of HOMING-MAIL-SESSIONS: a session of Homing's own proxy.

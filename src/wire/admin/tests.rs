@@ -1,4 +1,4 @@
-//! The lines and rows that were recorded between Dovecot's own tools and its director.
+//! The lines and rows that were recorded between Dovecot's own tools and its proxy.
 
 use std::num::NonZeroU32;
 
@@ -17,12 +17,12 @@ fn name(text: &str) -> User {
     User::Name(text.as_bytes().into())
 }
 
-fn weight(host: &str, tag: Option<&str>, vhosts: Option<u32>) -> Weight {
+fn weight(host: &str, tag: Option<&str>, weight: Option<u32>) -> Weight {
     Weight {
-        ip: ip(host),
+        backend: ip(host),
         name: None,
         tag: tag.map(|tag| tag.as_bytes().into()),
-        vhosts,
+        weight,
     }
 }
 
@@ -58,8 +58,8 @@ fn every_command() {
         user: b"alice"[..].into(),
         nowait,
     };
-    let reset = |host, max| Command::HostResetUsers {
-        host,
+    let reset = |backend, max| Command::HostResetUsers {
+        backend,
         max_parallel: NonZeroU32::new(max),
     };
     let look = |user, tag: &'static str| Command::UserLookup {
@@ -73,7 +73,7 @@ fn every_command() {
         why: true,
     };
     let drain = |rate| Command::DrainBegin {
-        ip: v4,
+        backend: v4,
         rate: NonZeroU32::new(rate).unwrap(),
     };
     let add = |port| Command::DirectorAdd {
@@ -176,9 +176,9 @@ fn t25_a_name_of_digits_is_a_hash_where_users_are_looked_up_or_moved() {
             why: false,
         };
         assert_eq!(parse(format!("USER-LOOKUP\t{text}").as_bytes()), Ok(look));
-        let host = ip("10.0.0.1");
-        let line = format!("USER-MOVE\t{text}\t{host}");
-        let moved = Command::UserMove { user, host };
+        let backend = ip("10.0.0.1");
+        let line = format!("USER-MOVE\t{text}\t{backend}");
+        let moved = Command::UserMove { user, backend };
         assert_eq!(parse(line.as_bytes()), Ok(moved), "{line:?}");
     }
     // Login processes know names only.
@@ -255,7 +255,7 @@ fn replies() {
         (Reply::NotFound, "NOTFOUND\n"),
         (Reply::TryAgain, "TRYAGAIN\n"),
         (Reply::SyncTimedOut, "Ring sync timed out\n"),
-        (Reply::TooManyVhosts, "vhost count too large\n"),
+        (Reply::WeightTooHigh, "vhost count too large\n"),
         (Reply::TagCannotChange, "host tag can't be changed\n"),
         (
             Reply::BeingUpdated,
@@ -268,9 +268,9 @@ fn replies() {
 
 #[test]
 fn the_recorded_list_of_backends() {
-    let row = |host, vhosts, users, tag: &'static str, down, last_updown_change| Host {
-        ip: ip(host),
-        vhosts,
+    let row = |host, weight, users, tag: &'static str, down, last_updown_change| Host {
+        id: ip(host),
+        weight,
         users,
         tag: tag.into(),
         down,
@@ -300,7 +300,7 @@ fn the_recorded_list_of_backends() {
     assert_eq!(odd, "10.0.0.1\t1\t0\ta\u{1}tb\tU\t0\n");
     let removed = written(|out| {
         RemovedHost {
-            ip: ip("::2"),
+            id: ip("::2"),
             name: None,
         }
         .write(out)
@@ -308,7 +308,7 @@ fn the_recorded_list_of_backends() {
     assert_eq!(removed, "::2\n");
 }
 
-fn director(host: &str, port: u16) -> MemberId {
+fn proxy(host: &str, port: u16) -> MemberId {
     MemberId::new(ip(host).released_form(), port)
 }
 
@@ -336,21 +336,21 @@ fn traffic(status: ConnStatus, numbers: [u64; 7]) -> Traffic {
 }
 
 #[test]
-fn the_recorded_lists_of_directors() {
-    let ourselves = |director, ring| DirectorRow::Ourselves {
-        director,
+fn the_recorded_lists_of_proxies() {
+    let ourselves = |proxy, ring| DirectorRow::Ourselves {
+        proxy,
         last_failed: 0,
         ring,
         sync_ms: 0,
     };
     let connection = |port, kind, traffic| DirectorRow::Connection {
-        director: director("127.61.0.32", port),
+        proxy: proxy("127.61.0.32", port),
         kind,
         last_failed: 0,
         traffic,
     };
     let lacking = |port, removed, last_failed| DirectorRow::Unconnected {
-        director: director("127.61.0.33", port),
+        proxy: proxy("127.61.0.33", port),
         removed,
         last_failed,
     };
@@ -363,15 +363,15 @@ fn the_recorded_lists_of_directors() {
     );
     for (row, text) in [
         (
-            ourselves(director("127.0.0.1", 0), RingStatus::Synced),
+            ourselves(proxy("127.0.0.1", 0), RingStatus::Synced),
             "127.0.0.1\t0\tself\t0\tring synced\t0\n",
         ),
         (
-            ourselves(director("127.61.0.31", 21090), RingStatus::Syncing(6)),
+            ourselves(proxy("127.61.0.31", 21090), RingStatus::Syncing(6)),
             "127.61.0.31\t21090\tself\t0\tring syncing - last sync 6 secs ago\t0\n",
         ),
         (
-            ourselves(director("127.61.0.31", 21090), RingStatus::Handshaking),
+            ourselves(proxy("127.61.0.31", 21090), RingStatus::Handshaking),
             "127.61.0.31\t21090\tself\t0\tring handshaking\t0\n",
         ),
         (
@@ -427,7 +427,7 @@ fn the_recorded_lookups_and_users() {
     let user = UserRow {
         hash: 1_669_653_170,
         expires: 1_795_460_003,
-        ip: ip("127.61.0.11"),
+        backend: ip("127.61.0.11"),
     };
     assert_eq!(
         written(|out| user.write(out)),

@@ -1,5 +1,5 @@
 //! The auth client protocol (login, authreply) and the auth master protocol (userdb): the lines a
-//! director looks at. Everything else is relayed unread (docs/protocol/login.md).
+//! proxy looks at. Everything else is relayed unread (docs/protocol/login.md).
 
 use std::borrow::Cow;
 use std::sync::LazyLock;
@@ -11,7 +11,7 @@ use super::line::{fields, number, tab, unescape};
 /// Longest line of auth, LF included.
 pub const MAX_LINE: usize = 16384;
 
-/// A line from auth, as far as a director cares.
+/// A line from auth, as far as a proxy cares.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Reply<'a> {
     /// `OK` (login, authreply) or `PASS` (userdb).
@@ -198,7 +198,7 @@ pub fn parse_refused(line: &[u8]) -> Option<Refused<'_>> {
     Some(refused)
 }
 
-/// A line from a client, as far as a director cares.
+/// A line from a client, as far as a proxy cares.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Request<'a> {
     /// `AUTH` or `PASS`: a request begins. `about` holds its fields up to, and never including,

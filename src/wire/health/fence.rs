@@ -1,16 +1,16 @@
-//! The lines by which directors share the work of the fence command (docs/protocol/health.md, the fence command).
+//! The lines by which proxies share the work of the fence command (docs/protocol/health.md, the fence command).
 
-use super::{Fields, HealthError, address, cut, director, push, text};
+use super::{Fields, HealthError, address, cut, proxy, push, text};
 use crate::identity::BackendId;
 use crate::ip_text::parse_lenient;
 use crate::ring::MemberId;
 
-/// Which director may run the fence command. A tier has one such lock.
+/// Which proxy may run the fence command. A tier has one such lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FenceLock {
-    /// Counts up with each change. Of two equal versions that of the higher director wins.
+    /// Counts up with each change. Of two equal versions that of the higher proxy wins.
     pub version: u64,
-    /// The director that has taken or released the lock.
+    /// The proxy that has taken or released the lock.
     pub by: MemberId,
     /// The backend that is being fenced; `None`: the lock is free.
     pub backend: Option<BackendId>,
@@ -33,12 +33,12 @@ pub enum FenceOutcome {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FenceResult {
     /// The backend.
-    pub ip: BackendId,
+    pub backend: BackendId,
     /// The version of the backend's mark. It tells this failure of the backend from earlier ones.
     pub mark_version: u64,
     /// The number of the attempt, from 1.
     pub attempt: u32,
-    /// The director that has made the attempt.
+    /// The proxy that has made the attempt.
     pub by: MemberId,
     /// How it has ended.
     pub outcome: FenceOutcome,
@@ -55,7 +55,7 @@ impl FenceLock {
     pub(super) fn write(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(b"FENCE-LOCK");
         push(self.version, out);
-        director(self.by, out);
+        proxy(self.by, out);
         match self.backend {
             Some(backend) => address(backend.released_form(), out),
             None => text("", out),
@@ -65,7 +65,7 @@ impl FenceLock {
 
     pub(super) fn read(fields: &mut Fields<'_>) -> Result<FenceLock, HealthError> {
         let version = fields.number()?;
-        let by = fields.director()?;
+        let by = fields.proxy()?;
         let backend = match fields.text()?.as_str() {
             "" => None,
             backend => Some(parse_lenient(backend).ok_or_else(|| fields.wrong())?),
@@ -82,10 +82,10 @@ impl FenceLock {
 impl FenceResult {
     pub(super) fn write(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(b"FENCE-RESULT");
-        address(self.ip.released_form(), out);
+        address(self.backend.released_form(), out);
         push(self.mark_version, out);
         push(self.attempt.into(), out);
-        director(self.by, out);
+        proxy(self.by, out);
         match &self.outcome {
             FenceOutcome::Failed(reason) => {
                 text("failed", out);
@@ -98,10 +98,10 @@ impl FenceResult {
 
     pub(super) fn read(fields: &mut Fields<'_>) -> Result<FenceResult, HealthError> {
         Ok(FenceResult {
-            ip: BackendId::new(fields.address()?),
+            backend: BackendId::new(fields.address()?),
             mark_version: fields.number()?,
             attempt: fields.short()?,
-            by: fields.director()?,
+            by: fields.proxy()?,
             outcome: match fields.text()?.as_str() {
                 "failed" => FenceOutcome::failed(&fields.text()?),
                 "succeeded" => FenceOutcome::Succeeded,

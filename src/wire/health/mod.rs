@@ -1,4 +1,4 @@
-//! What Homing directors tell each other of the health of backends (docs/protocol/health.md).
+//! What Homing proxies tell each other of the health of backends (docs/protocol/health.md).
 //!
 //! Lines are cut by [`super::line::Splitter`] with [`MAX_LINE`]. The first one in each direction is
 //! [`Line::Hello`]. A word that is not known is of a later version, and no error.
@@ -27,24 +27,24 @@ pub use fence::{FenceLock, FenceOutcome, FenceResult};
 pub const MAJOR: u32 = 1;
 /// Minor version; another one is understood.
 pub const MINOR: u32 = 4;
-/// Minor version from which on a director understands [`Line::Acts`].
+/// Minor version from which on a proxy understands [`Line::Acts`].
 pub const KNOWS_ACTS: u32 = 1;
-/// Minor version from which on a director knows the fence command and its lines.
+/// Minor version from which on a proxy knows the fence command and its lines.
 pub const KNOWS_FENCE: u32 = 2;
-/// Minor version from which on a director knows [`Line::Checks`] and [`Line::Check`].
+/// Minor version from which on a proxy knows [`Line::Checks`] and [`Line::Check`].
 pub const KNOWS_CHECKS: u32 = 3;
-/// Minor version from which on a director knows [`Verdict::NotAccepting`] and [`Line::Alive`].
+/// Minor version from which on a proxy knows [`Verdict::NotAccepting`] and [`Line::Alive`].
 pub const KNOWS_NOT_ACCEPTING: u32 = 4;
 /// Most bytes of a line, LF included.
 pub const MAX_LINE: usize = 1024;
 /// Most bytes of an error's text; the rest is cut off.
 pub const MAX_TEXT: usize = 256;
-/// Most neighbours of a director.
+/// Most neighbours of a proxy.
 pub const MAX_NEIGHBOURS: usize = 2;
 /// Into this many steps a slow start is cut; [`Kind::Rising`] counts them from 0.
 pub const STEPS: u8 = 5;
 
-/// What a director says of a backend.
+/// What a proxy says of a backend.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Verdict {
     /// Nothing yet.
@@ -73,7 +73,7 @@ pub enum Kind {
     Rising(u8),
 }
 
-/// What all directors remember of a backend.
+/// What all proxies remember of a backend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mark {
     /// Who, and what.
@@ -107,7 +107,7 @@ impl Mark {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MarkLine {
     /// The backend.
-    pub ip: BackendId,
+    pub backend: BackendId,
     /// Counts up with each change.
     pub version: u64,
     /// Who has made the change.
@@ -123,13 +123,13 @@ pub enum Line {
     Hello {
         /// [`MINOR`] of the sender.
         minor: u32,
-        /// Who it is in the director ring.
+        /// Who it is in the proxy ring.
         me: MemberId,
     },
     /// What the sender says of a backend.
     Vote {
         /// The backend.
-        ip: BackendId,
+        backend: BackendId,
         /// What.
         verdict: Verdict,
         /// Since when, seconds since 1970.
@@ -143,7 +143,7 @@ pub enum Line {
     Gone(BackendId),
     /// What is remembered of a backend.
     Mark(MarkLine),
-    /// Where the sender stands in the director ring.
+    /// Where the sender stands in the proxy ring.
     Ring {
         /// It has both neighbours, or there are no others.
         joined: bool,
@@ -154,7 +154,7 @@ pub enum Line {
     Acts(bool),
     /// Whether the sender acts and has a fence command; for those that have greeted with [`KNOWS_FENCE`].
     HasFenceCommand(bool),
-    /// Which director may run the fence command.
+    /// Which proxy may run the fence command.
     FenceLock(FenceLock),
     /// How the latest attempt to fence a backend has ended.
     FenceResult(FenceResult),
@@ -192,34 +192,34 @@ impl Line {
                 out.extend_from_slice(HELLO);
                 push(MAJOR.into(), out);
                 push((*minor).into(), out);
-                director(*me, out);
+                proxy(*me, out);
             }
             Line::Vote {
-                ip,
+                backend,
                 verdict,
                 since,
                 why,
             } => {
                 out.extend_from_slice(b"VOTE");
-                address(ip.released_form(), out);
+                address(backend.released_form(), out);
                 text(verdict.word(), out);
                 push(*since, out);
                 text(cut(why), out);
             }
-            Line::Alive(ip, is_alive) => {
+            Line::Alive(backend, is_alive) => {
                 out.extend_from_slice(b"ALIVE");
-                address(ip.released_form(), out);
+                address(backend.released_form(), out);
                 push(u64::from(*is_alive), out);
             }
-            Line::Gone(ip) => {
+            Line::Gone(backend) => {
                 out.extend_from_slice(b"GONE");
-                address(ip.released_form(), out);
+                address(backend.released_form(), out);
             }
             Line::Mark(line) => {
                 out.extend_from_slice(b"MARK");
-                address(line.ip.released_form(), out);
+                address(line.backend.released_form(), out);
                 push(line.version, out);
-                director(line.by, out);
+                proxy(line.by, out);
                 let (word, step) = line.mark.kind.words();
                 text(word, out);
                 push(step.into(), out);
@@ -233,7 +233,7 @@ impl Line {
                 out.extend_from_slice(b"RING");
                 push(u64::from(*joined), out);
                 for (id, homing) in neighbours.iter().take(MAX_NEIGHBOURS) {
-                    director(*id, out);
+                    proxy(*id, out);
                     push(u64::from(*homing), out);
                 }
             }
@@ -281,7 +281,7 @@ impl Line {
         Ok(Some(match known {
             "HOMING-HEALTH" => return fields.hello().map(Some),
             "VOTE" => Line::Vote {
-                ip: BackendId::new(fields.address()?),
+                backend: BackendId::new(fields.address()?),
                 verdict: fields.verdict()?,
                 since: fields.number()?,
                 why: cut(&fields.text()?).to_owned(),
@@ -415,7 +415,7 @@ impl Fields<'_> {
         parsed.ok_or_else(|| self.wrong())
     }
 
-    fn director(&mut self) -> Result<MemberId, HealthError> {
+    fn proxy(&mut self) -> Result<MemberId, HealthError> {
         let ip = self.address()?;
         let port = u16::try_from(self.short()?).ok().filter(|port| *port > 0);
         let port = port.ok_or_else(|| self.wrong())?;
@@ -429,7 +429,7 @@ impl Fields<'_> {
         }
         Ok(Line::Hello {
             minor: self.short()?,
-            me: self.director()?,
+            me: self.proxy()?,
         })
     }
 
@@ -442,7 +442,7 @@ impl Fields<'_> {
     }
 
     fn mark(&mut self) -> Result<MarkLine, HealthError> {
-        let (ip, version, by) = (self.address()?, self.number()?, self.director()?);
+        let (ip, version, by) = (self.address()?, self.number()?, self.proxy()?);
         let word = self.next()?.to_vec();
         let step = self.short()?;
         let kind = match word.as_slice() {
@@ -468,7 +468,7 @@ impl Fields<'_> {
         let at = self.number()?;
         let mark = Mark { kind, weight, at };
         Ok(MarkLine {
-            ip: BackendId::new(ip),
+            backend: BackendId::new(ip),
             version,
             by,
             mark,
@@ -512,7 +512,7 @@ fn address(ip: IpAddr, out: &mut Vec<u8>) {
     text(&ip_text(ip), out);
 }
 
-fn director(id: MemberId, out: &mut Vec<u8>) {
+fn proxy(id: MemberId, out: &mut Vec<u8>) {
     address(id.released_form().ip(), out);
     push(id.released_form().port().into(), out);
 }

@@ -4,7 +4,7 @@ use super::*;
 use crate::identity::BackendId;
 use proptest::prelude::*;
 
-fn any_director() -> impl Strategy<Value = MemberId> {
+fn any_proxy() -> impl Strategy<Value = MemberId> {
     (any::<IpAddr>(), 1..=u16::MAX).prop_map(|(ip, port)| MemberId::new(ip, port))
 }
 
@@ -14,8 +14,8 @@ fn any_fence_line() -> impl Strategy<Value = Line> {
         Just(FenceOutcome::Succeeded),
         Just(FenceOutcome::Overruled),
     ];
-    let lock = (any::<(u64, Option<BackendId>, u32)>(), any_director());
-    let result = (any::<(BackendId, u64, u32)>(), any_director(), outcome);
+    let lock = (any::<(u64, Option<BackendId>, u32)>(), any_proxy());
+    let result = (any::<(BackendId, u64, u32)>(), any_proxy(), outcome);
     prop_oneof![
         any::<bool>().prop_map(Line::HasFenceCommand),
         lock.prop_map(|((version, backend, limit_seconds), by)| {
@@ -26,9 +26,9 @@ fn any_fence_line() -> impl Strategy<Value = Line> {
                 limit_seconds,
             })
         }),
-        result.prop_map(|((ip, mark_version, attempt), by, outcome)| {
+        result.prop_map(|((id, mark_version, attempt), by, outcome)| {
             Line::FenceResult(FenceResult {
-                ip,
+                backend: id,
                 mark_version,
                 attempt,
                 by,
@@ -65,12 +65,12 @@ fn any_line() -> impl Strategy<Value = Line> {
         Just(Kind::Down),
         (0..STEPS).prop_map(Kind::Rising),
     ];
-    let neighbours = prop::collection::vec((any_director(), any::<bool>()), 0..=MAX_NEIGHBOURS);
+    let neighbours = prop::collection::vec((any_proxy(), any::<bool>()), 0..=MAX_NEIGHBOURS);
     prop_oneof![
-        (any::<u32>(), any_director()).prop_map(|(minor, me)| Line::Hello { minor, me }),
+        (any::<u32>(), any_proxy()).prop_map(|(minor, me)| Line::Hello { minor, me }),
         (any::<BackendId>(), verdict, any::<u64>(), "[ -~é]{0,60}").prop_map(
-            |(ip, verdict, since, why)| Line::Vote {
-                ip,
+            |(backend, verdict, since, why)| Line::Vote {
+                backend,
                 verdict,
                 since,
                 why
@@ -78,19 +78,20 @@ fn any_line() -> impl Strategy<Value = Line> {
         ),
         prop_oneof![
             any::<BackendId>().prop_map(Line::Gone),
-            any::<(BackendId, bool)>().prop_map(|(ip, is_alive)| Line::Alive(ip, is_alive)),
+            any::<(BackendId, bool)>()
+                .prop_map(|(backend, is_alive)| Line::Alive(backend, is_alive)),
         ],
         (
             any::<BackendId>(),
             any::<u64>(),
-            any_director(),
+            any_proxy(),
             kind,
             (any::<Option<u32>>(), any::<u64>())
         )
-            .prop_map(|(ip, version, by, kind, (weight, at))| {
+            .prop_map(|(backend, version, by, kind, (weight, at))| {
                 let mark = Mark { kind, weight, at };
                 Line::Mark(MarkLine {
-                    ip,
+                    backend,
                     version,
                     by,
                     mark,
@@ -136,7 +137,7 @@ fn the_lines_of_the_page() {
     assert_eq!(bytes(&hello), "HOMING-HEALTH\t1\t4\t10.1.0.2\t9090\n");
     assert_eq!(bytes(&Line::Acts(true)), "ACTS\t1\n");
     let mark = MarkLine {
-        ip: [10, 2, 0, 11].into(),
+        backend: [10, 2, 0, 11].into(),
         version: 7,
         by: me,
         mark: Mark {
@@ -183,7 +184,7 @@ fn versions_and_words() {
 #[test]
 fn a_long_text_is_cut() {
     let line = Line::Vote {
-        ip: [10, 0, 0, 1].into(),
+        backend: [10, 0, 0, 1].into(),
         verdict: Verdict::Failed,
         since: u64::MAX,
         why: "\t".repeat(5000),

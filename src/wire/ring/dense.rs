@@ -1,5 +1,5 @@
 //! Many users of one backend in one line: seven bytes a user where a `U` line takes some 35
-//! or a USER line 37 (docs/protocol/ring.md, between Homing directors).
+//! or a USER line 37 (docs/protocol/ring.md, between Homing proxies).
 
 use std::borrow::Cow;
 
@@ -29,7 +29,7 @@ pub const MAX_USERS: usize = (MAX_LINE - HEAD) / USER;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HandUsers<'a> {
     /// The backend.
-    pub host: BackendId,
+    pub backend: BackendId,
     /// The earliest of their times.
     pub since: u32,
     packed: Cow<'a, [u8]>,
@@ -37,15 +37,15 @@ pub struct HandUsers<'a> {
 
 impl<'a> HandUsers<'a> {
     /// A line without users yet.
-    pub fn new(host: BackendId, since: u32) -> HandUsers<'static> {
-        HandUsers::within(Vec::with_capacity(FIRST_ROOM * USER), host, since)
+    pub fn new(backend: BackendId, since: u32) -> HandUsers<'static> {
+        HandUsers::within(Vec::with_capacity(FIRST_ROOM * USER), backend, since)
     }
 
     /// The same, in the room of another one ([`HandUsers::into_room`]).
-    pub fn within(mut room: Vec<u8>, host: BackendId, since: u32) -> HandUsers<'static> {
+    pub fn within(mut room: Vec<u8>, backend: BackendId, since: u32) -> HandUsers<'static> {
         room.clear();
         HandUsers {
-            host,
+            backend,
             since,
             packed: Cow::Owned(room),
         }
@@ -58,13 +58,13 @@ impl<'a> HandUsers<'a> {
 
     /// Reads what a line has; `None`: it is not made of whole users.
     pub(super) fn read(
-        host: BackendId,
+        backend: BackendId,
         since: u32,
         packed: Cow<'a, [u8]>,
     ) -> Option<HandUsers<'a>> {
         let whole = packed.len().is_multiple_of(USER);
         let users = HandUsers {
-            host,
+            backend,
             since,
             packed,
         };
@@ -104,7 +104,7 @@ impl<'a> HandUsers<'a> {
     /// The same, to be written once more.
     pub fn borrowed(&self) -> HandUsers<'_> {
         HandUsers {
-            host: self.host,
+            backend: self.backend,
             since: self.since,
             packed: Cow::Borrowed(&self.packed),
         }

@@ -3,10 +3,10 @@
 
 use thiserror::Error;
 
-/// What an error means for the director at the other end. The connection is closed in both cases.
+/// What an error means for the proxy at the other end. The connection is closed in both cases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Garbage: a protocol failure is stamped, and the director is left alone for a minute.
+    /// Garbage: a protocol failure is stamped, and the proxy is left alone for a minute.
     Garbage,
     /// It speaks properly, but not with us. No stamp.
     Incompatible,
@@ -38,7 +38,7 @@ pub enum RingError {
     /// Something between HOST-HAND-START and HOST-HAND-END.
     #[error("{0} in the block of hosts")]
     InHostBlock(String),
-    /// Hosts from the director that was dialled.
+    /// Hosts from the proxy that was dialled.
     #[error("HOST-HAND-START from the side that was dialled")]
     WrongSide,
     /// Too few fields, or too many where the number is exact.
@@ -62,10 +62,10 @@ pub enum RingError {
     /// User hash 0, which no user has and on which a Dovecot director aborts.
     #[error("{0}: user hash 0")]
     ZeroHash(&'static str),
-    /// [`super::MAX_VHOSTS`].
-    #[error("HOST: weight {0} is above {max}", max = super::MAX_VHOSTS)]
-    TooManyVhosts(u32),
-    /// A tag from a director whose tags mean something else.
+    /// [`super::MAX_WEIGHT`].
+    #[error("HOST: weight {0} is above {max}", max = super::MAX_WEIGHT)]
+    WeightTooHigh(u32),
+    /// A tag from a proxy whose tags mean something else.
     #[error("HOST with a tag from a director of minor version {minor}")]
     TaggedHost {
         /// Its minor version.
@@ -104,7 +104,7 @@ impl RingError {
             | RingError::FieldCount { .. }
             | RingError::BadField { .. }
             | RingError::ZeroHash(_)
-            | RingError::TooManyVhosts(_)
+            | RingError::WeightTooHigh(_)
             | RingError::TaggedHost { .. } => Verdict::Garbage,
         }
     }

@@ -128,7 +128,7 @@ impl<'a> Fields<'a> {
         self.typed(field, ip_of)
     }
 
-    pub(super) fn director(&mut self) -> Result<MemberId, RingError> {
+    pub(super) fn proxy(&mut self) -> Result<MemberId, RingError> {
         Ok(MemberId::new(
             self.ip("director's address")?,
             self.typed("director's port", port_of)?,
@@ -141,7 +141,7 @@ impl<'a> Fields<'a> {
 
     pub(super) fn origin(&mut self) -> Result<Origin, RingError> {
         Ok(Origin {
-            director: self.director()?,
+            proxy: self.proxy()?,
             seq: self.u32("sequence number")?,
         })
     }

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::fields::{Fields, u64_of};
-use super::query::{push_director, push_field, push_text};
+use super::query::{push_field, push_proxy, push_text};
 use super::{MemberId, RingError};
 
 /// Most bytes of a record's key: the longest mail address.
@@ -16,7 +16,7 @@ pub const ROOM_FOR_QUESTIONS: usize = 780;
 /// A `RECORD` line: the state of one record. An upgrade carries it over too, so its fields are a stored format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordLine {
-    /// What the record is about. A director ignores kinds that it does not know.
+    /// What the record is about. A proxy ignores kinds that it does not know.
     pub kind: u32,
     /// At most [`MAX_RECORD_KEY`] bytes.
     pub key: Vec<u8>,
@@ -68,10 +68,10 @@ impl RecordLine {
     }
 }
 
-/// A `HOMES` line. It passes all directors, and each adds what it knows.
+/// A `HOMES` line. It passes all proxies, and each adds what it knows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HomesRound {
-    /// The director that reads the result.
+    /// The proxy that reads the result.
     pub asker: MemberId,
     /// Which of its rounds it is.
     pub number: u32,
@@ -79,15 +79,15 @@ pub struct HomesRound {
     pub turns: u32,
     /// How often it was sent.
     pub hops: u32,
-    /// Directors end the sessions that are in the way of a question. Otherwise they only report them.
+    /// Proxies end the sessions that are in the way of a question. Otherwise they only report them.
     pub ends_sessions: bool,
-    /// The digest of the first director that places users.
+    /// The digest of the first proxy that places users.
     pub digest: Option<u64>,
-    /// The first director with another digest.
+    /// The first proxy with another digest.
     pub differs: Option<MemberId>,
-    /// The first director without `state_path`.
+    /// The first proxy without `state_path`.
     pub lacks_state: Option<MemberId>,
-    /// The first director that was met and does not know the line.
+    /// The first proxy that was met and does not know the line.
     pub is_old: Option<MemberId>,
     /// They take [`ROOM_FOR_QUESTIONS`] at most.
     pub questions: Vec<HomeQuestion>,
@@ -106,7 +106,7 @@ pub struct HomeQuestion {
     pub objection: Objection,
 }
 
-/// What a director has against a [`HomeQuestion`], the weakest first.
+/// What a proxy has against a [`HomeQuestion`], the weakest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Objection {
     /// Nothing.
@@ -128,7 +128,7 @@ const OBJECTIONS: [Objection; 4] = [
 /// Bits of a question's flags, above its objection.
 const HAS_TAG: u32 = 4;
 const FROM_MAP: u32 = 8;
-/// The bit of a round's flags behind those of its three directors.
+/// The bit of a round's flags behind those of its three proxies.
 const ENDS_SESSIONS: u32 = 8;
 
 impl HomeQuestion {
@@ -163,14 +163,14 @@ impl HomeQuestion {
 impl HomesRound {
     pub(super) fn read(fields: Fields<'_>) -> Result<HomesRound, RingError> {
         let mut fields = fields.at_least(7)?;
-        let (asker, number) = (fields.director()?, fields.u32("number")?);
+        let (asker, number) = (fields.proxy()?, fields.u32("number")?);
         let (turns, hops) = (fields.u32("turns")?, fields.u32("hops")?);
         let digest = match &*fields.string() {
             b"" => None,
             text => Some(u64_of(text).ok_or_else(|| fields.bad("digest", text))?),
         };
         let flags = fields.u32("flags")?;
-        let mut named = |bit: u32| (flags & bit != 0).then(|| fields.director()).transpose();
+        let mut named = |bit: u32| (flags & bit != 0).then(|| fields.proxy()).transpose();
         let (differs, lacks_state, is_old) = (named(1)?, named(2)?, named(4)?);
         let (mut questions, mut room) = (Vec::new(), ROOM_FOR_QUESTIONS);
         while !fields.is_over() {
@@ -195,7 +195,7 @@ impl HomesRound {
 
     pub(super) fn push(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(b"HOMES");
-        push_director(self.asker, out);
+        push_proxy(self.asker, out);
         for number in [self.number, self.turns, self.hops] {
             push_field(number.into(), out);
         }
@@ -208,8 +208,8 @@ impl HomesRound {
         let flags =
             bits.map(|it| it.1).sum::<u32>() + u32::from(self.ends_sessions) * ENDS_SESSIONS;
         push_field(flags.into(), out);
-        for director in named.into_iter().flatten() {
-            push_director(director, out);
+        for proxy in named.into_iter().flatten() {
+            push_proxy(proxy, out);
         }
         for question in &self.questions {
             question.push(out);

@@ -3,15 +3,15 @@
 use std::net::IpAddr;
 
 use super::fields::Fields;
-use super::query::{push_director, push_field, push_text};
+use super::query::{push_field, push_proxy, push_text};
 use super::{MemberId, RingError};
 use crate::identity::BackendId;
 use crate::ip_text::ip_text;
 
-/// A `LOCATE` line. It passes all directors, and each adds what its DNS says of a named backend.
+/// A `LOCATE` line. It passes all proxies, and each adds what its DNS says of a named backend.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LocatePoll {
-    /// The director that reads the result.
+    /// The proxy that reads the result.
     pub asker: MemberId,
     /// Which of its polls it is.
     pub number: u32,
@@ -27,7 +27,7 @@ pub struct LocatePoll {
     pub proposed: Option<IpAddr>,
 }
 
-/// How many directors have given each answer to a [`LocatePoll`]. One without a DNS answer is only a voter.
+/// How many proxies have given each answer to a [`LocatePoll`]. One without a DNS answer is only a voter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LocateVotes {
     /// All that the line has passed.
@@ -44,7 +44,7 @@ impl LocatePoll {
     pub(super) fn read(fields: Fields<'_>) -> Result<LocatePoll, RingError> {
         let mut fields = fields.at_least(10)?;
         Ok(LocatePoll {
-            asker: fields.director()?,
+            asker: fields.proxy()?,
             number: fields.u32("number")?,
             turns: fields.u32("turns")?,
             hops: fields.u32("hops")?,
@@ -64,7 +64,7 @@ impl LocatePoll {
 
     pub(super) fn push(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(b"LOCATE");
-        push_director(self.asker, out);
+        push_proxy(self.asker, out);
         for number in [self.number, self.turns, self.hops] {
             push_field(number.into(), out);
         }

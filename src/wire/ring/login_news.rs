@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use super::fields::Fields;
-use super::query::{push_director, push_field, push_text};
+use super::query::{push_field, push_proxy, push_text};
 use super::{MemberId, RingError};
 use crate::ip_text::ip_text;
 
@@ -115,7 +115,7 @@ impl WrongPassword {
 impl LoginLine {
     pub(super) fn read(fields: Fields<'_>) -> Result<LoginLine, RingError> {
         let mut fields = fields.at_least(7)?;
-        let (origin, number) = (fields.director()?, fields.u64("number")?);
+        let (origin, number) = (fields.proxy()?, fields.u64("number")?);
         let (network, account) = (fields.ip("client")?, fields.string().into_owned());
         if account.len() > MAX_ACCOUNT {
             return Err(fields.bad("account", b"(too long)"));
@@ -144,7 +144,7 @@ impl LoginLine {
     pub(super) fn push(&self, out: &mut Vec<u8>) {
         let news = &self.news;
         out.extend_from_slice(b"LOGIN");
-        push_director(self.origin, out);
+        push_proxy(self.origin, out);
         push_field(self.number, out);
         push_text(ip_text(news.network).as_bytes(), out);
         push_text(&news.account, out);

@@ -1,7 +1,7 @@
 //! `MAY-MOVE`: is a delivery or command under way for these users? (docs/protocol/ring.md, deliveries and commands)
 
 use super::fields::Fields;
-use super::query::{push_director, push_field, push_text};
+use super::query::{push_field, push_proxy, push_text};
 use super::{Hash, MemberId, RingError};
 
 /// Most users of a line. With the longest addresses, numbers and texts it still fits.
@@ -12,16 +12,16 @@ const MAX_TEXT: usize = 100;
 /// A `MAY-MOVE` line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MayMove {
-    /// The director that asks, and reads the result.
+    /// The proxy that asks, and reads the result.
     pub asker: MemberId,
     /// Which of its questions it is.
     pub number: u32,
-    /// How often the line has met a director that could not pass it on. It goes to the left after the first time, and to
+    /// How often the line has met a proxy that could not pass it on. It goes to the left after the first time, and to
     /// the right again after the second.
     pub turns: u32,
     /// How often it was sent.
     pub hops: u32,
-    /// The users who may move, as far as the directors so far know. At most [`MAX_MAY_MOVE`].
+    /// The users who may move, as far as the proxies so far know. At most [`MAX_MAY_MOVE`].
     pub users: Vec<Hash>,
     /// The first one for which a user was left out.
     pub task: Option<Task>,
@@ -54,7 +54,7 @@ impl Task {
 
     fn read(fields: &mut Fields<'_>) -> Result<Task, RingError> {
         Ok(Task {
-            proxy: fields.director()?,
+            proxy: fields.proxy()?,
             hash: fields.hash()?,
             seconds: fields.u32("seconds")?,
             activity: Task::text(&fields.string()),
@@ -66,7 +66,7 @@ impl Task {
 impl MayMove {
     pub(super) fn read(fields: Fields<'_>) -> Result<MayMove, RingError> {
         let mut fields = fields.at_least(6)?;
-        let (asker, number) = (fields.director()?, fields.u32("number")?);
+        let (asker, number) = (fields.proxy()?, fields.u32("number")?);
         let (turns, hops) = (fields.u32("turns")?, fields.u32("hops")?);
         let count = fields.u32("count")? as usize;
         if count > MAX_MAY_MOVE {
@@ -87,13 +87,13 @@ impl MayMove {
 
     pub(super) fn push(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(b"MAY-MOVE");
-        push_director(self.asker, out);
+        push_proxy(self.asker, out);
         let head = [self.number, self.turns, self.hops, self.users.len() as u32];
         for number in head.into_iter().chain(self.users.iter().map(|it| it.get())) {
             push_field(number.into(), out);
         }
         if let Some(task) = &self.task {
-            push_director(task.proxy, out);
+            push_proxy(task.proxy, out);
             push_field(task.hash.get().into(), out);
             push_field(task.seconds.into(), out);
             push_text(task.activity.as_bytes(), out);

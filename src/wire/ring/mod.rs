@@ -1,8 +1,8 @@
-//! The director ring's wire format, protocol 1.9 (docs/protocol/ring.md).
+//! The proxy ring's wire format, protocol 1.9 (docs/protocol/ring.md).
 //!
 //! A line is read in two steps where it carries an origin: [`parse`] gives the [`Origin`] first, and
 //! [`Received::order`] reads the rest, because a duplicate is dropped before its fields are looked
-//! at. [`Command::write`] is the other direction; it never makes a line that a director would
+//! at. [`Command::write`] is the other direction; it never makes a line that a proxy would
 //! refuse. The machine that speaks it is `core::ring`.
 
 use std::borrow::Cow;
@@ -44,8 +44,8 @@ pub use parse::{Line, Received, parse};
 pub use query::{AnswerPart, Query, QueryId};
 pub use quiet::QuietTest;
 pub use roll_call::{
-    Attendance, Fingerprint, MAX_IDLE_SECONDS, MAX_ROLL_DIRECTORS, MAX_ROLL_USERS, Remark,
-    RollCall, RollEntry, RollFlags,
+    Attendance, Fingerprint, MAX_IDLE_SECONDS, MAX_ROLL_PROXIES, MAX_ROLL_USERS, Remark, RollCall,
+    RollEntry, RollFlags,
 };
 pub use stage::{Context, Role, Stage};
 pub use tunnel::{Segment, SegmentContent};
@@ -64,13 +64,13 @@ pub const MINOR: u32 = 9;
 pub const MAX_LINE: usize = 1023;
 /// Most virtual nodes of a backend that a HOST line may ask for. Dovecot takes any number and builds
 /// its hash ring at once; its administrators can set 1000.
-pub const MAX_VHOSTS: u32 = 1_000_000;
+pub const MAX_WEIGHT: u32 = 1_000_000;
 /// Extensions of Homing that this codec knows.
 pub const HOMING: u32 = 12;
 /// Level from which on [`Command::Users`] is understood.
 pub const HOMING_USERS: u32 = 2;
-/// Level from which on HOST lines have [`Stamps`], and [`Command::HostGone`], [`Command::Settings`],
-/// [`Command::Joined`], [`Command::Ordered`], [`Command::Drain`] and [`Order::RingOpen`] are understood.
+/// Level from which on HOST lines have [`Stamps`], and [`Command::BackendGone`], [`Command::Settings`],
+/// [`Command::Joined`], [`Command::Ordered`], [`Command::Drain`] and [`Broadcast::RingOpen`] are understood.
 pub const HOMING_STAMPS: u32 = 3;
 /// Level from which on [`Command::Quiet`] and [`Command::NotAsked`] are understood.
 pub const HOMING_QUIET: u32 = 4;
@@ -87,9 +87,9 @@ pub const HOMING_HOMES: u32 = 7;
 pub const HOMING_LOGINS: u32 = 8;
 /// Level from which on [`Command::Quiet`] may have any [`QuietTest`].
 pub const HOMING_QUIET_IF: u32 = 9;
-/// Level from which on a [`RollCall`] may have remarks, older directors and a detour.
+/// Level from which on a [`RollCall`] may have remarks, older proxies and a detour.
 pub const HOMING_REMARKS: u32 = 10;
-/// Level from which on directors and backends may be known by their names.
+/// Level from which on proxies and backends may be known by their names.
 pub const HOMING_NAMES: u32 = 11;
 /// Level from which on [`Command::Home`], [`Command::HomeSums`] and records of promotions are understood.
 pub const HOMING_HOME_RECORDS: u32 = 12;
@@ -100,15 +100,15 @@ pub const MAX_QUIET: usize = 80;
 pub const START_TLS: &[u8] = b"STARTTLS\n";
 /// What OPTIONS must contain.
 const CONSISTENT_HASHING: &[u8] = b"consistent-hashing";
-/// What the field of VERSION begins with that tells a Homing director.
+/// What the field of VERSION begins with that tells a Homing proxy.
 const HOMING_FIELD: &[u8] = b"homing=";
 /// The field of VERSION that offers TLS.
 const TLS_FIELD: &[u8] = b"tls";
-/// The field of VERSION by which a director says that it was not in a complete ring yet.
+/// The field of VERSION by which a proxy says that it was not in a complete ring yet.
 const JOINING_FIELD: &[u8] = b"joining";
 const RECALLS_FIELD: &[u8] = b"recalls";
 
-/// First minor version with OPTIONS: a director below it cannot join.
+/// First minor version with OPTIONS: a proxy below it cannot join.
 pub const MINOR_OPTIONS: u32 = 5;
 /// First minor version whose HOST lines have the state.
 pub const MINOR_STATE: u32 = 6;
@@ -121,7 +121,7 @@ pub const MINOR_USER_TIME: u32 = 9;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Origin {
     /// Issuer.
-    pub director: MemberId,
+    pub proxy: MemberId,
     /// Counts the issuer's commands, from 1.
     pub seq: u32,
 }
@@ -163,16 +163,16 @@ pub enum Command<'a> {
     HandHost(Host<'a>),
     /// `U`, or USER of old peers: a user that the sender knows.
     HandUser(HandUser),
-    /// `UU`: users that the sender knows, in the form of Homing directors.
+    /// `UU`: users that the sender knows, in the form of Homing proxies.
     HandUsers(HandUsers<'a>),
     /// The handshake is over on the sender's side.
     Done,
-    /// `ASK`, from a Homing director that has not been told about all users yet: log this one in for me,
+    /// `ASK`, from a Homing proxy that has not been told about all users yet: log this one in for me,
     /// under this tag. USER is the answer.
     Ask {
         /// User hash.
         hash: Hash,
-        /// Director tag; empty for none.
+        /// Proxy tag; empty for none.
         tag: Cow<'a, [u8]>,
     },
     /// Are you there?
@@ -182,33 +182,33 @@ pub enum Command<'a> {
     /// `SETTINGS`: what the sender has of the settings that must be the same everywhere.
     Settings(Settings),
     /// `HOST-GONE`: a backend was removed then. Unlike HOST-REMOVE it does not count against a later order.
-    HostGone {
+    BackendGone {
         /// The backend.
-        ip: BackendId,
+        backend: BackendId,
         /// When it was removed.
         when: u64,
     },
-    /// Go and connect to this director.
+    /// Go and connect to this proxy.
     Connect(MemberId),
     /// The sender closes, and why. It is logged; of a refusal the text is also recognised.
     Quit(Cow<'a, [u8]>),
-    /// There is such a director.
+    /// There is such a proxy.
     Director(MemberId),
-    /// `NAME`: the DNS name behind a director's id. It has no lowest level: only named directors send it, to each other,
+    /// `NAME`: the DNS name behind a proxy's id. It has no lowest level: only named proxies send it, to each other,
     /// and a dialler does so before it has read the other side's level.
     Name(DnsName),
-    /// `JOINED`: a director has joined the one that it dialled. The number is its own, another one each time.
+    /// `JOINED`: a proxy has joined the one that it dialled. The number is its own, another one each time.
     Joined {
         /// Who has.
-        director: MemberId,
+        proxy: MemberId,
         /// Which time.
         number: u32,
     },
-    /// `ORDERED`: an operator has given this director an order.
+    /// `ORDERED`: an operator has given this proxy a command.
     Ordered {
         /// Where.
-        director: MemberId,
-        /// Higher with each order of that director.
+        proxy: MemberId,
+        /// Higher with each order of that proxy.
         number: u32,
         /// Who and what, for people.
         text: Cow<'a, [u8]>,
@@ -216,10 +216,10 @@ pub enum Command<'a> {
     /// `DRAIN`: a backend's users leave it, or no longer.
     Drain(Drain),
     /// `QUIET`, `QUIET-IF`: may the sessions of these users end now? It goes round the ring from right to right. Each
-    /// director leaves out users who fail the test there, and its sender reads what is left.
+    /// proxy leaves out users who fail the test there, and its sender reads what is left.
     Quiet {
         /// Who asks.
-        director: MemberId,
+        proxy: MemberId,
         /// Which of its questions it is.
         number: u32,
         /// What each user must pass.
@@ -227,24 +227,24 @@ pub enum Command<'a> {
         /// Users, [`MAX_QUIET`] at most.
         users: Vec<Hash>,
     },
-    /// `NOT-ASKED`: a `QUIET` ends here, since the next director does not know the line. It goes back from left to left.
+    /// `NOT-ASKED`: a `QUIET` ends here, since the next proxy does not know the line. It goes back from left to left.
     NotAsked {
         /// Who has asked.
-        director: MemberId,
+        proxy: MemberId,
         /// Which of its questions it is.
         number: u32,
         /// Who does not know the line.
         by: MemberId,
     },
-    /// `MOVED`: the last move of a user, for a director that may have missed it.
+    /// `MOVED`: the last move of a user, for a proxy that may have missed it.
     Moved(Moved),
     /// `ROLL`: who is in the ring?
     Roll(RollCall),
     /// `VIA`: a segment of a tunnel.
     Via(Segment<'a>),
-    /// `QUERY`: an operator's question to all directors.
+    /// `QUERY`: an operator's question to all proxies.
     Query(Query),
-    /// `ANSWER`: a part of one director's answer.
+    /// `ANSWER`: a part of one proxy's answer.
     Answer(AnswerPart),
     /// `ASK-FIRST`: a proxy of the ring serves deliveries or commands, so `MAY-MOVE` comes before a planned move.
     AskFirst,
@@ -252,7 +252,7 @@ pub enum Command<'a> {
     MayMove(MayMove),
     /// `RECORD`: a suspension, a failover or a ban is set or lifted.
     Record(RecordLine),
-    /// `HOMES`: do all directors have the same user map, and may these users begin at their tags?
+    /// `HOMES`: do all proxies have the same user map, and may these users begin at their tags?
     Homes(HomesRound),
     /// `HOME`: a user's home record is set or removed.
     Home(HomeLine),
@@ -260,7 +260,7 @@ pub enum Command<'a> {
     HomeSums(HomeSums),
     /// `LOGIN`: a password was wrong, or an account has logged in from an address.
     Login(LoginLine),
-    /// `LOCATE`: which address does DNS give a named backend at each director?
+    /// `LOCATE`: which address does DNS give a named backend at each proxy?
     Locate(LocatePoll),
     /// `PROCESS`, between VERSION and ME of a named dialler: which process of its name it is.
     Process(ProcessToken),
@@ -268,7 +268,7 @@ pub enum Command<'a> {
     Voters(Voters),
     /// `BALLOT`: an attempt to change the voters.
     Ballot(Ballot),
-    /// This director must be forgotten.
+    /// This proxy must be forgotten.
     DirectorRemove(MemberId),
     /// A round of synchronisation.
     Sync(Sync),
@@ -277,16 +277,16 @@ pub enum Command<'a> {
         /// User hash.
         hash: Hash,
         /// Backend.
-        host: BackendId,
+        backend: BackendId,
         /// When the user was refreshed.
         time: Option<u64>,
     },
-    /// `USERS`: several [`Command::User`] in the form of Homing directors.
+    /// `USERS`: several [`Command::User`] in the form of Homing proxies.
     Users(HandUsers<'a>),
     /// The sender has ended the sessions of this user.
     UserKilled(Hash),
     /// A command that carries its origin.
-    Order(Origin, Order<'a>),
+    Broadcast(Origin, Broadcast<'a>),
 }
 
 /// A `MOVED` line.
@@ -295,21 +295,21 @@ pub struct Moved {
     /// User hash.
     pub hash: Hash,
     /// Where the user was moved.
-    pub host: BackendId,
+    pub backend: BackendId,
     /// Of two moves of a user the one with the higher stamp is the later one.
     pub stamp: u64,
-    /// The user's logins still wait for a director that may have sessions elsewhere.
+    /// The user's logins still wait for a proxy that may have sessions elsewhere.
     pub is_held: bool,
 }
 
 /// A drain as the ring knows it. Of two lines about a backend the one with the higher number counts, and with equal
-/// numbers that of the higher director.
+/// numbers that of the higher proxy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Drain {
     /// The backend.
-    pub ip: BackendId,
-    /// The director that does it.
-    pub director: MemberId,
+    pub backend: BackendId,
+    /// The proxy that does it.
+    pub proxy: MemberId,
     /// Higher with each line about this backend.
     pub number: u32,
     /// How it is; 0: it was cancelled.
@@ -317,7 +317,7 @@ pub struct Drain {
     /// Users a second.
     pub rate: u32,
     /// The backend's weight before; `None`: it had none.
-    pub vhosts: Option<u32>,
+    pub weight: Option<u32>,
     /// When it began, seconds since 1970.
     pub begun: u64,
     /// Users that have left.
@@ -328,13 +328,13 @@ pub struct Drain {
 
 /// What follows an [`Origin`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Order<'a> {
+pub enum Broadcast<'a> {
     /// Is this user's assignment still right?
     UserWeak {
         /// User hash.
         hash: Hash,
         /// Its backend.
-        host: BackendId,
+        backend: BackendId,
     },
     /// A backend is new or changed.
     Host(Host<'a>),
@@ -347,8 +347,8 @@ pub enum Order<'a> {
         /// User hash.
         hash: Hash,
         /// Where to.
-        host: BackendId,
-        /// As [`Moved::stamp`]. Lines of older directors have none, and none is written to them.
+        backend: BackendId,
+        /// As [`Moved::stamp`]. Lines of older proxies have none, and none is written to them.
         stamp: Option<u64>,
     },
     /// End the sessions of this user name.
@@ -367,7 +367,7 @@ pub enum Order<'a> {
         /// Backend that is spared.
         except: BackendId,
     },
-    /// All directors have ended the sessions of this user.
+    /// All proxies have ended the sessions of this user.
     UserKilledEverywhere(Hash),
     /// The issuer has lost a neighbour: the ring is open there. Its SYNCs have higher numbers when it has both again.
     RingOpen(u32),
@@ -377,9 +377,9 @@ pub enum Order<'a> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Host<'a> {
     /// Its identity.
-    pub ip: BackendId,
-    /// Weight, at most [`MAX_VHOSTS`].
-    pub vhosts: u32,
+    pub id: BackendId,
+    /// Weight, at most [`MAX_WEIGHT`].
+    pub weight: u32,
     /// Tag; empty for none.
     pub tag: Cow<'a, [u8]>,
     /// Out of service.
@@ -388,11 +388,11 @@ pub struct Host<'a> {
     pub changed: u64,
     /// Host name; an empty one is none.
     pub name: Option<Cow<'a, [u8]>>,
-    /// Only between Homing directors.
+    /// Only between Homing proxies.
     pub stamps: Option<Stamps>,
 }
 
-/// Settings that must be the same at all directors.
+/// Settings that must be the same at all proxies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
     /// Digest of `director_username_hash`.
@@ -433,7 +433,7 @@ pub struct HandUser {
     /// User hash.
     pub hash: Hash,
     /// Backend.
-    pub host: BackendId,
+    pub backend: BackendId,
     /// When the user was refreshed.
     pub time: u32,
     /// Its assignment is being confirmed.
@@ -452,16 +452,16 @@ pub struct Load {
 /// A SYNC line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sync {
-    /// The director whose round it is.
-    pub director: MemberId,
+    /// The proxy whose round it is.
+    pub proxy: MemberId,
     /// Counts its rounds; another counter than [`Origin::seq`].
     pub seq: u32,
     /// Lowest minor version met so far. 0: a line of three fields, and to be forwarded as one.
     pub minor: u32,
-    /// When this copy was sent by its director. `None` in lines without it: take the present time,
+    /// When this copy was sent by its proxy. `None` in lines without it: take the present time,
     /// also before it is forwarded.
     pub time: Option<u32>,
-    /// The director's hosts hash; 0: unknown.
+    /// The proxy's hosts hash; 0: unknown.
     pub hosts_hash: u32,
 }
 

@@ -7,9 +7,9 @@ use memchr::memchr;
 use super::error::shown;
 use super::fields::{Fields, split_word, text, time_of, u64_of};
 use super::{
-    AnswerPart, CONSISTENT_HASHING, Command, Context, Drain, HOMING_FIELD, HandUser, HandUsers,
-    HomesRound, Host, JOINING_FIELD, Load, MAJOR, MAX_LINE, MAX_VHOSTS, MINOR_USER_TIME, MayMove,
-    Moved, Order, Origin, PROTOCOL, Query, RECALLS_FIELD, RecordLine, RingError, Role, RollCall,
+    AnswerPart, Broadcast, CONSISTENT_HASHING, Command, Context, Drain, HOMING_FIELD, HandUser,
+    HandUsers, HomesRound, Host, JOINING_FIELD, Load, MAJOR, MAX_LINE, MAX_WEIGHT, MINOR_USER_TIME,
+    MayMove, Moved, Origin, PROTOCOL, Query, RECALLS_FIELD, RecordLine, RingError, Role, RollCall,
     Segment, Settings, Stage, Stamps, Sync, TLS_FIELD,
 };
 use super::{quiet, usual};
@@ -83,38 +83,40 @@ impl<'a> Received<'a> {
     /// The command's own fields.
     ///
     /// # Errors
-    /// `FieldCount`, `BadField`, `ZeroHash`, `TooManyVhosts`.
-    pub fn order(&self) -> Result<Order<'a>, RingError> {
+    /// `FieldCount`, `BadField`, `ZeroHash`, `WeightTooHigh`.
+    pub fn order(&self) -> Result<Broadcast<'a>, RingError> {
         let fields = self.fields;
         Ok(match self.kind {
             Kind::UserWeak => {
                 let mut fields = fields.exactly(2)?;
-                Order::UserWeak {
+                Broadcast::UserWeak {
                     hash: fields.hash()?,
-                    host: fields.backend("host")?,
+                    backend: fields.backend("host")?,
                 }
             }
-            Kind::Host => Order::Host(host(fields)?),
-            Kind::HostRemove => Order::HostRemove(fields.exactly(1)?.backend("host")?),
-            Kind::HostFlush => Order::HostFlush(fields.exactly(1)?.backend("host")?),
+            Kind::Host => Broadcast::Host(host(fields)?),
+            Kind::HostRemove => Broadcast::HostRemove(fields.exactly(1)?.backend("host")?),
+            Kind::HostFlush => Broadcast::HostFlush(fields.exactly(1)?.backend("host")?),
             Kind::UserMove => user_move(fields)?,
-            Kind::UserKick => Order::UserKick(fields.exactly(1)?.string()),
+            Kind::UserKick => Broadcast::UserKick(fields.exactly(1)?.string()),
             Kind::UserKickAlt => {
                 let mut fields = fields.exactly(2)?;
-                Order::UserKickAlt {
+                Broadcast::UserKickAlt {
                     field: fields.string(),
                     value: fields.string(),
                 }
             }
             Kind::UserKickHash => {
                 let mut fields = fields.exactly(2)?;
-                Order::UserKickHash {
+                Broadcast::UserKickHash {
                     hash: fields.hash()?,
                     except: fields.backend("spared host")?,
                 }
             }
-            Kind::UserKilledEverywhere => Order::UserKilledEverywhere(fields.exactly(1)?.hash()?),
-            Kind::RingOpen => Order::RingOpen(fields.at_least(1)?.u32("round")?),
+            Kind::UserKilledEverywhere => {
+                Broadcast::UserKilledEverywhere(fields.exactly(1)?.hash()?)
+            }
+            Kind::RingOpen => Broadcast::RingOpen(fields.at_least(1)?.u32("round")?),
         })
     }
 }
@@ -223,12 +225,12 @@ fn ordinary<'a>(word: &[u8], rest: Option<&'a [u8]>) -> Result<Line<'a>, RingErr
         b"PING" => Command::Ping(load(Fields::new("PING", rest))),
         b"PONG" => Command::Pong(load(Fields::new("PONG", rest))),
         b"SYNC" => Command::Sync(sync(Fields::new("SYNC", rest))?),
-        b"CONNECT" => Command::Connect(Fields::new("CONNECT", rest).exactly(2)?.director()?),
+        b"CONNECT" => Command::Connect(Fields::new("CONNECT", rest).exactly(2)?.proxy()?),
         b"QUIT" => Command::Quit(joined(Fields::new("QUIT", rest))),
-        b"DIRECTOR" => Command::Director(Fields::new("DIRECTOR", rest).at_least(2)?.director()?),
+        b"DIRECTOR" => Command::Director(Fields::new("DIRECTOR", rest).at_least(2)?.proxy()?),
         b"DIRECTOR-REMOVE" => {
             let mut fields = Fields::new("DIRECTOR-REMOVE", rest).at_least(2)?;
-            Command::DirectorRemove(fields.director()?)
+            Command::DirectorRemove(fields.proxy()?)
         }
         b"USER-KILLED" => Command::UserKilled(Fields::new("USER-KILLED", rest).exactly(1)?.hash()?),
         _ => {
@@ -247,7 +249,7 @@ fn ordinary<'a>(word: &[u8], rest: Option<&'a [u8]>) -> Result<Line<'a>, RingErr
     Ok(Line::Command(command))
 }
 
-/// Lines that only Homing directors have.
+/// Lines that only Homing proxies have.
 fn between_homing<'a>(word: &[u8], rest: Option<&'a [u8]>) -> Result<Command<'a>, RingError> {
     Ok(match word {
         b"ASK" => {
@@ -269,22 +271,22 @@ fn between_homing<'a>(word: &[u8], rest: Option<&'a [u8]>) -> Result<Command<'a>
         }
         b"HOST-GONE" => {
             let mut fields = Fields::new("HOST-GONE", rest).at_least(2)?;
-            Command::HostGone {
-                ip: fields.backend("host")?,
+            Command::BackendGone {
+                backend: fields.backend("host")?,
                 when: fields.optional_time()?.unwrap_or(0),
             }
         }
         b"JOINED" => {
             let mut fields = Fields::new("JOINED", rest).at_least(3)?;
             Command::Joined {
-                director: fields.director()?,
+                proxy: fields.proxy()?,
                 number: fields.u32("number")?,
             }
         }
         b"ORDERED" => {
             let mut fields = Fields::new("ORDERED", rest).at_least(4)?;
             Command::Ordered {
-                director: fields.director()?,
+                proxy: fields.proxy()?,
                 number: fields.u32("number")?,
                 text: fields.string(),
             }
@@ -311,9 +313,9 @@ fn between_homing<'a>(word: &[u8], rest: Option<&'a [u8]>) -> Result<Command<'a>
         b"NOT-ASKED" => {
             let mut fields = Fields::new("NOT-ASKED", rest).at_least(5)?;
             Command::NotAsked {
-                director: fields.director()?,
+                proxy: fields.proxy()?,
                 number: fields.u32("number")?,
-                by: fields.director()?,
+                by: fields.proxy()?,
             }
         }
         _ => return Err(RingError::Unknown(shown(word))),
@@ -321,14 +323,14 @@ fn between_homing<'a>(word: &[u8], rest: Option<&'a [u8]>) -> Result<Command<'a>
 }
 
 /// Only a number is a stamp. Any other third field is one too many.
-fn user_move(fields: Fields<'_>) -> Result<Order<'_>, RingError> {
+fn user_move(fields: Fields<'_>) -> Result<Broadcast<'_>, RingError> {
     let mut rest = fields;
     let stamp = std::iter::from_fn(|| rest.optional()).nth(2);
     let stamp = stamp.and_then(|field| u64_of(&field));
     let mut fields = fields.exactly(2 + usize::from(stamp.is_some()))?;
-    Ok(Order::UserMove {
+    Ok(Broadcast::UserMove {
         hash: fields.hash()?,
-        host: fields.backend("host")?,
+        backend: fields.backend("host")?,
         stamp,
     })
 }
@@ -337,7 +339,7 @@ fn moved(fields: Fields<'_>) -> Result<Moved, RingError> {
     let mut fields = fields.at_least(4)?;
     Ok(Moved {
         hash: fields.hash()?,
-        host: fields.backend("host")?,
+        backend: fields.backend("host")?,
         stamp: fields.u64("stamp")?,
         is_held: fields.u32("held")? != 0,
     })
@@ -346,12 +348,12 @@ fn moved(fields: Fields<'_>) -> Result<Moved, RingError> {
 fn drain(fields: Fields<'_>) -> Result<Drain, RingError> {
     let mut fields = fields.at_least(9)?;
     Ok(Drain {
-        director: fields.director()?,
+        proxy: fields.proxy()?,
         number: fields.u32("number")?,
-        ip: fields.backend("host")?,
+        backend: fields.backend("host")?,
         state: fields.u32("state")?,
         rate: fields.u32("rate")?,
-        vhosts: fields.u32("vhost count")?.checked_sub(1),
+        weight: fields.u32("vhost count")?.checked_sub(1),
         begun: fields.optional_time()?.unwrap_or(0),
         moved: fields.optional_time()?.unwrap_or(0),
         until: fields.optional_time()?.unwrap_or(0),
@@ -395,7 +397,7 @@ fn version(fields: Fields<'_>) -> Result<Command<'_>, RingError> {
 fn me(fields: Fields<'_>) -> Result<Command<'_>, RingError> {
     let mut fields = fields.at_least(2)?;
     Ok(Command::Me {
-        id: fields.director()?,
+        id: fields.proxy()?,
         time: fields.optional_time()?,
     })
 }
@@ -412,9 +414,9 @@ fn options(mut fields: Fields<'_>) -> Result<Command<'_>, RingError> {
 fn host(fields: Fields<'_>) -> Result<Host<'_>, RingError> {
     let mut fields = fields.at_least(2)?;
     let ip = fields.ip("host")?;
-    let vhosts = fields.u32("weight")?;
-    if vhosts > MAX_VHOSTS {
-        return Err(RingError::TooManyVhosts(vhosts));
+    let weight = fields.u32("weight")?;
+    if weight > MAX_WEIGHT {
+        return Err(RingError::WeightTooHigh(weight));
     }
     let tag = fields.string();
     let (down, changed) = match fields.optional() {
@@ -430,8 +432,8 @@ fn host(fields: Fields<'_>) -> Result<Host<'_>, RingError> {
         _ => None,
     };
     Ok(Host {
-        ip: BackendId::new(ip),
-        vhosts,
+        id: BackendId::new(ip),
+        weight,
         tag,
         down,
         changed,
@@ -455,7 +457,7 @@ fn hand_user(fields: Fields<'_>) -> Result<Command<'_>, RingError> {
     let mut fields = fields.at_least(3)?;
     Ok(Command::HandUser(HandUser {
         hash: fields.hash()?,
-        host: fields.backend("host")?,
+        backend: fields.backend("host")?,
         time: fields.u32("time")?,
         weak: *fields.string() == *b"w",
     }))
@@ -476,14 +478,14 @@ fn user(fields: Fields<'_>) -> Result<Command<'_>, RingError> {
     let mut fields = fields.at_least(2)?;
     Ok(Command::User {
         hash: fields.hash()?,
-        host: fields.backend("host")?,
+        backend: fields.backend("host")?,
         time: fields.optional_time()?,
     })
 }
 
 fn sync(fields: Fields<'_>) -> Result<Sync, RingError> {
     let mut fields = fields.at_least(3)?;
-    let director = fields.director()?;
+    let proxy = fields.proxy()?;
     let seq = fields.u32("sequence number")?;
     let minor = fields.u32_or("minor version", 0)?;
     let time = match fields.count() {
@@ -491,7 +493,7 @@ fn sync(fields: Fields<'_>) -> Result<Sync, RingError> {
         _ => Some(fields.u32("time")?),
     };
     Ok(Sync {
-        director,
+        proxy,
         seq,
         minor,
         time,

@@ -1,4 +1,4 @@
-//! `QUERY` and `ANSWER`: an operator's question to all directors, and the parts of their answers
+//! `QUERY` and `ANSWER`: an operator's question to all proxies, and the parts of their answers
 //! (docs/protocol/ring.md, queries). The ring does not look into either.
 
 use super::fields::Fields;
@@ -9,7 +9,7 @@ use crate::line::{escape_into, push_number};
 /// Tells a query from all others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QueryId {
-    /// The director that asks.
+    /// The proxy that asks.
     pub asker: MemberId,
     /// Random, so that a new process does not repeat the numbers of the old one.
     pub number: u64,
@@ -20,7 +20,7 @@ pub struct QueryId {
 pub struct Query {
     /// Which one it is.
     pub id: QueryId,
-    /// How many more directors may forward it.
+    /// How many more proxies may forward it.
     pub hops: u32,
     /// As much as [`Segment::room_for`] allows.
     pub question: Vec<u8>,
@@ -31,7 +31,7 @@ pub struct Query {
 pub struct AnswerPart {
     /// The query that it answers.
     pub id: QueryId,
-    /// The director that answers.
+    /// The proxy that answers.
     pub from: MemberId,
     /// Counts the parts of one answer, from 0.
     pub index: u32,
@@ -43,13 +43,13 @@ pub struct AnswerPart {
 
 impl QueryId {
     fn read(fields: &mut Fields<'_>) -> Result<QueryId, RingError> {
-        let (asker, number) = (fields.director()?, fields.u64("number")?);
+        let (asker, number) = (fields.proxy()?, fields.u64("number")?);
         Ok(QueryId { asker, number })
     }
 
     fn push(self, word: &[u8], out: &mut Vec<u8>) {
         out.extend_from_slice(word);
-        push_director(self.asker, out);
+        push_proxy(self.asker, out);
         push_field(self.number, out);
     }
 }
@@ -76,7 +76,7 @@ impl AnswerPart {
         let mut fields = fields.at_least(8)?;
         Ok(AnswerPart {
             id: QueryId::read(&mut fields)?,
-            from: fields.director()?,
+            from: fields.proxy()?,
             index: fields.u32("index")?,
             is_last: fields.u32("last")? != 0,
             bytes: read_payload(&mut fields)?,
@@ -85,7 +85,7 @@ impl AnswerPart {
 
     pub(super) fn push(&self, out: &mut Vec<u8>) {
         self.id.push(b"ANSWER", out);
-        push_director(self.from, out);
+        push_proxy(self.from, out);
         push_field(self.index.into(), out);
         push_field(self.is_last.into(), out);
         push_text(&self.bytes, out);
@@ -111,8 +111,8 @@ pub(super) fn push_text(text: &[u8], out: &mut Vec<u8>) {
     escape_into(text, out);
 }
 
-pub(super) fn push_director(director: MemberId, out: &mut Vec<u8>) {
+pub(super) fn push_proxy(proxy: MemberId, out: &mut Vec<u8>) {
     out.push(b'\t');
-    out.extend_from_slice(ip_text(director.released_form().ip()).as_bytes());
-    push_field(director.released_form().port().into(), out);
+    out.extend_from_slice(ip_text(proxy.released_form().ip()).as_bytes());
+    push_field(proxy.released_form().port().into(), out);
 }

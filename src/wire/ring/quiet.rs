@@ -1,9 +1,9 @@
-//! QUIET and QUIET-IF: what a director asks the others before sessions end gracefully.
+//! QUIET and QUIET-IF: what a proxy asks the others before sessions end gracefully.
 
 use super::fields::Fields;
 use super::{Command, HOMING_QUIET, HOMING_QUIET_IF, RingError};
 
-/// What a user must pass at each director to stay in a [`Command::Quiet`].
+/// What a user must pass at each proxy to stay in a [`Command::Quiet`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum QuietTest {
     /// No login is in progress, and each session is in IDLE or has been silent for some seconds. That includes sessions
@@ -56,7 +56,7 @@ impl QuietTest {
 /// Reads QUIET, or with `has_test` QUIET-IF.
 pub(super) fn read(fields: Fields<'_>, has_test: bool) -> Result<Command<'static>, RingError> {
     let mut fields = fields.at_least(if has_test { 5 } else { 3 })?;
-    let director = fields.director()?;
+    let proxy = fields.proxy()?;
     let number = fields.u32("number")?;
     let test = match has_test {
         true => QuietTest::read(&mut fields)?,
@@ -67,7 +67,7 @@ pub(super) fn read(fields: Fields<'_>, has_test: bool) -> Result<Command<'static
         users.push(fields.hash()?);
     }
     Ok(Command::Quiet {
-        director,
+        proxy,
         number,
         test,
         users,

@@ -8,14 +8,14 @@ use super::{Hash, MemberId, ProcessToken, RingError};
 use crate::ip_text::ip_text;
 use crate::line::push_number;
 
-/// Most directors that a roll call lists. With [`MAX_ROLL_USERS`] the longest line still fits.
-pub const MAX_ROLL_DIRECTORS: usize = 48;
+/// Most proxies that a roll call lists. With [`MAX_ROLL_USERS`] the longest line still fits.
+pub const MAX_ROLL_PROXIES: usize = 48;
 /// Most users that a roll call lists.
 pub const MAX_ROLL_USERS: usize = 24;
 /// The largest number of [`Remark::Idle`], which is written as one letter.
 pub const MAX_IDLE_SECONDS: u8 = 25;
 
-/// A director in a roll call: the CRC-32 of its address and port. Addresses would not fit into the line.
+/// A proxy in a roll call: the CRC-32 of its address and port. Addresses would not fit into the line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Fingerprint(pub u32);
 
@@ -31,7 +31,7 @@ impl MemberId {
     }
 }
 
-/// What a roll call knows of one director.
+/// What a roll call knows of one proxy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Attendance {
     /// It has passed the line on, and is ending no sessions.
@@ -44,56 +44,56 @@ pub enum Attendance {
     Older,
 }
 
-/// What a roll call adds to a director's [`Attendance`].
+/// What a roll call adds to a proxy's [`Attendance`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Remark {
-    /// A present director has started, or lost its lease, a moment ago. Its kernel may still retransmit.
+    /// A present proxy has started, or lost its lease, a moment ago. Its kernel may still retransmit.
     New,
-    /// A present director is no longer new, but does not know what the process before it has granted.
+    /// A present proxy is no longer new, but does not know what the process before it has granted.
     Restarted,
-    /// A present director runs without `director_fencing`.
+    /// A present proxy runs without `director_fencing`.
     Unfenced,
-    /// An absent director has got a lease while it was ending sessions, so these may go on.
+    /// An absent proxy has got a lease while it was ending sessions, so these may go on.
     Ending,
-    /// An absent director is listed only by directors that have restarted, in case they granted it a lease.
+    /// An absent proxy is listed only by proxies that have restarted, in case they granted it a lease.
     Presumed,
-    /// An absent director has got no lease for this many seconds, up to [`MAX_IDLE_SECONDS`].
+    /// An absent proxy has got no lease for this many seconds, up to [`MAX_IDLE_SECONDS`].
     Idle(u8),
 }
 
-/// One director in a roll call.
+/// One proxy in a roll call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RollEntry {
-    /// Which director it is.
-    pub director: Fingerprint,
+    /// Which proxy it is.
+    pub proxy: Fingerprint,
     /// Whether the line has passed it.
     pub attendance: Attendance,
-    /// Older directors drop it, together with [`RollFlags::has_remarks`].
+    /// Older proxies drop it, together with [`RollFlags::has_remarks`].
     pub remark: Option<Remark>,
 }
 
-/// What any director on the way may set. Only `has_remarks` is ever cleared.
+/// What any proxy on the way may set. Only `has_remarks` is ever cleared.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RollFlags {
-    /// The next director does not know the line, or the line is full. It goes back from left to left.
+    /// The next proxy does not know the line, or the line is full. It goes back from left to left.
     pub cut_short: bool,
-    /// A director has other backends than the caller.
+    /// A proxy has other backends than the caller.
     pub backends_differ: bool,
     /// Sessions are being ended whose users are not listed.
     pub ending_others: bool,
-    /// A director holds a lease, so its users and backends are up to date.
+    /// A proxy holds a lease, so its users and backends are up to date.
     pub has_holder: bool,
-    /// A director places new users by these backends.
+    /// A proxy places new users by these backends.
     pub places_users: bool,
-    /// A director runs without `director_fencing`.
+    /// A proxy runs without `director_fencing`.
     pub unfenced: bool,
-    /// The lease of a director has just expired, and its kernel may still retransmit to backends.
+    /// The lease of a proxy has just expired, and its kernel may still retransmit to backends.
     pub just_fenced: bool,
     /// The caller's proxy refuses mail clients after `homing leave`. Only the caller sets this.
     pub caller_has_left: bool,
-    /// A director waits for the old sessions of a tag that changes between its primaries and its standby.
+    /// A proxy waits for the old sessions of a tag that changes between its primaries and its standby.
     pub switching: bool,
-    /// The caller asks for a lease, and all directors so far have added their remarks. Older ones drop the flag.
+    /// The caller asks for a lease, and all proxies so far have added their remarks. Older ones drop the flag.
     pub has_remarks: bool,
     /// Sessions that the line does not list may outlast all leases that it lists.
     pub has_lasting_sessions: bool,
@@ -104,19 +104,19 @@ pub struct RollFlags {
 /// A `ROLL` line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RollCall {
-    /// The director that has sent it, and reads the result.
+    /// The proxy that has sent it, and reads the result.
     pub caller: MemberId,
     /// Which of its roll calls it is.
     pub number: u32,
     /// The caller's hosts hash.
     pub hosts_hash: u32,
-    /// What the directors so far have set.
+    /// What the proxies so far have set.
     pub flags: RollFlags,
-    /// At most [`MAX_ROLL_DIRECTORS`].
-    pub directors: Vec<RollEntry>,
-    /// Users whose sessions a director is still ending; at most [`MAX_ROLL_USERS`].
+    /// At most [`MAX_ROLL_PROXIES`].
+    pub proxies: Vec<RollEntry>,
+    /// Users whose sessions a proxy is still ending; at most [`MAX_ROLL_USERS`].
     pub ending: Vec<Hash>,
-    /// The line goes leftwards round an older director, for at most this many more hops.
+    /// The line goes leftwards round an older proxy, for at most this many more hops.
     pub detour: Option<u8>,
     /// In a ring of names: the caller's process.
     pub process: Option<ProcessToken>,
@@ -191,13 +191,13 @@ impl RollFlags {
 }
 
 impl RollCall {
-    /// The line as a director below [`super::HOMING_REMARKS`] can read it.
+    /// The line as a proxy below [`super::HOMING_REMARKS`] can read it.
     pub fn without_remarks(mut self) -> RollCall {
         self.flags.has_remarks = false;
         self.detour = None;
-        self.directors
+        self.proxies
             .retain(|entry| entry.attendance != Attendance::Older);
-        for entry in &mut self.directors {
+        for entry in &mut self.proxies {
             entry.remark = None;
         }
         self
@@ -206,11 +206,11 @@ impl RollCall {
     pub(super) fn read(fields: Fields<'_>) -> Result<RollCall, RingError> {
         let mut fields = fields.at_least(5)?;
         let mut call = RollCall {
-            caller: fields.director()?,
+            caller: fields.proxy()?,
             number: fields.u32("number")?,
             hosts_hash: fields.u32("hosts hash")?,
             flags: RollFlags::of(fields.u32("flags")?),
-            directors: Vec::new(),
+            proxies: Vec::new(),
             ending: Vec::new(),
             detour: None,
             process: None,
@@ -251,12 +251,12 @@ impl RollCall {
             }
             _ => return None,
         };
-        self.directors.push(RollEntry {
-            director: Fingerprint(number),
+        self.proxies.push(RollEntry {
+            proxy: Fingerprint(number),
             attendance,
             remark,
         });
-        (self.directors.len() <= MAX_ROLL_DIRECTORS).then_some(())
+        (self.proxies.len() <= MAX_ROLL_PROXIES).then_some(())
     }
 
     pub(super) fn push(&self, out: &mut Vec<u8>) {
@@ -266,14 +266,14 @@ impl RollCall {
         push_field(b"\t", self.number.into(), out);
         push_field(b"\t", self.hosts_hash.into(), out);
         push_field(b"\t", self.flags.bits(), out);
-        for entry in &self.directors {
+        for entry in &self.proxies {
             let prefix = match entry.attendance {
                 Attendance::Present => b"\tp",
                 Attendance::Busy => b"\tb",
                 Attendance::Leased => b"\tl",
                 Attendance::Older => b"\to",
             };
-            push_field(prefix, entry.director.0.into(), out);
+            push_field(prefix, entry.proxy.0.into(), out);
             out.extend(entry.remark.map(Remark::letter));
         }
         for user in &self.ending {

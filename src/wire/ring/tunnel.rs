@@ -1,4 +1,4 @@
-//! `VIA`: a segment of a connection that other directors forward, because its two ends cannot reach each other
+//! `VIA`: a segment of a connection that other proxies forward, because its two ends cannot reach each other
 //! (docs/protocol/ring.md, tunnels).
 
 use std::borrow::Cow;
@@ -15,15 +15,15 @@ const MAX_ESCAPED: usize = 860;
 /// A `VIA` line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Segment<'a> {
-    /// The director that has opened the tunnel.
+    /// The proxy that has opened the tunnel.
     pub dialler: MemberId,
-    /// The director at its other end.
+    /// The proxy at its other end.
     pub acceptor: MemberId,
     /// Which of the dialler's tunnels it is.
     pub number: u32,
     /// It goes from the acceptor to the dialler.
     pub is_reply: bool,
-    /// How many more directors may forward it.
+    /// How many more proxies may forward it.
     pub hops: u32,
     /// What it says.
     pub content: SegmentContent<'a>,
@@ -51,7 +51,7 @@ impl<'a> Segment<'a> {
         bytes.iter().take_while(fits).count()
     }
 
-    /// The director that it is for.
+    /// The proxy that it is for.
     pub fn recipient(&self) -> MemberId {
         match self.is_reply {
             true => self.dialler,
@@ -59,7 +59,7 @@ impl<'a> Segment<'a> {
         }
     }
 
-    /// The director that it comes from.
+    /// The proxy that it comes from.
     pub fn sender(&self) -> MemberId {
         match self.is_reply {
             true => self.acceptor,
@@ -81,7 +81,7 @@ impl<'a> Segment<'a> {
 
     pub(super) fn read(fields: Fields<'a>) -> Result<Segment<'a>, RingError> {
         let mut fields = fields.at_least(8)?;
-        let (dialler, acceptor) = (fields.director()?, fields.director()?);
+        let (dialler, acceptor) = (fields.proxy()?, fields.proxy()?);
         let number = fields.u32("number")?;
         let is_reply = fields.u32("direction")? != 0;
         let hops = fields.u32("hops")?;

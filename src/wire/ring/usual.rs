@@ -20,7 +20,7 @@ pub(super) fn user(line: &[u8]) -> Option<Command<'static>> {
     }
     Some(Command::User {
         hash: Hash::new(u32::try_from(hash).ok()?)?,
-        host: BackendId::new(IpAddr::V4(host)),
+        backend: BackendId::new(IpAddr::V4(host)),
         time: Some(time),
     })
 }

@@ -25,7 +25,7 @@ pub struct ProcessToken(pub NonZeroU32);
 /// One vote of a ring.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seat {
-    /// The named director that it belongs to.
+    /// The named proxy that it belongs to.
     #[serde(with = "stored_member")]
     pub member: MemberId,
     /// The only process that may cast it. `None`: no process has claimed it yet.
@@ -39,7 +39,7 @@ pub struct Seat {
 pub struct Voters {
     /// Higher with each change, and never 0.
     pub version: u64,
-    /// For this many more seconds no director is added or removed.
+    /// For this many more seconds no proxy is added or removed.
     pub pause: u8,
     /// In the order of their members, [`MAX_VOTERS`] at most.
     pub seats: Vec<Seat>,
@@ -66,7 +66,7 @@ pub struct Proposal {
 /// The two phases of Paxos.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BallotPhase {
-    /// Signers promise to accept no lower number. The line collects the latest proposal that a director has accepted.
+    /// Signers promise to accept no lower number. The line collects the latest proposal that a proxy has accepted.
     Prepare(Option<Proposal>),
     /// Signers have accepted these voters.
     Accept(Voters),
@@ -81,9 +81,9 @@ pub struct Ballot {
     pub list: u32,
     /// The attempt.
     pub number: BallotNumber,
-    /// Directors that it has passed.
+    /// Proxies that it has passed.
     pub hops: u8,
-    /// The round of a later attempt that a director knows of; 0: there is none.
+    /// The round of a later attempt that a proxy knows of; 0: there is none.
     pub outbid_by: u32,
     /// A bit for each name of the list under which some process has signed.
     pub signers: u32,
@@ -93,10 +93,10 @@ pub struct Ballot {
     pub phase: BallotPhase,
 }
 
-/// What a named director remembers across a restart or an upgrade.
+/// What a named proxy remembers across a restart or an upgrade.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedVotes {
-    /// The director that has saved it.
+    /// The proxy that has saved it.
     #[serde(with = "stored_member")]
     pub member: MemberId,
     /// Its process. `None`: that one may still run, so only `voters` count for the reader.

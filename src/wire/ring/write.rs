@@ -6,10 +6,10 @@ use thiserror::Error;
 
 use super::query::push_text;
 use super::{
-    CONSISTENT_HASHING, Command, Drain, HOMING_FIELD, HOMING_QUERY, HOMING_QUIET, HOMING_ROLL,
-    HOMING_STAMPS, HOMING_TASKS, HOMING_USERS, HandUser, HandUsers, Host, JOINING_FIELD, Load,
-    MAJOR, MAX_LINE, MINOR_OPTIONS, MINOR_STATE, MINOR_TAGS, MINOR_USER_TIME, MemberId, Moved,
-    Order, Origin, PROTOCOL, RECALLS_FIELD, Settings, Sync, TLS_FIELD,
+    Broadcast, CONSISTENT_HASHING, Command, Drain, HOMING_FIELD, HOMING_QUERY, HOMING_QUIET,
+    HOMING_ROLL, HOMING_STAMPS, HOMING_TASKS, HOMING_USERS, HandUser, HandUsers, Host,
+    JOINING_FIELD, Load, MAJOR, MAX_LINE, MINOR_OPTIONS, MINOR_STATE, MINOR_TAGS, MINOR_USER_TIME,
+    MemberId, Moved, Origin, PROTOCOL, RECALLS_FIELD, Settings, Sync, TLS_FIELD,
 };
 use crate::identity::BackendId;
 use crate::ip_text::{Quad, ip_text};
@@ -18,15 +18,15 @@ use crate::line::push_number;
 /// The two versions that the form of a line depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Versions {
-    /// Minor version of the director at the other end; 0 before its VERSION.
+    /// Minor version of the proxy at the other end; 0 before its VERSION.
     pub peer: u32,
     /// Lowest minor version in the ring.
     pub ring: u32,
-    /// Level of Homing's extensions that the director at the other end knows; 0: none.
+    /// Level of Homing's extensions that the proxy at the other end knows; 0: none.
     pub homing: u32,
 }
 
-/// The line would be longer than a director reads. Nothing was written.
+/// The line would be longer than a proxy reads. Nothing was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("the line would be longer than {MAX_LINE} bytes")]
 pub struct DoesNotFit;
@@ -38,22 +38,22 @@ impl Command<'_> {
         match self {
             Command::DirectorRemove(_) => 2,
             Command::Quit(_) => 3,
-            Command::Order(_, Order::UserKick(_) | Order::UserKickHash { .. }) => 4,
+            Command::Broadcast(_, Broadcast::UserKick(_) | Broadcast::UserKickHash { .. }) => 4,
             Command::Options => MINOR_OPTIONS,
-            Command::Order(_, Order::UserKickAlt { .. }) => 8,
+            Command::Broadcast(_, Broadcast::UserKickAlt { .. }) => 8,
             _ => 0,
         }
     }
 
-    /// The lowest level of Homing's extensions that a peer must have announced; 0: any director.
+    /// The lowest level of Homing's extensions that a peer must have announced; 0: any proxy.
     pub fn min_homing(&self) -> u32 {
         match self {
             Command::HandUsers(_) | Command::Ask { .. } => 1,
             Command::Users(_) => HOMING_USERS,
             // Only rings of names have them, and no older Homing is in one.
             Command::Voters(_) | Command::Ballot(_) => 1,
-            Command::Order(_, Order::RingOpen(_))
-            | Command::HostGone { .. }
+            Command::Broadcast(_, Broadcast::RingOpen(_))
+            | Command::BackendGone { .. }
             | Command::Joined { .. }
             | Command::Ordered { .. }
             | Command::Drain(_)
@@ -113,7 +113,7 @@ impl Command<'_> {
             Command::Ping(load) => push_load(b"PING", *load, out),
             Command::Pong(load) => push_load(b"PONG", *load, out),
             Command::Settings(settings) => push_settings(settings, out),
-            Command::HostGone { ip, when } => push_gone(*ip, *when, out),
+            Command::BackendGone { backend, when } => push_gone(*backend, *when, out),
             Command::Connect(id) => named(b"CONNECT", *id, out),
             Command::Quit(text) => push_quit(text, out),
             Command::Director(id) => named(b"DIRECTOR", *id, out),
@@ -121,24 +121,20 @@ impl Command<'_> {
                 word(b"NAME", out);
                 raw(name.written().as_bytes(), out);
             }
-            Command::Joined { director, number } => push_joined(*director, *number, out),
+            Command::Joined { proxy, number } => push_joined(*proxy, *number, out),
             Command::Ordered {
-                director,
+                proxy,
                 number,
                 text,
-            } => push_ordered(*director, *number, text, out),
+            } => push_ordered(*proxy, *number, text, out),
             Command::Drain(drain) => push_drain(drain, out),
             Command::Quiet {
-                director,
+                proxy,
                 number,
                 test,
                 users,
-            } => push_quiet(*director, *number, *test, users, out),
-            Command::NotAsked {
-                director,
-                number,
-                by,
-            } => push_not_asked(*director, *number, *by, out),
+            } => push_quiet(*proxy, *number, *test, users, out),
+            Command::NotAsked { proxy, number, by } => push_not_asked(*proxy, *number, *by, out),
             Command::Moved(moved) => push_moved(moved, out),
             Command::Roll(call) => call.push(out),
             Command::Process(token) => {
@@ -163,23 +159,27 @@ impl Command<'_> {
             Command::Locate(poll) => poll.push(out),
             Command::DirectorRemove(id) => named(b"DIRECTOR-REMOVE", *id, out),
             Command::Sync(sync) => push_sync(sync, versions.peer, out),
-            Command::User { hash, host, time } => push_user(*hash, *host, *time, versions, out),
+            Command::User {
+                hash,
+                backend: host,
+                time,
+            } => push_user(*hash, *host, *time, versions, out),
             Command::UserKilled(hash) => push_killed(*hash, out),
-            Command::Order(origin, order) => {
-                order.push(*origin, versions.ring, out);
-                order.push_stamps(start, versions, out);
+            Command::Broadcast(origin, broadcast) => {
+                broadcast.push(*origin, versions.ring, out);
+                broadcast.push_stamps(start, versions, out);
             }
         }
     }
 }
 
-impl Order<'_> {
-    /// Whether the line fits with the longest origin that a director may put before it when it
-    /// forwards the line. A director that issues an order must ask this first: a line that grows too
-    /// long on its way costs two other directors their connection.
+impl Broadcast<'_> {
+    /// Whether the line fits with the longest origin that a proxy may put before it when it
+    /// forwards the line. A proxy that issues a command must ask this first: a line that grows too
+    /// long on its way costs two other proxies their connection.
     pub fn fits(&self) -> bool {
         let worst = Origin {
-            director: MemberId::new(IpAddr::from([0xffff; 8]), u16::MAX),
+            proxy: MemberId::new(IpAddr::from([0xffff; 8]), u16::MAX),
             seq: u32::MAX,
         };
         let mut line = Vec::new();
@@ -187,11 +187,11 @@ impl Order<'_> {
         line.len() <= MAX_LINE
     }
 
-    /// The fields that only Homing directors know. The line begins at `start`.
+    /// The fields that only Homing proxies know. The line begins at `start`.
     fn push_stamps(&self, start: usize, versions: Versions, out: &mut Vec<u8>) {
         match self {
-            Order::Host(host) => push_stamps(host, start, versions, out),
-            Order::UserMove {
+            Broadcast::Host(host) => push_stamps(host, start, versions, out),
+            Broadcast::UserMove {
                 stamp: Some(stamp), ..
             } if versions.homing >= HOMING_ROLL => number(*stamp, out),
             _ => {}
@@ -200,7 +200,7 @@ impl Order<'_> {
 
     fn push(&self, origin: Origin, ring_minor: u32, out: &mut Vec<u8>) {
         let begin = |name: &[u8], out: &mut Vec<u8>| {
-            named(name, origin.director, out);
+            named(name, origin.proxy, out);
             number(origin.seq.into(), out);
         };
         let user_at = |name: &[u8], hash: &super::Hash, host: &BackendId, out: &mut Vec<u8>| {
@@ -209,40 +209,49 @@ impl Order<'_> {
             address(host.released_form(), out);
         };
         match self {
-            Order::UserWeak { hash, host } => user_at(b"USER-WEAK", hash, host, out),
-            // A director that knows nothing of tags must not give its users to this host.
-            Order::Host(host) if ring_minor < MINOR_TAGS && !host.tag.is_empty() => {
+            Broadcast::UserWeak {
+                hash,
+                backend: host,
+            } => user_at(b"USER-WEAK", hash, host, out),
+            // A proxy that knows nothing of tags must not give its users to this host.
+            Broadcast::Host(host) if ring_minor < MINOR_TAGS && !host.tag.is_empty() => {
                 begin(b"HOST-REMOVE", out);
-                address(host.ip.released_form(), out);
+                address(host.id.released_form(), out);
             }
-            Order::Host(host) => {
+            Broadcast::Host(host) => {
                 begin(b"HOST", out);
                 push_host(host, ring_minor >= MINOR_STATE, out);
             }
-            Order::HostRemove(ip) => {
+            Broadcast::HostRemove(backend) => {
                 begin(b"HOST-REMOVE", out);
-                address(ip.released_form(), out);
+                address(backend.released_form(), out);
             }
-            Order::HostFlush(ip) => {
+            Broadcast::HostFlush(backend) => {
                 begin(b"HOST-FLUSH", out);
-                address(ip.released_form(), out);
+                address(backend.released_form(), out);
             }
-            Order::UserMove { hash, host, .. } => user_at(b"USER-MOVE", hash, host, out),
-            Order::UserKick(name) => {
+            Broadcast::UserMove {
+                hash,
+                backend: host,
+                ..
+            } => user_at(b"USER-MOVE", hash, host, out),
+            Broadcast::UserKick(name) => {
                 begin(b"USER-KICK", out);
                 push_text(name, out);
             }
-            Order::UserKickAlt { field, value } => {
+            Broadcast::UserKickAlt { field, value } => {
                 begin(b"USER-KICK-ALT", out);
                 push_text(field, out);
                 push_text(value, out);
             }
-            Order::UserKickHash { hash, except } => user_at(b"USER-KICK-HASH", hash, except, out),
-            Order::UserKilledEverywhere(hash) => {
+            Broadcast::UserKickHash { hash, except } => {
+                user_at(b"USER-KICK-HASH", hash, except, out)
+            }
+            Broadcast::UserKilledEverywhere(hash) => {
                 begin(b"USER-KILLED-EVERYWHERE", out);
                 number(hash.get().into(), out);
             }
-            Order::RingOpen(round) => {
+            Broadcast::RingOpen(round) => {
                 begin(b"RING-OPEN", out);
                 number((*round).into(), out);
             }
@@ -253,8 +262,8 @@ impl Order<'_> {
 /// All fields, or only address and weight. The tag of minor version 6 is always empty here, but its
 /// field is written: without it the state would be read as the tag.
 fn push_host(host: &Host<'_>, whole: bool, out: &mut Vec<u8>) {
-    address(host.ip.released_form(), out);
-    number(host.vhosts.into(), out);
+    address(host.id.released_form(), out);
+    number(host.weight.into(), out);
     if !whole {
         return;
     }
@@ -284,8 +293,8 @@ fn push_me(id: MemberId, time: Option<u64>, out: &mut Vec<u8>) {
     time.iter().for_each(|time| number(*time, out));
 }
 
-fn push_joined(director: super::MemberId, count: u32, out: &mut Vec<u8>) {
-    named(b"JOINED", director, out);
+fn push_joined(proxy: super::MemberId, count: u32, out: &mut Vec<u8>) {
+    named(b"JOINED", proxy, out);
     number(count.into(), out);
 }
 
@@ -295,8 +304,8 @@ fn push_ask(hash: super::Hash, tag: &[u8], out: &mut Vec<u8>) {
     push_text(tag, out);
 }
 
-fn push_ordered(director: super::MemberId, count: u32, text: &[u8], out: &mut Vec<u8>) {
-    named(b"ORDERED", director, out);
+fn push_ordered(proxy: super::MemberId, count: u32, text: &[u8], out: &mut Vec<u8>) {
+    named(b"ORDERED", proxy, out);
     number(count.into(), out);
     push_text(text, out);
 }
@@ -309,25 +318,25 @@ fn push_killed(hash: super::Hash, out: &mut Vec<u8>) {
 fn push_moved(moved: &Moved, out: &mut Vec<u8>) {
     word(b"MOVED", out);
     number(moved.hash.get().into(), out);
-    address(moved.host.released_form(), out);
+    address(moved.backend.released_form(), out);
     number(moved.stamp, out);
     number(moved.is_held.into(), out);
 }
 
-fn push_gone(ip: BackendId, when: u64, out: &mut Vec<u8>) {
+fn push_gone(backend: BackendId, when: u64, out: &mut Vec<u8>) {
     word(b"HOST-GONE", out);
-    address(ip.released_form(), out);
+    address(backend.released_form(), out);
     number(when, out);
 }
 
 fn push_drain(drain: &Drain, out: &mut Vec<u8>) {
-    named(b"DRAIN", drain.director, out);
+    named(b"DRAIN", drain.proxy, out);
     number(drain.number.into(), out);
-    address(drain.ip.released_form(), out);
+    address(drain.backend.released_form(), out);
     number(drain.state.into(), out);
     number(drain.rate.into(), out);
     // 0: it had none.
-    number(drain.vhosts.map_or(0, |it| u64::from(it) + 1), out);
+    number(drain.weight.map_or(0, |it| u64::from(it) + 1), out);
     number(drain.begun, out);
     number(drain.moved, out);
     if drain.until > 0 {
@@ -342,7 +351,7 @@ fn push_options(out: &mut Vec<u8>) {
 
 fn push_user(
     hash: super::Hash,
-    host: BackendId,
+    backend: BackendId,
     time: Option<u64>,
     versions: Versions,
     out: &mut Vec<u8>,
@@ -350,14 +359,14 @@ fn push_user(
     let time = time.filter(|_| versions.peer >= MINOR_USER_TIME);
     word(b"USER", out);
     number(hash.get().into(), out);
-    address(host.released_form(), out);
+    address(backend.released_form(), out);
     if let Some(time) = time {
         number(time.min(u32::MAX.into()), out);
     }
 }
 
 fn push_quiet(
-    director: MemberId,
+    proxy: MemberId,
     count: u32,
     test: super::QuietTest,
     users: &[super::Hash],
@@ -365,8 +374,8 @@ fn push_quiet(
 ) {
     let fields = test.fields();
     match fields {
-        Some(_) => named(b"QUIET-IF", director, out),
-        None => named(b"QUIET", director, out),
+        Some(_) => named(b"QUIET-IF", proxy, out),
+        None => named(b"QUIET", proxy, out),
     }
     number(count.into(), out);
     for field in fields.into_iter().flatten() {
@@ -377,8 +386,8 @@ fn push_quiet(
     }
 }
 
-fn push_not_asked(director: MemberId, count: u32, by: MemberId, out: &mut Vec<u8>) {
-    named(b"NOT-ASKED", director, out);
+fn push_not_asked(proxy: MemberId, count: u32, by: MemberId, out: &mut Vec<u8>) {
+    named(b"NOT-ASKED", proxy, out);
     number(count.into(), out);
     address(by.released_form().ip(), out);
     number(by.released_form().port().into(), out);
@@ -422,7 +431,7 @@ fn push_hand_host(host: &Host<'_>, peer_minor: u32, out: &mut Vec<u8>) {
 
 fn push_users(name: &[u8], users: &HandUsers<'_>, out: &mut Vec<u8>) {
     word(name, out);
-    address(users.host.released_form(), out);
+    address(users.backend.released_form(), out);
     number(users.since.into(), out);
     raw(users.packed(), out);
 }
@@ -437,7 +446,7 @@ fn push_hand_user(user: &HandUser, peer_minor: u32, out: &mut Vec<u8>) {
         out,
     );
     number(user.hash.get().into(), out);
-    address(user.host.released_form(), out);
+    address(user.backend.released_form(), out);
     number(user.time.into(), out);
     if user.weak {
         raw(b"w", out);
@@ -453,7 +462,7 @@ fn push_load(name: &[u8], load: Option<Load>, out: &mut Vec<u8>) {
 }
 
 fn push_sync(sync: &Sync, peer_minor: u32, out: &mut Vec<u8>) {
-    named(b"SYNC", sync.director, out);
+    named(b"SYNC", sync.proxy, out);
     number(sync.seq.into(), out);
     if sync.minor > 0 && peer_minor > 0 {
         number(sync.minor.into(), out);

@@ -5,7 +5,7 @@
 
 mod running;
 mod start;
-mod takeover;
+mod upgrade;
 
 use std::path::PathBuf;
 use std::process::Command;

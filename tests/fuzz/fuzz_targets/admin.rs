@@ -122,7 +122,7 @@ fn rows(data: &[u8]) {
         Reply::NotFound,
         Reply::TryAgain,
         Reply::SyncTimedOut,
-        Reply::TooManyVhosts,
+        Reply::WeightTooHigh,
         Reply::TagCannotChange,
         Reply::BeingUpdated,
     ];
@@ -132,7 +132,7 @@ fn rows(data: &[u8]) {
     one_line(1, |out| RemovedHost { ip, name: None }.write(out));
     let host = Host {
         ip,
-        vhosts: small,
+        weight: small,
         users: number,
         tag: data.to_vec(),
         down: bytes[20] & 2 == 2,
@@ -154,10 +154,10 @@ fn rows(data: &[u8]) {
         ip,
     };
     one_line(3, |out| user.write(out));
-    directors(&bytes, MemberId::new(address, small as u16), number);
+    proxies(&bytes, MemberId::new(address, small as u16), number);
 }
 
-fn directors(bytes: &[u8; 24], director: MemberId, number: u64) {
+fn proxies(bytes: &[u8; 24], proxy: MemberId, number: u64) {
     let status = match bytes[21] % 4 {
         0 => ConnStatus::Receiving(number),
         1 => ConnStatus::Sending(number),
@@ -188,21 +188,21 @@ fn directors(bytes: &[u8; 24], director: MemberId, number: u64) {
     };
     let last_failed = number;
     let connection = DirectorRow::Connection {
-        director,
+        proxy,
         kind,
         last_failed,
         traffic,
     };
     one_line(12, |out| connection.write(out));
     let ourselves = DirectorRow::Ourselves {
-        director,
+        proxy,
         last_failed,
         ring,
         sync_ms: number,
     };
     one_line(6, |out| ourselves.write(out));
     let unconnected = DirectorRow::Unconnected {
-        director,
+        proxy,
         removed: bytes[23] & 1 == 1,
         last_failed,
     };

@@ -7,7 +7,7 @@ use std::sync::{Arc, LazyLock};
 
 use homing::api::{Context, Fault, Response, Session};
 use homing::core::backends::BackendError;
-use homing::core::ring::{Answer, OrderError, RequestError};
+use homing::core::ring::{Answer, CommandError, RequestError};
 use homing::core::user_hash::Template;
 use homing::wire::admin::{Command, GREETING, Reply};
 use homing::wire::identity::BackendId;
@@ -86,9 +86,9 @@ fn answer(choice: u8) -> Answer {
         2 => return Answer::Failed(RequestError::Busy),
         3 => BackendError::Unknown(ip).into(),
         4 => BackendError::TooManyTags(b"a\nb\r".to_vec()).into(),
-        _ => OrderError::TooLong,
+        _ => CommandError::TooLong,
     };
-    Answer::Failed(RequestError::Order(order))
+    Answer::Failed(RequestError::Command(order))
 }
 
 /// Takes the lines out.

@@ -1,4 +1,4 @@
-//! Any bytes of another director about the health of backends: no panic, what was read is written and read again
+//! Any bytes of another proxy about the health of backends: no panic, what was read is written and read again
 //! as the same, and what is kept of it is bounded.
 
 #![no_main]
@@ -12,7 +12,7 @@ use homing::wire::line::Splitter;
 use homing::wire::ring::MemberId;
 use libfuzzer_sys::fuzz_target;
 
-// Input: the stream of a director, its greeting included.
+// Input: the stream of a proxy, its greeting included.
 fuzz_target!(|data: &[u8]| {
     let mut health = Health::new(Policy {
         checks: Vec::new(),

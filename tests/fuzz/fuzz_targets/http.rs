@@ -1,6 +1,6 @@
 //! Any bytes as what a client of the HTTP interface sends, as far as it is ours to read: the header with the token,
 //! every document of every route, a dump. The same bytes are the file of tokens, and labels of metrics. hyper reads the
-//! heads of requests. No panic; a token is found where it is and nowhere else; an order is one line to the director,
+//! heads of requests. No panic; a token is found where it is and nowhere else; a command is one line to the proxy,
 //! whatever is in it; a sample is one line to Prometheus.
 
 #![no_main]
@@ -79,7 +79,7 @@ fn dump(data: &[u8]) {
     };
     let host = |last: u8| Host {
         ip: [10, 0, 0, last].into(),
-        vhosts: 100,
+        weight: 100,
         users: 0,
         tag: Vec::new(),
         down: last == 2,

@@ -92,7 +92,7 @@ impl World {
             2 => Kick::User(vec![number; usize::from(number) * 5]),
             _ => Kick::Alt(b"user_x".to_vec(), vec![number]),
         };
-        self.feed(Input::Order(id, kick));
+        self.feed(Input::Command(id, kick));
     }
 
     fn connect(&mut self, how: u8) {

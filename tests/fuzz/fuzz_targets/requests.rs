@@ -4,7 +4,7 @@
 #![no_main]
 
 use homing::core::lookup::Local;
-use homing::relay::requests::Requests;
+use homing::dovecot::requests::Requests;
 use homing::wire::auth::{Request, parse_about, parse_request};
 use libfuzzer_sys::fuzz_target;
 

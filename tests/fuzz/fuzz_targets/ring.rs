@@ -21,7 +21,7 @@ fn whole<'a>(line: &'a [u8], context: Context) -> Option<Command<'a>> {
             let order = received.order();
             order
                 .ok()
-                .map(|order| Command::Order(received.origin, order))
+                .map(|order| Command::Broadcast(received.origin, order))
         }
         Err(error) => {
             assert!(!error.to_string().is_empty());
@@ -71,7 +71,7 @@ fn check(command: &Command<'_>, context: Context) {
     if out.pop().is_none() {
         return;
     }
-    // As if it came from a director of our own version.
+    // As if it came from a proxy of our own version.
     let context = Context {
         role: Role::Acceptor,
         peer_minor: MINOR,

@@ -4,11 +4,11 @@
 
 #![no_main]
 
-use homing::core::ring::{ConnId, FlushResult, Input, Kick, Now, Order, Output, Request, Tls};
+use homing::core::ring::{ConnId, FlushResult, Input, Kick, Now, TierCommand, Output, Request, Tls};
 use homing::core::users::Decision;
 use homing::core::{Mono, TagId, UserKey, Wall};
 use homing::wire::ring::{MemberId, Role};
-use homing_fuzz::{Machine, Script, backend, director, user};
+use homing_fuzz::{Machine, Script, backend, proxy, user};
 use libfuzzer_sys::fuzz_target;
 
 const START: u64 = 1_790_000_000;
@@ -51,7 +51,7 @@ struct World {
     trace: bool,
 }
 
-/// What the rest of a director owes its machine.
+/// What the rest of a proxy owes its machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Answer {
     Kicked(UserKey),
@@ -196,17 +196,17 @@ impl World {
         let (node, host) = (script.below(NODES), backend(script.below(BACKENDS + 1)));
         let now = self.now();
         let order = match script.below(9) {
-            0 => Order::SetBackend {
+            0 => TierCommand::SetBackend {
                 ip: host,
                 tag: None,
-                vhosts: Some(script.below(4) as u32),
+                weight: Some(script.below(4) as u32),
             },
-            1 => Order::Up(host),
-            2 => Order::Down(host),
-            3 => Order::Remove(host),
-            4 => Order::ForgetUsers(host),
-            5 | 6 => Order::Move(user(script.below(USERS)), host),
-            7 => Order::KickUser(b"somebody".to_vec()),
+            1 => TierCommand::Up(host),
+            2 => TierCommand::Down(host),
+            3 => TierCommand::Remove(host),
+            4 => TierCommand::ForgetUsers(host),
+            5 | 6 => TierCommand::Move(user(script.below(USERS)), host),
+            7 => TierCommand::KickUser(b"somebody".to_vec()),
             _ => {
                 self.note(|| format!("{node} resets all users"));
                 let reset = Request::ResetUsers {
@@ -221,7 +221,7 @@ impl World {
         };
         self.note(|| format!("{node} order {order:?}"));
         if let Some(machine) = &mut self.nodes[node] {
-            machine.request(&Request::Order(order), now);
+            machine.request(&Request::Command(order), now);
         }
     }
 
@@ -389,7 +389,7 @@ impl World {
     fn dial_all(&mut self) -> bool {
         let mut any = false;
         for (node, conn, to) in std::mem::take(&mut self.dialling) {
-            let other = (0..NODES).find(|&other| director(other) == to);
+            let other = (0..NODES).find(|&other| proxy(other) == to);
             match other {
                 Some(other) if self.is_blocked(node, other) => {
                     // Nobody answers; the machine gives up by itself.
@@ -417,7 +417,7 @@ impl World {
             open: [true, true],
         });
         self.happens(node, Input::Connected(conn));
-        let source = director(node).default_locator().ip();
+        let source = proxy(node).default_locator().ip();
         self.happens(other, Input::Accepted { conn: far, source });
     }
 
@@ -504,12 +504,12 @@ impl World {
             );
             assert_eq!(
                 ring.right(),
-                Some(director((node + 1) % NODES)),
+                Some(proxy((node + 1) % NODES)),
                 "right of {node}"
             );
             assert_eq!(
                 ring.left(),
-                Some(director((node + 2) % NODES)),
+                Some(proxy((node + 2) % NODES)),
                 "left of {node}"
             );
             self.machine(node).check_users();
@@ -520,7 +520,7 @@ impl World {
         let hosts = |node: usize| {
             let backends = self.machine(node).ring.backends();
             let all = backends.iter();
-            all.map(|it| (it.ip, it.vhosts, it.down))
+            all.map(|it| (it.ip, it.weight, it.down))
                 .collect::<Vec<_>>()
         };
         for node in 1..NODES {

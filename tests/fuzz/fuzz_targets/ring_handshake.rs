@@ -1,20 +1,20 @@
 //! One machine of the ring, to which anything happens that a driver may tell it and anything is said
-//! that a peer may say: no panic, bounded memory, and no line that another director would refuse.
+//! that a peer may say: no panic, bounded memory, and no line that another proxy would refuse.
 
 #![no_main]
 
-use homing::core::ring::{ConnId, FlushResult, Input, Kick, Now, Order, Output, Request, Tls};
+use homing::core::ring::{ConnId, FlushResult, Input, Kick, Now, TierCommand, Output, Request, Tls};
 use homing::core::{Mono, TagId, UserKey, Wall};
 use homing::wire::identity::BackendId;
 use homing::wire::ring::{
-    AnswerPart, Command, HOMING, HandUser, HandUsers, Hash, Host, Load, MemberId, Order as Line,
+    AnswerPart, Command, HOMING, HandUser, HandUsers, Hash, Host, Load, MemberId, Broadcast as Line,
     Origin, Query, QueryId, Role, Stamps, Sync, Versions,
 };
-use homing_fuzz::{Machine, Script, backend, director, user};
+use homing_fuzz::{Machine, Script, backend, proxy, user};
 use libfuzzer_sys::fuzz_target;
 
 const START: u64 = 1_790_000_000;
-/// Directors of the settings, us included; a script may name a few more.
+/// Proxies of the settings, us included; a script may name a few more.
 const NODES: usize = 3;
 const NAMES: usize = 6;
 /// Ticks at one time.
@@ -160,7 +160,7 @@ impl World<'_> {
 
     fn accept(&mut self) {
         let conn = self.machine.ring.next_conn();
-        let source = director(self.script.below(NAMES)).default_locator().ip();
+        let source = proxy(self.script.below(NAMES)).default_locator().ip();
         self.open.push(conn);
         self.securing.push((conn, Role::Dialler));
         self.happens(Input::Accepted { conn, source });
@@ -232,32 +232,32 @@ impl World<'_> {
         let host = self.host();
         let now = self.now();
         let order = match self.script.below(16) {
-            12 => Order::UpdateBackend {
+            12 => TierCommand::UpdateBackend {
                 ip: host,
                 tag: self.script.bool().then(|| self.script.bytes().to_vec()),
-                vhosts: self.script.bool().then(|| self.script.below(200) as u32),
+                weight: self.script.bool().then(|| self.script.below(200) as u32),
             },
-            13 => Order::RemoveDirectorAt(self.director().released_form().ip()),
+            13 => TierCommand::RemoveProxyAt(self.proxy().released_form().ip()),
             14 => return self.machine.request(&Request::ForgetAll, now),
             15 => {
-                let kick = Request::KickNoWait(Order::KickUser(self.name()));
+                let kick = Request::KickNoWait(TierCommand::KickUser(self.name()));
                 return self.machine.request(&kick, now);
             }
-            0 => Order::SetBackend {
+            0 => TierCommand::SetBackend {
                 ip: host,
                 tag: self.script.bool().then(|| self.script.bytes().to_vec()),
-                vhosts: self.script.bool().then(|| self.script.below(200) as u32),
+                weight: self.script.bool().then(|| self.script.below(200) as u32),
             },
-            1 => Order::Up(host),
-            2 => Order::Down(host),
-            3 => Order::Remove(host),
-            4 => Order::ForgetUsers(host),
-            5 => Order::Move(self.user(), host),
-            6 => Order::KickUser(self.name()),
-            7 => Order::KickAlt(self.script.bytes().to_vec(), self.name()),
-            8 => Order::KickHash(self.user(), host),
-            9 => Order::AddDirector(self.director()),
-            10 => Order::RemoveDirector(self.director()),
+            1 => TierCommand::Up(host),
+            2 => TierCommand::Down(host),
+            3 => TierCommand::Remove(host),
+            4 => TierCommand::ForgetUsers(host),
+            5 => TierCommand::Move(self.user(), host),
+            6 => TierCommand::KickUser(self.name()),
+            7 => TierCommand::KickAlt(self.script.bytes().to_vec(), self.name()),
+            8 => TierCommand::KickHash(self.user(), host),
+            9 => TierCommand::AddProxy(self.proxy()),
+            10 => TierCommand::RemoveProxy(self.proxy()),
             _ => {
                 let (host, max) = (self.script.bool().then_some(host), self.script.below(4));
                 let max = Some(max);
@@ -266,7 +266,7 @@ impl World<'_> {
                     .request(&Request::ResetUsers { host, max }, now);
             }
         };
-        self.machine.request(&Request::Order(order), now);
+        self.machine.request(&Request::Command(order), now);
     }
 
     /// A text that is sometimes too long for a line.
@@ -279,20 +279,20 @@ impl World<'_> {
         backend(self.script.below(6))
     }
 
-    fn director(&mut self) -> MemberId {
-        director(self.script.below(NAMES))
+    fn proxy(&mut self) -> MemberId {
+        proxy(self.script.below(NAMES))
     }
 
     fn user(&mut self) -> homing::core::UserHash {
         user(self.script.below(8))
     }
 
-    /// The first two lines of a peer, as a director of some version says them.
+    /// The first two lines of a peer, as a proxy of some version says them.
     fn greet(&mut self) {
         let Some(conn) = self.some_conn() else {
             return;
         };
-        let (version, who) = (self.script.below(64) as u32, self.director());
+        let (version, who) = (self.script.below(64) as u32, self.proxy());
         let version = Command::Version {
             minor: version % 16,
             homing: if version & 16 == 0 { HOMING } else { 0 },
@@ -312,17 +312,17 @@ impl World<'_> {
         let Some(conn) = self.some_conn() else {
             return;
         };
-        let (id, host) = (self.director(), self.host());
+        let (id, host) = (self.proxy(), self.host());
         let Some(hash) = Hash::new(self.user().0) else {
             return;
         };
         let number = self.script.below(256) as u32;
         let time = self.wall.saturating_sub(u64::from(number)) as u32;
         let origin = Origin {
-            director: id,
+            proxy: id,
             seq: number,
         };
-        let order = |order| Command::Order(origin, order);
+        let order = |order| Command::Broadcast(origin, order);
         let command = match self.script.below(28) {
             0 => Command::Done,
             1 => Command::Options,
@@ -364,7 +364,7 @@ impl World<'_> {
                     asker: id,
                     number: (number / 64).into(),
                 },
-                from: self.director(),
+                from: self.proxy(),
                 index: number,
                 is_last: number & 4 == 4,
                 bytes: b"me".to_vec(),
@@ -377,7 +377,7 @@ impl World<'_> {
             10 => Command::Connect(id),
             11 => Command::Quit(self.script.bytes().into()),
             12 if number & 1 == 1 => Command::Joined {
-                director: id,
+                proxy: id,
                 number,
             },
             12 => Command::Director(id),
@@ -414,15 +414,15 @@ impl World<'_> {
         self.tell(conn, &[command]);
     }
 
-    fn told_host(&mut self, ip: BackendId, number: u32) -> Host<'static> {
+    fn told_host(&mut self, backend: BackendId, number: u32) -> Host<'static> {
         let tag = match self.script.below(8) {
             0 => b"east".to_vec(),
             1 => self.name(),
             _ => Vec::new(),
         };
         Host {
-            ip,
-            vhosts: number,
+            ip: backend,
+            weight: number,
             tag: tag.into(),
             down: self.script.bool(),
             changed: self.wall.saturating_sub(u64::from(number)),
@@ -435,11 +435,11 @@ impl World<'_> {
     }
 
     /// Somebody's round, or ours, with the hash of hosts that we have or another one.
-    fn sync(&mut self, director: MemberId, seq: u32) -> Sync {
+    fn sync(&mut self, proxy: MemberId, seq: u32) -> Sync {
         let ours = self.machine.ring.backends().hosts_hash();
         let hosts_hash = if self.script.bool() { ours } else { seq };
         Sync {
-            director,
+            proxy,
             seq: seq % 16,
             minor: 9,
             time: Some(self.wall as u32),

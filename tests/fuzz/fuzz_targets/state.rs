@@ -1,4 +1,4 @@
-//! Any bytes as a director's state: no panic, one answer however they are cut into pieces, and what is
+//! Any bytes as a proxy's state: no panic, one answer however they are cut into pieces, and what is
 //! read is written so that the same is read again. Checksums are put right, so that what is behind them
 //! is reached.
 

@@ -2,7 +2,7 @@
 
 #![no_main]
 
-use homing::wire::takeover::{
+use homing::wire::upgrade::{
     End, HEAD, Head, Kind, Listeners, MailSession, Offer, Parked, Relay, check_hello, decode,
     encode,
 };

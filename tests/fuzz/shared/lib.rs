@@ -12,7 +12,7 @@ mod reader;
 pub mod records;
 mod script;
 
-pub use machine::{LIMITS, Machine, backend, director, user};
+pub use machine::{LIMITS, Machine, backend, proxy, user};
 pub use mail::{auth, origin};
 pub use reader::Reader;
 pub use script::Script;

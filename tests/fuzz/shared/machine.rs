@@ -34,11 +34,11 @@ pub const LIMITS: Limits = Limits {
 };
 /// What may be written behind a full buffer before its connection is closed: one input's answers.
 const SLACK: usize = 256 << 10;
-/// What a machine may hold for strangers, and for each director; S7 says the same of all together.
+/// What a machine may hold for strangers, and for each proxy; S7 says the same of all together.
 const MOST_CONNS: usize = 128;
 
-/// The name of a director.
-pub fn director(node: usize) -> MemberId {
+/// The name of a proxy.
+pub fn proxy(node: usize) -> MemberId {
     MemberId::new(IpAddr::from([127, 0, 0, node as u8 + 1]), 9090)
 }
 
@@ -99,7 +99,7 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// One of `nodes` directors, with backends of the settings.
+    /// One of `nodes` proxies, with backends of the settings.
     pub fn new(node: usize, nodes: usize, backends: usize, tls: Tls, now: Now) -> Machine {
         let username_hash = Template::parse("%Lu", &|_| None).expect("a valid template");
         let config = Config {
@@ -112,7 +112,7 @@ impl Machine {
             ip: backend(n),
             name: None,
             tag: if n == 3 { "east" } else { "" },
-            vhosts: 2,
+            weight: 2,
         };
         let made = SnapshotBuilder::new(config, (0..backends).map(seed)).expect("valid backends");
         let limits = Limits {
@@ -120,8 +120,8 @@ impl Machine {
             jitter: node as u64 * 7_919_000_001,
             ..LIMITS
         };
-        let names = (0..nodes).map(director);
-        let ring = Ring::new(made, director(node), names, limits, now).expect("few directors");
+        let names = (0..nodes).map(proxy);
+        let ring = Ring::new(made, proxy(node), names, limits, now).expect("few directors");
         Machine {
             ring,
             users: Users {
@@ -281,7 +281,7 @@ impl Machine {
         }
         assert!(self.ring.report(now).len() >= self.ring.members().iter().len());
         assert!(self.asked.len() <= MAX_REQUESTS + 64, "S7");
-        let directors = self.ring.members().iter().len();
-        assert!(self.readers.len() <= MOST_CONNS + 4 * directors, "S7");
+        let proxies = self.ring.members().iter().len();
+        assert!(self.readers.len() <= MOST_CONNS + 4 * proxies, "S7");
     }
 }

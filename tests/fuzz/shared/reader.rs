@@ -3,7 +3,7 @@
 use homing::wire::line::Splitter;
 use homing::wire::ring::{Command, Context, Line, MAX_LINE, MINOR, Role, Stage, parse};
 
-/// Reads what a machine writes, and refuses what a director would refuse.
+/// Reads what a machine writes, and refuses what a proxy would refuse.
 #[derive(Debug)]
 pub struct Reader {
     splitter: Splitter,
@@ -31,7 +31,7 @@ impl Reader {
             let command = match parse(line, *context) {
                 Ok(Line::Command(command)) => command,
                 Ok(Line::Received(received)) => match received.order() {
-                    Ok(order) => Command::Order(received.origin, order),
+                    Ok(order) => Command::Broadcast(received.origin, order),
                     Err(error) => panic!("{error} in {context:?}: {}", line.escape_ascii()),
                 },
                 Err(error) => panic!("{error} in {context:?}: {}", line.escape_ascii()),

@@ -38,7 +38,7 @@ pub struct Directors {
     heartbeat: Heartbeat,
 }
 
-/// One line to a director, and its answer. An order waits for the ring twice.
+/// One line to a director, and its answer. A command waits for the ring twice.
 pub fn ask(socket: &Path, line: &str) -> io::Result<String> {
     let mut stream = UnixStream::connect(socket)?;
     stream.set_read_timeout(Some(2 * PATIENCE))?;
@@ -172,7 +172,7 @@ impl Directors {
         self.path(at, "admin")
     }
 
-    /// An order; what the director has said.
+    /// A command; what the director has said.
     pub fn order(&self, at: usize, line: &str) -> String {
         ask(&self.admin(at), line).expect("an answer to an order")
     }

@@ -11,7 +11,7 @@ use crate::interop::chaos::network::DIRECTORS;
 /// `lookup_timeout` and some more: a login that takes so long has failed.
 const ANSWER_LIMIT: Duration = Duration::from_secs(40);
 
-/// New names log in at the others from the moment in which `gone` vanish, until an order has gone round that was
+/// New names log in at the others from the moment in which `gone` vanish, until a command has gone round that was
 /// given two seconds later, when nobody can have noticed.
 #[track_caller]
 fn serve_without(gone: &[usize]) {

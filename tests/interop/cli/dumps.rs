@@ -92,9 +92,9 @@ const SAME: &str = "nothing to do: the backends are those of the dump\n";
 fn what_cannot_be_restored_is_said(kind: DirectorKind) {
     let stand = Stand::new(kind);
     let [first, fresh] = [11, 14].map(|it| stand.backend(it));
-    let one = |address: &str, vhosts: u32, tag: &str| {
+    let one = |address: &str, weight: u32, tag: &str| {
         format!(
-            "format = 1\nbackends = [{{ address = \"{address}\", vhosts = {vhosts}, state = \"up\", tag = \"{tag}\" }}]\n"
+            "format = 1\nbackends = [{{ address = \"{address}\", vhosts = {weight}, state = \"up\", tag = \"{tag}\" }}]\n"
         )
     };
     let said = stand.fed(&["restore"], &one(&first, 100, "zz"));

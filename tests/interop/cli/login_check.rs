@@ -112,7 +112,7 @@ fn nopassword_for_one_protocol_fails_and_later_trouble_is_named() {
         text + open + namespaces
     };
     let builder = site(&[Version::V23; 2], untidy);
-    let in_three_days = UNIX_EPOCH + Duration::from_secs(homing::net::clock::wall().0 + 3 * 86_400);
+    let in_three_days = UNIX_EPOCH + Duration::from_secs(homing::os::clock::wall().0 + 3 * 86_400);
     let (certificate, key) =
         Authority::new().give_with(builder.site().address(1).into(), |params| {
             params.not_after = in_three_days.into();

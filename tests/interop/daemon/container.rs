@@ -8,7 +8,7 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 
-use homing::net::threads::allowed;
+use homing::os::threads::allowed;
 use homing_kit::authority::Authority;
 use homing_kit::http_client::{At, Request};
 use homing_kit::manual::block;

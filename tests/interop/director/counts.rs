@@ -1,4 +1,4 @@
-//! Homing's own commands say how many sessions an order has ended.
+//! Homing's own commands say how many sessions a command has ended.
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, chown};

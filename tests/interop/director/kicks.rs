@@ -126,7 +126,7 @@ fn kicks(case: Case, in_ring: bool) {
     let left = idle(&tier, &mut one, "leaves");
     let stayed = idle(&tier, &mut one, "stays");
     idle(&tier, &mut two, "stays");
-    // Anyone who is told about an order knows the users by then.
+    // Anyone who is told about a command knows the users by then.
     for (user, home) in names.into_iter().zip([&home, &left, &stayed]) {
         wait_until_known(&tier, user, home);
     }

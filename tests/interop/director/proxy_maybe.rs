@@ -53,7 +53,7 @@ fn start(case: Case, pass: bool, fields: &'static str) -> DirectorTier {
     })
 }
 
-/// Logs all users in once by IMAP: each one's backend, or what the mail reader was told.
+/// Logs all users in once by IMAP: each one's backend, or what the mail client was told.
 fn visit_all(tier: &DirectorTier) -> BTreeMap<String, Result<String, String>> {
     let mut client = Client::new();
     let mut visit = |name: &String| {

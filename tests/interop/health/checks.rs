@@ -137,7 +137,7 @@ fn stopped(version: Version) {
     homing.wait_down(second, false);
     // Its weight is at most that of a step when it is up, and all of it in the end.
     let health = homing.health(second, "imap");
-    assert_eq!(health.weight, 100, "{health:?}");
+    assert_eq!(health.full_weight, 100, "{health:?}");
     wait_until("slow start is over", PATIENCE, || {
         homing.health(second, "imap").decision == "in-service"
     });

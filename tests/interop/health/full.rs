@@ -71,9 +71,9 @@ fn wait_weight(tier: &Tier<Dovecot>, weight: u32) {
             .proxies
             .iter()
             .map(|it| it.hosts()[&tier.backend_ip(0)]);
-        hosts.all(|(is_down, vhosts, _)| {
+        hosts.all(|(is_down, current, _)| {
             assert!(!is_down, "the backend is down");
-            vhosts == weight
+            current == weight
         })
     });
 }
@@ -164,7 +164,10 @@ fn sessions_outlast_the_limit(version: Version, is_idling: bool) {
     sleep(TWO_PROBES);
     for proxy in &tier.proxies {
         let health = proxy.health(full, "imap");
-        assert_eq!((&*health.decision, health.weight), ("not-accepting", 100));
+        assert_eq!(
+            (&*health.decision, health.full_weight),
+            ("not-accepting", 100)
+        );
     }
     tier.expect(&["status"], 0, "raise process_limit");
     let dump = tier.answer(0, &["dump"]);

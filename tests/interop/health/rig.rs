@@ -53,8 +53,8 @@ pub struct Health {
     pub decision: String,
     pub reason: String,
     pub by: String,
-    pub vhosts: u32,
-    pub weight: u32,
+    pub current_weight: u32,
+    pub full_weight: u32,
     pub error: String,
     pub order: String,
     pub ordered_by: String,
@@ -76,8 +76,8 @@ pub trait Checker: Proxy {
         let rows = admin::rows(&self.site().path("admin"), "HOST-LIST");
         let row = |row: Vec<String>| {
             let ip = row[0].parse().unwrap();
-            let (vhosts, users) = (row[1].parse().unwrap(), row[2].parse().unwrap());
-            (ip, (row[4] == "D", vhosts, users))
+            let (weight, users) = (row[1].parse().unwrap(), row[2].parse().unwrap());
+            (ip, (row[4] == "D", weight, users))
         };
         rows.into_iter().map(row).collect()
     }
@@ -107,8 +107,8 @@ pub trait Checker: Proxy {
             decision: row[8].clone(),
             reason: row[9].clone(),
             by: row[10].clone(),
-            vhosts: number(11),
-            weight: number(12),
+            current_weight: number(11),
+            full_weight: number(12),
             error: row[13].clone(),
             order: row[18].clone(),
             ordered_by: row[19].clone(),

@@ -213,7 +213,10 @@ fn marks_and_slow_starts_outlive_the_director_that_decides() {
     // The next one decides, and brings it back in steps.
     wait_down(&tier, &[1, 2], &[]);
     let health = tier.proxies[2].health(first, "imap");
-    assert!(health.vhosts < 100 && health.weight == 100, "{health:?}");
+    assert!(
+        health.current_weight < 100 && health.full_weight == 100,
+        "{health:?}"
+    );
     // The first one is back in the middle of it, and knows what has been held and what is under way.
     tier.proxies[0].start_again();
     wait_until("it has learnt what is held", PATIENCE, || {

@@ -133,7 +133,7 @@ fn a_user_is_found_moved_and_explained() {
 }
 
 #[test]
-fn gentle_orders_wait_for_sessions_that_nobody_sees_into() {
+fn graceful_orders_wait_for_sessions_that_nobody_sees_into() {
     let stage = Stage::start();
     // By a login process of Dovecot's.
     stage.log_in(1);
@@ -265,7 +265,7 @@ fn lists_come_in_parts() {
 }
 
 #[test]
-fn a_gentle_drain_needs_no_rate() {
+fn a_graceful_drain_needs_no_rate() {
     let stage = Stage::start();
     let path = "/api/v1/backends/127.61.0.11/drain";
     stage.admin("PUT", path, r#"{"gentle": 7200}"#).expect(200);

@@ -312,8 +312,8 @@ fn grow(stage: &Stage) {
     let mut dump = stage.get("/api/v1/dump");
     let backends = dump["backends"].as_array_mut().expect("a list");
     for number in backends.len()..200 {
-        let (address, vhosts) = (format!("127.61.1.{number}"), [100, 50][number % 2]);
-        backends.push(serde_json::json!({ "address": address, "vhosts": vhosts, "state": "up" }));
+        let (address, weight) = (format!("127.61.1.{number}"), [100, 50][number % 2]);
+        backends.push(serde_json::json!({ "address": address, "vhosts": weight, "state": "up" }));
     }
     stage
         .admin("POST", "/api/v1/restore", &dump.to_string())

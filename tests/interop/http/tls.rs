@@ -26,7 +26,7 @@ fn with_a_certificate_the_address_speaks_tls_and_nothing_else() {
     let mut roots = RootCertStore::empty();
     let ca = CertificateDer::from_pem_slice(authority.pem().as_bytes()).expect("a certificate");
     roots.add(ca).expect("an authority");
-    let provider = homing::net::key_exchange::all_groups();
+    let provider = homing::tls::key_exchange::all_groups();
     let config = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
         .expect("TLS 1.3")

@@ -16,7 +16,7 @@ use homing_kit::e2e::{
     wait_until,
 };
 
-/// Dovecot connects from this address. The mail reader has another one.
+/// Dovecot connects from this address. The mail client has another one.
 const TRUST: &str = "login_trusted_networks = \"127.0.0.1\"\n";
 
 #[test]

@@ -79,7 +79,7 @@ fn both_ways_in_lead_to_one_backend_by_epoll_24() {
     both(ALL_24, BY_EPOLL);
 }
 
-/// An order for a client of Homing's own proxy.
+/// A command for a client of Homing's own proxy.
 pub fn order(tier: &DirectorTier, action: &str, port: u16, user: &str) -> Value {
     let mut order = tier.order(action, user);
     order["host"] = json!(tier.site.address(31));
@@ -139,7 +139,7 @@ fn both(case: Case, director_settings: &'static str) {
     backends_prove_themselves(&tier, &mut client);
     wrong_passwords_enter_nobody(&tier, &mut client);
     a_move_ends_the_session(&tier, &mut client);
-    a_gentle_move_lets_a_message_be_stored(&tier, &mut client);
+    a_graceful_move_lets_a_message_be_stored(&tier, &mut client);
 }
 
 fn readers_that_finish_are_answered(tier: &DirectorTier, client: &mut Client) {
@@ -210,7 +210,7 @@ fn a_move_ends_the_session(tier: &DirectorTier, client: &mut Client) {
 }
 
 /// Nobody knows what is under way in sessions at Dovecot's login processes: this user has had none.
-fn a_gentle_move_lets_a_message_be_stored(tier: &DirectorTier, client: &mut Client) {
+fn a_graceful_move_lets_a_message_be_stored(tier: &DirectorTier, client: &mut Client) {
     let mut open = order(tier, "imap.open", 1143, "eve");
     open["session"] = json!("eve");
     assert_eq!(client.ask(&open)["ok"], true);

@@ -9,8 +9,8 @@ use std::process::Command;
 use std::sync::Arc;
 use std::thread;
 
-use homing::director::director_tls::{self, Certificates, Opened, RingTransport, Subject};
-use homing::net::clock;
+use homing::cluster::ring_tls::{self, Certificates, Opened, RingTransport, Subject};
+use homing::os::clock;
 use homing::settings::RingTls;
 use homing::wire::health::{Line as HealthLine, MINOR};
 use homing_kit::HOMING;
@@ -396,7 +396,7 @@ fn a_certificate_admits_only_the_name_that_it_has() {
         me: id(2),
     }
     .write(&mut hello);
-    let tls = director_tls::client(&certificates(3), &subject(1)).unwrap();
+    let tls = ring_tls::client(&certificates(3), &subject(1)).unwrap();
     let stream = TcpStream::connect((address(11), HEALTH_PORT)).unwrap();
     converse(stream, RingTransport::Tls(tls, certificates(3)), &hello);
     first.wait_log("and proves another name");

@@ -102,7 +102,7 @@ fn users_are_flushed(ring: &mut Ring) {
 
 /// Only a Homing knows whether something is under way in a session. The order names who does not.
 #[test]
-fn a_gentle_move_is_refused_beside_a_dovecot() {
+fn a_graceful_move_is_refused_beside_a_dovecot() {
     let mut ring = Ring::start(RingSpec::of("HD"));
     let name = ring.add_users("user", 1).remove(0);
     let old = ring.backend_of(&name);

@@ -12,7 +12,7 @@ const CLOCK: [&str; 2] = ["its clock differs by 3", "its timestamps are adjusted
 /// What one says that nobody answers.
 const ALONE: &str = "no other proxy can be reached: serving alone";
 
-/// Directors count in seconds: only then is an order later than what one that has just ended knows.
+/// Directors count in seconds: only then is a command later than what one that has just ended knows.
 fn wait_for_the_next_second() {
     let second = || UNIX_EPOCH.elapsed().expect("a time after 1970").as_secs();
     let last = second();

@@ -7,9 +7,9 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::thread;
 
-use homing::net::TlsPeer;
-use homing::net::key_exchange::all_groups;
-use homing::net::trust::certificates;
+use homing::tls::TlsPeer;
+use homing::tls::key_exchange::all_groups;
+use homing::tls::trust::certificates;
 use homing_kit::tls_client::{trusting, verifying};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject;

@@ -51,24 +51,24 @@ impl Client {
         }
     }
 
-    /// Sends an order and returns its answer, an object with `"ok"`.
+    /// Sends a command and returns its answer, an object with `"ok"`.
     pub fn ask(&mut self, order: &Value) -> Value {
         self.send(order);
         self.answer(order)
     }
 
-    /// Sends an order whose answer is fetched later, by [`Self::answer`].
+    /// Sends a command whose answer is fetched later, by [`Self::answer`].
     pub fn send(&mut self, order: &Value) {
         writeln!(self.orders, "{order}").expect("the client reads orders");
     }
 
-    /// Whether the answer to an order that was sent is there by now.
+    /// Whether the answer to a command that was sent is there by now.
     pub fn has_answered(&mut self) -> bool {
         self.seen = self.seen.take().or_else(|| self.answers.try_recv().ok());
         self.seen.is_some()
     }
 
-    /// Waits for the answer to an order.
+    /// Waits for the answer to a command.
     pub fn answer(&mut self, order: &Value) -> Value {
         let seen = self.seen.take();
         let line = seen.map_or_else(|| self.answers.recv_timeout(ANSWER_LIMIT), Ok);
@@ -76,7 +76,7 @@ impl Client {
         serde_json::from_str(&line).unwrap_or_else(|error| panic!("{error} in {line}"))
     }
 
-    /// An order for a session of an earlier `open`.
+    /// A command for a session of an earlier `open`.
     pub fn session(&mut self, action: &str, session: &str) -> Value {
         self.ask(&json!({"do": action, "session": session}))
     }

@@ -150,14 +150,14 @@ impl DirectorTier {
         };
         let placement = spec.case.placement;
         let numbers = 0..BACKENDS.len();
-        let mail_servers = numbers.map(|number| tier.backend(number));
+        let configured_backends = numbers.map(|number| tier.backend(number));
         let base = site.path().join("proxy");
         let director = DirectorSpec {
             kind: spec.case.director,
             placement,
             name: "director".to_owned(),
             address: site.address(31),
-            backends: mail_servers.collect::<Vec<_>>().join(" "),
+            backends: configured_backends.collect::<Vec<_>>().join(" "),
             expire: spec.expire,
             sockets: match spec.published {
                 // As in dist/director.toml.

@@ -24,7 +24,7 @@ const STOP_LIMIT: Duration = PATIENCE;
 pub struct Proc {
     child: Child,
     /// What has taken over from it, and whose end was not seen.
-    heir: Option<Pid>,
+    successor: Option<Pid>,
 }
 
 impl Proc {
@@ -40,14 +40,16 @@ impl Proc {
             .stderr(output);
         Self {
             child: spawn(command),
-            heir: None,
+            successor: None,
         }
     }
 
     /// Process id of the started program, or of what has taken over from it.
     pub fn pid(&self) -> u32 {
-        self.heir
-            .map_or_else(|| self.child.id(), |heir| heir.as_raw().cast_unsigned())
+        self.successor.map_or_else(
+            || self.child.id(),
+            |successor| successor.as_raw().cast_unsigned(),
+        )
     }
 
     /// Another process has taken over; waits for the end of this one. Orphans must be ours ([`adopt_orphans`]).
@@ -55,14 +57,14 @@ impl Proc {
         wait_until("a process that was taken over ends", STOP_LIMIT, || {
             !self.is_running()
         });
-        self.heir = Some(Pid::from_raw(pid.cast_signed()));
+        self.successor = Some(Pid::from_raw(pid.cast_signed()));
     }
 
     /// Whether it still runs.
     pub fn is_running(&mut self) -> bool {
-        match self.heir {
-            Some(heir) => {
-                let seen = waitpid(heir, Some(WaitPidFlag::WNOHANG));
+        match self.successor {
+            Some(successor) => {
+                let seen = waitpid(successor, Some(WaitPidFlag::WNOHANG));
                 seen == Ok(WaitStatus::StillAlive)
             }
             None => matches!(self.child.try_wait(), Ok(None)),
@@ -93,9 +95,9 @@ impl Proc {
         // Errors mean that it is gone already.
         let _ = self.child.kill();
         let _ = self.child.wait();
-        if let Some(heir) = self.heir.filter(|_| self.is_running()) {
-            signal(heir.as_raw().cast_unsigned(), libc::SIGKILL);
-            let _ = waitpid(heir, None);
+        if let Some(successor) = self.successor.filter(|_| self.is_running()) {
+            signal(successor.as_raw().cast_unsigned(), libc::SIGKILL);
+            let _ = waitpid(successor, None);
         }
     }
 }

@@ -132,7 +132,7 @@ impl Member {
         }
     }
 
-    /// What it answers to an order.
+    /// What it answers to a command.
     pub fn order(&self, line: &str) -> String {
         order(&self.admin, line)
     }

@@ -34,7 +34,7 @@ fn places(login: &Path) -> Vec<String> {
 }
 
 /// Has a user moved away from home and a backend taken down, so that nothing is where it would be without memory.
-fn give_orders(program: &Path, socket: &Path, home: &str) -> String {
+fn give_commands(program: &Path, socket: &Path, home: &str) -> String {
     let others = ["10.2.0.1", "10.2.0.2"];
     let other = others.into_iter().find(|it| *it != home).unwrap();
     for words in [["move", "user1", other].as_slice(), &["down", "10.2.0.4"]] {
@@ -69,7 +69,7 @@ fn it_takes_over_and_no_login_fails() {
     EchoAuth::spawn(&site.path("auth-login"), false);
     let mut line = Line::start_with(site, command);
     let mut homes = places(&line.login());
-    homes[0] = give_orders(&program, &socket, &homes[0]);
+    homes[0] = give_commands(&program, &socket, &homes[0]);
     wait_until("she has moved", || places(&line.login()) == homes);
     // One request is half written, and connections are made all the time.
     let mut half = Peer::login(&line.login());
@@ -128,7 +128,7 @@ fn it_starts_with_the_state_of_the_released() {
     site.write();
     let mut homing = Homing::start(site, command);
     let mut homes = places(&homing.login());
-    homes[0] = give_orders(&program, &socket, &homes[0]);
+    homes[0] = give_commands(&program, &socket, &homes[0]);
     wait_until("she has moved", || places(&homing.login()) == homes);
     homing.signal(nix::sys::signal::Signal::SIGTERM);
     homing.wait_said(" stopped");

@@ -34,10 +34,10 @@ fn warnings(text: &str) -> Vec<String> {
 
 fn backends(value: &str) -> Vec<String> {
     let s = settings(&format!("director_mail_servers = {value}\n"));
-    let show = |m: &homing::settings::MailServer| {
+    let show = |m: &homing::settings::ConfiguredBackend| {
         let name = m.name.as_ref().map(|n| format!("={n}")).unwrap_or_default();
-        assert_eq!(m.vhosts, 100);
-        format!("{}@{}{name}", m.ip, m.tag)
+        assert_eq!(m.weight, 100);
+        format!("{}@{}{name}", m.id, m.tag)
     };
     s.director_mail_servers.iter().map(show).collect()
 }
@@ -75,7 +75,7 @@ fn the_example_loads() {
     assert_eq!(warnings, []);
     let me: SocketAddr = "10.1.0.2:9090".parse().unwrap();
     assert_eq!(s.director_servers, [me, "10.1.0.3:9090".parse().unwrap()]);
-    assert_eq!(s.director_self, Some(me));
+    assert_eq!(s.own_member, Some(me));
     assert_eq!(s.director_mail_servers.len(), 21);
     assert_eq!(s.director_mail_servers[0].tag, "name2");
     assert_eq!(s.director_user_expire, 900);
@@ -272,13 +272,13 @@ fn director_lists() {
     );
     let s = ring("\"::1 [::2] [::3]:7\"", "[::1]:9090");
     assert_eq!(text(&s), ["[::1]:9090", "[::2]:9090", "[::3]:7"]);
-    assert_eq!(s.director_self, Some("[::1]:9090".parse().unwrap()));
+    assert_eq!(s.own_member, Some("[::1]:9090".parse().unwrap()));
     // A wildcard listener: the entry that is an address of this machine.
     let s = ring("\"10.1.0.1 10.1.0.2\"", "*:9090");
-    assert_eq!(s.director_self, Some("10.1.0.2:9090".parse().unwrap()));
+    assert_eq!(s.own_member, Some("10.1.0.2:9090".parse().unwrap()));
     // Several directors on one machine.
     let s = ring("\"127.0.3.1 127.0.3.2\"", "127.0.3.2:9090");
-    assert_eq!(s.director_self, Some("127.0.3.2:9090".parse().unwrap()));
+    assert_eq!(s.own_member, Some("127.0.3.2:9090".parse().unwrap()));
     let s = ring("\"10.1.0.2 10.1.9.2:9091\"", "*:9090");
     assert_eq!(s.director_servers.len(), 2);
 }
@@ -289,7 +289,7 @@ fn sockets_that_are_handed_over() {
     let handed = Sockets::HandedOver(vec!["10.1.0.3:9090".parse().unwrap()]);
     let loaded = parse(Path::new("t"), &text, &Lab, &handed).unwrap();
     assert_eq!(
-        loaded.settings.director_self,
+        loaded.settings.own_member,
         Some("10.1.0.3:9090".parse().unwrap())
     );
     assert_eq!(loaded.warnings, []);

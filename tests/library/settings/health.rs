@@ -321,7 +321,7 @@ fn what_is_probably_not_meant_is_told() {
 }
 
 #[test]
-fn a_health_listener_is_one_of_directors() {
+fn a_health_listener_is_one_of_proxies() {
     let error = |lines: &str| {
         let problems = read(&format!("[[listener]]\ntype = 'health'\n{lines}")).unwrap_err();
         problems[0].to_string()

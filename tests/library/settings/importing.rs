@@ -85,7 +85,7 @@ fn a_configuration_of_2_4_is_refused() {
     let text =
         "# 2.4.1-4 (7d8c0e5759): /etc/dovecot/dovecot.conf\ndovecot_config_version = 2.4.0\n";
     let error = import_text("t", text).unwrap_err();
-    assert!(matches!(error, ImportError::NoDirector { .. }));
+    assert!(matches!(error, ImportError::NoProxy { .. }));
     assert!(error.to_string().starts_with("t:2: "), "{error}");
 }
 
@@ -336,7 +336,7 @@ fn a_director_of_2_2_without_consistent_hashing_is_refused() {
     // Files have no such head. Dovecot 2.3 does not start with this setting.
     let port = format!("{ONE}director_doveadm_port = 9091\n");
     let error = import_text("t", &port).unwrap_err();
-    assert!(matches!(error, ImportError::OfOldDirector { .. }));
+    assert!(matches!(error, ImportError::OfOldProxy { .. }));
     assert!(
         error
             .to_string()

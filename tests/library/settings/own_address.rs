@@ -51,7 +51,7 @@ fn each_machine_finds_itself() {
         let found = settings(&file(servers, ring));
         assert_eq!(places(&found), want, "{servers}");
         let health = found.listeners[1].place.tcp().map(|it| it.ip());
-        assert_eq!(found.director_self.map(|it| it.ip()), health);
+        assert_eq!(found.own_member.map(|it| it.ip()), health);
     }
 }
 

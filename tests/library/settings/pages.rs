@@ -26,7 +26,7 @@ fn blocks_of_settings_load() {
                 whole.push_str("director_mail_servers = \"10.2.0.11\"\n");
             }
             whole.push_str(block);
-            // Directors need a ring, which docs/guides/ring.md has.
+            // Proxies need a ring, which docs/guides/ring.md has.
             if (sets("proxies") || sets("director_servers")) && !has("\"ring\"") {
                 whole.push_str("\n[[listener]]\ntype = \"ring\"\naddress = \"10.1.0.2:9090\"\n");
             }

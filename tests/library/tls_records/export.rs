@@ -2,8 +2,8 @@
 
 use std::process::Command;
 
-use homing::net::driver::Sock;
-use homing::net::{ImportError, Stream, TlsSession};
+use homing::os::driver::Sock;
+use homing::tls::{ImportError, Stream, TlsSession};
 use homing_kit::child;
 use homing_kit::nonce_ledger::{NonceLedger, Tally, VARIABLE};
 

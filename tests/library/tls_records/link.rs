@@ -1,6 +1,6 @@
 //! One session in the record layer, and its peer.
 
-use homing::net::{TlsError, TlsSession};
+use homing::tls::{TlsError, TlsSession};
 use homing::wire::wiping::Secret;
 
 use crate::library::tls_records::rig::{

@@ -1,6 +1,6 @@
 //! What the record layer takes, and what it refuses. The peer's explicit nonces are its own choice, so all tests show R4.
 
-use homing::net::Plain;
+use homing::tls::Plain;
 use homing::wire::time::Mono;
 
 use crate::library::tls_records::link::{

@@ -278,7 +278,7 @@ mod interop {
 
     /// As beside keepalived, where a process may listen on addresses that its machine has not got.
     #[test]
-    fn a_director_knows_its_own_address_where_any_can_be_listened_on() {
+    fn a_proxy_knows_its_own_address_where_any_can_be_listened_on() {
         needs_root();
         let ring = "[[listener]]\ntype = \"ring\"\naddress = \"*:9090\"\n";
         let site = Site::new()

@@ -138,7 +138,7 @@ fn a_path_that_no_socket_address_can_hold() {
 }
 
 #[test]
-fn a_path_that_another_director_answers_on() {
+fn a_path_that_another_proxy_answers_on() {
     let first = Site::new().start();
     let second = Site::new();
     let text = first.site.text();

@@ -8,7 +8,7 @@ use homing_kit::standalone::homing::{end_with_us, run, wait_end};
 use homing_kit::standalone::peer::HELLO;
 use homing_kit::standalone::{EchoAuth, Peer, Site, listen, wait_until};
 
-/// A login that fails at once, since the table is full; the log until the director's end.
+/// A login that fails at once, since the table is full; the log until the proxy's end.
 fn log_of_a_refused_login(format: &str) -> String {
     let homing = Site::new()
         .set("log_format", &format!("\"{format}\""))

@@ -547,7 +547,7 @@ fn no_user_begins_after_the_time_of_until() {
     tier.require_records("@x old\n");
     fs::write(tier.path("list"), "ann@x\nben@x\n").unwrap();
     // A zone in which a minute ends some seconds from now.
-    let now = homing::net::clock::real().0;
+    let now = homing::os::clock::real().0;
     let west = (now + 8) % 60;
     let minutes = (now + 8 - west) / 60;
     let until = format!("{:02}:{:02}", minutes / 60 % 24, minutes % 60);

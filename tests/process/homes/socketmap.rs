@@ -4,10 +4,10 @@ use std::io::{Read, Write};
 use std::os::unix::net::UnixListener;
 use std::sync::{Arc, mpsc};
 
+use homing_cluster::user_map::UserMapLoader;
 use homing_core::snapshot::RingState;
-use homing_director::user_map::UserMapLoader;
 use homing_kit::socketmap::{Behaviour, SocketmapServer};
-use homing_kit::user_table::director;
+use homing_kit::user_table::snapshot_builder;
 use homing_settings::{SharedConfig, Sockets, network::SystemNetwork};
 use homing_user_table::UserTable;
 
@@ -15,7 +15,7 @@ use crate::process::homes::user_map::{check, home, tagged};
 use crate::process::rig::stage::http;
 use homing_kit::standalone::SOON;
 
-/// The map of a director that has the tags `old` and `New`.
+/// The map of a proxy that has the tags `old` and `New`.
 struct Asker(Arc<UserTable>);
 
 impl Asker {
@@ -25,7 +25,7 @@ impl Asker {
         let loaded =
             homing_settings::load_with(&site.config(), &SystemNetwork, &Sockets::FromSettings);
         let mut backends =
-            director(&[([10, 0, 0, 1].into(), "old"), ([10, 0, 0, 2].into(), "New")]);
+            snapshot_builder(&[([10, 0, 0, 1].into(), "old"), ([10, 0, 0, 2].into(), "New")]);
         let snapshot = Arc::new(backends.snapshot(RingState::alone()));
         let config = SharedConfig::new(loaded.unwrap().settings);
         let user_table = Arc::new(UserTable::new(snapshot, config, 1).unwrap());

@@ -216,7 +216,7 @@ fn a_backend_that_the_server_names_is_taken_and_the_user_is_not_placed() {
     // Its round would have ended a session whose user is elsewhere.
     thread::sleep(ROUND);
     assert_eq!(reader.ask("b NOOP"), "b OK done NOOP");
-    // The move counts for logins that the server leaves to the director.
+    // The move counts for logins that the server leaves to the proxy.
     let homes = stage.network.address(11).to_string();
     let (status, said) = order(site, &["move", "Fixed", &homes]);
     let stays =

@@ -59,7 +59,7 @@ impl ChangingRing {
         format!("{:?}", directors.join(" "))
     }
 
-    /// The directors in the list of a running proxy.
+    /// The proxies in the list of a running proxy.
     fn listed_at(&self, number: usize) -> usize {
         list(&self.proxies[&number], &["ring", "status"]).len()
     }

@@ -30,7 +30,7 @@ fn home(client: &mut Client) -> usize {
     number.parse().expect("a number")
 }
 
-/// A user moves by an order at proxy 1. At proxy 0 its session ends, and a login that is under way reaches the new
+/// A user moves by a command at proxy 1. At proxy 0 its session ends, and a login that is under way reaches the new
 /// backend.
 fn a_login_follows_its_user(tier: &Tier) -> Client {
     let mut session = tier.begin_login(0, "ann");

@@ -22,8 +22,13 @@ fn homes(stage: &Stage, name: &str) -> Vec<String> {
     sessions.iter().map(home).collect()
 }
 
-/// Gives an order, with which somebody's command is under way; it is finished while the order waits.
-fn gently(stage: &Stage, words: &[&str], busy: &mut Client, meanwhile: impl FnOnce()) -> String {
+/// Gives a command, with which somebody's command is under way; it is finished while the order waits.
+fn gracefully(
+    stage: &Stage,
+    words: &[&str],
+    busy: &mut Client,
+    meanwhile: impl FnOnce(),
+) -> String {
     let read = || stage.homing.log().matches("HOMING-GENTLY").count();
     let before = read();
     busy.send_raw(b"b NO");
@@ -53,7 +58,7 @@ fn a_user_moves_with_all_sessions_when_the_last_command_is_over() {
     let target = others.find(|it| old != *it).unwrap();
     let words = ["move", "--gentle", "5 min", "ann", target];
     let mut later = None;
-    let said = gently(&stage, &words, &mut busy, || {
+    let said = gracefully(&stage, &words, &mut busy, || {
         later = Some(Client::log_in(stage.imap, "ann"));
         assert_eq!(homes(&stage, "ann"), [&old, &old, &old].map(String::clone));
     });
@@ -76,7 +81,7 @@ fn a_kick_and_a_flush_wait_too() {
         Client::log_in(stage.imap, "ben"),
     );
     let words = ["kick", "--gentle", "5 min", "ann", "--verbose"];
-    let said = gently(&stage, &words, &mut ann, || {});
+    let said = gracefully(&stage, &words, &mut ann, || {});
     assert!(said.contains("1 session ended"), "{said}");
     assert_eq!(
         (ann.line(), ben.ask("c NOOP")),
@@ -84,7 +89,7 @@ fn a_kick_and_a_flush_wait_too() {
     );
     let home = homes(&stage, "ben")[0].clone();
     assert_eq!(order(&stage.homing.site, &["update", &home, "0"]).0, 0);
-    gently(
+    gracefully(
         &stage,
         &["flush", "--gentle", "5 min", &home],
         &mut ben,
@@ -99,7 +104,7 @@ fn a_kick_and_a_flush_wait_too() {
 fn a_kick_waits_for_the_mailbox_that_the_name_means() {
     let stage = Stage::start(|site| lone(site).set("auth_default_domain", "\"example.org\""));
     let mut ann = Client::log_in(stage.imap, "ann@example.org");
-    gently(
+    gracefully(
         &stage,
         &["kick", "--gentle", "5 min", "Ann"],
         &mut ann,

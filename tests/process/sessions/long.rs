@@ -1,4 +1,4 @@
-//! Maintenance under load: a thousand readers are at work while each backend is drained and each proxy of a ring leaves, gently.
+//! Maintenance under load: a thousand readers are at work while each backend is drained and each proxy of a ring leaves, gracefully.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -495,8 +495,8 @@ fn maintain(tier: &Tier<()>, ledger: &Ledger, at: usize) {
     let leaving = &proxies[next];
     assert!(ledger.sessions_at(at) > 0);
     // Longer than anything is under way: nobody is cut off.
-    let (gentle, limit) = ("2 min", Duration::from_secs(130));
-    let drain = ["drain", &host, "--gentle", gentle, "--rate", "1000"];
+    let (graceful, limit) = ("2 min", Duration::from_secs(130));
+    let drain = ["drain", &host, "--gentle", graceful, "--rate", "1000"];
     give(&proxies[at], &drain);
     ledger.turn(next);
     give(leaving, &["leave", "--gentle", "30 s"]);

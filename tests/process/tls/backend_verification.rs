@@ -34,7 +34,7 @@ impl Authority {
         let params = CertificateParams::new([name.to_owned()]).unwrap();
         let made = params.signed_by(&key, &self.0).unwrap();
         let key = PrivatePkcs8KeyDer::from(key.serialize_der());
-        let config = ServerConfig::builder_with_provider(homing::net::key_exchange::all_groups())
+        let config = ServerConfig::builder_with_provider(homing::tls::key_exchange::all_groups())
             .with_safe_default_protocol_versions()
             .unwrap()
             .with_no_client_auth()

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use homing_kit::authority::Authority;
 use homing_kit::tls_client::trusting;
-use homing_net::chain::Chain;
-use homing_net::key_exchange::all_groups;
+use homing_tls::chain::Chain;
+use homing_tls::key_exchange::all_groups;
 use rustls::crypto::cipher;
 use rustls::sign::SingleCertAndKey;
 use rustls::{

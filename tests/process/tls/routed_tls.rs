@@ -11,8 +11,8 @@ use rustls::{ServerConnection, StreamOwned};
 
 use crate::process::rig::lmtp_backend::{Fault, connect, deliver, envelope, hello, lmtp_tier};
 use crate::process::rig::stage::{lone, open_to_all, without_root};
-use homing::net::key_exchange::allowed_by;
-use homing::net::pem;
+use homing::tls::key_exchange::allowed_by;
+use homing::tls::pem;
 use homing::wire::tls::TlsPolicy;
 use homing_kit::networks::Network;
 use homing_kit::standalone::client::Client;

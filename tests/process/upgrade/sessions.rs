@@ -24,15 +24,15 @@ const IMAPS_PORT: u16 = 1993;
 
 /// Two proxies, of which the first is upgraded, and two backends, of which the second has TLS. The backends count their
 /// sessions, and the ledger has the nonces of the first proxy.
-struct Handover {
+struct SessionTransfer {
     tier: Tier<(), Line>,
     seen: Arc<Seen>,
     ledger: NonceLedger,
 }
 
-impl Handover {
-    /// `crash`: a step of the handover and a count. The first process that gets so far dies.
-    fn start(crash: &str) -> Handover {
+impl SessionTransfer {
+    /// `crash`: a step of the upgrade and a count. The first process that gets so far dies.
+    fn start(crash: &str) -> SessionTransfer {
         let (seen, ledger) = (Arc::default(), NonceLedger::new());
         let backend = |site: &e2e::Site, number| {
             let address = (backend_address(site, number), IMAP_BACKEND_PORT);
@@ -56,7 +56,7 @@ impl Handover {
                 }
                 Line::begin(site, command)
             });
-        Handover { tier, seen, ledger }
+        SessionTransfer { tier, seen, ledger }
     }
 
     /// The proxy that is upgraded.
@@ -112,7 +112,7 @@ fn transfer(session: &mut Session, is_fetch: bool, share: &[u8]) {
 #[test]
 fn ten_upgrades_end_no_session_and_change_no_byte() {
     let count = std::env::var_os("HOMING_FULL_SIZE").map_or(320, |_| 5000);
-    let mut rig = Handover::start("none 0");
+    let mut rig = SessionTransfer::start("none 0");
     let mut sessions = Vec::from_iter((0..count).map(|number| rig.log_in(number)));
     for (number, session) in sessions.iter_mut().enumerate() {
         match state(number) {
@@ -203,7 +203,7 @@ fn chat_until(sessions: &mut [Session], is_over: &AtomicBool) {
 
 /// Four portions, with commands all the while. Returns how many sessions go on.
 fn survivors_of(crash: &str, old_dies: bool) -> usize {
-    let mut rig = Handover::start(crash);
+    let mut rig = SessionTransfer::start(crash);
     let mut sessions = Vec::from_iter((0..240).map(|number| rig.log_in(number)));
     let is_over = &AtomicBool::new(false);
     thread::scope(|scope| {
@@ -357,7 +357,7 @@ fn a_login_of_an_old_process_sends_nothing_to_the_backend_that_its_user_has_left
 /// Only a plain backend's close can be trusted to be its own.
 #[test]
 fn a_moved_client_gets_no_close_notify_if_its_backend_has_sent_none() {
-    let mut rig = Handover::start("none 0");
+    let mut rig = SessionTransfer::start("none 0");
     let sessions = [0, 1].map(|at| {
         let backend = rig.tier.backend(at);
         rig.tier
@@ -382,7 +382,7 @@ mod interop {
 
     #[test]
     fn if_the_new_process_dies_the_next_one_has_the_changed_listeners() {
-        let mut rig = Handover::start("listed 1");
+        let mut rig = SessionTransfer::start("listed 1");
         let mut sessions = Vec::from_iter((0..240).map(|number| rig.log_in(number)));
         let (site, own) = (&rig.tier.proxies[0].site, rig.tier.proxy_ip(0));
         // The keeper trusts no directory that all can write to. The process that dies must remove a file there.

@@ -8,13 +8,13 @@ use homing_wire::admin::{DrainRow, Host, PairRole};
 use homing_wire::metrics::{BACKENDS_MAX, Exposition, Kind};
 
 /// Writes the number of backends, and the gauges of the first [`BACKENDS_MAX`].
-pub fn write_metrics(hosts: &[Host], drains: &[DrainRow], out: &mut Exposition) {
-    out.gauge("homing_backends", "Backends in the list.", hosts.len());
+pub fn write_metrics(backends: &[Host], drains: &[DrainRow], out: &mut Exposition) {
+    out.gauge("homing_backends", "Backends in the list.", backends.len());
     let mut each = |name, help, value: &dyn Fn(&Host) -> u64| {
         out.family(name, Kind::Gauge, help);
-        for host in hosts.iter().take(BACKENDS_MAX) {
-            let (backend, tag) = (ip_text(host.ip), String::from_utf8_lossy(&host.tag));
-            out.sample(&[("backend", &backend), ("tag", &tag)], value(host));
+        for row in backends.iter().take(BACKENDS_MAX) {
+            let (backend, tag) = (ip_text(row.id), String::from_utf8_lossy(&row.tag));
+            out.sample(&[("backend", &backend), ("tag", &tag)], value(row));
         }
     };
     let help =
@@ -25,18 +25,18 @@ pub fn write_metrics(hosts: &[Host], drains: &[DrainRow], out: &mut Exposition) 
         takes_users(it).into()
     });
     let help = "The backend's weight.";
-    each("homing_backend_vhosts", help, &|it| it.vhosts.into());
+    each("homing_backend_vhosts", help, &|it| it.weight.into());
     let help = "Users on the backend.";
     each("homing_backend_users", help, &|it| it.users);
     let help = "1: the backend is being drained.";
-    let is_drained = |host: &Host| drains.iter().any(|drain| drain.ip == host.ip).into();
+    let is_drained = |row: &Host| drains.iter().any(|drain| drain.backend == row.id).into();
     each("homing_backend_draining", help, &is_drained);
     let help = "1: the backend is the standby of its tag, active or not.";
-    let is_standby = |host: &Host| host.role.is_some_and(PairRole::is_standby).into();
+    let is_standby = |row: &Host| row.role.is_some_and(PairRole::is_standby).into();
     each("homing_backend_standby", help, &is_standby);
     let help = "1: the tag has failed over to its standby, 0: its primaries serve. Only for tags with a standby.";
     out.family("homing_tag_failed_over", Kind::Gauge, help);
-    let pairs = hosts.iter().filter_map(|it| Some((&it.tag, it.role?)));
+    let pairs = backends.iter().filter_map(|it| Some((&it.tag, it.role?)));
     for (tag, role) in BTreeMap::from_iter(pairs).into_iter().take(BACKENDS_MAX) {
         out.sample(
             &[("tag", &String::from_utf8_lossy(tag))],
@@ -56,10 +56,10 @@ mod tests {
             let row = format!("10.0.{}.{}\t100\t7\ta\"b\tD\t0", number / 256, number % 256);
             Host::read(row.as_bytes()).expect("a row")
         };
-        let hosts: Vec<_> = (0..BACKENDS_MAX + 5).map(host).collect();
+        let backends: Vec<_> = (0..BACKENDS_MAX + 5).map(host).collect();
         let drain = DrainRow::read(b"10.0.0.1\t20\tdraining\t1\t100\t5").expect("a row");
         let mut out = Exposition::new(Format::OpenMetrics);
-        write_metrics(&hosts, &[drain], &mut out);
+        write_metrics(&backends, &[drain], &mut out);
         let text = out.finish();
         let of = |name: &str| text.lines().filter(|it| it.starts_with(name)).count();
         assert_eq!(of("homing_backend_users{"), BACKENDS_MAX);

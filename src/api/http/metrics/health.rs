@@ -14,14 +14,14 @@ pub fn write_metrics(rows: &[HealthRow], out: &mut Exposition) {
     decisions(rows, out);
 }
 
-/// What this director's own checks say.
+/// What this proxy's own checks say.
 fn checks(rows: &[HealthRow], out: &mut Exposition) {
     let help = "1: the backend passes a check of this proxy, 0: it fails it. Absent while the state is unknown.";
     out.family("homing_backend_check_up", Gauge, help);
     let known = rows.iter().filter(|row| row.state != "unknown");
     for row in known.take(CHECKS_MAX) {
         let labels = [
-            ("backend", &*ip_text(row.ip)),
+            ("backend", &*ip_text(row.backend)),
             ("tag", &row.tag),
             ("check", &row.check),
         ];
@@ -35,7 +35,7 @@ fn checks(rows: &[HealthRow], out: &mut Exposition) {
     for (row, last, p99) in timed.take(CHECKS_MAX) {
         for (of, micros) in [("last", last), ("p99", p99)] {
             let labels = [
-                ("backend", &*ip_text(row.ip)),
+                ("backend", &*ip_text(row.backend)),
                 ("tag", &row.tag),
                 ("check", &row.check),
                 ("of", of),
@@ -51,17 +51,17 @@ fn checks(rows: &[HealthRow], out: &mut Exposition) {
     out.gauge("homing_backend_checks_unknown", help, unknown.count());
 }
 
-/// What the directors say and have decided. Nothing about backends without a check.
+/// What the proxies say and have decided. Nothing about backends without a check.
 fn decisions(rows: &[HealthRow], out: &mut Exposition) {
     // A row for each check says the same of the backend.
     let mut backends: Vec<&HealthRow> = rows.iter().collect();
-    backends.dedup_by(|row, before| row.ip == before.ip);
+    backends.dedup_by(|row, before| row.backend == before.backend);
     backends.truncate(BACKENDS_MAX);
     let mut each = |name, help, value: fn(&HealthRow) -> u32| {
         out.family(name, Gauge, help);
         for row in &backends {
             out.sample(
-                &[("backend", &ip_text(row.ip)), ("tag", &row.tag)],
+                &[("backend", &ip_text(row.backend)), ("tag", &row.tag)],
                 value(row),
             );
         }
@@ -93,7 +93,7 @@ fn decisions(rows: &[HealthRow], out: &mut Exposition) {
     });
     let help =
         "The weight that an operator has given the backend; less is in force during a slow start.";
-    each("homing_backend_operator_vhosts", help, |it| it.weight);
+    each("homing_backend_operator_vhosts", help, |it| it.full_weight);
     if let Some(row) = rows.first() {
         let help = "Proxies that must agree before a backend is taken down or up.";
         out.gauge("homing_health_quorum", help, row.quorum);

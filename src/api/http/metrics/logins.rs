@@ -23,10 +23,10 @@ pub fn write_metrics(logins: &Logins, out: &mut Exposition) {
         out.sample(&[("tag", &tag.tag)], tag.passing);
     }
     let help = "Proxies in the list that are unreachable.";
-    let missing = logins.directors_missing.len();
+    let missing = logins.proxies_missing.len();
     out.gauge("homing_ring_directors_missing", help, missing);
     let help = "Proxies that respond, and reject this one or cannot be authenticated.";
-    let refusing = logins.directors_refusing.len();
+    let refusing = logins.proxies_refusing.len();
     out.gauge("homing_ring_directors_refusing", help, refusing);
     let help = "1: an authenticated majority rejects this named proxy, so it serves no clients.";
     out.gauge("homing_ring_excluded", help, logins.excluded);
@@ -60,10 +60,7 @@ pub fn write_metrics(logins: &Logins, out: &mut Exposition) {
     out.gauge("homing_fencing_moves_held", help, held);
     let help = "With director_fencing: 1 for each proxy that serves without a lease, and so makes the promise void.";
     out.family("homing_fencing_director_unfenced", Gauge, help);
-    for director in fencing
-        .iter()
-        .flat_map(|fencing| &fencing.directors_unfenced)
-    {
-        out.sample(&[("director", director)], true);
+    for proxy in fencing.iter().flat_map(|fencing| &fencing.proxies_unfenced) {
+        out.sample(&[("director", proxy)], true);
     }
 }

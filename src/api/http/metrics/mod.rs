@@ -1,4 +1,4 @@
-//! Metrics that are computed from the lists of a director. Other metrics are declared where they are counted.
+//! Metrics that are computed from the lists of a proxy. Other metrics are declared where they are counted.
 //!
 //! | module | its metrics are about |
 //! |---|---|

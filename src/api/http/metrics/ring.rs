@@ -37,7 +37,7 @@ pub fn write_metrics(snapshot: &Snapshot, peers: &[Peer], out: &mut Exposition) 
 }
 
 fn write_connections(peers: &[Peer], out: &mut Exposition) {
-    // Two connections of one kind to one director would have the same labels.
+    // Two connections of one kind to one proxy would have the same labels.
     let mut known: BTreeMap<(String, &str), &Peer> = BTreeMap::new();
     for peer in peers.iter().filter(|it| it.bytes_in.is_some()) {
         if let Some((ip, port)) = peer
@@ -54,9 +54,9 @@ fn write_connections(peers: &[Peer], out: &mut Exposition) {
     }
     let mut each = |name, kind, help, unit: f64, value: fn(&Peer) -> Option<u64>| {
         out.family(name, kind, help);
-        for ((director, side), peer) in &known {
+        for ((proxy, side), peer) in &known {
             let value = value(peer).map(|it| it as f64 * unit);
-            out.sample(&[("director", director), ("side", side)], value);
+            out.sample(&[("director", proxy), ("side", side)], value);
         }
     };
     let name = "homing_ring_connection_ping_seconds";

@@ -23,7 +23,7 @@ use socket2::SockRef;
 use super::check::check;
 use super::error::{DemoError, cannot};
 use super::port::ReservedPort;
-use homing_net::threads::{self, Cpus};
+use homing_os::threads::{self, Cpus};
 use peer::Peer;
 use state::State;
 

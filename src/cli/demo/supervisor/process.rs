@@ -75,7 +75,7 @@ fn reply<T: Serialize>(reply: &Reply<T>) {
 
 /// Waits for [`REAP_INTERVAL`] at most. The demo sends nothing more, so any event is the end.
 fn has_input_ended() -> bool {
-    let event = homing_net::io::wait(io::stdin(), PollFlags::POLLIN, REAP_INTERVAL);
+    let event = homing_os::io::wait(io::stdin(), PollFlags::POLLIN, REAP_INTERVAL);
     !matches!(event, Ok(false) | Err(Errno::EINTR))
 }
 

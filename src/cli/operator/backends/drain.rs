@@ -1,4 +1,4 @@
-//! Drains: users leave a backend gradually. The director does it; here it is ordered and looked at.
+//! Drains: users leave a backend gradually. The proxy does it; here it is ordered and looked at.
 
 use std::io::IsTerminal;
 use std::thread;
@@ -17,18 +17,18 @@ use crate::operator::options::args::DrainArgs;
 use crate::operator::{Done, connect};
 use homing_api::documents::Drain;
 use homing_api::operator::drain::{self, DrainRequest, Pace, users_of};
-use homing_api::operator::sessions::{astray_at, unconfirmed};
+use homing_api::operator::sessions::{misplaced_at, unconfirmed};
 use homing_core::ip_text::ip_text;
 use homing_core::words::counted;
-use homing_net::clock;
+use homing_os::clock;
 use homing_wire::admin::{Command, DrainRow, Host};
 use homing_wire::identity::BackendId;
 
-/// How often a drain is looked at: often enough for a bar, and nothing to a director.
+/// How often a drain is looked at: often enough for a bar, and nothing to a proxy.
 const LOOK_PAUSE: Duration = Duration::from_millis(300);
 /// There is nothing to be cancelled.
 const NO_DRAIN: &str = "it is not being drained: `homing backend list` shows the drains";
-/// What the director says when no user is left (docs/protocol/admin.md, drains).
+/// What the proxy says when no user is left (docs/protocol/admin.md, drains).
 const DONE: &str = "done";
 
 /// A drain in JSON.
@@ -36,17 +36,18 @@ const DONE: &str = "done";
 struct Shown<'a> {
     #[serde(flatten)]
     drain: &'a Drain,
-    /// Directors that have not confirmed that the sessions are gone there. Absent if nobody was asked.
+    /// Proxies that have not confirmed that the sessions are gone there. Absent if nobody was asked.
     #[serde(skip_serializing_if = "Option::is_none")]
-    unconfirmed_directors: Option<&'a [String]>,
+    #[serde(rename = "unconfirmed_directors")]
+    unconfirmed_proxies: Option<&'a [String]>,
 }
 
 /// Begins, ends, shows or waits for drains.
 pub(crate) fn run(args: &DrainArgs) -> Done {
     let ids = |host| backend_ids(host, || connect(&args.common)?.hosts());
     let targets = args.host.as_deref().map(ids).transpose()?;
-    let (rate, gentle) = (args.rate, args.gentle);
-    let pace = DrainRequest { rate, gentle }.pace();
+    let (rate, graceful) = (args.rate, args.graceful);
+    let pace = DrainRequest { rate, graceful }.pace();
     let pace = pace.or(args.by.map(Pace::Within));
     if pace.is_none() && !args.wait && !args.cancel && !args.status {
         return Err(Failure::usage(
@@ -60,8 +61,9 @@ pub(crate) fn run(args: &DrainArgs) -> Done {
          not gracefully",
     )?;
     if args.status {
-        let (drains, hosts) = look(&mut client)?;
-        return show(args, targets.as_deref(), &drains, &hosts, None).map(|()| Outcome::default());
+        let (drains, backends) = look(&mut client)?;
+        return show(args, targets.as_deref(), &drains, &backends, None)
+            .map(|()| Outcome::default());
     }
     let targets = targets.unwrap_or_default();
     if args.cancel {
@@ -72,9 +74,9 @@ pub(crate) fn run(args: &DrainArgs) -> Done {
         return wait(client, args, &targets);
     };
     let mut changes = Changes::new(client, "draining");
-    for &ip in &targets {
-        let done = now(drain::begin(changes.client(), ip, pace, args.gentle))?;
-        changes.note(ip, done, Code::NotFound);
+    for &backend in &targets {
+        let done = now(drain::begin(changes.client(), backend, pace, args.graceful))?;
+        changes.note(backend, done, Code::NotFound);
     }
     if !args.wait {
         return changes.end(&args.common);
@@ -95,11 +97,11 @@ fn look(client: &mut Client) -> Result<(Vec<DrainRow>, Vec<Host>), Failure> {
 fn wait(mut client: Client, args: &DrainArgs, targets: &[BackendId]) -> Done {
     let bar = bar();
     loop {
-        let (drains, hosts) = look(&mut client)?;
-        let find = |ip: &BackendId| drains.iter().find(|drain| drain.ip == *ip);
+        let (drains, backends) = look(&mut client)?;
+        let find = |backend: &BackendId| drains.iter().find(|drain| drain.backend == *backend);
         let found: Vec<&DrainRow> = targets.iter().filter_map(find).collect();
         let moved: u64 = found.iter().map(|drain| drain.moved).sum();
-        let users = |ip: &BackendId| users_of(&hosts, *ip);
+        let users = |backend: &BackendId| users_of(&backends, *backend);
         let left: u64 = targets.iter().filter_map(users).sum();
         if let Some(bar) = &bar {
             let states: Vec<&str> = found.iter().map(|drain| drain.state.as_str()).collect();
@@ -116,25 +118,25 @@ fn wait(mut client: Client, args: &DrainArgs, targets: &[BackendId]) -> Done {
             bar.finish_and_clear();
         }
         let mut outcome = Outcome::default();
-        for ip in targets.iter().filter(|ip| find(ip).is_none()) {
-            let left = users(ip).unwrap_or(0);
+        for backend in targets.iter().filter(|backend| find(backend).is_none()) {
+            let left = users(backend).unwrap_or(0);
             eprintln!(
                 "homing: {}: there is no drain of it (any more): it was cancelled, or the backend was \
                  removed or has a weight again; {left} left",
-                ip_text(*ip),
+                ip_text(*backend),
                 left = counted(left, "user")
             );
             outcome.failed(Code::Temporary);
         }
-        let directors = now(unconfirmed(&mut client))?;
-        sessions::name_unconfirmed(directors.as_deref());
-        for ip in targets {
-            let astray = now(astray_at(&mut client, *ip))?;
-            if let Some(failure) = sessions::failure(astray.as_ref()) {
+        let proxies = now(unconfirmed(&mut client))?;
+        sessions::name_unconfirmed(proxies.as_deref());
+        for backend in targets {
+            let misplaced = now(misplaced_at(&mut client, *backend))?;
+            if let Some(failure) = sessions::failure(misplaced.as_ref()) {
                 outcome.report(&failure);
             }
         }
-        show(args, Some(targets), &drains, &hosts, directors.as_deref())?;
+        show(args, Some(targets), &drains, &backends, proxies.as_deref())?;
         return Ok(outcome);
     }
 }
@@ -157,15 +159,15 @@ fn show(
     args: &DrainArgs,
     targets: Option<&[BackendId]>,
     drains: &[DrainRow],
-    hosts: &[Host],
-    unconfirmed_directors: Option<&[String]>,
+    backends: &[Host],
+    unconfirmed_proxies: Option<&[String]>,
 ) -> Result<(), Failure> {
-    let all: Vec<BackendId> = drains.iter().map(|drain| drain.ip).collect();
-    let row = |ip: &BackendId| Drain::of(*ip, drains, hosts, clock::wall().0);
+    let all: Vec<BackendId> = drains.iter().map(|drain| drain.backend).collect();
+    let row = |backend: &BackendId| Drain::of(*backend, drains, backends, clock::wall().0);
     let rows: Vec<_> = targets.unwrap_or(&all).iter().map(row).collect();
     let shown = |drain| Shown {
         drain,
-        unconfirmed_directors,
+        unconfirmed_proxies,
     };
     let shown: Vec<_> = rows.iter().map(shown).collect();
     output::list(args.common.json, &shown, || table(&rows, args.common.wide))
@@ -193,11 +195,11 @@ fn table(rows: &[Drain], is_wide: bool) -> Table {
             cell(row.users_left),
             cell(row.users_moved),
             cell(row.rate),
-            cell(row.vhosts_before),
+            cell(row.weight_before),
             row.begun.map(output::time).unwrap_or_default(),
             row.ends.map(output::time).unwrap_or_default(),
             row.until.map(output::time).unwrap_or_default(),
-            row.director.clone().unwrap_or_default(),
+            row.proxy.clone().unwrap_or_default(),
         ]);
     }
     table

@@ -8,7 +8,7 @@ use crate::operator::connection::client::Client;
 use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{self, Table};
 use crate::operator::failure::{Code, Failure, Outcome};
-use crate::operator::options::args::{HealthArgs, HealthCommand, HostArgs};
+use crate::operator::options::args::{BackendArgs, HealthArgs, HealthCommand};
 use crate::operator::{Done, connect};
 use homing_api::requests::OverruleFence;
 use homing_core::ip_text::ip_text;
@@ -27,12 +27,12 @@ pub(crate) fn run(args: &HealthArgs) -> Done {
         }
     };
     let mut client = connect_to_homing(&args.common)?;
-    let ips = backend_ids(&args.host, || client.hosts())?;
-    Changes::new(client, done).make_all(&ips, command, Code::NotFound, &args.common)
+    let backends = backend_ids(&args.host, || client.hosts())?;
+    Changes::new(client, done).make_all(&backends, command, Code::NotFound, &args.common)
 }
 
 /// Has failed backends count as fenced.
-fn overrule(args: &HostArgs) -> Done {
+fn overrule(args: &BackendArgs) -> Done {
     let mut client = connect_to_homing(&args.common)?;
     let mut outcome = Outcome::default();
     let mut overruled = Vec::new();
@@ -77,7 +77,7 @@ fn show(common: &AdminOptions, rows: &[HealthRow]) -> Result<(), Failure> {
 fn by_hand(row: &HealthRow) -> Option<String> {
     let (command, by) = (row.order.as_ref()?, row.ordered_by.as_ref()?);
     let at = output::time(row.ordered_at?);
-    let line = format!("{}: {command} {at} by {by}", ip_text(row.ip));
+    let line = format!("{}: {command} {at} by {by}", ip_text(row.backend));
     (row.set_by == "hand").then(|| output::safe(&line))
 }
 
@@ -105,12 +105,12 @@ fn table(rows: &[HealthRow]) -> Table {
     ])
     .leaving(&["votes", "weight", "login took", "check took", "since"]);
     for row in rows {
-        let weight = match row.vhosts == row.weight {
-            true => row.weight.to_string(),
-            false => format!("{} of {}", row.vhosts, row.weight),
+        let weight = match row.current_weight == row.full_weight {
+            true => row.current_weight.to_string(),
+            false => format!("{} of {}", row.current_weight, row.full_weight),
         };
         table.row([
-            ip_text(row.ip),
+            ip_text(row.backend),
             row.check.clone(),
             row.state.clone(),
             output::time(row.since),

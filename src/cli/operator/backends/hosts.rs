@@ -11,7 +11,7 @@ use crate::operator::display::output::{self, Table, cell, lossy};
 use crate::operator::display::sessions;
 use crate::operator::failure::{Code, Failure, Outcome};
 use crate::operator::options::args::{
-    AddArgs, FlushArgs, HostArgs, SortBy, StatusArgs, UpdateArgs,
+    AddArgs, BackendArgs, FlushArgs, SortBy, StatusArgs, UpdateArgs,
 };
 use crate::operator::proxy::{process, sandbox};
 use crate::operator::tier::status_notes;
@@ -26,18 +26,18 @@ use homing_core::ip_text::{ip_order, ip_text};
 use homing_wire::admin::{Command, HealthRow, Host, PairRole, Reply};
 use homing_wire::identity::BackendId;
 
-/// Who has taken backends out of service, where directors check their health.
+/// Who has taken backends out of service, where proxies check their health.
 fn takers(
     client: &mut Client,
-    hosts: &[Host],
+    backends: &[Host],
 ) -> Result<BTreeMap<BackendId, &'static str>, Failure> {
-    if !hosts.iter().any(|host| host.down) || !client.is_homing()? {
+    if !backends.iter().any(|backend| backend.down) || !client.is_homing()? {
         return Ok(BTreeMap::new());
     }
     let rows = client.rows::<HealthRow>(&Command::HealthList)?;
     let who = |row: HealthRow| match row.set_by.as_str() {
-        "health" => Some((row.ip, "health")),
-        "hand" => Some((row.ip, "operator")),
+        "health" => Some((row.backend, "health")),
+        "hand" => Some((row.backend, "operator")),
         _ => None,
     };
     Ok(rows.into_iter().filter_map(who).collect())
@@ -48,31 +48,31 @@ pub(crate) fn status(args: &StatusArgs, only: Option<BackendId>) -> Done {
     let mut client = connect(&args.common)?;
     let all = client.hosts()?;
     let shares = Shares::of(&all);
-    let mut hosts = all.clone();
-    hosts.retain(|host| only.is_none_or(|ip| host.ip == ip));
+    let mut backends = all.clone();
+    backends.retain(|row| only.is_none_or(|backend| row.id == backend));
     let takers = match args.common.json {
         true => BTreeMap::new(),
-        false => takers(&mut client, &hosts)?,
+        false => takers(&mut client, &backends)?,
     };
     if only.is_none() && !args.common.json {
         logins::tell(&mut client)?;
         status_notes::tell(&mut client, &all)?;
     }
     // The ids of names are in no useful order.
-    hosts.sort_by(|a, b| a.name.cmp(&b.name));
+    backends.sort_by(|a, b| a.name.cmp(&b.name));
     if let Some(by) = args.sort {
-        sort(&mut hosts, by, &shares);
+        sort(&mut backends, by, &shares);
     }
-    let rows: Vec<_> = hosts
+    let rows: Vec<_> = backends
         .iter()
-        .map(|host| Backend::of(host, &shares))
+        .map(|row| Backend::of(row, &shares))
         .collect();
     output::list(args.common.json, &rows, || {
-        table(args, &hosts, &shares, &takers)
+        table(args, &backends, &shares, &takers)
     })?;
     logins::warn_of_hidden_faults(&mut client);
     if !args.common.json {
-        warn_of_failing_checks(&mut client, &hosts);
+        warn_of_failing_checks(&mut client, &backends);
     }
     if only.is_none() && !args.common.json {
         sandbox::tell(&mut client)?;
@@ -83,16 +83,16 @@ pub(crate) fn status(args: &StatusArgs, only: Option<BackendId>) -> Done {
 
 /// Names checks that fail at backends which stay in service, such as that of LMTP. The table shows them as up. A failure
 /// of this question must not fail a script.
-fn warn_of_failing_checks(client: &mut Client, hosts: &[Host]) {
+fn warn_of_failing_checks(client: &mut Client, backends: &[Host]) {
     if !client.is_homing().unwrap_or_default() {
         return;
     }
-    let shown: BTreeSet<BackendId> = hosts.iter().map(|host| host.ip).collect();
+    let shown: BTreeSet<BackendId> = backends.iter().map(|backend| backend.id).collect();
     let rows = client.rows::<HealthRow>(&Command::HealthList);
     for row in rows.unwrap_or_default() {
         let stays = ["in-service", "floor"].contains(&row.decision.as_str());
-        if row.state == "down" && stays && shown.contains(&row.ip) {
-            let (ip, why) = (ip_text(row.ip), row.error.unwrap_or_default());
+        if row.state == "down" && stays && shown.contains(&row.backend) {
+            let (ip, why) = (ip_text(row.backend), row.error.unwrap_or_default());
             let text = format!(
                 "backend {ip} is in service, but fails check {}: {why}",
                 row.check
@@ -108,24 +108,24 @@ fn signed(off: i64) -> String {
     format!("{sign}{off} %")
 }
 
-fn sort(hosts: &mut [Host], by: SortBy, shares: &Shares<'_>) {
-    // The same order for those that are equal, whatever the director's.
-    hosts.sort_by(|a, b| a.name.cmp(&b.name).then(ip_order(a.ip, b.ip)));
+fn sort(backends: &mut [Host], by: SortBy, shares: &Shares<'_>) {
+    // The same order for those that are equal, whatever the proxy's.
+    backends.sort_by(|a, b| a.name.cmp(&b.name).then(ip_order(a.id, b.id)));
     match by {
-        SortBy::Problems => hosts.sort_by_key(takes_users),
-        SortBy::Users => hosts.sort_by_key(|host| Reverse(host.users)),
+        SortBy::Problems => backends.sort_by_key(takes_users),
+        SortBy::Users => backends.sort_by_key(|backend| Reverse(backend.users)),
         SortBy::Balance => {
-            hosts.sort_by_key(|host| Reverse(balance(host.users, shares.users(host))));
+            backends.sort_by_key(|backend| Reverse(balance(backend.users, shares.users(backend))));
         }
-        SortBy::Weight => hosts.sort_by_key(|host| Reverse(host.vhosts)),
-        SortBy::Tag => hosts.sort_by(|a, b| a.tag.cmp(&b.tag)),
+        SortBy::Weight => backends.sort_by_key(|backend| Reverse(backend.weight)),
+        SortBy::Tag => backends.sort_by(|a, b| a.tag.cmp(&b.tag)),
         SortBy::Address => {}
     }
 }
 
 fn table(
     args: &StatusArgs,
-    hosts: &[Host],
+    backends: &[Host],
     shares: &Shares<'_>,
     takers: &BTreeMap<BackendId, &str>,
 ) -> Table {
@@ -144,74 +144,74 @@ fn table(
         "+balance#",
         by,
     ];
-    let has_roles = hosts.iter().any(|host| host.role.is_some());
+    let has_roles = backends.iter().any(|backend| backend.role.is_some());
     let role = has_roles.then_some("role");
-    let has_names = hosts.iter().any(|host| host.name.is_some());
+    let has_names = backends.iter().any(|backend| backend.name.is_some());
     let locator = has_names.then_some("locator@");
     let mut table = Table::new(&Vec::from_iter(
         titles.into_iter().chain(role).chain(locator),
     ))
     .leaving(&["tag", "state changed"])
     .wide(args.common.wide);
-    for host in hosts {
-        let taker = takers.get(&host.ip).filter(|_| host.down);
+    for backend in backends {
+        let taker = takers.get(&backend.id).filter(|_| backend.down);
         let cells = [
-            ip_text(host.ip),
-            lossy(&host.tag),
-            host.vhosts.to_string(),
-            state(host.down).to_owned(),
-            output::time(host.last_updown_change),
-            host.users.to_string(),
-            balance(host.users, shares.users(host)).map_or_else(String::new, signed),
+            ip_text(backend.id),
+            lossy(&backend.tag),
+            backend.weight.to_string(),
+            state(backend.down).to_owned(),
+            output::time(backend.last_updown_change),
+            backend.users.to_string(),
+            balance(backend.users, shares.users(backend)).map_or_else(String::new, signed),
             taker.copied().unwrap_or_default().to_owned(),
         ];
-        let role = has_roles.then(|| host.role.map_or("", PairRole::word).to_owned());
-        let locator = has_names.then(|| cell(host.locator));
+        let role = has_roles.then(|| backend.role.map_or("", PairRole::word).to_owned());
+        let locator = has_names.then(|| cell(backend.locator));
         table.row(cells.into_iter().chain(role).chain(locator));
-        let is_in_reserve = host.role == Some(PairRole::Standby) && !host.down;
-        table.problem(args.sort.is_none() && !takes_users(host) && !is_in_reserve);
+        let is_in_reserve = backend.role == Some(PairRole::Standby) && !backend.down;
+        table.problem(args.sort.is_none() && !takes_users(backend) && !is_in_reserve);
     }
     table
 }
 
 /// Adds a backend, or changes its weight.
 pub(crate) fn add(args: &AddArgs) -> Done {
-    let (vhosts, tag) = (args.vhost_count, args.tag.clone());
-    let new = NewBackend { vhosts, tag };
+    let (weight, tag) = (args.vhost_count, args.tag.clone());
+    let new = NewBackend { weight, tag };
     let mut changes = Changes::new(connect(&args.common)?, "added");
     let name = name_to_add(&args.host, changes.client())?;
-    let ips = ids_of(&args.host, name.as_ref())?;
-    let command = |ip| new.command(ip, name.clone());
-    changes.make_all(&ips, command, Code::Temporary, &args.common)
+    let backends = ids_of(&args.host, name.as_ref())?;
+    let command = |backend| new.command(backend, name.clone());
+    changes.make_all(&backends, command, Code::Temporary, &args.common)
 }
 
 /// Changes the weight of a known backend.
 pub(crate) fn update(args: &UpdateArgs) -> Done {
-    let vhosts = args.vhost_count;
-    let command = |ip| NewWeight { vhosts }.command(ip);
+    let weight = args.vhost_count;
+    let command = |backend| NewWeight { weight }.command(backend);
     let mut changes = Changes::new(connect(&args.common)?, "updated");
-    let ips = backend_ids(&args.host, || changes.client().hosts())?;
+    let backends = backend_ids(&args.host, || changes.client().hosts())?;
     // doveadm exits with 75 here and with 68 for the others; scripts may rely on it.
-    changes.make_all(&ips, command, Code::Temporary, &args.common)
+    changes.make_all(&backends, command, Code::Temporary, &args.common)
 }
 
 /// Sends a command that has no argument but the backend. `done`: what has happened to it then.
 pub(crate) fn change(
-    args: &HostArgs,
+    args: &BackendArgs,
     done: &'static str,
     command: fn(BackendId) -> Command,
 ) -> Done {
     let mut changes = Changes::new(connect(&args.common)?, done);
-    let ips = backend_ids(&args.host, || changes.client().hosts())?;
-    changes.make_all(&ips, command, Code::NotFound, &args.common)
+    let backends = backend_ids(&args.host, || changes.client().hosts())?;
+    changes.make_all(&backends, command, Code::NotFound, &args.common)
 }
 
 /// The same change of one backend after the other.
 pub(crate) struct Changes {
     client: Client,
-    /// What has happened to a backend when the director says OK.
+    /// What has happened to a backend when the proxy says OK.
     done: &'static str,
-    /// What it means that the director knows no such, and what would be right.
+    /// What it means that the proxy knows no such, and what would be right.
     unknown: &'static str,
     outcome: Outcome,
     replies: Vec<backends::Done>,
@@ -237,24 +237,28 @@ impl Changes {
     /// Sends a command for each backend, and says what came of it. `unknown`: the status for a backend that is none.
     pub(crate) fn make_all(
         mut self,
-        ips: &[BackendId],
+        backends: &[BackendId],
         command: impl Fn(BackendId) -> Command,
         unknown: Code,
         common: &AdminOptions,
     ) -> Done {
-        for &ip in ips {
-            let done = now(backends::change(&mut self.client, ip, command(ip)))?;
-            self.note(ip, done, unknown);
+        for &backend in backends {
+            let done = now(backends::change(
+                &mut self.client,
+                backend,
+                command(backend),
+            ))?;
+            self.note(backend, done, unknown);
         }
         self.end(common)
     }
 
     /// Says what was wrong with a command that was sent. `true`: nothing.
-    pub(crate) fn note(&mut self, ip: BackendId, done: backends::Done, unknown: Code) -> bool {
+    pub(crate) fn note(&mut self, backend: BackendId, done: backends::Done, unknown: Code) -> bool {
         let answer = &done.ended.reply;
-        if let Err(mut failure) = judge(ip, answer, unknown) {
+        if let Err(mut failure) = judge(backend, answer, unknown) {
             if *answer == Response::Status(Reply::NotFound) {
-                failure.text = format!("{}: {}", ip_text(ip), self.unknown);
+                failure.text = format!("{}: {}", ip_text(backend), self.unknown);
             }
             self.outcome.report(&failure);
         }
@@ -296,7 +300,7 @@ impl Changes {
     }
 }
 
-/// Whether a director did what it was told about a backend.
+/// Whether a proxy did what it was told about a backend.
 pub(crate) fn judge(ip: BackendId, answer: &Response, unknown: Code) -> Result<(), Failure> {
     let ip = ip_text(ip);
     let text = answer.text();
@@ -304,7 +308,7 @@ pub(crate) fn judge(ip: BackendId, answer: &Response, unknown: Code) -> Result<(
         Response::OK => return Ok(()),
         Response::Status(Reply::NotFound) => (unknown, UNKNOWN.to_owned()),
         Response::Status(Reply::SyncTimedOut) => (Code::Temporary, format!("{text}: {UNSYNCED}")),
-        Response::Status(Reply::TooManyVhosts) => {
+        Response::Status(Reply::WeightTooHigh) => {
             (Code::Temporary, format!("{text}: at most 1000"))
         }
         Response::Status(Reply::TagCannotChange) => (
@@ -336,19 +340,19 @@ pub(crate) fn flush(args: &FlushArgs) -> Done {
     let request = FlushRequest {
         force: args.force_flush,
         max_parallel: args.max_parallel,
-        gentle: args.gentle,
+        graceful: args.graceful,
     };
     for target in targets {
         let flush = now(flush::flush(&mut client, target, &request, true))?;
         let reply = &flush.ended.reply;
         let failed = match target {
-            Some(ip) => judge(ip, reply, Code::NotFound).err(),
+            Some(backend) => judge(backend, reply, Code::NotFound).err(),
             None if *reply == Response::OK => None,
             None => Some(Failure::temporary(format!("flush: {}", reply.text()))),
         };
-        sessions::name_unconfirmed(flush.ended.unconfirmed_directors.as_deref());
-        let astray = sessions::failure(flush.ended.astray.as_ref());
-        for failure in failed.into_iter().chain(astray) {
+        sessions::name_unconfirmed(flush.ended.unconfirmed_proxies.as_deref());
+        let misplaced = sessions::failure(flush.ended.misplaced.as_ref());
+        for failure in failed.into_iter().chain(misplaced) {
             outcome.report(&failure);
         }
         if target.is_none() {

@@ -1,4 +1,4 @@
-//! The command `plan`: asks the director for its lists, and says what would move.
+//! The command `plan`: asks the proxy for its lists, and says what would move.
 
 use crate::operator::connection::backends::{UNKNOWN, backend_ids, ids_of, name_to_add};
 use crate::operator::connection::client::now;
@@ -11,7 +11,7 @@ use homing_api::operator;
 use homing_api::plan::{Change, Flow, Plan, PlanError};
 use homing_core::ip_text::ip_text;
 use homing_core::words::counted;
-use homing_wire::admin::MAX_VHOSTS;
+use homing_wire::admin::MAX_WEIGHT;
 use homing_wire::identity::BackendId;
 
 /// Plans one of the changes.
@@ -21,7 +21,7 @@ pub(crate) fn run(command: &PlanCommand) -> Done {
             let tag = args.tag.as_deref().filter(|tag| !tag.is_empty());
             let change = Change::Add {
                 tag: tag.map(|tag| tag.as_bytes().to_vec()),
-                vhosts: args.vhost_count,
+                weight: args.vhost_count,
             };
             show(&args.common, &args.host, &change)
         }
@@ -35,17 +35,17 @@ pub(crate) fn run(command: &PlanCommand) -> Done {
 }
 
 fn show(common: &AdminOptions, host: &str, change: &Change) -> Done {
-    if let Some(vhosts) = change.vhosts().filter(|vhosts| *vhosts > MAX_VHOSTS) {
-        let what = format!("weight {vhosts} is too large: proxies accept at most {MAX_VHOSTS}");
+    if let Some(weight) = change.weight().filter(|weight| *weight > MAX_WEIGHT) {
+        let what = format!("weight {weight} is too large: proxies accept at most {MAX_WEIGHT}");
         return Err(Failure::temporary(what));
     }
     let mut client = connect(common)?;
-    let ips = match change {
+    let backends = match change {
         Change::Add { .. } => ids_of(host, name_to_add(host, &mut client)?.as_ref())?,
         _ => backend_ids(host, || client.hosts())?,
     };
     let lists = now(operator::plan::lists(&mut client))?;
-    let document = lists.plan(&ips, change).map_err(|error| match error {
+    let document = lists.plan(&backends, change).map_err(|error| match error {
         PlanError::UnknownBackend(_) => Failure::not_found(error),
         PlanError::OtherTag(..) | PlanError::TooLarge(_) => Failure::temporary(error),
     })?;
@@ -53,12 +53,12 @@ fn show(common: &AdminOptions, host: &str, change: &Change) -> Done {
         output::json(&document)?;
     } else {
         let room = output::terminal().map(|room| if common.wide { usize::MAX } else { room });
-        let vhosts = document.vhosts.map(|it| match room {
+        let weight = document.weight.map(|it| match room {
             Some(_) => format!(" with weight {it}"),
             None => format!(" with {it} vhosts"),
         });
         let names = document.addresses.join(" ");
-        let title = format!("{} {names}{}", document.change, vhosts.unwrap_or_default());
+        let title = format!("{} {names}{}", document.change, weight.unwrap_or_default());
         output::print(&text(&title, &document.plan, room))?;
     }
     Ok(Outcome::default())
@@ -71,14 +71,14 @@ pub(crate) fn show_moves(
     change: Option<Change>,
 ) -> Done {
     let mut client = connect(common)?;
-    let hosts = client.hosts()?;
+    let backends = client.hosts()?;
     let ids = host
-        .map(|host| backend_ids(host, || Ok(hosts.clone())))
+        .map(|host| backend_ids(host, || Ok(backends.clone())))
         .transpose()?;
     if let Some(unknown) = ids
         .iter()
         .flatten()
-        .find(|id| hosts.iter().all(|host| host.ip != **id))
+        .find(|id| backends.iter().all(|host| host.id != **id))
     {
         return Err(Failure::not_found(format!(
             "{}: {UNKNOWN}",
@@ -162,7 +162,7 @@ fn loads(plan: &Plan) -> Table {
     ]);
     for load in &plan.loads {
         table.row([
-            ip_text(load.ip),
+            ip_text(load.id),
             lossy(&load.tag),
             percent(load.share),
             percent(load.share_after),
@@ -177,7 +177,7 @@ fn flows(flows: &[Flow], is_placement: bool, room: Option<usize>) -> String {
     if flows.is_empty() {
         return "(nobody)\n".to_owned();
     }
-    let name = |ip: Option<BackendId>| ip.map_or_else(|| "nowhere".to_owned(), ip_text);
+    let name = |backend: Option<BackendId>| backend.map_or_else(|| "nowhere".to_owned(), ip_text);
     let both = |flow: &Flow| [name(flow.from), name(flow.to), lossy(&flow.tag)];
     let table = if is_placement {
         let mut table = Table::new(&["from@", "to@", "tag", "new users#", "of the active#"]);
@@ -229,7 +229,7 @@ mod tests {
             failover: Vec::new(),
             active: 9,
             loads: vec![Load {
-                ip: BackendId::from([10, 0, 0, 1]),
+                id: BackendId::from([10, 0, 0, 1]),
                 tag: b"t".to_vec(),
                 users: 9,
                 flushed: 4,

@@ -14,7 +14,7 @@ use homing_api::Response;
 use homing_api::dump::{Dump, Step};
 use homing_api::operator::restore::{self, Restored};
 use homing_core::words::counted;
-use homing_net::known_names;
+use homing_os::known_names;
 use homing_settings::text_file::{self, TextFault};
 
 /// Longest dump: 16,384 backends with long tags have a tenth of it.
@@ -31,7 +31,7 @@ pub(crate) fn dump(common: &AdminOptions) -> Done {
     Ok(Outcome::default())
 }
 
-/// Makes a director's backends those of a file.
+/// Makes a proxy's backends those of a file.
 pub(crate) fn restore(args: &RestoreArgs) -> Done {
     let text = file(&args.file)?;
     let dump = parse(&text, &args.file)?;
@@ -61,7 +61,7 @@ pub(crate) fn restore(args: &RestoreArgs) -> Done {
     Ok(outcome)
 }
 
-/// Says what came of a step, or would. Returns the director's words.
+/// Says what came of a step, or would. Returns the proxy's words.
 fn tell(
     step: &Step,
     answer: Option<Response>,

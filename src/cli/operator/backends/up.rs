@@ -19,16 +19,16 @@ pub(crate) fn up(args: &UpArgs) -> Done {
     }
     let mut changes = Changes::new(client, "up");
     let mut done = Vec::new();
-    for ip in backend_ids(&args.host, || changes.client().hosts())? {
-        let answer = now(backends::up(changes.client(), ip))?;
-        if changes.note(ip, answer, Code::NotFound) {
-            done.push(ip);
+    for backend in backend_ids(&args.host, || changes.client().hosts())? {
+        let answer = now(backends::up(changes.client(), backend))?;
+        if changes.note(backend, answer, Code::NotFound) {
+            done.push(backend);
         }
     }
     if args.release {
-        for &ip in &done {
-            let answer = changes.client().request(&Command::HealthRelease(ip))?;
-            judge(ip, &answer, Code::NotFound)?;
+        for &backend in &done {
+            let answer = changes.client().request(&Command::HealthRelease(backend))?;
+            judge(backend, &answer, Code::NotFound)?;
         }
     }
     if changes.client().is_homing()? {
@@ -44,9 +44,9 @@ fn remarks(
     released: bool,
 ) -> Result<Vec<String>, Failure> {
     let mut lines = Vec::new();
-    for host in client.hosts()? {
-        if done.contains(&host.ip) && host.vhosts == 0 {
-            let ip = ip_text(host.ip);
+    for backend in client.hosts()? {
+        if done.contains(&backend.id) && backend.weight == 0 {
+            let ip = ip_text(backend.id);
             lines.push(format!(
                 "{ip}: up with weight 0: it gets no users before `homing backend weight {ip} 100`, or the end of its \
                  drain at the proxy that drains it"
@@ -58,7 +58,7 @@ fn remarks(
     }
     let checks = client.rows::<HealthRow>(&Command::HealthList)?;
     for &ip in done {
-        if checks.iter().any(|row| row.ip == ip) {
+        if checks.iter().any(|row| row.backend == ip) {
             let ip = ip_text(ip);
             lines.push(format!(
                 "{ip}: up and held: its health checks change nothing before `homing backend health release {ip}` (or \

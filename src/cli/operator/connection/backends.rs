@@ -3,18 +3,18 @@
 use super::client::Client;
 use super::place::addresses;
 use crate::operator::failure::Failure;
-use homing_net::known_names;
+use homing_os::known_names;
 use homing_wire::admin::{Command, Host, RemovedHost};
 use homing_wire::dns_name::DnsName;
 use homing_wire::identity::BackendId;
 use homing_wire::name_text::prefixed_name;
 
-/// What it means that a director does not know a backend.
+/// What it means that a proxy does not know a backend.
 pub(crate) const UNKNOWN: &str = "doesn't exist: `homing status` shows the backends";
 
 /// The named backend, or else one backend for each address of `host`. `hosts` is not asked for an address.
 ///
-/// A name that the director lacks is not sent to it: its log could show only the id.
+/// A name that the proxy lacks is not sent to it: its log could show only the id.
 pub(crate) fn backend_ids(
     host: &str,
     hosts: impl FnOnce() -> Result<Vec<Host>, Failure>,
@@ -24,7 +24,7 @@ pub(crate) fn backend_ids(
         return ids_of(host, None);
     };
     let id = BackendId::of_name(&name);
-    if hosts()?.iter().any(|listed| listed.ip == id) {
+    if hosts()?.iter().any(|listed| listed.id == id) {
         Ok(vec![id])
     } else if explicit.is_some() {
         Err(Failure::not_found(format!("{name}: {UNKNOWN}")))
@@ -51,11 +51,11 @@ pub(crate) fn name_to_add(host: &str, client: &mut Client) -> Result<Option<DnsN
         return Ok(None);
     };
     let id = BackendId::of_name(&name);
-    if client.hosts()?.iter().any(|listed| listed.ip == id) {
+    if client.hosts()?.iter().any(|listed| listed.id == id) {
         return Ok(Some(name));
     }
     let removed = client.rows::<RemovedHost>(&Command::HostListRemoved)?;
-    let was_removed = removed.iter().any(|removed| removed.ip == id);
+    let was_removed = removed.iter().any(|removed| removed.id == id);
     Ok(was_removed.then_some(name))
 }
 

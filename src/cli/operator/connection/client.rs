@@ -1,4 +1,4 @@
-//! One connection to a director. A request is sent only when the reply to the one before has come:
+//! One connection to a proxy. A request is sent only when the reply to the one before has come:
 //! Dovecot throws away lines that wait behind a command (docs/protocol/admin.md, waiting).
 
 use std::fmt::Display;
@@ -20,29 +20,29 @@ use homing_api::operator::Conversation;
 use homing_api::released;
 use homing_api::requests::{ApiError, TypedRequest};
 use homing_api::response::{ReadError, Response, Row};
-use homing_net::{clock, known_names};
+use homing_os::{clock, known_names};
 use homing_wire::admin::{
     Command, FAILED, GREETING, Host, MAX_LINE, Peer, REQUESTS, User, handshake, waiting_causes,
 };
 use homing_wire::name_text::may_have_id;
 
-/// A director greets at once; one that is just being started by Dovecot's master, soon.
+/// A proxy greets at once; one that is just being started by Dovecot's master, soon.
 const GREETING_LIMIT: Duration = Duration::from_secs(5);
 /// A command may wait 30 s to run and 30 s more for its OK (docs/protocol/admin.md, waiting).
 const REPLY_LIMIT: Duration = Duration::from_secs(70);
-/// Longest line of a director; its longest rows have a tag or the words of an error.
+/// Longest line of a proxy; its longest rows have a tag or the words of an error.
 const MAX_ROW: u64 = 8192;
 /// Longest reply to a typed request: room for 20,000 bans, each with the longest reason.
 const MAX_JSON: u64 = 128 << 20;
 
-/// A director that has greeted.
+/// A proxy that has greeted.
 pub(crate) struct Client {
     stream: BufReader<Socket>,
     place: Place,
     names: NamesState,
 }
 
-/// Whether the director was asked for the names behind ids. One that sends no id is never asked.
+/// Whether the proxy was asked for the names behind ids. One that sends no id is never asked.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum NamesState {
     Unneeded,
@@ -91,10 +91,10 @@ impl Client {
     /// One command that has a reply of one line.
     pub(crate) fn request(&mut self, command: &Command) -> Result<Response, Failure> {
         // A flush ends when every user of its backends has been looked at, and at most this many move at
-        // a time: hours in a large installation. And a gentle command waits for people.
+        // a time: hours in a large installation. And a graceful command waits for people.
         let endless = matches!(
             command,
-            Command::HostResetUsers { .. } | Command::Gently { .. }
+            Command::HostResetUsers { .. } | Command::Graceful { .. }
         );
         if endless {
             self.limit(None)?;
@@ -136,8 +136,8 @@ impl Client {
         now(Conversation::rows(self, command))
     }
 
-    /// The directors. Only the JSON form of the command says who has left, so that is tried first.
-    pub(crate) fn directors(&mut self) -> Result<Vec<Peer>, Failure> {
+    /// The proxies. Only the JSON form of the command says who has left, so that is tried first.
+    pub(crate) fn proxies(&mut self) -> Result<Vec<Peer>, Failure> {
         let command = Command::DirectorList { tls: true };
         if self.knows(REQUESTS)? {
             let json = serde_json::json!({ "Command": command }).to_string();
@@ -155,13 +155,13 @@ impl Client {
         self.rows(&Command::HostList)
     }
 
-    /// Whether it is a Homing. Any director is asked in words that it understands
+    /// Whether it is a Homing. Any proxy is asked in words that it understands
     /// (docs/protocol/admin.md, questions to homing only).
     pub(crate) fn is_homing(&mut self) -> Result<bool, Failure> {
         Ok(!now(self.facts(User::Hash(0)))?.is_empty())
     }
 
-    /// Refuses another director. `does`: what only a Homing does. `instead`: the end of the sentence, which says what would be right.
+    /// Refuses another proxy. `does`: what only a Homing does. `instead`: the end of the sentence, which says what would be right.
     pub(crate) fn must_be_homing(&mut self, does: &str, instead: &str) -> Result<(), Failure> {
         match self.is_homing()? {
             true => Ok(()),
@@ -177,7 +177,7 @@ impl Client {
         self.knows(FAILED)
     }
 
-    /// Whether the director announces this fact, and with it some commands.
+    /// Whether the proxy announces this fact, and with it some commands.
     pub(crate) fn knows(&mut self, fact: &str) -> Result<bool, Failure> {
         Ok(now(self.facts(User::Hash(0)))?
             .iter()
@@ -199,7 +199,7 @@ impl Client {
         sent.map_err(|error| Failure::temporary(format!("{}: {error}", self.place)))
     }
 
-    /// The next line without its end; `None`: the director has closed the connection.
+    /// The next line without its end; `None`: the proxy has closed the connection.
     fn line(&mut self, most: u64) -> Result<Option<Vec<u8>>, Failure> {
         let mut line = Vec::new();
         let read = (&mut self.stream).take(most).read_until(b'\n', &mut line);
@@ -286,9 +286,9 @@ impl Conversation for Client {
     async fn long_command(
         &mut self,
         command: Command,
-        gentle: Option<u32>,
+        graceful: Option<u32>,
     ) -> Result<Response, Failure> {
-        let Some(seconds) = gentle else {
+        let Some(seconds) = graceful else {
             return self.request(&command);
         };
         self.must_be_homing(
@@ -299,7 +299,7 @@ impl Conversation for Client {
             "waiting until the sessions are idle, until {} at most; the command goes on if this is interrupted",
             output::time(clock::wall().0 + u64::from(seconds))
         );
-        self.request(&command.gently(gentle))
+        self.request(&command.gracefully(graceful))
     }
 
     async fn is_homing(&mut self) -> Result<bool, Failure> {

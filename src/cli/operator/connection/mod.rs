@@ -1,9 +1,9 @@
-//! How a command reaches its director.
+//! How a command reaches its proxy.
 //!
 //! | module | what |
 //! |---|---|
-//! | `source` | what the options and the settings say of the director |
-//! | `place` | where directors and backends are that an operator names |
+//! | `source` | what the options and the settings say of the proxy |
+//! | `place` | where proxies and backends are that an operator names |
 //! | `backends` | which backends an argument means |
 //! | `client` | one connection |
 

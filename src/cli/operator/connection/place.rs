@@ -1,4 +1,4 @@
-//! Where directors and backends are that an operator names.
+//! Where proxies and backends are that an operator names.
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use crate::operator::failure::Failure;
 use homing_core::ip_text::parse_lenient;
 
-/// Where a director is.
+/// Where a proxy is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Place {
     /// Unix socket.
@@ -61,11 +61,11 @@ impl Place {
     }
 }
 
-/// All addresses of a backend that an operator named: an address as the director would read it, or a
+/// All addresses of a backend that an operator named: an address as the proxy would read it, or a
 /// name. In the order of the resolver, each once.
 pub(super) fn addresses(host: &str) -> Result<Vec<IpAddr>, Failure> {
     if host.bytes().all(|byte| byte.is_ascii_digit()) {
-        // A director would take it for an address (12 is 0.0.0.12): more likely something is missing.
+        // A proxy would take it for an address (12 is 0.0.0.12): more likely something is missing.
         return Err(Failure::usage(format!(
             "invalid host '{host}': an address or a host name is needed"
         )));

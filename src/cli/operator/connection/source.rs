@@ -1,4 +1,4 @@
-//! What the options of every command and the settings say of the director. The configuration is read only when
+//! What the options of every command and the settings say of the proxy. The configuration is read only when
 //! something of them is needed.
 
 use std::cell::OnceCell;
@@ -47,7 +47,7 @@ pub(crate) struct AdminOptions {
 }
 
 impl AdminOptions {
-    /// What only says where the director is.
+    /// What only says where the proxy is.
     pub(crate) fn at(socket_path: Option<String>, config: Option<PathBuf>) -> AdminOptions {
         AdminOptions {
             socket_path,
@@ -66,7 +66,7 @@ pub(crate) struct HashArgs {
     username_hash: Option<String>,
 }
 
-/// The settings of the director, as far as somebody asks.
+/// The settings of the proxy, as far as somebody asks.
 pub(crate) struct Source<'a> {
     common: &'a AdminOptions,
     settings: OnceCell<Option<Config>>,
@@ -95,7 +95,7 @@ impl<'a> Source<'a> {
         Ok(self.settings.get().and_then(Option::as_ref))
     }
 
-    /// Where the director is looked for first.
+    /// Where the proxy is looked for first.
     fn place(&self) -> Result<Place, Failure> {
         if let Some(text) = &self.common.socket_path {
             return Place::parse(text);
@@ -166,8 +166,8 @@ impl<'a> Source<'a> {
         Err(failure)
     }
 
-    /// Connects to the director that `-a` names. `None`: it names none.
-    pub(crate) fn named_director(&self) -> Option<Result<Client, Failure>> {
+    /// Connects to the proxy that `-a` names. `None`: it names none.
+    pub(crate) fn named_proxy(&self) -> Option<Result<Client, Failure>> {
         let place = Place::parse(self.common.socket_path.as_ref()?);
         Some(place.and_then(Client::connect))
     }
@@ -257,13 +257,13 @@ fn load(file: &Path) -> Result<Config, Failure> {
     })
 }
 
-/// The setting that only a director itself can judge, by both its names.
+/// The setting that only a proxy itself can judge, by both its names.
 const RING: [&str; 2] = [
     settings::key::director_servers.preferred_name,
     settings::key::director_servers.name,
 ];
 
-/// The settings but for the list of directors. That must name the machine that it is read on, by a ring
+/// The settings but for the list of proxies. That must name the machine that it is read on, by a ring
 /// listener; but Dovecot's master may have that listener, and operators may be on another machine.
 fn without_ring(file: &Path) -> Option<Config> {
     let text = settings::read(file).ok()?;
@@ -279,7 +279,7 @@ fn without_ring(file: &Path) -> Option<Config> {
     Some(loaded.ok()?.settings)
 }
 
-/// What the settings lack so that operators' commands find the director.
+/// What the settings lack so that operators' commands find the proxy.
 fn admin_listener(settings: &Config) -> String {
     let path = match serves_only_mail(settings) {
         true => PathBuf::from("/run/homing-admin"),
@@ -309,7 +309,7 @@ fn of_settings(settings: &Config) -> Place {
     }
 }
 
-/// A director that listens on all addresses is reached by loopback.
+/// A proxy that listens on all addresses is reached by loopback.
 pub(crate) fn reachable(address: SocketAddr) -> SocketAddr {
     let ip = match address.ip() {
         IpAddr::V4(ip) if ip.is_unspecified() => IpAddr::V4(Ipv4Addr::LOCALHOST),

@@ -90,7 +90,7 @@ fn in_zone(seconds: u64, zone: TimeZone, form: &str) -> String {
             let time = time.to_zoned(zone);
             time.strftime(form).to_string()
         }
-        // Beyond the year 9999: a director may say so all the same.
+        // Beyond the year 9999: a proxy may say so all the same.
         None => format!("@{seconds}"),
     }
 }

@@ -5,12 +5,12 @@ use std::collections::HashSet;
 use crate::operator::connection::client::Client;
 use crate::operator::failure::{Code, Failure};
 use homing_api::operator::Ended;
-use homing_wire::admin::{Astray, Command, Peer};
+use homing_wire::admin::{Command, Misplaced, Peer};
 
 /// Sessions that go on although they should have ended, if there are any. That is no success, whatever else the command
 /// has done.
-pub(crate) fn failure(astray: Option<&Astray>) -> Option<Failure> {
-    let Astray { count, why } = astray?;
+pub(crate) fn failure(misplaced: Option<&Misplaced>) -> Option<Failure> {
+    let Misplaced { count, why } = misplaced?;
     let what = match count {
         Some(0) => return None,
         Some(1) => "1 session that should have ended goes on".to_owned(),
@@ -22,7 +22,7 @@ pub(crate) fn failure(astray: Option<&Astray>) -> Option<Failure> {
         why => why,
     };
     Some(Failure {
-        code: Code::Astray,
+        code: Code::Misplaced,
         text: format!("{what}: {why}"),
     })
 }
@@ -39,26 +39,26 @@ pub(crate) fn text(ended: &Ended) -> String {
     }
 }
 
-/// Names the directors at which sessions may go on, if there are any.
-pub(crate) fn name_unconfirmed(directors: Option<&[String]>) {
-    if let Some(directors @ [_, ..]) = directors {
+/// Names the proxies at which sessions may go on, if there are any.
+pub(crate) fn name_unconfirmed(proxies: Option<&[String]>) {
+    if let Some(proxies @ [_, ..]) = proxies {
         eprintln!(
             "not confirmed by {}: sessions may go on there; see `homing ring status`",
-            directors.join(", ")
+            proxies.join(", ")
         );
     }
 }
 
 /// Says whose sessions were counted, if any were and others may have had more.
 pub(crate) fn name_counted(client: &mut Client, ended: &Ended) {
-    if let (Some(_), Some(count)) = (ended.sessions_ended, directors(client)) {
+    if let (Some(_), Some(count)) = (ended.sessions_ended, proxies(client)) {
         let place = client.place();
         eprintln!("sessions are counted at {place} alone: the ring has {count} proxies");
     }
 }
 
-/// How many directors the ring has; `None`: this one is alone. The command is done, whatever comes of this question.
-pub(crate) fn directors(client: &mut Client) -> Option<usize> {
+/// How many proxies the ring has; `None`: this one is alone. The command is done, whatever comes of this question.
+pub(crate) fn proxies(client: &mut Client) -> Option<usize> {
     let peers = client
         .rows::<Peer>(&Command::DirectorList { tls: false })
         .ok()?;

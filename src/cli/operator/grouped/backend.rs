@@ -10,7 +10,7 @@ use crate::operator::connection::backends::backend_ids;
 use crate::operator::connection::source::AdminOptions;
 use crate::operator::failure::{Code, Failure};
 use crate::operator::options::args::{
-    AddArgs, DrainArgs, FlushArgs, HealthArgs, HostArgs, PlanCommand, UpArgs, UpdateArgs,
+    AddArgs, BackendArgs, DrainArgs, FlushArgs, HealthArgs, PlanCommand, UpArgs, UpdateArgs,
 };
 use crate::operator::options::values;
 use crate::operator::tier::backends::{self, BackendListArgs};
@@ -26,7 +26,7 @@ pub(crate) enum BackendCommand {
     /// Add a backend. It gets new users; `backend rebalance` also moves active ones to it.
     Add(Planned<AddArgs>),
     /// Remove a backend, and forget its users at once. Drain it first.
-    Remove(Planned<HostArgs>),
+    Remove(Planned<BackendArgs>),
     /// Change a backend's share of new users. With 0 it gets none.
     Weight(Planned<UpdateArgs>),
     /// Move all users away from a backend, gracefully and gradually.
@@ -54,7 +54,7 @@ pub(crate) struct Planned<A: Args> {
 #[derive(Args, Debug)]
 pub(crate) struct BackendDrainArgs {
     #[command(flatten)]
-    target: HostArgs,
+    target: BackendArgs,
     #[command(flatten)]
     pace: PaceArgs,
     /// Users to move per second [default: enough to move all in half of --within].
@@ -71,7 +71,7 @@ pub(crate) struct BackendDrainArgs {
 #[derive(Args, Debug)]
 pub(crate) struct DisableArgs {
     #[command(flatten)]
-    planned: Planned<HostArgs>,
+    planned: Planned<BackendArgs>,
     /// Only send it no new users. Its users stay until they are moved or expire.
     #[arg(long)]
     keep_users: bool,
@@ -80,7 +80,7 @@ pub(crate) struct DisableArgs {
 #[derive(Args, Debug)]
 pub(crate) struct EnableArgs {
     #[command(flatten)]
-    planned: Planned<HostArgs>,
+    planned: Planned<BackendArgs>,
     /// Keep it in service whatever its health checks say, until `backend health release`.
     #[arg(long)]
     hold: bool,
@@ -127,18 +127,18 @@ impl BackendCommand {
 }
 
 fn begin_drain(args: BackendDrainArgs) -> Done {
-    let HostArgs { common, host } = args.target;
+    let BackendArgs { common, host } = args.target;
     if args.pace.dry_run {
         return plan_command::show_moves(&common, Some(&host), Some(Change::Update(0)));
     }
-    let gentle = args.pace.within();
+    let graceful = args.pace.within();
     drain::run(&DrainArgs {
         common,
         rate: args
             .rate
-            .or(NonZeroU32::new(MAX_RATE).filter(|_| gentle.is_none())),
+            .or(NonZeroU32::new(MAX_RATE).filter(|_| graceful.is_none())),
         by: None,
-        gentle,
+        graceful,
         wait: args.wait,
         cancel: args.cancel,
         status: false,
@@ -159,7 +159,7 @@ fn disable(args: DisableArgs) -> Done {
         (false, true) => hosts::change(&target, "down", Command::HostDown),
         (false, false) => {
             // Only the moves are printed, so that --json gives one document.
-            let quiet = HostArgs {
+            let quiet = BackendArgs {
                 common: AdminOptions {
                     json: false,
                     ..target.common.clone()
@@ -172,7 +172,7 @@ fn disable(args: DisableArgs) -> Done {
                     common: target.common,
                     force_flush: false,
                     max_parallel: None,
-                    gentle: None,
+                    graceful: None,
                     host: quiet.host,
                 }),
             }
@@ -181,7 +181,7 @@ fn disable(args: DisableArgs) -> Done {
 }
 
 fn enable(args: EnableArgs) -> Done {
-    let HostArgs { common, host } = args.planned.args;
+    let BackendArgs { common, host } = args.planned.args;
     let mut up_args = UpArgs {
         common,
         release: false,
@@ -203,7 +203,7 @@ fn cancel_drains(args: &UpArgs) -> Result<bool, Failure> {
     }
     let drains = client.rows::<DrainRow>(&Command::DrainList)?;
     for backend in backend_ids(&args.host, || client.hosts())? {
-        if drains.iter().any(|drain| drain.ip == backend) {
+        if drains.iter().any(|drain| drain.backend == backend) {
             hosts::judge(
                 backend,
                 &client.request(&Command::DrainCancel(backend))?,
@@ -223,7 +223,7 @@ fn rebalance(args: RebalanceArgs) -> Done {
         common: args.common,
         force_flush: false,
         max_parallel: args.max_parallel,
-        gentle: args.pace.within(),
+        graceful: args.pace.within(),
         host: host.unwrap_or("all".to_owned()),
     })
 }

@@ -8,12 +8,12 @@ use super::pace::PaceArgs;
 use crate::operator::Done;
 use crate::operator::connection::source::AdminOptions;
 use crate::operator::failure::Outcome;
-use crate::operator::options::args::{CertificatesArgs, DirectorArgs};
+use crate::operator::options::args::{CertificatesArgs, ProxyArgs};
 use crate::operator::proxy::maintenance::{self, ProxyDrain};
 use crate::operator::proxy::requests;
 use crate::operator::ring::{certificates, members};
 use crate::operator::tier::{TierOptions, proxies};
-use homing_director::director_tls::Subject;
+use homing_cluster::ring_tls::Subject;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum ProxyCommand {
@@ -26,9 +26,9 @@ pub(crate) enum ProxyCommand {
     /// Exit with 0 if the other proxies keep their majority without this one, and have room for its clients.
     CanStop(CanStopArgs),
     /// Add a proxy to the ring.
-    Add(DirectorArgs),
+    Add(ProxyArgs),
     /// Remove a proxy from the ring.
-    Remove(DirectorArgs),
+    Remove(ProxyArgs),
     /// Show the certificates of all proxies; or, with DIR, create or renew those of the ring.
     Certificates(ProxyCertificatesArgs),
 }

@@ -102,7 +102,7 @@ impl UserCommand {
             UserCommand::Kick(args) => placement::kick(&KickArgs {
                 common: args.common,
                 passdb_field: None,
-                gentle: args.within,
+                graceful: args.within,
                 user: args.user,
             }),
             UserCommand::Move(args) => move_user(args),
@@ -118,7 +118,7 @@ fn move_user(args: UserMoveArgs) -> Done {
     let move_args = MoveArgs {
         common: args.common,
         hash: HashArgs::default(),
-        gentle: args.pace.within(),
+        graceful: args.pace.within(),
         user: args.user,
         host: args.host,
     };

@@ -50,7 +50,7 @@ fn require_no_sessions(admin: &mut Client, user: &str) -> Result<(), Failure> {
     if let Some(silent) = report.unanswered.first() {
         return Err(Failure::temporary(format!(
             "--all-backends: the proxy {} has not said whether {shown} has sessions. See `homing ring status`",
-            silent.director
+            silent.proxy
         )));
     }
     match report.sessions.is_empty() {
@@ -73,9 +73,9 @@ impl Tour {
     /// Plans the visits after the logins at the user's own backend, and names the backends that are left out. `None`:
     /// the user cannot be moved, and the output says why.
     pub fn plan(logins: &mut Logins<'_>, hash: u32) -> Result<Option<Tour>, Failure> {
-        let hosts = logins.admin.hosts()?;
+        let backends = logins.admin.hosts()?;
         let session = logins.last_session.as_ref().filter(|row| !row.is_fixed);
-        let own = session.and_then(|row| hosts.iter().find(|host| host.ip == row.backend));
+        let own = session.and_then(|row| backends.iter().find(|backend| backend.id == row.backend));
         let Some(own) = own else {
             let why = "--all-backends: the ring does not choose this user's backend, so no other one is tested";
             return logins.report(Verdict::Unknown, why).map(|()| None);
@@ -88,15 +88,15 @@ impl Tour {
             return logins.report(Verdict::Unknown, &why).map(|()| None);
         }
         let mut others = Vec::new();
-        for host in hosts.iter().filter(|host| host.ip != own.ip) {
-            match obstacle(host, own) {
-                None => others.push(host.ip),
-                Some(why) => logins.skip(&format!("backend {}", ip_text(host.ip)), why)?,
+        for backend in backends.iter().filter(|backend| backend.id != own.id) {
+            match obstacle(backend, own) {
+                None => others.push(backend.id),
+                Some(why) => logins.skip(&format!("backend {}", ip_text(backend.id)), why)?,
             }
         }
         Ok(Some(Tour {
             hash,
-            own: own.ip,
+            own: own.id,
             others,
         }))
     }
@@ -121,14 +121,14 @@ impl Tour {
     }
 }
 
-/// Why a user of `own` must not visit `host`. A backend with weight 0 may be tested before it gets users.
-fn obstacle(host: &Host, own: &Host) -> Option<&'static str> {
-    if host.tag != own.tag {
+/// Why a user of `own` must not visit `backend`. A backend with weight 0 may be tested before it gets users.
+fn obstacle(backend: &Host, own: &Host) -> Option<&'static str> {
+    if backend.tag != own.tag {
         Some("it has another tag. Use a test account of that tag")
-    } else if host.down {
+    } else if backend.down {
         Some("it is down")
     } else {
-        (!PairRole::serves(host.role)).then_some("it does not serve its tag now")
+        (!PairRole::serves(backend.role)).then_some("it does not serve its tag now")
     }
 }
 
@@ -136,7 +136,7 @@ fn obstacle(host: &Host, own: &Host) -> Option<&'static str> {
 fn move_user(logins: &mut Logins<'_>, hash: u32, backend: BackendId) -> Result<bool, Failure> {
     let request = MoveRequest {
         backend: ip_text(backend),
-        gentle: None,
+        graceful: None,
     };
     let mut reply = Response::Status(Reply::TryAgain);
     for _ in 0..MOVE_ATTEMPTS {

@@ -15,8 +15,9 @@ use homing_mail::log::BackendFailureKind;
 use homing_mail::origin::Origin;
 use homing_mail::sasl::Credentials;
 use homing_mail::{Protocol, Refusal};
-use homing_net::key_exchange::all_groups;
-use homing_net::{Tls, clock, trust};
+use homing_os::clock;
+use homing_tls::key_exchange::all_groups;
+use homing_tls::{Tls, trust};
 
 /// For all of one connection. It is longer than the proxy's default patience with a backend, whose failure says more.
 const TIME_LIMIT: Duration = Duration::from_secs(45);

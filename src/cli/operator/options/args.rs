@@ -14,7 +14,7 @@ use crate::operator::users::suspensions::{ResumeArgs, SuspendArgs};
 use homing_wire::identity::BackendId;
 
 /// Largest weight that can be said; the next number means "not given" in the protocol
-/// (docs/protocol/admin.md, commands). The director has its own limit, 1000.
+/// (docs/protocol/admin.md, commands). The proxy has its own limit, 1000.
 const MAX_SAID: i64 = 0xffff_fffe;
 
 /// The commands from before they were grouped. The first page of help lists only `ban`.
@@ -35,10 +35,10 @@ pub(crate) enum OperatorCommand {
     Up(UpArgs),
     /// Take a backend out of service for new users. Its users stay until they are flushed or expire.
     #[command(hide = true)]
-    Down(HostArgs),
+    Down(BackendArgs),
     /// Remove a backend. Its users are forgotten at once, their sessions at Dovecot's proxies go on.
     #[command(hide = true)]
-    Remove(HostArgs),
+    Remove(BackendArgs),
     /// Move one user to a backend.
     #[command(hide = true)]
     Move(MoveArgs),
@@ -188,7 +188,7 @@ pub(crate) struct UpdateArgs {
 }
 
 #[derive(Args, Debug)]
-pub(crate) struct HostArgs {
+pub(crate) struct BackendArgs {
     #[command(flatten)]
     pub(crate) common: AdminOptions,
     /// Address, name:HOST, or a host name, which stands for its named backend or for all of its addresses.
@@ -214,8 +214,8 @@ pub(crate) struct MoveArgs {
     pub(crate) hash: HashArgs,
     /// Graceful: wait until the user's sessions are idle, for at most this time, such as "10 min" or 600. New logins
     /// go to the old backend meanwhile.
-    #[arg(long, value_name = "TIME", value_parser = values::seconds)]
-    pub(crate) gentle: Option<NonZeroU32>,
+    #[arg(long = "gentle", value_name = "TIME", value_parser = values::seconds)]
+    pub(crate) graceful: Option<NonZeroU32>,
     /// Login name.
     pub(crate) user: String,
     /// The backend; of a name with several addresses the first.
@@ -230,8 +230,8 @@ pub(crate) struct KickArgs {
     #[arg(short = 'f', long, value_name = "FIELD")]
     pub(crate) passdb_field: Option<String>,
     /// Graceful: wait until the user's sessions are idle, for at most this time, such as "10 min" or 600.
-    #[arg(long, value_name = "TIME", conflicts_with = "passdb_field", value_parser = values::seconds)]
-    pub(crate) gentle: Option<NonZeroU32>,
+    #[arg(long = "gentle", value_name = "TIME", conflicts_with = "passdb_field", value_parser = values::seconds)]
+    pub(crate) graceful: Option<NonZeroU32>,
     /// Login name, exactly as the login processes know it.
     pub(crate) user: String,
 }
@@ -249,8 +249,8 @@ pub(crate) struct FlushArgs {
     pub(crate) max_parallel: Option<NonZeroU32>,
     /// Graceful: move each user when its sessions are idle, and the rest after this time, such as "10 min" or 600. New
     /// logins go to the old backend meanwhile.
-    #[arg(long, value_name = "TIME", conflicts_with = "force_flush", value_parser = values::seconds)]
-    pub(crate) gentle: Option<NonZeroU32>,
+    #[arg(long = "gentle", value_name = "TIME", conflicts_with = "force_flush", value_parser = values::seconds)]
+    pub(crate) graceful: Option<NonZeroU32>,
     /// Address, name:HOST, host name, or all.
     pub(crate) host: String,
 }
@@ -268,16 +268,16 @@ pub(crate) struct DrainArgs {
     /// Graceful: move each user when its sessions are idle, and the rest after this time, such as "2 hours" or 7200.
     /// New logins of these users go to the old backend meanwhile. The default --rate would move all users in half of
     /// the time.
-    #[arg(long, value_name = "TIME", conflicts_with = "by", value_parser = values::seconds)]
-    pub(crate) gentle: Option<NonZeroU32>,
+    #[arg(long = "gentle", value_name = "TIME", conflicts_with = "by", value_parser = values::seconds)]
+    pub(crate) graceful: Option<NonZeroU32>,
     /// Wait until no user is left. The drain goes on if this is interrupted.
     #[arg(long)]
     pub(crate) wait: bool,
     /// Cancel the drain, and restore the backend's weight.
-    #[arg(long, conflicts_with_all = ["rate", "by", "gentle", "wait"])]
+    #[arg(long, conflicts_with_all = ["rate", "by", "graceful", "wait"])]
     pub(crate) cancel: bool,
     /// Show the drain of HOST, or all.
-    #[arg(long, conflicts_with_all = ["rate", "by", "gentle", "wait", "cancel"])]
+    #[arg(long, conflicts_with_all = ["rate", "by", "graceful", "wait", "cancel"])]
     pub(crate) status: bool,
     /// Address, name:HOST, or a host name, which stands for its named backend or for all of its addresses.
     #[arg(required_unless_present = "status")]
@@ -297,11 +297,11 @@ pub(crate) struct HealthArgs {
 pub(crate) enum HealthCommand {
     /// Keep a backend as it is, up or down, whatever its health. `backend disable` and `backend enable --hold` do so as
     /// well.
-    Hold(HostArgs),
+    Hold(BackendArgs),
     /// Return a backend to its health checks. One that is down comes back when they pass.
-    Release(HostArgs),
+    Release(BackendArgs),
     /// Move the users of a failed backend although its fence command has not succeeded. Stop the backend first.
-    Overrule(HostArgs),
+    Overrule(BackendArgs),
 }
 
 #[derive(Args, Debug)]
@@ -378,9 +378,9 @@ pub(crate) enum RingCommand {
     /// Show the proxies and the connections to them.
     Status(AdminOptions),
     /// Add a proxy to the ring.
-    Add(DirectorArgs),
+    Add(ProxyArgs),
     /// Remove a proxy from the ring.
-    Remove(DirectorArgs),
+    Remove(ProxyArgs),
     /// Create or renew the TLS certificates of the ring. Needs no running proxy.
     Certificates(CertificatesArgs),
 }
@@ -394,11 +394,11 @@ pub(crate) struct CertificatesArgs {
     pub(crate) dir: PathBuf,
     /// Proxies that get a new certificate, by address or as name:HOST [default: those of DIR whose certificates end
     /// within 30 days].
-    pub(crate) addresses: Vec<homing_director::director_tls::Subject>,
+    pub(crate) addresses: Vec<homing_cluster::ring_tls::Subject>,
 }
 
 #[derive(Args, Debug)]
-pub(crate) struct DirectorArgs {
+pub(crate) struct ProxyArgs {
     #[command(flatten)]
     pub(crate) common: AdminOptions,
     /// Its address, or name:HOST[:PORT] in a ring of named proxies.
@@ -418,9 +418,9 @@ pub(crate) enum PlanCommand {
     /// Plan `up`.
     Up(UpArgs),
     /// Plan `down`.
-    Down(HostArgs),
+    Down(BackendArgs),
     /// Plan `remove`.
-    Remove(HostArgs),
+    Remove(BackendArgs),
 }
 
 #[derive(Args, Debug)]

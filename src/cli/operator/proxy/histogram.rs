@@ -1,4 +1,4 @@
-//! How long logins and lookups took, and how long lookups waited for what: the director counts it on every core.
+//! How long logins and lookups took, and how long lookups waited for what: the proxy counts it on every core.
 
 use std::thread;
 use std::time::Duration;
@@ -23,7 +23,7 @@ const SOCKET: &str = "socket";
 /// one distribution of both kinds would say little.
 const PROTOCOL: &str = "protocol";
 
-/// One histogram of the director.
+/// One histogram of the proxy.
 #[derive(Clone, Debug)]
 struct Counted {
     /// `None`: of all cores.
@@ -70,7 +70,7 @@ pub(crate) fn run(args: &HistogramArgs) -> Done {
     Ok(Outcome::default())
 }
 
-/// What the director has counted until now, of all cores together, of one, or of each.
+/// What the proxy has counted until now, of all cores together, of one, or of each.
 fn ask(client: &mut Client, args: &HistogramArgs) -> Result<Vec<Counted>, Failure> {
     let (total, mut found) = of_core(client, args.core)?;
     if args.by_core {
@@ -130,7 +130,7 @@ fn of_core(client: &mut Client, core: Option<u32>) -> Result<(u32, Vec<Counted>)
     }
 }
 
-/// What was counted after `before`. Of a director that was restarted meanwhile: since its start.
+/// What was counted after `before`. Of a proxy that was restarted meanwhile: since its start.
 fn since(mut now: Vec<Counted>, before: &[Counted]) -> Vec<Counted> {
     for counted in &mut now {
         let same = |it: &&Counted| {
@@ -284,7 +284,7 @@ mod tests {
         let new = since(now, &before);
         assert_eq!((new[0].histogram.len(), new[1].histogram.len()), (1, 1));
         assert_eq!(output::duration(new[0].histogram.max()), "7.01 µs");
-        // A director that was restarted has counted less.
+        // A proxy that was restarted has counted less.
         let new = since(vec![counted("socket", "login", &[9000])], &before);
         assert_eq!(new[0].histogram.len(), 1);
     }

@@ -59,7 +59,7 @@ fn of_ring(args: &SessionsArgs) -> Done {
 
 /// Prints a table of sessions, each with its proxy.
 pub(crate) fn print_of_ring(sessions: &[RingSession], wide: bool) -> Result<(), Failure> {
-    let named = |it: &RingSession| MailSession::of(it.row.clone(), Some(&it.director));
+    let named = |it: &RingSession| MailSession::of(it.row.clone(), Some(&it.proxy));
     let all: Vec<_> = sessions.iter().map(named).collect();
     output::list(false, &all, || table(&all, true).wide(wide))
 }
@@ -75,12 +75,12 @@ fn list(
     client.must_be_homing("has sessions of mail clients", "")?;
     let command = Command::MailSessions {
         user: args.user.as_deref().map(|user| user.as_bytes().into()),
-        host: args.backend,
+        backend: args.backend,
     };
     let rows = client.rows::<MailSessionRow>(&command)?;
     if !has_several
         && !args.json
-        && let Some(count) = sessions::directors(&mut client)
+        && let Some(count) = sessions::proxies(&mut client)
     {
         eprintln!(
             "these are the sessions at {place} alone: the ring has {count} proxies, and -a may be given several times; \

@@ -13,8 +13,8 @@ use crate::operator::failure::{Code, Failure, Outcome};
 use crate::operator::{Done, connect, tier};
 use homing_api::tier::{ProxySummary, ShowTier, TierReport};
 use homing_core::words::counted;
-use homing_net::clock;
-use homing_net::known_names::with_names;
+use homing_os::clock;
+use homing_os::known_names::with_names;
 
 /// Between two questions for the clients that are left.
 const LOOK_PAUSE: Duration = Duration::from_millis(300);

@@ -9,7 +9,7 @@ use crate::operator::display::output;
 use crate::operator::failure::{Code, Failure, Outcome};
 use crate::operator::{Done, connect, tier};
 use homing_api::process::{ProcessStatus, Reload, ShowProcess, Upgrade};
-use homing_net::clock;
+use homing_os::clock;
 
 const LOOK_PAUSE: Duration = Duration::from_millis(50);
 /// A large user map is read in a minute or two, and an upgrade waits 80 s for moves.

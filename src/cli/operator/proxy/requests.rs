@@ -15,7 +15,7 @@ use crate::operator::{Done, connect};
 use homing_api::requests::{
     AddBan, ApiError, EndBan, Failback, Failover, Join, Leave, ListBans, TypedRequest,
 };
-use homing_net::clock;
+use homing_os::clock;
 use homing_wire::admin::{Command, MailSessionRow, Network};
 
 /// How often `leave --wait` lists the sessions.
@@ -66,10 +66,10 @@ pub(crate) struct LeaveArgs {
     #[command(flatten)]
     common: AdminOptions,
     /// Graceful: also end each session when it is idle, and the rest after this time, such as "10 min" or 600.
-    #[arg(long, value_name = "TIME", value_parser = values::seconds)]
-    gentle: Option<NonZeroU32>,
+    #[arg(long = "gentle", value_name = "TIME", value_parser = values::seconds)]
+    graceful: Option<NonZeroU32>,
     /// Return only when all sessions have ended, as a container's preStop hook must.
-    #[arg(long, requires = "gentle")]
+    #[arg(long, requires = "graceful")]
     wait: bool,
 }
 
@@ -97,7 +97,7 @@ pub(crate) fn run(command: &RequestCommand) -> Done {
         RequestCommand::Ban(args) => ban(args),
         RequestCommand::Failback(args) => failback(args),
         RequestCommand::Failover(args) => failover(args),
-        RequestCommand::Leave(args) => leave(&args.common, args.gentle.map(u32::from), args.wait),
+        RequestCommand::Leave(args) => leave(&args.common, args.graceful.map(u32::from), args.wait),
         RequestCommand::Join(common) => join(common),
     }?;
     Ok(Outcome::default())
@@ -112,7 +112,7 @@ impl From<ApiError> for Failure {
     }
 }
 
-/// The director that the operator means, if it has a mail proxy that takes commands. `does`: what others do not do.
+/// The proxy that the operator means, if it has a mail proxy that takes commands. `does`: what others do not do.
 fn connect_to_proxy(common: &AdminOptions, does: &str) -> Result<Client, Failure> {
     let mut client = connect(common)?;
     match client.knows_logins()? {
@@ -124,14 +124,14 @@ fn connect_to_proxy(common: &AdminOptions, does: &str) -> Result<Client, Failure
     }
 }
 
-/// `gentle`: the seconds after which the last sessions end. Without it they go on. `waits`: for their end.
+/// `graceful`: the seconds after which the last sessions end. Without it they go on. `waits`: for their end.
 pub(crate) fn leave(
     common: &AdminOptions,
-    gentle: Option<u32>,
+    graceful: Option<u32>,
     waits: bool,
 ) -> Result<(), Failure> {
-    change_listeners(common, Leave { gentle })?;
-    match gentle.filter(|_| waits) {
+    change_listeners(common, Leave { graceful })?;
+    match graceful.filter(|_| waits) {
         Some(seconds) => await_last_session(common, Duration::from_secs(seconds.into())),
         None => Ok(()),
     }
@@ -141,13 +141,13 @@ pub(crate) fn join(common: &AdminOptions) -> Result<(), Failure> {
     change_listeners(common, Join {})
 }
 
-/// `gentle`: the time after which the proxy ends all sessions.
-fn await_last_session(common: &AdminOptions, gentle: Duration) -> Result<(), Failure> {
+/// `graceful`: the time after which the proxy ends all sessions.
+fn await_last_session(common: &AdminOptions, graceful: Duration) -> Result<(), Failure> {
     let mut client = connect(common)?;
-    let end = clock::mono().after(clock::nanos(gentle + CLOSING_TIME));
+    let end = clock::mono().after(clock::nanos(graceful + CLOSING_TIME));
     let all = Command::MailSessions {
         user: None,
-        host: None,
+        backend: None,
     };
     loop {
         // First, so that logins in progress become sessions.

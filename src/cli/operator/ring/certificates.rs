@@ -1,4 +1,4 @@
-//! `homing ring certificates`: an authority of the ring's own, and a certificate for each director.
+//! `homing ring certificates`: an authority of the ring's own, and a certificate for each proxy.
 
 use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::{self, Write};
@@ -16,14 +16,15 @@ use crate::operator::Done;
 use crate::operator::display::output::{self, Table, time};
 use crate::operator::failure::{Failure, Outcome};
 use crate::operator::options::args::CertificatesArgs;
+use homing_cluster::ring_tls::{Certificates, Subject};
 use homing_core::Wall;
-use homing_director::director_tls::{Certificates, Subject};
-use homing_net::{clock, pem};
+use homing_os::clock;
 use homing_settings::RingTls;
+use homing_tls::pem;
 
 /// The authority's name. It signs by its key; the name is only for people who look into a certificate.
 const NAME: &str = "Homing ring";
-/// The files of a named director begin with this, so that a host "ca" does not replace the CA.
+/// The files of a named proxy begin with this, so that a host "ca" does not replace the CA.
 const NAMED: &str = "name-";
 const DAY: u64 = 86_400;
 /// The authority lasts longer than anything that it signs.
@@ -34,21 +35,21 @@ const RENEWED: u64 = 30 * DAY;
 /// Makes what is missing, and what was named.
 pub(crate) fn run(args: &CertificatesArgs) -> Done {
     let now = clock::real();
-    let directors = match args.addresses.is_empty() {
+    let proxies = match args.addresses.is_empty() {
         false => args.addresses.clone(),
         true => known(&args.dir)?,
     };
     let authority = Authority::open(&args.dir, now)?;
     let mut table = Table::new(&["director", "certificate@", "key@", "until@", "new"]);
-    for director in &directors {
-        let files = authority.files(director);
-        let ends = authority.end(&files, director, now);
+    for proxy in &proxies {
+        let files = authority.files(proxy);
+        let ends = authority.end(&files, proxy, now);
         let lasts = ends.is_some_and(|ends| ends.0 > now.0 + RENEWED);
         let is_new = !lasts || !args.addresses.is_empty();
         if is_new {
-            authority.give(&files, director, u64::from(args.days), now)?;
+            authority.give(&files, proxy, u64::from(args.days), now)?;
         }
-        let ends = authority.end(&files, director, now).ok_or_else(|| {
+        let ends = authority.end(&files, proxy, now).ok_or_else(|| {
             let (ca, key) = (files.ca.display(), authority.key_file.display());
             Failure::usage(format!(
                 "{ca} is not the CA certificate of {key}, or not one that this command has made: sign with the tool \
@@ -57,7 +58,7 @@ pub(crate) fn run(args: &CertificatesArgs) -> Done {
         })?;
         let name = |path: &Path| path.file_name().unwrap_or_default().display().to_string();
         table.row([
-            director.to_string(),
+            proxy.to_string(),
             name(&files.cert),
             name(&files.key),
             time(ends.0),
@@ -72,10 +73,10 @@ pub(crate) fn run(args: &CertificatesArgs) -> Done {
     Ok(Outcome::default())
 }
 
-/// The directors that have a certificate there.
+/// The proxies that have a certificate there.
 fn known(dir: &Path) -> Result<Vec<Subject>, Failure> {
     let files = fs::read_dir(dir).map_err(|error| failed(dir, &error))?;
-    let director = |file: fs::DirEntry| {
+    let proxy = |file: fs::DirEntry| {
         let name = file.file_name();
         let stem = name.to_str()?.strip_suffix(".pem")?;
         match stem.strip_prefix(NAMED) {
@@ -83,7 +84,7 @@ fn known(dir: &Path) -> Result<Vec<Subject>, Failure> {
             None => stem.parse().ok().map(Subject::Address),
         }
     };
-    let mut all: Vec<_> = files.flatten().filter_map(director).collect();
+    let mut all: Vec<_> = files.flatten().filter_map(proxy).collect();
     all.sort_unstable();
     if all.is_empty() {
         let what = format!(
@@ -125,12 +126,12 @@ impl Authority {
         Ok(Authority { dir, key_file, key })
     }
 
-    fn files(&self, director: &Subject) -> RingTls {
-        let prefix = match director {
+    fn files(&self, proxy: &Subject) -> RingTls {
+        let prefix = match proxy {
             Subject::Address(_) => "",
             Subject::Name(_) => NAMED,
         };
-        let file = |ending: &str| self.dir.join(format!("{prefix}{director}.{ending}"));
+        let file = |ending: &str| self.dir.join(format!("{prefix}{proxy}.{ending}"));
         RingTls {
             cert: file("pem"),
             key: file("key"),
@@ -138,26 +139,20 @@ impl Authority {
         }
     }
 
-    /// When a director's certificate ends; `None`: it has none that others would take.
-    fn end(&self, files: &RingTls, director: &Subject, now: Wall) -> Option<Wall> {
-        let loaded = Certificates::load(files, Some(director), now);
+    /// When a proxy's certificate ends; `None`: it has none that others would take.
+    fn end(&self, files: &RingTls, proxy: &Subject, now: Wall) -> Option<Wall> {
+        let loaded = Certificates::load(files, Some(proxy), now);
         loaded.ok()?.certificates.ends()
     }
 
-    fn give(
-        &self,
-        files: &RingTls,
-        director: &Subject,
-        days: u64,
-        now: Wall,
-    ) -> Result<(), Failure> {
-        let params = CertificateParams::new([director.to_string()]);
+    fn give(&self, files: &RingTls, proxy: &Subject, days: u64, now: Wall) -> Result<(), Failure> {
+        let params = CertificateParams::new([proxy.to_string()]);
         let mut params = params.map_err(|error| unsigned(&error))?;
         params
             .distinguished_name
-            .push(DnType::CommonName, director.to_string());
+            .push(DnType::CommonName, proxy.to_string());
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        // Each director dials, and is dialled.
+        // Each proxy dials, and is dialled.
         params.extended_key_usages = vec![
             ExtendedKeyUsagePurpose::ServerAuth,
             ExtendedKeyUsagePurpose::ClientAuth,

@@ -1,4 +1,4 @@
-//! The directors of the ring.
+//! The proxies of the ring.
 
 use std::fmt::Display;
 
@@ -7,7 +7,7 @@ use crate::operator::connection::client::now;
 use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{self, Table, cell, time};
 use crate::operator::failure::{Failure, Outcome};
-use crate::operator::options::args::{DirectorArgs, RingCommand};
+use crate::operator::options::args::{ProxyArgs, RingCommand};
 use crate::operator::{Done, connect};
 use homing_api::Response;
 use homing_api::operator::ring;
@@ -15,7 +15,7 @@ use homing_core::ip_text::{ip_text, parse_lenient};
 use homing_wire::admin::{Peer, Reply, RingStatus};
 use homing_wire::named_member::NamedMember;
 
-/// Behind the status of a director after `homing leave`. "left" alone is the type of a neighbour.
+/// Behind the status of a proxy after `homing leave`. "left" alone is the type of a neighbour.
 const HAS_LEFT: &str = "has left the tier";
 
 /// One of the three.
@@ -29,12 +29,12 @@ pub(crate) fn run(command: &RingCommand) -> Done {
 }
 
 fn status(common: &AdminOptions) -> Done {
-    let peers = connect(common)?.directors()?;
+    let peers = connect(common)?.proxies()?;
     output::list(common.json, &peers, || table(&peers).wide(common.wide))?;
     Ok(Outcome::default())
 }
 
-/// A ring of addresses says `ring synced` also of a director that is alone, as Dovecot's does. People get the truth.
+/// A ring of addresses says `ring synced` also of a proxy that is alone, as Dovecot's does. People get the truth.
 fn status_of(peer: &Peer, all: &[Peer]) -> String {
     let has_kind = |kinds: &[&str]| all.iter().any(|row| kinds.contains(&row.kind.as_str()));
     let is_alone = has_kind(&["", "in", "out"]) && !has_kind(&["left", "right"]);
@@ -103,8 +103,8 @@ fn table(peers: &[Peer]) -> Table {
     table
 }
 
-/// Adds a director, or removes it.
-pub(crate) fn change(args: &DirectorArgs, add: bool) -> Done {
+/// Adds a proxy, or removes it.
+pub(crate) fn change(args: &ProxyArgs, add: bool) -> Done {
     let wrong = |what: &dyn Display| Failure::usage(format!("'{}': {what}", args.ip));
     let changed = if NamedMember::is_meant_by(&args.ip) {
         let mut member: NamedMember = args.ip.parse().map_err(|cause| wrong(&cause))?;

@@ -1,10 +1,10 @@
-//! The commands about the ring of directors.
+//! The commands about the ring of proxies.
 //!
 //! | module | what |
 //! |---|---|
-//! | `members` | `homing ring`: its directors |
+//! | `members` | `homing ring`: its proxies |
 //! | `certificates` | certificates for the ring |
-//! | `ring_report` | `--ring`: a question to all directors |
+//! | `ring_report` | `--ring`: a question to all proxies |
 
 pub(super) mod certificates;
 pub(super) mod members;

@@ -1,4 +1,4 @@
-//! `--ring`: a question to all directors, and what is missing from their answers.
+//! `--ring`: a question to all proxies, and what is missing from their answers.
 
 use crate::operator::connection::client::Client;
 use crate::operator::display::output::safe;
@@ -6,17 +6,17 @@ use crate::operator::failure::{Failure, Outcome};
 use homing_api::requests::TypedRequest;
 use homing_api::ring_report::{NoAnswer, RingReport, Unanswered};
 
-/// Asks, and names the gaps on standard error. A director without an answer makes the outcome a temporary failure.
+/// Asks, and names the gaps on standard error. A proxy without an answer makes the outcome a temporary failure.
 pub(crate) fn ask(
     client: &mut Client,
     request: impl TypedRequest<Reply = RingReport>,
     outcome: &mut Outcome,
 ) -> Result<RingReport, Failure> {
     let report = client.call(request)??;
-    for director in &report.truncated {
+    for proxy in &report.truncated {
         eprintln!(
             "the response of {} is truncated: narrow the question, or ask that proxy without --ring",
-            safe(director)
+            safe(proxy)
         );
     }
     name_unanswered(&report.unanswered, outcome);
@@ -26,7 +26,7 @@ pub(crate) fn ask(
 /// Names the proxies without an answer on standard error. Each makes the outcome a temporary failure.
 pub(crate) fn name_unanswered(unanswered: &[Unanswered], outcome: &mut Outcome) {
     for missing in unanswered {
-        outcome.report(&no_answer(&missing.director, missing.reason));
+        outcome.report(&no_answer(&missing.proxy, missing.reason));
     }
 }
 

@@ -12,7 +12,7 @@ use homing_api::documents::{Backend, Drain};
 use homing_api::shares::Shares;
 use homing_api::tier::{ProtocolSummary, TierReport, TrafficSummary};
 use homing_core::ip_text::ip_order;
-use homing_net::clock;
+use homing_os::clock;
 use homing_wire::admin::{Command, DrainRow, Host};
 
 #[derive(Args, Debug)]
@@ -40,21 +40,21 @@ impl BackendRow {
     /// All backends, by name and address.
     pub(super) fn all(
         client: &mut Client,
-        hosts: &[Host],
+        backends: &[Host],
         tier: &TierReport,
     ) -> Result<Vec<BackendRow>, Failure> {
         let drains = client.rows::<DrainRow>(&Command::DrainList)?;
-        let shares = Shares::of(hosts);
-        let mut sorted = Vec::from_iter(hosts);
-        sorted.sort_by(|one, other| one.name.cmp(&other.name).then(ip_order(one.ip, other.ip)));
-        let row = |host: &Host| {
-            let summary = tier.backend(host.ip).cloned().unwrap_or_default();
-            let drain = Some(Drain::of(host.ip, &drains, hosts, clock::wall().0))
+        let shares = Shares::of(backends);
+        let mut sorted = Vec::from_iter(backends);
+        sorted.sort_by(|one, other| one.name.cmp(&other.name).then(ip_order(one.id, other.id)));
+        let row = |backend: &Host| {
+            let summary = tier.backend(backend.id).cloned().unwrap_or_default();
+            let drain = Some(Drain::of(backend.id, &drains, backends, clock::wall().0))
                 .filter(|drain| drain.state.is_some());
             BackendRow {
                 backend: Backend {
                     login_p99_us: summary.login_p99_us,
-                    ..Backend::of(host, &shares)
+                    ..Backend::of(backend, &shares)
                 },
                 drained_by: summary.drained_by.filter(|_| drain.is_some()),
                 drain,
@@ -113,8 +113,8 @@ pub(crate) fn list(args: &BackendListArgs) -> Done {
     let common = &args.options.common;
     let mut client = connect(common)?;
     let tier = super::call(&mut client, args.options.request())?;
-    let hosts = client.hosts()?;
-    let rows = BackendRow::all(&mut client, &hosts, &tier)?;
+    let backends = client.hosts()?;
+    let rows = BackendRow::all(&mut client, &backends, &tier)?;
     output::list(common.json, &rows, || match args.by_protocol {
         true => protocol_table(&rows).wide(common.wide),
         false => table(&rows).wide(common.wide),
@@ -148,7 +148,7 @@ pub(super) fn table(rows: &[BackendRow]) -> Table {
             backend.address.clone(),
             backend.tag.clone(),
             row.state().to_owned(),
-            backend.vhosts.to_string(),
+            backend.weight.to_string(),
             backend.users.to_string(),
         ];
         let login = backend

@@ -7,7 +7,7 @@ use crate::operator::display::output::{self, Table, safe};
 use crate::operator::failure::Outcome;
 use crate::operator::{Done, connect};
 use homing_api::tier::{CertificateRow, ProxyState, TierReport};
-use homing_net::clock;
+use homing_os::clock;
 
 /// A certificate that expires within this many days is shown first. The log warns from then on too.
 const EXPIRES_SOON: i64 = 21;

@@ -14,7 +14,7 @@ use homing_wire::admin::{Host, REQUESTS};
 
 /// In a pipe, and on a terminal without a size, the table stands alone and the notes go to standard error. If that is no
 /// terminal either, it gets only the warnings. Dovecot's director and older releases have no notes.
-pub(crate) fn tell(client: &mut Client, hosts: &[Host]) -> Result<(), Failure> {
+pub(crate) fn tell(client: &mut Client, backends: &[Host]) -> Result<(), Failure> {
     if !client.knows(REQUESTS)? {
         return Ok(());
     }
@@ -23,7 +23,7 @@ pub(crate) fn tell(client: &mut Client, hosts: &[Host]) -> Result<(), Failure> {
     };
     let Some(room) = output::terminal() else {
         let lines = match io::stderr().is_terminal() {
-            true => notes(&tier, &BackendRow::all(client, hosts, &tier)?),
+            true => notes(&tier, &BackendRow::all(client, backends, &tier)?),
             false => tier.warnings,
         };
         for line in lines {
@@ -39,7 +39,7 @@ pub(crate) fn tell(client: &mut Client, hosts: &[Host]) -> Result<(), Failure> {
     {
         tier.warnings.retain(|warning| !is_about_spellings(warning));
     }
-    let notes = notes(&tier, &BackendRow::all(client, hosts, &tier)?);
+    let notes = notes(&tier, &BackendRow::all(client, backends, &tier)?);
     let text = String::from_iter(
         notes
             .iter()

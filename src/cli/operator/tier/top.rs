@@ -14,7 +14,7 @@ use crate::operator::display::output::{self, Table, safe};
 use crate::operator::failure::{Failure, Outcome};
 use crate::operator::{Done, connect};
 use homing_api::tier::{Consumer, TierReport, TrafficRates};
-use homing_net::clock;
+use homing_os::clock;
 
 const REFRESH: Duration = Duration::from_secs(2);
 /// Rows of each of the three lists, without a terminal to fill.

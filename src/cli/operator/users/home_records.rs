@@ -21,7 +21,7 @@ use homing_api::user_tag::FindTag;
 use homing_core::Mono;
 use homing_core::suspension::{CHANGE_OF_HOME, MIGRATION};
 use homing_mail::user_map::{KnownTags, REQUIRE_RECORDS, map_line};
-use homing_net::clock;
+use homing_os::clock;
 use homing_wire::words::counted;
 
 /// Between two questions to the ring, which carries 50 a second.
@@ -69,7 +69,7 @@ pub(crate) fn run(args: &HomeArgs) -> Done {
     Ok(Outcome::default())
 }
 
-/// Asks all directors about some users, until `obstacle` finds none in their answers.
+/// Asks all proxies about some users, until `obstacle` finds none in their answers.
 fn wait_for(
     client: &mut Client,
     users: &[String],
@@ -100,7 +100,7 @@ fn wait_for(
     }
 }
 
-/// Has all directors keep records from now on, and returns their answers. `force`: also if the map requires records that
+/// Has all proxies keep records from now on, and returns their answers. `force`: also if the map requires records that
 /// none of them has.
 pub(super) fn initialise(
     client: &mut Client,
@@ -121,10 +121,7 @@ pub(super) fn initialise(
 
 /// How the maps of this ring come to require the records.
 pub(super) fn advice(ring: &HomesReport) -> String {
-    let mut maps = ring
-        .directors
-        .iter()
-        .filter_map(|director| director.map.as_ref());
+    let mut maps = ring.proxies.iter().filter_map(|proxy| proxy.map.as_ref());
     let change = match maps.any(|map| map.is_socketmap()) {
         true => "set user_map_requires_records = true at all proxies".to_owned(),
         false => format!(
@@ -163,8 +160,8 @@ fn show(client: &mut Client, user: &str, args: &HomeArgs) -> Result<(), Failure>
 
 /// Sets or removes a record. The user is suspended meanwhile, so that no two proxies give different homes.
 fn change(client: &mut Client, user: &str, args: &HomeArgs) -> Result<(), Failure> {
-    let hosts = client.hosts()?;
-    let known: KnownTags = hosts.iter().map(|host| &host.tag[..]).collect();
+    let backends = client.hosts()?;
+    let known: KnownTags = backends.iter().map(|backend| &backend.tag[..]).collect();
     let tag = args
         .tag
         .as_ref()

@@ -34,7 +34,7 @@ fn meant(
     let Ok(number) = user.parse() else {
         return Ok(User::Name(user.into()));
     };
-    // The director would take the digits for a hash.
+    // The proxy would take the digits for a hash.
     let args = HashArgs::default();
     let template = source.template(&args)?;
     let name = source.hash(client, (&args, &template), user)?;
@@ -68,19 +68,26 @@ fn name_obstacles(home: &UserTag) {
 pub(crate) fn status(args: &StatusArgs, user: &str, tag: Option<&str>) -> Done {
     let source = Source::new(&args.common);
     let mut client = source.connect()?;
-    if let Ok(ip) = user.parse::<BackendId>() {
-        if client.hosts()?.iter().any(|host| host.ip == ip) {
-            return hosts::status(args, Some(ip));
+    if let Ok(backend) = user.parse::<BackendId>() {
+        if client.hosts()?.iter().any(|host| host.id == backend) {
+            return hosts::status(args, Some(backend));
         }
         eprintln!("no backend has the address {user}: this is the user of that name");
     }
-    let hosts = client.hosts()?;
+    let backends = client.hosts()?;
     if let Ok(name) = prefixed_name(user).unwrap_or_else(|| user.parse())
-        && hosts.iter().any(|host| host.name.as_ref() == Some(&name))
+        && backends
+            .iter()
+            .any(|host| host.name.as_ref() == Some(&name))
     {
         return hosts::status(args, Some(BackendId::of_name(&name)));
     }
-    let whom = meant(&source, &mut client, user, &users::wanted_tags(tag, &hosts))?;
+    let whom = meant(
+        &source,
+        &mut client,
+        user,
+        &users::wanted_tags(tag, &backends),
+    )?;
     // A hash has no home.
     let is_name = |it: &UserTag| !matches!(whom, User::Hash(hash) if hash != it.hash);
     let home = now(users::home(&mut client, user))?.filter(is_name);
@@ -88,9 +95,9 @@ pub(crate) fn status(args: &StatusArgs, user: &str, tag: Option<&str>) -> Done {
         name_obstacles(home);
     }
     let whom = home.as_ref().map_or(whom, |it| User::Hash(it.hash));
-    let (whom, tags) = ((&whom, home.as_ref()), (tag, &hosts[..]));
+    let (whom, tags) = ((&whom, home.as_ref()), (tag, &backends[..]));
     let found = now(users::places_at_home(&mut client, whom, tags, false))?;
-    let text = |ip: Option<BackendId>| ip.map(ip_text);
+    let text = |backend: Option<BackendId>| backend.map(ip_text);
     let rows: Vec<_> = found
         .iter()
         .map(|(tag, row, _)| UserLocation::of(user, tag, row))
@@ -122,7 +129,7 @@ pub(crate) fn map(args: &MapArgs) -> Done {
     let mut scratch = Vec::new();
     let mut hash_of = |name: &[u8]| template.hash(&hashed(rules.as_ref(), name), &mut scratch).0;
     if let Some(user) = &args.user_map {
-        let asked = hash_at_named_director(&source, (&args.hash, &template), user);
+        let asked = hash_at_named_proxy(&source, (&args.hash, &template), user);
         let hash = asked.unwrap_or_else(|| hash_of(user.as_bytes()));
         match args.common.json {
             true => output::json(&hash)?,
@@ -137,7 +144,7 @@ pub(crate) fn map(args: &MapArgs) -> Done {
         // A file has all the names that are wanted.
         Err(failure) if args.users_file.is_some() => return Err(failure),
         _ if args.users_file.is_some() => None,
-        // `-h` needs no director, and the list tells why there is none.
+        // `-h` needs no proxy, and the list tells why there is none.
         _ if !args.ring => source.connect().ok(),
         _ => Some(source.connect()?),
     };
@@ -184,14 +191,14 @@ pub(crate) fn map(args: &MapArgs) -> Done {
     Ok(outcome)
 }
 
-/// The hash of a user as the director of `-a` has it. `None`: there is no `-a`, or a failure has been printed.
-fn hash_at_named_director(
+/// The hash of a user as the proxy of `-a` has it. `None`: there is no `-a`, or a failure has been printed.
+fn hash_at_named_proxy(
     source: &Source<'_>,
     how: (&HashArgs, &Template),
     user: &str,
 ) -> Option<u32> {
     let hash = source
-        .named_director()?
+        .named_proxy()?
         .and_then(|mut client| source.hash(&mut client, how, user));
     hash.inspect_err(|failure| {
         eprintln!("{failure}; this is the hash by the local configuration file")
@@ -199,10 +206,10 @@ fn hash_at_named_director(
     .ok()
 }
 
-/// The filter for a director, which takes one backend or none.
+/// The filter for a proxy, which takes one backend or none.
 fn only(wanted: Option<&[BackendId]>) -> Option<BackendId> {
     match wanted {
-        Some([ip]) => Some(*ip),
+        Some([backend]) => Some(*backend),
         _ => None,
     }
 }
@@ -230,7 +237,7 @@ fn list(
 ) -> Result<(), Failure> {
     let mut users = client.rows::<UserRow>(&Command::UserList(only(wanted)))?;
     if let Some(wanted) = wanted {
-        users.retain(|user| wanted.contains(&user.ip));
+        users.retain(|user| wanted.contains(&user.backend));
     }
     let rows: Vec<_> = users
         .iter()
@@ -267,10 +274,10 @@ pub(crate) fn move_user(args: &MoveArgs) -> Done {
     let mut client = source.connect()?;
     let hash = source.hash(&mut client, (&args.hash, &template), &args.user)?;
     let all = backend_ids(&args.host, || client.hosts())?;
-    let Some(&host) = all.first() else {
+    let Some(&row) = all.first() else {
         return Err(Failure::temporary(format!("{}: no address", args.host)));
     };
-    let to = ip_text(host);
+    let to = ip_text(row);
     if all.len() > 1 {
         eprintln!(
             "{} has {} addresses; the first is {to}",
@@ -278,22 +285,22 @@ pub(crate) fn move_user(args: &MoveArgs) -> Done {
             all.len()
         );
     }
-    let (backend, gentle) = (to.clone(), args.gentle);
-    let (whom, request) = ((&*args.user, hash), MoveRequest { backend, gentle });
-    let moved = now(users::move_user(&mut client, whom, host, &request, true))?;
+    let (backend, graceful) = (to.clone(), args.graceful);
+    let (whom, request) = ((&*args.user, hash), MoveRequest { backend, graceful });
+    let moved = now(users::move_user(&mut client, whom, row, &request, true))?;
     let (from, reply) = (&moved.from, &moved.ended.reply);
     if args.common.json {
         output::json(&moved)?;
     }
     name_fixed(&moved);
-    sessions::name_unconfirmed(moved.ended.unconfirmed_directors.as_deref());
+    sessions::name_unconfirmed(moved.ended.unconfirmed_proxies.as_deref());
     if *reply == Response::Status(Reply::TryAgain) {
         return Err(Failure::temporary(format!(
             "{} (hash {hash}) is already being moved: wait a while for that to be finished",
             args.user
         )));
     }
-    judge(host, reply, Code::NotFound)?;
+    judge(row, reply, Code::NotFound)?;
     if !args.common.json {
         let user = format!("{} (hash {hash})", args.user);
         let fate = sessions::text(&moved.ended);
@@ -304,7 +311,7 @@ pub(crate) fn move_user(args: &MoveArgs) -> Done {
         })?;
         sessions::name_counted(&mut client, &moved.ended);
     }
-    sessions::failure(moved.ended.astray.as_ref()).map_or(Ok(Outcome::default()), Err)
+    sessions::failure(moved.ended.misplaced.as_ref()).map_or(Ok(Outcome::default()), Err)
 }
 
 /// Says what [`move_user`] would do.
@@ -313,9 +320,9 @@ pub(crate) fn plan_move(args: &MoveArgs) -> Done {
     let template = source.template(&args.hash)?;
     let mut client = source.connect()?;
     let user = User::Hash(source.hash(&mut client, (&args.hash, &template), &args.user)?);
-    let hosts = client.hosts()?;
-    let ids = backend_ids(&args.host, || Ok(hosts.clone()))?;
-    let Some(host) = hosts.iter().find(|host| ids.first() == Some(&host.ip)) else {
+    let backends = client.hosts()?;
+    let ids = backend_ids(&args.host, || Ok(backends.clone()))?;
+    let Some(host) = backends.iter().find(|host| ids.first() == Some(&host.id)) else {
         return Err(Failure::not_found(format!("{}: {UNKNOWN}", args.host)));
     };
     let place = now(users::places(
@@ -332,7 +339,7 @@ pub(crate) fn plan_move(args: &MoveArgs) -> Done {
     if let Some(refusal) = home.and_then(|home| home.refuses_move(&host.tag, from.is_some())) {
         return Err(Failure::temporary(output::safe(&refusal)));
     }
-    let (name, to) = (&args.user, ip_text(host.ip));
+    let (name, to) = (&args.user, ip_text(host.id));
     match from {
         from if args.common.json => {
             output::json(&serde_json::json!({ "user": name, "from": from, "to": to }))
@@ -371,14 +378,14 @@ pub(crate) fn kick(args: &KickArgs) -> Done {
     let mut client = connect(&args.common)?;
     let request = KickRequest {
         passdb_field: args.passdb_field.clone(),
-        gentle: args.gentle,
+        graceful: args.graceful,
     };
     let kicked = now(users::kick(&mut client, &args.user, &request, true))?;
     let ended = &kicked.ended;
     if args.common.json {
         output::json(&kicked)?;
     }
-    sessions::name_unconfirmed(ended.unconfirmed_directors.as_deref());
+    sessions::name_unconfirmed(ended.unconfirmed_proxies.as_deref());
     if ended.reply != Response::OK {
         let (user, text) = (&args.user, ended.reply.text());
         return Err(Failure::temporary(format!("{user}: {text}")));
@@ -396,5 +403,5 @@ pub(crate) fn kick(args: &KickArgs) -> Done {
     } else if args.common.verbose {
         eprintln!("{}: kicked", args.user);
     }
-    sessions::failure(ended.astray.as_ref()).map_or(Ok(Outcome::default()), Err)
+    sessions::failure(ended.misplaced.as_ref()).map_or(Ok(Outcome::default()), Err)
 }

@@ -12,7 +12,7 @@ use homing_api::operator::user_summary::UserSummary;
 use homing_api::requests::RingWhy;
 use homing_api::ring_report::RingDelivery;
 use homing_core::ip_text::ip_text;
-use homing_net::clock;
+use homing_os::clock;
 
 pub(crate) fn run(options: &TierOptions, user: &str) -> Done {
     if user.trim().is_empty() {
@@ -45,12 +45,12 @@ fn print(summary: &UserSummary, is_wide: bool) -> Result<(), Failure> {
     }
     for failures in report
         .failures
-        .chunk_by(|one, next| one.director == next.director)
+        .chunk_by(|one, next| one.proxy == next.proxy)
     {
         let lines = String::from_iter(failures.iter().map(|failure| why::line(&failure.row)));
         output::print(&format!(
             "\nFailures at proxy {}:\n{lines}",
-            safe(&failures[0].director)
+            safe(&failures[0].proxy)
         ))?;
     }
     if !report.deliveries.is_empty() {
@@ -76,12 +76,12 @@ fn delivery_table(deliveries: &[RingDelivery]) -> Table {
     .leaving(&["client", "recipient", "proxy"]);
     let mut newest_first = Vec::from_iter(deliveries);
     newest_first.sort_by_key(|delivery| std::cmp::Reverse(delivery.row.at));
-    for RingDelivery { director, row } in newest_first {
+    for RingDelivery { proxy, row } in newest_first {
         table.row([
             output::time(row.at),
             output::cell(row.backend.map(ip_text)),
             row.result.clone(),
-            director.clone(),
+            proxy.clone(),
             ip_text(row.client),
             row.user.clone(),
             row.detail.clone(),

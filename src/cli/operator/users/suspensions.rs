@@ -41,7 +41,7 @@ pub(crate) struct ResumeArgs {
     user: String,
 }
 
-/// The suspensions of all users, or of one. It fails with the reason at a director that knows none.
+/// The suspensions of all users, or of one. It fails with the reason at a proxy that knows none.
 pub(crate) fn list(client: &mut Client, user: Option<&str>) -> Result<Vec<Suspension>, Failure> {
     let request = ListSuspensions {
         user: user.map(str::to_owned),

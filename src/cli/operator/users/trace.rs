@@ -22,8 +22,8 @@ use homing_api::requests::ApiError;
 use homing_api::tier::{ReadTrace, ShowTier, StartTrace, TierTraceLine, TraceReport};
 use homing_core::ip_text::ip_text;
 use homing_core::words::counted;
-use homing_net::clock;
-use homing_net::known_names::with_names;
+use homing_os::clock;
+use homing_os::known_names::with_names;
 use homing_wire::trace::TraceSource;
 
 const READ_PAUSE: Duration = Duration::from_millis(300);
@@ -144,7 +144,7 @@ struct Terminal {
 impl Terminal {
     fn show(&mut self, report: TraceReport) {
         for missing in &report.unanswered {
-            self.remark_once(no_answer(&missing.director, missing.reason).text);
+            self.remark_once(no_answer(&missing.proxy, missing.reason).text);
         }
         report
             .problems

@@ -1,4 +1,4 @@
-//! `homing user-map`: the map in force at one director, and its reload.
+//! `homing user-map`: the map in force at one proxy, and its reload.
 
 use std::time::Duration;
 

@@ -9,14 +9,14 @@ use crate::operator::connection::client::Client;
 use crate::operator::connection::source::Source;
 use crate::operator::failure::{Failure, Outcome};
 use crate::operator::ring::ring_report;
+use homing_admin::auth_users::{self, next_line};
 use homing_api::requests::RingSessions;
-use homing_operator::auth_users::{self, next_line};
 use homing_settings::text_file;
 use homing_wire::admin::{Command, MailSessionRow};
 use homing_wire::identity::BackendId;
 use homing_wire::text;
 
-/// Most memory for names, in bytes: enough for 25 million users, more than one director is made for.
+/// Most memory for names, in bytes: enough for 25 million users, more than one proxy is made for.
 const MAX_BYTES: usize = 2 << 30;
 /// What a name costs beside its own bytes: a vector, and what the allocator adds.
 const NAME_COST: usize = 48;
@@ -51,20 +51,23 @@ pub(crate) fn read(file: Option<&Path>, source: &Source<'_>) -> Result<Vec<Vec<u
     }
 }
 
-/// The login name of each session at a director, of backend `host` or of all. `ring`: also of those that the other proxies name.
+/// The login name of each session at a proxy, of backend `backend` or of all. `ring`: also of those that the other proxies name.
 pub(crate) fn of_sessions(
     client: &mut Client,
     ring: bool,
-    host: Option<BackendId>,
+    backend: Option<BackendId>,
     outcome: &mut Outcome,
 ) -> Result<Vec<Vec<u8>>, Failure> {
     let mut rows: Vec<MailSessionRow> = Vec::new();
     if client.knows_logins()? {
-        rows = client.rows(&Command::MailSessions { user: None, host })?;
+        rows = client.rows(&Command::MailSessions {
+            user: None,
+            backend,
+        })?;
     }
     if ring {
         let question = RingSessions {
-            backend: host,
+            backend: backend,
             ..RingSessions::default()
         };
         let report = ring_report::ask(client, question, outcome)?;

@@ -87,19 +87,19 @@ fn attack_text(attack: &AttackRow) -> String {
     )
 }
 
-/// Each row with its director, which is empty where only one was asked.
+/// Each row with its proxy, which is empty where only one was asked.
 fn failure_table<'a>(all: impl Iterator<Item = (&'a FailureRow, &'a str)>) -> Table {
     let mut table = Table::new(&["last", "times#", "user", "tag", "client", "proxy", "reason"]);
-    for (it, director) in all {
+    for (it, proxy) in all {
         table.row([
             output::time(it.last),
             it.count.to_string(),
             it.user.clone(),
             it.tag.clone(),
             it.client.map(ip_text).unwrap_or_default(),
-            match director {
+            match proxy {
                 "" => it.proxy.map(ip_text).unwrap_or_default(),
-                director => director.to_owned(),
+                proxy => proxy.to_owned(),
             },
             it.text.clone(),
         ]);
@@ -107,7 +107,7 @@ fn failure_table<'a>(all: impl Iterator<Item = (&'a FailureRow, &'a str)>) -> Ta
     table
 }
 
-/// The same at all directors.
+/// The same at all proxies.
 fn failures_of_ring(args: &WhyArgs) -> Done {
     let mut outcome = Outcome::default();
     let request = RingWhy {
@@ -115,7 +115,7 @@ fn failures_of_ring(args: &WhyArgs) -> Done {
         local: false,
     };
     let report = ring_report::ask(&mut connect(&args.common)?, request, &mut outcome)?;
-    let rows = report.failures.iter().map(|it| (&it.row, &*it.director));
+    let rows = report.failures.iter().map(|it| (&it.row, &*it.proxy));
     match args.common.json {
         true => output::json(&report)?,
         false => output::print(&failure_table(rows).render(output::terminal()))?,
@@ -131,7 +131,7 @@ struct WhyInRing<'a> {
     report: &'a RingReport,
 }
 
-/// Where a user is, and the user's sessions and failed logins at all directors.
+/// Where a user is, and the user's sessions and failed logins at all proxies.
 fn print_with_ring(args: &WhyArgs, places: &[Why], report: &RingReport) -> Result<(), Failure> {
     if args.common.json {
         return output::json(&WhyInRing { places, report });
@@ -150,10 +150,10 @@ fn print_with_ring(args: &WhyArgs, places: &[Why], report: &RingReport) -> Resul
     if report.failures.is_empty() {
         output::print("\nno failed logins at the proxies that have responded\n")?;
     }
-    for same in report.failures.chunk_by(|a, b| a.director == b.director) {
+    for same in report.failures.chunk_by(|a, b| a.proxy == b.proxy) {
         let lines: String = same.iter().map(|it| line(&it.row)).collect();
-        let director = output::safe(&same[0].director);
-        output::print(&format!("\nlast failed logins at {director}:\n{lines}"))?;
+        let proxy = output::safe(&same[0].proxy);
+        output::print(&format!("\nlast failed logins at {proxy}:\n{lines}"))?;
     }
     Ok(())
 }
@@ -167,7 +167,7 @@ pub(super) fn explain(
 ) -> Result<(Client, Vec<Why>), Failure> {
     let source = Source::new(common);
     let template = source.template(hash)?;
-    // Only the settings of this director say how long its users stay.
+    // Only the settings of this proxy say how long its users stay.
     let stay = source
         .settings()?
         .map(|it| u64::from(it.director_user_expire));
@@ -250,12 +250,12 @@ fn home_lines(why: &Why) -> Vec<(&'static str, String)> {
 /// Lines of name and value. `room`: columns of the terminal; `None` when it is none.
 pub(super) fn text(why: &Why, room: Option<usize>) -> String {
     let state = why.current_state.unwrap_or("no longer in the list");
-    let vhosts = why.current_vhosts.map(|it| match room {
+    let weight = why.current_weight.map(|it| match room {
         Some(_) => format!(", weight {it}"),
         None => format!(", {it} vhosts"),
     });
     let current = match &why.current {
-        Some(ip) => format!("{ip} ({state}{})", vhosts.unwrap_or_default()),
+        Some(ip) => format!("{ip} ({state}{})", weight.unwrap_or_default()),
         None => "nowhere".to_owned(),
     };
     let place = |ip: &Option<String>| ip.clone().unwrap_or_else(|| "nowhere".to_owned());
@@ -311,7 +311,7 @@ mod tests {
             hash: 7,
             current: Some("10.0.0.1".to_owned()),
             current_state: Some("down"),
-            current_vhosts: Some(100),
+            current_weight: Some(100),
             reason: "so",
             ..Why::default()
         };

@@ -1,4 +1,4 @@
-//! What the other directors say of a backend (docs/protocol/ring.md, hosts).
+//! What the other proxies say of a backend (docs/protocol/ring.md, hosts).
 //!
 //! Called by the machine of the ring; without a ring nobody says anything.
 
@@ -14,16 +14,16 @@ pub(crate) const SURE: u64 = u64::MAX;
 const MAX_NAME: usize = 255;
 
 /// Most lines about one backend that count as slow repairs before the ring is synced again. Between clocks that are far
-/// apart a stamp loses seconds, so a crossing command may look like a repair. Its director would repeat it for ever.
+/// apart a stamp loses seconds, so a crossing command may look like a repair. Its proxy would repeat it for ever.
 const MAX_REJECTIONS: u8 = 8;
 
 /// A HOST line, in a block of hosts or with an origin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HostLine<'a> {
     /// The backend.
-    pub ip: BackendId,
+    pub id: BackendId,
     /// Its weight.
-    pub vhosts: u32,
+    pub weight: u32,
     /// Its tag; empty for none.
     pub tag: &'a [u8],
     /// Out of service.
@@ -44,8 +44,8 @@ impl<'a> From<&'a Host<'_>> for HostLine<'a> {
             .as_deref()
             .and_then(|name| str::from_utf8(name).ok());
         HostLine {
-            ip: host.ip,
-            vhosts: host.vhosts,
+            id: host.id,
+            weight: host.weight,
             tag: &host.tag,
             down: host.down,
             changed: Wall(host.changed),
@@ -57,12 +57,12 @@ impl<'a> From<&'a Host<'_>> for HostLine<'a> {
     }
 }
 
-/// The director that announces a changed backend as its own.
+/// The proxy that announces a changed backend as its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Announcer {
     /// The line's origin. The sender of the line knows it already.
     Origin,
-    /// This director, to everybody: two changes crossed, and what came of them is new to all.
+    /// This proxy, to everybody: two changes crossed, and what came of them is new to all.
     Ourselves,
 }
 
@@ -71,13 +71,13 @@ pub enum Announcer {
 pub enum Merged {
     /// It said nothing new. It is not forwarded.
     Unchanged,
-    /// It is older than what is known here, which everybody is told. Directors that meet after all were off
+    /// It is older than what is known here, which everybody is told. Proxies that meet after all were off
     /// bring what they remember, and a command may overtake a repair.
     Older,
     /// The backend is new or changed: publish a snapshot, tell the others what is stored now, begin a
     /// ring sync.
     Changed {
-        /// The director that announces it.
+        /// The proxy that announces it.
         announcer: Announcer,
         /// The backend was not known.
         created: bool,
@@ -89,7 +89,7 @@ pub enum Merged {
 
 /// The values that a line leads to.
 struct Outcome {
-    vhosts: u32,
+    weight: u32,
     down: bool,
     changed: Wall,
     announcer: Announcer,
@@ -99,19 +99,19 @@ impl Backends {
     /// Whether a line says nothing new. Another time or another name alone is no change: it would be
     /// told round for nothing.
     pub fn is_as_told(&self, line: &HostLine<'_>) -> bool {
-        self.find(line.ip).is_some_and(|known| {
+        self.find(line.id).is_some_and(|known| {
             *self.tag_name(known.tag) == *line.tag
-                && known.vhosts == line.vhosts
+                && known.weight == line.weight
                 && known.down == line.down
         })
     }
 
     /// Applies a HOST line. `in_ring`: there is a left or a right, so that the change will be on its
-    /// way for a while. `agreed`: [`Backends::changes`] when the line's director last was seen to have
-    /// the list as it was here, 0 for never. What that director changes later follows on those changes.
+    /// way for a while. `agreed`: [`Backends::changes`] when the line's proxy last was seen to have
+    /// the list as it was here, 0 for never. What that proxy changes later follows on those changes.
     ///
     /// # Errors
-    /// `NamesTooLong`, `TooManyVhosts`, `TooManyPoints`, `TooManyBackends`, `TooManyTags`. The list is
+    /// `NamesTooLong`, `WeightTooHigh`, `TooManyPoints`, `TooManyBackends`, `TooManyTags`. The list is
     /// then as it was.
     pub fn merge(
         &mut self,
@@ -119,11 +119,11 @@ impl Backends {
         in_ring: bool,
         agreed: u64,
     ) -> Result<Merged, BackendError> {
-        let merged = match self.position(line.ip) {
+        let merged = match self.position(line.id) {
             Err(_) => self.learn(line)?,
             Ok(index) => self.change(index, line, agreed)?,
         };
-        if let (Merged::Changed { .. }, Ok(index)) = (merged, self.position(line.ip)) {
+        if let (Merged::Changed { .. }, Ok(index)) = (merged, self.position(line.id)) {
             self.list[index].desynced |= in_ring;
             self.mark_changed(index);
         }
@@ -135,7 +135,7 @@ impl Backends {
     /// whether it is up or down.
     pub(crate) fn recall(&mut self, line: &HostLine<'_>, now: Wall) -> Result<(), BackendError> {
         self.learn(line)?;
-        let index = self.known(line.ip)?;
+        let index = self.known(line.id)?;
         let stamps = line.stamps.unwrap_or_default();
         let known = &mut self.list[index];
         known.last_updown_change = line.changed.min(now);
@@ -147,12 +147,12 @@ impl Backends {
     /// A backend that is up when it is first heard about has never changed, whatever the line says.
     fn learn(&mut self, line: &HostLine<'_>) -> Result<Merged, BackendError> {
         self.add(NewBackend {
-            ip: line.ip,
+            id: line.id,
             name: line.name,
             tag: line.tag,
-            vhosts: line.vhosts,
+            weight: line.weight,
         })?;
-        self.set_down(line.ip, line.down, line.changed)?;
+        self.set_down(line.id, line.down, line.changed)?;
         Ok(Merged::Changed {
             announcer: Announcer::Origin,
             created: true,
@@ -177,16 +177,16 @@ impl Backends {
         }
         let outcome = cross(known, line, agreed);
         // Everything that can fail comes before everything that changes.
-        names_fit(line.ip, line.tag, known.name.as_deref())?;
-        self.points_with(line.ip, known.vhosts, outcome.vhosts)?;
+        names_fit(line.id, line.tag, known.name.as_deref())?;
+        self.points_with(line.id, known.weight, outcome.weight)?;
         let mut retired = None;
         if !same_tag {
             self.intern_tag(line.tag)?;
-            retired = Some(self.drop_users(line.ip)?);
-            self.set_tag(line.ip, line.tag)?;
+            retired = Some(self.drop_users(line.id)?);
+            self.set_tag(line.id, line.tag)?;
         }
-        self.set_vhosts(line.ip, outcome.vhosts)?;
-        self.set_down(line.ip, outcome.down, outcome.changed)?;
+        self.set_weight(line.id, outcome.weight)?;
+        self.set_down(line.id, outcome.down, outcome.changed)?;
         Ok(Merged::Changed {
             announcer: outcome.announcer,
             created: false,
@@ -195,7 +195,7 @@ impl Backends {
     }
 }
 
-/// Whether the line was sent before its director knew of the last change of this backend.
+/// Whether the line was sent before its proxy knew of the last change of this backend.
 fn crosses(known: &Backend, agreed: u64) -> bool {
     known.desynced && known.changed > agreed
 }
@@ -209,13 +209,13 @@ fn is_overtaken(known: &Backend, line: &HostLine<'_>, agreed: u64) -> bool {
     crosses(known, agreed) && line.stamps.is_some_and(is_outdated)
 }
 
-/// A change that crosses another one: every director comes to the same result, in whichever order it
+/// A change that crosses another one: every proxy comes to the same result, in whichever order it
 /// hears about them. The lower weight wins, and the later of two times the state was changed.
 fn cross(known: &Backend, line: &HostLine<'_>, agreed: u64) -> Outcome {
     let changed = line.changed.max(known.last_updown_change);
     if !crosses(known, agreed) {
         return Outcome {
-            vhosts: line.vhosts,
+            weight: line.weight,
             down: line.down,
             changed,
             announcer: Announcer::Origin,
@@ -225,7 +225,7 @@ fn cross(known: &Backend, line: &HostLine<'_>, agreed: u64) -> Outcome {
     let same_time = known.last_updown_change == line.changed;
     let ours_is_later = known.last_updown_change > line.changed || (same_time && known.down);
     Outcome {
-        vhosts: known.vhosts.min(line.vhosts),
+        weight: known.weight.min(line.weight),
         down: if ours_is_later { known.down } else { line.down },
         changed,
         announcer: Announcer::Ourselves,

@@ -9,10 +9,10 @@ fn ip(last: u8) -> BackendId {
     [10, 0, 0, last].into()
 }
 
-fn line(last: u8, vhosts: u32) -> HostLine<'static> {
+fn line(last: u8, weight: u32) -> HostLine<'static> {
     HostLine {
-        ip: ip(last),
-        vhosts,
+        id: ip(last),
+        weight,
         tag: b"",
         down: false,
         changed: Wall(0),
@@ -49,12 +49,12 @@ fn changed(announcer: Announcer) -> Merged {
 
 #[test]
 fn a_repair_that_a_command_has_overtaken_does_not_undo_it() {
-    let stamped = |vhosts, ordered| HostLine {
+    let stamped = |weight, ordered| HostLine {
         stamps: Some(Stamps {
             ordered,
             emptied: 0,
         }),
-        ..line(1, vhosts)
+        ..line(1, weight)
     };
     let mut backends = two();
     backends.stamp(ip(1), Wall(1000));
@@ -65,16 +65,16 @@ fn a_repair_that_a_command_has_overtaken_does_not_undo_it() {
         backends.merge(&stamped(100, 1000), true, 0),
         Ok(Merged::Older)
     );
-    assert_eq!(backends.find(ip(1)).unwrap().vhosts, 150);
+    assert_eq!(backends.find(ip(1)).unwrap().weight, 150);
     // Another command crosses as always, even with a slower clock.
     backends.merge(&stamped(120, 1001), true, 0).unwrap();
-    assert_eq!(backends.find(ip(1)).unwrap().vhosts, 120);
+    assert_eq!(backends.find(ip(1)).unwrap().weight, 120);
 
-    // So does one that its director keeps repeating, whatever its stamp says.
+    // So does one that its proxy keeps repeating, whatever its stamp says.
     let mut repeat = || backends.merge(&stamped(100, 1000), true, 0);
     let rejected = (0..100).take_while(|_| repeat() == Ok(Merged::Older));
     assert_eq!(rejected.count(), usize::from(MAX_REJECTIONS) - 1);
-    assert_eq!(backends.find(ip(1)).unwrap().vhosts, 100);
+    assert_eq!(backends.find(ip(1)).unwrap().weight, 100);
 }
 
 #[test]
@@ -93,7 +93,7 @@ fn a_new_backend_that_is_up_has_never_changed() {
     };
     assert_eq!(backends.merge(&new, true, 0), Ok(created));
     let stored = backends.find(ip(1)).expect("known now");
-    assert_eq!((stored.vhosts, stored.down), (0, false));
+    assert_eq!((stored.weight, stored.down), (0, false));
     assert_eq!(stored.last_updown_change, Wall(0), "T13");
     assert_eq!(stored.name.as_deref(), Some("mail1"));
     assert_eq!(backends.tag_name(stored.tag), b"east");
@@ -125,11 +125,11 @@ fn recorded_changes_that_cross_end_on_the_lower_weight() {
     assert_eq!(first, Ok(changed(Announcer::Origin)));
     let crossing = backends.merge(&line(10, 20), true, 0);
     assert_eq!(crossing, Ok(changed(Announcer::Ourselves)));
-    assert_eq!(backends.find(ip(10)).expect("known").vhosts, 7);
+    assert_eq!(backends.find(ip(10)).expect("known").weight, 7);
     backends.all_synced();
     let later = backends.merge(&line(10, 20), true, 0);
     assert_eq!(later, Ok(changed(Announcer::Origin)));
-    assert_eq!(backends.find(ip(10)).expect("known").vhosts, 20);
+    assert_eq!(backends.find(ip(10)).expect("known").weight, 20);
 }
 
 #[test]
@@ -138,19 +138,19 @@ fn a_change_by_who_knew_of_the_last_one_crosses_nothing() {
     backends.merge(&line(10, 7), true, 0).unwrap();
     let before = backends.changes();
     backends.merge(&line(10, 9), true, before).unwrap();
-    assert_eq!(backends.find(ip(10)).expect("known").vhosts, 9);
+    assert_eq!(backends.find(ip(10)).expect("known").weight, 9);
     // That one was not agreed to.
     let crossing = backends.merge(&line(10, 20), true, before);
     assert_eq!(crossing, Ok(changed(Announcer::Ourselves)));
-    assert_eq!(backends.find(ip(10)).expect("known").vhosts, 9);
+    assert_eq!(backends.find(ip(10)).expect("known").weight, 9);
     let now = backends.changes();
     let later = backends.merge(&line(10, 20), true, now);
     assert_eq!(later, Ok(changed(Announcer::Origin)));
-    assert_eq!(backends.find(ip(10)).expect("known").vhosts, 20);
+    assert_eq!(backends.find(ip(10)).expect("known").weight, 20);
     backends.mark_ordered(ip(10), true);
     let ours = backends.merge(&line(10, 30), true, now);
     assert_eq!(ours, Ok(changed(Announcer::Ourselves)));
-    assert_eq!(backends.find(ip(10)).expect("known").vhosts, 20);
+    assert_eq!(backends.find(ip(10)).expect("known").weight, 20);
 }
 
 #[test]
@@ -203,9 +203,9 @@ fn another_tag_forgets_the_users() {
 fn a_line_that_is_refused_changes_nothing() {
     let mut backends = two();
     let before = format!("{backends:?}");
-    for vhosts in [super::super::MAX_VHOSTS + 1, u32::MAX] {
+    for weight in [super::super::MAX_WEIGHT + 1, u32::MAX] {
         for last in [1, 99] {
-            assert!(backends.merge(&line(last, vhosts), true, 0).is_err());
+            assert!(backends.merge(&line(last, weight), true, 0).is_err());
             assert_eq!(format!("{backends:?}"), before);
         }
     }
@@ -233,8 +233,8 @@ fn a_name_that_would_break_replies_is_no_name() {
         (&[b'x'; 256], false),
     ] {
         let host = Host {
-            ip: ip(1),
-            vhosts: 1,
+            id: ip(1),
+            weight: 1,
             tag: b"".as_slice().into(),
             down: false,
             changed: 5,
@@ -247,12 +247,12 @@ fn a_name_that_would_break_replies_is_no_name() {
 
 fn a_line() -> impl Strategy<Value = HostLine<'static>> {
     let tag = prop::sample::select(vec![&b""[..], b"east"]);
-    (1u8..3, 0u32..5, tag, any::<bool>(), 0u64..4).prop_map(|(last, vhosts, tag, down, when)| {
+    (1u8..3, 0u32..5, tag, any::<bool>(), 0u64..4).prop_map(|(last, weight, tag, down, when)| {
         HostLine {
             tag,
             down,
             changed: Wall(when),
-            ..line(last, vhosts)
+            ..line(last, weight)
         }
     })
 }
@@ -263,9 +263,9 @@ proptest! {
         let mut backends = Backends::new();
         for (line, synced) in lines {
             let before = backends.hosts_hash();
-            let stamp = backends.find(line.ip).map(|backend| backend.last_updown_change);
+            let stamp = backends.find(line.id).map(|backend| backend.last_updown_change);
             let merged = backends.merge(&line, true, 0).unwrap();
-            let stored = backends.find(line.ip).expect("known now");
+            let stored = backends.find(line.id).expect("known now");
             prop_assert!(stamp.is_none_or(|stamp| stored.last_updown_change >= stamp));
             if merged == Merged::Unchanged {
                 prop_assert_eq!(before, backends.hosts_hash());
@@ -278,7 +278,7 @@ proptest! {
         }
     }
 
-    /// Two directors change one weight at the same time, and each hears about the other's.
+    /// Two proxies change one weight at the same time, and each hears about the other's.
     #[test]
     fn crossing_weights_agree(a in 0u32..200, b in 0u32..200) {
         let hear = |first: u32, second: u32| {

@@ -1,4 +1,4 @@
-//! One attempt of this director to fence a backend: it takes the lock, waits until a quorum has confirmed that, runs
+//! One attempt of this proxy to fence a backend: it takes the lock, waits until a quorum has confirmed that, runs
 //! the command, and releases the lock.
 
 use std::time::Duration;
@@ -13,14 +13,14 @@ use homing_wire::health::FenceOutcome;
 use homing_wire::identity::BackendId;
 
 /// The wait between the quorum's confirmation and the start. A rival's lock arrives meanwhile, even through a third
-/// director: each passes news on within a quarter of a second.
+/// proxy: each passes news on within a quarter of a second.
 const RIVALS_HEARD_WITHIN: Duration = Duration::from_secs(1);
 /// The pause after a failure. Management controllers lock out clients that ask too often.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
-/// A director that has not taken the lock after this time has missed its turn, and the next one may take it.
+/// A proxy that has not taken the lock after this time has missed its turn, and the next one may take it.
 const TURN: Duration = Duration::from_secs(5);
 
-/// The work for which this director has taken the lock.
+/// The work for which this proxy has taken the lock.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Attempt {
     backend: BackendId,
@@ -58,7 +58,7 @@ impl Health {
             && self.is_current(attempt)
             && !self.is_overruled(attempt, now)
         {
-            // After a stall the backend may have rebooted, or another director may have taken over.
+            // After a stall the backend may have rebooted, or another proxy may have taken over.
             let result = match after(until, KILLED_WITHIN) <= now {
                 true => Err("this proxy has stalled beyond the time limit".to_owned()),
                 false => result,
@@ -68,7 +68,7 @@ impl Health {
         self.release_fence_lock(now);
     }
 
-    /// Begins, continues or abandons this director's attempt.
+    /// Begins, continues or abandons this proxy's attempt.
     pub(in crate::health) fn tend_fence(&mut self, view: &View, now: Mono) {
         self.fence.results.forget_outdated(&self.marks);
         let Some(attempt) = self.fence.attempt else {
@@ -109,7 +109,7 @@ impl Health {
         }
     }
 
-    /// Whether the lock is still this director's, and the backend's failure is still the same.
+    /// Whether the lock is still this proxy's, and the backend's failure is still the same.
     fn is_current(&self, attempt: Attempt) -> bool {
         let mark = self.marks.entry(attempt.backend);
         self.fence.lock.holder() == self.me
@@ -123,7 +123,7 @@ impl Health {
         backend.is_some_and(|backend| self.is_fenced(attempt.backend, backend, now))
     }
 
-    /// The director that runs the command need not be the one that decides.
+    /// The proxy that runs the command need not be the one that decides.
     fn may_run_fence(&self) -> bool {
         self.has_fence_command() && matches!(self.obstacle, None | Some(Obstacle::Other(_)))
     }
@@ -161,28 +161,28 @@ impl Health {
 
     /// The backend with the fewest attempts goes first, so one that cannot be fenced does not starve the others.
     fn next_to_fence(&self, view: &View, now: Mono) -> Option<BackendId> {
-        let due = view.backends.iter().filter(|(ip, backend)| {
-            self.awaits_fence(**ip, backend, now)
-                && self.fence_due_at(**ip) <= now
-                && self.consensus(**ip, view, now) == Verdict::Failed
+        let due = view.backends.iter().filter(|(id, backend)| {
+            self.awaits_fence(**id, backend, now)
+                && self.fence_due_at(**id) <= now
+                && self.consensus(**id, view, now) == Verdict::Failed
         });
-        let addresses = due.map(|(ip, _)| *ip);
-        addresses.min_by_key(|ip| self.fence_attempts(*ip))
+        let addresses = due.map(|(id, _)| *id);
+        addresses.min_by_key(|id| self.fence_attempts(*id))
     }
 
-    fn fence_due_at(&self, ip: BackendId) -> Mono {
-        match self.fence.results.get(ip, &self.marks) {
+    fn fence_due_at(&self, backend: BackendId) -> Mono {
+        match self.fence.results.get(backend, &self.marks) {
             Some(known) => after(known.since, RETRY_PAUSE),
-            None => self.marks.entry(ip).map_or(Mono(0), |mark| mark.since),
+            None => self.marks.entry(backend).map_or(Mono(0), |mark| mark.since),
         }
     }
 
-    /// The lowest director goes first, and after a failure the next one. It may have the route or the key that the other
+    /// The lowest proxy goes first, and after a failure the next one. It may have the route or the key that the other
     /// lacks.
-    fn turns_before_mine(&self, ip: BackendId, view: &View, now: Mono) -> u32 {
-        let known = self.fence.results.get(ip, &self.marks);
+    fn turns_before_mine(&self, backend: BackendId, view: &View, now: Mono) -> u32 {
+        let known = self.fence.results.get(backend, &self.marks);
         let last = known.map(|known| known.result.by);
-        let place = |director| (Some(director) <= last, director);
+        let place = |proxy| (Some(proxy) <= last, proxy);
         let voters = self.votes.voters(now);
         let before =
             voters.filter(|voter| voter.has_fence_command && place(voter.id) < place(view.me));
@@ -210,7 +210,7 @@ impl Health {
         self.steps.push(Step::RunFence { backend, until });
     }
 
-    /// A director of an older version cannot confirm the lock, and never takes it. So it counts as confirming.
+    /// A proxy of an older version cannot confirm the lock, and never takes it. So it counts as confirming.
     fn is_lock_confirmed(&self, view: &View, now: Mono) -> bool {
         let voters = self.votes.voters(now);
         let confirming =
@@ -218,8 +218,8 @@ impl Health {
         confirming.count() + 1 >= self.quorum(view) as usize
     }
 
-    fn report_fence(&mut self, ip: BackendId, result: Result<(), String>, now: Mono) {
-        let backend = ip_text(ip);
+    fn report_fence(&mut self, id: BackendId, result: Result<(), String>, now: Mono) {
+        let backend = ip_text(id);
         let outcome = match result {
             Ok(()) => {
                 let text = format!("health: backend {backend} is fenced");
@@ -232,7 +232,7 @@ impl Health {
                 FenceOutcome::failed(&reason)
             }
         };
-        self.record_fence_outcome(ip, outcome, now);
+        self.record_fence_outcome(id, outcome, now);
     }
 
     fn abandon_fence(&mut self) {

@@ -1,6 +1,6 @@
-//! The lock that lets one director of the tier run a command at a time.
+//! The lock that lets one proxy of the tier run a command at a time.
 //!
-//! All directors pass its latest version on, so it also reaches those that do not hear its holder. A director that
+//! All proxies pass its latest version on, so it also reaches those that do not hear its holder. A proxy that
 //! sends a version back has confirmed it.
 
 use std::collections::BTreeSet;
@@ -12,23 +12,23 @@ use homing_wire::health::FenceLock;
 use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
 
-/// The holder starts its command within this time, or releases the lock. Directors repeat their news each second.
+/// The holder starts its command within this time, or releases the lock. Proxies repeat their news each second.
 pub(super) const START_WITHIN: Duration = Duration::from_secs(4);
-/// A command is gone this long after its time limit. Its watchdog kills it within a second, even if the director stalls.
+/// A command is gone this long after its time limit. Its watchdog kills it within a second, even if the proxy stalls.
 pub(super) const KILLED_WITHIN: Duration = Duration::from_secs(3);
 
-/// The latest version of the lock that this director knows.
+/// The latest version of the lock that this proxy knows.
 #[derive(Debug, Default)]
 pub(super) struct Lock {
     latest: Option<FenceLock>,
-    /// When this director learnt of that version.
+    /// When this proxy learnt of that version.
     since: Mono,
-    /// The other directors that are known to have that version.
+    /// The other proxies that are known to have that version.
     confirmed_by: BTreeSet<MemberId>,
 }
 
 impl Lock {
-    /// The latest version, as it is sent to other directors.
+    /// The latest version, as it is sent to other proxies.
     pub(super) fn latest(&self) -> Option<FenceLock> {
         self.latest
     }
@@ -48,9 +48,9 @@ impl Lock {
         after(self.since, START_WITHIN + limit + KILLED_WITHIN)
     }
 
-    /// Whether this other director has sent the latest version back.
-    pub(super) fn is_confirmed_by(&self, director: MemberId) -> bool {
-        self.confirmed_by.contains(&director)
+    /// Whether this other proxy has sent the latest version back.
+    pub(super) fn is_confirmed_by(&self, proxy: MemberId) -> bool {
+        self.confirmed_by.contains(&proxy)
     }
 
     /// Takes the lock for a command with this time limit.
@@ -65,7 +65,7 @@ impl Lock {
         self.replace(lock, now);
     }
 
-    /// Releases the lock if this director holds it. Returns whether it did.
+    /// Releases the lock if this proxy holds it. Returns whether it did.
     pub(super) fn release(&mut self, me: MemberId, now: Mono) -> bool {
         if self.holder() != Some(me) {
             return false;
@@ -80,7 +80,7 @@ impl Lock {
         true
     }
 
-    /// Takes in the version that another director has. Returns whether it is new here.
+    /// Takes in the version that another proxy has. Returns whether it is new here.
     pub(super) fn merge(&mut self, from: MemberId, lock: FenceLock, now: Mono) -> bool {
         let rank = |lock: FenceLock| (lock.version, lock.by);
         let is_new = self.latest.map(rank) < Some(rank(lock));

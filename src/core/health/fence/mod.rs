@@ -3,7 +3,7 @@
 //!
 //! | module | what it is about |
 //! |---|---|
-//! | `attempt` | when this director runs the command, and when it kills it |
+//! | `attempt` | when this proxy runs the command, and when it kills it |
 //! | `lock` | one command at a time in the tier |
 //! | `results` | how the attempts have ended |
 //! | `status` | what an operator is shown |
@@ -36,22 +36,22 @@ pub use status::FenceStatus;
 /// have rebooted, and may have users again.
 const SUCCESS_LASTS: Duration = Duration::from_nanos(AGAIN);
 
-/// What this director knows of the fence command in its tier.
+/// What this proxy knows of the fence command in its tier.
 #[derive(Debug, Default)]
 pub(super) struct Fence {
     lock: lock::Lock,
     results: results::Results,
-    /// What this director does with the lock.
+    /// What this proxy does with the lock.
     attempt: Option<attempt::Attempt>,
 }
 
 impl Fence {
-    /// The lock, for other directors.
+    /// The lock, for other proxies.
     pub(super) fn lock(&self) -> Option<FenceLock> {
         self.lock.latest()
     }
 
-    /// The results, for other directors.
+    /// The results, for other proxies.
     pub(super) fn results(&self) -> impl Iterator<Item = &FenceResult> {
         self.results.iter()
     }
@@ -62,18 +62,18 @@ fn after(start: Mono, time: Duration) -> Mono {
 }
 
 impl Health {
-    /// Whether this director runs the fence command in its turn.
+    /// Whether this proxy runs the fence command in its turn.
     pub(super) fn has_fence_command(&self) -> bool {
         self.acts() && self.policy.fence_limit.is_some()
     }
 
-    /// One director with the command binds all, even while it is silent.
+    /// One proxy with the command binds all, even while it is silent.
     pub(super) fn tier_has_fence_command(&self) -> bool {
         self.has_fence_command() || self.votes.any_has_fence_command()
     }
 
-    /// Directors that act and lack the fence command, although others have it.
-    pub fn directors_without_fence_command(&self, now: Mono) -> Vec<MemberId> {
+    /// Proxies that act and lack the fence command, although others have it.
+    pub fn proxies_without_fence_command(&self, now: Mono) -> Vec<MemberId> {
         let Some(view) = self.view.as_ref() else {
             return Vec::new();
         };
@@ -93,27 +93,27 @@ impl Health {
         if !self.tier_has_fence_command() {
             return Vec::new();
         }
-        let is_unfenced = |ip: BackendId, backend: &Backend| match self.marks.get(ip).kind {
+        let is_unfenced = |id: BackendId, backend: &Backend| match self.marks.get(id).kind {
             Kind::Falling => true,
             // The floor, a shared failure or the lack of a quorum may keep it in service.
             Kind::Auto | Kind::Rising(_) => {
-                !backend.down && self.looks_bad(ip, self.consensus(ip, view, now))
+                !backend.down && self.looks_bad(id, self.consensus(id, view, now))
             }
             Kind::Held | Kind::Down => false,
         };
         let backends = view.backends.iter();
-        let unfenced = backends.filter(|(ip, backend)| is_unfenced(**ip, backend));
-        unfenced.map(|(ip, _)| *ip).collect()
+        let unfenced = backends.filter(|(id, backend)| is_unfenced(**id, backend));
+        unfenced.map(|(id, _)| *id).collect()
     }
 
     /// An operator says that a backend cannot write any more. This counts as a success of the command, for the present
     /// failure only.
-    pub fn overrule_fence(&mut self, ip: BackendId, now: Mono) {
-        if self.marks.get(ip).kind == Kind::Falling {
-            self.record_fence_outcome(ip, FenceOutcome::Overruled, now);
+    pub fn overrule_fence(&mut self, backend: BackendId, now: Mono) {
+        if self.marks.get(backend).kind == Kind::Falling {
+            self.record_fence_outcome(backend, FenceOutcome::Overruled, now);
             let text = format!(
                 "health: backend {} counts as fenced: an operator has overruled the fence command",
-                ip_text(ip)
+                ip_text(backend)
             );
             self.steps.push(Step::Say(Level::Warning, text));
         }
@@ -129,8 +129,8 @@ impl Health {
     }
 
     /// Whether the command has succeeded for the present failure of a backend, or was overruled.
-    pub(super) fn is_fenced(&self, ip: BackendId, backend: &Backend, now: Mono) -> bool {
-        let Some(known) = self.fence.results.get(ip, &self.marks) else {
+    pub(super) fn is_fenced(&self, id: BackendId, backend: &Backend, now: Mono) -> bool {
+        let Some(known) = self.fence.results.get(id, &self.marks) else {
             return false;
         };
         let has_lapsed = !backend.down && after(known.since, SUCCESS_LASTS) <= now;
@@ -139,28 +139,28 @@ impl Health {
 
     /// Such a backend is still up in the ring, perhaps for long. It counts as out of service, so that a later failure of
     /// another backend is not mistaken for one that both share.
-    pub(super) fn is_being_fenced(&self, ip: BackendId) -> bool {
-        self.marks.get(ip).kind == Kind::Falling && self.tier_has_fence_command()
+    pub(super) fn is_being_fenced(&self, backend: BackendId) -> bool {
+        self.marks.get(backend).kind == Kind::Falling && self.tier_has_fence_command()
     }
 
     /// The side of a pair that does not serve has no users to move, and is not fenced.
-    fn awaits_fence(&self, ip: BackendId, backend: &Backend, now: Mono) -> bool {
-        self.is_being_fenced(ip)
+    fn awaits_fence(&self, id: BackendId, backend: &Backend, now: Mono) -> bool {
+        self.is_being_fenced(id)
             && PairRole::serves(backend.role)
-            && !self.is_fenced(ip, backend, now)
+            && !self.is_fenced(id, backend, now)
     }
 
     /// Why the users of a backend must stay; `None`: the fence command does not hold them.
     pub(super) fn fence_status(
         &self,
-        ip: BackendId,
+        id: BackendId,
         backend: &Backend,
         now: Mono,
     ) -> Option<FenceStatus> {
-        if !self.awaits_fence(ip, backend, now) {
+        if !self.awaits_fence(id, backend, now) {
             return None;
         }
-        if let Some(known) = self.fence.results.get(ip, &self.marks)
+        if let Some(known) = self.fence.results.get(id, &self.marks)
             && let FenceOutcome::Failed(reason) = &known.result.outcome
         {
             return Some(FenceStatus::Failed {
@@ -169,22 +169,22 @@ impl Health {
                 reason: reason.clone(),
             });
         }
-        if let Some(director) = self.fence_runs_at(ip, now) {
-            return Some(FenceStatus::Running(director));
+        if let Some(proxy) = self.fence_runs_at(id, now) {
+            return Some(FenceStatus::Running(proxy));
         }
         let mut voters = self.votes.voters(now);
         let can_run = self.has_fence_command() || voters.any(|voter| voter.has_fence_command);
         Some(match &self.obstacle {
-            _ if !can_run => FenceStatus::NoDirector,
+            _ if !can_run => FenceStatus::NoProxy,
             None | Some(Obstacle::Other(_)) => FenceStatus::Waiting,
             Some(obstacle) => FenceStatus::Blocked(obstacle.clone()),
         })
     }
 
-    /// The director at which the command may be running for this backend.
-    pub(super) fn fence_runs_at(&self, ip: BackendId, now: Mono) -> Option<MemberId> {
+    /// The proxy at which the command may be running for this backend.
+    pub(super) fn fence_runs_at(&self, backend: BackendId, now: Mono) -> Option<MemberId> {
         let lock = self.fence.lock.latest()?;
-        let is_running = lock.backend == Some(ip) && self.is_fence_locked(now);
+        let is_running = lock.backend == Some(backend) && self.is_fence_locked(now);
         is_running.then_some(lock.by)
     }
 
@@ -212,19 +212,19 @@ impl Health {
     }
 
     /// How often the command has run for the present failure of a backend.
-    fn fence_attempts(&self, ip: BackendId) -> u32 {
-        let known = self.fence.results.get(ip, &self.marks);
+    fn fence_attempts(&self, backend: BackendId) -> u32 {
+        let known = self.fence.results.get(backend, &self.marks);
         known.map_or(0, |known| known.result.attempt)
     }
 
-    fn record_fence_outcome(&mut self, ip: BackendId, outcome: FenceOutcome, now: Mono) {
-        let (Some(me), Some(mark)) = (self.me, self.marks.entry(ip)) else {
+    fn record_fence_outcome(&mut self, backend: BackendId, outcome: FenceOutcome, now: Mono) {
+        let (Some(me), Some(mark)) = (self.me, self.marks.entry(backend)) else {
             return;
         };
         let result = FenceResult {
-            ip,
+            backend,
             mark_version: mark.version,
-            attempt: self.fence_attempts(ip).saturating_add(1),
+            attempt: self.fence_attempts(backend).saturating_add(1),
             by: me,
             outcome,
         };

@@ -1,4 +1,4 @@
-//! The latest attempt to fence each failed backend. All directors pass these results on.
+//! The latest attempt to fence each failed backend. All proxies pass these results on.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use homing_wire::health::{FenceOutcome, FenceResult};
 use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
 
-/// A result, and when this director learnt of it.
+/// A result, and when this proxy learnt of it.
 #[derive(Debug)]
 pub(super) struct KnownResult {
     pub(super) result: FenceResult,
@@ -21,7 +21,7 @@ pub(super) struct KnownResult {
 pub(super) struct Results(BTreeMap<BackendId, KnownResult>);
 
 fn is_current(result: &FenceResult, marks: &Marks) -> bool {
-    let mark = marks.entry(result.ip);
+    let mark = marks.entry(result.backend);
     mark.is_some_and(|mark| mark.version == result.mark_version)
 }
 
@@ -31,23 +31,24 @@ fn rank(result: &FenceResult) -> (u32, &FenceOutcome, MemberId) {
 
 impl Results {
     /// The result for the present failure of a backend.
-    pub(super) fn get(&self, ip: BackendId, marks: &Marks) -> Option<&KnownResult> {
-        let known = self.0.get(&ip);
+    pub(super) fn get(&self, backend: BackendId, marks: &Marks) -> Option<&KnownResult> {
+        let known = self.0.get(&backend);
         known.filter(|known| is_current(&known.result, marks))
     }
 
-    /// All results, as they are sent to other directors.
+    /// All results, as they are sent to other proxies.
     pub(super) fn iter(&self) -> impl Iterator<Item = &FenceResult> {
         self.0.values().map(|known| &known.result)
     }
 
-    /// Takes in a result of this or another director. Returns whether it is new here.
+    /// Takes in a result of this or another proxy. Returns whether it is new here.
     pub(super) fn merge(&mut self, result: FenceResult, marks: &Marks, now: Mono) -> bool {
-        let known = self.get(result.ip, marks);
+        let known = self.get(result.backend, marks);
         let is_later = known.is_none_or(|known| rank(&known.result) < rank(&result));
         let is_new = is_later && is_current(&result, marks);
         if is_new {
-            self.0.insert(result.ip, KnownResult { result, since: now });
+            self.0
+                .insert(result.backend, KnownResult { result, since: now });
         }
         is_new
     }

@@ -11,7 +11,7 @@ use homing_wire::ring::MemberId;
 pub enum FenceStatus {
     /// The command has not run yet.
     Waiting,
-    /// The first attempt runs at this director.
+    /// The first attempt runs at this proxy.
     Running(MemberId),
     /// The command has failed. This stays while it is repeated.
     Failed {
@@ -22,8 +22,8 @@ pub enum FenceStatus {
         /// The exit status and the output, or why it could not run.
         reason: String,
     },
-    /// None of the directors that have the command is heard.
-    NoDirector,
+    /// None of the proxies that have the command is heard.
+    NoProxy,
     /// Health can change nothing at present.
     Blocked(Obstacle),
 }
@@ -37,7 +37,7 @@ impl FenceStatus {
 
 impl fmt::Display for FenceStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name = |director: &MemberId| director.released_form();
+        let name = |proxy: &MemberId| proxy.released_form();
         match self {
             FenceStatus::Waiting => f.write_str("the fence command is about to run"),
             FenceStatus::Running(at) => write!(f, "the fence command runs at {}", name(at)),
@@ -51,7 +51,7 @@ impl fmt::Display for FenceStatus {
                 counted(attempts, "time"),
                 name(at)
             ),
-            FenceStatus::NoDirector => f.write_str("no proxy with health_fence_command is heard"),
+            FenceStatus::NoProxy => f.write_str("no proxy with health_fence_command is heard"),
             FenceStatus::Blocked(obstacle) => write!(f, "the fence command cannot run: {obstacle}"),
         }
     }

@@ -1,4 +1,4 @@
-//! One director.
+//! One proxy.
 
 use super::*;
 use homing_wire::identity::BackendId;
@@ -15,9 +15,9 @@ fn a_backend_that_fails_is_taken_down_emptied_and_brought_back() {
     world.fail(2);
     world.run(SOON);
     assert_eq!(world.down(0), [2]);
-    let down = Request::Order(Order::Down(ip(2)));
+    let down = Request::Command(TierCommand::Down(ip(2)));
     let flush = Request::ResetUsers {
-        host: Some(ip(2)),
+        backend: Some(ip(2)),
         max: None,
     };
     assert_eq!(world.nodes[0].ordered, [down, flush], "in this order");
@@ -196,8 +196,8 @@ fn one_that_somebody_has_taken_up_while_it_is_bad_stays_up() {
 }
 
 /// Backend 1 was down, and is good again: its slow start is about to begin.
-fn coming_back(directors: usize, slow_start: u64) -> World {
-    let mut world = World::new(directors, 4, &slow(slow_start));
+fn coming_back(proxies: usize, slow_start: u64) -> World {
+    let mut world = World::new(proxies, 4, &slow(slow_start));
     world.run(2);
     world.fail(1);
     world.run(SOON);
@@ -225,8 +225,8 @@ fn slow_start_gives_the_weight_back_in_steps() {
     let first = world.nodes[0].ordered.iter().position(|it| {
         matches!(
             it,
-            Request::Order(Order::UpdateBackend {
-                vhosts: Some(20),
+            Request::Command(TierCommand::UpdateBackend {
+                weight: Some(20),
                 ..
             })
         )
@@ -234,7 +234,7 @@ fn slow_start_gives_the_weight_back_in_steps() {
     let up = world.nodes[0]
         .ordered
         .iter()
-        .position(|it| *it == Request::Order(Order::Up(ip(1))));
+        .position(|it| *it == Request::Command(TierCommand::Up(ip(1))));
     assert!(first < up, "the weight is small before it is up");
 }
 
@@ -244,7 +244,7 @@ fn a_weight_given_during_a_slow_start_is_the_operators_and_ends_it() {
     world.run(15);
     assert!((20..100).contains(&world.weight(1)));
     let before = world.orders();
-    world.nodes[0].list.get_mut(&ip(1)).unwrap().vhosts = 50;
+    world.nodes[0].list.get_mut(&ip(1)).unwrap().weight = 50;
     world.run(60);
     assert_eq!((world.weight(1), world.orders()), (50, before));
     assert_eq!(world.decision(0, 1), "in service");
@@ -303,10 +303,10 @@ fn a_drain_stops_a_slow_start_and_its_end_resumes_it() {
     let mut world = coming_back(1, 40);
     world.run(SOON);
     let before = world.weight(1);
-    world.nodes[0].list.get_mut(&ip(1)).unwrap().vhosts = 0;
+    world.nodes[0].list.get_mut(&ip(1)).unwrap().weight = 0;
     world.run(60);
     assert_eq!(world.weight(1), 0);
-    world.nodes[0].list.get_mut(&ip(1)).unwrap().vhosts = before;
+    world.nodes[0].list.get_mut(&ip(1)).unwrap().weight = before;
     world.run(60);
     assert_eq!(world.weight(1), 100);
 }
@@ -340,9 +340,9 @@ fn a_slow_start_ends_with_the_operators_weight_when_acting_is_switched_off() {
         act: false,
         ..slow(400)
     };
-    // Of three directors, the one that decides.
-    for directors in [1, 3] {
-        let mut world = coming_back(directors, 400);
+    // Of three proxies, the one that decides.
+    for proxies in [1, 3] {
+        let mut world = coming_back(proxies, 400);
         world.run(SOON);
         assert_eq!(world.weight(1), 20);
         let before = world.orders();
@@ -377,19 +377,19 @@ fn acting_is_switched_off_before_a_backend_that_is_good_again_is_up() {
 
 #[test]
 fn a_weight_that_an_operator_has_given_meanwhile_is_not_given_back() {
-    for vhosts in [0, 50] {
+    for weight in [0, 50] {
         let mut world = coming_back(1, 400);
         world.run(SOON);
-        world.nodes[0].list.get_mut(&ip(1)).unwrap().vhosts = vhosts;
+        world.nodes[0].list.get_mut(&ip(1)).unwrap().weight = weight;
         world.nodes[0].health.hold(ip(1));
         world.run(SOON);
-        assert_eq!(world.weight(1), vhosts, "held");
+        assert_eq!(world.weight(1), weight, "held");
         world.nodes[0].health.set_policy(Policy {
             act: false,
             ..slow(400)
         });
         world.run(SOON);
-        assert_eq!(world.weight(1), vhosts, "not acting");
+        assert_eq!(world.weight(1), weight, "not acting");
     }
 }
 
@@ -412,10 +412,13 @@ fn checks_are_for_their_tag_and_their_backends() {
         .health
         .rows(world.now)
         .into_iter()
-        .map(|row| (row.ip, row.check))
+        .map(|row| (row.backend, row.check))
         .collect();
     let expected = [(ip(1), "imap"), (ip(2), "imap"), (ip(4), "only")];
-    assert_eq!(rows, expected.map(|(ip, check)| (ip, check.to_owned())));
+    assert_eq!(
+        rows,
+        expected.map(|(backend, check)| (backend, check.to_owned()))
+    );
     // What is not checked is never touched.
     [1, 3, 4, 5, 6].iter().for_each(|&n| world.fail(n));
     world.run(60);

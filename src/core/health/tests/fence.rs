@@ -17,12 +17,12 @@ struct Run {
     until: Mono,
 }
 
-/// The fence commands of all directors. A command hangs until the test gives its backend an answer.
+/// The fence commands of all proxies. A command hangs until the test gives its backend an answer.
 #[derive(Default)]
 pub(super) struct Commands {
     running: Option<Run>,
     answers: BTreeMap<BackendId, Result<(), String>>,
-    /// Each start: the director and the backend.
+    /// Each start: the proxy and the backend.
     started: Vec<(usize, BackendId)>,
 }
 
@@ -33,12 +33,12 @@ impl Commands {
         self.started.push((at, backend));
     }
 
-    /// Ends the command of a director, if it has one.
+    /// Ends the command of a proxy, if it has one.
     pub(super) fn kill(&mut self, at: usize) {
         self.running.take_if(|run| run.at == at);
     }
 
-    /// The result of this director's command, if that ends now.
+    /// The result of this proxy's command, if that ends now.
     pub(super) fn result(&mut self, at: usize, now: Mono) -> Option<Result<(), String>> {
         let run = self.running.as_ref().filter(|run| run.at == at)?;
         let result = match run.until <= now {
@@ -57,13 +57,13 @@ fn fencing() -> Policy {
     }
 }
 
-fn tier(directors: usize, backends: u8) -> World {
-    let mut world = World::new(directors, backends, &fencing());
+fn tier(proxies: usize, backends: u8) -> World {
+    let mut world = World::new(proxies, backends, &fencing());
     world.run(5);
     world
 }
 
-/// Three directors. Backend 1 has failed, and the command for it hangs at the first director.
+/// Three proxies. Backend 1 has failed, and the command for it hangs at the first proxy.
 fn hanging() -> World {
     let mut world = tier(3, 4);
     world.fail(1);
@@ -135,7 +135,7 @@ fn each_failure_of_a_backend_needs_its_own_success() {
 }
 
 #[test]
-fn a_command_that_fails_is_repeated_at_one_director_after_the_other() {
+fn a_command_that_fails_is_repeated_at_one_proxy_after_the_other() {
     let mut world = hanging();
     world.let_fence_fail(1);
     world.run(24);
@@ -152,7 +152,7 @@ fn a_command_that_fails_is_repeated_at_one_director_after_the_other() {
 }
 
 #[test]
-fn an_operator_overrules_at_any_director_and_the_command_is_killed() {
+fn an_operator_overrules_at_any_proxy_and_the_command_is_killed() {
     let mut world = hanging();
     world.nodes[2].health.overrule_fence(ip(1), world.now);
     world.run(3);
@@ -211,12 +211,12 @@ fn a_fenced_backend_goes_down_although_its_last_checks_were_good() {
     world.run(1);
     assert_eq!(
         world.nodes[0].ordered[0],
-        Request::Order(Order::Down(ip(1)))
+        Request::Command(TierCommand::Down(ip(1)))
     );
 }
 
 #[test]
-fn the_others_wait_out_the_time_limit_of_a_director_that_is_gone() {
+fn the_others_wait_out_the_time_limit_of_a_proxy_that_is_gone() {
     let mut world = hanging();
     world.kill(0);
     world.run(LIMIT - SOON);
@@ -227,7 +227,7 @@ fn the_others_wait_out_the_time_limit_of_a_director_that_is_gone() {
 }
 
 #[test]
-fn a_director_that_restarts_runs_its_command_again_at_once() {
+fn a_proxy_that_restarts_runs_its_command_again_at_once() {
     let mut world = hanging();
     world.kill(0);
     world.commands.kill(0);
@@ -280,7 +280,7 @@ fn a_success_lapses_if_the_backend_cannot_be_taken_down_in_time() {
 }
 
 #[test]
-fn two_directors_that_do_not_hear_each_other_run_one_command() {
+fn two_proxies_that_do_not_hear_each_other_run_one_command() {
     let mut world = tier(3, 4);
     world.cut_links = [(0, 1), (1, 0)].into();
     world.run(SOON);
@@ -294,7 +294,7 @@ fn two_directors_that_do_not_hear_each_other_run_one_command() {
 }
 
 #[test]
-fn a_director_that_nobody_hears_runs_no_command() {
+fn a_proxy_that_nobody_hears_runs_no_command() {
     let mut world = tier(3, 4);
     world.cut_links = [(0, 1), (0, 2)].into();
     world.let_fence_succeed(1);
@@ -373,7 +373,7 @@ fn a_backend_that_is_released_while_down_is_fenced_only_if_it_has_users() {
         node.list.get_mut(&ip(2)).unwrap().users = 0;
     }
     for backend in [1, 2] {
-        world.carry_out(1, Request::Order(Order::Down(ip(backend))));
+        world.carry_out(1, Request::Command(TierCommand::Down(ip(backend))));
         world.fail(backend);
         world.nodes[1].health.release(ip(backend));
     }
@@ -386,14 +386,14 @@ fn a_backend_that_is_released_while_down_is_fenced_only_if_it_has_users() {
 }
 
 #[test]
-fn directors_without_the_command_wait_for_one_that_has_it() {
+fn proxies_without_the_command_wait_for_one_that_has_it() {
     let mut world = World::new(3, 4, &policy());
     world.nodes[2].health.set_policy(fencing());
     world.run(5);
     let lacking = world.nodes[2]
         .health
-        .directors_without_fence_command(world.now);
-    assert_eq!(lacking, [director(0), director(1)]);
+        .proxies_without_fence_command(world.now);
+    assert_eq!(lacking, [proxy(0), proxy(1)]);
     world.kill(2);
     world.let_fence_succeed(1);
     world.fail(1);
@@ -406,7 +406,7 @@ fn directors_without_the_command_wait_for_one_that_has_it() {
 }
 
 #[test]
-fn directors_of_an_older_version_only_vote() {
+fn proxies_of_an_older_version_only_vote() {
     let mut world = World::new(3, 4, &policy());
     world.nodes[0].is_old = true;
     world.nodes[1].is_old = true;
@@ -422,7 +422,7 @@ fn directors_of_an_older_version_only_vote() {
 }
 
 #[test]
-fn a_reload_lets_the_command_go_on_unless_all_directors_lose_it() {
+fn a_reload_lets_the_command_go_on_unless_all_proxies_lose_it() {
     let mut world = hanging();
     world.nodes[0].health.set_policy(policy());
     world.run(3);
@@ -439,9 +439,9 @@ fn a_reload_lets_the_command_go_on_unless_all_directors_lose_it() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(12))]
 
-    /// Links are cut and directors restart at random, while the command hangs or fails.
+    /// Links are cut and proxies restart at random, while the command hangs or fails.
     #[test]
-    fn no_fault_of_the_directors_moves_users_without_a_success(
+    fn no_fault_of_the_proxies_moves_users_without_a_success(
         faults in prop::collection::vec((0..3usize, 0..3usize, 0..4u8, 1..40u64), 1..12),
     ) {
         let mut world = tier(3, 6);

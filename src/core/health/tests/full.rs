@@ -6,7 +6,7 @@ const NOT_ACCEPTING: &str = "not accepting: its sessions stay, new users go else
 const KEEPS_WEIGHT: &str = "not accepting: its sessions stay, new users still go there";
 
 impl World {
-    /// The backend greets nobody, and has working sessions at the last director only.
+    /// The backend greets nobody, and has working sessions at the last proxy only.
     fn fill(&mut self, backend: u8) {
         self.freeze(backend);
         let last = self.nodes.last_mut().unwrap();
@@ -26,7 +26,7 @@ impl World {
         }
     }
 
-    /// Three directors, whose second backend has lost its weight.
+    /// Three proxies, whose second backend has lost its weight.
     fn with_full_backend(policy: &Policy) -> World {
         let mut world = World::new(3, 4, policy);
         world.run(4);
@@ -120,7 +120,7 @@ fn sessions_are_not_probed_while_the_others_get_a_greeting() {
 }
 
 #[test]
-fn an_upgrade_of_the_director_with_the_sessions_is_no_failover() {
+fn an_upgrade_of_the_proxy_with_the_sessions_is_no_failover() {
     let mut world = World::with_full_backend(&policy());
     world.kill(2);
     world.run(1);
@@ -241,7 +241,7 @@ fn an_operators_drain_or_weight_outlasts_the_overload() {
     for weight in [0, 20, 55] {
         let mut world = World::with_full_backend(&policy());
         world.nodes[0].health.weighed(ip(2), weight);
-        change(&mut world, &|backend| backend.vhosts = weight);
+        change(&mut world, &|backend| backend.weight = weight);
         assert_eq!(world.weight(2), 0);
         world.greet(2);
         world.run(SOON);

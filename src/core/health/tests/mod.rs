@@ -1,7 +1,7 @@
-//! Directors that check the same backends: what they order, alone and together.
+//! Proxies that check the same backends: what they order, alone and together.
 //!
-//! [`World`] has any number of directors, each a real [`Health`]. Links, rings and what probes see are switches;
-//! an order changes the lists of all directors that are in one ring with the director that gave it.
+//! [`World`] has any number of proxies, each a real [`Health`]. Links, rings and what probes see are switches;
+//! a command changes the lists of all proxies that are in one ring with the proxy that gave it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -12,7 +12,7 @@ use super::already_sent::AlreadySent;
 use super::decide::{TELL, needed};
 use super::weights::{is_step, share};
 use super::*;
-use crate::ring::{Level, Order};
+use crate::ring::{Level, TierCommand};
 use homing_wire::health::{MINOR, STEPS};
 use homing_wire::identity::BackendId;
 use homing_wire::line::Splitter;
@@ -59,7 +59,7 @@ fn policy() -> Policy {
     }
 }
 
-fn director(n: usize) -> MemberId {
+fn proxy(n: usize) -> MemberId {
     MemberId::new([10, 0, 0, 41 + n as u8].into(), 9090)
 }
 
@@ -87,9 +87,9 @@ struct Node {
     already_sent: BTreeMap<usize, AlreadySent>,
     news: u64,
     alive: bool,
-    /// Directors with another number are in another ring.
+    /// Proxies with another number are in another ring.
     ring: u8,
-    /// Directors with another number cannot be reached.
+    /// Proxies with another number cannot be reached.
     net: u8,
     /// What it has ordered.
     ordered: Vec<Request>,
@@ -104,19 +104,19 @@ struct World {
     random: u64,
     /// Backends from which users were moved while one that could take them had failed.
     misled: Vec<BackendId>,
-    /// Links that carry no votes, from one director to another.
+    /// Links that carry no votes, from one proxy to another.
     cut_links: BTreeSet<(usize, usize)>,
     commands: fence::Commands,
 }
 
 impl World {
-    fn new(directors: usize, backends: u8, policy: &Policy) -> World {
+    fn new(proxies: usize, backends: u8, policy: &Policy) -> World {
         let list: BTreeMap<BackendId, Backend> = (1..=backends)
             .map(|n| {
                 let backend = Backend {
                     is_dormant: false,
                     tag: Vec::new(),
-                    vhosts: 100,
+                    weight: 100,
                     down: false,
                     is_drained: false,
                     changed: Wall(0),
@@ -146,7 +146,7 @@ impl World {
             said: Vec::new(),
         };
         World {
-            nodes: (0..directors).map(node).collect(),
+            nodes: (0..proxies).map(node).collect(),
             now: Mono(0),
             dovecot: false,
             random: 1,
@@ -161,7 +161,7 @@ impl World {
     }
 
     fn view(&self, at: usize) -> View {
-        let directors: BTreeSet<MemberId> = (0..self.nodes.len()).map(director).collect();
+        let proxies: BTreeSet<MemberId> = (0..self.nodes.len()).map(proxy).collect();
         let near = |other: &usize| {
             let node = &self.nodes[*other];
             *other != at && node.alive && node.ring == self.nodes[at].ring
@@ -172,15 +172,15 @@ impl World {
         let mut neighbours: Vec<(MemberId, bool)> = [left, right]
             .into_iter()
             .flatten()
-            .map(|n| (director(n), true))
+            .map(|n| (proxy(n), true))
             .collect();
         let joined = !neighbours.is_empty() || count == 1;
         if self.dovecot {
-            neighbours[0] = (director(200), false);
+            neighbours[0] = (proxy(200), false);
         }
         View {
-            me: director(at),
-            directors,
+            me: proxy(at),
+            proxies,
             neighbours,
             handshaked: true,
             joined,
@@ -220,11 +220,12 @@ impl World {
         }
         let steps = node.health.look(view, &mut next, now, wall);
         for probe in node.health.due(100, &mut next, now) {
-            let part = node.partly.get(&probe.ip).copied().unwrap_or(0);
-            let fails = node.blind.contains(&probe.ip)
+            let part = node.partly.get(&probe.backend).copied().unwrap_or(0);
+            let fails = node.blind.contains(&probe.backend)
                 || next() % 100 < part
                 || node.no_login && probe.check == 1;
-            let lacks_greeting = !fails && probe.check == 0 && node.ungreeted.contains(&probe.ip);
+            let lacks_greeting =
+                !fails && probe.check == 0 && node.ungreeted.contains(&probe.backend);
             let why = "refused".to_owned();
             let result = match fails || lacks_greeting {
                 true => Err(Failure {
@@ -235,8 +236,8 @@ impl World {
             };
             node.health.probed(probe, result, now, wall);
         }
-        for ip in &node.health.backends_in_doubt(now) & &node.sessions {
-            node.health.session_passed(ip, now);
+        for id in &node.health.backends_in_doubt(now) & &node.sessions {
+            node.health.session_passed(id, now);
         }
         for step in steps {
             match step {
@@ -260,37 +261,44 @@ impl World {
 
     fn carry_out(&mut self, at: usize, request: Request) {
         let (ring, wall, now) = (self.nodes[at].ring, self.wall(), self.now);
-        if let Request::ResetUsers { host: Some(ip), .. } = request {
+        if let Request::ResetUsers {
+            backend: Some(backend),
+            ..
+        } = request
+        {
             let node = &self.nodes[at];
-            let mut takers = node.list.iter().filter(|(_, it)| !it.down && it.vhosts > 0);
-            if takers.any(|(ip, _)| node.blind.contains(ip)) {
-                self.misled.push(ip);
+            let mut takers = node.list.iter().filter(|(_, it)| !it.down && it.weight > 0);
+            if takers.any(|(backend, _)| node.blind.contains(backend)) {
+                self.misled.push(backend);
             }
-            self.nodes[at].health.flushed(ip, now);
+            self.nodes[at].health.flushed(backend, now);
         }
         for node in self
             .nodes
             .iter_mut()
             .filter(|it| it.ring == ring && it.alive)
         {
-            let (ip, change): (BackendId, Change) = match &request {
-                Request::Order(Order::Down(ip)) => (*ip, state(true, wall)),
-                Request::Order(Order::Up(ip)) => (*ip, state(false, wall)),
-                Request::Order(Order::UpdateBackend { ip, vhosts, .. }) => {
-                    let vhosts = vhosts.unwrap();
-                    (*ip, Box::new(move |it| it.vhosts = vhosts))
+            let (backend, change): (BackendId, Change) = match &request {
+                Request::Command(TierCommand::Down(backend)) => (*backend, state(true, wall)),
+                Request::Command(TierCommand::Up(backend)) => (*backend, state(false, wall)),
+                Request::Command(TierCommand::UpdateBackend {
+                    backend, weight, ..
+                }) => {
+                    let weight = weight.unwrap();
+                    (*backend, Box::new(move |it| it.weight = weight))
                 }
-                Request::ResetUsers { host, max: None } => {
-                    (host.unwrap(), Box::new(|it| it.users = 0))
-                }
+                Request::ResetUsers {
+                    backend: id,
+                    max: None,
+                } => (id.unwrap(), Box::new(|it| it.users = 0)),
                 other => panic!("health orders {other:?}"),
             };
-            change(node.list.get_mut(&ip).unwrap());
+            change(node.list.get_mut(&backend).unwrap());
         }
         self.nodes[at].ordered.push(request);
     }
 
-    /// Everything that a director has to say to the others.
+    /// Everything that a proxy has to say to the others.
     fn talk(&mut self, from: usize) {
         for to in 0..self.nodes.len() {
             if to == from {
@@ -299,7 +307,7 @@ impl World {
             let reaches = self.nodes[to].alive && self.nodes[to].net == self.nodes[from].net;
             if !reaches || self.cut_links.contains(&(from, to)) {
                 self.nodes[from].already_sent.remove(&to);
-                self.nodes[to].health.lost(director(from));
+                self.nodes[to].health.lost(proxy(from));
                 continue;
             }
             let mut bytes = Vec::new();
@@ -319,7 +327,7 @@ impl World {
                     Line::Hello { me, .. } if is_old => Line::Hello { minor: 0, me },
                     line => line,
                 };
-                health.heard(director(from), &line, now);
+                health.heard(proxy(from), &line, now);
             });
             fed.unwrap();
         }
@@ -330,7 +338,7 @@ impl World {
         self.nodes[at].alive = false;
         for other in &mut self.nodes {
             other.already_sent.remove(&at);
-            other.health.lost(director(at));
+            other.health.lost(proxy(at));
         }
     }
 
@@ -347,7 +355,7 @@ impl World {
         node.already_sent.clear();
     }
 
-    /// All directors lose their power. Each begins again with its state on disk: the backends as they were, and marks.
+    /// All proxies lose their power. Each begins again with its state on disk: the backends as they were, and marks.
     fn power_cut(&mut self) {
         for node in &mut self.nodes {
             let marks = node.health.all_marks();
@@ -385,12 +393,12 @@ impl World {
 
     fn decision(&self, at: usize, backend: u8) -> String {
         let rows = self.nodes[at].health.rows(self.now);
-        let row = rows.iter().find(|row| row.ip == ip(backend)).unwrap();
+        let row = rows.iter().find(|row| row.backend == ip(backend)).unwrap();
         row.decision.to_string()
     }
 
     fn weight(&self, backend: u8) -> u32 {
-        self.nodes[0].list[&ip(backend)].vhosts
+        self.nodes[0].list[&ip(backend)].weight
     }
 }
 

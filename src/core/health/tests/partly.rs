@@ -6,7 +6,7 @@ use homing_wire::identity::BackendId;
 fn flushes(world: &World) -> Vec<BackendId> {
     let ordered = world.nodes.iter().flat_map(|node| &node.ordered);
     let host = |request: &Request| match request {
-        Request::ResetUsers { host, .. } => *host,
+        Request::ResetUsers { backend: host, .. } => *host,
         _ => None,
     };
     ordered.filter_map(host).collect()
@@ -34,7 +34,7 @@ fn one_that_fails_again_loses_its_users_at_once() {
 
 #[test]
 fn when_all_fail_together_nobody_is_moved() {
-    for (directors, fall, seconds) in [
+    for (proxies, fall, seconds) in [
         (1, 3, 7),
         (1, 1, 7),
         (1, 2, 4),
@@ -47,23 +47,19 @@ fn when_all_fail_together_nobody_is_moved() {
         let mut policy = slow(8);
         policy.checks[0].rhythm.fall = fall;
         for random in 0..4 {
-            let mut world = World::new(directors, 6, &policy);
+            let mut world = World::new(proxies, 6, &policy);
             world.random = random;
             world.run(4);
             (1..=6).for_each(|n| world.fail(n));
             world.run(seconds);
             (1..=6).for_each(|n| world.mend(n));
             world.run(20);
-            let what = format!("{directors} directors, fall {fall}, {seconds} s, random {random}");
+            let what = format!("{proxies} directors, fall {fall}, {seconds} s, random {random}");
             assert_eq!(world.orders(), 0, "{what}");
             if seconds > 5 {
                 let said = told(&world, "6 of 6 backends fail at about the same time");
-                assert_eq!(said, directors, "once at each: {what}");
-                assert_eq!(
-                    told(&world, "check imap applies again"),
-                    directors,
-                    "{what}"
-                );
+                assert_eq!(said, proxies, "once at each: {what}");
+                assert_eq!(told(&world, "check imap applies again"), proxies, "{what}");
             }
         }
     }
@@ -124,7 +120,9 @@ fn a_check_without_failover_is_shown_and_decides_nothing() {
         assert_eq!(world.orders(), 0);
         assert_eq!(world.decision(0, 2), "in service");
         let rows = world.nodes[0].health.rows(world.now);
-        let row = rows.iter().find(|it| it.ip == ip(2) && it.check == "lmtp");
+        let row = rows
+            .iter()
+            .find(|it| it.backend == ip(2) && it.check == "lmtp");
         assert_eq!(row.map(|it| it.state), Some(State::Down));
         let said = &world.nodes[0].said;
         assert!(said.iter().all(|it| it.0 != Level::Error), "{said:?}");
@@ -140,16 +138,16 @@ fn a_check_without_failover_is_shown_and_decides_nothing() {
 
 #[test]
 fn many_go_down_first_and_then_their_users_leave() {
-    for directors in [1, 3] {
+    for proxies in [1, 3] {
         for random in 0..4 {
-            let mut world = World::new(directors, 12, &policy());
+            let mut world = World::new(proxies, 12, &policy());
             world.random = random;
             world.run(4);
             (1..=6).for_each(|n| world.fail(n));
             world.run(2 * SOON);
             assert_eq!(world.down(0), [1, 2, 3, 4, 5, 6]);
             let ordered = &world.nodes[0].ordered;
-            let is_down = |it: &Request| matches!(it, Request::Order(Order::Down(_)));
+            let is_down = |it: &Request| matches!(it, Request::Command(TierCommand::Down(_)));
             assert!(ordered[..6].iter().all(is_down), "{ordered:?}");
             assert_eq!(flushes(&world).len(), 6);
             assert!(world.misled.is_empty(), "{:?}", world.misled);
@@ -223,8 +221,8 @@ fn one_that_waits_is_needed_when_another_one_fails() {
 
 #[test]
 fn one_that_fails_two_probes_of_three_is_found() {
-    for directors in [1, 3] {
-        let mut world = World::new(directors, 4, &policy());
+    for proxies in [1, 3] {
+        let mut world = World::new(proxies, 4, &policy());
         // Never three in a row.
         world.run(2);
         for _ in 0..40 {
@@ -287,11 +285,11 @@ proptest! {
     #[test]
     fn nobody_is_sent_to_a_dead_backend_for_long_and_no_healthy_one_stays_out(
         deeds in prop::collection::vec(any_deed(), 1..30),
-        directors in prop::sample::select(vec![1usize, 3]),
+        proxies in prop::sample::select(vec![1usize, 3]),
         random: u64,
     ) {
         let policy = Policy { relapse_wait: 40 * Mono::SECOND, ..slow(4) };
-        let mut world = World::new(directors, 6, &policy);
+        let mut world = World::new(proxies, 6, &policy);
         world.random = random;
         world.run(4);
         let (mut dead, mut ill) = (BTreeSet::new(), BTreeSet::new());
@@ -336,7 +334,7 @@ proptest! {
             world.nodes.iter_mut().for_each(|it| it.partly.clear());
         }
         world.run(100);
-        for at in 0..directors {
+        for at in 0..proxies {
             prop_assert_eq!(world.down(at), Vec::<u8>::new());
         }
         prop_assert_eq!((1..=6).map(|n| world.weight(n)).collect::<Vec<_>>(), vec![100; 6]);

@@ -1,4 +1,4 @@
-//! Directors whose settings differ, or change.
+//! Proxies whose settings differ, or change.
 
 use super::*;
 
@@ -17,7 +17,7 @@ fn only_tells() -> Policy {
 }
 
 #[test]
-fn the_lowest_director_that_checks_and_acts_decides() {
+fn the_lowest_proxy_that_checks_and_acts_decides() {
     for idle in [only_tells(), without_checks()] {
         for is_old in [[false; 3], [false, true, false], [true, false, false]] {
             let mut world = World::new(3, 5, &policy());

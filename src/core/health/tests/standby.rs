@@ -3,8 +3,8 @@
 use super::*;
 
 /// The last backend is the standby.
-fn world(directors: usize, backends: u8, has_failed_over: bool) -> World {
-    let mut world = World::new(directors, backends, &policy());
+fn world(proxies: usize, backends: u8, has_failed_over: bool) -> World {
+    let mut world = World::new(proxies, backends, &policy());
     for (address, backend) in world.nodes.iter_mut().flat_map(|it| &mut it.list) {
         backend.role = Some(PairRole::of(*address == ip(backends), has_failed_over));
         backend.users *= u64::from(PairRole::serves(backend.role));
@@ -15,8 +15,8 @@ fn world(directors: usize, backends: u8, has_failed_over: bool) -> World {
 
 #[test]
 fn a_healthy_standby_lets_the_last_primaries_go() {
-    for (directors, backends) in [(1, 2), (3, 2), (3, 4)] {
-        let mut world = world(directors, backends, false);
+    for (proxies, backends) in [(1, 2), (3, 2), (3, 4)] {
+        let mut world = world(proxies, backends, false);
         (1..backends).for_each(|it| world.fail(it));
         world.run(2 * SOON);
         assert_eq!(world.down(0), Vec::from_iter(1..backends));

@@ -1,4 +1,4 @@
-//! Several directors, some of which lose their network.
+//! Several proxies, some of which lose their network.
 
 use super::*;
 
@@ -8,7 +8,7 @@ fn three() -> World {
     world
 }
 
-/// A director loses all of its network.
+/// A proxy loses all of its network.
 fn cut_off(world: &mut World, at: usize) {
     world.nodes[at].ring = 1;
     world.nodes[at].net = 1;
@@ -37,7 +37,7 @@ fn the_lowest_decides_and_nobody_else() {
 }
 
 #[test]
-fn one_director_of_three_sees_a_backend_fail_and_nothing_happens() {
+fn one_proxy_of_three_sees_a_backend_fail_and_nothing_happens() {
     let mut world = three();
     world.nodes[0].blind.insert(ip(1));
     world.run(60);
@@ -58,7 +58,7 @@ fn one_director_of_three_sees_a_backend_fail_and_nothing_happens() {
 }
 
 #[test]
-fn a_director_that_is_cut_off_empties_nothing_and_the_others_go_on() {
+fn a_proxy_that_is_cut_off_empties_nothing_and_the_others_go_on() {
     let mut world = three();
     cut_off(&mut world, 0);
     world.run(60);
@@ -90,8 +90,8 @@ fn bring_back_old_news(world: &mut World, at: usize) {
     let old = world.nodes[at].list.clone();
     let others = world.nodes[(at + 1) % 3].list.clone();
     let mut list = old;
-    for (ip, backend) in &mut list {
-        backend.changed = backend.changed.max(others[ip].changed);
+    for (id, backend) in &mut list {
+        backend.changed = backend.changed.max(others[id].changed);
     }
     for node in &mut world.nodes {
         (node.ring, node.net, node.list) = (0, 0, list.clone());
@@ -175,7 +175,7 @@ fn whoever_comes_next_goes_on_where_the_decider_died() {
         world.run(120);
         assert_eq!(world.down(1), [0u8; 0], "died after {after} ticks");
         assert_eq!(
-            world.nodes[1].list[&ip(1)].vhosts,
+            world.nodes[1].list[&ip(1)].weight,
             100,
             "died after {after} ticks"
         );
@@ -256,7 +256,7 @@ fn what_the_others_say_counts_more_than_the_disk() {
     world.nodes[1].health.release(ip(2));
     world.run(2 * SOON);
     assert_eq!(world.down(1), [0u8; 0]);
-    // What is on disk is later by its version, as of directors who have lost theirs.
+    // What is on disk is later by its version, as of proxies who have lost theirs.
     let later = |line: MarkLine| MarkLine {
         version: line.version + 100,
         ..line
@@ -274,7 +274,7 @@ fn what_the_others_say_counts_more_than_the_disk() {
 }
 
 #[test]
-fn a_hand_at_any_director_counts_everywhere() {
+fn a_hand_at_any_proxy_counts_everywhere() {
     let mut world = three();
     world.nodes[2].health.hold(ip(1));
     world.run(2);
@@ -351,8 +351,8 @@ fn any_deed() -> impl Strategy<Value = Deed> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 12, ..ProptestConfig::default() })]
 
-    /// At most one director is cut off at a time. Whatever else happens: enough backends stay in service, no
-    /// director orders anything alone, and when all is well again all backends serve that nobody holds.
+    /// At most one proxy is cut off at a time. Whatever else happens: enough backends stay in service, no
+    /// proxy orders anything alone, and when all is well again all backends serve that nobody holds.
     #[test]
     fn whatever_happens_enough_backends_serve(
         deeds in prop::collection::vec(any_deed(), 1..25),
@@ -410,7 +410,7 @@ proptest! {
         for at in 0..3 {
             prop_assert_eq!(world.down(at), Vec::<u8>::new());
             for backend in 1..=5 {
-                prop_assert_eq!(world.nodes[at].list[&ip(backend)].vhosts, 100);
+                prop_assert_eq!(world.nodes[at].list[&ip(backend)].weight, 100);
                 prop_assert_eq!(world.decision(at, backend), "in service".to_owned());
             }
         }

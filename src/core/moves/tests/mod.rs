@@ -1,4 +1,4 @@
-//! Every row of the rules of moves, the recorded move of three directors, and any order of events.
+//! Every row of the rules of moves, the recorded move of three proxies, and any order of events.
 
 mod any;
 mod rows;
@@ -33,9 +33,9 @@ fn host(last: u8) -> BackendId {
 
 fn old() -> Old {
     Old {
-        ip: host(1),
+        backend: host(1),
         down: false,
-        vhosts: 100,
+        weight: 100,
     }
 }
 

@@ -1,4 +1,4 @@
-//! A ring of three directors, 11 to 12 to 13 and again 11, whose lines are carried by hand.
+//! A ring of three proxies, 11 to 12 to 13 and again 11, whose lines are carried by hand.
 
 use super::*;
 
@@ -89,7 +89,7 @@ fn the_recorded_move() {
 
 /// T22: 12 has missed USER-MOVE and takes no notice of USER-KILLED. The others wait 30 s, not longer.
 #[test]
-fn t22_a_director_that_missed_the_move_holds_it_up_for_30_seconds() {
+fn t22_a_proxy_that_missed_the_move_holds_it_up_for_30_seconds() {
     let mut ring = Ring::new();
     ring.begin(D11, 0);
     ring.begin(D13, SECOND);
@@ -206,7 +206,7 @@ fn a_move_begun_again_as_the_others_end_goes_round() {
 
 /// A Dovecot that has ended its move takes no notice of USER-KILLED: 11 is freed by us.
 #[test]
-fn where_a_director_is_no_homing_a_move_begun_again_is_answered_at_once() {
+fn where_a_proxy_is_no_homing_a_move_begun_again_is_answered_at_once() {
     let mut ring = moved_again();
     join(&mut ring, D12, KICK_DELAY);
     let mixed = Context {

@@ -1,6 +1,6 @@
-//! The backends in a handshake (docs/protocol/ring.md, between Homing directors).
+//! The backends in a handshake (docs/protocol/ring.md, between Homing proxies).
 //!
-//! A director of a complete ring knows better than one that joins. Where neither does, as after a power cut, each brings
+//! A proxy of a complete ring knows better than one that joins. Where neither does, as after a power cut, each brings
 //! what it remembers, and the later command counts.
 
 use super::{BackendLines, Fate, announce_gone, contradict, pass_on};
@@ -13,7 +13,7 @@ use homing_wire::identity::BackendId;
 use homing_wire::ring::{Command, HOMING_ROLL, Host};
 
 impl BackendLines {
-    /// Sends all backends to a director that we have dialled. No other line may come between them.
+    /// Sends all backends to a proxy that we have dialled. No other line may come between them.
     pub fn offer(&self, id: ConnId, tier: &mut TierState) {
         let mesh = &mut tier.mesh;
         let backends = tier.builder.backends();
@@ -24,8 +24,14 @@ impl BackendLines {
         }
         mesh.send_ahead(id, &Command::HostHandEnd(is_complete));
         // Behind the block, in which only HOST may be.
-        for (ip, when) in backends.gone() {
-            mesh.send_ahead(id, &Command::HostGone { ip, when: when.0 });
+        for (backend_id, when) in backends.gone() {
+            mesh.send_ahead(
+                id,
+                &Command::BackendGone {
+                    backend: backend_id,
+                    when: when.0,
+                },
+            );
         }
     }
 
@@ -33,7 +39,7 @@ impl BackendLines {
     pub fn block_begins(&self, id: ConnId, is_theirs_complete: bool, tier: &mut TierState) -> bool {
         let is_ours_complete = tier.mesh.speaks_for_a_ring(id);
         let replaces_ours = is_theirs_complete && !is_ours_complete;
-        let ours = tier.builder.backends().iter().map(|backend| backend.ip);
+        let ours = tier.builder.backends().iter().map(|backend| backend.id);
         if let Some(exchange) = tier.mesh.exchange_mut(id) {
             exchange.ignores_backends = is_ours_complete && !is_theirs_complete;
             exchange.unnamed_backends = replaces_ours.then(|| ours.collect());
@@ -57,12 +63,12 @@ impl BackendLines {
         let exchange = tier.mesh.exchange_mut(id);
         let merged = match exchange.and_then(|exchange| exchange.unnamed_backends.as_mut()) {
             Some(unnamed) => {
-                unnamed.remove(&host.ip);
+                unnamed.remove(&host.id);
                 self.merge(&line, SURE, tier)
             }
             None => self.merge_by(&line, 0, compares_stamps(id, &tier.mesh), tier),
         };
-        pass_on(merged, host.ip, None, tier.mesh.member_at(id), tier);
+        pass_on(merged, host.id, None, tier.mesh.member_at(id), tier);
     }
 
     /// HOST-HAND-END. Returns whether the peer's backends have replaced ours.
@@ -74,20 +80,33 @@ impl BackendLines {
         let has_replaced = unnamed.is_some();
         exchange.has_replaced_backends = has_replaced;
         // The users of the other backends stay: news of them may have come before this block, and only once.
-        for ip in unnamed.into_iter().flatten() {
-            self.forget(ip, Fate::Removed, tier);
+        for backend in unnamed.into_iter().flatten() {
+            self.forget(backend, Fate::Removed, tier);
         }
         // Perhaps the peer can be asked for users from now on.
         tier.mark_stale();
         has_replaced
     }
 
-    /// HOST-GONE. A director that joins a complete ring brings a later command forward when it has joined.
-    pub fn gone_received(&mut self, id: ConnId, ip: BackendId, when: Wall, tier: &mut TierState) {
+    /// HOST-GONE. A proxy that joins a complete ring brings a later command forward when it has joined.
+    pub fn gone_received(
+        &mut self,
+        id: ConnId,
+        backend_id: BackendId,
+        when: Wall,
+        tier: &mut TierState,
+    ) {
         let now = tier.now().wall;
         let when = when.min(now);
-        let Some(ordered) = tier.backends().find(ip).map(|backend| backend.ordered) else {
-            return tier.builder.change_backends().note_removal(ip, when, now);
+        let Some(ordered) = tier
+            .backends()
+            .find(backend_id)
+            .map(|backend| backend.ordered)
+        else {
+            return tier
+                .builder
+                .change_backends()
+                .note_removal(backend_id, when, now);
         };
         let is_ignored = tier
             .mesh
@@ -98,22 +117,24 @@ impl BackendLines {
         }
         // One that was removed and added in one second is there.
         if ordered >= when {
-            return contradict(ip, tier);
+            return contradict(backend_id, tier);
         }
         let sender = tier.mesh.member_at(id);
         if tier.is_handshaked() {
             // The others in our ring follow only a command.
-            self.drop_backend(ip, Fate::Removed, None, sender, tier);
+            self.drop_backend(backend_id, Fate::Removed, None, sender, tier);
             return;
         }
-        self.forget(ip, Fate::Removed, tier);
-        tier.builder.change_backends().note_removal(ip, when, now);
-        announce_gone(ip, when, sender, tier);
+        self.forget(backend_id, Fate::Removed, tier);
+        tier.builder
+            .change_backends()
+            .note_removal(backend_id, when, now);
+        announce_gone(backend_id, when, sender, tier);
         tier.sync_ring();
     }
 }
 
-/// Whether the later command about a backend counts in a handshake. Between complete rings only if the other director
+/// Whether the later command about a backend counts in a handshake. Between complete rings only if the other proxy
 /// does the same: an older one takes our block as it comes.
 fn compares_stamps(id: ConnId, mesh: &Mesh) -> bool {
     let compares = |peer: &PeerConnection| {

@@ -1,4 +1,4 @@
-//! Backends: lines of other directors about them (docs/protocol/ring.md, hosts).
+//! Backends: lines of other proxies about them (docs/protocol/ring.md, hosts).
 //!
 //! | module | what it is about |
 //! |---|---|
@@ -6,13 +6,13 @@
 //! | `recall`, `saved` | backends and users of before a restart; what is kept of them |
 //! | `commands` | operators' changes of one backend |
 
-use super::driver::{Change, ConnId, Event, OrderError, Table};
+use super::driver::{Change, CommandError, ConnId, Event, Table};
 use super::tier::TierState;
 use crate::backends::{Announcer, BackendError, HostLine, Merged, NewerSide, SURE};
 use crate::users::{SHARDS, missed_flush};
 use crate::{BackendSlot, Mono, Wall};
 use homing_wire::identity::BackendId;
-use homing_wire::ring::{Command, HOMING_STAMPS, Host, MemberId, Order, Origin};
+use homing_wire::ring::{Broadcast, Command, HOMING_STAMPS, Host, MemberId, Origin};
 
 pub(crate) mod commands;
 mod meeting;
@@ -40,7 +40,7 @@ struct RetiredSlot {
     sweeps_left: u8,
 }
 
-/// Keeps this director's list of backends in step with those of the others.
+/// Keeps this proxy's list of backends in step with those of the others.
 #[derive(Debug)]
 pub(crate) struct BackendLines {
     retired: Vec<RetiredSlot>,
@@ -49,12 +49,12 @@ pub(crate) struct BackendLines {
     saved: Option<SavedBackends>,
     /// Backends have been emptied since the remembered users were saved.
     has_emptied: bool,
-    /// When it was found that this director has missed a flush.
+    /// When it was found that this proxy has missed a flush.
     missed_flush: Option<Mono>,
 }
 
 impl BackendLines {
-    /// A director without others need not wait for anybody who knows better than its state file.
+    /// A proxy without others need not wait for anybody who knows better than its state file.
     pub fn new(has_others: bool) -> BackendLines {
         BackendLines {
             retired: Vec::new(),
@@ -84,7 +84,7 @@ impl BackendLines {
             return tier.mesh.refuse(id, &error);
         }
         // Its changes after an agreement with us are newer than our list, however long other lines are under way.
-        let issuer = origin.and_then(|origin| tier.mesh.members().get(origin.director));
+        let issuer = origin.and_then(|origin| tier.mesh.members().get(origin.proxy));
         let agreed = issuer.map_or(0, |member| member.agreed);
         let line = HostLine::from(host);
         let sender = tier.mesh.member_at(id);
@@ -92,8 +92,8 @@ impl BackendLines {
         match self.merge(&line, agreed, tier) {
             // A command that changes nothing goes round too. Else the issuer's left would get only the copy that travels
             // against the SYNCs, and that may arrive behind the next command, and undo it.
-            Some(Merged::Unchanged) if is_later => tier.announce_backend(host.ip, origin, sender),
-            merged => pass_on(merged, host.ip, origin, sender, tier),
+            Some(Merged::Unchanged) if is_later => tier.announce_backend(host.id, origin, sender),
+            merged => pass_on(merged, host.id, origin, sender, tier),
         }
     }
 
@@ -101,26 +101,26 @@ impl BackendLines {
     /// is ours. Returns false if the backend is unknown.
     pub fn drop_backend(
         &mut self,
-        ip: BackendId,
+        id: BackendId,
         fate: Fate,
         origin: Option<Origin>,
         sender: Option<MemberId>,
         tier: &mut TierState,
     ) -> bool {
-        let Some(ordered) = tier.backends().find(ip).map(|backend| backend.ordered) else {
+        let Some(ordered) = tier.backends().find(id).map(|backend| backend.ordered) else {
             return false;
         };
-        let order = match fate {
-            Fate::Removed => Order::HostRemove(ip),
-            Fate::Emptied => Order::HostFlush(ip),
+        let broadcast = match fate {
+            Fate::Removed => Broadcast::HostRemove(id),
+            Fate::Emptied => Broadcast::HostFlush(id),
         };
-        tier.mesh.forward(order, origin, sender);
-        self.forget(ip, fate, tier);
+        tier.mesh.forward(broadcast, origin, sender);
+        self.forget(id, fate, tier);
         let now = tier.now().wall;
         let backends = tier.builder.change_backends();
         match fate {
-            Fate::Removed => backends.note_removal(ip, now.max(Wall(ordered.0 + 1)), now),
-            Fate::Emptied => backends.stamp_emptied(ip, now),
+            Fate::Removed => backends.note_removal(id, now.max(Wall(ordered.0 + 1)), now),
+            Fate::Emptied => backends.stamp_emptied(id, now),
         }
         tier.sync_ring();
         true
@@ -130,13 +130,13 @@ impl BackendLines {
     /// matter then.
     pub fn drop_by_command(
         &mut self,
-        ip: BackendId,
+        backend: BackendId,
         fate: Fate,
         tier: &mut TierState,
-    ) -> Result<(), OrderError> {
-        match self.drop_backend(ip, fate, None, None, tier) {
+    ) -> Result<(), CommandError> {
+        match self.drop_backend(backend, fate, None, None, tier) {
             true => Ok(()),
-            false => Err(BackendError::Unknown(ip).into()),
+            false => Err(BackendError::Unknown(backend).into()),
         }
     }
 
@@ -153,20 +153,20 @@ impl BackendLines {
             .map(|shard| table.with(shard, |shard| count(shard.users_per_backend())))
             .sum();
         tier.mesh.log(Event::Ordered(Change::AllForgotten(users)));
-        let all: Vec<BackendId> = tier.backends().iter().map(|backend| backend.ip).collect();
+        let all: Vec<BackendId> = tier.backends().iter().map(|backend| backend.id).collect();
         tier.begin_batch();
-        for ip in all {
-            self.drop_backend(ip, Fate::Emptied, None, None, tier);
+        for id in all {
+            self.drop_backend(id, Fate::Emptied, None, None, tier);
         }
         tier.end_batch();
     }
 
     /// Forgets the users of a backend and perhaps the backend itself, here only.
-    fn forget(&mut self, ip: BackendId, fate: Fate, tier: &mut TierState) {
+    fn forget(&mut self, id: BackendId, fate: Fate, tier: &mut TierState) {
         let backends = tier.builder.change_backends();
         let slot = match fate {
-            Fate::Removed => backends.remove(ip).map(|backend| backend.slot),
-            Fate::Emptied => backends.drop_users(ip),
+            Fate::Removed => backends.remove(id).map(|backend| backend.slot),
+            Fate::Emptied => backends.drop_users(id),
         };
         match slot {
             Ok(slot) => self.retire(slot, tier),
@@ -253,12 +253,12 @@ impl BackendLines {
     /// A line was followed. Notes when its command was given.
     fn stamp(&mut self, line: &HostLine<'_>, has_changed: bool, agreed: u64, tier: &mut TierState) {
         let now = tier.now();
-        // A director that has begun alone serves, but others may remember later commands and moves.
+        // A proxy that has begun alone serves, but others may remember later commands and moves.
         let knows_a_ring = tier.is_handshaked() && !tier.mesh.standing().recalls(now.mono);
-        let Some((stamps, known)) = line.stamps.zip(tier.backends().find(line.ip)) else {
-            // A director that knows no stamps has changed it a moment ago, or brings its settings.
+        let Some((stamps, known)) = line.stamps.zip(tier.backends().find(line.id)) else {
+            // A proxy that knows no stamps has changed it a moment ago, or brings its settings.
             if has_changed && tier.is_handshaked() {
-                tier.builder.change_backends().stamp(line.ip, now.wall);
+                tier.builder.change_backends().stamp(line.id, now.wall);
             }
             return;
         };
@@ -269,9 +269,9 @@ impl BackendLines {
         }
         if let Some(new) =
             tier.backends()
-                .new_stamps(line.ip, stamps, !knows_a_ring && agreed == SURE)
+                .new_stamps(line.id, stamps, !knows_a_ring && agreed == SURE)
         {
-            tier.builder.change_backends().set_stamps(line.ip, new);
+            tier.builder.change_backends().set_stamps(line.id, new);
             tier.mark_stale();
         }
     }
@@ -280,38 +280,44 @@ impl BackendLines {
 /// Tells the others what has come of a line about a backend.
 fn pass_on(
     merged: Option<Merged>,
-    ip: BackendId,
+    backend: BackendId,
     origin: Option<Origin>,
     sender: Option<MemberId>,
     tier: &mut TierState,
 ) {
     match merged {
         None | Some(Merged::Unchanged) => {}
-        Some(Merged::Older) => contradict(ip, tier),
+        Some(Merged::Older) => contradict(backend, tier),
         Some(Merged::Changed { announcer, .. }) => {
             match announcer {
-                Announcer::Origin => tier.announce_backend(ip, origin, sender),
-                Announcer::Ourselves => tier.announce_backend(ip, None, None),
+                Announcer::Origin => tier.announce_backend(backend, origin, sender),
+                Announcer::Ourselves => tier.announce_backend(backend, None, None),
             }
             tier.sync_ring();
         }
     }
 }
 
-/// A director has sent an outdated state of this backend. Sends the present one to all.
-fn contradict(ip: BackendId, tier: &mut TierState) {
-    if tier.backends().find(ip).is_some() {
-        tier.announce_backend(ip, None, None);
-    } else if let Some(when) = tier.backends().gone_since(ip) {
-        announce_gone(ip, when, None, tier);
+/// A proxy has sent an outdated state of this backend. Sends the present one to all.
+fn contradict(backend: BackendId, tier: &mut TierState) {
+    if tier.backends().find(backend).is_some() {
+        tier.announce_backend(backend, None, None);
+    } else if let Some(when) = tier.backends().gone_since(backend) {
+        announce_gone(backend, when, None, tier);
     }
 }
 
-fn announce_gone(ip: BackendId, when: Wall, except: Option<MemberId>, tier: &mut TierState) {
+fn announce_gone(backend: BackendId, when: Wall, except: Option<MemberId>, tier: &mut TierState) {
     let mesh = &mut tier.mesh;
-    mesh.broadcast(&Command::HostGone { ip, when: when.0 }, except);
-    // Older directors know no such line, and no later command either.
-    let removal = Command::Order(mesh.own_origin(), Order::HostRemove(ip));
+    mesh.broadcast(
+        &Command::BackendGone {
+            backend,
+            when: when.0,
+        },
+        except,
+    );
+    // Older proxies know no such line, and no later command either.
+    let removal = Command::Broadcast(mesh.own_origin(), Broadcast::HostRemove(backend));
     mesh.multicast(&removal, |peer| {
         peer.version.homing < HOMING_STAMPS && peer.is_other_than(except)
     });

@@ -12,7 +12,7 @@ use crate::ring::tier::TierState;
 use crate::state::SavedBackend;
 use homing_wire::identity::BackendId;
 
-/// After this long two directors that have met have told each other all users.
+/// After this long two proxies that have met have told each other all users.
 const MEETING: Duration = Duration::from_secs(10);
 
 impl BackendLines {
@@ -26,7 +26,7 @@ impl BackendLines {
         self.saved.is_some()
     }
 
-    /// The director's backends are these saved ones. `gone` had been removed.
+    /// The proxy's backends are these saved ones. `gone` had been removed.
     pub fn remember(
         &mut self,
         mut backends: Vec<SavedBackend>,
@@ -40,7 +40,7 @@ impl BackendLines {
         // the ring is told.
         for backend in &mut backends {
             backend.stamps.ordered = backend.stamps.ordered.min(tier.now().wall.0);
-            tier.builder.mark_backends().mark_ordered(backend.ip, true);
+            tier.builder.mark_backends().mark_ordered(backend.id, true);
         }
         self.saved = Some(SavedBackends {
             backends,
@@ -49,7 +49,7 @@ impl BackendLines {
         });
     }
 
-    /// This director joins its ring again. Its backends count as saved ones from now on.
+    /// This proxy joins its ring again. Its backends count as saved ones from now on.
     pub fn begin_rejoining(&mut self, tier: &mut TierState) {
         self.recall = Recall::NotYet;
         self.missed_flush = None;
@@ -57,7 +57,7 @@ impl BackendLines {
         self.remember(as_saved(tier.backends()), gone, tier);
     }
 
-    /// A director of a complete ring sends its backends. `has_stamps`: with the times of their commands.
+    /// A proxy of a complete ring sends its backends. `has_stamps`: with the times of their commands.
     pub fn ring_found(&mut self, has_stamps: bool) {
         self.recall = Recall::Never;
         match &mut self.saved {
@@ -66,7 +66,7 @@ impl BackendLines {
         }
     }
 
-    /// Nobody was found. What was saved counts, until another director brings something later.
+    /// Nobody was found. What was saved counts, until another proxy brings something later.
     pub fn begin_alone(&self, tier: &mut TierState) {
         if self.recall == Recall::NotYet && self.saved.is_some() {
             let until = tier.now().mono + tier.user_expiry();
@@ -74,7 +74,7 @@ impl BackendLines {
         }
     }
 
-    /// The ring is synced, or this director is alone. No change of a backend is on its way any more.
+    /// The ring is synced, or this proxy is alone. No change of a backend is on its way any more.
     pub fn ring_synced(&mut self, tier: &mut TierState) {
         if self.recall == Recall::NotYet {
             self.recall = Recall::Now;
@@ -82,7 +82,7 @@ impl BackendLines {
         tier.builder.mark_backends().all_synced();
     }
 
-    /// Tells a new ring of backends as they were saved, where directors that had only their settings have changed them.
+    /// Tells a new ring of backends as they were saved, where proxies that had only their settings have changed them.
     pub fn restore_saved(&mut self, tier: &mut TierState) {
         let Some(saved) = self
             .saved
@@ -97,7 +97,7 @@ impl BackendLines {
             saved
                 .backends
                 .iter()
-                .all(|backend| tier.may_change(backend.ip))
+                .all(|backend| tier.may_change(backend.id))
         };
         let Some(saved) = self.saved.take_if(may_change) else {
             return;
@@ -108,16 +108,16 @@ impl BackendLines {
         }
         for backend in saved.backends {
             if let Some(Merged::Changed { .. }) = self.merge(&backend.as_line(), SURE, tier) {
-                tier.announce_backend(backend.ip, None, None);
+                tier.announce_backend(backend.id, None, None);
                 tier.sync_ring();
             }
         }
-        for (ip, _) in saved.gone {
-            self.drop_backend(ip, Fate::Removed, None, None, tier);
+        for (id, _) in saved.gone {
+            self.drop_backend(id, Fate::Removed, None, None, tier);
         }
     }
 
-    /// Forgets the users that are remembered from before their backend was emptied. If this director has missed that,
+    /// Forgets the users that are remembered from before their backend was emptied. If this proxy has missed that,
     /// others first say where they are now: sessions here that are elsewhere then end.
     pub fn forget_emptied<T: Table>(&mut self, tier: &mut TierState, table: &mut T) {
         let has_met =

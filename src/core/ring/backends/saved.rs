@@ -1,4 +1,4 @@
-//! What a director remembers of its backends from before a restart, and which of that still counts.
+//! What a proxy remembers of its backends from before a restart, and which of that still counts.
 
 use crate::Wall;
 use crate::backends::{Backends, GONE_SECS};
@@ -33,8 +33,8 @@ impl SavedBackends {
         let has_met_ring = self.has_met_ring;
         self.backends
             .retain(|saved| is_later(list, saved, has_met_ring, now));
-        self.gone.retain(|&(ip, when)| {
-            let known = list.find(ip);
+        self.gone.retain(|&(backend, when)| {
+            let known = list.find(backend);
             known.is_some_and(|known| {
                 known.ordered < when || (known.ordered == when && !has_met_ring)
             })
@@ -45,10 +45,10 @@ impl SavedBackends {
 /// The backends as the state file would have them.
 pub(super) fn as_saved(backends: &Backends) -> Vec<SavedBackend> {
     let saved = backends.iter().map(|backend| SavedBackend {
-        ip: backend.ip,
+        id: backend.id,
         name: backend.name.clone(),
         tag: backends.tag_name(backend.tag).to_vec(),
-        vhosts: backend.vhosts,
+        weight: backend.weight,
         down: backend.down,
         mark: None,
         last_updown_change: backend.last_updown_change,
@@ -67,7 +67,7 @@ fn is_later(list: &Backends, saved: &SavedBackend, has_met_ring: bool, now: Wall
     if list.is_as_told(&saved.as_line()) {
         return false;
     }
-    match (list.find(saved.ip), list.gone_since(saved.ip)) {
+    match (list.find(saved.id), list.gone_since(saved.id)) {
         (Some(known), _) => known.ordered < ordered || (known.ordered == ordered && !has_met_ring),
         (None, Some(gone)) => gone < ordered,
         // A complete ring that does not remember its removal has never known it, or not for long.

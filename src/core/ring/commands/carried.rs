@@ -1,4 +1,4 @@
-//! Commands that wait during an upgrade (docs/protocol/takeover.md).
+//! Commands that wait during an upgrade (docs/protocol/upgrade.md).
 //!
 //! The old process sets moves, flushes and graceful kicks aside, so that none begins a move which the new process would
 //! not know of. The new process resumes them, or the old one does if the upgrade fails. Each keeps its ticket, and is
@@ -10,7 +10,7 @@ use crate::ring::driver::Table;
 use crate::ring::tier::TierState;
 use crate::ring::timers::Timer;
 use crate::{Mono, UserHash};
-use homing_wire::carry_over::{GracefulAction, WaitingCommand};
+use homing_wire::upgrade_state::{GracefulAction, WaitingCommand};
 
 /// How often it is checked whether the commands can be resumed.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -69,7 +69,7 @@ impl CarriedCommands {
             return None;
         }
         let now = tier.now().mono;
-        // A user seems quiet until the old process has listed its sessions, and the other directors can be asked.
+        // A user seems quiet until the old process has listed its sessions, and the other proxies can be asked.
         let is_ready = tier.is_handshaked() && tier.ring_state().synced && table.knows_all_tasks();
         let is_overdue = |command: &WaitingCommand| {
             now >= (self.since + PATIENCE).max(Mono(command.until.unwrap_or(0)))

@@ -9,7 +9,9 @@ use super::mover::{Mover, SHARDS_PER_TURN};
 use super::replies::Replies;
 use super::waitlist::Waitlist;
 use crate::ring::backends::{BackendLines, Fate};
-use crate::ring::driver::{Event, Kick, NOWHERE, OrderError, RequestError, Staying, Table, Ticket};
+use crate::ring::driver::{
+    CommandError, Event, Kick, NOWHERE, RequestError, Staying, Table, Ticket,
+};
 use crate::ring::mesh::Mesh;
 use crate::ring::moves::leaving::{hashed_backend, still_on, users_of};
 use crate::ring::tier::questions::{Plan, QuietPurpose};
@@ -17,9 +19,9 @@ use crate::ring::tier::{TierState, takes_users};
 use crate::ring::timers::Timer;
 use crate::users::{Entry, SHARDS};
 use crate::{Mono, UserHash, UserKey};
-use homing_wire::carry_over::{GracefulAction, WaitingCommand};
 use homing_wire::identity::BackendId;
-use homing_wire::ring::{Hash, Order, Task};
+use homing_wire::ring::{Broadcast, Hash, Task};
+use homing_wire::upgrade_state::{GracefulAction, WaitingCommand};
 
 /// Most flushes at a time. An operator runs one, and each holds the users of a shard.
 const MAX_FLUSHES: usize = 16;
@@ -30,14 +32,14 @@ const MAX_STRANDED: usize = 10_000;
 
 /// A user who is being confirmed on a backend that is emptied is looked at again after this long.
 const CONFIRMING: Duration = Duration::from_millis(500);
-/// The wait for what other directors may still say of users, if a SYNC of ours is lost.
+/// The wait for what other proxies may still say of users, if a SYNC of ours is lost.
 const HEARD_ALL: Duration = Duration::from_secs(5);
 /// Users who had something under way are looked at again after this long.
 const QUIET_PAUSE: Duration = Duration::from_secs(1);
 
 /// What a flush is asked to do.
 #[derive(Debug)]
-pub(crate) struct FlushOrder {
+pub(crate) struct FlushCommand {
     pub ticket: Ticket,
     /// A backend that is not there has no users.
     pub backends: Vec<BackendId>,
@@ -55,14 +57,14 @@ impl Flushes {
     /// Begins a flush. Its first step comes at the end of the input. `set_aside`: how many an upgrade has interrupted.
     pub fn begin(
         &mut self,
-        order: FlushOrder,
+        command: FlushCommand,
         set_aside: usize,
         mesh: &mut Mesh,
     ) -> Result<(), RequestError> {
         if self.0.len() + set_aside >= MAX_FLUSHES {
             return Err(RequestError::Busy);
         }
-        self.0.push(BackendFlush::new(order, mesh.now().mono));
+        self.0.push(BackendFlush::new(command, mesh.now().mono));
         // A graceful one may begin behind the turn of this input.
         self.wake(mesh);
         Ok(())
@@ -150,7 +152,7 @@ impl Flushes {
             // They would wait for as long as the partition lasts.
             if tier.leases.is_fenced(&tier.mesh) {
                 let tickets = self.0.drain(..).map(|flush| flush.ticket);
-                replies.fail_all(tickets, OrderError::NoMajority, &mut tier.mesh);
+                replies.fail_all(tickets, CommandError::NoMajority, &mut tier.mesh);
             }
             return;
         }
@@ -182,7 +184,7 @@ struct Findings {
     is_occupied: bool,
     /// Somebody is being confirmed there.
     is_confirming: bool,
-    /// The backend was looked at after all directors had learnt that it must be empty.
+    /// The backend was looked at after all proxies had learnt that it must be empty.
     is_checked: bool,
 }
 
@@ -222,14 +224,14 @@ struct BackendFlush {
 }
 
 impl BackendFlush {
-    fn new(order: FlushOrder, now: Mono) -> BackendFlush {
+    fn new(command: FlushCommand, now: Mono) -> BackendFlush {
         BackendFlush {
-            ticket: order.ticket,
-            backend_count: order.backends.len(),
-            backends: order.backends.into(),
-            max_moves: order.max_moves.max(1),
+            ticket: command.ticket,
+            backend_count: command.backends.len(),
+            backends: command.backends.into(),
+            max_moves: command.max_moves.max(1),
             begun: now,
-            until: order.until,
+            until: command.until,
             changes_before: 0,
             shard: 0,
             found: Vec::new(),
@@ -263,10 +265,10 @@ impl BackendFlush {
         mesh.log(Event::ResetOver(self.moved, self.backend_count, took));
         let result = match (self.staying, self.staying_task) {
             (0, _) => Ok(()),
-            (count, Some(task)) => Err(OrderError::Stays(Box::new(Staying { count, task }))),
-            (_, None) => Err(OrderError::TasksUnknown),
+            (count, Some(task)) => Err(CommandError::Stays(Box::new(Staying { count, task }))),
+            (_, None) => Err(CommandError::TasksUnknown),
         };
-        replies.send(self.ticket, result.map_err(RequestError::Order), mesh);
+        replies.send(self.ticket, result.map_err(RequestError::Command), mesh);
     }
 
     /// Looks through at most `shards`. Returns whether the flush is over.
@@ -320,11 +322,11 @@ impl BackendFlush {
     /// Flushes the backends that are down before the current one, so that their users do not wait for a delivery there.
     /// The current backend begins again afterwards. Nothing changes if its moves wait for no task.
     fn put_down_backends_first<T: Table>(&mut self, mover: &mut Mover<'_, T>) {
-        let is_up = |ip: &BackendId| {
+        let is_up = |id: &BackendId| {
             mover
                 .tier
                 .backends()
-                .find(*ip)
+                .find(*id)
                 .is_none_or(|backend| !backend.down)
         };
         let Some(&backend) = self.backends.front() else {
@@ -556,10 +558,10 @@ impl BackendFlush {
     }
 }
 
-/// Ends all sessions of a user hash, at all directors.
+/// Ends all sessions of a user hash, at all proxies.
 fn kick_everywhere(user: UserHash, tier: &mut TierState) {
     if let Some(hash) = Hash::new(user.0) {
-        tier.mesh.issue(Order::UserKickHash {
+        tier.mesh.issue(Broadcast::UserKickHash {
             hash,
             except: NOWHERE,
         });

@@ -1,16 +1,16 @@
-//! Graceful commands (docs/protocol/ring.md, between Homing directors). A user's sessions end together when all of them
+//! Graceful commands (docs/protocol/ring.md, between Homing proxies). A user's sessions end together when all of them
 //! are silent, or when the command's time is nearly over. Until then the user stays, and new logins go there too.
 
 use std::time::Duration;
 
 use super::grace::GracePeriod;
-use crate::ring::driver::{Gently, Order, Request, Ticket};
+use crate::ring::driver::{Graceful, Request, Ticket, TierCommand};
 use crate::{Mono, UserHash};
-use homing_wire::carry_over::{GracefulAction, WaitingCommand};
+use homing_wire::upgrade_state::{GracefulAction, WaitingCommand};
 
 /// How often the users who wait are checked for silence.
 const PAUSE: Duration = Duration::from_secs(1);
-/// How long a command waits until it is known whether all directors understand QUIET.
+/// How long a command waits until it is known whether all proxies understand QUIET.
 const PROOF_LIMIT: Duration = Duration::from_secs(10);
 
 /// A graceful command about one user.
@@ -25,12 +25,12 @@ pub(crate) struct GracefulCommand {
 impl GracefulCommand {
     /// The command as an upgrade carries it over. `None`: no section can carry this kind.
     fn carried(&self) -> Option<WaitingCommand> {
-        let (Request::Order(order) | Request::KickNoWait(order)) = &self.request else {
+        let (Request::Command(command) | Request::KickNoWait(command)) = &self.request else {
             return None;
         };
-        let action = match order {
-            Order::Move(user, backend) => GracefulAction::Move(user.0, *backend),
-            Order::KickUser(name) => GracefulAction::Kick(self.user.0, name.clone()),
+        let action = match command {
+            TierCommand::Move(user, backend) => GracefulAction::Move(user.0, *backend),
+            TierCommand::KickUser(name) => GracefulAction::Kick(self.user.0, name.clone()),
             _ => return None,
         };
         Some(WaitingCommand {
@@ -46,11 +46,11 @@ impl GracefulCommand {
 #[derive(Debug)]
 struct Unproven {
     ticket: Ticket,
-    command: Gently,
+    command: Graceful,
     until: Mono,
 }
 
-/// The graceful commands that wait at this director.
+/// The graceful commands that wait at this proxy.
 #[derive(Debug, Default)]
 pub(crate) struct GracefulCommands {
     unproven: Vec<Unproven>,
@@ -71,7 +71,7 @@ impl GracefulCommands {
         unproven.chain(waiting).chain(check).min()
     }
 
-    pub fn add_unproven(&mut self, ticket: Ticket, command: &Gently, now: Mono) {
+    pub fn add_unproven(&mut self, ticket: Ticket, command: &Graceful, now: Mono) {
         self.unproven.push(Unproven {
             ticket,
             command: command.clone(),
@@ -84,7 +84,7 @@ impl GracefulCommands {
     }
 
     /// Takes all commands that are not accepted yet.
-    pub fn take_unproven(&mut self) -> Vec<(Ticket, Gently)> {
+    pub fn take_unproven(&mut self) -> Vec<(Ticket, Graceful)> {
         let all = self.unproven.drain(..);
         all.map(|unproven| (unproven.ticket, unproven.command))
             .collect()

@@ -12,7 +12,7 @@
 //! | `flushes` | all users of a backend move |
 //! | `mover` | how flushes and drains move a user |
 //! | `carried` | commands that an upgrade interrupts |
-//! | `audit` | who has commanded what, for the logs of all directors |
+//! | `audit` | who has commanded what, for the logs of all proxies |
 
 pub(crate) mod audit;
 mod carried;
@@ -27,7 +27,7 @@ mod task_waits;
 mod waitlist;
 
 pub(crate) use carried::CarriedCommands;
-pub(crate) use flushes::{FlushOrder, Flushes};
+pub(crate) use flushes::{FlushCommand, Flushes};
 pub(crate) use grace::Backlog;
 pub use grace::GracePeriod;
 pub(crate) use graceful::{GracefulCommand, GracefulCommands};

@@ -29,7 +29,7 @@ pub(crate) struct Mover<'a, T> {
 }
 
 impl<T: Table> Mover<'_, T> {
-    /// Whether fewer than `most` users are moving, those of other commands and directors included.
+    /// Whether fewer than `most` users are moving, those of other commands and proxies included.
     pub fn has_room(&self, most: usize) -> bool {
         self.moves.running().moving() < most
     }
@@ -77,7 +77,7 @@ impl<T: Table> Mover<'_, T> {
         }
     }
 
-    /// Has the other directors asked whether a user is quiet, if it is quiet here.
+    /// Has the other proxies asked whether a user is quiet, if it is quiet here.
     pub fn propose(
         &mut self,
         key: UserKey,

@@ -154,12 +154,12 @@ impl CommandQueue {
 /// Whether a command that needs a synced ring may run. A change of a backend need not wait until all know of the changes
 /// of other backends that were commanded here.
 fn may_run(request: &Request, tier: &TierState) -> bool {
-    let Some(ip) = request.changes_backend() else {
+    let Some(id) = request.changes_backend() else {
         return tier.is_synced();
     };
     let is_free = tier
         .backends()
-        .find(ip)
+        .find(id)
         .is_none_or(|backend| !backend.desynced);
-    (tier.is_synced() || tier.rounds.is_for_commands() && is_free) && tier.may_change(ip)
+    (tier.is_synced() || tier.rounds.is_for_commands() && is_free) && tier.may_change(id)
 }

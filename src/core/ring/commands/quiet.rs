@@ -1,6 +1,6 @@
-//! QUIET: which users are quiet at all proxies (docs/protocol/ring.md, between Homing directors).
+//! QUIET: which users are quiet at all proxies (docs/protocol/ring.md, between Homing proxies).
 //!
-//! A question goes round the ring: which of these users pass a [`QuietTest`]? Each director leaves out those who fail it
+//! A question goes round the ring: which of these users pass a [`QuietTest`]? Each proxy leaves out those who fail it
 //! there. The command goes on for those whom the question still names when it is home.
 
 use super::grace::GracePeriod;
@@ -27,9 +27,9 @@ pub(crate) struct QuietLine {
 /// What has come of a question of ours.
 #[derive(Debug)]
 pub(crate) enum QuietAnswer {
-    /// All directors were asked, and these users are quiet at the others.
+    /// All proxies were asked, and these users are quiet at the others.
     Quiet(Vec<Proposal>),
-    /// This director does not know the question.
+    /// This proxy does not know the question.
     NotAsked(MemberId),
 }
 
@@ -135,7 +135,7 @@ impl QuietQuestions {
     }
 
     /// Sends the next question unless one is under way. `must_ask`: even without users. Returns the answer if it is there
-    /// at once, as it is without other directors.
+    /// at once, as it is without other proxies.
     pub fn ask<T: Table>(
         &mut self,
         must_ask: bool,
@@ -182,9 +182,9 @@ impl QuietQuestions {
             return self.not_asked(line.asker, line.number, peer.member?, tier, table);
         }
         let question = Command::Quiet {
-            director: line.asker,
+            proxy: line.asker,
             number: line.number,
-            // An older director knows only QUIET, and has its own test for that.
+            // An older proxy knows only QUIET, and has its own test for that.
             test: match peer.takes(0, line.test.level()) {
                 true => line.test,
                 false => QuietTest::Silence,
@@ -210,7 +210,7 @@ impl QuietQuestions {
             let question = tier.questions.quiet.close(line.number)?;
             return Some(self.is_home(question.subject, &line.users, tier, table));
         }
-        // A question of a director that has gone ends here the second time.
+        // A question of a proxy that has gone ends here the second time.
         if !tier
             .mesh
             .members_mut()
@@ -224,7 +224,7 @@ impl QuietQuestions {
         self.pass_on(line, tier, table)
     }
 
-    /// Our question has been at all directors. `quiet`: the users whom none has left out.
+    /// Our question has been at all proxies. `quiet`: the users whom none has left out.
     fn is_home<T: Table>(
         &mut self,
         about: Vec<Proposal>,
@@ -246,7 +246,7 @@ impl QuietQuestions {
         QuietAnswer::Quiet(passed)
     }
 
-    /// Director `by` does not know a question. That goes back from left to left. Returns the answer if it is ours.
+    /// Proxy `by` does not know a question. That goes back from left to left. Returns the answer if it is ours.
     pub fn not_asked<T: Table>(
         &self,
         asker: MemberId,
@@ -257,7 +257,7 @@ impl QuietQuestions {
     ) -> Option<QuietAnswer> {
         if asker != tier.mesh.me() {
             let line = Command::NotAsked {
-                director: asker,
+                proxy: asker,
                 number,
                 by,
             };

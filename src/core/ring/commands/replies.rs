@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::ip_text::ip_text;
 use crate::ring::driver::{Event, Output, RequestError, Ticket};
 use crate::ring::mesh::Mesh;
-use homing_wire::carry_over::{GracefulAction, WaitingCommand};
+use homing_wire::upgrade_state::{GracefulAction, WaitingCommand};
 
 /// Answers commands. The log gets the result of those that an upgrade has interrupted, since their operators may have gone.
 #[derive(Debug, Default)]

@@ -16,9 +16,9 @@ use crate::ring::tier::TierState;
 use crate::ring::tier::questions::{MayMoveSubject, Plan, SingleMove};
 use crate::ring::timers::Timer;
 use crate::{Mono, TagId, UserHash, UserKey};
-use homing_wire::carry_over::{GracefulAction, WaitingCommand};
 use homing_wire::identity::BackendId;
 use homing_wire::ring::{Command, HOMING_TASKS, Hash, MayMove, Task};
+use homing_wire::upgrade_state::{GracefulAction, WaitingCommand};
 
 /// A user is waited for as long as `move_timeout`, and at most this long: operators' tools wait 70 s for a reply.
 const LONGEST_WAIT: Duration = Duration::from_mins(1);
@@ -30,7 +30,7 @@ pub(crate) fn longest_wait(limits: &Limits) -> Duration {
     limits.move_limit.min(LONGEST_WAIT)
 }
 
-/// The planned moves of this director that wait.
+/// The planned moves of this proxy that wait.
 #[derive(Debug, Default)]
 pub(crate) struct TaskWaits {
     /// A proxy of the ring serves tasks, or has since this process began.

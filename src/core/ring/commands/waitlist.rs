@@ -105,7 +105,7 @@ impl Waitlist {
         }
     }
 
-    /// The user's last question was lost, or a director could not know. More questions would only hold up its mail.
+    /// The user's last question was lost, or a proxy could not know. More questions would only hold up its mail.
     fn stay_unexplained(&mut self, key: UserKey, now: Mono) {
         self.staying.push_back((now, key));
         self.unexplained += 1;

@@ -41,7 +41,7 @@ impl Ring {
         }
     }
 
-    /// All directors agree, or there are no others. Commands that wait to run do so at the end of the input.
+    /// All proxies agree, or there are no others. Commands that wait to run do so at the end of the input.
     pub(super) fn become_synced<T: Table>(&mut self, table: &T) {
         let tier = &mut self.tier;
         let was_synced = tier.is_synced();
@@ -61,7 +61,7 @@ impl Ring {
         }
     }
 
-    /// A roll call of ours has passed all directors that it could reach. The lease comes first: the others go by it.
+    /// A roll call of ours has passed all proxies that it could reach. The lease comes first: the others go by it.
     pub(super) fn roll_call_is_home<T: Table>(&mut self, call: RollCall, table: &mut T) {
         let tier = &mut self.tier;
         // A lease must not prolong sessions that a record of the same read has outdated.

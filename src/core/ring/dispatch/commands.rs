@@ -4,17 +4,17 @@ use crate::backends::{BackendError, NewBackend};
 use crate::ring::Ring;
 use crate::ring::backends::Fate;
 use crate::ring::backends::commands::{SetWeight, add_named, discover, set_down, set_weight};
-use crate::ring::commands::{Admission, FlushOrder};
+use crate::ring::commands::{Admission, FlushCommand};
 use crate::ring::drains;
 use crate::ring::driver::{
-    Asker, Change, Event, Kick, Order, OrderError, Request, RequestError, Table, Ticket,
+    Asker, Change, CommandError, Event, Kick, Request, RequestError, Table, Ticket, TierCommand,
 };
 use crate::ring::moves::UserMoves;
 use crate::ring::records::home_sync;
 use crate::ring::tier::questions::SingleMove;
 use crate::{Mono, UserHash};
 use homing_wire::identity::BackendId;
-use homing_wire::ring::{Command, Hash, MemberId, Order as FloodedLine};
+use homing_wire::ring::{Broadcast as FloodedLine, Command, Hash, MemberId};
 
 impl Ring {
     /// A new command. It runs now, or waits in the queue.
@@ -48,22 +48,22 @@ impl Ring {
 
     /// Carries a command out, or hands it to the part that answers it later.
     pub(super) fn run<T: Table>(&mut self, ticket: Ticket, request: &Request, table: &mut T) {
-        if let Request::Order(order) | Request::KickNoWait(order) = request
-            && let Some(change) = self.voter_change(order)
+        if let Request::Command(tier_command) | Request::KickNoWait(tier_command) = request
+            && let Some(change) = self.voter_change(tier_command)
         {
             let begun = self.ballots.order(ticket, change, &self.tier);
-            return self.answer_if_failed(ticket, begun.map_err(RequestError::Order));
+            return self.answer_if_failed(ticket, begun.map_err(RequestError::Command));
         }
         let begun = match request {
-            &Request::Order(Order::Move(user, to)) if self.move_waits(user, to, table) => {
+            &Request::Command(TierCommand::Move(user, to)) if self.move_waits(user, to, table) => {
                 self.plan_move(SingleMove { ticket, user, to })
             }
-            Request::Order(order) | Request::KickNoWait(order) => {
-                let result = self.carry_out(order, ticket.asker(), table);
+            Request::Command(tier_command) | Request::KickNoWait(tier_command) => {
+                let result = self.carry_out(tier_command, ticket.asker(), table);
                 return self.answer_when_synced(
                     ticket,
                     request,
-                    result.map_err(RequestError::Order),
+                    result.map_err(RequestError::Command),
                 );
             }
             Request::ForgetAll => {
@@ -82,8 +82,8 @@ impl Ring {
                 self.locators.resolved(resolved, self.tier.now().mono);
                 return self.answer(ticket, Ok(()));
             }
-            Request::ResetUsers { host, max } => self.begin_flush(ticket, *host, *max, None),
-            Request::Gently(command) => self.begin_graceful(ticket, command, table),
+            Request::ResetUsers { backend, max } => self.begin_flush(ticket, *backend, *max, None),
+            Request::Graceful(command) => self.begin_graceful(ticket, command, table),
             Request::Failback(tag) => {
                 self.failovers
                     .fail_back(ticket, tag, &mut self.records, &mut self.tier)
@@ -114,7 +114,7 @@ impl Ring {
         }
     }
 
-    /// Answers a command that has run, now or when all directors know what it has changed.
+    /// Answers a command that has run, now or when all proxies know what it has changed.
     pub(super) fn answer_when_synced(
         &mut self,
         ticket: Ticket,
@@ -137,101 +137,112 @@ impl Ring {
     ) -> Result<(), RequestError> {
         let known = self.tier.backends();
         let backends = match backend {
-            Some(ip) if known.find(ip).is_none() => {
-                return Err(OrderError::from(BackendError::Unknown(ip)).into());
+            Some(id) if known.find(id).is_none() => {
+                return Err(CommandError::from(BackendError::Unknown(id)).into());
             }
-            Some(ip) => vec![ip],
-            None => known.iter().map(|backend| backend.ip).collect(),
+            Some(id) => vec![id],
+            None => known.iter().map(|backend| backend.id).collect(),
         };
-        let order = FlushOrder {
+        let command = FlushCommand {
             ticket,
             backends,
             max_moves: max_moves.unwrap_or(self.tier.limits().max_parallel_moves),
             until,
         };
         self.flushes
-            .begin(order, self.carried.flushes(), &mut self.tier.mesh)
+            .begin(command, self.carried.flushes(), &mut self.tier.mesh)
     }
 
     /// Carries out a command that waits for nothing more, and tells the others.
     pub(in crate::ring) fn carry_out<T: Table>(
         &mut self,
-        order: &Order,
+        tier_command: &TierCommand,
         by: Asker,
         table: &mut T,
-    ) -> Result<(), OrderError> {
+    ) -> Result<(), CommandError> {
         let tier = &mut self.tier;
-        match order {
-            Order::SetBackend { ip, tag, vhosts } | Order::UpdateBackend { ip, tag, vhosts } => {
+        match tier_command {
+            TierCommand::SetBackend {
+                backend: ip,
+                tag,
+                weight,
+            }
+            | TierCommand::UpdateBackend {
+                backend: ip,
+                tag,
+                weight,
+            } => {
                 let command = SetWeight {
-                    ip: *ip,
+                    backend: *ip,
                     name: None,
                     tag: tag.as_deref(),
-                    vhosts: *vhosts,
-                    may_add: matches!(order, Order::SetBackend { .. }),
+                    weight: *weight,
+                    may_add: matches!(tier_command, TierCommand::SetBackend { .. }),
                     by,
                 };
                 set_weight(command, tier)
             }
-            Order::AddNamed {
-                ip,
+            TierCommand::AddNamed {
+                backend: ip,
                 name,
                 tag,
-                vhosts,
+                weight,
             } => {
                 let new = NewBackend {
-                    ip: *ip,
+                    id: *ip,
                     name: Some(name),
                     tag,
-                    vhosts: *vhosts,
+                    weight: *weight,
                 };
                 add_named(new, tier)
             }
-            Order::SetNamed { name, tag, vhosts } => {
+            TierCommand::SetNamed { name, tag, weight } => {
                 let command = SetWeight {
-                    ip: BackendId::of_name(name),
+                    backend: BackendId::of_name(name),
                     name: Some(name),
                     tag: tag.as_deref(),
-                    vhosts: *vhosts,
+                    weight: *weight,
                     may_add: true,
                     by,
                 };
                 set_weight(command, tier)
             }
-            Order::Discover { names, tag } => {
+            TierCommand::Discover { names, tag } => {
                 discover(names, tag, tier);
                 Ok(())
             }
-            Order::Up(ip) => set_down(*ip, false, by, tier),
-            Order::Down(ip) => set_down(*ip, true, by, tier),
-            Order::Remove(ip) => self.backend_lines.drop_by_command(*ip, Fate::Removed, tier),
-            Order::ForgetUsers(ip) => self.backend_lines.drop_by_command(*ip, Fate::Emptied, tier),
-            Order::Drain(ip, rate) => drains::commands::begin(*ip, *rate, None, by, tier),
-            Order::CancelDrain(ip) => drains::commands::cancel(*ip, by, tier),
-            Order::Move(user, to) => self.move_user(*user, *to, table),
-            Order::KickUser(name) => {
+            TierCommand::Up(ip) => set_down(*ip, false, by, tier),
+            TierCommand::Down(ip) => set_down(*ip, true, by, tier),
+            TierCommand::Remove(ip) => self.backend_lines.drop_by_command(*ip, Fate::Removed, tier),
+            TierCommand::ForgetUsers(ip) => {
+                self.backend_lines.drop_by_command(*ip, Fate::Emptied, tier)
+            }
+            TierCommand::Drain(ip, rate) => drains::commands::begin(*ip, *rate, None, by, tier),
+            TierCommand::CancelDrain(ip) => drains::commands::cancel(*ip, by, tier),
+            TierCommand::Move(user, to) => self.move_user(*user, *to, table),
+            TierCommand::KickUser(name) => {
                 self.kick(FloodedLine::UserKick(name.into()), Kick::User(name.clone()))
             }
-            Order::KickAlt(field, value) => {
+            TierCommand::KickAlt(field, value) => {
                 let line = FloodedLine::UserKickAlt {
                     field: field.into(),
                     value: value.into(),
                 };
                 self.kick(line, Kick::Alt(field.clone(), value.clone()))
             }
-            &Order::KickHash(user, except) => match Hash::new(user.0) {
+            &TierCommand::KickHash(user, except) => match Hash::new(user.0) {
                 Some(hash) => self.kick(
                     FloodedLine::UserKickHash { hash, except },
                     Kick::Hash(user, except),
                 ),
                 None => Ok(()),
             },
-            Order::AddDirector(member) => self.add_director(*member, table),
-            Order::RemoveDirector(member) => self.remove_director(*member, table),
-            Order::RemoveDirectorAt(ip) => {
+            TierCommand::AddProxy(member) => self.add_proxy(*member, table),
+            TierCommand::RemoveProxy(member) => self.remove_proxy(*member, table),
+            TierCommand::RemoveProxyAt(ip) => {
                 let mut members = tier.mesh.members().iter().map(|member| member.id);
                 let first = members.find(|member| member.released_form().ip() == *ip);
-                self.remove_director(first.ok_or(OrderError::UnknownDirector)?, table)
+                self.remove_proxy(first.ok_or(CommandError::UnknownProxy)?, table)
             }
         }
     }
@@ -241,35 +252,35 @@ impl Ring {
         user: UserHash,
         to: BackendId,
         table: &mut T,
-    ) -> Result<(), OrderError> {
+    ) -> Result<(), CommandError> {
         let (key, slot) = UserMoves::check_target(user, to, &mut self.tier, table)?;
         self.overtake(user);
         self.moves.order(key, slot, to, &mut self.tier, table)
     }
 
-    fn kick(&mut self, line: FloodedLine<'_>, kick: Kick) -> Result<(), OrderError> {
+    fn kick(&mut self, line: FloodedLine<'_>, kick: Kick) -> Result<(), CommandError> {
         if !line.fits() {
-            return Err(OrderError::TooLong);
+            return Err(CommandError::TooLong);
         }
         self.tier.mesh.issue(line);
         self.tier.begin_kick(kick);
         Ok(())
     }
 
-    fn add_director<T: Table>(&mut self, member: MemberId, table: &T) -> Result<(), OrderError> {
+    fn add_proxy<T: Table>(&mut self, member: MemberId, table: &T) -> Result<(), CommandError> {
         let tier = &mut self.tier;
         tier.mesh.check_new_member(member)?;
         if !tier.mesh.is_listed(member) {
             tier.leases.require_majority(1, None, &tier.mesh)?;
             tier.mesh
                 .add_member(member)
-                .map_err(|_| OrderError::TooManyDirectors)?;
+                .map_err(|_| CommandError::TooManyProxies)?;
             self.follow_mesh(table);
         }
         Ok(())
     }
 
-    fn remove_director<T: Table>(&mut self, member: MemberId, table: &T) -> Result<(), OrderError> {
+    fn remove_proxy<T: Table>(&mut self, member: MemberId, table: &T) -> Result<(), CommandError> {
         let tier = &mut self.tier;
         tier.leases.require_majority(0, Some(member), &tier.mesh)?;
         if member == tier.mesh.me() {
@@ -278,7 +289,7 @@ impl Ring {
             tier.mesh.broadcast(&Command::DirectorRemove(member), None);
             tier.sync_ring();
         } else if !self.remove_member(member, None, table) {
-            return Err(OrderError::UnknownDirector);
+            return Err(CommandError::UnknownProxy);
         }
         Ok(())
     }
@@ -308,6 +319,6 @@ impl Ring {
         overtaken.extend(self.graceful.drop_user(user));
         overtaken.extend(self.task_waits.drop_user(user, &mut self.tier));
         self.replies
-            .fail_all(overtaken, OrderError::Overtaken, &mut self.tier.mesh);
+            .fail_all(overtaken, CommandError::Overtaken, &mut self.tier.mesh);
     }
 }

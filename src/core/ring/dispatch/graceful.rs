@@ -6,7 +6,9 @@ use crate::backends::BackendError;
 use crate::ring::Ring;
 use crate::ring::commands::{GracePeriod, GracefulCommand, Mover, QuietAnswer, is_quiet};
 use crate::ring::drains;
-use crate::ring::driver::{Gently, Order, OrderError, Request, RequestError, Table, Ticket};
+use crate::ring::driver::{
+    CommandError, Graceful, Request, RequestError, Table, Ticket, TierCommand,
+};
 use crate::ring::moves::leaving::MoveStart;
 use crate::ring::tier::questions::{Plan, Proposal, QuietPurpose, SingleMove};
 use crate::{Mono, TagId, UserKey, Wall};
@@ -19,21 +21,21 @@ const MAX_GRACEFUL: usize = 1024;
 const EVER: Mono = Mono(u64::MAX);
 
 impl Ring {
-    /// An operator has given a graceful command. It is rejected if a director of the ring does not know QUIET.
+    /// An operator has given a graceful command. It is rejected if a proxy of the ring does not know QUIET.
     pub(super) fn begin_graceful<T: Table>(
         &mut self,
         ticket: Ticket,
-        command: &Gently,
+        command: &Graceful,
         table: &mut T,
     ) -> Result<(), RequestError> {
         if self.graceful.count() + self.carried.all().len() >= MAX_GRACEFUL {
             return Err(RequestError::Busy);
         }
         // Nobody should wait for this error.
-        if let Request::Order(Order::Move(_, to)) = *command.request
+        if let Request::Command(TierCommand::Move(_, to)) = *command.request
             && self.tier.backends().find(to).is_none()
         {
-            return Err(OrderError::from(BackendError::Unknown(to)).into());
+            return Err(CommandError::from(BackendError::Unknown(to)).into());
         }
         match self.tier.mesh.right() {
             Some(_) => self
@@ -44,23 +46,23 @@ impl Ring {
         Ok(())
     }
 
-    fn accept_graceful<T: Table>(&mut self, ticket: Ticket, command: &Gently, table: &mut T) {
+    fn accept_graceful<T: Table>(&mut self, ticket: Ticket, command: &Graceful, table: &mut T) {
         let now = self.tier.now();
         let seconds = u64::from(command.seconds);
         let until = now.mono + Duration::from_secs(seconds);
         match &*command.request {
-            &Request::Order(Order::Drain(backend, rate)) => {
+            &Request::Command(TierCommand::Drain(backend, rate)) => {
                 let until = Some(Wall(now.wall.0 + seconds));
                 let result =
                     drains::commands::begin(backend, rate, until, ticket.asker(), &mut self.tier);
                 self.answer_when_synced(
                     ticket,
                     &command.request,
-                    result.map_err(RequestError::Order),
+                    result.map_err(RequestError::Command),
                 );
             }
-            &Request::ResetUsers { host, max } => {
-                let begun = self.begin_flush(ticket, host, max, Some(until));
+            &Request::ResetUsers { backend: id, max } => {
+                let begun = self.begin_flush(ticket, id, max, Some(until));
                 self.answer_if_failed(ticket, begun);
             }
             request => {
@@ -82,7 +84,7 @@ impl Ring {
         let now = self.tier.now().mono;
         // The users of a lost question are proposed again.
         self.tier.questions.quiet.take_lost(now);
-        self.reject_unproven(now, OrderError::Unanswered);
+        self.reject_unproven(now, CommandError::Unanswered);
         if self.graceful.next_deadline().is_some_and(|at| at <= now) {
             self.check_graceful(table);
         }
@@ -121,19 +123,19 @@ impl Ring {
     }
 
     /// Rejects the commands that are not accepted yet, and whose wait for that ends by `time`.
-    fn reject_unproven(&mut self, time: Mono, why: OrderError) {
+    fn reject_unproven(&mut self, time: Mono, why: CommandError) {
         self.replies
             .fail_all(self.graceful.drop_unproven(time), why, &mut self.tier.mesh);
     }
 
-    /// The process ends soon, and no other director knows the commands about single users that wait here. So their time is
+    /// The process ends soon, and no other proxy knows the commands about single users that wait here. So their time is
     /// over. In an upgrade the next process gets those that it can.
     pub(in crate::ring) fn hurry(&mut self) {
         if !self.carried.is_upgrading() {
             while let Some(command) = self.carried.take_first() {
                 self.resume(command);
             }
-            self.reject_unproven(EVER, OrderError::Unanswered);
+            self.reject_unproven(EVER, CommandError::Unanswered);
             self.task_waits.hurry();
         }
         self.graceful.hurry(self.tier.now().mono);
@@ -146,7 +148,7 @@ impl Ring {
     ) {
         match answer {
             Some(QuietAnswer::Quiet(users)) => {
-                // The question has shown that all directors know it.
+                // The question has shown that all proxies know it.
                 for (ticket, command) in self.graceful.take_unproven() {
                     self.accept_graceful(ticket, &command, table);
                 }
@@ -155,13 +157,13 @@ impl Ring {
                 }
             }
             Some(QuietAnswer::NotAsked(by)) => {
-                self.reject_unproven(EVER, OrderError::NotGentle(by))
+                self.reject_unproven(EVER, CommandError::NotGraceful(by))
             }
             None => {}
         }
     }
 
-    /// A user is quiet at the other directors. One that cannot go on now is proposed again.
+    /// A user is quiet at the other proxies. One that cannot go on now is proposed again.
     fn user_is_quiet<T: Table>(&mut self, proposal: Proposal, table: &mut T) {
         let key = proposal.key;
         if proposal.purpose == QuietPurpose::Inquiry {
@@ -205,7 +207,7 @@ impl Ring {
     /// The user of a command is quiet everywhere.
     fn run_quiet<T: Table>(&mut self, ticket: Ticket, table: &mut T) {
         if let Some(command) = self.graceful.get(ticket)
-            && let Request::Order(Order::Move(user, to)) = command.request
+            && let Request::Command(TierCommand::Move(user, to)) = command.request
             && self.move_waits(user, to, table)
         {
             // Otherwise the user is proposed again, since it may not stay quiet for that long.

@@ -1,4 +1,4 @@
-//! What two directors send each other when they meet (docs/protocol/ring.md, connections).
+//! What two proxies send each other when they meet (docs/protocol/ring.md, connections).
 //!
 //! Both send VERSION and ME, and then settings and records. The dialler goes on with its backends, drains, moves and
 //! users. Each ends with DONE.
@@ -39,7 +39,7 @@ impl Ring {
         }
     }
 
-    /// HOST-HAND-START. If the peer is in a complete ring and this director is not, what this one remembers gives way.
+    /// HOST-HAND-START. If the peer is in a complete ring and this proxy is not, what this one remembers gives way.
     pub(super) fn backends_begin<T: Table>(
         &mut self,
         id: ConnId,
@@ -56,7 +56,7 @@ impl Ring {
         self.backend_lines
             .ring_found(tier.mesh.peer_knows(id, HOMING_STAMPS));
         self.moves.forget_finished(tier);
-        // Users that the ring does not know were forgotten for a reason. Those of a director that rejoins may have sessions
+        // Users that the ring does not know were forgotten for a reason. Those of a proxy that rejoins may have sessions
         // here, which must end if the ring has them elsewhere.
         if !tier.mesh.standing().is_rejoining() {
             tier.change_all_users(table, Shard::forget_remembered);
@@ -64,7 +64,7 @@ impl Ring {
         }
         // What commands of others have done here is gone with our backends. So a second copy is no duplicate, and may be on
         // its way behind this block.
-        tier.mesh.members_mut().forget_orders();
+        tier.mesh.members_mut().forget_commands();
     }
 
     /// HOST-HAND-END.

@@ -14,7 +14,7 @@ use crate::ring::records::home_sync;
 use crate::ring::tier::settings;
 use crate::ring::users::{LineContext, UserLines, WeakLine};
 use crate::{UserHash, Wall};
-use homing_wire::ring::{Command, Line, MAX_LINE, Order, Origin, Received, RingError, parse};
+use homing_wire::ring::{Broadcast, Command, Line, MAX_LINE, Origin, Received, RingError, parse};
 
 impl Ring {
     /// Follows what one read gave, and then the segments that it has brought for our tunnels.
@@ -119,9 +119,9 @@ impl Ring {
                 self.backend_lines.handed(id, &host, tier);
             }
             Command::HostHandEnd(_) => self.backends_end(id, table),
-            Command::HostGone { ip, when } => {
+            Command::BackendGone { backend, when } => {
                 let when = Wall(ours(when, tier.mesh.correction(id).cautious));
-                self.backend_lines.gone_received(id, ip, when, tier);
+                self.backend_lines.gone_received(id, backend, when, tier);
             }
             Command::HandUser(user) => {
                 let (users, mut context) = self.user_lines(id, table);
@@ -136,7 +136,7 @@ impl Ring {
             Command::Via(segment) => tier.mesh.segment_received(id, &segment),
             Command::Director(named) => tier.mesh.director_received(id, named),
             Command::Name(name) => tier.mesh.learn_name(&name),
-            Command::Joined { director, number } => tier.mesh.joined_received(id, director, number),
+            Command::Joined { proxy, number } => tier.mesh.joined_received(id, proxy, number),
             Command::DirectorRemove(named) => {
                 _ = self.remove_member(named, self.tier.mesh.member_at(id), table)
             }
@@ -163,13 +163,13 @@ impl Ring {
                     .received(id, &drain, tier.builder.backends(), &mut tier.mesh)
             }
             Command::Quiet {
-                director,
+                proxy,
                 number,
                 test,
                 users,
             } => {
                 let line = QuietLine {
-                    asker: director,
+                    asker: proxy,
                     number,
                     test,
                     users,
@@ -177,22 +177,18 @@ impl Ring {
                 let answer = self.quiet.received(id, line, tier, table);
                 self.follow_quiet_answer(answer, table);
             }
-            Command::NotAsked {
-                director,
-                number,
-                by,
-            } => {
-                let answer = self.quiet.not_asked(director, number, by, tier, table);
+            Command::NotAsked { proxy, number, by } => {
+                let answer = self.quiet.not_asked(proxy, number, by, tier, table);
                 self.follow_quiet_answer(answer, table);
             }
             Command::AskFirst => self.task_waits.ask_first_received(id, &mut tier.mesh),
             Command::MayMove(question) => self.task_waits.received(&question, tier, table),
 
             Command::Ordered {
-                director,
+                proxy,
                 number,
                 text,
-            } => audit::received(id, director, number, &text, &mut tier.mesh),
+            } => audit::received(id, proxy, number, &text, &mut tier.mesh),
             Command::Query(query) => self.queries.query_received(id, &query, &mut tier.mesh),
             Command::Answer(part) => self.queries.answer_received(id, &part, &mut tier.mesh),
             Command::Record(line) => self.records.take(&line, tier.mesh.member_at(id), tier),
@@ -205,7 +201,7 @@ impl Ring {
             Command::User { .. } | Command::Users(_) | Command::HandUsers(_) => {
                 unreachable!("they are followed in batches")
             }
-            Command::Order(..) => unreachable!("the parser reads its origin first"),
+            Command::Broadcast(..) => unreachable!("the parser reads its origin first"),
         }
     }
 
@@ -216,12 +212,12 @@ impl Ring {
         received: &Received<'_>,
         table: &mut T,
     ) -> Result<(), RingError> {
-        let Origin { director, seq } = received.origin;
+        let Origin { proxy, seq } = received.origin;
         let members = self.tier.mesh.members_mut();
-        let mut seen = members.take_seq(director, seq);
+        let mut seen = members.take_seq(proxy, seq);
         if seen == Seen::Duplicate
             && received.is_of_one_user()
-            && members.take_overtaken(director, seq)
+            && members.take_overtaken(proxy, seq)
         {
             seen = Seen::New;
         }
@@ -229,23 +225,23 @@ impl Ring {
             self.tier.mesh.charge(IDLE_LINE);
             return Ok(());
         }
-        let order = received.order()?;
-        let price = match &order {
-            Order::Host(host) if self.tier.backends().has_no_news(&HostLine::from(host)) => {
+        let broadcast = received.order()?;
+        let price = match &broadcast {
+            Broadcast::Host(host) if self.tier.backends().has_no_news(&HostLine::from(host)) => {
                 IDLE_LINE
             }
-            _ => price_of_order(&order),
+            _ => price_of_order(&broadcast),
         };
-        let is_issuer = self.tier.mesh.member_at(id) == Some(director);
+        let is_issuer = self.tier.mesh.member_at(id) == Some(proxy);
         self.tier.mesh.charge(senders_share(price, seen, is_issuer));
-        self.follow_flooded_line(id, order, received.origin, seen, table);
+        self.follow_flooded_line(id, broadcast, received.origin, seen, table);
         Ok(())
     }
 
     fn follow_flooded_line<T: Table>(
         &mut self,
         id: ConnId,
-        order: Order<'_>,
+        broadcast: Broadcast<'_>,
         origin: Origin,
         seen: Seen,
         table: &mut T,
@@ -253,34 +249,41 @@ impl Ring {
         let tier = &mut self.tier;
         let sender = tier.mesh.member_at(id);
         let known_origin = (seen != Seen::NoOrigin).then_some(origin);
-        let kick = match &order {
-            &Order::UserWeak { hash, host } => {
+        let kick = match &broadcast {
+            &Broadcast::UserWeak {
+                hash,
+                backend: host,
+            } => {
                 let weak = WeakLine {
                     hash,
-                    host,
+                    backend: host,
                     origin,
                     seen,
                 };
                 let (users, mut context) = self.user_lines(id, table);
                 return users.weak_received(weak, &mut context);
             }
-            Order::Host(host) => {
+            Broadcast::Host(host) => {
                 let host = host_by_our_clock(host, tier.mesh.correction(id));
                 return self
                     .backend_lines
                     .host_received(id, &host, known_origin, tier);
             }
-            &Order::HostRemove(ip) => {
+            &Broadcast::HostRemove(backend) => {
                 self.backend_lines
-                    .drop_backend(ip, Fate::Removed, known_origin, sender, tier);
+                    .drop_backend(backend, Fate::Removed, known_origin, sender, tier);
                 return;
             }
-            &Order::HostFlush(ip) => {
+            &Broadcast::HostFlush(backend) => {
                 self.backend_lines
-                    .drop_backend(ip, Fate::Emptied, known_origin, sender, tier);
+                    .drop_backend(backend, Fate::Emptied, known_origin, sender, tier);
                 return;
             }
-            &Order::UserMove { hash, host, stamp } => {
+            &Broadcast::UserMove {
+                hash,
+                backend: host,
+                stamp,
+            } => {
                 let line = MoveLine {
                     user: UserHash(hash.get()),
                     to: host,
@@ -289,13 +292,13 @@ impl Ring {
                 };
                 return self.moves.move_received(id, line, tier, table);
             }
-            Order::UserKilledEverywhere(_) if seen == Seen::Duplicate => return,
-            &Order::UserKilledEverywhere(hash) => {
+            Broadcast::UserKilledEverywhere(_) if seen == Seen::Duplicate => return,
+            &Broadcast::UserKilledEverywhere(hash) => {
                 return self
                     .moves
                     .killed_everywhere_received(id, known_origin, hash, tier, table);
             }
-            &Order::RingOpen(round) => {
+            &Broadcast::RingOpen(round) => {
                 return tier.rounds.gap_announced(
                     id,
                     known_origin,
@@ -304,11 +307,11 @@ impl Ring {
                     &mut tier.mesh,
                 );
             }
-            Order::UserKick(name) => Kick::User(name.to_vec()),
-            Order::UserKickAlt { field, value } => Kick::Alt(field.to_vec(), value.to_vec()),
-            Order::UserKickHash { hash, except } => Kick::Hash(UserHash(hash.get()), *except),
+            Broadcast::UserKick(name) => Kick::User(name.to_vec()),
+            Broadcast::UserKickAlt { field, value } => Kick::Alt(field.to_vec(), value.to_vec()),
+            Broadcast::UserKickHash { hash, except } => Kick::Hash(UserHash(hash.get()), *except),
         };
-        tier.mesh.forward(order, known_origin, sender);
+        tier.mesh.forward(broadcast, known_origin, sender);
         tier.begin_kick(kick);
     }
 }

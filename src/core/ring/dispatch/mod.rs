@@ -5,7 +5,7 @@
 //! | `settle` | the end of every input, ticks and deadlines |
 //! | `voters` | what follows when the voters of a ring of names change |
 //! | `changes` | what follows when the mesh changes, the ring is synced, or a roll call is home |
-//! | `lines` | lines of other directors |
+//! | `lines` | lines of other proxies |
 //! | `handshake` | the lines of a handshake |
 //! | `commands` | operators' commands |
 //! | `graceful` | those that wait for quiet sessions |

@@ -4,7 +4,7 @@
 use crate::backends::Backend;
 use crate::ring::Ring;
 use crate::ring::commands::longest_wait;
-use crate::ring::driver::{Order, OrderError, RequestError, Staying, Table};
+use crate::ring::driver::{CommandError, RequestError, Staying, Table, TierCommand};
 use crate::ring::tier::questions::{Plan, SingleMove};
 use crate::{UserHash, UserKey};
 use homing_wire::identity::BackendId;
@@ -14,7 +14,7 @@ const MAX_SINGLE_MOVES: usize = 1024;
 
 impl Ring {
     /// False: this process is being upgraded, or fencing does not know that the ring is a majority. The upgrade of any
-    /// director opens the ring for a moment.
+    /// proxy opens the ring for a moment.
     pub(super) fn may_begin_move(&self) -> bool {
         !self.carried.is_upgrading() && self.tier.require_majority().is_ok()
     }
@@ -47,7 +47,7 @@ impl Ring {
         // An unknown user may be having its first delivery.
         tier.peek(key, table).is_none_or(|entry| {
             let from = tier.backends().by_slot(entry.backend());
-            !entry.is_killing() && from.is_some_and(|from| from.ip != to && !from.down)
+            !entry.is_killing() && from.is_some_and(|from| from.id != to && !from.down)
         })
     }
 
@@ -73,7 +73,7 @@ impl Ring {
                 self.task_waits.remove(plan, &mut self.tier);
             }
         }
-        // First for answers that have come or expired, then for those of a director without a ring.
+        // First for answers that have come or expired, then for those of a proxy without a ring.
         self.finish_single_moves(table);
         if self.task_waits.is_needed() {
             self.task_waits.send_questions(&mut self.tier, table);
@@ -110,7 +110,7 @@ impl Ring {
                 self.task_waits.remove(plan, &mut self.tier);
                 self.graceful.forget(single.ticket);
                 self.carry_out(
-                    &Order::Move(single.user, single.to),
+                    &TierCommand::Move(single.user, single.to),
                     single.ticket.asker(),
                     table,
                 )
@@ -120,14 +120,14 @@ impl Ring {
                 .is_some_and(|deadline| deadline <= now)
             {
                 Err(match self.task_waits.remove(plan, &mut self.tier) {
-                    Some(task) => OrderError::Stays(Box::new(Staying { count: 1, task })),
-                    None if self.tier.require_majority().is_err() => OrderError::NoMajority,
-                    None => OrderError::TasksUnknown,
+                    Some(task) => CommandError::Stays(Box::new(Staying { count: 1, task })),
+                    None if self.tier.require_majority().is_err() => CommandError::NoMajority,
+                    None => CommandError::TasksUnknown,
                 })
             } else {
                 continue;
             };
-            self.answer(single.ticket, result.map_err(RequestError::Order));
+            self.answer(single.ticket, result.map_err(RequestError::Command));
         }
     }
 }

@@ -17,7 +17,7 @@ impl Ring {
         }
         self.follow_mesh(table);
         self.follow_refusals(table);
-        // A director that finds itself alone is synced, so commands that waited for that can run. Each pass runs at
+        // A proxy that finds itself alone is synced, so commands that waited for that can run. Each pass runs at
         // least one of a bounded number.
         loop {
             self.advance_commands(table);
@@ -202,7 +202,7 @@ impl Ring {
         deadlines.into_iter().flatten().min()
     }
 
-    /// Whether logins may be waiting for what other directors say, here or at one that joins. Lines should go on without
+    /// Whether logins may be waiting for what other proxies say, here or at one that joins. Lines should go on without
     /// delay then.
     pub fn is_awaited(&self) -> bool {
         let tier = &self.tier;

@@ -1,7 +1,7 @@
 //! What follows for all parts when the voters of a ring of names change (docs/protocol/ring.md, voters).
 
 use crate::ring::Ring;
-use crate::ring::driver::{ConnId, Event, Notice, Order, Table};
+use crate::ring::driver::{ConnId, Event, Notice, Table, TierCommand};
 use crate::ring::voters::VoterChange;
 use homing_wire::ring::{Ballot, Command, MemberId, SavedVotes, Voters};
 
@@ -40,17 +40,17 @@ impl Ring {
     }
 
     /// The change of the voters that a command asks for. `None`: it needs no ballot.
-    pub(super) fn voter_change(&self, order: &Order) -> Option<VoterChange> {
+    pub(super) fn voter_change(&self, command: &TierCommand) -> Option<VoterChange> {
         let mesh = &self.tier.mesh;
         if !mesh.is_named() || !self.tier.has_fencing() {
             return None;
         }
-        match *order {
-            Order::AddDirector(member) if mesh.check_new_member(member).is_ok() => {
+        match *command {
+            TierCommand::AddProxy(member) if mesh.check_new_member(member).is_ok() => {
                 Some(VoterChange::Add(member))
             }
-            Order::RemoveDirector(member) => Some(VoterChange::Remove(member)),
-            Order::RemoveDirectorAt(ip) => mesh
+            TierCommand::RemoveProxy(member) => Some(VoterChange::Remove(member)),
+            TierCommand::RemoveProxyAt(ip) => mesh
                 .listed()
                 .find(|member| member.released_form().ip() == ip)
                 .map(VoterChange::Remove),
@@ -67,7 +67,7 @@ impl Ring {
         }
     }
 
-    /// A ballot has decided these voters. `sender`: the director that says so in VOTERS.
+    /// A ballot has decided these voters. `sender`: the proxy that says so in VOTERS.
     pub(super) fn voters_decided<T: Table>(
         &mut self,
         voters: Voters,
@@ -80,7 +80,7 @@ impl Ring {
             return;
         }
         self.ballots.reset();
-        // Before connections are closed: a director that is removed learns why.
+        // Before connections are closed: a proxy that is removed learns why.
         tier.mesh.broadcast(&Command::Voters(voters), sender);
         if !tier.has_fencing() {
             return;
@@ -106,7 +106,7 @@ impl Ring {
         }
     }
 
-    /// With fencing the list of directors is that of the voters, whatever settings and lines say.
+    /// With fencing the list of proxies is that of the voters, whatever settings and lines say.
     fn list_voters(&mut self) {
         if let Some(voters) = self.tier.votes.members()
             && self.tier.mesh.fix_list(&voters)

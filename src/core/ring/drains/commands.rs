@@ -8,65 +8,67 @@ use super::lines::announce;
 use crate::Wall;
 use crate::backends::{Backend, BackendError};
 use crate::ring::backends::commands::{SetWeight, check_changeable, set_weight};
-use crate::ring::driver::{Asker, Change, Event, OrderError};
+use crate::ring::driver::{Asker, Change, CommandError, Event};
 use crate::ring::tier::{TierState, takes_users};
 use homing_wire::identity::BackendId;
 
 /// Takes a backend's weight away and has its users leave, or changes how they do. `until`: as in [`Draining`].
 pub(crate) fn begin(
-    ip: BackendId,
+    id: BackendId,
     rate: NonZeroU32,
     until: Option<Wall>,
     by: Asker,
     tier: &mut TierState,
-) -> Result<(), OrderError> {
+) -> Result<(), CommandError> {
     let rate = rate.min(NonZeroU32::new(MAX_RATE).unwrap_or(rate));
-    let backend = tier.backends().find(ip).ok_or(BackendError::Unknown(ip))?;
-    let vhosts = backend.vhosts;
+    let backend = tier.backends().find(id).ok_or(BackendError::Unknown(id))?;
+    let weight = backend.weight;
     check_others(backend, tier)?;
     tier.end_void_drains();
     let now = tier.now();
     let me = tier.mesh.me();
-    let known = tier.drains.position(ip);
+    let known = tier.drains.position(id);
     if let Some(drain) = known
         .map(|at| &mut tier.drains.0[at])
         .filter(|drain| !drain.is_done())
     {
         drain.shown.rate = rate;
         drain.shown.until = until;
-        if drain.shown.director == me {
+        if drain.shown.proxy == me {
             drain.next_user = now.mono;
             drain.next_turn = Some(now.mono);
         } else {
-            drain.shown.director = me;
+            drain.shown.proxy = me;
             drain.shown.state = DrainState::Draining;
             drain.begin(now.mono);
         }
-        tier.mesh.log(Event::Ordered(Change::Drains { ip, rate }));
+        tier.mesh
+            .log(Event::Ordered(Change::Drains { backend: id, rate }));
         announce(drain, &mut tier.mesh);
         tier.drains.arm(&mut tier.mesh);
         return Ok(());
     }
     let earlier = known.map(|at| tier.drains.0.remove(at));
     if earlier.is_none() && !tier.drains.make_room() {
-        return Err(OrderError::TooManyDrains);
+        return Err(CommandError::TooManyDrains);
     }
-    if vhosts > 0 {
-        give_weight(ip, 0, by, tier)?;
+    if weight > 0 {
+        give_weight(id, 0, by, tier)?;
     }
-    tier.mesh.log(Event::Ordered(Change::Drains { ip, rate }));
-    let earlier_vhosts = earlier
+    tier.mesh
+        .log(Event::Ordered(Change::Drains { backend: id, rate }));
+    let earlier_weight = earlier
         .as_ref()
         .filter(|drain| !drain.is_over)
-        .and_then(|drain| drain.shown.vhosts);
+        .and_then(|drain| drain.shown.weight);
     let shown = Draining {
-        ip,
+        backend: id,
         rate,
         state: DrainState::Draining,
         moved: 0,
-        vhosts: (vhosts > 0).then_some(vhosts).or(earlier_vhosts),
+        weight: (weight > 0).then_some(weight).or(earlier_weight),
         begun: now.wall,
-        director: me,
+        proxy: me,
         until,
     };
     let mut drain = Drain::new(shown, earlier.map_or(0, |drain| drain.number), now.mono);
@@ -80,52 +82,56 @@ pub(crate) fn begin(
 
 /// Fails unless another backend of the tag can take the users. If only a standby could, its error names the command that
 /// switches the tag.
-fn check_others(drained: &Backend, tier: &TierState) -> Result<(), OrderError> {
+fn check_others(drained: &Backend, tier: &TierState) -> Result<(), CommandError> {
     let is_other =
-        |other: &&Backend| takes_users(other) && other.ip != drained.ip && other.tag == drained.tag;
+        |other: &&Backend| takes_users(other) && other.id != drained.id && other.tag == drained.tag;
     let others = tier.backends().iter().filter(is_other);
     let result = others
         .map(|other| tier.must_serve(other))
         .reduce(Result::or);
-    result.unwrap_or(Err(OrderError::NobodyElse(drained.ip)))
+    result.unwrap_or(Err(CommandError::NobodyElse(drained.id)))
 }
 
 /// Ends a drain, and gives the backend the weight that it had. Users who have left stay away.
-pub(crate) fn cancel(ip: BackendId, by: Asker, tier: &mut TierState) -> Result<(), OrderError> {
+pub(crate) fn cancel(
+    backend: BackendId,
+    by: Asker,
+    tier: &mut TierState,
+) -> Result<(), CommandError> {
     tier.end_void_drains();
     let at = tier
         .drains
         .0
         .iter()
-        .position(|drain| drain.shown.ip == ip && !drain.is_over);
-    let at = at.ok_or(OrderError::NotDraining(ip))?;
-    let vhosts = tier.drains.0[at].shown.vhosts;
-    if vhosts.is_some() {
-        check_changeable(ip, tier)?;
+        .position(|drain| drain.shown.backend == backend && !drain.is_over);
+    let at = at.ok_or(CommandError::NotDraining(backend))?;
+    let weight = tier.drains.0[at].shown.weight;
+    if weight.is_some() {
+        check_changeable(backend, tier)?;
     }
-    // Before the weight: the director that carries it out would take that for another command.
+    // Before the weight: the proxy that carries it out would take that for another command.
     let drain = &mut tier.drains.0[at];
     drain.end();
     announce(drain, &mut tier.mesh);
-    if let Some(vhosts) = vhosts {
-        give_weight(ip, vhosts, by, tier)?;
+    if let Some(weight) = weight {
+        give_weight(backend, weight, by, tier)?;
     }
     tier.mesh
-        .log(Event::Ordered(Change::DrainCancelled { ip, vhosts }));
+        .log(Event::Ordered(Change::DrainCancelled { backend, weight }));
     Ok(())
 }
 
 fn give_weight(
-    ip: BackendId,
-    vhosts: u32,
+    backend: BackendId,
+    weight: u32,
     by: Asker,
     tier: &mut TierState,
-) -> Result<(), OrderError> {
+) -> Result<(), CommandError> {
     let command = SetWeight {
-        ip,
+        backend,
         name: None,
         tag: None,
-        vhosts: Some(vhosts),
+        weight: Some(weight),
         may_add: false,
         by,
     };

@@ -34,7 +34,7 @@ pub enum DrainState {
     Ending,
     /// No user is left.
     Done,
-    /// Nobody leaves: the director that does it has said nothing for a while.
+    /// Nobody leaves: the proxy that does it has said nothing for a while.
     Waiting,
 }
 
@@ -42,7 +42,7 @@ pub enum DrainState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Draining {
     /// The backend.
-    pub ip: BackendId,
+    pub backend: BackendId,
     /// Users a second.
     pub rate: NonZeroU32,
     /// How it is.
@@ -50,11 +50,11 @@ pub struct Draining {
     /// Users that have left, or are leaving.
     pub moved: u64,
     /// The backend's weight before; `None`: it had none then.
-    pub vhosts: Option<u32>,
+    pub weight: Option<u32>,
     /// When it began.
     pub begun: Wall,
-    /// The director that does it.
-    pub director: MemberId,
+    /// The proxy that does it.
+    pub proxy: MemberId,
     /// Users leave when their sessions are quiet, and then in any case; `None`: they do not wait.
     pub until: Option<Wall>,
 }
@@ -69,11 +69,11 @@ pub(super) struct Drain {
     pub last_line: Mono,
     /// It was cancelled, or its backend has gone or has a weight again. It is kept, so that older lines are recognised.
     pub is_over: bool,
-    /// The backend's weight has been 0 since this director learnt of the drain.
+    /// The backend's weight has been 0 since this proxy learnt of the drain.
     pub has_no_weight: bool,
     /// Others do not know yet that it is done.
     pub is_unannounced: bool,
-    /// When this director goes on with it. `None`: it is over, or another director carries it out.
+    /// When this proxy goes on with it. `None`: it is over, or another proxy carries it out.
     pub next_turn: Option<Mono>,
     /// When the next user may leave.
     pub next_user: Mono,
@@ -84,7 +84,7 @@ pub(super) struct Drain {
     pub backlog: Backlog,
     /// Some users were found since the first shard.
     pub is_occupied: bool,
-    /// It is done. This director only checks whether a user has come back, or is known to no other director.
+    /// It is done. This proxy only checks whether a user has come back, or is known to no other proxy.
     pub only_checks: bool,
 }
 
@@ -107,20 +107,20 @@ impl Drain {
         }
     }
 
-    /// `None`: no director that we know writes this line.
+    /// `None`: no proxy that we know writes this line.
     pub fn from_line(line: &DrainLine, now: Mono) -> Option<Drain> {
         let state = match line.state.checked_sub(1) {
             None => DrainState::Done,
             Some(at) => *STATES.get(at as usize)?,
         };
         let shown = Draining {
-            ip: line.ip,
+            backend: line.backend,
             rate: NonZeroU32::new(line.rate)?,
             state,
             moved: line.moved,
-            vhosts: line.vhosts,
+            weight: line.weight,
             begun: Wall(line.begun),
-            director: line.director,
+            proxy: line.proxy,
             until: Some(Wall(line.until)).filter(|until| until.0 > 0),
         };
         Some(Drain {
@@ -133,21 +133,21 @@ impl Drain {
         let shown = &self.shown;
         let state = (1..).zip(STATES).find(|(_, state)| *state == shown.state);
         DrainLine {
-            ip: shown.ip,
-            director: shown.director,
+            backend: shown.backend,
+            proxy: shown.proxy,
             number: self.number,
             state: state
                 .filter(|_| !self.is_over)
                 .map_or(OVER, |(number, _)| number),
             rate: shown.rate.get(),
-            vhosts: shown.vhosts,
+            weight: shown.weight,
             begun: shown.begun.0,
             moved: shown.moved,
             until: shown.until.map_or(0, |until| until.0),
         }
     }
 
-    /// This director carries it out from the first user on, at this time.
+    /// This proxy carries it out from the first user on, at this time.
     pub fn begin(&mut self, at: Mono) {
         self.next_user = at;
         self.next_turn = Some(at);

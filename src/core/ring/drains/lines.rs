@@ -1,4 +1,4 @@
-//! DRAIN: what Homing directors tell each other of drains (docs/protocol/ring.md, between Homing directors).
+//! DRAIN: what Homing proxies tell each other of drains (docs/protocol/ring.md, between Homing proxies).
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use homing_wire::ring::{Command, Drain as DrainLine, HOMING_STAMPS};
 
 /// How often the others are told how far a drain is.
 const PROGRESS_PAUSE: Duration = Duration::from_secs(5);
-/// After this long without a line of its director a drain is shown as waiting.
+/// After this long without a line of its proxy a drain is shown as waiting.
 const SILENT: Duration = PROGRESS_PAUSE.saturating_mul(4);
 /// The pause after a start before any user leaves. What was saved of users, or is known to others, comes first.
 const RESUME_PAUSE: Duration = Duration::from_secs(5);
@@ -27,14 +27,14 @@ impl Drains {
             .filter(|drain| drain.has_no_weight && !drain.is_over)
         {
             let mut shown = drain.shown;
-            let is_silent = shown.director != mesh.me()
+            let is_silent = shown.proxy != mesh.me()
                 && mesh.now().mono.duration_since(drain.last_line) > SILENT;
             if is_silent && shown.state != DrainState::Done {
                 shown.state = DrainState::Waiting;
             }
             all.push(shown);
         }
-        all.sort_by_key(|drain| drain.ip);
+        all.sort_by_key(|drain| drain.backend);
         all
     }
 
@@ -48,10 +48,10 @@ impl Drains {
         self.arm(mesh);
     }
 
-    /// Adds a drain. This director goes on with one that it had begun before a restart, and checks one that is done.
+    /// Adds a drain. This proxy goes on with one that it had begun before a restart, and checks one that is done.
     fn resume(&mut self, mut drain: Drain, mesh: &Mesh) {
         let is_done = drain.shown.state == DrainState::Done;
-        if !drain.is_over && (is_done || drain.shown.director == mesh.me()) {
+        if !drain.is_over && (is_done || drain.shown.proxy == mesh.me()) {
             drain.begin(mesh.now().mono + RESUME_PAUSE);
             drain.only_checks = is_done;
         }
@@ -63,9 +63,7 @@ impl Drains {
         for drain in &mut self.0 {
             let is_due = drain.next_turn.is_some()
                 && mesh.now().mono.duration_since(drain.last_line) >= PROGRESS_PAUSE;
-            if drain.shown.director == mesh.me()
-                && !drain.is_over
-                && (drain.is_unannounced || is_due)
+            if drain.shown.proxy == mesh.me() && !drain.is_over && (drain.is_unannounced || is_due)
             {
                 drain.is_unannounced = false;
                 announce(drain, mesh);
@@ -73,7 +71,7 @@ impl Drains {
         }
     }
 
-    /// Sends all drains to a Homing director that has been sent the backends.
+    /// Sends all drains to a Homing proxy that has been sent the backends.
     pub fn offer(&self, id: ConnId, mesh: &mut Mesh) {
         if mesh.peer_knows(id, HOMING_STAMPS) {
             for drain in &self.0 {
@@ -88,8 +86,8 @@ impl Drains {
         let Some(mut news) = Drain::from_line(line, now.mono) else {
             return;
         };
-        let age = |drain: &Drain| (drain.number, drain.shown.director);
-        if let Some(at) = self.position(line.ip) {
+        let age = |drain: &Drain| (drain.number, drain.shown.proxy);
+        if let Some(at) = self.position(line.backend) {
             let known = &self.0[at];
             if age(&news) <= age(known) {
                 if age(&news) < age(known) {
@@ -127,7 +125,7 @@ impl Drains {
             ..*line
         };
         let mut lines: Vec<DrainLine> = self.0.iter().map(Drain::line).collect();
-        lines.sort_by_key(|line| line.ip);
+        lines.sort_by_key(|line| line.backend);
         let has_changed = !lines.iter().map(lasting).eq(shown.iter().map(lasting));
         if has_changed {
             builder.set_drains(lines.into());
@@ -146,5 +144,5 @@ pub(super) fn announce(drain: &mut Drain, mesh: &mut Mesh) {
 
 pub(super) fn log_done(drain: &Draining, mesh: &mut Mesh) {
     let seconds = mesh.now().wall.0.saturating_sub(drain.begun.0);
-    mesh.log(Event::DrainOver(drain.ip, drain.moved, seconds));
+    mesh.log(Event::DrainOver(drain.backend, drain.moved, seconds));
 }

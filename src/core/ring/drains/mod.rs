@@ -1,12 +1,12 @@
 //! Drains: a backend's users leave it, this many a second, until none is left (docs/protocol/admin.md, drains).
 //!
-//! A drain belongs to the ring, though one director carries it out. Nothing but a clock moves it on, so no input costs
+//! A drain belongs to the ring, though one proxy carries it out. Nothing but a clock moves it on, so no input costs
 //! more because one is under way.
 //!
 //! | module | what it is about |
 //! |---|---|
 //! | `drain` | one drain |
-//! | `lines` | DRAIN: all directors know all drains |
+//! | `lines` | DRAIN: all proxies know all drains |
 //! | `commands` | an operator begins or cancels one |
 //! | `turn` | users leave |
 
@@ -50,26 +50,28 @@ impl Drains {
     }
 
     fn position(&self, backend: BackendId) -> Option<usize> {
-        self.0.iter().position(|drain| drain.shown.ip == backend)
+        self.0
+            .iter()
+            .position(|drain| drain.shown.backend == backend)
     }
 
     fn of_backend(&mut self, backend: BackendId) -> impl Iterator<Item = &mut Drain> {
         self.0
             .iter_mut()
-            .filter(move |drain| drain.shown.ip == backend)
+            .filter(move |drain| drain.shown.backend == backend)
     }
 
     /// The backends that a drain keeps without a weight.
     pub fn backends(&self) -> impl Iterator<Item = BackendId> {
         let in_force = self.0.iter().filter(|drain| !drain.is_over);
-        in_force.map(|drain| drain.shown.ip)
+        in_force.map(|drain| drain.shown.backend)
     }
 
-    /// Whether this director is moving users away from this backend.
+    /// Whether this proxy is moving users away from this backend.
     pub fn is_active(&self, backend: BackendId) -> bool {
         self.0
             .iter()
-            .any(|drain| drain.shown.ip == backend && drain.next_turn.is_some())
+            .any(|drain| drain.shown.backend == backend && drain.next_turn.is_some())
     }
 
     /// One more user of a drain is on its way.
@@ -107,8 +109,8 @@ impl Drains {
     /// Ends the drains whose backend has gone, or gets users again: another command wants it so.
     pub fn end_void(&mut self, backends: &Backends, mesh: &mut Mesh) {
         for drain in self.0.iter_mut().filter(|drain| !drain.is_over) {
-            let backend = backends.find(drain.shown.ip);
-            let is_empty = backend.is_some_and(|backend| backend.vhosts == 0);
+            let backend = backends.find(drain.shown.backend);
+            let is_empty = backend.is_some_and(|backend| backend.weight == 0);
             // The weight of a drain that is news may still be on its way.
             let is_news = mesh.now().mono.duration_since(drain.last_line) < NEWS;
             drain.has_no_weight |= is_empty && is_news;
@@ -118,13 +120,13 @@ impl Drains {
                 continue;
             }
             drain.end();
-            if drain.shown.state != DrainState::Done && drain.shown.director == mesh.me() {
-                mesh.log(Event::DrainEnded(drain.shown.ip, drain.shown.moved));
+            if drain.shown.state != DrainState::Done && drain.shown.proxy == mesh.me() {
+                mesh.log(Event::DrainEnded(drain.shown.backend, drain.shown.moved));
             }
         }
     }
 
-    /// The ring is whole again. Another director may have had users where they were drained, and conflicts bring them back.
+    /// The ring is whole again. Another proxy may have had users where they were drained, and conflicts bring them back.
     pub fn check_drained_again(&mut self, mesh: &mut Mesh) {
         for drain in &mut self.0 {
             if drain.is_done() && !drain.is_over && drain.next_turn.is_none() {

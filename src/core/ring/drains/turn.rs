@@ -1,4 +1,4 @@
-//! A turn of the drains that this director carries out: users are found, and leave at the drain's rate.
+//! A turn of the drains that this proxy carries out: users are found, and leave at the drain's rate.
 
 use std::time::Duration;
 
@@ -116,7 +116,7 @@ impl Drain {
 
     fn find_users<T: Table>(&mut self, mover: &mut Mover<'_, T>) {
         self.found = users_of(
-            self.shown.ip,
+            self.shown.backend,
             self.shard,
             |_, _| true,
             mover.tier,
@@ -128,7 +128,7 @@ impl Drain {
         self.shard += 1;
     }
 
-    /// The time of a graceful drain on this director's clock. It is nearly over when the users who are left just fit in.
+    /// The time of a graceful drain on this proxy's clock. It is nearly over when the users who are left just fit in.
     fn grace(&self, tier: &TierState) -> Option<GracePeriod> {
         let now = tier.now();
         let between = |from: Wall, to: Wall| Duration::from_secs(to.0.saturating_sub(from.0));
@@ -147,7 +147,7 @@ impl Drain {
         grace: Option<GracePeriod>,
         mover: &mut Mover<'_, T>,
     ) -> MoveStart {
-        let backend = self.shown.ip;
+        let backend = self.shown.backend;
         if let Some(grace) = grace {
             mover.propose(key, QuietPurpose::Drain(backend), &grace)
         } else if mover.waits_for_tasks(backend) {
@@ -159,7 +159,7 @@ impl Drain {
 
     /// Moves the users whose tasks have ended. Returns false if there is no room for all.
     fn move_free_users<T: Table>(&mut self, mover: &mut Mover<'_, T>) -> bool {
-        let plan = Plan::Drain(self.shown.ip);
+        let plan = Plan::Drain(self.shown.backend);
         let most = mover.tier.limits().max_parallel_moves;
         while mover.has_room(most) {
             let Some(key) = mover
@@ -168,7 +168,7 @@ impl Drain {
             else {
                 return true;
             };
-            self.shown.moved += u64::from(mover.leave(self.shown.ip, key) == MoveStart::Moves);
+            self.shown.moved += u64::from(mover.leave(self.shown.backend, key) == MoveStart::Moves);
         }
         !mover.task_waits.has_free(plan)
     }
@@ -176,7 +176,7 @@ impl Drain {
     /// All shards were looked through. Returns whether nobody is there any more, nor has sessions there. Otherwise they
     /// must be looked through once more.
     fn end_pass<T: Table>(&mut self, mover: &mut Mover<'_, T>) -> bool {
-        let is_leaving = |moving: Moving| moving.ours && moving.old == Some(self.shown.ip);
+        let is_leaving = |moving: Moving| moving.ours && moving.old == Some(self.shown.backend);
         let has_sessions = mover.moves.running().iter().any(is_leaving);
         self.shard = 0;
         self.backlog.passed(self.shown.moved);

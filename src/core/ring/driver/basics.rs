@@ -2,7 +2,7 @@
 
 use crate::{Mono, Wall};
 
-/// One TCP connection to another director, for as long as the process lives.
+/// One TCP connection to another proxy, for as long as the process lives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConnId(pub u64);
 
@@ -15,20 +15,20 @@ pub struct Now {
     pub wall: Wall,
 }
 
-/// How long this director's proxy may relay and log users in.
+/// How long this proxy's proxy may relay and log users in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Permission {
-    /// For ever: no other director counts on this one.
+    /// For ever: no other proxy counts on this one.
     Always,
     /// The driver feeds [`crate::ring::Input::Stalled`] if `stall` nanoseconds pass between two of its turns.
     Watched {
         /// The proxy may go on for so long from the beginning of the driver's turn.
         stall: u64,
-        /// It must wait instead: the director is catching up.
+        /// It must wait instead: the proxy is catching up.
         is_paused: bool,
     },
     /// With fencing: until the lease expires. `None`: there is none.
     Leased(Option<Mono>),
-    /// Not at all: an authenticated majority refuses this named director.
+    /// Not at all: an authenticated majority refuses this named proxy.
     Excluded,
 }

@@ -40,7 +40,7 @@ pub struct Flush {
     /// Whether that one was down when the move began.
     pub old_down: bool,
     /// Weight that it had then.
-    pub old_vhosts: u32,
+    pub old_weight: u32,
     /// Backend that it goes to.
     pub new: BackendId,
     /// Host name of that one, if it has one.

@@ -4,9 +4,9 @@ use std::fmt;
 use std::net::IpAddr;
 use std::num::NonZeroU32;
 
+use super::command::Staying;
 use super::locator_events::LocatorEvent;
 use super::notice::Notice;
-use super::order::Staying;
 use super::record_events::{HomesEvent, TagEvent};
 use crate::ip_text::ip_text;
 use crate::words::{Utc, counted};
@@ -71,7 +71,7 @@ pub enum Event {
     /// A connection was closed by us.
     Closed {
         /// Who was at the other end; `None`: it never said.
-        director: Option<MemberId>,
+        proxy: Option<MemberId>,
         /// Where it came from, or was dialled.
         address: IpAddr,
         /// Why.
@@ -82,7 +82,7 @@ pub enum Event {
     /// A connection ended at the other end.
     Lost {
         /// Who was at the other end.
-        director: Option<MemberId>,
+        proxy: Option<MemberId>,
         /// Where it came from, or was dialled.
         address: IpAddr,
         /// It was left or right.
@@ -90,17 +90,17 @@ pub enum Event {
     },
     /// A peer says why it closes.
     Quit(Option<MemberId>, String),
-    /// A director could not be connected to.
+    /// A proxy could not be connected to.
     Unreachable(MemberId),
     /// A connection was refused before a byte was read.
     Refused(IpAddr, &'static str),
-    /// All directors agree; nanoseconds since the round began.
+    /// All proxies agree; nanoseconds since the round began.
     Synced(u64),
     /// They may not.
     NotSynced,
     /// Nobody else can be reached, or nobody wants us: this one ended the connection before it said a word.
     Alone(Option<MemberId>),
-    /// Two directors had placed a user differently.
+    /// Two proxies had placed a user differently.
     TwoBackends {
         /// The user.
         hash: UserHash,
@@ -109,13 +109,13 @@ pub enum Event {
         /// Where it is now.
         winner: BackendId,
     },
-    /// A director's backends are others than ours, twice the same: all are told about again.
+    /// A proxy's backends are others than ours, twice the same: all are told about again.
     Repair(MemberId),
-    /// A change of the list of directors.
+    /// A change of the list of proxies.
     Member(MemberId, bool),
-    /// An operator's order was carried out.
+    /// An operator's command was carried out.
     Ordered(Change),
-    /// An operator has given another director an order: who and what.
+    /// An operator has given another proxy a command: who and what.
     OrderedAt(MemberId, String),
     /// A line of a peer could not be followed.
     Ignored(String),
@@ -154,7 +154,7 @@ pub enum Event {
     Locator(LocatorEvent),
 }
 
-/// The source of an order.
+/// The source of a command.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Asker {
     /// By whatever tool.
@@ -176,14 +176,14 @@ impl fmt::Display for Asker {
 /// What an operator has changed, or health.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// A director is added to the ring.
+    /// A proxy is added to the ring.
     Added(MemberId),
-    /// A director is removed from the ring.
+    /// A proxy is removed from the ring.
     Removed(MemberId),
     /// A backend has another weight, or the same once more.
-    Vhosts {
+    Weight {
         /// The backend.
-        ip: BackendId,
+        backend: BackendId,
         /// Its weight before, or what a new one would have had.
         from: u32,
         /// Its weight now.
@@ -194,11 +194,11 @@ pub enum Change {
     /// A backend is put into service, or taken out.
     UpDown {
         /// The backend.
-        ip: BackendId,
+        backend: BackendId,
         /// It is down now.
         down: bool,
         /// Its weight.
-        vhosts: u32,
+        weight: u32,
         /// When that changed before; 0: never.
         since: Wall,
         /// Who wants that.
@@ -207,16 +207,16 @@ pub enum Change {
     /// A backend is being drained, or at another rate: users a second.
     Drains {
         /// The backend.
-        ip: BackendId,
+        backend: BackendId,
         /// Users a second.
         rate: NonZeroU32,
     },
     /// A drain was ended by an operator.
     DrainCancelled {
         /// The backend.
-        ip: BackendId,
+        backend: BackendId,
         /// The weight that it has again; `None`: it stays without.
-        vhosts: Option<u32>,
+        weight: Option<u32>,
     },
     /// The users of all backends are forgotten; this many.
     AllForgotten(u64),
@@ -227,7 +227,7 @@ impl Change {
         match self {
             Change::Added(_)
             | Change::Removed(_)
-            | Change::Vhosts { .. }
+            | Change::Weight { .. }
             | Change::UpDown { .. }
             | Change::Drains { .. }
             | Change::DrainCancelled { .. } => Level::Info,
@@ -238,7 +238,7 @@ impl Change {
     fn cause(self) -> &'static str {
         match self {
             Change::Added(_) | Change::Removed(_) => "directors",
-            Change::Vhosts { .. } => "vhosts",
+            Change::Weight { .. } => "vhosts",
             Change::UpDown { .. } => "updown",
             Change::Drains { .. } | Change::DrainCancelled { .. } => "drain",
             Change::AllForgotten(_) => "forgotten",
@@ -253,35 +253,40 @@ impl fmt::Display for Change {
             Change::Removed(id) => {
                 write!(f, "an operator removes proxy {} from the ring", name(id))
             }
-            Change::Vhosts { ip, from, to, by } => write!(
+            Change::Weight {
+                backend,
+                from,
+                to,
+                by,
+            } => write!(
                 f,
                 "{by} changes the weight of backend {} from {from} to {to}",
-                ip_text(ip)
+                ip_text(backend)
             ),
             Change::UpDown {
-                ip,
+                backend,
                 down,
-                vhosts,
+                weight,
                 since,
                 by,
             } => write!(
                 f,
-                "{by} takes backend {} {} (weight {vhosts}{})",
-                ip_text(ip),
+                "{by} takes backend {} {} (weight {weight}{})",
+                ip_text(backend),
                 if down { "down" } else { "up" },
                 before(since)
             ),
-            Change::Drains { ip, rate } => write!(
+            Change::Drains { backend, rate } => write!(
                 f,
                 "an operator drains backend {}: {rate} a second",
-                ip_text(ip),
+                ip_text(backend),
                 rate = counted(rate, "user")
             ),
-            Change::DrainCancelled { ip, vhosts } => write!(
+            Change::DrainCancelled { backend, weight } => write!(
                 f,
                 "an operator ends the drain of backend {} (weight {})",
-                ip_text(ip),
-                vhosts.unwrap_or(0)
+                ip_text(backend),
+                weight.unwrap_or(0)
             ),
             Change::AllForgotten(users) => write!(
                 f,
@@ -394,8 +399,8 @@ fn name(id: MemberId) -> String {
     }
 }
 
-fn whom(director: Option<MemberId>, address: IpAddr) -> String {
-    director.map_or_else(|| ip_text(address).to_string(), name)
+fn whom(proxy: Option<MemberId>, address: IpAddr) -> String {
+    proxy.map_or_else(|| ip_text(address).to_string(), name)
 }
 
 /// `refuses`: who ends our connections at once.
@@ -494,14 +499,14 @@ impl fmt::Display for Event {
             Event::Left(id) => write!(f, "proxy {} is our left", name(*id)),
             Event::Right(id) => write!(f, "proxy {} is our right", name(*id)),
             Event::Closed {
-                director,
+                proxy,
                 address,
                 why,
                 ..
-            } => write!(f, "proxy {}: closed: {why}", whom(*director, *address)),
-            Event::Lost {
-                director, address, ..
-            } => write!(f, "proxy {}: connection lost", whom(*director, *address)),
+            } => write!(f, "proxy {}: closed: {why}", whom(*proxy, *address)),
+            Event::Lost { proxy, address, .. } => {
+                write!(f, "proxy {}: connection lost", whom(*proxy, *address))
+            }
             Event::Quit(Some(id), text) => write!(f, "proxy {} quits: {text}", name(*id)),
             Event::Quit(None, text) => {
                 write!(f, "a proxy quits before it has identified itself: {text}")
@@ -563,9 +568,9 @@ impl fmt::Display for Event {
     }
 }
 
-fn tasks_unknown(ip: BackendId, users: usize) -> String {
+fn tasks_unknown(backend: BackendId, users: usize) -> String {
     format!(
-        "backend {ip} keeps {users} of its users: not all proxies have said whether a delivery or command is under way; \
+        "backend {backend} keeps {users} of its users: not all proxies have said whether a delivery or command is under way; \
          check `homing ring status`"
     )
 }

@@ -29,9 +29,9 @@ pub enum Input<'a> {
     /// Bytes from the other end: what one read gave, of any length.
     Received(ConnId, &'a [u8]),
     /// TLS has begun, for [`crate::ring::Output::Secure`] or because the dialler at the other end wanted it, and the
-    /// other side's certificate is that of a director at its address, or has a name.
+    /// other side's certificate is that of a proxy at its address, or has a name.
     Secured(ConnId),
-    /// Before [`Input::Secured`] in a ring of named directors: the other side's certificate has these members' names.
+    /// Before [`Input::Secured`] in a ring of named proxies: the other side's certificate has these members' names.
     Proven(ConnId, &'a [MemberId]),
     /// TLS has failed. [`Input::Ended`] follows.
     TlsFailed {
@@ -40,11 +40,11 @@ pub enum Input<'a> {
         /// The other side has rejected our certificate.
         refuses_us: bool,
     },
-    /// DNS has this address for a named director, which may be this one.
+    /// DNS has this address for a named proxy, which may be this one.
     Located(MemberId, SocketAddr),
     /// DNS seems to be behind, so a start goes on looking for the others before it serves alone.
     NamesIncomplete,
-    /// An operator is about to add the director of this name.
+    /// An operator is about to add the proxy of this name.
     MemberName(&'a DnsName),
     /// The other end closed, or reading or writing failed. Not told for what [`crate::ring::Output::Close`] ended.
     Ended(ConnId),
@@ -71,9 +71,9 @@ pub enum Input<'a> {
     /// The same for several: lookups see what they change, and the others are told about it, in one go. The hash rings
     /// of a thousand backends take as long to make as ten thousand lookups.
     Requests(&'a [(Ticket, Request)]),
-    /// An operator has given this director an order: who and what, for the logs of others.
+    /// An operator has given this proxy a command: who and what, for the logs of others.
     Ordered(&'a str),
-    /// An operator asks all directors, or this one answers.
+    /// An operator asks all proxies, or this one answers.
     Query(QueryInput<'a>),
     /// The user map or the settings have changed, or logins have left [`crate::ring::Table::take_home_questions`].
     Homes,
@@ -87,7 +87,7 @@ pub enum Input<'a> {
     HomesSaved(u64),
     /// The [`crate::ring::Output::SaveVotes`] with this serial is carried out.
     VotesSaved(u64),
-    /// This director's proxy refuses mail clients after `homing leave`, or accepts them again.
+    /// This proxy's proxy refuses mail clients after `homing leave`, or accepts them again.
     HasLeft(bool),
     /// The driver has not had a turn for this many nanoseconds ([`crate::ring::Permission::Watched`]). It comes before all that
     /// has happened meanwhile.
@@ -97,7 +97,7 @@ pub enum Input<'a> {
     /// True: commands that wait are set aside for the next process ([`crate::ring::Ring::waiting_commands`]). False: they go
     /// on here, because the upgrade has failed or this is the new process.
     Upgrading(bool),
-    /// The process will end soon: gentle orders about single users that wait here are carried out now.
+    /// The process will end soon: graceful orders about single users that wait here are carried out now.
     Hurry,
     /// The process is about to end. The last input; nobody is accepted any more.
     Leave,

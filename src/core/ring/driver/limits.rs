@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// Whether connections to other directors are encrypted and authenticated.
+/// Whether connections to other proxies are encrypted and authenticated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tls {
     /// Never.
@@ -35,7 +35,7 @@ pub struct Limits {
     pub flush_script: bool,
     /// `director_ring_tls_*`.
     pub tls: Tls,
-    /// For attempts to reach others, which should come at other times than those of other directors;
+    /// For attempts to reach others, which should come at other times than those of other proxies;
     /// at random, and only looked at in [`crate::ring::Ring::new`].
     pub jitter: u64,
 }

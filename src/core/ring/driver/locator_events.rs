@@ -19,7 +19,7 @@ pub enum LocatorEvent {
         /// Its address now.
         to: Option<IpAddr>,
     },
-    /// The change is over at this director.
+    /// The change is over at this proxy.
     Confirmed {
         /// The backend.
         backend: BackendId,
@@ -43,7 +43,7 @@ pub enum LocatorEvent {
         address: IpAddr,
     },
     /// This neighbour cannot dial named backends.
-    OlderDirector(MemberId),
+    OlderProxy(MemberId),
 }
 
 impl LocatorEvent {
@@ -55,7 +55,7 @@ impl LocatorEvent {
             LocatorEvent::Changed { to: None, .. } | LocatorEvent::Rejected { .. } => {
                 Level::Warning
             }
-            LocatorEvent::OlderDirector(_) => Level::Error,
+            LocatorEvent::OlderProxy(_) => Level::Error,
         }
     }
 }
@@ -91,11 +91,11 @@ impl fmt::Display for LocatorEvent {
                 f,
                 "backend {backend} is not dialled at its stored address {address} until DNS gives that at some proxy"
             ),
-            LocatorEvent::OlderDirector(director) => write!(
+            LocatorEvent::OlderProxy(proxy) => write!(
                 f,
                 "proxy {} cannot dial named backends, because it is Dovecot or an older Homing: logins fail there. \
                  Upgrade it, or list the backends by address",
-                director.released_form()
+                proxy.released_form()
             ),
         }
     }

@@ -6,19 +6,19 @@
 //! | `basics` | numbers of connections, the clocks, the proxy's permission to serve |
 //! | `table` | what the ring needs of the user table and of the proxy |
 //! | `limits` | what it needs of the settings |
-//! | `request`, `order` | operators' commands, and their results |
-//! | `query` | operators' questions to all directors |
+//! | `request`, `command` | operators' commands, and their results |
+//! | `query` | operators' questions to all proxies |
 //! | `ending` | kicks and flush scripts |
 //! | `event`, `notice`, `record_events`, `locator_events` | what happened, for the log |
 
 mod basics;
+mod command;
 mod ending;
 mod event;
 mod input;
 mod limits;
 mod locator_events;
 mod notice;
-mod order;
 mod output;
 mod query;
 mod record_events;
@@ -26,6 +26,7 @@ mod request;
 mod table;
 
 pub use basics::{ConnId, Now, Permission};
+pub use command::{CommandError, Staying, TierCommand};
 pub(crate) use ending::NOWHERE;
 pub use ending::{Flush, FlushResult, Kick};
 pub use event::{Asker, Change, Event, Level, Setting};
@@ -33,12 +34,11 @@ pub use input::Input;
 pub use limits::{Limits, Tls};
 pub use locator_events::LocatorEvent;
 pub use notice::{Notice, VoteObstacle};
-pub use order::{Order, OrderError, Staying};
 pub use output::{Output, Promote};
 pub use query::{QueryEvent, QueryInput};
 pub use record_events::{HomesEvent, TagEvent};
 pub(crate) use request::SYNC_LIMIT;
 pub use request::{
-    Answer, FailbackError, FailoverRequest, Gently, Request, RequestError, Resolved, Ticket,
+    Answer, FailbackError, FailoverRequest, Graceful, Request, RequestError, Resolved, Ticket,
 };
 pub use table::{LocalTask, Table};

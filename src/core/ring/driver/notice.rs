@@ -1,4 +1,4 @@
-//! Log events about this director's own place in the ring: stalls, leases, tunnels.
+//! Log events about this proxy's own place in the ring: stalls, leases, tunnels.
 
 use std::fmt;
 
@@ -15,19 +15,19 @@ pub enum Notice {
     LeaseGranted,
     /// The lease has expired.
     LeaseExpired,
-    /// No lease can be had, because a director does not know roll calls, and its left knows no way round it.
+    /// No lease can be had, because a proxy does not know roll calls, and its left knows no way round it.
     CannotFence,
-    /// Another director runs without `director_fencing`.
+    /// Another proxy runs without `director_fencing`.
     Unfenced,
-    /// This director serves without a lease, so the promise of fencing does not hold.
+    /// This proxy serves without a lease, so the promise of fencing does not hold.
     PromiseVoid(MemberId),
-    /// No director is known to serve without a lease any more.
+    /// No proxy is known to serve without a lease any more.
     PromiseHolds,
-    /// The right is reached through other directors.
+    /// The right is reached through other proxies.
     Tunnel(MemberId),
     /// The voters have changed, and this process gets no lease for now.
     NoVote(VoteObstacle),
-    /// An authenticated majority refuses this named director.
+    /// An authenticated majority refuses this named proxy.
     Excluded,
     /// It does so no more.
     NotExcluded,
@@ -36,7 +36,7 @@ pub enum Notice {
 /// Why a fenced proxy of a ring of names gets no lease, even from a majority.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum VoteObstacle {
-    /// The ring has no voters yet, which needs all directors of the list.
+    /// The ring has no voters yet, which needs all proxies of the list.
     NotFounded,
     /// The ring's voters do not include this name.
     NoVoter,
@@ -89,11 +89,11 @@ impl fmt::Display for Notice {
             Notice::Unfenced => f.write_str(
                 "fencing: another proxy has director_fencing = false, and keeps serving when it is cut off",
             ),
-            Notice::PromiseVoid(director) => write!(
+            Notice::PromiseVoid(proxy) => write!(
                 f,
                 "fencing: the promise is void, because proxy {} serves unfenced: upgrade it and set \
                  director_fencing = true, or remove it",
-                director.released_form()
+                proxy.released_form()
             ),
             Notice::PromiseHolds => {
                 f.write_str("fencing: the promise applies again: no proxy serves unfenced")

@@ -14,7 +14,7 @@ use homing_wire::ring::{MemberId, SavedVotes};
 /// What the driver must do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
-    /// Connect to this director at this locator, from our own address; [`crate::ring::Input::Connected`] or
+    /// Connect to this proxy at this locator, from our own address; [`crate::ring::Input::Connected`] or
     /// [`crate::ring::Input::DialFailed`] is the answer.
     Dial(ConnId, MemberId, SocketAddr),
     /// Begin TLS as its client: see [`homing_wire::ring::START_TLS`]. [`crate::ring::Input::Secured`] or

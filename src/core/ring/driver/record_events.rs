@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::homes::{DirectorName, Unsupported};
+use crate::homes::{ProxyName, Unsupported};
 use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
 
@@ -13,13 +13,13 @@ pub enum HomesEvent {
     Suspended(String, String),
     /// A user's suspension is lifted.
     Resumed(String),
-    /// This director has another map than ours.
+    /// This proxy has another map than ours.
     MapsDiffer(MemberId),
-    /// All directors have the same map again.
+    /// All proxies have the same map again.
     MapsAgree,
-    /// This director had another map than ours, and has gone.
+    /// This proxy had another map than ours, and has gone.
     DisputeIsOpen(MemberId),
-    /// This director begins to serve by records that it has not compared with those of all others.
+    /// This proxy begins to serve by records that it has not compared with those of all others.
     RecordsAreUncompared,
     /// A home record is set.
     Recorded {
@@ -43,12 +43,12 @@ impl fmt::Display for HomesEvent {
             HomesEvent::MapsDiffer(id) => write!(
                 f,
                 "{} has another user_map: users whose home differs fail temporarily until all have the same",
-                DirectorName(*id)
+                ProxyName(*id)
             ),
             HomesEvent::DisputeIsOpen(id) => write!(
                 f,
                 "{} had another user_map, and has gone: users whose home may differ still fail temporarily",
-                DirectorName(*id)
+                ProxyName(*id)
             ),
             HomesEvent::Recorded { user, tag } => write!(
                 f,
@@ -75,11 +75,11 @@ pub enum TagEvent {
     FailedOver(String),
     /// Its record was lifted, or its `standby` setting has changed.
     PrimariesServe,
-    /// The switch is over at this director.
+    /// The switch is over at this proxy.
     Switched,
     /// It should fail over, but for this reason.
     CannotFailOver(String),
-    /// This director runs its `promote_command` for this backend.
+    /// This proxy runs its `promote_command` for this backend.
     Promoting(BackendId),
     /// That has failed in these words.
     PromotionFailed(String),

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use thiserror::Error;
 
+use super::command::{CommandError, TierCommand};
 use super::event::Asker;
-use super::order::{Order, OrderError};
 use crate::UserHash;
 use crate::home_records::{HomeChange, HomeRecordError};
 use crate::homes::Unsupported;
@@ -39,28 +39,28 @@ impl Ticket {
 /// What can be asked for. Each is answered once, unless the process ends before.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
-    /// An order. A kick runs when fewer than [`crate::ring::Limits::max_parallel_kicks`] are under way; a move
+    /// A command. A kick runs when fewer than [`crate::ring::Limits::max_parallel_kicks`] are under way; a move
     /// when the user's deliveries and commands have ended; all others when the ring is synced.
-    Order(Order),
+    Command(TierCommand),
     /// The users of a backend, or of all, are moved to where they belong. Answered when all were looked
     /// at; some may be moving still.
     ResetUsers {
         /// The backend; `None`: all.
-        host: Option<BackendId>,
+        backend: Option<BackendId>,
         /// Most users that move at a time, those of others included; `None`:
         /// [`crate::ring::Limits::max_parallel_moves`].
         max: Option<usize>,
     },
     /// The users of all backends are forgotten. Ends no sessions.
     ForgetAll,
-    /// A kick that does not wait for others; any other order as [`Request::Order`] has it.
-    KickNoWait(Order),
+    /// A kick that does not wait for others; any other order as [`Request::Command`] has it.
+    KickNoWait(TierCommand),
     /// One that waits for quiet sessions. It is answered when it is carried out; a drain when it has begun.
-    Gently(Gently),
-    /// Which directors have not ended the sessions of the moves and kicks before? [`Answer::Unconfirmed`] comes when all
+    Graceful(Graceful),
+    /// Which proxies have not ended the sessions of the moves and kicks before? [`Answer::Unconfirmed`] comes when all
     /// that can be reached have, or after `move_timeout`.
     Confirmations,
-    /// Sets or lifts a record. It is answered at once, before the disk and the other directors have it.
+    /// Sets or lifts a record. It is answered at once, before the disk and the other proxies have it.
     Record(RecordChange),
     /// Sets or removes home records. It is answered as [`Request::Record`] is.
     Homes(HomeChange),
@@ -68,7 +68,7 @@ pub enum Request {
     Failback(Vec<u8>),
     /// Gives a tag to its standby. It is answered when that serves.
     Failover(FailoverRequest),
-    /// DNS has answered at this director. It is answered at once, whether or not the locator changes.
+    /// DNS has answered at this proxy. It is answered at once, whether or not the locator changes.
     Resolved(Resolved),
 }
 
@@ -81,7 +81,7 @@ pub struct FailoverRequest {
     pub force: bool,
 }
 
-/// What DNS says of a named backend. Each answer is reported, also an unchanged one: it is this director's vote.
+/// What DNS says of a named backend. Each answer is reported, also an unchanged one: it is this proxy's vote.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Resolved {
     /// The backend. It need not be in the list yet.
@@ -90,9 +90,9 @@ pub struct Resolved {
     pub addresses: Vec<IpAddr>,
 }
 
-/// An order that waits for quiet sessions.
+/// A command that waits for quiet sessions.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Gently {
+pub struct Graceful {
     /// A move or kick of one user, a drain, or a bulk reset.
     pub request: Box<Request>,
     /// The user, if it is about one.
@@ -123,7 +123,7 @@ impl From<Result<(), RequestError>> for Answer {
 pub enum RequestError {
     /// It was not carried out, and nothing was changed.
     #[error(transparent)]
-    Order(#[from] OrderError),
+    Command(#[from] CommandError),
     /// The ring was not synced in time. Either it was not carried out, or it was and others may not have
     /// heard about it yet.
     #[error("the ring was not synced within {} s", SYNC_LIMIT.as_secs())]
@@ -154,7 +154,7 @@ pub enum FailbackError {
          backend disable` run `homing backend enable`"
     )]
     NoPrimary,
-    /// Not all directors could keep the change.
+    /// Not all proxies could keep the change.
     #[error("{0}")]
     Unsupported(Unsupported),
     /// The record was set again before the switch was over.
@@ -193,14 +193,16 @@ pub enum FailbackError {
 
 impl Request {
     pub(crate) fn is_kick(&self) -> bool {
-        matches!(self, Request::Order(order) | Request::KickNoWait(order) if order.is_kick())
+        matches!(self, Request::Command(command) | Request::KickNoWait(command) if command.is_kick())
     }
 
-    /// Whether it runs in a synced ring only. That a director is removed may be what the ring waits for.
+    /// Whether it runs in a synced ring only. That a proxy is removed may be what the ring waits for.
     pub(crate) fn needs_sync(&self) -> bool {
         match self {
-            Request::Order(order) | Request::KickNoWait(order) => {
-                !order.is_kick() && !order.removes_director() && !matches!(order, Order::Move(..))
+            Request::Command(order) | Request::KickNoWait(order) => {
+                !order.is_kick()
+                    && !order.removes_proxy()
+                    && !matches!(order, TierCommand::Move(..))
             }
             Request::ForgetAll | Request::Failback(_) | Request::Failover(_) => true,
             Request::ResetUsers { .. }
@@ -208,16 +210,16 @@ impl Request {
             | Request::Homes(_)
             | Request::Record(_)
             | Request::Resolved(_) => false,
-            Request::Gently(order) => order.request.needs_sync(),
+            Request::Graceful(order) => order.request.needs_sync(),
         }
     }
 
     pub(crate) fn changes_backend(&self) -> Option<BackendId> {
         match self {
-            Request::Order(order) | Request::KickNoWait(order) => order.changes_backend(),
+            Request::Command(command) | Request::KickNoWait(command) => command.changes_backend(),
             Request::ForgetAll
             | Request::ResetUsers { .. }
-            | Request::Gently(_)
+            | Request::Graceful(_)
             | Request::Confirmations
             | Request::Failback(_)
             | Request::Failover(_)
@@ -230,15 +232,14 @@ impl Request {
     /// Whether its answer waits until the others agree to what it has changed.
     pub(crate) fn needs_sync_after(&self) -> bool {
         match self {
-            Request::Order(Order::AddDirector(_)) | Request::KickNoWait(Order::AddDirector(_)) => {
-                false
-            }
-            Request::Order(order) | Request::KickNoWait(order) => {
-                self.needs_sync() || order.removes_director()
+            Request::Command(TierCommand::AddProxy(_))
+            | Request::KickNoWait(TierCommand::AddProxy(_)) => false,
+            Request::Command(command) | Request::KickNoWait(command) => {
+                self.needs_sync() || command.removes_proxy()
             }
             Request::ForgetAll
             | Request::ResetUsers { .. }
-            | Request::Gently(_)
+            | Request::Graceful(_)
             | Request::Confirmations
             | Request::Failback(_)
             | Request::Failover(_)

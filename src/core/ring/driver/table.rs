@@ -44,7 +44,7 @@ pub trait Table {
         true
     }
 
-    /// Up to `most` users of whom this process wants to know whether they are silent at the other directors.
+    /// Up to `most` users of whom this process wants to know whether they are silent at the other proxies.
     fn take_quiet_inquiries(&mut self, _most: usize) -> Vec<UserHash> {
         Vec::new()
     }
@@ -91,12 +91,12 @@ pub trait Table {
     /// process relays may be at another backend than their users now.
     fn displaced(&mut self, _user: Option<UserHash>) {}
 
-    /// The digest of this director's user map, and what else the others compare. It is read at [`crate::ring::Input::Homes`].
+    /// The digest of this proxy's user map, and what else the others compare. It is read at [`crate::ring::Input::Homes`].
     fn local_homes(&self) -> LocalHomes {
         LocalHomes::default()
     }
 
-    /// The checksum of each group of names in this director's map file. Empty without one.
+    /// The checksum of each group of names in this proxy's map file. Empty without one.
     fn map_sums(&self) -> Vec<u64> {
         Vec::new()
     }
@@ -109,7 +109,7 @@ pub trait Table {
     /// The answer to a question.
     fn home_decided(&mut self, _number: u64, _verdict: HomeVerdict) {}
 
-    /// Whether this director's map gives the user another home. If not, no login begins at another tag from now on.
+    /// Whether this proxy's map gives the user another home. If not, no login begins at another tag from now on.
     fn disputes_home(&mut self, _question: &HomeQuestion) -> bool {
         false
     }
@@ -120,7 +120,7 @@ pub trait Table {
         0
     }
 
-    /// What this director's proxy has to tell the others against brute force.
+    /// What this proxy's proxy has to tell the others against brute force.
     fn take_login_news(&mut self) -> Vec<LoginNews> {
         Vec::new()
     }

@@ -1,4 +1,4 @@
-//! The wait until all directors have ended the sessions that a change of many users has outdated.
+//! The wait until all proxies have ended the sessions that a change of many users has outdated.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,12 +12,12 @@ use crate::ring::mesh::Mesh;
 use crate::ring::tier::TierState;
 use homing_wire::ring::{Attendance, Fingerprint};
 
-/// How often a director looks whether its own sessions have ended.
+/// How often a proxy looks whether its own sessions have ended.
 pub(crate) const LOOK: Duration = Duration::from_millis(50);
 
 /// What the state of the ring means for each [`Confirmation`].
 pub(crate) struct Situation {
-    /// No roll call is possible, and none is needed: only this director's sessions count.
+    /// No roll call is possible, and none is needed: only this proxy's sessions count.
     pub has_nobody_to_ask: bool,
     /// So it is, and they have ended.
     is_done_alone: bool,
@@ -28,7 +28,7 @@ pub(crate) struct Situation {
 }
 
 impl Situation {
-    /// `have_sessions_ended` says whether this director has none left to end.
+    /// `have_sessions_ended` says whether this proxy has none left to end.
     pub fn of(tier: &TierState, have_sessions_ended: impl FnOnce() -> bool) -> Situation {
         let is_synced = tier.is_synced();
         let is_unfenced = !tier.has_fencing() && tier.is_handshaked();
@@ -46,12 +46,12 @@ impl Situation {
 /// One such wait: for a tag that changes sides, or for a backend that changes its address.
 #[derive(Debug)]
 pub(crate) struct Confirmation {
-    /// False: this director has only joined the ring, and asks whether the others are waiting.
+    /// False: this proxy has only joined the ring, and asks whether the others are waiting.
     pub is_known: bool,
     pub begun: Mono,
     /// A roll call was asked for since the ring is synced.
     is_called: bool,
-    /// No director is waited for any more.
+    /// No proxy is waited for any more.
     pub is_clear: bool,
     /// Serial of the first roll call that was sent behind the change.
     since: u64,
@@ -72,7 +72,7 @@ impl Confirmation {
         }
     }
 
-    /// Whether directors that join must wait too.
+    /// Whether proxies that join must wait too.
     pub fn is_under_way(&self) -> bool {
         self.is_known && !self.is_clear
     }
@@ -90,7 +90,7 @@ impl Confirmation {
         situation.limit.map(|limit| self.begun + limit)
     }
 
-    /// Notes which directors have confirmed the change, and whether any is still waited for.
+    /// Notes which proxies have confirmed the change, and whether any is still waited for.
     pub fn roll_call_is_home(
         &mut self,
         outcome: &RollOutcome,
@@ -107,7 +107,7 @@ impl Confirmation {
             !has_fencing || renewal.is_majority && outcome.is_complete() && !flags.ending_others;
         let writers = renewal.writers.filter(|_| names_nobody);
         self.confirmed.extend(outcome.listed(Attendance::Present));
-        // A director that cannot write its disk never confirms. Any later majority has one that has.
+        // A proxy that cannot write its disk never confirms. Any later majority has one that has.
         let is_late = outcome.home.duration_since(self.begun) >= mesh.limits().move_limit;
         let is_most =
             2 * count_listed(&self.confirmed, mesh) > mesh.listed().count() && names_nobody;

@@ -1,18 +1,18 @@
-//! Roll calls in a ring with a director that is too old for them (docs/protocol/ring.md, fencing with
-//! directors below level 5).
+//! Roll calls in a ring with a proxy that is too old for them (docs/protocol/ring.md, fencing with
+//! proxies below level 5).
 //!
-//! Such a director cannot pass a roll call on. Its left sends the line back along the ring to its right, where it goes on
-//! as usual. The older director counts as present, so the others keep their leases. It serves unfenced itself.
+//! Such a proxy cannot pass a roll call on. Its left sends the line back along the ring to its right, where it goes on
+//! as usual. The older proxy counts as present, so the others keep their leases. It serves unfenced itself.
 
 use super::terms::fingerprint;
 use crate::ring::driver::ConnId;
 use crate::ring::mesh::Mesh;
 use homing_wire::ring::{
-    Attendance, Command, HOMING_REMARKS, HOMING_ROLL, MAX_ROLL_DIRECTORS, RollCall, RollEntry,
+    Attendance, Command, HOMING_REMARKS, HOMING_ROLL, MAX_ROLL_PROXIES, RollCall, RollEntry,
 };
 
-/// A detour would go round for ever if the older director left the ring meanwhile.
-const MAX_HOPS: u8 = MAX_ROLL_DIRECTORS as u8;
+/// A detour would go round for ever if the older proxy left the ring meanwhile.
+const MAX_HOPS: u8 = MAX_ROLL_PROXIES as u8;
 
 /// Sends a roll call in the form that the peer can read.
 pub(super) fn send(id: ConnId, call: RollCall, mesh: &mut Mesh) {
@@ -49,14 +49,14 @@ pub(super) fn follow(mut call: RollCall, mesh: &mut Mesh) -> Option<RollCall> {
 
 fn list_if_older(neighbour: Option<ConnId>, call: &mut RollCall, mesh: &Mesh) {
     let older = neighbour.filter(|&id| !mesh.peer_knows(id, HOMING_ROLL));
-    let Some(director) = older.and_then(|id| mesh.member_at(id)).map(fingerprint) else {
+    let Some(proxy) = older.and_then(|id| mesh.member_at(id)).map(fingerprint) else {
         return;
     };
     call.flags.unfenced = true;
-    call.directors.retain(|entry| entry.director != director);
-    if call.directors.len() < MAX_ROLL_DIRECTORS {
-        call.directors.push(RollEntry {
-            director,
+    call.proxies.retain(|entry| entry.proxy != proxy);
+    if call.proxies.len() < MAX_ROLL_PROXIES {
+        call.proxies.push(RollEntry {
+            proxy,
             attendance: Attendance::Older,
             remark: None,
         });

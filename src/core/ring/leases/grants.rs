@@ -1,6 +1,6 @@
-//! The leases that this director has granted to others (docs/protocol/ring.md, fencing).
+//! The leases that this proxy has granted to others (docs/protocol/ring.md, fencing).
 //!
-//! Any two majorities share a director. So the directors of one majority together know of every lease, unless one of
+//! Any two majorities share a proxy. So the proxies of one majority together know of every lease, unless one of
 //! them has restarted.
 
 use std::collections::BTreeMap;
@@ -8,22 +8,22 @@ use std::time::Duration;
 
 use super::terms::{FENCED_AFTER, fingerprint, predecessor_fingerprint};
 use crate::Mono;
-use homing_wire::carry_over::{GrantedLease, GrantedLeases};
 use homing_wire::ring::{
     Attendance, Fingerprint, MAX_IDLE_SECONDS, MemberId, Remark, RollCall, RollEntry,
 };
+use homing_wire::upgrade_state::{GrantedLease, GrantedLeases};
 
 /// The leases whose holders may still write to a backend.
 #[derive(Debug, Default)]
 pub(crate) struct Grants {
-    by_director: BTreeMap<Fingerprint, Grant>,
+    by_proxy: BTreeMap<Fingerprint, Grant>,
     /// Until then leases may last that the process before this one has granted.
     incomplete_until: Mono,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Grant {
-    /// When the director's last roll call has passed.
+    /// When the proxy's last roll call has passed.
     last: Mono,
     /// When the last one has passed whose caller was ending sessions, or was too old to tell.
     last_ending: Option<Mono>,
@@ -48,61 +48,59 @@ impl Grant {
 }
 
 impl Grants {
-    /// The process before this one may have granted a lease to each of these directors.
-    pub fn presume(&mut self, directors: impl Iterator<Item = Fingerprint>, now: Mono) {
+    /// The process before this one may have granted a lease to each of these proxies.
+    pub fn presume(&mut self, proxies: impl Iterator<Item = Fingerprint>, now: Mono) {
         let grant = Grant {
             last: now,
             last_ending: None,
             is_presumed: true,
         };
-        self.by_director
-            .extend(directors.map(|director| (director, grant)));
+        self.by_proxy.extend(proxies.map(|proxy| (proxy, grant)));
         self.incomplete_until = now + FENCED_AFTER;
     }
 
     /// As [`Grants::presume`], for a process that has granted leases itself meanwhile. Those count from now too, and keep
     /// what is known of their sessions.
-    pub fn presume_others(&mut self, directors: impl Iterator<Item = Fingerprint>, now: Mono) {
+    pub fn presume_others(&mut self, proxies: impl Iterator<Item = Fingerprint>, now: Mono) {
         let is_known =
             |grant: &Grant| !grant.is_presumed && now.duration_since(grant.last) < FENCED_AFTER;
-        let is_unknown =
-            |director: &Fingerprint| !self.by_director.get(director).is_some_and(is_known);
-        let unknown: Vec<Fingerprint> = directors.filter(is_unknown).collect();
+        let is_unknown = |proxy: &Fingerprint| !self.by_proxy.get(proxy).is_some_and(is_known);
+        let unknown: Vec<Fingerprint> = proxies.filter(is_unknown).collect();
         self.presume(unknown.into_iter(), now);
-        for grant in self.by_director.values_mut() {
+        for grant in self.by_proxy.values_mut() {
             grant.last = now;
         }
     }
 
-    /// Lists an earlier process of a named director in a roll call. It may write to backends for the time of `wait`.
+    /// Lists an earlier process of a named proxy in a roll call. It may write to backends for the time of `wait`.
     pub fn list_predecessor(
         &self,
-        director: MemberId,
+        proxy: MemberId,
         wait: Duration,
         call: &mut RollCall,
         now: Mono,
     ) {
-        let of_name = self.by_director.get(&fingerprint(director));
+        let of_name = self.by_proxy.get(&fingerprint(proxy));
         let grant = Grant {
             last: now + wait - FENCED_AFTER,
             last_ending: of_name.and_then(|grant| grant.last_ending),
             is_presumed: false,
         };
-        list_lease(predecessor_fingerprint(director), grant.remark(now), call);
+        list_lease(predecessor_fingerprint(proxy), grant.remark(now), call);
     }
 
     /// Forgets what [`Grants::presume`] has entered: the process before has said what it has granted.
     pub fn drop_presumed(&mut self) {
-        self.by_director.retain(|_, grant| !grant.is_presumed);
+        self.by_proxy.retain(|_, grant| !grant.is_presumed);
         self.incomplete_until = Mono(0);
     }
 
     /// Returns the grants for the next process.
-    pub fn bequeath(&self) -> GrantedLeases {
+    pub fn save_for_upgrade(&self) -> GrantedLeases {
         let mut leases = Vec::new();
-        for (director, grant) in &self.by_director {
+        for (proxy, grant) in &self.by_proxy {
             leases.push(GrantedLease {
-                director: director.0,
+                proxy: proxy.0,
                 at: grant.last.0,
                 ending_at: grant.last_ending.map(|at| at.0),
                 is_presumed: grant.is_presumed,
@@ -123,7 +121,7 @@ impl Grants {
                 last_ending: lease.ending_at.map(Mono),
                 is_presumed: lease.is_presumed,
             };
-            let grant = self.by_director.entry(Fingerprint(lease.director));
+            let grant = self.by_proxy.entry(Fingerprint(lease.proxy));
             let grant = grant.or_insert(inherited);
             grant.last = grant.last.max(inherited.last);
             grant.last_ending = grant.last_ending.max(inherited.last_ending);
@@ -131,16 +129,16 @@ impl Grants {
         }
     }
 
-    /// Whether this process knows all leases that were granted in this director's name, and may still last.
+    /// Whether this process knows all leases that were granted in this proxy's name, and may still last.
     pub fn are_complete(&self, now: Mono) -> bool {
         self.incomplete_until <= now
     }
 
-    /// This director passes on the roll call of another one, which may get a lease from it.
+    /// This proxy passes on the roll call of another one, which may get a lease from it.
     pub fn grant(&mut self, call: &RollCall, now: Mono) {
         let caller = fingerprint(call.caller);
         let is_ending = call.flags.caller_is_ending || !call.flags.has_remarks;
-        let before = self.by_director.get(&caller);
+        let before = self.by_proxy.get(&caller);
         let grant = Grant {
             last: now,
             last_ending: match is_ending {
@@ -149,31 +147,31 @@ impl Grants {
             },
             is_presumed: false,
         };
-        self.by_director.insert(caller, grant);
+        self.by_proxy.insert(caller, grant);
     }
 
-    /// Enters this director in a roll call as `own`, and the holders of its grants that the line has not passed.
+    /// Enters this proxy in a roll call as `own`, and the holders of its grants that the line has not passed.
     pub fn sign(&mut self, call: &mut RollCall, own: RollEntry, now: Mono) {
-        self.by_director
+        self.by_proxy
             .retain(|_, grant| now.duration_since(grant.last) < FENCED_AFTER);
-        let is_own = |entry: &mut RollEntry| entry.director == own.director;
-        for entry in call.directors.extract_if(.., is_own) {
+        let is_own = |entry: &mut RollEntry| entry.proxy == own.proxy;
+        for entry in call.proxies.extract_if(.., is_own) {
             call.flags.has_lasting_sessions |= may_have_lasting_sessions(own.remark, entry.remark);
         }
-        call.directors.push(own);
-        for (&director, grant) in &self.by_director {
-            list_lease(director, grant.remark(now), call);
+        call.proxies.push(own);
+        for (&proxy, grant) in &self.by_proxy {
+            list_lease(proxy, grant.remark(now), call);
         }
     }
 }
 
-/// Enters a director that may hold a lease in a roll call, unless it has signed.
-fn list_lease(director: Fingerprint, remark: Remark, call: &mut RollCall) {
+/// Enters a proxy that may hold a lease in a roll call, unless it has signed.
+fn list_lease(proxy: Fingerprint, remark: Remark, call: &mut RollCall) {
     let remark = Some(remark);
-    let mut entries = call.directors.iter_mut();
-    match entries.find(|entry| entry.director == director) {
-        None => call.directors.push(RollEntry {
-            director,
+    let mut entries = call.proxies.iter_mut();
+    match entries.find(|entry| entry.proxy == proxy) {
+        None => call.proxies.push(RollEntry {
+            proxy,
             attendance: Attendance::Leased,
             remark,
         }),
@@ -186,12 +184,12 @@ fn list_lease(director: Fingerprint, remark: Remark, call: &mut RollCall) {
     }
 }
 
-/// A present director lists the sessions that it is ending. A new one cannot list those of the process before it.
+/// A present proxy lists the sessions that it is ending. A new one cannot list those of the process before it.
 fn may_have_lasting_sessions(own: Option<Remark>, of_grant: Option<Remark>) -> bool {
     own == Some(Remark::New) && of_grant == Some(Remark::Ending)
 }
 
-/// Of two remarks on an absent director, the one that lets it write for longer.
+/// Of two remarks on an absent proxy, the one that lets it write for longer.
 fn more_cautious(first: Option<Remark>, second: Option<Remark>) -> Option<Remark> {
     match first.zip(second) {
         Some((Remark::Idle(first), Remark::Idle(second))) => Some(Remark::Idle(first.min(second))),

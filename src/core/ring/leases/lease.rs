@@ -1,10 +1,10 @@
-//! `director_fencing`: a director serves only under a lease from a majority (docs/rules/fencing.md;
+//! `director_fencing`: a proxy serves only under a lease from a majority (docs/rules/fencing.md;
 //! docs/protocol/ring.md, fencing).
 //!
-//! A roll call that has passed a majority is a lease. Any two majorities share a director, and that one lists every
-//! director whose roll call it has passed lately. So a majority knows who else may still serve, and waits for them.
+//! A roll call that has passed a majority is a lease. Any two majorities share a proxy, and that one lists every
+//! proxy whose roll call it has passed lately. So a majority knows who else may still serve, and waits for them.
 //!
-//! With fencing a director is handshaked exactly while it holds a lease, and synced only as part of a majority.
+//! With fencing a proxy is handshaked exactly while it holds a lease, and synced only as part of a majority.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use super::terms::{
     LEASE, MARGIN, RETRANSMIT, count_listed, fingerprint, is_majority, predecessor_fingerprint,
 };
 use crate::Mono;
-use crate::ring::driver::{Event, Level, Notice, OrderError};
+use crate::ring::driver::{CommandError, Event, Level, Notice};
 use crate::ring::mesh::{Mesh, PeerConnection};
 use crate::ring::tier::questions::OpenQuestions;
 use homing_wire::ring::{Attendance, Fingerprint, MemberId, Remark, RollFlags};
@@ -28,15 +28,15 @@ const RECENT: Duration = Duration::from_secs(3);
 pub struct FencingStatus {
     /// Seconds that the lease still lasts, rounded up; 0: there is none.
     pub lease_secs: u64,
-    /// Directors in the ring with this one, itself included.
+    /// Proxies in the ring with this one, itself included.
     pub present: usize,
-    /// Directors in the list.
-    pub directors: usize,
-    /// Directors outside of the ring that may still serve. Moves wait for them.
+    /// Proxies in the list.
+    pub proxies: usize,
+    /// Proxies outside of the ring that may still serve. Moves wait for them.
     pub awaited: Vec<MemberId>,
     /// Users whose moves wait for a roll call.
     pub held_moves: usize,
-    /// Directors that serve without a lease: older ones, and those with fencing off. They make the promise void.
+    /// Proxies that serve without a lease: older ones, and those with fencing off. They make the promise void.
     pub unfenced: Vec<MemberId>,
 }
 
@@ -49,7 +49,7 @@ pub(crate) struct Renewal {
     pub writers: Option<OldWriters>,
 }
 
-/// This director's lease, and what its roll calls have shown. Without fencing it permits everything.
+/// This proxy's lease, and what its roll calls have shown. Without fencing it permits everything.
 #[derive(Debug, Default)]
 pub(crate) struct Leases(Option<Lease>);
 
@@ -63,32 +63,32 @@ struct Lease {
     leftovers_until: Mono,
     /// That lease has expired in this process, so no held move may wait for its sessions any more.
     has_expired: bool,
-    /// Roll calls before this serial were sent with other neighbours or directors.
+    /// Roll calls before this serial were sent with other neighbours or proxies.
     ring_since: u64,
     /// Roll calls before this serial were sent with other backends.
     backends_since: u64,
     /// The ring as it is now has granted a lease.
     is_backed: bool,
-    /// Every director that may serve has our backends, and we have the users that it placed by earlier ones.
+    /// Every proxy that may serve has our backends, and we have the users that it placed by earlier ones.
     places_users: bool,
-    /// The wait of new users for the directors that may serve by earlier backends.
+    /// The wait of new users for the proxies that may serve by earlier backends.
     backends_countdown: Countdown,
     witnesses: Witnesses,
     /// Roll calls from this serial on were sent behind all users that we have placed by earlier backends.
     users_told_since: u64,
     /// The last roll call gave no lease, because sessions were being ended and the line had not said so.
     must_declare: bool,
-    /// Directors that were last seen serving without a lease.
+    /// Proxies that were last seen serving without a lease.
     unfenced: BTreeSet<MemberId>,
     /// When the last roll call that came home was sent.
     last_call: Mono,
-    /// The directors that the last roll call has passed.
+    /// The proxies that the last roll call has passed.
     present: BTreeSet<Fingerprint>,
-    /// The other directors that may hold a lease, by the last roll call.
+    /// The other proxies that may hold a lease, by the last roll call.
     awaited: BTreeSet<Fingerprint>,
-    /// Users came from a director with a lease, while this one has none.
+    /// Users came from a proxy with a lease, while this one has none.
     has_informant: bool,
-    /// What is wrong with other directors, as it was logged last.
+    /// What is wrong with other proxies, as it was logged last.
     complaint: Option<Notice>,
 }
 
@@ -112,7 +112,7 @@ impl Leases {
         }
     }
 
-    /// Whether fencing is on, and this director has no lease now.
+    /// Whether fencing is on, and this proxy has no lease now.
     pub fn is_fenced(&self, mesh: &Mesh) -> bool {
         self.is_enabled()
             && self
@@ -136,32 +136,32 @@ impl Leases {
         self.is_backed() && granted.is_some_and(|until| now < until)
     }
 
-    /// Whether a line that goes round the ring now passes every director that may serve.
+    /// Whether a line that goes round the ring now passes every proxy that may serve.
     pub fn reaches_all_that_serve(&self, now: Mono) -> bool {
         let reaches_all =
             |lease: &Lease| lease.is_backed && lease.awaited.is_empty() && lease.is_recent(now);
         self.0.as_ref().is_none_or(reaches_all)
     }
 
-    /// With fencing a command needs a majority, also of the list without `removed` and with `added` more directors.
+    /// With fencing a command needs a majority, also of the list without `removed` and with `added` more proxies.
     pub fn require_majority(
         &self,
         added: usize,
         removed: Option<MemberId>,
         mesh: &Mesh,
-    ) -> Result<(), OrderError> {
+    ) -> Result<(), CommandError> {
         let Some(lease) = &self.0 else {
             return Ok(());
         };
         if !mesh.standing().is_handshaked() || !lease.is_backed || !lease.is_recent(mesh.now().mono)
         {
-            return Err(OrderError::NoMajority);
+            return Err(CommandError::NoMajority);
         }
         let staying = || mesh.listed().filter(|&id| Some(id) != removed);
         let present = staying().filter(|&id| lease.present.contains(&fingerprint(id)));
         match is_majority(present.count(), staying().count() + added) {
             true => Ok(()),
-            false => Err(OrderError::LosesMajority),
+            false => Err(CommandError::LosesMajority),
         }
     }
 
@@ -185,14 +185,14 @@ impl Leases {
                 true => count_listed(&lease.present, mesh),
                 false => 1,
             },
-            directors: mesh.listed().count(),
+            proxies: mesh.listed().count(),
             awaited: mesh.listed().filter(is_awaited).collect(),
             held_moves,
             unfenced: self.unfenced().collect(),
         })
     }
 
-    /// The directors that were last seen serving without a lease.
+    /// The proxies that were last seen serving without a lease.
     pub fn unfenced(&self) -> impl Iterator<Item = MemberId> {
         self.0.iter().flat_map(|lease| &lease.unfenced).copied()
     }
@@ -262,7 +262,7 @@ impl Leases {
         lease.leftovers_until = mesh.now().mono + RETRANSMIT;
     }
 
-    /// This director has joined a ring. With fencing it has its first lease now, which a right without one must learn in
+    /// This proxy has joined a ring. With fencing it has its first lease now, which a right without one must learn in
     /// a new handshake.
     pub fn begin(&self, mesh: &mut Mesh) {
         if self.is_enabled() {
@@ -278,13 +278,13 @@ impl Leases {
         }
     }
 
-    /// Notes whether a director with a lease informs this one. Returns whether one did before.
+    /// Notes whether a proxy with a lease informs this one. Returns whether one did before.
     pub fn set_has_informant(&mut self, has_informant: bool) -> bool {
         let lease = self.0.as_mut();
         lease.is_some_and(|lease| std::mem::replace(&mut lease.has_informant, has_informant))
     }
 
-    /// A neighbour, or the list of directors, has changed.
+    /// A neighbour, or the list of proxies, has changed.
     pub fn doubt_majority(&mut self, questions: &mut OpenQuestions) {
         if let Some(lease) = &mut self.0 {
             lease.is_backed = false;
@@ -311,7 +311,7 @@ impl Leases {
             .is_some_and(|lease| now < lease.leftovers_until + MARGIN)
     }
 
-    /// Sets the flags of a roll call that concern this director's lease.
+    /// Sets the flags of a roll call that concern this proxy's lease.
     pub fn sign(&self, flags: &mut RollFlags, mesh: &Mesh) {
         let Some(lease) = &self.0 else {
             flags.unfenced = true;
@@ -367,7 +367,7 @@ impl Leases {
         let is_granted = is_majority && outcome.may_get_lease && is_up_to_date(outcome, mesh);
         lease.is_backed = is_granted && outcome.serial >= lease.ring_since;
         if is_granted {
-            // The others must know of all sessions that the lease would prolong. A director without a lease has none,
+            // The others must know of all sessions that the lease would prolong. A proxy without a lease has none,
             // and one with other backends may have ignored a move.
             let is_current = !flags.backends_differ && outcome.serial >= lease.users_told_since;
             let has_declared_all =
@@ -397,7 +397,7 @@ impl Lease {
         now.duration_since(self.last_call) < RECENT
     }
 
-    /// Lets new users be placed if a roll call shows that no director serves by earlier backends.
+    /// Lets new users be placed if a roll call shows that no proxy serves by earlier backends.
     fn note_backends(&mut self, outcome: &RollOutcome, writers: Option<OldWriters>) {
         let flags = outcome.call.flags;
         if outcome.serial < self.backends_since || flags.backends_differ {
@@ -409,7 +409,7 @@ impl Lease {
         self.places_users |= is_clear || is_silent || flags.places_users;
     }
 
-    /// Logs once that a roll call was cut short, or that a director has fencing off.
+    /// Logs once that a roll call was cut short, or that a proxy has fencing off.
     fn complain(&mut self, outcome: &RollOutcome, mesh: &mut Mesh) {
         let flags = outcome.call.flags;
         let has_older = outcome.listed(Attendance::Older).next().is_some();
@@ -421,15 +421,15 @@ impl Lease {
         }
     }
 
-    /// Notes which directors serve without a lease. One that is absent stays what it was last.
+    /// Notes which proxies serve without a lease. One that is absent stays what it was last.
     fn note_unfenced(&mut self, outcome: &RollOutcome, mesh: &mut Mesh) {
         let flags = outcome.call.flags;
         if flags.cut_short {
             return;
         }
         let is_unfenced = |id: &MemberId| {
-            let mut entries = outcome.call.directors.iter();
-            match entries.find(|entry| entry.director == fingerprint(*id)) {
+            let mut entries = outcome.call.proxies.iter();
+            match entries.find(|entry| entry.proxy == fingerprint(*id)) {
                 Some(entry) if entry.attendance == Attendance::Older => true,
                 Some(entry) if entry.remark == Some(Remark::Unfenced) => true,
                 Some(entry) if has_signed(entry) && (flags.has_remarks || !flags.unfenced) => false,
@@ -447,7 +447,7 @@ impl Lease {
     }
 }
 
-/// Whether this director knows all that any director with a lease may know. One without a lease must have been told by
+/// Whether this proxy knows all that any proxy with a lease may know. One without a lease must have been told by
 /// one with. If there is none in the ring, nobody holds moves any more, so all writes under earlier leases must be over.
 fn is_up_to_date(outcome: &RollOutcome, mesh: &Mesh) -> bool {
     let flags = outcome.call.flags;

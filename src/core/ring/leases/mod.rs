@@ -3,12 +3,12 @@
 //! | module | what it is about |
 //! |---|---|
 //! | `terms` | how long a lease lasts, and who is a majority |
-//! | `lease` | this director's lease |
+//! | `lease` | this proxy's lease |
 //! | `grants` | the leases that it has granted to others |
-//! | `roll_calls`, `detour` | sending, signing and passing on a roll call; the way round an older director |
+//! | `roll_calls`, `detour` | sending, signing and passing on a roll call; the way round an older proxy |
 //! | `outcome` | what a roll call says when it is home |
 //! | `old_writers` | how long a change waits for the leases of others |
-//! | `confirmation` | how long a change of many users waits for the other directors |
+//! | `confirmation` | how long a change of many users waits for the other proxies |
 //! | `receipts` | operators who wait for a roll call |
 
 mod confirmation;

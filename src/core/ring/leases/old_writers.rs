@@ -1,13 +1,13 @@
-//! When the sessions from before a change are over, although a director keeps restarting (docs/protocol/ring.md,
-//! directors that keep restarting).
+//! When the sessions from before a change are over, although a proxy keeps restarting (docs/protocol/ring.md,
+//! proxies that keep restarting).
 //!
-//! A move, a change of backends and a tag's switch wait for a roll call in which no director is absent or new. A
-//! director in a crash loop is always one of the two. But once a majority knows the change, every later lease goes to a
-//! director that knows it too. So only the leases of that moment count, and their end is known. That holds while no
-//! director of that majority restarts ([`Witnesses`]).
+//! A move, a change of backends and a tag's switch wait for a roll call in which no proxy is absent or new. A
+//! proxy in a crash loop is always one of the two. But once a majority knows the change, every later lease goes to a
+//! proxy that knows it too. So only the leases of that moment count, and their end is known. That holds while no
+//! proxy of that majority restarts ([`Witnesses`]).
 //!
-//! A director that knows the change may still be slow to end its old sessions. It gets a lease then only by saying so
-//! ([`super::Leases::declares_ending`]), and no [`Countdown`] ends while such a director is absent.
+//! A proxy that knows the change may still be slow to end its old sessions. It gets a lease then only by saying so
+//! ([`super::Leases::declares_ending`]), and no [`Countdown`] ends while such a proxy is absent.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -29,13 +29,13 @@ pub(crate) struct OldWriters {
     sent: Mono,
     /// By then nothing reaches a backend any more under any lease that was granted before the roll call.
     leases_end: Mono,
-    /// By then nothing reaches one under the leases that really exist. `None`: sessions go on that their directors may
+    /// By then nothing reaches one under the leases that really exist. `None`: sessions go on that their proxies may
     /// prolong.
     silent_at: Option<Mono>,
 }
 
 impl OldWriters {
-    /// For a change whose sessions a director is still ending, if `is_ending` says so.
+    /// For a change whose sessions a proxy is still ending, if `is_ending` says so.
     pub fn while_ending(self, is_ending: bool) -> OldWriters {
         OldWriters {
             silent_at: self.silent_at.filter(|_| !is_ending),
@@ -55,7 +55,7 @@ pub(crate) struct Countdown {
 impl Countdown {
     /// Whether the wait is over. `writers` is of a roll call that was sent behind the change.
     pub fn is_over(&mut self, writers: OldWriters) -> bool {
-        // A witness may have restarted, and then renewed the lease of a director that does not know the change.
+        // A witness may have restarted, and then renewed the lease of a proxy that does not know the change.
         if self.ends.is_none() || self.begun < writers.witnessed_since {
             self.begun = writers.serial;
             self.ends = None;
@@ -67,7 +67,7 @@ impl Countdown {
     }
 }
 
-/// The directors that are known not to have restarted or lost their lease, so that they remember what they were told.
+/// The proxies that are known not to have restarted or lost their lease, so that they remember what they were told.
 #[derive(Debug, Default)]
 pub(super) struct Witnesses {
     /// For each, the serial from which on it has signed every roll call without being new.
@@ -79,19 +79,19 @@ pub(super) struct Witnesses {
 impl Witnesses {
     fn note(&mut self, outcome: &RollOutcome) {
         let mut before = std::mem::take(&mut self.since);
-        // A director that has restarted since the last roll call would no longer be new.
+        // A proxy that has restarted since the last roll call would no longer be new.
         if outcome.home.duration_since(self.last_sent) >= SILENT_AFTER {
             before.clear();
         }
         self.last_sent = outcome.sent;
         for entry in outcome
             .call
-            .directors
+            .proxies
             .iter()
             .filter(|entry| is_witness(entry))
         {
-            let since = before.remove(&entry.director).unwrap_or(outcome.serial);
-            self.since.insert(entry.director, since);
+            let since = before.remove(&entry.proxy).unwrap_or(outcome.serial);
+            self.since.insert(entry.proxy, since);
         }
     }
 
@@ -117,9 +117,9 @@ impl Witnesses {
         if flags.backends_differ {
             return None;
         }
-        let entries = outcome.call.directors.iter();
+        let entries = outcome.call.proxies.iter();
         let informed = entries.clone().filter(|entry| knows_its_grants(entry));
-        let informed = informed.map(|entry| entry.director).collect();
+        let informed = informed.map(|entry| entry.proxy).collect();
         let lists_all_leases = is_majority(count_listed(&informed, mesh), voters.len());
         let times: Option<Vec<Duration>> = entries.map(time_until_silent).collect();
         let longest = times.and_then(|times| times.into_iter().max());
@@ -142,7 +142,7 @@ fn knows_its_grants(entry: &RollEntry) -> bool {
     is_witness(entry) && entry.remark != Some(Remark::Restarted)
 }
 
-/// How long unlisted sessions of a director may still reach a backend; `None`: it is not known.
+/// How long unlisted sessions of a proxy may still reach a backend; `None`: it is not known.
 fn time_until_silent(entry: &RollEntry) -> Option<Duration> {
     match (entry.attendance, entry.remark) {
         (Attendance::Leased, Some(Remark::Idle(seconds))) => {

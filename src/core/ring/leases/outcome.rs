@@ -1,11 +1,11 @@
-//! What a director says in a roll call, and what one says when it is home.
+//! What a proxy says in a roll call, and what one says when it is home.
 
 use std::collections::BTreeSet;
 
 use crate::Mono;
 use homing_wire::ring::{Attendance, Fingerprint, Hash, RollCall, RollEntry};
 
-/// The sessions at this director that a change has outdated, and that are not over yet.
+/// The sessions at this proxy that a change has outdated, and that are not over yet.
 #[derive(Debug)]
 pub(crate) struct EndingSessions {
     pub users: Vec<Hash>,
@@ -19,7 +19,7 @@ impl EndingSessions {
     }
 }
 
-/// Whether the roll call has passed the director of this entry.
+/// Whether the roll call has passed the proxy of this entry.
 pub(super) fn has_signed(entry: &RollEntry) -> bool {
     matches!(entry.attendance, Attendance::Present | Attendance::Busy)
 }
@@ -37,20 +37,20 @@ pub(crate) struct RollOutcome {
 }
 
 impl RollOutcome {
-    /// The directors that are listed in this way.
+    /// The proxies that are listed in this way.
     pub fn listed(&self, as_what: Attendance) -> impl Iterator<Item = Fingerprint> {
-        let listed = self.call.directors.iter();
+        let listed = self.call.proxies.iter();
         let listed = listed.filter(move |entry| entry.attendance == as_what);
-        listed.map(|entry| entry.director)
+        listed.map(|entry| entry.proxy)
     }
 
-    /// The directors that the line has passed, the caller included.
+    /// The proxies that the line has passed, the caller included.
     pub fn present(&self) -> BTreeSet<Fingerprint> {
         let present = self.listed(Attendance::Present);
         present.chain(self.listed(Attendance::Busy)).collect()
     }
 
-    /// Whether the line has passed every director that may hold a lease.
+    /// Whether the line has passed every proxy that may hold a lease.
     pub fn is_complete(&self) -> bool {
         !self.call.flags.cut_short && self.listed(Attendance::Leased).next().is_none()
     }

@@ -1,4 +1,4 @@
-//! Which directors have confirmed that the sessions of a move or kick are gone (docs/protocol/admin.md,
+//! Which proxies have confirmed that the sessions of a move or kick are gone (docs/protocol/admin.md,
 //! HOMING-CONFIRMED).
 
 use std::collections::BTreeSet;
@@ -18,7 +18,7 @@ use homing_wire::ring::{Attendance, Fingerprint, MemberId};
 const MAX_RECEIPTS: usize = 1024;
 /// The longest wait. Operators' tools wait 70 s for a reply, and `move_timeout` may be an hour.
 const LONGEST: Duration = Duration::from_mins(1);
-/// How often a director without a ring looks whether its own sessions have ended.
+/// How often a proxy without a ring looks whether its own sessions have ended.
 const LOOK: Duration = Duration::from_millis(50);
 
 /// A [`crate::ring::Request::Confirmations`] that is not answered.
@@ -29,7 +29,7 @@ struct Receipt {
     since: u64,
     until: Mono,
     confirmed: BTreeSet<Fingerprint>,
-    /// No director that can be reached is waited for any more.
+    /// No proxy that can be reached is waited for any more.
     is_final: bool,
 }
 
@@ -42,7 +42,7 @@ impl Receipts {
         !self.0.is_empty()
     }
 
-    /// An operator asks which directors have not confirmed the commands before.
+    /// An operator asks which proxies have not confirmed the commands before.
     pub fn add(&mut self, ticket: Ticket, tier: &mut TierState) -> Result<(), RequestError> {
         if self.0.len() == MAX_RECEIPTS {
             return Err(RequestError::Busy);
@@ -74,7 +74,7 @@ impl Receipts {
         }
     }
 
-    /// Older directors cannot be asked. Only those that are known to be outside of the ring are named then.
+    /// Older proxies cannot be asked. Only those that are known to be outside of the ring are named then.
     fn presume(&mut self, mesh: &Mesh) {
         let skipped = mesh.skipped();
         let in_ring = mesh

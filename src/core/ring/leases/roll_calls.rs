@@ -1,6 +1,6 @@
 //! Roll calls (docs/protocol/ring.md, roll calls).
 //!
-//! A roll call goes from right to right, behind every line that was sent before it. When it is home, each director that it
+//! A roll call goes from right to right, behind every line that was sent before it. When it is home, each proxy that it
 //! lists has followed all that the caller knew, and the caller all that those knew. Leases, held moves and receipts rest
 //! on that. A proxy that has left its tier says so by a flag in its own roll calls.
 
@@ -17,26 +17,25 @@ use crate::ring::mesh::Mesh;
 use crate::ring::moves::UserMoves;
 use crate::ring::tier::TierState;
 use homing_wire::ring::{
-    Attendance, MAX_ROLL_DIRECTORS, MAX_ROLL_USERS, MemberId, Remark, RollCall, RollEntry,
-    RollFlags,
+    Attendance, MAX_ROLL_PROXIES, MAX_ROLL_USERS, MemberId, Remark, RollCall, RollEntry, RollFlags,
 };
 
 /// The pause between roll calls that renew a lease, or that replace one that was lost.
 const PAUSE: Duration = Duration::from_secs(1);
 /// The pause between roll calls while operators wait for them.
 const SHORT_PAUSE: Duration = Duration::from_millis(125);
-/// The pause between roll calls while fencing holds moves. A director in a crash loop loses or spoils many of them, and a
+/// The pause between roll calls while fencing holds moves. A proxy in a crash loop loses or spoils many of them, and a
 /// move's countdown needs a good one to begin, and another to end.
 const HOLD_PAUSE: Duration = Duration::from_millis(250);
 /// A proxy counts as having left for this long after its last roll call. A new process has not left, and sends none.
 const LEFT_FOR: Duration = PAUSE.saturating_mul(4);
 
-/// Sends this director's roll calls, and signs those of the others.
+/// Sends this proxy's roll calls, and signs those of the others.
 #[derive(Debug, Default)]
 pub(crate) struct RollCalls {
     last_sent: Mono,
     grants: Grants,
-    /// Ours that found no other director to pass. It is home at the next tick.
+    /// Ours that found no other proxy to pass. It is home at the next tick.
     returned: Option<RollCall>,
     /// Those of others that wait for what they must not overtake, the newest of each.
     parked: BTreeMap<MemberId, RollCall>,
@@ -47,7 +46,7 @@ pub(crate) struct RollCalls {
 }
 
 impl RollCalls {
-    /// The leases that this director has granted, for an upgrade.
+    /// The leases that this proxy has granted, for an upgrade.
     pub fn grants_mut(&mut self) -> &mut Grants {
         &mut self.grants
     }
@@ -69,7 +68,7 @@ impl RollCalls {
         self.has_left = has_left;
     }
 
-    /// The directors whose proxies have left the tier, this one included.
+    /// The proxies whose proxies have left the tier, this one included.
     pub fn absent_proxies(&self, mesh: &Mesh) -> BTreeSet<MemberId> {
         let now = mesh.now().mono;
         let others = self
@@ -148,7 +147,7 @@ impl RollCalls {
                     .declares_ending(is_ending || has_untold_users, now),
                 ..RollFlags::default()
             },
-            directors: Vec::new(),
+            proxies: Vec::new(),
             ending: Vec::new(),
             detour: None,
             process: is_named.then(|| tier.mesh.token()),
@@ -157,7 +156,7 @@ impl RollCalls {
         self.pass_on(call, &mut tier.mesh);
     }
 
-    /// Sends a roll call to the right, or round it if that director is too old.
+    /// Sends a roll call to the right, or round it if that proxy is too old.
     fn pass_on(&mut self, call: RollCall, mesh: &mut Mesh) {
         if let Some(right) = mesh.right().filter(|_| can_call_roll(mesh)) {
             detour::send(right, call, mesh);
@@ -167,7 +166,7 @@ impl RollCalls {
         }
     }
 
-    /// Between older directors a roll call of ours goes nowhere. It counts at a tick, as if it had come over a
+    /// Between older proxies a roll call of ours goes nowhere. It counts at a tick, as if it had come over a
     /// connection: what follows from it is then settled like any input.
     pub fn take_returned(&mut self) -> Option<RollCall> {
         self.returned.take()
@@ -193,8 +192,8 @@ impl RollCalls {
             return Some(call);
         }
         let me = [fingerprint(mesh.me()), guest_fingerprint(mesh)];
-        let is_me = |entry: &RollEntry| me.contains(&entry.director) && has_signed(entry);
-        let signed_at = call.directors.iter().position(is_me);
+        let is_me = |entry: &RollEntry| me.contains(&entry.proxy) && has_signed(entry);
+        let signed_at = call.proxies.iter().position(is_me);
         // So a line whose caller has gone does not go round for ever, in either direction.
         if !call.flags.cut_short {
             self.note_absence(&call, mesh.now().mono);
@@ -202,7 +201,7 @@ impl RollCalls {
                 self.parked.insert(call.caller, call);
             }
         } else if let Some(at) = signed_at {
-            call.directors.remove(at);
+            call.proxies.remove(at);
             send_back(call, mesh);
         }
         None
@@ -260,10 +259,10 @@ impl RollCalls {
         })
     }
 
-    /// Adds what this director has to say. Returns false if the line has no room for it.
+    /// Adds what this proxy has to say. Returns false if the line has no room for it.
     fn sign(&mut self, call: &mut RollCall, ending: &EndingSessions, tier: &TierState) -> bool {
         let own = RollEntry {
-            director: match tier.votes.counts_in(call, &tier.mesh) {
+            proxy: match tier.votes.counts_in(call, &tier.mesh) {
                 true => fingerprint(tier.mesh.me()),
                 false => guest_fingerprint(&tier.mesh),
             },
@@ -276,8 +275,8 @@ impl RollCalls {
         let now = tier.now().mono;
         self.grants.sign(call, own, now);
         if call.voters.is_some() {
-            for (director, wait) in tier.votes.predecessors(now) {
-                self.grants.list_predecessor(director, wait, call, now);
+            for (proxy, wait) in tier.votes.predecessors(now) {
+                self.grants.list_predecessor(proxy, wait, call, now);
             }
         }
         call.ending.extend(&ending.users);
@@ -290,7 +289,7 @@ impl RollCalls {
         call.flags.backends_differ |= call.hosts_hash != tier.backends().hosts_hash();
         call.flags.switching |= tier.switches.is_under_way() || tier.locators.is_under_way();
         tier.leases.sign(&mut call.flags, &tier.mesh);
-        call.directors.len() <= MAX_ROLL_DIRECTORS
+        call.proxies.len() <= MAX_ROLL_PROXIES
     }
 
     fn own_remark(&self, tier: &TierState) -> Option<Remark> {

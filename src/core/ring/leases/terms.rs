@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::ring::mesh::Mesh;
 use homing_wire::ring::{Fingerprint, HOMING_ROLL, MemberId};
 
-/// A lease lasts this long from the sending of its roll call. A ring closes round a dead director in 8 s, plus 1.5 s for
+/// A lease lasts this long from the sending of its roll call. A ring closes round a dead proxy in 8 s, plus 1.5 s for
 /// each further one and a handshake. The others must not lose their leases meanwhile.
 pub(crate) const LEASE: Duration = Duration::from_secs(20);
 /// The kernel of a fenced proxy may retransmit for this long after its lease.
@@ -15,12 +15,12 @@ pub const RETRANSMIT: Duration = Duration::from_secs(10);
 pub(super) const MARGIN: Duration = Duration::from_secs(2);
 /// Bytes may reach a backend for this long after a lease or a process has ended.
 pub(super) const SILENT_AFTER: Duration = RETRANSMIT.saturating_add(MARGIN);
-/// A director counts as leased for this long after its roll call has passed.
+/// A proxy counts as leased for this long after its roll call has passed.
 pub(crate) const FENCED_AFTER: Duration = LEASE.saturating_add(SILENT_AFTER);
 
-/// What stands for a director in a roll call.
-pub(super) fn fingerprint(director: MemberId) -> Fingerprint {
-    Fingerprint(crc32fast::hash(&director.octets()))
+/// What stands for a proxy in a roll call.
+pub(super) fn fingerprint(proxy: MemberId) -> Fingerprint {
+    Fingerprint(crc32fast::hash(&proxy.octets()))
 }
 
 /// What stands for this process in a roll call if it may not vote. No majority counts it, and it hides no lease of its name.
@@ -30,17 +30,17 @@ pub(super) fn guest_fingerprint(mesh: &Mesh) -> Fingerprint {
     Fingerprint(crc32fast::hash(&octets))
 }
 
-/// What stands for the earlier processes of a named director. Its present one cannot sign for them.
-pub(super) fn predecessor_fingerprint(director: MemberId) -> Fingerprint {
-    Fingerprint(!fingerprint(director).0)
+/// What stands for the earlier processes of a named proxy. Its present one cannot sign for them.
+pub(super) fn predecessor_fingerprint(proxy: MemberId) -> Fingerprint {
+    Fingerprint(!fingerprint(proxy).0)
 }
 
-/// One director is never a majority: it has no ring that a roll call could go round.
-pub(crate) fn is_majority(present: usize, directors: usize) -> bool {
-    present > directors.max(2) / 2
+/// One proxy is never a majority: it has no ring that a roll call could go round.
+pub(crate) fn is_majority(present: usize, proxies: usize) -> bool {
+    present > proxies.max(2) / 2
 }
 
-/// How many listed directors are among `present`.
+/// How many listed proxies are among `present`.
 pub(super) fn count_listed(present: &BTreeSet<Fingerprint>, mesh: &Mesh) -> usize {
     mesh.listed()
         .filter(|&id| present.contains(&fingerprint(id)))

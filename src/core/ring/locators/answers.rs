@@ -1,4 +1,4 @@
-//! What DNS says of named backends at this director.
+//! What DNS says of named backends at this proxy.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

@@ -1,6 +1,6 @@
-//! The locators that this director uses, and the backends whose logins wait while one changes.
+//! The locators that this proxy uses, and the backends whose logins wait while one changes.
 //!
-//! When a record gives a backend another address, each director closes the backend and ends its sessions there. It opens
+//! When a record gives a backend another address, each proxy closes the backend and ends its sessions there. It opens
 //! the backend when a roll call shows that all others have done so too. The user table is not touched.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,11 +16,11 @@ use crate::ring::mesh::Mesh;
 use crate::snapshot_builder::SnapshotBuilder;
 use homing_wire::identity::BackendId;
 
-/// A backend whose logins wait at this director.
+/// A backend whose logins wait at this proxy.
 #[derive(Debug)]
 pub(super) struct Closure {
     pub confirmation: Confirmation,
-    /// False: this director has only joined the ring, and its locator is the ring's.
+    /// False: this proxy has only joined the ring, and its locator is the ring's.
     pub has_changed: bool,
     /// Sessions at this proxy must still be told to end.
     pub has_sessions: bool,
@@ -105,7 +105,7 @@ impl LocatorChanges {
         closed.any(|closure| !closure.confirmation.is_clear)
     }
 
-    /// Whether directors that join must keep their named backends closed.
+    /// Whether proxies that join must keep their named backends closed.
     pub fn is_under_way(&self) -> bool {
         let mut closed = self.closed.values();
         closed.any(|closure| closure.confirmation.is_under_way())
@@ -116,7 +116,7 @@ impl LocatorChanges {
         self.closed.values().any(|closure| closure.has_sessions)
     }
 
-    /// Closes all backends that have a locator. A director that starts or rejoins may have missed the beginning of a change.
+    /// Closes all backends that have a locator. A proxy that starts or rejoins may have missed the beginning of a change.
     pub fn close_all(&mut self, first_roll_call: u64, now: Mono) {
         let backends = self.addresses.keys().chain(self.closed.keys());
         for backend in BTreeSet::from_iter(backends.copied()) {
@@ -186,7 +186,7 @@ impl LocatorChanges {
             .retain(|backend, _| builder.backends().find(*backend).is_some());
     }
 
-    /// Notes which directors have confirmed each change. `is_ending`: this director is still ending sessions.
+    /// Notes which proxies have confirmed each change. `is_ending`: this proxy is still ending sessions.
     pub fn roll_call_is_home(
         &mut self,
         outcome: &RollOutcome,
@@ -197,7 +197,7 @@ impl LocatorChanges {
     ) {
         for closure in self.closed.values_mut() {
             let confirmation = &mut closure.confirmation;
-            // The others may restart and forget their wait, so this director takes it over.
+            // The others may restart and forget their wait, so this proxy takes it over.
             confirmation.is_known |= outcome.call.flags.switching && !confirmation.is_clear;
             let has_joined = mesh.standing().is_handshaked() && !(closure.has_changed && is_ending);
             if confirmation.is_known || has_joined {

@@ -1,4 +1,4 @@
-//! The steps of a locator's change at this director: its sessions at the backend end, and the backend opens again.
+//! The steps of a locator's change at this proxy: its sessions at the backend end, and the backend opens again.
 
 use crate::ring::driver::{Event, Kick, LocatorEvent, Table};
 use crate::ring::leases::{LOOK, Situation};

@@ -1,11 +1,11 @@
 //! The addresses of named backends (docs/protocol/ring.md, locators).
 //!
-//! DNS may say something else at each director. So an answer is only a vote, and directors dial what a record says.
+//! DNS may say something else at each proxy. So an answer is only a vote, and proxies dial what a record says.
 //!
 //! | module | what it is about |
 //! |---|---|
 //! | `record` | the record of a backend |
-//! | `answers` | what DNS says at this director |
+//! | `answers` | what DNS says at this proxy |
 //! | `polls`, `verdict` | what it says at the others; whether the record changes |
 //! | `changes` | the addresses in use, and the backends that are closed for a change |
 //! | `changing` | how their sessions end, and when they open again |
@@ -23,9 +23,9 @@ use crate::locators::LocatorState;
 use crate::records::RecordKind;
 use crate::snapshot::Snapshot;
 use crate::{Mono, Wall};
-use homing_wire::carry_over::{StoredLocator, StoredLocatorState};
 use homing_wire::identity::BackendId;
 use homing_wire::ring::{HOMING_NAMES, LocatePoll, MemberId};
+use homing_wire::upgrade_state::{StoredLocator, StoredLocatorState};
 
 mod answers;
 mod changes;
@@ -52,7 +52,7 @@ pub(crate) struct LocatorKeeper {
     /// The generation of the snapshot that was looked at last.
     generation: u64,
     has_named_backends: bool,
-    older_director: Option<MemberId>,
+    older_proxy: Option<MemberId>,
     could_decide: bool,
     dns_wait_ends: Mono,
 }
@@ -66,13 +66,13 @@ impl LocatorKeeper {
             unread: BTreeSet::new(),
             generation: 0,
             has_named_backends: false,
-            older_director: None,
+            older_proxy: None,
             could_decide: false,
             dns_wait_ends: now + DNS_WAIT,
         }
     }
 
-    /// DNS has answered at this director.
+    /// DNS has answered at this proxy.
     pub fn resolved(&mut self, resolved: &Resolved, now: Mono) {
         if self.answers.take(resolved, now) {
             self.unread.insert(resolved.backend);
@@ -98,10 +98,10 @@ impl LocatorKeeper {
         let has_new_snapshot = self.generation != tier.snapshot().generation;
         if has_new_snapshot {
             self.generation = tier.snapshot().generation;
-            self.has_named_backends = tier.backends().iter().any(|listed| listed.ip.is_named());
+            self.has_named_backends = tier.backends().iter().any(|listed| listed.id.is_named());
         }
         let has_records = tier.builder.records().version_of(RecordKind::Locator) > 0;
-        if !self.has_named_backends && !has_records && self.older_director.is_none() {
+        if !self.has_named_backends && !has_records && self.older_proxy.is_none() {
             return;
         }
         tier.mesh.timers_mut().stop(Timer::Locators);
@@ -133,7 +133,7 @@ impl LocatorKeeper {
             }
         }
         has_changed |= self.trust_stored(tier);
-        has_changed |= self.find_older_director(tier);
+        has_changed |= self.find_older_proxy(tier);
         if has_changed || !tier.locators.closed.is_empty() {
             self.publish(tier, table);
         }
@@ -144,7 +144,7 @@ impl LocatorKeeper {
     }
 
     fn publish<T: Table>(&self, tier: &mut TierState, table: &mut T) {
-        let shown = tier.locators.shown().beside(self.older_director);
+        let shown = tier.locators.shown().beside(self.older_proxy);
         if tier.builder.set_locators(shown) {
             tier.mark_stale();
         }
@@ -211,14 +211,14 @@ impl LocatorKeeper {
     }
 
     /// Looks for a neighbour that cannot dial named backends. Returns whether the result has changed.
-    fn find_older_director(&mut self, tier: &mut TierState) -> bool {
+    fn find_older_proxy(&mut self, tier: &mut TierState) -> bool {
         let neighbours = tier.mesh.neighbours().filter(|_| self.has_named_backends);
         let older = neighbours.filter(|peer| peer.version.homing < HOMING_NAMES);
         let older = older.filter_map(|peer| peer.member).min();
-        let has_changed = std::mem::replace(&mut self.older_director, older) != older;
-        if let Some(director) = older.filter(|_| has_changed) {
+        let has_changed = std::mem::replace(&mut self.older_proxy, older) != older;
+        if let Some(proxy) = older.filter(|_| has_changed) {
             tier.mesh
-                .log(Event::Locator(LocatorEvent::OlderDirector(director)));
+                .log(Event::Locator(LocatorEvent::OlderProxy(proxy)));
         }
         has_changed
     }

@@ -1,4 +1,4 @@
-//! LOCATE: a director whose DNS disagrees with a locator asks what DNS says at the others, and may then change it.
+//! LOCATE: a proxy whose DNS disagrees with a locator asks what DNS says at the others, and may then change it.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -29,7 +29,7 @@ struct OpenPoll {
     stamp: u64,
 }
 
-/// This director's polls, and its part in those of the others.
+/// This proxy's polls, and its part in those of the others.
 #[derive(Debug, Default)]
 pub(super) struct Polls {
     last_number: u32,
@@ -47,7 +47,7 @@ fn owner(address: Option<IpAddr>, backend: BackendId, tier: &TierState) -> Optio
     found.map(|(owner, _)| *owner)
 }
 
-/// Adds what DNS says at this director.
+/// Adds what DNS says at this proxy.
 fn vote(poll: &mut LocatePoll, answers: &DnsAnswers, tier: &TierState) {
     let says = |backend: BackendId, address: Option<IpAddr>| {
         let answer = answers.of(backend, tier.now().mono);
@@ -76,7 +76,7 @@ impl Polls {
         }
     }
 
-    /// Asks all directors, unless a poll about this backend is under way.
+    /// Asks all proxies, unless a poll about this backend is under way.
     pub fn begin(&mut self, backend: BackendId, proposed: Option<IpAddr>, tier: &mut TierState) {
         let now = tier.now().mono;
         self.open
@@ -120,7 +120,7 @@ impl Polls {
                 .mesh
                 .next_in_round(poll.asker, &mut poll.turns, HOMING_NAMES),
         };
-        // A line that turns round at a gap passes directors twice. They vote when it goes to the right.
+        // A line that turns round at a gap passes proxies twice. They vote when it goes to the right.
         if !is_ours && (is_on_its_way_out || poll.turns == 2) {
             vote(&mut poll, answers, tier);
         }
@@ -133,7 +133,7 @@ impl Polls {
         }
     }
 
-    /// Takes a poll that is home, with this director's vote. It skips those whose record has changed meanwhile.
+    /// Takes a poll that is home, with this proxy's vote. It skips those whose record has changed meanwhile.
     pub fn take_returned(&mut self, answers: &DnsAnswers, tier: &TierState) -> Option<LocatePoll> {
         while let Some(mut poll) = self.returned.pop() {
             let stamp = LocatorRecord::of(poll.backend, tier.builder.records()).stamp;
@@ -175,7 +175,7 @@ impl Polls {
         let changed = tier.locators.changed.get(&backend);
         let proposal = Proposal {
             votes: poll.votes,
-            directors: tier.mesh.listed().count(),
+            proxies: tier.mesh.listed().count(),
             is_witnessed: last.is_some() && answer.agreed == last && owner.is_none_or(has_let_go),
             is_former: record.former.contains(&address),
             steady_for,

@@ -23,7 +23,7 @@ pub(super) struct LocatorRecord {
     pub former: Vec<IpAddr>,
 }
 
-/// Whether a backend can be at this address. DNS and other directors may say anything.
+/// Whether a backend can be at this address. DNS and other proxies may say anything.
 pub(super) fn is_dialable(address: IpAddr) -> bool {
     !BackendId::new(address).is_named() && !address.is_unspecified() && !address.is_multicast()
 }

@@ -1,7 +1,7 @@
-//! Whether a backend gets the address that DNS gives at this director.
+//! Whether a backend gets the address that DNS gives at this proxy.
 //!
-//! A cache makes an answer old, never too new. So a director that has seen the present locator and then a new address
-//! knows more than any number that still see the locator. All other directors may be the stale ones themselves.
+//! A cache makes an answer old, never too new. So a proxy that has seen the present locator and then a new address
+//! knows more than any number that still see the locator. All other proxies may be the stale ones themselves.
 
 use std::time::Duration;
 
@@ -16,8 +16,8 @@ const SETTLED: Duration = Duration::from_mins(5);
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Proposal {
     pub votes: LocateVotes,
-    /// Directors in the list.
-    pub directors: usize,
+    /// Proxies in the list.
+    pub proxies: usize,
     /// DNS here has given the backend its present locator before. It has also taken the proposed address from the
     /// backend that has it now, if one does.
     pub is_witnessed: bool,
@@ -30,7 +30,7 @@ pub(super) struct Proposal {
 }
 
 impl Proposal {
-    /// Whether most directors of the list have voted.
+    /// Whether most proxies of the list have voted.
     pub fn has_majority(&self) -> bool {
         self.is_most(self.votes.voters)
     }
@@ -41,7 +41,7 @@ impl Proposal {
     }
 
     fn is_most(&self, count: u32) -> bool {
-        2 * u64::from(count) > self.directors as u64
+        2 * u64::from(count) > self.proxies as u64
     }
 
     pub fn is_accepted(&self) -> bool {
@@ -75,7 +75,7 @@ mod tests {
                 for_proposed: votes[1],
                 for_owner: votes[2],
             },
-            directors: 3,
+            proxies: 3,
             is_witnessed: false,
             is_former: false,
             steady_for: Duration::from_hours(1),

@@ -1,5 +1,5 @@
-//! Users that wait to be announced to the other directors. Those of one input go out together, which between Homing
-//! directors is one line for many (docs/protocol/ring.md, between Homing directors).
+//! Users that wait to be announced to the other proxies. Those of one input go out together, which between Homing
+//! proxies is one line for many (docs/protocol/ring.md, between Homing proxies).
 
 use std::net::IpAddr;
 
@@ -16,16 +16,16 @@ const MARKS: usize = 1 << MARK_BITS;
 /// Backends whose present line is found without a search, by the last byte of their address.
 const LAST: usize = 256;
 
-/// A user, and the director that already knows it.
+/// A user, and the proxy that already knows it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct News {
     pub hash: Hash,
-    pub host: BackendId,
+    pub backend: BackendId,
     pub time: Wall,
     pub except: Option<MemberId>,
 }
 
-/// Users of one backend, and the director that already knows them.
+/// Users of one backend, and the proxy that already knows them.
 pub(super) type OneLine = (Option<MemberId>, HandUsers<'static>);
 
 /// Announcements that wait.
@@ -95,8 +95,8 @@ impl Announcements {
         for news in &self.news {
             let hash = news.hash;
             let time = news.seconds();
-            let fits = |line: &OneLine| line.0 == news.except && line.1.host == news.host;
-            let last = &mut last[usize::from(last_byte(news.host))];
+            let fits = |line: &OneLine| line.0 == news.except && line.1.backend == news.backend;
+            let last = &mut last[usize::from(last_byte(news.backend))];
             let at = match self.lines.get(usize::from(*last)) {
                 Some(line) if fits(line) => Some(usize::from(*last)),
                 _ => self.lines.iter().rposition(fits),
@@ -114,8 +114,8 @@ impl Announcements {
                 _ => time,
             };
             let mut line = match self.rooms.pop() {
-                Some(room) => HandUsers::within(room, news.host, since),
-                None => HandUsers::new(news.host, since),
+                Some(room) => HandUsers::within(room, news.backend, since),
+                None => HandUsers::new(news.backend, since),
             };
             line.push(hash, time);
             self.lines.push((news.except, line));
@@ -164,13 +164,13 @@ mod tests {
     fn news(hash: u32, on: u8, time: u64) -> News {
         News {
             hash: Hash::new(hash).unwrap(),
-            host: host(on),
+            backend: host(on),
             time: Wall(time),
             except: None,
         }
     }
 
-    /// What a Homing director is written.
+    /// What a Homing proxy is written.
     fn written(all: &[News]) -> Vec<String> {
         let mut connections = Connections::default();
         let mut peer = PeerConnection::new(Role::Acceptor, [10, 0, 0, 99].into(), None, Mono(0));

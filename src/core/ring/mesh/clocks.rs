@@ -1,7 +1,7 @@
-//! Directors whose clocks differ: what one says of times is understood by its own clock
-//! (docs/protocol/ring.md, between Homing directors).
+//! Proxies whose clocks differ: what one says of times is understood by its own clock
+//! (docs/protocol/ring.md, between Homing proxies).
 //!
-//! Nobody's clock is changed. Each director keeps its own time, and translates what it reads.
+//! Nobody's clock is changed. Each proxy keeps its own time, and translates what it reads.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ const SAME: i64 = 10;
 const SLACK: i64 = 30;
 /// Two measurements of one clock may differ by this many seconds, since clocks show whole seconds.
 const ROUNDING: i64 = 2;
-/// A corrected clock is measured again after this long, also on a busy connection. A director's clock that is being put
+/// A corrected clock is measured again after this long, also on a busy connection. A proxy's clock that is being put
 /// right changes by a second in that time.
 const MEASURE_AGAIN: Duration = Duration::from_secs(8);
 
@@ -47,11 +47,11 @@ fn correction(ahead: i64) -> i64 {
     }
 }
 
-/// What is added to the time of an order about a backend, and to that at which it was taken up or down. Of two such orders
-/// the later one counts, and both directors must find the same one later: so what one adds the other takes away. No slack
+/// What is added to the time of a command about a backend, and to that at which it was taken up or down. Of two such orders
+/// the later one counts, and both proxies must find the same one later: so what one adds the other takes away. No slack
 /// is needed, since a line that changes nothing leaves the time as it was.
 ///
-/// The times of users are corrected by the same. Any slack would add up from director to director, until a user with
+/// The times of users are corrected by the same. Any slack would add up from proxy to proxy, until a user with
 /// sessions has expired at one of them. [`without_gain`] keeps users from living for ever.
 fn whole_correction(ahead: i64) -> i64 {
     match ahead.abs() {
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn both_directors_find_the_same_of_two_orders_later() {
+    fn both_proxies_find_the_same_of_two_orders_later() {
         for (ahead, later) in [(30, 5), (30, -5), (-25, 20), (3600, 1), (12, -1)] {
             // Ours is ahead of theirs by so much, and theirs was ordered so much later than ours.
             let mine = (100_000 + ahead) as u64;

@@ -20,7 +20,7 @@ impl Mesh {
             self.standing.min_version(),
         );
         self.log(Event::Closed {
-            director: peer.member,
+            proxy: peer.member,
             address: peer.address,
             why: why.to_owned(),
             level,
@@ -87,7 +87,7 @@ impl Mesh {
             self.turned_away = peer.member;
         } else if is_turned_away && !peer.is_secure {
             self.log(Event::Closed {
-                director: peer.member,
+                proxy: peer.member,
                 address: peer.address,
                 why: SILENT.to_owned(),
                 level: Level::Warning,
@@ -95,7 +95,7 @@ impl Mesh {
             return self.gone(id);
         }
         self.log(Event::Lost {
-            director: peer.member,
+            proxy: peer.member,
             address: peer.address,
             neighbour: self.is_neighbour(id),
         });
@@ -114,7 +114,7 @@ impl Mesh {
         }
     }
 
-    /// A director that we dialled rejects us before the end of the handshake. It will do so again.
+    /// A proxy that we dialled rejects us before the end of the handshake. It will do so again.
     pub(super) fn note_turned_away(&mut self, id: ConnId) {
         let dialled = self
             .connection(id)

@@ -1,4 +1,4 @@
-//! One connection to another director.
+//! One connection to another proxy.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -14,7 +14,7 @@ use homing_wire::ring::{
     Command, Context, DoesNotFit, MemberId, ProcessToken, Role, Stage, Versions,
 };
 
-/// What a connection has instead of a socket if other directors forward its bytes.
+/// What a connection has instead of a socket if other proxies forward its bytes.
 #[derive(Debug)]
 pub(super) struct Tunnel {
     /// The connection over which its segments leave.
@@ -45,7 +45,7 @@ impl Tunnel {
         }
     }
 
-    /// Unacknowledged bytes count as not written, so that a handshake does not fill the buffers of the directors in
+    /// Unacknowledged bytes count as not written, so that a handshake does not fill the buffers of the proxies in
     /// between.
     pub fn unacked(&self) -> usize {
         usize::try_from(self.sent - self.acked).unwrap_or(usize::MAX)
@@ -102,7 +102,7 @@ pub(crate) struct PeerConnection {
     pub role: Role,
     /// Where it comes from or goes to.
     pub address: IpAddr,
-    /// The director at the other end: the one that was dialled, or the one that ME names.
+    /// The proxy at the other end: the one that was dialled, or the one that ME names.
     pub member: Option<MemberId>,
     pub version: PeerVersion,
     pub exchange: Exchange,
@@ -140,7 +140,7 @@ pub(crate) struct PeerConnection {
     pub(super) established: Option<Mono>,
     /// How many bytes had been queued for the peer at its last input.
     pub(super) queued_at_input: u64,
-    /// It is dialled, and its member was a Homing director when it was met last.
+    /// It is dialled, and its member was a Homing proxy when it was met last.
     pub(super) expects_homing: bool,
     /// The last time that something came in or, of our users, went out.
     pub(super) progress: Mono,
@@ -150,7 +150,7 @@ pub(crate) struct PeerConnection {
     pub(super) probed: Option<Mono>,
     /// This connection only finds out whether the host of that neighbour answers.
     pub(super) knocks_for: Option<ConnId>,
-    /// It is being pinged because another director wants its place.
+    /// It is being pinged because another proxy wants its place.
     pub(super) is_verifying: bool,
     /// When it was sent CONNECT. What it sends is discarded from then on.
     pub(super) sent_away: Option<Mono>,
@@ -237,7 +237,7 @@ impl PeerConnection {
         self.sent_away.is_none() && !self.is_securing
     }
 
-    /// Whether this director has dialled it.
+    /// Whether this proxy has dialled it.
     pub fn is_dialler(&self) -> bool {
         self.role == Role::Dialler
     }
@@ -251,7 +251,7 @@ impl PeerConnection {
         except.is_none() || self.member != except
     }
 
-    /// Whether it is a tunnel that we have opened to this director.
+    /// Whether it is a tunnel that we have opened to this proxy.
     pub(super) fn is_tunnel_to(&self, member: MemberId) -> bool {
         self.is_dialler()
             && self

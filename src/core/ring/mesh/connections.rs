@@ -125,7 +125,7 @@ impl Connections {
             for news in &all {
                 let command = Command::User {
                     hash: news.hash,
-                    host: news.host,
+                    backend: news.backend,
                     time: Some(news.time.0),
                 };
                 let wanted =

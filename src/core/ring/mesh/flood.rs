@@ -1,11 +1,11 @@
-//! A peer that says far more than a director can have to say is cut off (docs/protocol/ring.md, floods).
+//! A peer that says far more than a proxy can have to say is cut off (docs/protocol/ring.md, floods).
 //!
-//! Each line costs its sender points: most if all directors must be told, least if they know it already. Points come
+//! Each line costs its sender points: most if all proxies must be told, least if they know it already. Points come
 //! back with time.
 
 use crate::Mono;
 use crate::members::Seen;
-use homing_wire::ring::{Command, Order};
+use homing_wire::ring::{Broadcast, Command};
 
 /// Points that come back in a second. They pay for 200,000 lines without news, which cost the ring thread
 /// some hundredths of a core; one of Dovecot's directors, busy with nothing else, reads and writes fewer.
@@ -18,17 +18,17 @@ const MOST: u64 = 10 * PER_SECOND;
 pub(crate) const IDLE_LINE: u64 = 5;
 /// A user in USERS of whom nothing new is said.
 pub(crate) const IDLE_USER: u64 = 1;
-/// ASK, which a joining director says for each login that it has; and HOME, of which it may be sent millions.
+/// ASK, which a joining proxy says for each login that it has; and HOME, of which it may be sent millions.
 const QUESTION: u64 = 1;
-/// A command about a backend that its own director sends. 10,000 a second go on all the time, and 100,000 at once:
+/// A command about a backend that its own proxy sends. 10,000 a second go on all the time, and 100,000 at once:
 /// more than all backends that a ring can have, taken down together.
 const HOST_ORDER: u64 = 100;
-/// A command about a user that its own director sends. A move is two of them, so that 25,000 users a second may leave a backend; and
+/// A command about a user that its own proxy sends. A move is two of them, so that 25,000 users a second may leave a backend; and
 /// all users may be near their end when they come, if they come every quarter of an hour.
 const USER_ORDER: u64 = 20;
 /// USER-KICK-HASH. There may be one for every user when two parts of a ring meet.
 const KICK_HASH: u64 = 1;
-/// A line that is only passed on costs this many times less. So the director at which a flood begins is cut off, and
+/// A line that is only passed on costs this many times less. So the proxy at which a flood begins is cut off, and
 /// not those behind it.
 const RELAYED: u64 = 4;
 /// Most users that one handshake may tell of: there is no table that holds more, and the handshake of one
@@ -86,16 +86,16 @@ pub(super) fn price_of_line(command: &Command<'_>) -> u64 {
 }
 
 /// The price of a command that is flooded through the ring, if its issuer sends it and it is news.
-pub(crate) fn price_of_order(order: &Order<'_>) -> u64 {
-    match order {
-        Order::Host(_) | Order::HostRemove(_) | Order::HostFlush(_) => HOST_ORDER,
-        Order::UserWeak { .. }
-        | Order::UserMove { .. }
-        | Order::UserKick(_)
-        | Order::UserKickAlt { .. }
-        | Order::UserKilledEverywhere(_)
-        | Order::RingOpen(_) => USER_ORDER,
-        Order::UserKickHash { .. } => KICK_HASH,
+pub(crate) fn price_of_order(broadcast: &Broadcast<'_>) -> u64 {
+    match broadcast {
+        Broadcast::Host(_) | Broadcast::HostRemove(_) | Broadcast::HostFlush(_) => HOST_ORDER,
+        Broadcast::UserWeak { .. }
+        | Broadcast::UserMove { .. }
+        | Broadcast::UserKick(_)
+        | Broadcast::UserKickAlt { .. }
+        | Broadcast::UserKilledEverywhere(_)
+        | Broadcast::RingOpen(_) => USER_ORDER,
+        Broadcast::UserKickHash { .. } => KICK_HASH,
     }
 }
 

@@ -12,7 +12,7 @@ use crate::ring::driver::{ConnId, Event, Level, Output, Tls};
 use homing_wire::line::Splitter;
 use homing_wire::ring::{Command, HOMING, MINOR, MINOR_OPTIONS, MemberId, Role, Stage};
 
-/// Most connections whose peer has not said who it is. In a ring of addresses only listed ones get so far. A director
+/// Most connections whose peer has not said who it is. In a ring of addresses only listed ones get so far. A proxy
 /// needs one, and a few more after it has lost some without our knowing.
 const MAX_STRANGERS: usize = 64;
 
@@ -73,7 +73,7 @@ impl Mesh {
         }
     }
 
-    /// TLS has begun with a director whose certificate was checked. Both sides greet again.
+    /// TLS has begun with a proxy whose certificate was checked. Both sides greet again.
     pub fn secured(&mut self, id: ConnId) {
         let Some(peer) = self.connections.get_mut(id) else {
             return;
@@ -93,7 +93,7 @@ impl Mesh {
         }
     }
 
-    /// Sends VERSION and ME. A dialler adds all directors that it knows.
+    /// Sends VERSION and ME. A dialler adds all proxies that it knows.
     pub(super) fn introduce(&mut self, id: ConnId) {
         let Some(peer) = self.connections.get_mut(id) else {
             return;
@@ -208,7 +208,7 @@ impl Mesh {
             Role::Acceptor => self.met(id, who),
             Role::Dialler if dialled == Some(who) => {}
             Role::Dialler => {
-                // A director that answers under another name will do so again.
+                // A proxy that answers under another name will do so again.
                 if let Some(dialled) = dialled {
                     self.note_unreached(dialled);
                 }
@@ -238,7 +238,7 @@ impl Mesh {
         peer.map_or(Correction::default(), |peer| peer.clock.correction())
     }
 
-    /// All our users are written to a director that we have dialled. Sends the end of the handshake.
+    /// All our users are written to a proxy that we have dialled. Sends the end of the handshake.
     pub fn send_done(&mut self, id: ConnId) {
         let Some(peer) = self.connections.get_mut(id) else {
             return;
@@ -251,7 +251,7 @@ impl Mesh {
         }
     }
 
-    /// DONE. Returns which side of the connection this director is.
+    /// DONE. Returns which side of the connection this proxy is.
     pub fn establish(&mut self, id: ConnId) -> Option<Role> {
         let peer = self.connections.get_mut(id)?;
         peer.established = Some(self.now.mono);

@@ -1,7 +1,7 @@
-//! Directors that join, restart or are removed (docs/protocol/ring.md, members).
+//! Proxies that join, restart or are removed (docs/protocol/ring.md, members).
 //!
-//! Between Homing directors JOINED goes round once. To others DIRECTOR says the same. It has no number, and each
-//! handshake has one for every director: while a ring of ten comes together, thousands go round before everything else.
+//! Between Homing proxies JOINED goes round once. To others DIRECTOR says the same. It has no number, and each
+//! handshake has one for every proxy: while a ring of ten comes together, thousands go round before everything else.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -14,7 +14,7 @@ use crate::ring::driver::{Change, ConnId, Event, Level};
 use crate::ring::timers::Timer;
 use homing_wire::ring::{Command, HOMING_STAMPS, MemberId};
 
-/// How long a removed director is remembered at most.
+/// How long a removed proxy is remembered at most.
 const PURGE: Duration = Duration::from_secs(30);
 
 impl Mesh {
@@ -33,7 +33,7 @@ impl Mesh {
         self.rewirings
     }
 
-    /// Adds a member that another director has named. Returns false if there is no room for it, or the list is fixed.
+    /// Adds a member that another proxy has named. Returns false if there is no room for it, or the list is fixed.
     pub(super) fn learn_of(&mut self, who: MemberId) -> bool {
         if self.is_list_fixed {
             return self.is_listed(who);
@@ -54,7 +54,7 @@ impl Mesh {
         }
     }
 
-    /// Makes these the other directors, until the next call. Returns whether any was removed.
+    /// Makes these the other proxies, until the next call. Returns whether any was removed.
     pub fn fix_list(&mut self, voters: &BTreeSet<MemberId>) -> bool {
         self.is_list_fixed = false;
         let is_surplus = |who: &MemberId| *who != self.me() && !voters.contains(who);
@@ -75,7 +75,7 @@ impl Mesh {
         !surplus.is_empty()
     }
 
-    /// A director that serves alone would not look for a new member otherwise.
+    /// A proxy that serves alone would not look for a new member otherwise.
     fn look_for_new_member(&mut self) {
         if self.standing.is_synced() {
             self.arm_preferred();
@@ -122,19 +122,19 @@ impl Mesh {
         true
     }
 
-    /// Gives a director another locator. Returns whether it is in the list.
+    /// Gives a proxy another locator. Returns whether it is in the list.
     pub fn relocate(&mut self, who: MemberId, locator: SocketAddr) -> bool {
         self.members.relocate(who, locator)
     }
 
-    /// Where each director that is not removed is now, this one included.
+    /// Where each proxy that is not removed is now, this one included.
     pub fn locators(&self) -> BTreeMap<MemberId, SocketAddr> {
         self.listed()
             .map(|who| (who, self.members.locator(who)))
             .collect()
     }
 
-    /// Tells a Homing director that we meet who has joined last. A dialler joins by this connection.
+    /// Tells a Homing proxy that we meet who has joined last. A dialler joins by this connection.
     pub fn send_joined(&mut self, id: ConnId) {
         if self.connection(id).is_some_and(PeerConnection::is_dialler) {
             self.joins = self.joins.wrapping_add(1);
@@ -144,11 +144,11 @@ impl Mesh {
         }
         let mut lines = Vec::new();
         for member in self.members.iter().filter(|member| !member.removed) {
-            let director = member.id;
+            let proxy = member.id;
             lines.extend(
                 member
                     .joined()
-                    .map(|number| Command::Joined { director, number }),
+                    .map(|number| Command::Joined { proxy, number }),
             );
         }
         for line in &lines {
@@ -171,10 +171,7 @@ impl Mesh {
             return;
         }
         self.rewirings += 1;
-        let joined = Command::Joined {
-            director: who,
-            number,
-        };
+        let joined = Command::Joined { proxy: who, number };
         self.broadcast(&joined, sender);
         if sender == Some(who) {
             // Its ME has reset its counters already. The others are told when it says DONE.
@@ -184,25 +181,25 @@ impl Mesh {
         if let Some(member) = self.members.get_mut(who).filter(|_| is_established) {
             member.reached();
         }
-        self.name_to_older_directors(who, sender);
+        self.name_to_older_proxies(who, sender);
         if self.is_better_than_right(who) {
             self.dial_better(who);
         }
     }
 
-    /// An accepted director has completed its handshake. Those who have had no JOINED for it get DIRECTOR.
+    /// An accepted proxy has completed its handshake. Those who have had no JOINED for it get DIRECTOR.
     pub fn announce_joiner(&mut self, id: ConnId) {
         let Some(who) = self.member_at(id) else {
             return;
         };
         match self.peer_knows(id, HOMING_STAMPS) {
-            true => self.name_to_older_directors(who, Some(who)),
+            true => self.name_to_older_proxies(who, Some(who)),
             false => self.broadcast(&Command::Director(who), Some(who)),
         }
     }
 
     /// Sends DIRECTOR to the peers that know no JOINED.
-    fn name_to_older_directors(&mut self, who: MemberId, except: Option<MemberId>) {
+    fn name_to_older_proxies(&mut self, who: MemberId, except: Option<MemberId>) {
         if self.may_pass_name(who) {
             let is_older = |peer: &PeerConnection| {
                 peer.version.homing < HOMING_STAMPS && peer.is_other_than(except)
@@ -248,7 +245,7 @@ impl Mesh {
         }
     }
 
-    /// Whether a DIRECTOR line is only one of the list that a Homing director begins with. JOINED says what is new in it.
+    /// Whether a DIRECTOR line is only one of the list that a Homing proxy begins with. JOINED says what is new in it.
     fn is_only_listed(&self, id: ConnId, named: MemberId) -> bool {
         let begins = self.connection(id).is_some_and(|peer| {
             !peer.is_dialler() && !peer.is_established() && peer.version.homing >= HOMING_STAMPS

@@ -14,12 +14,12 @@
 //! | `closing` | the end of a connection |
 //! | `search` | dialling for a right, and being alone |
 //! | `probing` | PING, and neighbours that are silent |
-//! | `tunnel` | a right that is reached through other directors |
-//! | `membership` | directors that join, restart or are removed |
-//! | `names` | directors that are known by name: where they are, and who is admitted |
+//! | `tunnel` | a right that is reached through other proxies |
+//! | `membership` | proxies that join, restart or are removed |
+//! | `names` | proxies that are known by name: where they are, and who is admitted |
 //! | `processes` | two processes of one name |
-//! | `refusals` | directors that do not let this one in |
-//! | `standing` | whether this director is in a complete ring |
+//! | `refusals` | proxies that do not let this one in |
+//! | `standing` | whether this proxy is in a complete ring |
 //! | `clocks` | peers whose clocks differ |
 //! | `flood` | how much a peer may say |
 
@@ -68,7 +68,7 @@ pub(crate) enum MeshEvent {
     RightFound,
     /// A member was added or removed.
     MembersChanged,
-    /// Nobody can be reached, and this director may serve alone.
+    /// Nobody can be reached, and this proxy may serve alone.
     Alone,
 }
 
@@ -81,11 +81,11 @@ pub(crate) struct Mesh {
     right: Option<ConnId>,
     standing: Standing,
     processes: Processes,
-    /// The list is that of the voters, and no line of a single director changes it.
+    /// The list is that of the voters, and no line of a single proxy changes it.
     is_list_fixed: bool,
-    /// The director that last accepted a connection of ours and closed it without a word.
+    /// The proxy that last accepted a connection of ours and closed it without a word.
     turned_away: Option<MemberId>,
-    /// This director serves alone, and looks for the others again.
+    /// This proxy serves alone, and looks for the others again.
     is_searching: bool,
     /// Who is dialled at [`super::timers::Timer::BetterRight`].
     better_right: Option<MemberId>,
@@ -97,7 +97,7 @@ pub(crate) struct Mesh {
     right_absent_until: Mono,
     /// Segments of our tunnels that this input has brought, and their carriers.
     segments: Vec<(ConnId, Segment<'static>)>,
-    /// Counts how often this director has joined another one.
+    /// Counts how often this proxy has joined another one.
     joins: u32,
     /// Counts the news of members that were passed on. The ring is being rewired while it grows.
     rewirings: u64,

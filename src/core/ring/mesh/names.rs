@@ -1,4 +1,4 @@
-//! Directors that are known by name: where they are, and who is admitted (docs/protocol/ring.md, named members).
+//! Proxies that are known by name: where they are, and who is admitted (docs/protocol/ring.md, named members).
 //!
 //! An address proves nothing here, and may lead to anybody. So a dialler says nothing until the other side has named
 //! itself, and an acceptor says nothing but its greeting until TLS has proved a listed name.
@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use super::Mesh;
 use super::connection::PeerConnection;
 use crate::members::{MeRefused, Rejection};
-use crate::ring::driver::{ConnId, Level, OrderError, Output, Tls};
+use crate::ring::driver::{CommandError, ConnId, Level, Output, Tls};
 use homing_wire::dns_name::DnsName;
 use homing_wire::ring::{Command, HOMING_NAMES, MemberId, Stage};
 
@@ -38,16 +38,16 @@ impl Mesh {
         }
     }
 
-    /// Whether an operator may add this director: it must be of the ring's kind.
-    pub fn check_new_member(&self, who: MemberId) -> Result<(), OrderError> {
+    /// Whether an operator may add this proxy: it must be of the ring's kind.
+    pub fn check_new_member(&self, who: MemberId) -> Result<(), CommandError> {
         match self.members.are_named() {
-            true if self.members.name(who).is_none() => Err(OrderError::NeedsName),
-            false if who.is_named() => Err(OrderError::NeedsAddress),
+            true if self.members.name(who).is_none() => Err(CommandError::NeedsName),
+            false if who.is_named() => Err(CommandError::NeedsAddress),
             _ => Ok(()),
         }
     }
 
-    /// Tells the others the name of a director that has been added. One of them may have restarted since it was new.
+    /// Tells the others the name of a proxy that has been added. One of them may have restarted since it was new.
     pub(super) fn repeat_name(&mut self, who: MemberId) {
         if let Some(name) = self.members.name(who).cloned() {
             self.broadcast(&Command::Name(name), None);
@@ -87,7 +87,7 @@ impl Mesh {
         }
     }
 
-    /// Whether the start waits because the others cannot find this director yet. It would serve alone otherwise. The
+    /// Whether the start waits because the others cannot find this proxy yet. It would serve alone otherwise. The
     /// wait also ends when one of them has connected: the ring would be open behind that one.
     pub fn awaits_own_name(&self) -> bool {
         !self.members.is_located(self.me())
@@ -106,12 +106,12 @@ impl Mesh {
         needs_no_proof || self.connection(id).is_some_and(|peer| peer.is_secure)
     }
 
-    /// Whether a connection is still before the TLS that named directors must have.
+    /// Whether a connection is still before the TLS that named proxies must have.
     pub(super) fn is_before_proof(&self, id: ConnId) -> bool {
         self.demands_proof() && self.connection(id).is_some_and(|peer| !peer.is_secure)
     }
 
-    /// VERSION outside of TLS. A dialler waits for ME; a named director would have sent an acceptor STARTTLS instead.
+    /// VERSION outside of TLS. A dialler waits for ME; a named proxy would have sent an acceptor STARTTLS instead.
     pub(super) fn version_before_proof(&mut self, id: ConnId, homing: u32) {
         let is_dialler = self.connection(id).is_some_and(PeerConnection::is_dialler);
         match homing {

@@ -82,7 +82,7 @@ impl Mesh {
             .collect()
     }
 
-    /// While this director joins: the peer that has sent us its backends, and that may be asked for users.
+    /// While this proxy joins: the peer that has sent us its backends, and that may be asked for users.
     pub fn informant(&self) -> Option<ConnId> {
         if self.standing.is_handshaked() {
             return None;
@@ -94,7 +94,7 @@ impl Mesh {
         found.map(|(id, _)| id)
     }
 
-    /// Whether the peer must take this director for one of a complete ring. Such a director has sessions of its own, and
+    /// Whether the peer must take this proxy for one of a complete ring. Such a proxy has sessions of its own, and
     /// so has one that has begun alone: neither takes over what the other one has.
     pub fn speaks_for_a_ring(&self, id: ConnId) -> bool {
         let compares =
@@ -119,7 +119,7 @@ impl Mesh {
         has_lost_right && self.right_member() != self.members.preferred_right()
     }
 
-    /// All directors agree, or there are no others.
+    /// All proxies agree, or there are no others.
     pub fn become_synced(&mut self) {
         self.set_neighbours_synced(true);
         self.standing.set_synced(self.now.wall);
@@ -199,8 +199,8 @@ impl Mesh {
         }
     }
 
-    /// A director dials another one once at a time, so its earlier connections are of no use. They would stay for 40 s,
-    /// and a director that dials and is killed all the time would fill the memory.
+    /// A proxy dials another one once at a time, so its earlier connections are of no use. They would stay for 40 s,
+    /// and a proxy that dials and is killed all the time would fill the memory.
     fn close_older(&mut self, id: ConnId, who: MemberId) {
         for other in self
             .connections
@@ -212,7 +212,7 @@ impl Mesh {
         }
     }
 
-    /// The left has answered although another director wants its place. The others are sent to it.
+    /// The left has answered although another proxy wants its place. The others are sent to it.
     pub(super) fn left_is_there(&mut self) {
         let Some(left) = self.left_member() else {
             return;
@@ -312,7 +312,7 @@ impl Mesh {
         self.events.push_back(event);
     }
 
-    /// CONNECT: the peer knows a director that should be our right rather than itself.
+    /// CONNECT: the peer knows a proxy that should be our right rather than itself.
     pub fn connect_requested(&mut self, id: ConnId, to: MemberId) {
         let is_listed = self.learn_of(to) && self.is_listed(to);
         let is_better = self
@@ -324,13 +324,13 @@ impl Mesh {
         if let Some(member) = self.members.get_mut(to) {
             member.reached();
         }
-        // A right that is a Homing director stays until the better one is done, which closes it: two that are left at the
+        // A right that is a Homing proxy stays until the better one is done, which closes it: two that are left at the
         // same time on two sides would cut off everybody between them. Not while we join: two of three that start together
         // would be a complete ring before the third, which would then forget what it has saved.
         let right = self.right.and_then(|right| self.connection(right));
         let stays = self.standing.is_handshaked() && right.is_some_and(PeerConnection::is_homing);
         if self.right != Some(id) || !stays {
-            // A director that is not our right reads no more on this connection. While we wait for it, we would dial
+            // A proxy that is not our right reads no more on this connection. While we wait for it, we would dial
             // nobody else.
             self.close_soon(id, Duration::ZERO);
         }

@@ -1,4 +1,4 @@
-//! Silent connections: is the director gone, or only the connection? (docs/protocol/ring.md, redial and probe)
+//! Silent connections: is the proxy gone, or only the connection? (docs/protocol/ring.md, redial and probe)
 
 use std::time::Duration;
 
@@ -63,7 +63,7 @@ impl Mesh {
             return;
         };
         let knocks_for = peer.knocks_for;
-        // For a tunnel to a director that is down, the dial before it is in the log.
+        // For a tunnel to a proxy that is down, the dial before it is in the log.
         let leads_nowhere = peer.tunnel.is_some() && !peer.is_introduced();
         self.close(id, why, if leads_nowhere { Level::Debug } else { level });
         if let Some(neighbour) = knocks_for {
@@ -124,8 +124,8 @@ impl Mesh {
         }
     }
 
-    /// Our right, or the one that should be it, is silent. A second connection shows whether its director is gone: at its
-    /// ME the director gives up the first one, and at its DONE it is our right. Until then nothing changes.
+    /// Our right, or the one that should be it, is silent. A second connection shows whether its proxy is gone: at its
+    /// ME the proxy gives up the first one, and at its DONE it is our right. Until then nothing changes.
     fn probe(&mut self, id: ConnId) {
         let Some(peer) = self.connections.get_mut(id) else {
             return;

@@ -14,14 +14,14 @@ use crate::members::MeRefused;
 use crate::ring::driver::ConnId;
 use homing_wire::ring::{Command, MemberId, ProcessToken};
 
-/// Every named director sends a roll call each second. After this time two have been lost.
+/// Every named proxy sends a roll call each second. After this time two have been lost.
 const RECENT: Duration = Duration::from_secs(3);
 
 /// This process, and those of other names that are in its ring.
 #[derive(Debug)]
 pub(super) struct Processes {
     own: ProcessToken,
-    /// For each director, the process whose roll call has passed last, and when. Ours counts when it is home.
+    /// For each proxy, the process whose roll call has passed last, and when. Ours counts when it is home.
     callers: BTreeMap<MemberId, (ProcessToken, Mono)>,
 }
 
@@ -36,7 +36,7 @@ impl Processes {
 }
 
 impl Mesh {
-    /// Whether the directors of this ring are known by their names.
+    /// Whether the proxies of this ring are known by their names.
     pub fn is_named(&self) -> bool {
         self.members.are_named()
     }
@@ -51,7 +51,7 @@ impl Mesh {
         self.processes.own = token;
     }
 
-    /// Sends PROCESS to a named director that we have dialled.
+    /// Sends PROCESS to a named proxy that we have dialled.
     pub(super) fn send_token(&mut self, id: ConnId) {
         if self.is_named() && self.connection(id).is_some_and(PeerConnection::is_dialler) {
             self.send(id, &Command::Process(self.token()));
@@ -65,7 +65,7 @@ impl Mesh {
         }
     }
 
-    /// A roll call of this process of a listed director has come from the left.
+    /// A roll call of this process of a listed proxy has come from the left.
     pub fn note_caller(&mut self, caller: MemberId, token: ProcessToken) {
         let now = self.now.mono;
         let callers = &mut self.processes.callers;
@@ -83,7 +83,7 @@ impl Mesh {
         self.has_both_neighbours() && self.recent_caller(self.me()).is_some()
     }
 
-    /// The listed directors that are not in our ring. Without roll calls only those next to us are known.
+    /// The listed proxies that are not in our ring. Without roll calls only those next to us are known.
     pub fn unreached(&self) -> BTreeSet<MemberId> {
         if !self.is_closed_by_roll_call() {
             return self.skipped();

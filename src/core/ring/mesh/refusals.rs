@@ -1,4 +1,4 @@
-//! Directors that answer our dials, and do not let us in (docs/rules/ring.md, splits).
+//! Proxies that answer our dials, and do not let us in (docs/rules/ring.md, splits).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,11 +7,11 @@ use super::Mesh;
 use crate::members::Rejection;
 use homing_wire::ring::MemberId;
 
-/// A director that should be our right is dialled every few seconds. An older rejection is of one that is needed no more.
+/// A proxy that should be our right is dialled every few seconds. An older rejection is of one that is needed no more.
 const OUTDATED: Duration = Duration::from_secs(20);
 
 impl Mesh {
-    /// The listed directors whose last answer was a rejection.
+    /// The listed proxies whose last answer was a rejection.
     pub fn rejections(&self) -> BTreeMap<MemberId, Rejection> {
         let listed = self.members.iter().filter(|member| !member.removed);
         let rejecting = listed.filter_map(|member| {
@@ -21,8 +21,8 @@ impl Mesh {
         rejecting.collect()
     }
 
-    /// Whether this is a named director outside of a ring, and a majority of its list has proved itself and refuses it.
-    /// That majority serves without it. Directors that are dead, or that prove nothing, may serve nobody.
+    /// Whether this is a named proxy outside of a ring, and a majority of its list has proved itself and refuses it.
+    /// That majority serves without it. Proxies that are dead, or that prove nothing, may serve nobody.
     pub fn is_refused_by_majority(&self) -> bool {
         if !self.is_named() || self.has_both_neighbours() {
             return false;

@@ -13,12 +13,12 @@ use homing_wire::ring::{MINOR, MemberId, Role};
 
 /// The pause between rounds of dialling in the first seconds.
 const GRACE_PAUSE: Duration = Duration::from_secs(1);
-/// The shortest time between two dials of one director. One that accepts a connection and closes it would be dialled
+/// The shortest time between two dials of one proxy. One that accepts a connection and closes it would be dialled
 /// without a pause otherwise.
 const DIAL_PAUSE: Duration = Duration::from_secs(1);
 
 impl Mesh {
-    /// Dials the next director while there is no right, and none that was dialled may still answer soon.
+    /// Dials the next proxy while there is no right, and none that was dialled may still answer soon.
     pub(super) fn find_right(&mut self) {
         self.timers.stop(Timer::NextDial);
         let is_wanted = self.right.is_none() && (self.is_searching || !self.is_settled_alone());
@@ -32,14 +32,14 @@ impl Mesh {
             .set(Timer::NextDial, self.answer_expected_until());
     }
 
-    /// Until when the directors that were dialled are waited for before the next one is dialled as well.
+    /// Until when the proxies that were dialled are waited for before the next one is dialled as well.
     fn answer_expected_until(&self) -> Option<Mono> {
         let dialled = self.connections.values().filter(|peer| peer.is_dialler());
         let until = dialled.map(PeerConnection::answer_expected_until).max();
         until.filter(|&until| until > self.now.mono)
     }
 
-    /// Dials the best director that has not failed lately, and none twice before all others.
+    /// Dials the best proxy that has not failed lately, and none twice before all others.
     pub(super) fn connect(&mut self) {
         let now = self.now.mono;
         self.timers.stop(Timer::Reconnect);
@@ -66,7 +66,7 @@ impl Mesh {
         }
     }
 
-    /// Dials a director, unless that is being done or was done a moment ago.
+    /// Dials a proxy, unless that is being done or was done a moment ago.
     pub(super) fn dial(&mut self, to: MemberId) {
         if !self.is_dialled(to) {
             self.dial_again(to);
@@ -80,7 +80,7 @@ impl Mesh {
         })
     }
 
-    /// Dials a director even if there is a connection to it, unless that was done a moment ago.
+    /// Dials a proxy even if there is a connection to it, unless that was done a moment ago.
     pub(super) fn dial_again(&mut self, to: MemberId) {
         let now = self.now.mono;
         let Some(member) = self.members.get_mut(to) else {
@@ -108,7 +108,7 @@ impl Mesh {
         self.connections.insert(id, peer)
     }
 
-    /// Dials a director that should be our right, in addition to the present one, and whether it could be reached before
+    /// Dials a proxy that should be our right, in addition to the present one, and whether it could be reached before
     /// or not. If it was dialled a moment ago, that is put off.
     pub(super) fn dial_better(&mut self, to: MemberId) {
         let now = self.now.mono;
@@ -152,7 +152,7 @@ impl Mesh {
         }
     }
 
-    /// Not with fencing, not beside a majority that refuses this director, and not apart from a left that is alive: a
+    /// Not with fencing, not beside a majority that refuses this proxy, and not apart from a left that is alive: a
     /// tunnel can close the ring through it.
     pub fn may_serve_alone(&self) -> bool {
         !self.standing.needs_majority() && !self.left_can_carry() && !self.is_refused_by_majority()
@@ -211,7 +211,7 @@ impl Mesh {
         }
     }
 
-    /// Dials the best right while another one has its place. A director that is alone tries all others too.
+    /// Dials the best right while another one has its place. A proxy that is alone tries all others too.
     fn dial_preferred(&mut self) {
         let begins = self.right.is_none() && !self.is_searching && self.is_settled_alone();
         if begins {
@@ -245,7 +245,7 @@ impl Mesh {
         self.timers.start(Timer::PreferredRight, at);
     }
 
-    /// Whether this director serves without a left, and nothing has happened since that would be a reason to dial.
+    /// Whether this proxy serves without a left, and nothing has happened since that would be a reason to dial.
     pub fn is_settled_alone(&self) -> bool {
         self.standing.is_synced() && self.standing.is_handshaked() && self.left.is_none()
     }

@@ -5,7 +5,7 @@ use super::announcements::News;
 use super::connection::PeerConnection;
 use crate::ring::driver::{ConnId, Level};
 use homing_wire::line::Splitter;
-use homing_wire::ring::{Command, MemberId, Order, Origin};
+use homing_wire::ring::{Broadcast, Command, MemberId, Origin};
 
 impl Mesh {
     /// Writes a line to one connection, behind the announcements that wait.
@@ -35,25 +35,30 @@ impl Mesh {
     }
 
     /// Floods a command of our own through the ring.
-    pub fn issue(&mut self, order: Order<'_>) {
-        self.forward(order, None, None);
+    pub fn issue(&mut self, broadcast: Broadcast<'_>) {
+        self.forward(broadcast, None, None);
     }
 
     /// Floods a command on, to all but its sender. One whose issuer is unknown goes on in our name.
-    pub fn forward(&mut self, order: Order<'_>, origin: Option<Origin>, sender: Option<MemberId>) {
+    pub fn forward(
+        &mut self,
+        broadcast: Broadcast<'_>,
+        origin: Option<Origin>,
+        sender: Option<MemberId>,
+    ) {
         let origin = origin.unwrap_or_else(|| self.own_origin());
-        self.broadcast(&Command::Order(origin, order), sender);
+        self.broadcast(&Command::Broadcast(origin, broadcast), sender);
     }
 
     /// The origin of our next command.
     pub fn own_origin(&mut self) -> Origin {
         Origin {
-            director: self.members.me(),
+            proxy: self.members.me(),
             seq: self.members.next_seq(),
         }
     }
 
-    /// Announces a user to all directors. Users are collected, so that one line can have many.
+    /// Announces a user to all proxies. Users are collected, so that one line can have many.
     pub fn announce(&mut self, news: News) {
         self.connections.announce(news, self.standing.min_version());
     }
@@ -63,7 +68,7 @@ impl Mesh {
         self.connections.write_news(self.standing.min_version());
     }
 
-    /// Where a line goes next that must pass all directors. It turns round at a gap, and before a director below `level`.
+    /// Where a line goes next that must pass all proxies. It turns round at a gap, and before a proxy below `level`.
     /// So it reaches all that can be reached, and comes home from the left. `None`: it is home, or cannot get there.
     pub fn next_in_round(&self, asker: MemberId, turns: &mut u32, level: u32) -> Option<ConnId> {
         let last = if asker == self.me() { 1 } else { 2 };
@@ -82,7 +87,7 @@ impl Mesh {
         asker == self.me() && turns != 1
     }
 
-    /// Whether a line of [`Mesh::next_in_round`] may go on. That of a director that has gone would go round for ever.
+    /// Whether a line of [`Mesh::next_in_round`] may go on. That of a proxy that has gone would go round for ever.
     pub fn may_go_on(&self, hops: u32, turns: u32) -> bool {
         hops as usize <= 3 * self.members.iter().len() && turns <= 2
     }

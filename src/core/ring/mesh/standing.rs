@@ -1,10 +1,10 @@
-//! Whether this director is in a complete ring, and whether that ring agrees.
+//! Whether this proxy is in a complete ring, and whether that ring agrees.
 
 use crate::snapshot::RingState;
 use crate::{Mono, Wall};
 use homing_wire::ring::MINOR;
 
-/// This director's place in its ring.
+/// This proxy's place in its ring.
 #[derive(Debug)]
 pub(crate) struct Standing {
     is_handshaked: bool,
@@ -20,7 +20,7 @@ pub(crate) struct Standing {
 }
 
 impl Standing {
-    /// A director without others is a complete ring from its start.
+    /// A proxy without others is a complete ring from its start.
     pub(super) fn at_start(has_others: bool, now: Wall) -> Standing {
         let state = RingState::at_start(has_others, now);
         Standing {
@@ -36,7 +36,7 @@ impl Standing {
         }
     }
 
-    /// Whether this director has been in a complete ring since it started or rejoined.
+    /// Whether this proxy has been in a complete ring since it started or rejoined.
     pub fn is_handshaked(&self) -> bool {
         self.is_handshaked
     }
@@ -51,7 +51,7 @@ impl Standing {
         self.sync_since
     }
 
-    /// Whether another director has reported a gap that is not known to be closed.
+    /// Whether another proxy has reported a gap that is not known to be closed.
     pub fn is_open(&self) -> bool {
         self.is_open
     }
@@ -71,7 +71,7 @@ impl Standing {
         self.min_version = minor;
     }
 
-    /// Whether this director was in a ring, and joins it again.
+    /// Whether this proxy was in a ring, and joins it again.
     pub fn is_rejoining(&self) -> bool {
         self.is_rejoining
     }
@@ -87,7 +87,7 @@ impl Standing {
         self.is_rejoining = false;
     }
 
-    /// With fencing this director never serves alone.
+    /// With fencing this proxy never serves alone.
     pub fn require_majority(&mut self) {
         self.needs_majority = true;
     }
@@ -96,7 +96,7 @@ impl Standing {
         self.needs_majority
     }
 
-    /// This director has begun alone with what it had saved. Until then users may be left that no other director has
+    /// This proxy has begun alone with what it had saved. Until then users may be left that no other proxy has
     /// compared with its own.
     pub fn begun_alone_until(&self) -> Option<Mono> {
         self.begun_alone_until

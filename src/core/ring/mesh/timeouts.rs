@@ -9,26 +9,26 @@ use homing_wire::ring::Role;
 
 /// The wait for a TCP connection. The kernel has asked three times by then.
 const DIAL_LIMIT: Duration = Duration::from_secs(4);
-/// A director that has not answered a dial by then is also dialled through the others. The kernel has asked twice.
+/// A proxy that has not answered a dial by then is also dialled through the others. The kernel has asked twice.
 const TUNNEL_AFTER: Duration = Duration::from_millis(1100);
 
 /// The longest silence before ME.
 const ME_LIMIT: Duration = Duration::from_secs(10);
-/// The longest silence before the ME of a Homing director that we dialled. It says ME as soon as it accepts.
+/// The longest silence before the ME of a Homing proxy that we dialled. It says ME as soon as it accepts.
 const ME_LIMIT_HOMING: Duration = Duration::from_secs(4);
 /// The longest wait for ME, however many bytes come.
 const ME_LIMIT_IN_ALL: Duration = Duration::from_mins(1);
-/// A director that is dialled says ME within milliseconds. After this long the next one is dialled as well. The first
+/// A proxy that is dialled says ME within milliseconds. After this long the next one is dialled as well. The first
 /// that answers is taken, and replaced when a better one answers.
 const ANSWER: Duration = Duration::from_millis(1500);
-/// When a handshake has stalled for this long, the next director is dialled as well.
+/// When a handshake has stalled for this long, the next proxy is dialled as well.
 const STANDSTILL: Duration = Duration::from_secs(6);
 
-/// The longest silence of a director that has dialled us: before its DONE, and while it waits to become our left.
+/// The longest silence of a proxy that has dialled us: before its DONE, and while it waits to become our left.
 const ACCEPTOR_LIMIT: Duration = Duration::from_secs(40);
-/// The longest time without a byte in either direction, before the DONE of a director that we dialled.
+/// The longest time without a byte in either direction, before the DONE of a proxy that we dialled.
 const DIALLER_LIMIT: Duration = Duration::from_secs(30);
-/// The wait for the DONE of a director that has been sent all users, however much it says: nobody else is dialled
+/// The wait for the DONE of a proxy that has been sent all users, however much it says: nobody else is dialled
 /// meanwhile. What kernels hold of those users is read within seconds.
 const DONE_LIMIT: Duration = Duration::from_mins(1);
 /// How long a peer that was sent CONNECT may stay.
@@ -40,19 +40,19 @@ const DISPLACED_LIMIT: Duration = Duration::from_secs(4);
 /// The silence before a neighbour is pinged. A connection can vanish without a trace, and a PING costs forty bytes.
 const PING_SYNCED: Duration = Duration::from_secs(2);
 const PING_NOT_SYNCED: Duration = Duration::from_secs(1);
-/// A Homing director that is silent for this long after a PING is given up, whatever the settings allow. Changes of
+/// A Homing proxy that is silent for this long after a PING is given up, whatever the settings allow. Changes of
 /// backends wait for it, and new users for them.
 const SILENT_HOMING: Duration = Duration::from_secs(6);
 /// [`SILENT_HOMING`] does not apply to a peer that was sent this many bytes since its last input: PING is behind them.
 const MUCH_UNHEARD: u64 = 256 << 10;
 
-/// After this silence behind a PING the connection may be dead although the director lives. A Homing director is
+/// After this silence behind a PING the connection may be dead although the proxy lives. A Homing proxy is
 /// dialled once more then, and again after as long. It is not given up before the other limits.
 const PROBE: Duration = Duration::from_secs(4);
 /// Replaces [`PROBE`] in a handshake with many users. PING is behind megabytes that only the peer's kernel has taken,
 /// and a second connection would begin again.
 const PROBE_AFTER_MUCH: Duration = Duration::from_secs(20);
-/// The bytes of a handshake from which [`PROBE_AFTER_MUCH`] applies. Two directors are done with fewer in a moment.
+/// The bytes of a handshake from which [`PROBE_AFTER_MUCH`] applies. Two proxies are done with fewer in a moment.
 const MUCH: u64 = 1 << 20;
 /// A silent Dovecot may only be busy. After this silence we check whether its host is there, and again after as long.
 const KNOCK: Duration = Duration::from_secs(3);
@@ -63,17 +63,17 @@ const KNOCK_LIMIT: Duration = Duration::from_secs(3);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Due {
     Ping,
-    /// Dial its director once more.
+    /// Dial its proxy once more.
     Probe,
-    /// Dial its director through the others as well.
+    /// Dial its proxy through the others as well.
     Tunnel,
     /// Check whether its host is there.
     Knock,
     /// Close it if a better left waits for its place.
     Displaced,
-    /// Close it with this text. Its director counts as not reached.
+    /// Close it with this text. Its proxy counts as not reached.
     GiveUp(&'static str),
-    /// Close it with this text, without blaming its director.
+    /// Close it with this text, without blaming its proxy.
     Close(&'static str),
 }
 
@@ -96,7 +96,7 @@ impl Timeout {
 }
 
 impl PeerConnection {
-    /// Until when a director that was dialled is the only one that is waited for.
+    /// Until when a proxy that was dialled is the only one that is waited for.
     pub(super) fn answer_expected_until(&self) -> Mono {
         match self.is_introduced() {
             true => self.progress + STANDSTILL,
@@ -202,7 +202,7 @@ impl PeerConnection {
         silent.or_earlier(Some(unanswered)).or_earlier(check)
     }
 
-    /// Dialling a Homing director once more costs nothing but a handshake.
+    /// Dialling a Homing proxy once more costs nothing but a handshake.
     fn may_be_probed(&self) -> bool {
         self.is_dialler() && self.is_homing()
     }

@@ -1,8 +1,8 @@
-//! Connections through other directors (docs/protocol/ring.md, tunnels).
+//! Connections through other proxies (docs/protocol/ring.md, tunnels).
 //!
 //! When the link between two neighbours is cut, the rest of the ring is still a chain from one to the other. The dialler
 //! sends the bytes of its connection leftwards along that chain. To all other modules a tunnel is an ordinary connection.
-//! Directors in between keep no state; the ends count bytes, and close the tunnel when some are lost.
+//! Proxies in between keep no state; the ends count bytes, and close the tunnel when some are lost.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use homing_wire::ring::{Command, HOMING_ROLL, MemberId, Role, Segment, SegmentCo
 
 /// How often the direct way is tried while the right is reached through a tunnel. Each try is one TCP connect.
 const DIRECT_PAUSE: Duration = Duration::from_secs(3);
-/// A segment whose sender has left the ring would go round for ever. No useful ring has more directors.
+/// A segment whose sender has left the ring would go round for ever. No useful ring has more proxies.
 const MAX_HOPS: u32 = 64;
 
 impl Mesh {
@@ -29,7 +29,7 @@ impl Mesh {
         }
     }
 
-    /// A director has not answered a dial. Tries to reach it through our left.
+    /// A proxy has not answered a dial. Tries to reach it through our left.
     pub(super) fn dial_through_left(&mut self, to: MemberId) {
         let is_wanted = self
             .members
@@ -49,7 +49,7 @@ impl Mesh {
         self.add_tunnel(id, peer, Tunnel::new(carrier, to, number));
     }
 
-    /// Whether a connection to this director would replace our right: it is a better one, or the same and silent.
+    /// Whether a connection to this proxy would replace our right: it is a better one, or the same and silent.
     fn would_take_as_right(&self, to: MemberId) -> bool {
         match self.right.and_then(|id| self.connection(id)) {
             None => true,
@@ -60,7 +60,7 @@ impl Mesh {
 
     fn add_tunnel(&mut self, id: ConnId, mut peer: PeerConnection, tunnel: Tunnel) {
         peer.is_connected = true;
-        // TLS is from director to director.
+        // TLS is from proxy to proxy.
         peer.is_secure = self
             .connection(tunnel.carrier)
             .is_some_and(|carrier| carrier.is_secure);
@@ -81,7 +81,7 @@ impl Mesh {
         self.left.is_some_and(|left| self.can_carry(left))
     }
 
-    /// Whether our right is this director, through a tunnel.
+    /// Whether our right is this proxy, through a tunnel.
     pub(super) fn is_tunnelled(&self, to: MemberId) -> bool {
         let right = self.right.and_then(|id| self.connection(id));
         right.is_some_and(|peer| peer.is_tunnel_to(to))

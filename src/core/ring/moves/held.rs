@@ -1,10 +1,10 @@
 //! Moves that end only after a roll call (docs/protocol/ring.md, fencing).
 //!
-//! USER-KILLED passes only the directors that are in the ring, and `move_timeout` ends a move whatever is missing. With
+//! USER-KILLED passes only the proxies that are in the ring, and `move_timeout` ends a move whatever is missing. With
 //! fencing that is not enough, so every move is held. Without it, only moves that a gap in the ring would cut short are,
-//! and those that a director learns of by MOVED while they run.
+//! and those that a proxy learns of by MOVED while they run.
 //!
-//! A held move may be unknown to the majority. So a director without a lease either tells the majority of it, or
+//! A held move may be unknown to the majority. So a proxy without a lease either tells the majority of it, or
 //! declares it void. It must never pass such a move on as a finished one.
 
 use std::time::Duration;
@@ -59,7 +59,7 @@ impl UserMoves {
     }
 
     /// With fencing: forgets the held moves that began at `latest` or before. If the majority knows one, it tells this
-    /// director again before the next lease.
+    /// proxy again before the next lease.
     pub fn void_held<T: Table>(&mut self, latest: Mono, tier: &mut TierState, table: &mut T) {
         for (&key, _) in self.held.iter().filter(|(_, hold)| hold.begun <= latest) {
             self.log.remove(key);
@@ -67,7 +67,7 @@ impl UserMoves {
         self.release_where(|_, hold| hold.begun <= latest, tier, table);
     }
 
-    /// With fencing, while no director with a lease informs this one. The issuer of an old move may be fenced by now,
+    /// With fencing, while no proxy with a lease informs this one. The issuer of an old move may be fenced by now,
     /// and the move must not undo what the majority decides in a long partition.
     pub fn void_old<T: Table>(&mut self, tier: &mut TierState, table: &mut T) {
         let now = tier.now().mono;
@@ -76,7 +76,7 @@ impl UserMoves {
         }
     }
 
-    /// Without fencing: holds all moves while there is a left and no right. Such a director cannot send USER-KILLED, and
+    /// Without fencing: holds all moves while there is a left and no right. Such a proxy cannot send USER-KILLED, and
     /// would end its moves unconfirmed.
     pub fn hold_at_gap<T: Table>(&mut self, tier: &mut TierState, table: &mut T) {
         if tier.has_fencing() {
@@ -114,7 +114,7 @@ impl UserMoves {
         if !tier.has_fencing() && flags.cut_short {
             return self.release_all(tier, table);
         }
-        // A director that does not know the new backend has ignored the move.
+        // A proxy that does not know the new backend has ignored the move.
         let has_passed_all = renewal.is_majority && outcome.is_complete() && !flags.backends_differ;
         let is_clear = !flags.ending_others && (!tier.has_fencing() || has_passed_all);
         let is_over = |key: &UserKey, hold: &mut Hold| {

@@ -8,7 +8,7 @@ use crate::ring::leases::Countdown;
 pub(super) struct Hold {
     /// Serial of the first roll call that was sent behind the move.
     pub first_roll_call: u64,
-    /// When this director learnt of the move.
+    /// When this proxy learnt of the move.
     pub begun: Mono,
     /// The move ends then in any case. With fencing it never does.
     pub until: Option<Mono>,

@@ -15,7 +15,7 @@ pub(crate) enum MoveStart {
     Passed,
     /// No backend can take it.
     Nowhere,
-    /// All directors are asked whether its sessions are quiet, or its tasks have ended.
+    /// All proxies are asked whether its sessions are quiet, or its tasks have ended.
     Asked,
     /// Too many others are asked for.
     Full,

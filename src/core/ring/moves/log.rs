@@ -24,7 +24,7 @@ type LogKey = (UserHash, TagId);
 /// Where a user was moved, and when.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct LoggedMove {
-    pub host: BackendId,
+    pub backend: BackendId,
     pub stamp: u64,
 }
 
@@ -38,7 +38,7 @@ impl LoggedMove {
     /// `Greater`: this one counts. Of two with one stamp the lower address does.
     pub fn against(self, other: LoggedMove) -> Ordering {
         let by_stamp = self.stamp.cmp(&other.stamp);
-        by_stamp.then_with(|| ip_order(other.host, self.host))
+        by_stamp.then_with(|| ip_order(other.backend, self.backend))
     }
 }
 

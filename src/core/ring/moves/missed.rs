@@ -1,4 +1,4 @@
-//! MOVED: moves that a director has missed, and lines that contradict a move (docs/protocol/ring.md, missed moves).
+//! MOVED: moves that a proxy has missed, and lines that contradict a move (docs/protocol/ring.md, missed moves).
 
 use std::cmp::Ordering;
 
@@ -20,7 +20,7 @@ struct AdoptedMove {
     logged: LoggedMove,
     /// Its old sessions may still exist, so it must wait for a roll call.
     is_held: bool,
-    /// `None`: this director has decided it.
+    /// `None`: this proxy has decided it.
     sender: Option<MemberId>,
 }
 
@@ -42,8 +42,8 @@ impl UserMoves {
         let logged = self.log.get(key)?;
         let entry = tier.entry_of(key, table)?;
         let is_fresh = entry.is_killing() || !is_near_expiry(&entry, tier) && !entry.is_weak();
-        let is_there = tier.address_of(entry.backend()) == Some(logged.host);
-        let is_void = logged.is_void_at(tier.backends().find(logged.host)?);
+        let is_there = tier.address_of(entry.backend()) == Some(logged.backend);
+        let is_void = logged.is_void_at(tier.backends().find(logged.backend)?);
         (is_fresh && is_there && (!is_void || self.held.contains_key(&key))).then_some(logged)
     }
 
@@ -57,7 +57,7 @@ impl UserMoves {
         let is_running = !tier.has_fencing() && self.running.state(key).is_some();
         Some(Command::Moved(Moved {
             hash: Hash::new(key.hash.0)?,
-            host: logged.host,
+            backend: logged.backend,
             stamp: logged.stamp,
             is_held: self.held.contains_key(&key) || is_running,
         }))
@@ -79,7 +79,7 @@ impl UserMoves {
         true
     }
 
-    /// Sends the moves of a shard in a handshake, before its users. What a joining director remembers is of no use to a
+    /// Sends the moves of a shard in a handshake, before its users. What a joining proxy remembers is of no use to a
     /// complete ring.
     pub fn offer<T: Table>(&self, id: ConnId, shard: usize, tier: &mut TierState, table: &mut T) {
         let knows_a_ring = tier.is_handshaked() || tier.mesh.informant().is_some();
@@ -103,12 +103,12 @@ impl UserMoves {
         }
     }
 
-    /// A director with a lease has handed over its backends. It may not know the moves that are held here, and its
+    /// A proxy with a lease has handed over its backends. It may not know the moves that are held here, and its
     /// users do not count against them. So everybody is told, and the holds wait for a roll call behind that.
     pub fn repeat_held<T: Table>(&mut self, tier: &mut TierState, table: &mut T) {
         for (key, logged) in self.fenced_moves(tier) {
             let Some(backend) =
-                serving(logged.host, tier, table).filter(|backend| backend.tag == key.tag)
+                serving(logged.backend, tier, table).filter(|backend| backend.tag == key.tag)
             else {
                 self.log.remove(key);
                 continue;
@@ -132,7 +132,7 @@ impl UserMoves {
     }
 
     /// Logs a USER-MOVE, and returns where the user goes. With fencing the later of two moves that cross counts. Without,
-    /// they count as they come, since older directors in the ring know no stamps.
+    /// they count as they come, since older proxies in the ring know no stamps.
     pub(super) fn log_move<T: Table>(
         &mut self,
         key: UserKey,
@@ -145,14 +145,14 @@ impl UserMoves {
             return line.to;
         };
         let new = LoggedMove {
-            host: line.to,
+            backend: line.to,
             stamp,
         };
         if tier.has_fencing()
             && let Some(known) = self.move_in_force(key, tier, table)
             && known.against(new).is_gt()
         {
-            return known.host;
+            return known.backend;
         }
         self.log.put(key, new);
         line.to
@@ -166,7 +166,7 @@ impl UserMoves {
         tier: &mut TierState,
         table: &mut T,
     ) {
-        let Some(backend) = serving(line.host, tier, table) else {
+        let Some(backend) = serving(line.backend, tier, table) else {
             return;
         };
         let slot = backend.slot;
@@ -175,7 +175,7 @@ impl UserMoves {
             hash: UserHash(line.hash.get()),
         };
         let new = LoggedMove {
-            host: line.host,
+            backend: line.backend,
             stamp: line.stamp,
         };
         if new.is_void_at(&backend) && !line.is_held {
@@ -188,7 +188,7 @@ impl UserMoves {
             Some(Ordering::Greater) if is_binding => true,
             Some(Ordering::Greater) => return self.outbid(key, slot, tier, table),
             Some(Ordering::Equal) => {
-                // A joining director may have received it as finished, from one that knew no better.
+                // A joining proxy may have received it as finished, from one that knew no better.
                 let must_hold =
                     is_binding && !tier.is_handshaked() && !self.held.contains_key(&key);
                 must_hold
@@ -210,7 +210,7 @@ impl UserMoves {
         }
     }
 
-    /// Another director holds a move to `theirs` for in force, and here it is outdated. That director drops all lines
+    /// Another proxy holds a move to `theirs` for in force, and here it is outdated. That proxy drops all lines
     /// against it. So the backend that is known here is logged as a later move. With fencing [`UserMoves::overrules`] does
     /// that.
     fn outbid<T: Table>(
@@ -247,14 +247,14 @@ impl UserMoves {
         tier: &mut TierState,
         table: &mut T,
     ) -> bool {
-        let Some(host) = tier.address_of(slot) else {
+        let Some(backend) = tier.address_of(slot) else {
             return false;
         };
         let stamp = self.log.next_stamp(tier.now().wall);
         let decided = AdoptedMove {
             key,
             slot,
-            logged: LoggedMove { host, stamp },
+            logged: LoggedMove { backend, stamp },
             is_held,
             sender: None,
         };
@@ -306,9 +306,9 @@ impl UserMoves {
         });
         match left {
             Some(left) => end_conflict(key.hash, left, slot, tier),
-            None => tier.begin_kick(Kick::Hash(key.hash, logged.host)),
+            None => tier.begin_kick(Kick::Hash(key.hash, logged.backend)),
         }
-        // Older directors know no MOVED.
+        // Older proxies know no MOVED.
         if let Some(entry) = entry.filter(|entry| left.is_some() && !entry.is_weak()) {
             tier.announce_user(&entry, None);
         }
@@ -319,7 +319,7 @@ impl UserMoves {
     /// sender told. A move decides, and so does taking one of the two backends out of service.
     ///
     /// With fencing every conflict ends here, since only a held move keeps the promise. The backend that is known here
-    /// stays: the line may come from a fenced director.
+    /// stays: the line may come from a fenced proxy.
     pub fn overrules<T: Table>(
         &mut self,
         id: ConnId,
@@ -330,7 +330,7 @@ impl UserMoves {
         table: &mut T,
     ) -> bool {
         let has_fencing = tier.has_fencing();
-        // A line that has crossed a move. Our entry is the newer one even while this director joins.
+        // A line that has crossed a move. Our entry is the newer one even while this proxy joins.
         if has_fencing
             && self.held.contains_key(&key)
             && let Some(entry) = tier.entry_of(key, table)
@@ -359,7 +359,7 @@ impl UserMoves {
         if !is_certain(&entry, tier) {
             return false;
         }
-        // What a director with a lease has told counts more than what another joining director remembers.
+        // What a proxy with a lease has told counts more than what another joining proxy remembers.
         if has_fencing && past == StaleSide::Both && tier.mesh.informant().is_some() {
             return true;
         }
@@ -368,7 +368,7 @@ impl UserMoves {
         }
         let in_service = |slot| {
             let shown = &tier.snapshot().backend(slot)?.shown;
-            (!shown.down && shown.vhosts > 0).then_some(slot)
+            (!shown.down && shown.weight > 0).then_some(slot)
         };
         let winner = in_service(entry.backend()).xor(in_service(theirs));
         // The user may have sessions at the loser, whichever side wins, so the move is held.
@@ -377,20 +377,21 @@ impl UserMoves {
     }
 
     /// A line has changed a user's entry. If it took the user away from its last move, that move is void. An older
-    /// director would insist on its backend for ever, so its line is logged as the later move.
+    /// proxy would insist on its backend for ever, so its line is logged as the later move.
     pub fn note_relocation(&mut self, id: ConnId, entry: &Entry, tier: &mut TierState) {
         let key = entry.key();
-        let Some((logged, host)) = self.log.get(key).zip(tier.address_of(entry.backend())) else {
+        let Some((logged, backend)) = self.log.get(key).zip(tier.address_of(entry.backend()))
+        else {
             return;
         };
-        if logged.host == host {
+        if logged.backend == backend {
             return;
         }
         if tier.mesh.peer_knows(id, HOMING_ROLL) {
             return self.log.remove(key);
         }
         let later = LoggedMove {
-            host,
+            backend,
             stamp: self.log.next_stamp(tier.now().wall),
         };
         self.log.put(key, later);

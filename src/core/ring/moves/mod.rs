@@ -4,12 +4,12 @@
 //! | module | what it is about |
 //! |---|---|
 //! | `held`, `hold` | moves that end only after a roll call; what one of them waits for |
-//! | `missed`, `log` | moves that a director has missed; the last move of each user |
+//! | `missed`, `log` | moves that a proxy has missed; the last move of each user |
 //! | `leaving` | users who must leave a backend |
 
 use std::collections::BTreeMap;
 
-use super::driver::{ConnId, Event, Flush, FlushResult, Kick, OrderError, Output, Table};
+use super::driver::{CommandError, ConnId, Event, Flush, FlushResult, Kick, Output, Table};
 use super::leases::EndingSessions;
 use super::mesh::{Mesh, PeerConnection};
 use super::tier::TierState;
@@ -19,7 +19,7 @@ use crate::moves::{Begin, Context, Effect, Moves, Old};
 use crate::users::{Ordered, shard_of};
 use crate::{BackendSlot, UserHash, UserKey};
 use homing_wire::identity::BackendId;
-use homing_wire::ring::{Command, Hash, MemberId, Order, Origin};
+use homing_wire::ring::{Broadcast, Command, Hash, MemberId, Origin};
 use homing_wire::time::nanos;
 
 mod held;
@@ -36,20 +36,20 @@ use log::MoveLog;
 pub(crate) struct MoveLine {
     pub user: UserHash,
     pub to: BackendId,
-    /// Older directors send none.
+    /// Older proxies send none.
     pub stamp: Option<u64>,
-    /// `None`: its issuer is unknown, or this director.
+    /// `None`: its issuer is unknown, or this proxy.
     pub origin: Option<Origin>,
 }
 
-/// All moves that this director takes part in.
+/// All moves that this proxy takes part in.
 #[derive(Debug)]
 pub(crate) struct UserMoves {
     running: Moves,
     log: MoveLog,
     /// Moves that wait for a roll call.
     held: BTreeMap<UserKey, Hold>,
-    /// Moves that began while a director was joining us, and whether their USER-KILLED waits for it.
+    /// Moves that began while a proxy was joining us, and whether their USER-KILLED waits for it.
     joiner_moves: BTreeMap<Hash, bool>,
 }
 
@@ -63,12 +63,12 @@ impl UserMoves {
         }
     }
 
-    /// The moves whose sessions are being ended, or that wait for other directors' USER-KILLED.
+    /// The moves whose sessions are being ended, or that wait for other proxies' USER-KILLED.
     pub fn running(&self) -> &Moves {
         &self.running
     }
 
-    /// The sessions that this director is still ending, for whatever reason.
+    /// The sessions that this proxy is still ending, for whatever reason.
     pub fn ending_sessions<T: Table>(&self, tier: &TierState, table: &mut T) -> EndingSessions {
         let kicked = self.running.iter().filter(|moving| moving.state.has_kick());
         let users = kicked.map(|moving| moving.key.hash).chain(table.ending());
@@ -103,13 +103,13 @@ impl UserMoves {
         to: BackendId,
         tier: &mut TierState,
         table: &mut T,
-    ) -> Result<(UserKey, BackendSlot), OrderError> {
+    ) -> Result<(UserKey, BackendSlot), CommandError> {
         tier.require_majority()?;
         tier.refresh(table);
         let backend = tier.backends().find(to).ok_or(BackendError::Unknown(to))?;
         tier.must_serve(backend)?;
         if tier.snapshot().is_switching(backend.slot) {
-            return Err(OrderError::Moving);
+            return Err(CommandError::Moving);
         }
         let key = UserKey {
             tag: backend.tag,
@@ -126,13 +126,13 @@ impl UserMoves {
         to: BackendId,
         tier: &mut TierState,
         table: &mut T,
-    ) -> Result<(), OrderError> {
+    ) -> Result<(), CommandError> {
         tier.recent_lines.forget();
         let ordered = table.with(shard_of(key.hash), |shard| {
-            shard.order_move(key, slot, tier.now().wall, tier.snapshot())
+            shard.command_move(key, slot, tier.now().wall, tier.snapshot())
         });
         match ordered {
-            Ordered::Busy => return Err(OrderError::Moving),
+            Ordered::Busy => return Err(CommandError::Moving),
             Ordered::There(entry) => tier.announce_user(&entry, None),
             Ordered::Move => self.start(key, to, tier, table),
         }
@@ -181,12 +181,12 @@ impl UserMoves {
             shard.start_move(key, slot, tier.now().wall, &snapshot, from, || room)
         });
         table.allow_new_tasks(key.hash);
-        let order = Order::UserMove {
+        let broadcast = Broadcast::UserMove {
             hash,
-            host: line.to,
+            backend: line.to,
             stamp: line.stamp,
         };
-        tier.mesh.forward(order, Some(origin), sender);
+        tier.mesh.forward(broadcast, Some(origin), sender);
         if has_serving_joiner(tier) {
             self.joiner_moves.entry(hash).or_insert(false);
         }
@@ -295,7 +295,7 @@ impl UserMoves {
             if matches!(effect, Effect::ForwardKilledEverywhere) && !is_forwarded {
                 is_forwarded = true;
                 tier.mesh.forward(
-                    Order::UserKilledEverywhere(hash),
+                    Broadcast::UserKilledEverywhere(hash),
                     origin,
                     tier.mesh.member_at(id),
                 );
@@ -310,7 +310,7 @@ impl UserMoves {
         });
     }
 
-    /// Repeats the USER lines of moves. Users may expire sooner than a move ends. A director that has finished its part
+    /// Repeats the USER lines of moves. Users may expire sooner than a move ends. A proxy that has finished its part
     /// would then forget the user, and place it by itself.
     pub fn renew<T: Table>(&mut self, tier: &mut TierState, table: &mut T) {
         if self.running.moving() == 0 || tier.user_expiry() / 3 >= tier.limits().move_limit {
@@ -377,7 +377,7 @@ impl UserMoves {
             }
             Effect::KilledEverywhere(user) => {
                 if let Some(hash) = Hash::new(user.0) {
-                    tier.mesh.issue(Order::UserKilledEverywhere(hash));
+                    tier.mesh.issue(Broadcast::UserKilledEverywhere(hash));
                 }
             }
             // Only the receiver of the line knows its origin and its sender.
@@ -389,9 +389,9 @@ impl UserMoves {
                     .and_then(|backend| backend.name.clone());
                 tier.mesh.emit(Output::Flush(Flush {
                     key,
-                    old: old.ip,
+                    old: old.backend,
                     old_down: old.down,
-                    old_vhosts: old.vhosts,
+                    old_weight: old.weight,
                     new,
                     new_name,
                 }));
@@ -408,8 +408,8 @@ impl UserMoves {
         }
     }
 
-    /// Sends USER-KILLED to the right. A joining director serves the users that it has read, while USER-MOVE may still
-    /// be queued behind the others. So the line waits until that director is the right.
+    /// Sends USER-KILLED to the right. A joining proxy serves the users that it has read, while USER-MOVE may still
+    /// be queued behind the others. So the line waits until that proxy is the right.
     fn pass_on_killed(&mut self, hash: Hash, mesh: &mut Mesh) {
         if let Some(waits) = self.joiner_moves.get_mut(&hash) {
             *waits = true;
@@ -418,7 +418,7 @@ impl UserMoves {
         }
     }
 
-    /// Sends the USER-KILLED lines that have waited for a joining director, once it has joined or gone.
+    /// Sends the USER-KILLED lines that have waited for a joining proxy, once it has joined or gone.
     pub fn release_joiner_moves(&mut self, tier: &mut TierState) {
         if self.joiner_moves.is_empty() || has_serving_joiner(tier) {
             return;
@@ -445,22 +445,22 @@ fn context(mesh: &Mesh) -> Context {
 
 fn old_backend(backend: &Backend) -> Old {
     Old {
-        ip: backend.ip,
+        backend: backend.id,
         down: backend.down,
-        vhosts: backend.vhosts,
+        weight: backend.weight,
     }
 }
 
 /// The backend with this address, if it may have users. A move to any other has crossed a switch, and is void.
-fn serving<T: Table>(ip: BackendId, tier: &mut TierState, table: &mut T) -> Option<Backend> {
+fn serving<T: Table>(id: BackendId, tier: &mut TierState, table: &mut T) -> Option<Backend> {
     tier.refresh(table);
-    let backend = tier.backends().find(ip);
+    let backend = tier.backends().find(id);
     backend
         .filter(|backend| tier.snapshot().serves(backend.slot))
         .cloned()
 }
 
-/// Whether a director may serve by our handshake before its end. With fencing it has no lease yet.
+/// Whether a proxy may serve by our handshake before its end. With fencing it has no lease yet.
 fn has_serving_joiner(tier: &TierState) -> bool {
     let joins = |peer: &PeerConnection| {
         peer.version.is_joining && peer.exchange.has_our_backends && !peer.is_established()
@@ -482,7 +482,7 @@ fn let_user_in<T: Table>(key: UserKey, tier: &mut TierState, table: &mut T) {
     tier.mesh.emit(Output::Wake(key));
 }
 
-/// Two directors had placed a user differently. Its sessions end everywhere but at the winner.
+/// Two proxies had placed a user differently. Its sessions end everywhere but at the winner.
 pub(crate) fn end_conflict(
     user: UserHash,
     theirs: BackendSlot,
@@ -498,7 +498,7 @@ pub(crate) fn end_conflict(
         winner,
     });
     if let Some(hash) = Hash::new(user.0) {
-        tier.mesh.issue(Order::UserKickHash {
+        tier.mesh.issue(Broadcast::UserKickHash {
             hash,
             except: winner,
         });

@@ -1,7 +1,7 @@
-//! HOME: all directors keep the same home records (docs/protocol/ring.md, home records).
+//! HOME: all proxies keep the same home records (docs/protocol/ring.md, home records).
 //!
 //! A change is flooded. All else is repaired by comparison, since a handshake cannot carry millions of records: each
-//! round of HOMES compares the digests, and a director that sees a difference asks its neighbours for the groups that
+//! round of HOMES compares the digests, and a proxy that sees a difference asks its neighbours for the groups that
 //! differ.
 
 use std::sync::Arc;
@@ -22,18 +22,18 @@ const REQUEST_INTERVAL: Duration = Duration::from_millis(500);
 /// Records are written while fewer bytes wait for a connection, and less than a quarter of its buffer.
 const MAX_BACKLOG: usize = 128 * 1024;
 
-/// Finds out whether this director lacks records, and asks for them.
+/// Finds out whether this proxy lacks records, and asks for them.
 #[derive(Debug, Default)]
 pub(super) struct RecordComparison {
     last_request: Option<Mono>,
 }
 
-/// No login asks so, and directors without home records pass it on unchanged.
+/// No login asks so, and proxies without home records pass it on unchanged.
 fn is_comparison(question: &HomeQuestion) -> bool {
     question.tag.is_none() && !question.is_from_map
 }
 
-/// Whether a round has passed nobody else, at a director that never serves alone. It would get its lease from the next
+/// Whether a round has passed nobody else, at a proxy that never serves alone. It would get its lease from the next
 /// neighbour before it has that one's records. A neighbour that is too old for the round has none.
 fn is_cut_off(round: &HomesRound, tier: &TierState) -> bool {
     round.hops <= 1
@@ -43,8 +43,8 @@ fn is_cut_off(round: &HomesRound, tier: &TierState) -> bool {
 }
 
 impl RecordComparison {
-    /// Compares this director's records with the asker's, in a round without logins. The round has the asker's digest in
-    /// place of a question, and none while no director on its way has records.
+    /// Compares this proxy's records with the asker's, in a round without logins. The round has the asker's digest in
+    /// place of a question, and none while no proxy on its way has records.
     pub fn compare(&mut self, round: &mut HomesRound, tier: &mut TierState) {
         let digest = tier.builder.home_records().digest();
         if round.questions.is_empty() && digest != 0 {
@@ -68,7 +68,7 @@ impl RecordComparison {
         }
     }
 
-    /// Whether all directors that a round without logins has passed had this director's records, and that counts.
+    /// Whether all proxies that a round without logins has passed had this proxy's records, and that counts.
     pub fn conclude(&mut self, round: &HomesRound, tier: &mut TierState) -> bool {
         let differs = |question: &HomeQuestion| question.objection == Objection::Disputed;
         let are_equal = !round.questions.iter().any(differs);
@@ -96,7 +96,7 @@ impl RecordComparison {
     }
 }
 
-/// Sets or removes records, here and at all directors. They are in force at once, and on disk a moment later.
+/// Sets or removes records, here and at all proxies. They are in force at once, and on disk a moment later.
 pub(crate) fn change<T: Table>(
     change: &HomeChange,
     tier: &mut TierState,
@@ -124,7 +124,7 @@ pub(crate) fn take<T: Table>(
     tier.builder.change_home_records().take(line);
     tier.mark_stale();
     if let Some(tag) = &line.tag {
-        // Only a director that has missed the suspension can have any.
+        // Only a proxy that has missed the suspension can have any.
         table.sessions_of(&line.name, Some(tag), true);
     }
     if !line.is_change {

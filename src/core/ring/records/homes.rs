@@ -1,8 +1,8 @@
-//! HOMES: directors compare their user maps, and clear the way for a user whose home has changed
+//! HOMES: proxies compare their user maps, and clear the way for a user whose home has changed
 //! (docs/protocol/ring.md, homes).
 //!
-//! No director knows the map of another one, and none keeps its own old map. So while digests differ, each login asks
-//! all directors for its user. That is exact whichever map is the newer one, and also after a restart.
+//! No proxy knows the map of another one, and none keeps its own old map. So while digests differ, each login asks
+//! all proxies for its user. That is exact whichever map is the newer one, and also after a restart.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -21,7 +21,7 @@ use homing_wire::ring::{
     Objection, ROOM_FOR_QUESTIONS, SumsOf,
 };
 
-/// How often the maps are compared. That also finds directors that have come or gone.
+/// How often the maps are compared. That also finds proxies that have come or gone.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(1);
 /// A question is repeated after this time while sessions are ending.
 const BUSY_PAUSE: Duration = Duration::from_millis(100);
@@ -54,7 +54,7 @@ struct HomeKick {
     until: Mono,
 }
 
-/// This director's rounds of HOMES, and its part in those of the others.
+/// This proxy's rounds of HOMES, and its part in those of the others.
 #[derive(Debug, Default)]
 pub(crate) struct HomeRounds {
     local: LocalHomes,
@@ -66,7 +66,7 @@ pub(crate) struct HomeRounds {
     /// By mailbox.
     kicked: BTreeMap<Vec<u8>, HomeKick>,
     records: RecordComparison,
-    /// Since the start, a round has found the same records at all directors, or there is no other.
+    /// Since the start, a round has found the same records at all proxies, or there is no other.
     has_compared_records: bool,
     disputes: MapDisputes,
 }
@@ -153,7 +153,7 @@ impl HomeRounds {
         }
     }
 
-    /// A director that rejoins may have missed home records, and one that goes may leave a dispute behind.
+    /// A proxy that rejoins may have missed home records, and one that goes may leave a dispute behind.
     fn follow_neighbours(&mut self, tier: &mut TierState) {
         let state = tier.builder.homes();
         if self.local.has_map() && !tier.is_handshaked() && !state.awaits_records {
@@ -168,7 +168,7 @@ impl HomeRounds {
             return;
         }
         if let Some(dispute) = open_dispute.filter(|_| state.open_dispute.is_none()) {
-            let event = HomesEvent::DisputeIsOpen(dispute.director);
+            let event = HomesEvent::DisputeIsOpen(dispute.proxy);
             tier.mesh.log(Event::Homes(event));
         }
         let state = HomesState {
@@ -216,7 +216,7 @@ impl HomeRounds {
         }
     }
 
-    /// Adds what this director knows, and sends the line on.
+    /// Adds what this proxy knows, and sends the line on.
     fn pass_on<T: Table>(&mut self, mut round: HomesRound, tier: &mut TierState, table: &mut T) {
         let me = tier.mesh.me();
         if let Some(digest) = self.local.digest
@@ -228,9 +228,9 @@ impl HomeRounds {
         if !self.local.has_state_path {
             round.lacks_state.get_or_insert(me);
         }
-        // Directors that were no neighbours of the missing one must go on asking.
+        // Proxies that were no neighbours of the missing one must go on asking.
         if let Some(dispute) = tier.builder.homes().open_dispute {
-            round.differs.get_or_insert(dispute.director);
+            round.differs.get_or_insert(dispute.proxy);
         }
         let level = needed_level(tier);
         let old = tier
@@ -255,7 +255,7 @@ impl HomeRounds {
         }
     }
 
-    /// What this director has against a login at the question's tag. `ends`: sessions at other tags are ended.
+    /// What this proxy has against a login at the question's tag. `ends`: sessions at other tags are ended.
     fn object_to<T: Table>(
         &mut self,
         question: &HomeQuestion,
@@ -272,7 +272,7 @@ impl HomeRounds {
         let mailbox = &question.mailbox;
         let is_busy = table.sessions_of(mailbox, Some(tag), ends) > 0;
         let is_kicking = ends && self.end_unseen_sessions(mailbox, tag, tier, table);
-        // A director outside of the ring keeps its sessions until its lease has expired.
+        // A proxy outside of the ring keeps its sessions until its lease has expired.
         let may_be_unreachable = !tier.leases.reaches_all_that_serve(tier.now().mono)
             && is_at_another_tag(mailbox, tag, |_| true, tier, table);
         if is_busy || is_kicking {
@@ -317,7 +317,7 @@ impl HomeRounds {
         let Some(own) = tier.questions.homes.close(round.number) else {
             return;
         };
-        let old = round.is_old.map(Unsupported::OldDirector);
+        let old = round.is_old.map(Unsupported::OldProxy);
         let unsupported = old.or(round.lacks_state.map(Unsupported::NoStatePath));
         if tier.is_handshaked() {
             self.take_comparison(round.differs, unsupported, own.subject.doubts, tier);
@@ -347,7 +347,7 @@ impl HomeRounds {
         }
     }
 
-    /// All directors that a round has passed have this one's records.
+    /// All proxies that a round has passed have this one's records.
     fn begin_to_serve_records(&self, tier: &mut TierState) {
         let has_records = self.local.has_map() && tier.builder.home_records().digest() != 0;
         let before = tier.builder.homes();
@@ -363,7 +363,7 @@ impl HomeRounds {
         set_state(state, tier);
     }
 
-    /// All directors have the same map. The next difference is reported again.
+    /// All proxies have the same map. The next difference is reported again.
     fn forget_disputes(&mut self, tier: &mut TierState) {
         self.disputes.settle();
         for id in tier
@@ -405,7 +405,7 @@ impl HomeRounds {
     }
 }
 
-/// The level that every director needs for what this one has in use.
+/// The level that every proxy needs for what this one has in use.
 fn needed_level(tier: &TierState) -> u32 {
     let mut standbys = tier.builder.standbys().values();
     let has_rules = standbys.any(|standby| standby.is_manual || standby.promote_limit.is_some());

@@ -10,10 +10,10 @@ use crate::ring::driver::{ConnId, Table};
 use crate::ring::mesh::{Mesh, PeerConnection};
 use homing_wire::ring::{Command, LoginLine, LoginNews, MemberId};
 
-/// After this long without news of a director any number counts. It may have restarted with its clock set back.
+/// After this long without news of a proxy any number counts. It may have restarted with its clock set back.
 const NUMBER_LIFETIME: Duration = Duration::from_secs(10);
 
-/// The last line of another director.
+/// The last line of another proxy.
 #[derive(Debug)]
 struct LastNews {
     number: u64,
@@ -28,7 +28,7 @@ pub(crate) struct LoginNewsRelay {
 }
 
 impl LoginNewsRelay {
-    /// This director's proxy has news.
+    /// This proxy's proxy has news.
     pub fn send(&mut self, all: Vec<LoginNews>, mesh: &mut Mesh) {
         for news in all {
             self.own_number = mesh.now().wall.stamp_after(self.own_number);

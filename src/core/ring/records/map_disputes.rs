@@ -1,4 +1,4 @@
-//! What is left of a dispute about user maps when the other director has gone (docs/protocol/ring.md, homes).
+//! What is left of a dispute about user maps when the other proxy has gone (docs/protocol/ring.md, homes).
 //!
 //! While it is there, each login asks it. So that its stop settles nothing, neighbours whose maps differ tell each other
 //! a checksum for each group of names. The users of the groups that differ are refused until it is back.
@@ -10,7 +10,7 @@ use crate::ring::mesh::PeerConnection;
 use crate::ring::tier::TierState;
 use homing_wire::ring::{Command, HomeSums, MemberId, SumsOf};
 
-/// The checksums of this director's map file, and of its neighbours' since they differed.
+/// The checksums of this proxy's map file, and of its neighbours' since they differed.
 #[derive(Debug, Default)]
 pub(super) struct MapDisputes {
     /// Empty without a map file.
@@ -24,7 +24,7 @@ impl MapDisputes {
         self.own = sums;
     }
 
-    /// All directors have the same map, or an operator has confirmed this one's.
+    /// All proxies have the same map, or an operator has confirmed this one's.
     pub fn settle(&mut self) {
         self.theirs.clear();
     }
@@ -57,7 +57,7 @@ impl MapDisputes {
         }
     }
 
-    /// The groups in which missing directors differed. Later changes of this director's map add none.
+    /// The groups in which missing proxies differed. Later changes of this proxy's map add none.
     pub fn open_dispute(&mut self, tier: &TierState) -> Option<OpenDispute> {
         let is_present = |member: MemberId| {
             tier.mesh

@@ -1,10 +1,10 @@
-//! RECORD: all directors keep the same records, and end the sessions of suspended users.
+//! RECORD: all proxies keep the same records, and end the sessions of suspended users.
 //!
 //! | module | what it is about |
 //! |---|---|
 //! | `homes` | the comparison of user maps |
 //! | `home_sync` | the home records |
-//! | `map_disputes` | maps that differed from that of a director which has gone |
+//! | `map_disputes` | maps that differed from that of a proxy which has gone |
 //! | `login_news` | wrong passwords at other proxies |
 
 use std::collections::VecDeque;
@@ -53,7 +53,7 @@ impl RecordKeeper {
         self.second_kicks.front().map(|kick| kick.at)
     }
 
-    /// Sets or lifts a record, here and at all directors. It is in force at once, and on disk a moment later.
+    /// Sets or lifts a record, here and at all proxies. It is in force at once, and on disk a moment later.
     pub fn change(
         &mut self,
         change: &RecordChange,
@@ -64,7 +64,7 @@ impl RecordKeeper {
         Ok(())
     }
 
-    /// Sends all records to a peer. They are the first lines behind VERSION in both directions, so a director that joins
+    /// Sends all records to a peer. They are the first lines behind VERSION in both directions, so a proxy that joins
     /// has them before it places a user.
     pub fn send_all(&self, id: ConnId, tier: &mut TierState) {
         for line in tier.builder.records().lines() {

@@ -74,10 +74,10 @@ impl Failovers {
         self.pending.first().map(|switch| switch.until)
     }
 
-    /// Fails over the tags whose primaries are down. Any director may write the record: those of two say the same.
+    /// Fails over the tags whose primaries are down. Any proxy may write the record: those of two say the same.
     pub fn fail_over(&mut self, records: &mut RecordKeeper, tier: &mut TierState) {
         let standbys = tier.builder.standbys();
-        // The first comparison also shows whether all directors support it.
+        // The first comparison also shows whether all proxies support it.
         let is_compared = tier.builder.homes().maps != MapAgreement::Unknown;
         let is_agreed = tier.is_synced() && tier.is_handshaked();
         if standbys.is_empty() || !is_agreed || !is_compared || tier.require_majority().is_err() {
@@ -120,7 +120,7 @@ impl Failovers {
             .standbys()
             .get(tag)
             .map(|standby| standby.backend);
-        let is_ready = |backend: &Backend| Some(backend.ip) != standby && takes_users(backend);
+        let is_ready = |backend: &Backend| Some(backend.id) != standby && takes_users(backend);
         if !backends_of(tag, tier.backends()).any(is_ready) {
             return Err(FailbackError::NoPrimary.into());
         }
@@ -150,7 +150,7 @@ impl Failovers {
             (false, true) => FailoverCause::Forced,
             (false, false) => return Err(FailbackError::StandbyIsDown.into()),
         };
-        set_record(tag, Some(failover_text(standby.ip, cause)), records, tier)?;
+        set_record(tag, Some(failover_text(standby.id, cause)), records, tier)?;
         self.await_switch(ticket, tag, tier);
         Ok(())
     }
@@ -165,7 +165,7 @@ impl Failovers {
         });
     }
 
-    /// This director leaves the ring before the others have confirmed the switches.
+    /// This proxy leaves the ring before the others have confirmed the switches.
     pub fn give_up(&mut self, mesh: &mut Mesh) {
         for switch in self.pending.drain(..) {
             switch.answer(Err(FailbackError::Unconfirmed), mesh);
@@ -193,11 +193,11 @@ fn has_failed_over(tag: &[u8], tier: &TierState) -> bool {
 /// A missing primary is not down: its host name may not be resolved yet. Neither is one without a weight.
 fn should_fail_over(tag: &[u8], standby: BackendId, tier: &TierState) -> bool {
     let all = || backends_of(tag, tier.backends());
-    let primaries = || all().filter(|backend| backend.ip != standby);
+    let primaries = || all().filter(|backend| backend.id != standby);
     !has_failed_over(tag, tier)
         && primaries().all(|primary| primary.down)
         && primaries().next().is_some()
-        && all().any(|backend| backend.ip == standby && takes_users(backend))
+        && all().any(|backend| backend.id == standby && takes_users(backend))
 }
 
 fn set_record(

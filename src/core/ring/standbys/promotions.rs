@@ -1,4 +1,4 @@
-//! One director at a time runs a tag's `promote_command`, when all old sessions have ended (docs/protocol/ring.md,
+//! One proxy at a time runs a tag's `promote_command`, when all old sessions have ended (docs/protocol/ring.md,
 //! standbys).
 //!
 //! It writes its name into the tag's record, and sends a SYNC behind that. When the SYNC is home, the claim of any rival
@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::switches::{backends_of, log_tag};
 use crate::Mono;
-use crate::promotion::{Promotion, director_text};
+use crate::promotion::{Promotion, proxy_text};
 use crate::records::{Record, RecordChange, RecordKind};
 use crate::ring::driver::{Output, Promote, TagEvent};
 use crate::ring::records::RecordKeeper;
@@ -18,16 +18,16 @@ use crate::ring::timers::Timer;
 
 /// How often the promotions are looked at while a tag waits for one.
 const LOOK: Duration = Duration::from_millis(100);
-/// Each director lets those before it in the ring try first, this long for each.
+/// Each proxy lets those before it in the ring try first, this long for each.
 const TURN: Duration = Duration::from_secs(1);
 /// The command begins within this time of the claim, or not at all.
 const START_WITHIN: Duration = Duration::from_secs(10);
-/// A command is gone this long after its time limit. Its watchdog kills it, even if its director stalls.
+/// A command is gone this long after its time limit. Its watchdog kills it, even if its proxy stalls.
 const KILLED_WITHIN: Duration = Duration::from_secs(3);
 /// The pause after a failure.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
-/// This director's claim on a tag.
+/// This proxy's claim on a tag.
 #[derive(Debug)]
 struct Claim {
     /// Any other record means that the claim is lost.
@@ -40,7 +40,7 @@ struct Claim {
 /// A tag that waits for its promotion.
 #[derive(Debug)]
 struct Wait {
-    /// The stamp of the record, and since when this director has waited with it.
+    /// The stamp of the record, and since when this proxy has waited with it.
     stamp: u64,
     since: Mono,
 }
@@ -50,7 +50,7 @@ struct Wait {
 pub(crate) struct Promotions {
     waits: BTreeMap<Box<[u8]>, Wait>,
     claims: BTreeMap<Box<[u8]>, Claim>,
-    /// The stamp of the last failure that this director has recorded. Another director tries next.
+    /// The stamp of the last failure that this proxy has recorded. Another proxy tries next.
     own_failure: u64,
 }
 
@@ -116,7 +116,7 @@ impl Promotions {
             Promotion::Failed(_) if stamp == self.own_failure => {
                 (RETRY_PAUSE, members.iter().len())
             }
-            // The order changes with each failure, so that every director gets a turn.
+            // The order changes with each failure, so that every proxy gets a turn.
             Promotion::Failed(_) => {
                 let offset = crc32fast::hash(&stamp.to_le_bytes()) as usize;
                 (
@@ -129,7 +129,7 @@ impl Promotions {
         if now < due || !tier.is_synced() || tier.require_majority().is_err() {
             return;
         }
-        let me = director_text(tier.mesh.me());
+        let me = proxy_text(tier.mesh.me());
         set(tag, Promotion::Running(&me), records, tier);
         tier.sync_ring();
         if let Some(record) = record(tag, tier) {
@@ -170,7 +170,7 @@ impl Promotions {
         tier.mesh.emit(Output::Promote(Box::new(promote)));
     }
 
-    /// The command has ended. Its result counts unless another director has taken over.
+    /// The command has ended. Its result counts unless another proxy has taken over.
     pub fn ended(
         &mut self,
         tag: &[u8],
@@ -202,7 +202,7 @@ impl Promotions {
 fn command(tag: &[u8], tier: &TierState) -> Option<(Promote, Promotion<'static>)> {
     let settings = tier.builder.standbys().get(tag)?;
     let standby = settings.backend;
-    let mut backends = backends_of(tag, tier.backends()).map(|backend| backend.ip);
+    let mut backends = backends_of(tag, tier.backends()).map(|backend| backend.id);
     let primary = backends.find(|backend| *backend != standby)?;
     let (new, old, side) = match tier.builder.records().get(RecordKind::Failover, tag) {
         Some(_) => (standby, primary, Promotion::Standby),

@@ -1,6 +1,6 @@
 //! A whole tag changes sides between its primaries and its standby (docs/protocol/ring.md, standbys).
 //!
-//! Moves go user by user, so both copies of the mail would be written for minutes. Here each director instead closes the
+//! Moves go user by user, so both copies of the mail would be written for minutes. Here each proxy instead closes the
 //! tag, forgets the users of the backends that no longer serve, and ends their sessions. It opens the tag when a roll
 //! call shows that all others have done so too, and have the record on disk.
 
@@ -19,13 +19,13 @@ use crate::snapshot_builder::SnapshotBuilder;
 use crate::users::SHARDS;
 use crate::{Mono, UserKey};
 
-/// A tag that is closed at this director.
+/// A tag that is closed at this proxy.
 #[derive(Debug)]
 pub(super) struct Switch {
     pub confirmation: Confirmation,
     /// Sessions at the other side must still be ended, from this time on.
     pub end_sessions: Option<Mono>,
-    /// All old sessions have ended, at all directors. Only a promotion may still be waited for.
+    /// All old sessions have ended, at all proxies. Only a promotion may still be waited for.
     pub is_ready: bool,
 }
 
@@ -45,7 +45,7 @@ pub(crate) struct Switches {
     pub(super) by_tag: BTreeMap<Box<[u8]>, Switch>,
     /// Users that Dovecot's login processes may still relay to a backend that does not serve.
     pub(super) strays: BTreeSet<UserKey>,
-    /// This director saves its records.
+    /// This proxy saves its records.
     has_state_path: bool,
 }
 
@@ -60,7 +60,7 @@ impl Switches {
             .any(|switch| !switch.confirmation.is_clear)
     }
 
-    /// Whether directors that join must keep their tags closed.
+    /// Whether proxies that join must keep their tags closed.
     pub fn is_under_way(&self) -> bool {
         self.by_tag
             .values()
@@ -76,12 +76,12 @@ impl Switches {
                 .any(|switch| switch.end_sessions.is_some())
     }
 
-    /// Whether the record of a closed tag is not on this director's disk yet.
+    /// Whether the record of a closed tag is not on this proxy's disk yet.
     pub fn has_unsaved(&self, builder: &SnapshotBuilder) -> bool {
         self.by_tag.keys().any(|tag| self.is_unsaved(tag, builder))
     }
 
-    /// A director without `state_path` may join after a failover. It follows the others, and has nothing to wait for.
+    /// A proxy without `state_path` may join after a failover. It follows the others, and has nothing to wait for.
     pub(super) fn is_unsaved(&self, tag: &[u8], builder: &SnapshotBuilder) -> bool {
         self.has_state_path && !builder.records().is_saved(RecordKind::Failover, tag)
     }
@@ -169,7 +169,7 @@ impl Switches {
         mesh.timers_mut().set(Timer::Switches, now);
     }
 
-    /// Notes which directors have confirmed each switch, and whether any is still waited for.
+    /// Notes which proxies have confirmed each switch, and whether any is still waited for.
     pub fn roll_call_is_home(
         &mut self,
         outcome: &RollOutcome,

@@ -1,4 +1,4 @@
-//! The steps of a tag's switch at this director: its sessions at the other side end, and it opens again.
+//! The steps of a tag's switch at this proxy: its sessions at the other side end, and it opens again.
 
 use std::time::Duration;
 
@@ -45,7 +45,7 @@ fn end_idle_sessions<T: Table>(tag: &[u8], tier: &mut TierState, table: &mut T) 
     let mut has_tasks = false;
     for backend in backends_of(tag, tier.backends()) {
         if !tier.snapshot().serves(backend.slot) {
-            has_tasks |= table.end_sessions_at(backend.ip, is_early && !backend.down);
+            has_tasks |= table.end_sessions_at(backend.id, is_early && !backend.down);
         }
     }
     if let Some(switch) = tier.switches.by_tag.get_mut(tag) {

@@ -15,15 +15,15 @@ fn target() -> BackendId {
 }
 
 fn discover(world: &mut World, node: usize) {
-    let order = Order::Discover {
+    let command = TierCommand::Discover {
         names: vec![name()],
         tag: Vec::new(),
     };
-    world.order(node, order).unwrap();
+    world.order(node, command).unwrap();
     world.pass(1);
 }
 
-/// Which directors have the target.
+/// Which proxies have the target.
 fn listed(world: &World) -> Vec<bool> {
     let has = |node: &Node| node.ring.backends().find(target()).is_some();
     world.nodes.iter().map(has).collect()
@@ -36,7 +36,7 @@ fn after_removal() -> World {
     world.pass(5);
     discover(&mut world, 1);
     assert_eq!(listed(&world), [true; NODES]);
-    world.order(2, Order::Remove(target())).unwrap();
+    world.order(2, TierCommand::Remove(target())).unwrap();
     world.pass(5);
     world
 }
@@ -46,10 +46,10 @@ fn a_removed_target_returns_only_by_a_command() {
     let mut world = after_removal();
     discover(&mut world, 0);
     assert_eq!(listed(&world), [false; NODES]);
-    let add = Order::SetNamed {
+    let add = TierCommand::SetNamed {
         name: name(),
         tag: None,
-        vhosts: None,
+        weight: None,
     };
     world.order(0, add).unwrap();
     world.pass(5);
@@ -57,7 +57,7 @@ fn a_removed_target_returns_only_by_a_command() {
 }
 
 #[test]
-fn directors_that_have_lost_their_state_do_not_bring_a_removed_target_back() {
+fn proxies_that_have_lost_their_state_do_not_bring_a_removed_target_back() {
     for keeper in 0..NODES {
         let mut world = after_removal();
         let others = Vec::from_iter((0..NODES).filter(|node| *node != keeper));
@@ -79,7 +79,7 @@ fn directors_that_have_lost_their_state_do_not_bring_a_removed_target_back() {
 }
 
 #[test]
-fn a_director_that_has_not_heard_of_a_removal_learns_it_when_it_finds_the_target() {
+fn a_proxy_that_has_not_heard_of_a_removal_learns_it_when_it_finds_the_target() {
     let mut world = World::new(NODES, 0);
     (0..NODES).for_each(|node| world.start(node));
     world.pass(5);

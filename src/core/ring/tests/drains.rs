@@ -8,25 +8,28 @@ use crate::backends::BackendError;
 use homing_wire::identity::BackendId;
 
 fn drain(n: u8, rate: u32) -> Request {
-    Request::Order(Order::Drain(backend(n), NonZeroU32::new(rate).unwrap()))
+    Request::Command(TierCommand::Drain(
+        backend(n),
+        NonZeroU32::new(rate).unwrap(),
+    ))
 }
 
 fn cancel(n: u8) -> Request {
-    Request::Order(Order::CancelDrain(backend(n)))
+    Request::Command(TierCommand::CancelDrain(backend(n)))
 }
 
-fn failed(error: OrderError) -> Answer {
-    Answer::Failed(RequestError::Order(error))
+fn failed(error: CommandError) -> Answer {
+    Answer::Failed(RequestError::Command(error))
 }
 
-fn vhosts(s: &Scripted, n: u8) -> u32 {
-    s.ring.backends().find(backend(n)).unwrap().vhosts
+fn weight(s: &Scripted, n: u8) -> u32 {
+    s.ring.backends().find(backend(n)).unwrap().weight
 }
 
-/// A director without others, and this many users, all of them on the first backend.
+/// A proxy without others, and this many users, all of them on the first backend.
 fn crowded(users: u32, parallel: usize) -> Scripted {
     let mut s = Scripted::started(&Setup {
-        directors: vec![32],
+        proxies: vec![32],
         expire: 3600,
         limits: Limits {
             max_parallel_moves: parallel,
@@ -36,7 +39,7 @@ fn crowded(users: u32, parallel: usize) -> Scripted {
     });
     for user in 1..=users {
         let hash = UserHash(user.wrapping_mul(0x9e37_79b9));
-        s.ask(0, &Request::Order(Order::Move(hash, backend(1))));
+        s.ask(0, &Request::Command(TierCommand::Move(hash, backend(1))));
     }
     s.pass(40);
     s.forget();
@@ -72,7 +75,7 @@ fn users_leave_at_the_rate_that_was_asked_for() {
     let mut s = crowded(100, 1000);
     s.ask(1, &drain(1, 10));
     assert_eq!(s.answered_to(), [(1, Answer::Done)]);
-    assert_eq!(vhosts(&s, 1), 0);
+    assert_eq!(weight(&s, 1), 0);
     s.pass_ms(2_050);
     assert_eq!(on(&mut s, 1), 79, "one at once, then each 100 ms");
     assert_eq!(shown(&s).state, DrainState::Draining);
@@ -89,13 +92,13 @@ fn users_leave_at_the_rate_that_was_asked_for() {
     assert_eq!(
         shown(&s),
         Draining {
-            ip: backend(1),
+            backend: backend(1),
             rate: NonZeroU32::new(100).unwrap(),
             state: DrainState::Done,
             moved: 100,
-            vhosts: Some(100),
+            weight: Some(100),
             begun: shown(&s).begun,
-            director: s.ring.members().me(),
+            proxy: s.ring.members().me(),
             until: None,
         }
     );
@@ -103,7 +106,7 @@ fn users_leave_at_the_rate_that_was_asked_for() {
     assert!(s.events.iter().any(over), "{:?}", s.events);
     // It has its weight back when the machine is whole again.
     s.ask(3, &cancel(1));
-    assert_eq!(vhosts(&s, 1), 100);
+    assert_eq!(weight(&s, 1), 100);
     assert_eq!(s.ring.drains(), []);
     assert_eq!(s.ring.next_deadline(), None, "nothing is left to be done");
 }
@@ -128,26 +131,26 @@ fn a_drain_is_cancelled_and_resumed() {
     s.ask(1, &cancel(1));
     assert_eq!(
         s.answered_to(),
-        [(1, failed(OrderError::NotDraining(backend(1))))]
+        [(1, failed(CommandError::NotDraining(backend(1))))]
     );
     s.ask(2, &drain(1, 10));
     s.pass_ms(950);
     s.ask(3, &cancel(1));
-    assert_eq!((vhosts(&s, 1), on(&mut s, 1)), (100, 40));
+    assert_eq!((weight(&s, 1), on(&mut s, 1)), (100, 40));
     s.pass(5);
     assert_eq!(on(&mut s, 1), 40, "nobody leaves any more");
     // As after a restart: the weight is gone, and nobody knows what it was.
-    let update = |vhosts| Order::UpdateBackend {
-        ip: backend(1),
+    let update = |weight| TierCommand::UpdateBackend {
+        backend: backend(1),
         tag: None,
-        vhosts: Some(vhosts),
+        weight: Some(weight),
     };
     s.order(update(0)).unwrap();
     s.ask(4, &drain(1, 100));
-    assert_eq!(shown(&s).vhosts, None);
+    assert_eq!(shown(&s).weight, None);
     s.pass_ms(200);
     s.ask(5, &cancel(1));
-    assert_eq!(vhosts(&s, 1), 0);
+    assert_eq!(weight(&s, 1), 0);
     // Somebody else gives it a weight: that ends the drain.
     s.ask(6, &drain(1, 1));
     s.order(update(7)).unwrap();
@@ -155,47 +158,50 @@ fn a_drain_is_cancelled_and_resumed() {
     let ended = |event: &Event| matches!(event, Event::DrainEnded(..));
     assert_eq!(s.events.iter().filter(|event| ended(event)).count(), 1);
     s.ask(7, &drain(1, 1));
-    s.order(Order::Remove(backend(1))).unwrap();
+    s.order(TierCommand::Remove(backend(1))).unwrap();
     assert_eq!(s.ring.drains(), []);
 }
 
 #[test]
 fn no_session_ends_when_nobody_can_take_its_user() {
     let mut s = crowded(10, 1000);
-    let all: Vec<BackendId> = s.ring.backends().iter().map(|it| it.ip).collect();
+    let all: Vec<BackendId> = s.ring.backends().iter().map(|it| it.id).collect();
     s.ask(1, &drain(1, 2));
     s.pass_ms(600);
     let left = on(&mut s, 1);
-    for &ip in &all[1..] {
-        s.order(Order::Down(ip)).unwrap();
+    for &id in &all[1..] {
+        s.order(TierCommand::Down(id)).unwrap();
     }
     s.kicks.clear();
     s.pass(5);
     assert_eq!(shown(&s).state, DrainState::Nowhere);
     assert_eq!((on(&mut s, 1), s.kicks.len()), (left, 0));
-    s.order(Order::Up(all[1])).unwrap();
+    s.order(TierCommand::Up(all[1])).unwrap();
     s.pass(50);
     assert_eq!(shown(&s).state, DrainState::Done);
     // And it is not begun then.
     s.ask(2, &cancel(1));
-    s.order(Order::Down(all[1])).unwrap();
+    s.order(TierCommand::Down(all[1])).unwrap();
     s.answered_to();
     s.ask(3, &drain(1, 1));
     s.ask(4, &drain(99, 1));
     assert_eq!(
         s.answered_to(),
         [
-            (3, failed(OrderError::NobodyElse(backend(1)))),
+            (3, failed(CommandError::NobodyElse(backend(1)))),
             (4, failed(BackendError::Unknown(backend(99)).into())),
         ]
     );
-    assert_eq!(vhosts(&s, 1), 100);
+    assert_eq!(weight(&s, 1), 100);
 }
 
 #[test]
 fn in_a_ring_the_others_follow_and_nobody_leaves_while_it_is_not_synced() {
     let (mut s, left, right) = between();
-    s.ask(1, &Request::Order(Order::Move(UserHash(5), backend(1))));
+    s.ask(
+        1,
+        &Request::Command(TierCommand::Move(UserHash(5), backend(1))),
+    );
     s.pass(40);
     s.forget();
     s.answered_to();

@@ -1,4 +1,4 @@
-//! What all directors of a ring know although one of them was asked: its drains, and who has ordered what.
+//! What all proxies of a ring know although one of them was asked: its drains, and who has ordered what.
 
 use std::num::NonZeroU32;
 
@@ -6,7 +6,7 @@ use super::*;
 
 const USERS: u32 = 90;
 
-/// Three directors; the first one is told to drain the first backend, one user a second.
+/// Three proxies; the first one is told to drain the first backend, one user a second.
 fn draining() -> World {
     let mut world = World::new(3, 3);
     (0..3).for_each(|node| world.start(node));
@@ -22,10 +22,12 @@ fn draining() -> World {
 
 fn drain(world: &mut World, node: usize, rate: u32) {
     let rate = NonZeroU32::new(rate).unwrap();
-    world.order(node, Order::Drain(backend(1), rate)).unwrap();
+    world
+        .order(node, TierCommand::Drain(backend(1), rate))
+        .unwrap();
 }
 
-/// Users of the first backend, as a director knows them.
+/// Users of the first backend, as a proxy knows them.
 fn left(world: &World, node: usize) -> usize {
     let home = |user: &u32| world.home(node, user * 20_000_003) == Some(backend(1));
     (1..=USERS).filter(home).count()
@@ -37,18 +39,20 @@ fn shown(world: &World, node: usize) -> Option<Draining> {
 
 fn weight(world: &World, node: usize) -> u32 {
     let backends = world.nodes[node].ring.backends();
-    backends.find(backend(1)).unwrap().vhosts
+    backends.find(backend(1)).unwrap().weight
 }
 
 #[test]
-fn all_directors_know_a_drain_and_any_of_them_ends_it() {
+fn all_proxies_know_a_drain_and_any_of_them_ends_it() {
     let mut world = draining();
     for node in 0..3 {
         let drain = shown(&world, node).expect("a drain");
-        assert_eq!((drain.director, drain.vhosts), (id(0), Some(100)));
+        assert_eq!((drain.proxy, drain.weight), (id(0), Some(100)));
         assert_eq!(drain.state, DrainState::Draining);
     }
-    world.order(2, Order::CancelDrain(backend(1))).unwrap();
+    world
+        .order(2, TierCommand::CancelDrain(backend(1)))
+        .unwrap();
     world.pass(1);
     let stay = left(&world, 0);
     world.pass(20);
@@ -64,7 +68,7 @@ fn all_directors_know_a_drain_and_any_of_them_ends_it() {
 }
 
 #[test]
-fn it_goes_on_after_a_restart_of_its_director() {
+fn it_goes_on_after_a_restart_of_its_proxy() {
     let mut world = draining();
     world.kill(0);
     world.pass(30);
@@ -76,24 +80,26 @@ fn it_goes_on_after_a_restart_of_its_director() {
     for node in 0..3 {
         let drain = shown(&world, node).expect("a drain");
         assert_eq!((left(&world, node), drain.state), (0, DrainState::Done));
-        assert_eq!((drain.director, drain.vhosts), (id(0), Some(100)));
+        assert_eq!((drain.proxy, drain.weight), (id(0), Some(100)));
     }
 }
 
 #[test]
-fn another_director_goes_on_with_it() {
+fn another_proxy_goes_on_with_it() {
     let mut world = draining();
     world.kill(0);
     world.pass(30);
     drain(&mut world, 1, 50);
     world.pass(10);
-    assert_eq!(shown(&world, 2).unwrap().director, id(1));
+    assert_eq!(shown(&world, 2).unwrap().proxy, id(1));
     assert_eq!((left(&world, 1), left(&world, 2)), (0, 0));
     // Who comes back takes it from there, and knows what to give back.
     world.restart_empty(0, 3);
     world.pass(30);
-    assert_eq!(shown(&world, 0).unwrap().director, id(1));
-    world.order(0, Order::CancelDrain(backend(1))).unwrap();
+    assert_eq!(shown(&world, 0).unwrap().proxy, id(1));
+    world
+        .order(0, TierCommand::CancelDrain(backend(1)))
+        .unwrap();
     world.pass(2);
     assert_eq!([0, 1, 2].map(|node| weight(&world, node)), [100; 3]);
 }
@@ -105,7 +111,9 @@ fn what_was_saved_goes_on_and_an_old_memory_does_not() {
     assert_eq!(saved.len(), 1);
     world.kill(0);
     world.pass(30);
-    world.order(1, Order::CancelDrain(backend(1))).unwrap();
+    world
+        .order(1, TierCommand::CancelDrain(backend(1)))
+        .unwrap();
     world.pass(30);
     let (mono, stay) = (world.mono, left(&world, 1));
     world.forget(0, 3);

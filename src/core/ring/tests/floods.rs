@@ -103,7 +103,7 @@ fn what_changes_nothing_costs_five_points_and_news_of_users_nothing() {
 }
 
 #[test]
-fn an_order_costs_its_director_more_and_who_passes_it_on_a_quarter() {
+fn an_order_costs_its_proxy_more_and_who_passes_it_on_a_quarter() {
     for (origin, part) in [(31, 1), (33, 4), (99, 1)] {
         let (mut s, left, _) = between();
         // A PONG would cost something too.

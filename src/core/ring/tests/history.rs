@@ -69,7 +69,7 @@ fn a_complete_ring_has_us_forget_what_is_remembered_and_no_login_of_now() {
 }
 
 #[test]
-fn a_director_that_restarts_takes_the_hosts_of_the_ring() {
+fn a_proxy_that_restarts_takes_the_hosts_of_the_ring() {
     let mut s = Scripted::started(&Setup::default());
     let left = s.met(31);
     let right = s.reached(33);
@@ -88,7 +88,7 @@ fn a_director_that_restarts_takes_the_hosts_of_the_ring() {
         .ring
         .backends()
         .iter()
-        .map(|it| (it.ip, it.vhosts, it.down))
+        .map(|it| (it.id, it.weight, it.down))
         .collect();
     assert_eq!(list, [(backend(2), 30, true), (backend(9), 100, false)]);
     // That its own hosts are gone is told to nobody.
@@ -99,7 +99,7 @@ fn a_director_that_restarts_takes_the_hosts_of_the_ring() {
     );
 }
 
-/// An order that came over the right before the ring's hosts did is undone by them; its copy from the left
+/// A command that came over the right before the ring's hosts did is undone by them; its copy from the left
 /// is carried out. What was heard about users stays: it comes only once.
 #[test]
 fn an_order_that_is_gone_with_our_hosts_is_followed_when_it_comes_again() {
@@ -129,7 +129,7 @@ fn an_order_that_is_gone_with_our_hosts_is_followed_when_it_comes_again() {
     assert_eq!(s.known(77).map(|it| it.0), Some(backend(1)));
 }
 
-/// Two directors join side by side, and the right one has heard all that we knew before we were told about
+/// Two proxies join side by side, and the right one has heard all that we knew before we were told about
 /// the users ourselves. It is in a complete ring when its SYNC is home, which comes from us.
 #[test]
 fn who_joins_to_our_right_is_told_of_the_users_that_we_are_told_of_later() {
@@ -186,7 +186,7 @@ fn between_slices_of_users_others_are_listened_to() {
 }
 
 #[test]
-fn a_director_that_restarts_counts_from_the_beginning_again() {
+fn a_proxy_that_restarts_counts_from_the_beginning_again() {
     let (mut s, left, _) = between();
     s.say(left, &from("USER-KICK", 31, 1000, "a"));
     s.say(left, &from("USER-KICK", 31, 1, "b"));
@@ -311,16 +311,16 @@ fn another_tag_is_another_hosts_hash() {
 #[test]
 fn who_is_alone_may_change_a_host_twice() {
     let mut s = Scripted::started(&Setup {
-        directors: vec![32],
+        proxies: vec![32],
         ..Setup::default()
     });
-    for vhosts in [10, 20, 30] {
-        let order = Order::SetBackend {
-            ip: backend(1),
+    for weight in [10, 20, 30] {
+        let command = TierCommand::SetBackend {
+            backend: backend(1),
             tag: None,
-            vhosts: Some(vhosts),
+            weight: Some(weight),
         };
-        assert_eq!(s.order(order), Ok(()));
+        assert_eq!(s.order(command), Ok(()));
         assert!(s.synced());
     }
 }
@@ -328,11 +328,11 @@ fn who_is_alone_may_change_a_host_twice() {
 #[test]
 fn a_host_whose_change_is_on_its_way_is_not_changed_again() {
     let (mut s, left, right) = between();
-    s.order(Order::Down(backend(1))).unwrap();
-    let again = s.order(Order::Up(backend(1)));
-    assert_eq!(again, Err(OrderError::Updating(backend(1))));
+    s.order(TierCommand::Down(backend(1))).unwrap();
+    let again = s.order(TierCommand::Up(backend(1)));
+    assert_eq!(again, Err(CommandError::Updating(backend(1))));
     s.round(left, right);
-    s.order(Order::Up(backend(1))).unwrap();
+    s.order(TierCommand::Up(backend(1))).unwrap();
 }
 
 #[test]
@@ -419,7 +419,7 @@ fn a_user_that_is_moved_again_before_the_first_move_has_ended_does_not_hang() {
     s.say(left, &from("USER-KILLED-EVERYWHERE", 31, 2, "500"));
     assert_eq!(s.move_state(500), Some(State::Delay));
     s.forget();
-    // Another director has begun again, and waits for us.
+    // Another proxy has begun again, and waits for us.
     let seq = s.next_seq();
     s.say(left, "USER-KILLED\t500");
     let ours = from("USER-KILLED-EVERYWHERE", 32, seq, "500");
@@ -451,7 +451,8 @@ fn only_who_began_a_move_runs_the_flush_script() {
     assert_eq!(s.flushes, []);
 
     let (mut s, left, _) = with_script();
-    s.order(Order::Move(UserHash(500), backend(2))).unwrap();
+    s.order(TierCommand::Move(UserHash(500), backend(2)))
+        .unwrap();
     s.input(Input::Kicked(key(500)));
     s.say(left, "USER-KILLED\t500");
     assert_eq!(s.flushes.len(), 1);
@@ -464,7 +465,8 @@ fn only_who_began_a_move_runs_the_flush_script() {
 #[test]
 fn a_script_that_takes_longer_than_30_seconds_is_not_waited_for() {
     let (mut s, left, _) = with_script();
-    s.order(Order::Move(UserHash(500), backend(2))).unwrap();
+    s.order(TierCommand::Move(UserHash(500), backend(2)))
+        .unwrap();
     s.input(Input::Kicked(key(500)));
     s.pass(10);
     s.say(left, "USER-KILLED\t500");
@@ -480,7 +482,8 @@ fn a_script_that_takes_longer_than_30_seconds_is_not_waited_for() {
 #[test]
 fn others_are_told_again_of_a_user_whose_move_takes_longer_than_users_live() {
     let (mut s, left, right) = with_script();
-    s.order(Order::Move(UserHash(500), backend(2))).unwrap();
+    s.order(TierCommand::Move(UserHash(500), backend(2)))
+        .unwrap();
     s.input(Input::Kicked(key(500)));
     s.say(left, "USER-KILLED\t500");
     s.forget();
@@ -495,7 +498,8 @@ fn others_are_told_again_of_a_user_whose_move_takes_longer_than_users_live() {
 fn user_move_is_out_before_user_killed() {
     let (mut s, left, right) = between();
     // There is nothing to end here, so both are said at once.
-    s.order(Order::Move(UserHash(600), backend(2))).unwrap();
+    s.order(TierCommand::Move(UserHash(600), backend(2)))
+        .unwrap();
     let words: Vec<String> = s
         .sent(right)
         .iter()

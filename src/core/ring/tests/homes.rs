@@ -1,11 +1,11 @@
-//! Directors compare their user maps, and clear the way for a user (docs/protocol/ring.md, homes).
+//! Proxies compare their user maps, and clear the way for a user (docs/protocol/ring.md, homes).
 
 use super::*;
 use crate::homes::{MapAgreement, Unsupported};
 use crate::records::{RecordChange, RecordKind};
 use homing_wire::ring::Objection;
 
-/// One director's map, logins and sessions. There is one user with a session.
+/// One proxy's map, logins and sessions. There is one user with a session.
 #[derive(Default)]
 pub(super) struct FakeHomes {
     pub local: LocalHomes,
@@ -66,7 +66,7 @@ fn differing(world: &World) -> Vec<bool> {
 }
 
 #[test]
-fn a_new_map_at_one_director_is_known_to_all_at_once_and_until_all_have_it() {
+fn a_new_map_at_one_proxy_is_known_to_all_at_once_and_until_all_have_it() {
     let mut world = started(World::new(4, 2));
     assert_eq!(differing(&world), [false; 4]);
     set_map(&mut world, 1, "new");
@@ -90,7 +90,7 @@ fn a_new_map_at_one_director_is_known_to_all_at_once_and_until_all_have_it() {
 }
 
 #[test]
-fn a_director_that_dies_with_another_map_counts_no_more_and_again_when_it_is_back() {
+fn a_proxy_that_dies_with_another_map_counts_no_more_and_again_when_it_is_back() {
     let mut world = started(World::new(3, 2));
     set_map(&mut world, 2, "new");
     world.kill(2);
@@ -118,7 +118,7 @@ fn the_way_is_clear_only_when_the_sessions_at_the_old_tag_are_gone() {
 }
 
 #[test]
-fn a_ring_with_an_older_director_or_without_state_path_ends_no_session() {
+fn a_ring_with_an_older_proxy_or_without_state_path_ends_no_session() {
     let mut older = World::new(4, 2);
     older.older = Some(2);
     let mut stateless = started(World::new(4, 2));
@@ -126,7 +126,7 @@ fn a_ring_with_an_older_director_or_without_state_path_ends_no_session() {
     stateless.input(2, Input::Homes);
     stateless.pass(2);
     for (mut world, why) in [
-        (started(older), Unsupported::OldDirector(id(2))),
+        (started(older), Unsupported::OldProxy(id(2))),
         (stateless, Unsupported::NoStatePath(id(2))),
     ] {
         for node in [0, 1, 3] {
@@ -172,8 +172,8 @@ fn a_suspension_ends_sessions_everywhere_and_a_ring_without_maps_falls_silent() 
 }
 
 #[test]
-fn with_fencing_a_changed_home_waits_until_the_lease_of_a_missing_director_has_expired() {
-    let with_missing_director = |is_known: bool| {
+fn with_fencing_a_changed_home_waits_until_the_lease_of_a_missing_proxy_has_expired() {
+    let with_missing_proxy = |is_known: bool| {
         let mut world = World::new(3, 2);
         for node in &mut world.nodes {
             node.ring.enable_fencing();
@@ -192,11 +192,11 @@ fn with_fencing_a_changed_home_waits_until_the_lease_of_a_missing_director_has_e
         world.pass(25);
         world
     };
-    let mut world = with_missing_director(true);
+    let mut world = with_missing_proxy(true);
     assert_eq!(ask(&mut world, 0, "new", 1), [HomeVerdict::AskAgain]);
     world.pass(7);
     assert_eq!(ask(&mut world, 0, "new", 1), [HomeVerdict::Clear]);
     // A user who is at no other tag has no session there.
-    let mut world = with_missing_director(false);
+    let mut world = with_missing_proxy(false);
     assert_eq!(ask(&mut world, 0, "new", 1), [HomeVerdict::Clear]);
 }

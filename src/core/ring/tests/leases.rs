@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// Three directors with fencing. The first one has taken over a lease that lasts this many seconds.
+/// Three proxies with fencing. The first one has taken over a lease that lasts this many seconds.
 fn upgraded(seconds: u64) -> World {
     let mut world = World::new(3, 2);
     let until = world.now().mono.after(seconds * Mono::SECOND);
@@ -32,7 +32,7 @@ fn an_inherited_lease_expires_like_any_other() {
     let expired = Event::Notice(Notice::LeaseExpired);
     assert!(world.nodes[0].events.contains(&expired));
 
-    // Its kernel may still retransmit, and no other director remembers a lease for as long.
+    // Its kernel may still retransmit, and no other proxy remembers a lease for as long.
     let mut flags = homing_wire::ring::RollFlags::default();
     let tier = &world.nodes[0].ring.tier;
     tier.leases.sign(&mut flags, &tier.mesh);

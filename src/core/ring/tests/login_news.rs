@@ -26,7 +26,7 @@ fn ring_with_right(level: u32) -> (Scripted, ConnId, ConnId) {
 }
 
 #[test]
-fn news_goes_on_once_and_not_to_an_older_director() {
+fn news_goes_on_once_and_not_to_an_older_proxy() {
     let (mut s, left, right) = ring_with_right(HOMING_LOGINS);
     s.say(left, &from("LOGIN", 31, 7, ASK));
     // The copy from the other side, our own, and one of no member.

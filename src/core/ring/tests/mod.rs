@@ -20,7 +20,7 @@ mod discovery;
 mod drains;
 mod everywhere;
 mod floods;
-mod gentle;
+mod graceful;
 mod history;
 mod homes;
 mod leases;
@@ -234,13 +234,13 @@ fn machine(node: usize, nodes: usize, backends: u8, now: Now) -> Ring {
         hasher: ahash::RandomState::with_seed(1),
     };
     let seed = |n| Seed {
-        ip: backend(n),
+        backend: backend(n),
         name: None,
         tag: "",
-        vhosts: 100,
+        weight: 100,
     };
-    let director = SnapshotBuilder::new(config, (1..=backends).map(seed)).unwrap();
-    Ring::new(director, id(node), (0..nodes).map(id), limits(node), now).unwrap()
+    let proxy = SnapshotBuilder::new(config, (1..=backends).map(seed)).unwrap();
+    Ring::new(proxy, id(node), (0..nodes).map(id), limits(node), now).unwrap()
 }
 
 pub(super) fn limits(node: usize) -> Limits {
@@ -327,10 +327,10 @@ impl World {
         ring.handle(input, now, users);
     }
 
-    pub(super) fn order(&mut self, node: usize, order: Order) -> Result<(), OrderError> {
+    pub(super) fn order(&mut self, node: usize, command: TierCommand) -> Result<(), CommandError> {
         let now = self.now();
         let Node { ring, users, .. } = &mut self.nodes[node];
-        let done = ring.order(&order, now, users);
+        let done = ring.order(&command, now, users);
         self.settle();
         done
     }
@@ -514,7 +514,7 @@ impl World {
         let snapshot = ring.snapshot();
         let entry =
             users.shards[shard_of(UserHash(hash))].peek(key(hash), self.now().wall, snapshot)?;
-        Some(snapshot.backend(entry.backend())?.ip)
+        Some(snapshot.backend(entry.backend())?.id)
     }
 
     pub(super) fn assert_whole(&self) {
@@ -538,15 +538,15 @@ impl World {
 }
 
 impl Ring {
-    /// Carries out an order whether or not it would have to wait.
+    /// Carries out a command whether or not it would have to wait.
     pub(super) fn order<T: Table>(
         &mut self,
-        order: &Order,
+        command: &TierCommand,
         now: Now,
         table: &mut T,
-    ) -> Result<(), OrderError> {
+    ) -> Result<(), CommandError> {
         self.tier.mesh.set_now(now);
-        let done = self.carry_out(order, Asker::Operator, table);
+        let done = self.carry_out(command, Asker::Operator, table);
         self.settle(table);
         done
     }

@@ -122,7 +122,7 @@ fn lines_of_many_users_are_checked() {
     assert!(s.is_closed(left) && s.garbage(31));
 }
 
-/// What a director hears for the second time it knows, unless users were changed in between: then it looks.
+/// What a proxy hears for the second time it knows, unless users were changed in between: then it looks.
 #[test]
 fn what_is_repeated_is_looked_at_again_after_a_change() {
     let (mut s, left, right) = between();
@@ -145,7 +145,7 @@ fn what_is_repeated_is_looked_at_again_after_a_change() {
     s.forget_written();
     s.say(right, &line);
     assert_eq!(
-        s.known(1).map(|(host, ..)| host.to_string()),
+        s.known(1).map(|(backend, ..)| backend.to_string()),
         Some("10.0.0.2".into())
     );
     assert!(s.sent(left).is_empty());
@@ -202,17 +202,17 @@ fn lookups_wait_for_the_ring_while_it_is_not_whole_and_users_are_confirmed_or_mo
 fn orders_that_come_together_are_shown_and_told_together() {
     let weights: Vec<_> = (1..=2)
         .map(|n| {
-            let order = Order::UpdateBackend {
-                ip: backend(n),
+            let command = TierCommand::UpdateBackend {
+                backend: backend(n),
                 tag: None,
-                vhosts: Some(7),
+                weight: Some(7),
             };
-            (Ticket(n.into()), Request::Order(order))
+            (Ticket(n.into()), Request::Command(command))
         })
         .collect();
     let done = [(1, Answer::Done), (2, Answer::Done)];
     let mut alone = Scripted::started(&Setup {
-        directors: vec![32],
+        proxies: vec![32],
         ..Setup::default()
     });
     let before = alone.ring.snapshot().generation;

@@ -33,22 +33,22 @@ fn home(world: &World) -> BackendId {
 fn move_away(world: &World, hash: u32) -> Request {
     let other = (1..=3)
         .map(backend)
-        .find(|ip| Some(*ip) != world.home(0, hash));
-    Request::Order(Order::Move(UserHash(hash), other.unwrap()))
+        .find(|id| Some(*id) != world.home(0, hash));
+    Request::Command(TierCommand::Move(UserHash(hash), other.unwrap()))
 }
 
-fn flush(host: BackendId) -> Request {
-    let (host, max) = (Some(host), None);
-    Request::ResetUsers { host, max }
+fn flush(backend: BackendId) -> Request {
+    let (backend, max) = (Some(backend), None);
+    Request::ResetUsers { backend, max }
 }
 
-fn drain(host: BackendId) -> Request {
-    Request::Order(Order::Drain(host, NonZeroU32::new(1000).unwrap()))
+fn drain(backend: BackendId) -> Request {
+    Request::Command(TierCommand::Drain(backend, NonZeroU32::new(1000).unwrap()))
 }
 
-fn gently(request: Request, seconds: u32) -> Request {
+fn gracefully(request: Request, seconds: u32) -> Request {
     let (request, user) = (Box::new(request), UserHash(ANN));
-    Request::Gently(Gently {
+    Request::Graceful(Graceful {
         request,
         user,
         seconds,
@@ -58,16 +58,23 @@ fn gently(request: Request, seconds: u32) -> Request {
 /// Takes the weight of Ann's backend away, after some of `users` more have come there. Returns it.
 fn emptied(world: &mut World, users: u32) -> BackendId {
     (1..=users).for_each(|user| _ = world.login(0, user.wrapping_mul(0x9e37_79b9)));
-    let (ip, tag, vhosts) = (home(world), None, Some(0));
+    let (backend, tag, weight) = (home(world), None, Some(0));
     world
-        .order(0, Order::UpdateBackend { ip, tag, vhosts })
+        .order(
+            0,
+            TierCommand::UpdateBackend {
+                backend,
+                tag,
+                weight,
+            },
+        )
         .unwrap();
-    ip
+    backend
 }
 
-fn users_on(world: &World, ip: BackendId) -> usize {
+fn users_on(world: &World, backend: BackendId) -> usize {
     let Node { ring, users, .. } = &world.nodes[0];
-    let slot = ring.backends().find(ip).unwrap().slot;
+    let slot = ring.backends().find(backend).unwrap().slot;
     let all = users.shards.iter();
     let all = all.flat_map(|it| it.living(world.now().wall, ring.snapshot()));
     all.filter(|it| it.backend() == slot).count()
@@ -88,7 +95,7 @@ fn questions(world: &World) -> usize {
 }
 
 #[test]
-fn a_move_at_any_director_waits_for_a_task_at_any_other() {
+fn a_move_at_any_proxy_waits_for_a_task_at_any_other() {
     for (nodes, asker, proxy) in [(1, 0, 0), (2, 0, 1), (4, 0, 2), (4, 3, 2), (4, 1, 1)] {
         let mut world = ring_with(World::new(nodes, 3), proxy);
         let old = home(&world);
@@ -107,7 +114,7 @@ fn a_move_at_any_director_waits_for_a_task_at_any_other() {
 }
 
 #[test]
-fn a_move_without_a_kick_lets_new_tasks_begin_at_every_director() {
+fn a_move_without_a_kick_lets_new_tasks_begin_at_every_proxy() {
     let unknown = UserHash(7);
     for nodes in [1, 3] {
         let mut world = ring(nodes);
@@ -140,11 +147,11 @@ fn a_user_without_a_task_moves_at_once_also_with_fencing() {
 
 #[test]
 fn a_move_fails_when_the_time_is_over_and_says_why() {
-    for (nodes, is_gentle) in [(1, false), (3, false), (3, true)] {
+    for (nodes, is_graceful) in [(1, false), (3, false), (3, true)] {
         let mut world = ring(nodes);
         let (old, request) = (home(&world), move_away(&world, ANN));
-        match is_gentle {
-            true => world.request(0, 1, &gently(request, 5)),
+        match is_graceful {
+            true => world.request(0, 1, &gracefully(request, 5)),
             false => world.request(0, 1, &request),
         }
         world.pass(29);
@@ -168,7 +175,7 @@ fn graceful_commands_move_the_user_when_its_task_has_ended() {
         let mut world = ring(3);
         let old = emptied(&mut world, 30);
         let request = [move_away(&world, ANN), flush(old), drain(old)][kind].clone();
-        world.request(0, 1, &gently(request, 600));
+        world.request(0, 1, &gracefully(request, 600));
         world.pass(100);
         assert_eq!(home(&world), old);
         assert!(kind == 0 || users_on(&world, old) == 1);
@@ -274,7 +281,7 @@ fn nobody_waits_to_leave_a_backend_that_is_down() {
             world.pass(3);
             assert_eq!(home(&world), old);
         }
-        world.order(1, Order::Down(old)).unwrap();
+        world.order(1, TierCommand::Down(old)).unwrap();
         if is_down_before {
             world.request(0, 1, &request);
         }
@@ -285,7 +292,7 @@ fn nobody_waits_to_leave_a_backend_that_is_down() {
 }
 
 #[test]
-fn the_question_reaches_both_sides_of_an_older_director() {
+fn the_question_reaches_both_sides_of_an_older_proxy() {
     for (asker, proxy) in [(0, 1), (0, 3), (1, 3), (3, 1)] {
         let mut world = World::new(4, 3);
         world.older = Some(2);
@@ -343,7 +350,7 @@ fn a_flush_or_drain_without_answers_lets_its_users_stay() {
         world.request(0, 1, &if is_drain { drain(old) } else { flush(old) });
         world.pass(40);
         let answers = answers(&mut world, 0);
-        assert!(is_drain || answers == [OrderError::TasksUnknown.to_string()]);
+        assert!(is_drain || answers == [CommandError::TasksUnknown.to_string()]);
         let events = &world.nodes[0].events;
         assert!(
             events
@@ -360,20 +367,20 @@ fn a_flush_or_drain_without_answers_lets_its_users_stay() {
 fn a_flush_of_all_empties_a_dead_backend_before_it_waits_for_a_task() {
     for is_down_before in [true, false] {
         let mut world = ring(3);
-        let request = Request::Order(Order::Move(UserHash(ANN), backend(1)));
+        let request = Request::Command(TierCommand::Move(UserHash(ANN), backend(1)));
         end_tasks(&mut world);
         world.request(0, 1, &request);
         world.pass(10);
         world.nodes[2].users.tasks = Some([UserHash(ANN)].into());
         assert_eq!(emptied(&mut world, 60), backend(1));
         assert!(users_on(&world, backend(3)) > 0);
-        let (host, max) = (None, None);
-        let flush_all = Request::ResetUsers { host, max };
+        let (id, max) = (None, None);
+        let flush_all = Request::ResetUsers { backend: id, max };
         if !is_down_before {
             world.request(0, 2, &flush_all);
             world.pass(3);
         }
-        world.order(1, Order::Down(backend(3))).unwrap();
+        world.order(1, TierCommand::Down(backend(3))).unwrap();
         if is_down_before {
             world.request(0, 2, &flush_all);
         }
@@ -394,7 +401,10 @@ fn a_later_move_and_the_end_of_the_process_answer_one_that_waits() {
     let mut world = ring(2);
     world.request(0, 1, &move_away(&world, ANN));
     world.request(0, 2, &move_away(&world, ANN));
-    assert_eq!(answers(&mut world, 0), [OrderError::Overtaken.to_string()]);
+    assert_eq!(
+        answers(&mut world, 0),
+        [CommandError::Overtaken.to_string()]
+    );
     world.input(0, Input::Hurry);
     world.pass(1);
     assert!(answers(&mut world, 0)[0].contains("doveadm purge"));
@@ -420,17 +430,17 @@ fn a_flush_that_an_upgrade_has_interrupted_still_names_the_user_who_stays() {
     let mut world = ring(2);
     let first = emptied(&mut world, 0);
     let ring = &mut world.nodes[0].ring;
-    let second = (1..=3).map(backend).find(|ip| *ip != first).unwrap();
-    let order = crate::ring::commands::FlushOrder {
+    let second = (1..=3).map(backend).find(|id| *id != first).unwrap();
+    let command = crate::ring::commands::FlushCommand {
         ticket: Ticket(1),
         backends: vec![first, second],
         max_moves: 1,
         until: None,
     };
-    ring.flushes.begin(order, 0, &mut ring.tier.mesh).unwrap();
+    ring.flushes.begin(command, 0, &mut ring.tier.mesh).unwrap();
     // A user on the second backend keeps the flush busy after it has given Ann up.
     let ben = UserHash(ANN + 1);
-    world.order(0, Order::Move(ben, second)).unwrap();
+    world.order(0, TierCommand::Move(ben, second)).unwrap();
     world.nodes[1].users.tasks.as_mut().unwrap().insert(ben);
     world.pass(40);
     world.input(0, Input::Upgrading(true));

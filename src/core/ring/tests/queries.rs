@@ -25,15 +25,15 @@ fn ring_with_right(level: u32) -> (Scripted, ConnId, ConnId) {
 }
 
 #[test]
-fn a_director_that_cannot_read_a_query_gets_none_and_is_named() {
+fn a_proxy_that_cannot_read_a_query_gets_none_and_is_named() {
     for level in [0, HOMING_QUERY - 1] {
         let (mut s, left, right) = ring_with_right(level);
         s.input(Input::Query(QueryInput::Ask(7, b"who")));
         assert_eq!(s.read(left), [from("QUERY", 32, 7, "63\twho")]);
         s.say(left, &from("QUERY", 31, 8, "63\twho"));
         assert_eq!(s.read(right), [""; 0]);
-        let directors = vec![(d(31), true), (d(32), true), (d(33), false)];
-        assert_eq!(s.queries[0], QueryEvent::Sent(7, directors));
+        let proxies = vec![(d(31), true), (d(32), true), (d(33), false)];
+        assert_eq!(s.queries[0], QueryEvent::Sent(7, proxies));
     }
 }
 

@@ -23,7 +23,7 @@ fn rows(s: &Scripted) -> Report {
 
 fn ourselves(ring: RingStatus, sync_ms: u64) -> DirectorRow {
     DirectorRow::Ourselves {
-        director: d(32),
+        proxy: d(32),
         last_failed: 0,
         ring,
         sync_ms,
@@ -32,7 +32,7 @@ fn ourselves(ring: RingStatus, sync_ms: u64) -> DirectorRow {
 
 fn unconnected(n: u8, removed: bool, last_failed: u64) -> DirectorRow {
     DirectorRow::Unconnected {
-        director: d(n),
+        proxy: d(n),
         removed,
         last_failed,
     }
@@ -42,11 +42,11 @@ fn unconnected(n: u8, removed: bool, last_failed: u64) -> DirectorRow {
 fn to(s: &Scripted, n: u8) -> (ConnKind, u64, Traffic) {
     let found = rows(s).into_iter().find_map(|row| match row {
         DirectorRow::Connection {
-            director,
+            proxy,
             kind,
             last_failed,
             traffic,
-        } if director == d(n) => Some((kind, last_failed, traffic)),
+        } if proxy == d(n) => Some((kind, last_failed, traffic)),
         _ => None,
     });
     found.expect("a connection")
@@ -66,7 +66,7 @@ fn size(lines: &[String]) -> u64 {
 #[test]
 fn without_others_there_is_one_row() {
     let s = Scripted::started(&Setup {
-        directors: vec![32],
+        proxies: vec![32],
         ..Setup::default()
     });
     assert_eq!(rows(&s), [ourselves(RingStatus::Synced, 0)]);
@@ -118,7 +118,7 @@ fn who_connects_is_a_stranger_and_then_hands_over_its_users() {
 }
 
 #[test]
-fn a_director_that_is_dialled_is_sent_our_users() {
+fn a_proxy_that_is_dialled_is_sent_our_users() {
     let (mut s, left, right) = between();
     s.pass(60);
     for hash in 1..=5 {
@@ -199,7 +199,7 @@ fn a_whole_ring_and_a_change_that_is_on_its_way() {
     assert_eq!(kinds(&s), both(ConnStatus::Synced));
     assert_eq!(rows(&s)[1], ourselves(RingStatus::Synced, 0));
     s.pass(1);
-    s.order(Order::Down(backend(1))).unwrap();
+    s.order(TierCommand::Down(backend(1))).unwrap();
     s.pass_ms(5_250);
     assert_eq!(kinds(&s), both(ConnStatus::Syncing));
     assert_eq!(rows(&s)[1], ourselves(RingStatus::Syncing(5), 0));
@@ -208,9 +208,9 @@ fn a_whole_ring_and_a_change_that_is_on_its_way() {
 }
 
 #[test]
-fn a_director_that_is_both_neighbours_has_two_rows_in_the_order_of_their_making() {
+fn a_proxy_that_is_both_neighbours_has_two_rows_in_the_order_of_their_making() {
     let (s, left, right) = whole(&Setup {
-        directors: vec![32, 33],
+        proxies: vec![32, 33],
         ..Setup::default()
     });
     assert!(right < left);
@@ -232,7 +232,7 @@ fn what_a_slow_reader_has_not_read_waits() {
     let (_, _, before) = to(&s, 33);
     let now = s.now();
     let name = "x".repeat(400);
-    let kick = Order::KickUser(name.into());
+    let kick = TierCommand::KickUser(name.into());
     s.ring.order(&kick, now, &mut s.users).unwrap();
     let mut line = 0;
     for (conn, bytes) in s.ring.unwritten() {
@@ -282,7 +282,7 @@ fn the_time_from_a_ping_to_its_pong() {
 fn who_is_not_connected_failed_lately_or_is_being_removed() {
     let (mut s, left, right) = whole(&Setup {
         us: 33,
-        directors: vec![31, 32, 33, 34, 35],
+        proxies: vec![31, 32, 33, 34, 35],
         ..Setup::default()
     });
     let failed = s.clock();
@@ -292,7 +292,7 @@ fn who_is_not_connected_failed_lately_or_is_being_removed() {
     s.say(left, &naming("DIRECTOR-REMOVE", 31));
     let listed = rows(&s);
     let row = |n: u8| {
-        let of = |row: &&DirectorRow| matches!(row, DirectorRow::Unconnected { director, .. } if *director == d(n));
+        let of = |row: &&DirectorRow| matches!(row, DirectorRow::Unconnected { proxy, .. } if *proxy == d(n));
         listed.iter().copied().find(|row| of(&row))
     };
     assert_eq!(row(31), Some(unconnected(31, true, 0)));
@@ -302,9 +302,9 @@ fn who_is_not_connected_failed_lately_or_is_being_removed() {
     let names: Vec<MemberId> = listed
         .iter()
         .map(|row| match row {
-            DirectorRow::Connection { director, .. }
-            | DirectorRow::Ourselves { director, .. }
-            | DirectorRow::Unconnected { director, .. } => *director,
+            DirectorRow::Connection { proxy, .. }
+            | DirectorRow::Ourselves { proxy, .. }
+            | DirectorRow::Unconnected { proxy, .. } => *proxy,
             DirectorRow::Stranger(_) => panic!("nobody is"),
         })
         .collect();

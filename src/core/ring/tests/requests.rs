@@ -8,20 +8,20 @@ const NONE: Vec<String> = Vec::new();
 const TIMED_OUT: Answer = Answer::Failed(RequestError::TimedOut);
 const BUSY: Answer = Answer::Failed(RequestError::Busy);
 
-fn order(order: Order) -> Request {
-    Request::Order(order)
+fn order(command: TierCommand) -> Request {
+    Request::Command(command)
 }
 
 fn down(n: u8) -> Request {
-    order(Order::Down(backend(n)))
+    order(TierCommand::Down(backend(n)))
 }
 
-fn kick(name: &str) -> Order {
-    Order::KickUser(name.into())
+fn kick(name: &str) -> TierCommand {
+    TierCommand::KickUser(name.into())
 }
 
-fn failed(error: OrderError) -> Answer {
-    Answer::Failed(RequestError::Order(error))
+fn failed(error: CommandError) -> Answer {
+    Answer::Failed(RequestError::Command(error))
 }
 
 fn not_found(n: u8) -> Answer {
@@ -33,26 +33,26 @@ fn is_down(s: &Scripted, n: u8) -> bool {
 }
 
 fn remove(n: u8) -> Request {
-    order(Order::Remove(backend(n)))
+    order(TierCommand::Remove(backend(n)))
 }
 
 fn is_there(s: &Scripted, n: u8) -> bool {
     s.ring.backends().find(backend(n)).is_some()
 }
 
-fn set(ip: u8, tag: Option<&str>, vhosts: Option<u32>) -> Order {
-    Order::SetBackend {
-        ip: backend(ip),
+fn set(ip: u8, tag: Option<&str>, weight: Option<u32>) -> TierCommand {
+    TierCommand::SetBackend {
+        backend: backend(ip),
         tag: tag.map(Into::into),
-        vhosts,
+        weight,
     }
 }
 
-fn update(ip: u8, tag: Option<&str>, vhosts: Option<u32>) -> Order {
-    Order::UpdateBackend {
-        ip: backend(ip),
+fn update(ip: u8, tag: Option<&str>, weight: Option<u32>) -> TierCommand {
+    TierCommand::UpdateBackend {
+        backend: backend(ip),
         tag: tag.map(Into::into),
-        vhosts,
+        weight,
     }
 }
 
@@ -80,7 +80,7 @@ fn a_change_is_made_at_once_and_answered_when_the_ring_is_synced() {
 #[test]
 fn without_others_nobody_waits() {
     let mut s = Scripted::started(&Setup {
-        directors: vec![32],
+        proxies: vec![32],
         ..Setup::default()
     });
     for (ticket, request) in [down(1), order(set(9, None, None)), Request::ForgetAll]
@@ -95,12 +95,12 @@ fn without_others_nobody_waits() {
 #[test]
 fn a_backend_of_a_host_name_is_added_with_it_and_only_once() {
     let (mut s, left, right) = between();
-    let add = |vhosts| {
-        order(Order::AddNamed {
-            ip: backend(9),
+    let add = |weight| {
+        order(TierCommand::AddNamed {
+            backend: backend(9),
             name: "mail.example.com".to_owned(),
             tag: Vec::new(),
-            vhosts,
+            weight,
         })
     };
     s.ask(1, &add(70));
@@ -110,7 +110,7 @@ fn a_backend_of_a_host_name_is_added_with_it_and_only_once() {
     assert!(s.synced(), "nothing is told again");
     let added = s.ring.backends().find(backend(9)).unwrap();
     assert_eq!(added.name.as_deref(), Some("mail.example.com"));
-    assert_eq!((added.vhosts, added.down), (70, false));
+    assert_eq!((added.weight, added.down), (70, false));
 }
 
 #[test]
@@ -173,10 +173,10 @@ fn the_wait_for_an_answer_has_a_time_of_its_own() {
 #[test]
 fn what_changes_nothing_is_done_at_once() {
     let (mut s, left, right) = between();
-    s.ask(1, &order(Order::Up(backend(1))));
-    s.ask(2, &order(Order::Up(backend(9))));
-    s.ask(3, &order(Order::AddDirector(d(33))));
-    s.ask(4, &order(Order::AddDirector(d(32))));
+    s.ask(1, &order(TierCommand::Up(backend(1))));
+    s.ask(2, &order(TierCommand::Up(backend(9))));
+    s.ask(3, &order(TierCommand::AddProxy(d(33))));
+    s.ask(4, &order(TierCommand::AddProxy(d(32))));
     let expected = [
         (1, Answer::Done),
         (2, not_found(9)),
@@ -189,25 +189,25 @@ fn what_changes_nothing_is_done_at_once() {
 }
 
 #[test]
-fn an_added_director_is_not_waited_for_and_a_removed_one_is() {
+fn an_added_proxy_is_not_waited_for_and_a_removed_one_is() {
     let (mut s, left, right) = between();
-    s.ask(1, &order(Order::AddDirector(d(40))));
+    s.ask(1, &order(TierCommand::AddProxy(d(40))));
     assert_eq!(s.answered_to(), [(1, Answer::Done)]);
     assert_eq!(s.read(right), [naming("DIRECTOR", 40)]);
     s.ask(
         2,
-        &order(Order::RemoveDirectorAt(d(40).default_locator().ip())),
+        &order(TierCommand::RemoveProxyAt(d(40).default_locator().ip())),
     );
     assert_eq!(s.answered_to(), []);
     assert_eq!(s.all(right)[0], naming("DIRECTOR-REMOVE", 40));
-    s.ask(3, &order(Order::AddDirector(d(41))));
+    s.ask(3, &order(TierCommand::AddProxy(d(41))));
     s.ask(
         4,
-        &order(Order::RemoveDirectorAt(d(99).default_locator().ip())),
+        &order(TierCommand::RemoveProxyAt(d(99).default_locator().ip())),
     );
-    s.ask(5, &order(Order::RemoveDirector(d(98))));
-    // That a director is removed may be what the ring waits for.
-    let nobody = failed(OrderError::UnknownDirector);
+    s.ask(5, &order(TierCommand::RemoveProxy(d(98))));
+    // That a proxy is removed may be what the ring waits for.
+    let nobody = failed(CommandError::UnknownProxy);
     let expected = [(4, nobody.clone()), (5, nobody)];
     assert_eq!(s.answered_to(), expected, "others wait for the ring");
     s.pass(6);
@@ -219,14 +219,14 @@ fn an_added_director_is_not_waited_for_and_a_removed_one_is() {
 }
 
 #[test]
-fn without_a_port_the_first_director_of_the_address_goes() {
+fn without_a_port_the_first_proxy_of_the_address_goes() {
     let (mut s, _, _) = between();
     let sibling = |port| MemberId::new(d(40).default_locator().ip(), port);
-    s.ask(1, &order(Order::AddDirector(sibling(9))));
-    s.ask(2, &order(Order::AddDirector(sibling(8))));
+    s.ask(1, &order(TierCommand::AddProxy(sibling(9))));
+    s.ask(2, &order(TierCommand::AddProxy(sibling(8))));
     s.ask(
         3,
-        &order(Order::RemoveDirectorAt(d(40).default_locator().ip())),
+        &order(TierCommand::RemoveProxyAt(d(40).default_locator().ip())),
     );
     assert!(s.ring.members().get(sibling(8)).unwrap().removed);
     assert!(!s.ring.members().get(sibling(9)).unwrap().removed);
@@ -237,13 +237,13 @@ fn moves_and_kicks_wait_for_no_ring() {
     let (mut s, _, right) = between();
     s.ask(1, &down(1));
     s.forget();
-    s.ask(2, &order(Order::Move(UserHash(500), backend(2))));
-    s.ask(3, &order(Order::Move(UserHash(500), backend(3))));
-    s.ask(4, &order(Order::Move(UserHash(500), backend(9))));
+    s.ask(2, &order(TierCommand::Move(UserHash(500), backend(2))));
+    s.ask(3, &order(TierCommand::Move(UserHash(500), backend(3))));
+    s.ask(4, &order(TierCommand::Move(UserHash(500), backend(9))));
     s.ask(5, &order(kick("joe")));
     let expected = [
         (2, Answer::Done),
-        (3, failed(OrderError::Moving)),
+        (3, failed(CommandError::Moving)),
         (4, not_found(9)),
         (5, Answer::Done),
     ];
@@ -259,7 +259,10 @@ fn kicks_wait_for_others_in_the_order_of_their_arrival() {
     s.say(left, &from("USER-KICK", 31, 1, "one"));
     s.ask(1, &order(kick("two")));
     s.ask(2, &order(kick("three")));
-    s.ask(3, &order(Order::KickAlt(b"field".into(), b"four".into())));
+    s.ask(
+        3,
+        &order(TierCommand::KickAlt(b"field".into(), b"four".into())),
+    );
     s.ask(4, &Request::KickNoWait(kick("five")));
     assert_eq!(s.answered_to(), [(1, Answer::Done), (4, BUSY)]);
     s.say(left, &from("USER-KICK", 31, 2, "six"));
@@ -304,21 +307,21 @@ fn more_kicks_at_a_time_after_a_reload() {
 #[test]
 fn what_is_not_done_is_said_in_the_right_order() {
     let (mut s, left, right) = between();
-    let too_many = failed(OrderError::TooManyVhosts(1001));
+    let too_many = failed(CommandError::WeightTooHigh(1001));
     let cases = [
         (set(1, Some("x"), Some(1001)), too_many.clone()),
         (update(9, Some("x"), Some(1001)), too_many),
         (update(9, Some("x"), Some(10)), not_found(9)),
         (
             update(1, Some("x"), Some(10)),
-            failed(OrderError::OtherTag(backend(1))),
+            failed(CommandError::OtherTag(backend(1))),
         ),
         (
             set(1, Some("x"), None),
-            failed(OrderError::OtherTag(backend(1))),
+            failed(CommandError::OtherTag(backend(1))),
         ),
-        (Order::ForgetUsers(backend(9)), not_found(9)),
-        (kick(&"x".repeat(2000)), failed(OrderError::TooLong)),
+        (TierCommand::ForgetUsers(backend(9)), not_found(9)),
+        (kick(&"x".repeat(2000)), failed(CommandError::TooLong)),
     ];
     for (ticket, (asked, answer)) in (1..).zip(cases) {
         s.ask(ticket, &order(asked));
@@ -345,7 +348,7 @@ fn a_weight_that_is_not_given_stays_and_is_told_again() {
 #[test]
 fn changes_of_backends_are_logged_with_what_was_before() {
     let mut s = Scripted::started(&Setup {
-        directors: vec![32],
+        proxies: vec![32],
         ..Setup::default()
     });
     s.pass(7);
@@ -354,8 +357,8 @@ fn changes_of_backends_are_logged_with_what_was_before() {
         set(1, None, Some(50)),
         set(9, None, Some(20)),
         set(8, None, None),
-        Order::Down(backend(1)),
-        Order::Up(backend(1)),
+        TierCommand::Down(backend(1)),
+        TierCommand::Up(backend(1)),
     ]) {
         s.ask(ticket, &order(asked));
     }
@@ -410,7 +413,7 @@ fn a_reset_is_answered_when_all_users_were_looked_at() {
     s.forget();
     s.answered_to();
     let reset = |host: Option<u8>| Request::ResetUsers {
-        host: host.map(backend),
+        backend: host.map(backend),
         max: None,
     };
     s.ask(2, &reset(Some(9)));
@@ -428,7 +431,7 @@ fn a_reset_is_answered_when_all_users_were_looked_at() {
     s.ask(
         5,
         &Request::ResetUsers {
-            host: Some(backend(1)),
+            backend: Some(backend(1)),
             max: Some(1000),
         },
     );
@@ -445,7 +448,7 @@ fn a_reset_begins_when_the_ring_is_synced_also_without_others() {
     world.input(0, Input::Start);
     world.settle();
     let all = Request::ResetUsers {
-        host: None,
+        backend: None,
         max: None,
     };
     world.request(0, 1, &all);
@@ -461,7 +464,7 @@ fn a_reset_begins_when_the_ring_is_synced_also_without_others() {
 fn no_more_than_a_number_of_requests_waits() {
     let (mut s, left, right) = narrow();
     let reset = Request::ResetUsers {
-        host: Some(backend(1)),
+        backend: Some(backend(1)),
         max: None,
     };
     s.ask(1, &down(1));
@@ -471,7 +474,7 @@ fn no_more_than_a_number_of_requests_waits() {
     assert_eq!(s.answered_to(), []);
     s.ask(2000, &down(3));
     s.ask(2001, &reset);
-    s.ask(2002, &order(Order::Move(UserHash(5), backend(2))));
+    s.ask(2002, &order(TierCommand::Move(UserHash(5), backend(2))));
     s.ask(2003, &order(kick("one")));
     s.ask(2004, &order(kick("two")));
     s.ask(2005, &order(kick("three")));
@@ -498,7 +501,7 @@ fn no_more_than_a_number_of_resets_at_a_time() {
     let (mut s, _, _) = between();
     s.ask(1, &down(1));
     let all = Request::ResetUsers {
-        host: None,
+        backend: None,
         max: None,
     };
     for ticket in 2..=17 {
@@ -527,15 +530,15 @@ fn in_a_real_ring_a_storm_of_changes_is_answered_and_reaches_all() {
         assert_eq!(answers.len(), 3);
         assert!(answers.iter().all(|it| it.1 == Answer::Done), "{answers:?}");
         let backends = world.nodes[node].ring.backends();
-        let new = backends.iter().filter(|it| it.vhosts < 10);
-        assert!(new.map(|it| it.vhosts).eq(1..=9), "{node}");
+        let new = backends.iter().filter(|it| it.weight < 10);
+        assert!(new.map(|it| it.weight).eq(1..=9), "{node}");
     }
 }
 
 #[test]
 fn among_dovecots_a_second_change_waits_for_the_rounds_of_the_others() {
     let (mut s, left, right) = between();
-    let weight = |s: &Scripted| s.ring.backends().find(backend(1)).unwrap().vhosts;
+    let weight = |s: &Scripted| s.ring.backends().find(backend(1)).unwrap().weight;
     s.ask(1, &order(set(1, None, Some(13))));
     s.round(left, right);
     s.ask(2, &order(set(1, None, Some(16))));
@@ -570,13 +573,13 @@ fn of_changes_in_a_row_the_last_one_counts() {
         world.plain = plain;
         (0..3).for_each(|node| world.start(node));
         world.settle();
-        for (ticket, vhosts) in [13, 16, 19].into_iter().enumerate() {
-            world.request(0, ticket as u64, &order(set(1, None, Some(vhosts))));
+        for (ticket, weight) in [13, 16, 19].into_iter().enumerate() {
+            world.request(0, ticket as u64, &order(set(1, None, Some(weight))));
         }
         world.pass(20);
         assert_eq!(world.nodes[0].answers.len(), 3);
         for node in &world.nodes {
-            assert_eq!(node.ring.backends().find(backend(1)).unwrap().vhosts, 19);
+            assert_eq!(node.ring.backends().find(backend(1)).unwrap().weight, 19);
         }
     }
 }

@@ -14,7 +14,7 @@ fn ring(nodes: usize) -> World {
 }
 
 #[test]
-fn a_director_without_others_serves_at_once() {
+fn a_proxy_without_others_serves_at_once() {
     let mut world = World::new(1, 3);
     world.start(0);
     world.assert_whole();
@@ -77,7 +77,7 @@ fn a_ring_comes_together_in_every_order() {
 }
 
 #[test]
-fn a_director_whose_neighbours_do_not_come_is_alone_after_the_grace() {
+fn a_proxy_whose_neighbours_do_not_come_is_alone_after_the_grace() {
     let mut world = World::new(3, 3);
     world.start(1);
     world.pass(19);
@@ -110,10 +110,10 @@ fn one_that_joins_hears_of_all_users_and_hosts() {
     world
         .order(
             0,
-            Order::SetBackend {
-                ip: backend(9),
+            TierCommand::SetBackend {
+                backend: backend(9),
                 tag: None,
-                vhosts: Some(50),
+                weight: Some(50),
             },
         )
         .unwrap();
@@ -130,7 +130,7 @@ fn one_that_joins_hears_of_all_users_and_hosts() {
             .backends()
             .find(backend(9))
             .unwrap()
-            .vhosts,
+            .weight,
         50
     );
 }
@@ -163,24 +163,24 @@ fn a_ring_heals_when_one_dies_and_returns() {
 #[test]
 fn backends_change_everywhere() {
     let mut world = ring(3);
-    world.order(1, Order::Down(backend(2))).unwrap();
+    world.order(1, TierCommand::Down(backend(2))).unwrap();
     world
         .order(
             1,
-            Order::SetBackend {
-                ip: backend(1),
+            TierCommand::SetBackend {
+                backend: backend(1),
                 tag: None,
-                vhosts: Some(7),
+                weight: Some(7),
             },
         )
         .unwrap();
-    world.order(2, Order::Remove(backend(3))).unwrap();
+    world.order(2, TierCommand::Remove(backend(3))).unwrap();
     world.pass(1);
     world.assert_whole();
     for node in 0..3 {
         let backends = world.nodes[node].ring.backends();
         assert!(backends.find(backend(2)).unwrap().down);
-        assert_eq!(backends.find(backend(1)).unwrap().vhosts, 7);
+        assert_eq!(backends.find(backend(1)).unwrap().weight, 7);
         assert!(backends.find(backend(3)).is_none());
     }
 }
@@ -192,7 +192,7 @@ fn a_user_near_its_end_is_confirmed() {
         let hash = 3_000_000_001;
         world.login(0, hash);
         let home = world.home(0, hash).unwrap();
-        world.order(0, Order::Down(home)).unwrap();
+        world.order(0, TierCommand::Down(home)).unwrap();
         world.pass(880);
         assert_eq!(waits(world.login(0, hash)), Some(DelayReason::Weak));
         assert!(world.nodes[0].wakes.contains(&key(hash)));
@@ -210,8 +210,10 @@ fn a_move_goes_round_and_ends() {
         let hash = 3_000_000_001;
         world.login(0, hash);
         let home = world.home(0, hash).unwrap();
-        let to = (1..=3).map(backend).find(|ip| *ip != home).unwrap();
-        world.order(0, Order::Move(UserHash(hash), to)).unwrap();
+        let to = (1..=3).map(backend).find(|id| *id != home).unwrap();
+        world
+            .order(0, TierCommand::Move(UserHash(hash), to))
+            .unwrap();
         assert_eq!(waits(world.login(0, hash)), Some(DelayReason::Killing));
         world.pass(3);
         for node in 0..nodes {
@@ -239,9 +241,9 @@ fn a_quiet_ring_says_nothing_but_ping() {
 }
 
 #[test]
-fn a_director_that_is_removed_is_left_and_forgotten() {
+fn a_proxy_that_is_removed_is_left_and_forgotten() {
     let mut world = ring(4);
-    world.order(0, Order::RemoveDirector(id(2))).unwrap();
+    world.order(0, TierCommand::RemoveProxy(id(2))).unwrap();
     world.nodes[2].up = false;
     world.pass(5);
     world.assert_whole();
@@ -273,7 +275,7 @@ fn joined(homing: bool) -> World {
 }
 
 #[test]
-fn homing_directors_hand_over_users_densely_and_others_do_not_see_it() {
+fn homing_proxies_hand_over_users_densely_and_others_do_not_see_it() {
     let count = |world: &World, word: &str| {
         let lines = world
             .lines
@@ -288,7 +290,7 @@ fn homing_directors_hand_over_users_densely_and_others_do_not_see_it() {
 }
 
 #[test]
-fn a_joining_director_asks_for_users_that_it_does_not_know() {
+fn a_joining_proxy_asks_for_users_that_it_does_not_know() {
     let mut world = World::new(3, 3);
     world.start(0);
     world.start(1);
@@ -373,22 +375,22 @@ fn a_backend_is_emptied_a_few_users_at_a_time() {
     world
         .order(
             0,
-            Order::SetBackend {
-                ip: from,
+            TierCommand::SetBackend {
+                backend: from,
                 tag: None,
-                vhosts: Some(0),
+                weight: Some(0),
             },
         )
         .unwrap();
     world.pass(1);
-    let reset = |host| Request::ResetUsers {
-        host: Some(host),
+    let reset = |id| Request::ResetUsers {
+        backend: Some(id),
         max: Some(10),
     };
     world.request(0, 1, &reset(from));
-    let unknown = OrderError::Backend(BackendError::Unknown(backend(99)));
+    let unknown = CommandError::Backend(BackendError::Unknown(backend(99)));
     world.request(0, 2, &reset(backend(99)));
-    let refused = Answer::Failed(RequestError::Order(unknown));
+    let refused = Answer::Failed(RequestError::Command(unknown));
     assert_eq!(world.nodes[0].answers, [(Ticket(2), refused)]);
     assert!(there(&world, 0) <= before - 10 && there(&world, 0) > 0);
     world.pass(100);
@@ -406,11 +408,11 @@ fn users_without_a_usable_backend_are_forgotten_everywhere() {
         world.login(1, hash * 80_000_023);
     }
     for n in 1..=3 {
-        world.order(0, Order::Down(backend(n))).unwrap();
+        world.order(0, TierCommand::Down(backend(n))).unwrap();
         world.pass(1);
     }
     let all = Request::ResetUsers {
-        host: None,
+        backend: None,
         max: None,
     };
     world.request(0, 1, &all);
@@ -428,7 +430,7 @@ fn users_without_a_usable_backend_are_forgotten_everywhere() {
     }
 }
 
-/// One director that demands TLS, and a dialled and an accepted connection of it.
+/// One proxy that demands TLS, and a dialled and an accepted connection of it.
 fn demanding() -> (World, ConnId, ConnId) {
     let mut world = World::new(2, 3);
     let tls = Limits {
@@ -504,7 +506,7 @@ fn nobody_hears_of_the_ring_before_tls_was_chosen() {
 }
 
 #[test]
-fn a_director_that_dials_again_and_again_has_one_connection() {
+fn a_proxy_that_dials_again_and_again_has_one_connection() {
     let mut world = World::new(2, 3);
     world.nodes[1].up = true;
     world.input(1, Input::Start);
@@ -526,9 +528,9 @@ fn a_lookup_that_waits_for_a_confirmation_hears_that_none_is_needed() {
     let hash = 3_000_000_001;
     world.login(0, hash);
     let home = world.home(0, hash).unwrap();
-    world.order(0, Order::Down(home)).unwrap();
+    world.order(0, TierCommand::Down(home)).unwrap();
     world.pass(880);
-    // The lookup notes that it waits; before the note is read another director refreshes the user.
+    // The lookup notes that it waits; before the note is read another proxy refreshes the user.
     let now = world.now();
     let Node { ring, users, .. } = &mut world.nodes[0];
     let snapshot = Arc::clone(ring.snapshot());
@@ -547,12 +549,12 @@ fn a_lookup_that_waits_for_a_confirmation_hears_that_none_is_needed() {
     assert!(matches!(world.login(0, hash), Decision::Go(_)));
 }
 
-fn saved(n: u8, vhosts: u32, down: bool) -> crate::state::SavedBackend {
+fn saved(n: u8, weight: u32, down: bool) -> crate::state::SavedBackend {
     crate::state::SavedBackend {
-        ip: backend(n),
+        id: backend(n),
         name: None,
         tag: Vec::new(),
-        vhosts,
+        weight,
         down,
         mark: None,
         last_updown_change: Wall(if down { START - 50 } else { 0 }),
@@ -575,7 +577,7 @@ fn recall(world: &mut World, node: usize) {
 
 fn weights(world: &World, node: usize) -> Vec<(BackendId, u32, bool)> {
     let backends = world.nodes[node].ring.backends().iter();
-    backends.map(|it| (it.ip, it.vhosts, it.down)).collect()
+    backends.map(|it| (it.id, it.weight, it.down)).collect()
 }
 
 #[test]

@@ -7,7 +7,7 @@ use crate::members::Member;
 use crate::moves::State;
 use homing_wire::identity::BackendId;
 
-/// Port of every director here.
+/// Port of every proxy here.
 pub(super) const PORT: u16 = 17_790;
 /// First line of a Dovecot director.
 pub(super) const VERSION: &str = "VERSION\tdirector\t1\t9";
@@ -18,8 +18,8 @@ pub(super) const OPTIONS: &str = "OPTIONS\tconsistent-hashing";
 pub(super) struct Setup {
     /// Last byte of our address.
     pub(super) us: u8,
-    /// Those of all directors.
-    pub(super) directors: Vec<u8>,
+    /// Those of all proxies.
+    pub(super) proxies: Vec<u8>,
     /// Those of the backends.
     pub(super) hosts: Vec<u8>,
     /// `director_user_expire`.
@@ -30,11 +30,11 @@ pub(super) struct Setup {
 }
 
 impl Default for Setup {
-    /// The director between two others of which most lines were recorded.
+    /// The proxy between two others of which most lines were recorded.
     fn default() -> Setup {
         Setup {
             us: 32,
-            directors: vec![31, 32, 33],
+            proxies: vec![31, 32, 33],
             hosts: vec![1, 2, 3],
             expire: 60,
             begins: START,
@@ -74,7 +74,7 @@ pub(super) fn naming(command: &str, n: u8) -> String {
     format!("{command}\t127.77.0.{n}\t{PORT}")
 }
 
-/// The prefix of a command that a director issues.
+/// The prefix of a command that a proxy issues.
 pub(super) fn from(command: &str, n: u8, seq: u32, rest: &str) -> String {
     format!("{command}\t127.77.0.{n}\t{PORT}\t{seq}\t{rest}")
 }
@@ -92,19 +92,19 @@ impl Scripted {
             hasher: ahash::RandomState::with_seed(1),
         };
         let seed = |&n: &u8| Seed {
-            ip: backend(n),
+            backend: backend(n),
             name: None,
             tag: "",
-            vhosts: 100,
+            weight: 100,
         };
-        let director = SnapshotBuilder::new(config, setup.hosts.iter().map(seed)).unwrap();
+        let proxy = SnapshotBuilder::new(config, setup.hosts.iter().map(seed)).unwrap();
         let now = Now {
             mono: Mono(1),
             wall: Wall(setup.begins),
         };
-        let others = setup.directors.iter().map(|&n| d(n));
+        let others = setup.proxies.iter().map(|&n| d(n));
         Scripted {
-            ring: Ring::new(director, d(setup.us), others, setup.limits, now).unwrap(),
+            ring: Ring::new(proxy, d(setup.us), others, setup.limits, now).unwrap(),
             users: Users::new(),
             us: setup.us,
             mono: 1,
@@ -147,9 +147,9 @@ impl Scripted {
         self.pump();
     }
 
-    pub(super) fn order(&mut self, order: Order) -> Result<(), OrderError> {
+    pub(super) fn order(&mut self, command: TierCommand) -> Result<(), CommandError> {
         let now = self.now();
-        let done = self.ring.order(&order, now, &mut self.users);
+        let done = self.ring.order(&command, now, &mut self.users);
         self.pump();
         done
     }
@@ -271,21 +271,21 @@ impl Scripted {
         format!("{}\t{}", naming("ME", n), self.clock())
     }
 
-    /// VERSION and ME of a director; its PINGs are answered from now on.
+    /// VERSION and ME of a proxy; its PINGs are answered from now on.
     pub(super) fn introduce(&mut self, conn: ConnId, n: u8) {
         let me = self.me(n);
         self.batch(conn, &[VERSION, &me]);
         self.alive.insert(conn);
     }
 
-    /// A director connects and says who it is.
+    /// A proxy connects and says who it is.
     pub(super) fn met(&mut self, n: u8) -> ConnId {
         let conn = self.accept(n);
         self.introduce(conn, n);
         conn
     }
 
-    /// A director connects and is done.
+    /// A proxy connects and is done.
     pub(super) fn joined(&mut self, n: u8) -> ConnId {
         let conn = self.met(n);
         self.batch(
@@ -295,7 +295,7 @@ impl Scripted {
         conn
     }
 
-    /// The oldest dial that was not answered, which must be to this director.
+    /// The oldest dial that was not answered, which must be to this proxy.
     pub(super) fn dialled(&mut self, n: u8) -> ConnId {
         let (conn, to) = self.dials.pop_front().expect("somebody is dialled");
         assert_eq!(to, n, "who is dialled");
@@ -314,7 +314,7 @@ impl Scripted {
         conn
     }
 
-    /// The dial goes through, and the director is done at once.
+    /// The dial goes through, and the proxy is done at once.
     pub(super) fn answered(&mut self, n: u8) -> ConnId {
         let conn = self.reached(n);
         self.introduce(conn, n);
@@ -436,8 +436,8 @@ impl Scripted {
         let snapshot = self.ring.snapshot();
         let now = self.now().wall;
         let entry = self.users.shards[shard_of(UserHash(hash))].peek(key(hash), now, snapshot)?;
-        let ip = snapshot.backend(entry.backend())?.ip;
-        Some((ip, now.0 - entry.stamp().0, entry.is_weak()))
+        let backend = snapshot.backend(entry.backend())?.id;
+        Some((backend, now.0 - entry.stamp().0, entry.is_weak()))
     }
 
     pub(super) fn move_state(&self, hash: u32) -> Option<State> {
@@ -461,10 +461,10 @@ impl Scripted {
 /// A synced ring: the machine, its left, its right.
 pub(super) fn whole(setup: &Setup) -> (Scripted, ConnId, ConnId) {
     let mut this = Scripted::started(setup);
-    let at = setup.directors.iter().position(|&n| n == setup.us).unwrap();
-    let count = setup.directors.len();
-    let right = this.answered(setup.directors[(at + 1) % count]);
-    let left = this.joined(setup.directors[(at + count - 1) % count]);
+    let at = setup.proxies.iter().position(|&n| n == setup.us).unwrap();
+    let count = setup.proxies.len();
+    let right = this.answered(setup.proxies[(at + 1) % count]);
+    let left = this.joined(setup.proxies[(at + count - 1) % count]);
     this.round(left, right);
     this.forget();
     (this, left, right)

@@ -1,11 +1,11 @@
-//! A user's time means the same at every director, whatever their clocks show (S2).
+//! A user's time means the same at every proxy, whatever their clocks show (S2).
 
 use super::scripted::*;
 use super::*;
 
 const USER: u32 = 500;
 
-/// A director whose left neighbour has a clock that is `ahead` of its own. The test answers that neighbour's PINGs.
+/// A proxy whose left neighbour has a clock that is `ahead` of its own. The test answers that neighbour's PINGs.
 struct Hop {
     s: Scripted,
     left: ConnId,
@@ -14,7 +14,7 @@ struct Hop {
 }
 
 impl Hop {
-    /// `off`: by how much the director's own clock is wrong.
+    /// `off`: by how much the proxy's own clock is wrong.
     fn new(off: i64, ahead: i64) -> Hop {
         let mut s = Scripted::started(&Setup {
             begins: START.saturating_add_signed(off),
@@ -53,7 +53,7 @@ impl Hop {
         self.s.say(self.left, &line);
     }
 
-    /// What the director passes on to its right.
+    /// What the proxy passes on to its right.
     fn pass_on(&mut self, line: &str) -> Option<String> {
         self.s.say(self.left, line);
         self.s.sent(self.right).pop()
@@ -65,7 +65,7 @@ impl Hop {
 }
 
 #[test]
-fn a_login_is_as_recent_behind_directors_whose_clocks_are_further_and_further_ahead() {
+fn a_login_is_as_recent_behind_proxies_whose_clocks_are_further_and_further_ahead() {
     for step in [12, 39, 40, 3600] {
         let mut line = format!("USER\t{USER}\t10.0.0.1\t{START}");
         for hops in 1..=4 {

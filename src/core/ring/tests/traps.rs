@@ -52,7 +52,7 @@ fn t02_our_own_sync_without_both_neighbours_is_ignored() {
 }
 
 #[test]
-fn t03_a_director_that_is_another_one_is_left_alone_for_a_minute() {
+fn t03_a_proxy_that_is_another_one_is_left_alone_for_a_minute() {
     let mut s = Scripted::started(&Setup::default());
     let conn = s.reached(33);
     s.introduce(conn, 31);
@@ -82,7 +82,7 @@ fn t04_nobody_resets_our_counter() {
 }
 
 #[test]
-fn t05_a_confirmation_whose_director_has_left_goes_round_four_times() {
+fn t05_a_confirmation_whose_proxy_has_left_goes_round_four_times() {
     let (mut s, left, right) = between();
     let line = from("USER-WEAK", 31, 9, "500\t10.0.0.1");
     let mut told = 0;
@@ -206,8 +206,8 @@ fn t13_the_time_of_a_new_host_that_is_up_is_dropped() {
 #[test]
 fn t14_no_kick_is_longer_than_a_line() {
     let (mut s, left, right) = between();
-    let kick = |length| Order::KickUser(vec![b'\t'; length]);
-    assert_eq!(s.order(kick(500)), Err(OrderError::TooLong));
+    let kick = |length| TierCommand::KickUser(vec![b'\t'; length]);
+    assert_eq!(s.order(kick(500)), Err(CommandError::TooLong));
     assert_eq!((s.sent(left), s.sent(right)), (NONE, NONE));
     s.order(kick(450)).unwrap();
     assert_eq!(s.sent(right).len(), 1);
@@ -224,7 +224,7 @@ fn t14_no_kick_is_longer_than_a_line() {
 
 #[test]
 fn t15_a_weight_above_a_million_is_garbage() {
-    let host = |vhosts: u32| from("HOST", 31, 1, &format!("10.0.0.9\t{vhosts}"));
+    let host = |weight: u32| from("HOST", 31, 1, &format!("10.0.0.9\t{weight}"));
     assert!(garbage(&host(1_000_001)));
     assert!(garbage(&host(u32::MAX)));
     assert!(!garbage(&host(1_000_000)));
@@ -242,11 +242,11 @@ fn t16_an_me_must_be_of_its_own_address_and_listed() {
 }
 
 #[test]
-fn t17_a_removed_director_does_not_shut_its_sibling_out() {
+fn t17_a_removed_proxy_does_not_shut_its_sibling_out() {
     let (mut s, ..) = between();
     let sibling = MemberId::new(d(31).default_locator().ip(), 17_791);
-    s.order(Order::AddDirector(sibling)).unwrap();
-    s.order(Order::RemoveDirector(d(31))).unwrap();
+    s.order(TierCommand::AddProxy(sibling)).unwrap();
+    s.order(TierCommand::RemoveProxy(d(31))).unwrap();
     let conn = s.accept(31);
     s.batch(conn, &[VERSION, "ME\t127.77.0.31\t17791", "DONE"]);
     assert!(!s.is_closed(conn));
@@ -257,7 +257,7 @@ fn t17_a_removed_director_does_not_shut_its_sibling_out() {
 fn t18_a_confirmation_from_a_third_connection_goes_to_all_others() {
     let (mut s, left, right) = whole(&Setup {
         us: 1,
-        directors: vec![1, 2],
+        proxies: vec![1, 2],
         ..Setup::default()
     });
     s.say(left, &naming("DIRECTOR", 3));
@@ -274,7 +274,7 @@ fn t18_a_confirmation_from_a_third_connection_goes_to_all_others() {
 fn t19_who_goes_alone_has_no_neighbour_left() {
     let mut s = Scripted::started(&Setup {
         us: 33,
-        directors: vec![31, 32, 33],
+        proxies: vec![31, 32, 33],
         ..Setup::default()
     });
     let right = s.answered(31);
@@ -302,7 +302,7 @@ fn t20_in_a_ring_of_version_6_the_place_of_the_tag_is_empty() {
     let home = s.own_sync(right).unwrap().replace("\t9\t", "\t6\t");
     s.say(left, &home);
     assert_eq!(s.ring.standing().min_version, 6);
-    s.order(Order::Down(backend(9))).unwrap();
+    s.order(TierCommand::Down(backend(9))).unwrap();
     let line = &s.sent(left)[0];
     let time = s.clock();
     assert!(
@@ -314,7 +314,7 @@ fn t20_in_a_ring_of_version_6_the_place_of_the_tag_is_empty() {
 }
 
 #[test]
-fn t21_every_difference_is_repaired_by_the_director_that_sees_it() {
+fn t21_every_difference_is_repaired_by_the_proxy_that_sees_it() {
     let (mut s, left, right) = between();
     for (n, conn) in [(31, left), (33, right)] {
         for copy in 0..2 {

@@ -111,7 +111,7 @@ fn a_move_that_joins_another_one_has_the_own_sessions_checked() {
 fn weak_users() {
     let mut b = Between::new();
     let weak = |seq, host: &str| from("USER-WEAK", 31, seq, &format!("500\t10.0.0.{host}"));
-    let state = |b: &Between| b.s.known(500).map(|(ip, _, weak)| (ip, weak));
+    let state = |b: &Between| b.s.known(500).map(|(id, _, weak)| (id, weak));
     assert_eq!(b.left(&weak(1, "1")), to_right(&weak(1, "1")));
     assert_eq!(b.right(&weak(1, "1")), to_left(&weak(1, "1")));
     assert_eq!(b.left(&weak(2, "2")), to_right(&weak(2, "2")));
@@ -126,7 +126,7 @@ fn weak_users() {
     b.left(&old);
     let line = from("USER-WEAK", 31, 4, "501\t10.0.0.1");
     assert_eq!(b.left(&line), to_right(&line));
-    let known = b.s.known(501).map(|(ip, _, weak)| (ip, weak));
+    let known = b.s.known(501).map(|(id, _, weak)| (id, weak));
     assert_eq!(known, Some((backend(1), true)));
 
     let seq = b.s.next_seq();
@@ -177,7 +177,7 @@ fn a_host_of_an_unknown_issuer_goes_on_as_ours() {
 }
 
 #[test]
-fn a_conflict_of_two_directors() {
+fn a_conflict_of_two_proxies() {
     let mut b = Between::new();
     let stored = b.s.user(200, 2, 0);
     b.left(&stored);
@@ -208,7 +208,7 @@ const ALICE: u32 = 1_669_653_170;
 fn ring_of_two(us: u8) -> (Scripted, ConnId, ConnId) {
     whole(&Setup {
         us,
-        directors: vec![1, 2],
+        proxies: vec![1, 2],
         ..Setup::default()
     })
 }
@@ -254,30 +254,30 @@ fn a_confirmation_in_a_ring_of_two_at_the_other_end() {
 /// The clock of the recorded handshake.
 const RECORDED: u64 = 1_795_459_389;
 
-/// The director .21 of the recorded handshake, before it has met .22.
+/// The proxy .21 of the recorded handshake, before it has met .22.
 fn recorded() -> Scripted {
     let mut s = Scripted::started(&Setup {
         us: 21,
-        directors: vec![21, 22],
+        proxies: vec![21, 22],
         hosts: vec![1],
         begins: RECORDED,
         ..Setup::default()
     });
     for (ip, tag) in [("10.0.0.2", "east"), ("2001:db8::5", "")] {
-        let order = Order::SetBackend {
-            ip: ip.parse().unwrap(),
+        let command = TierCommand::SetBackend {
+            backend: ip.parse().unwrap(),
             tag: Some(tag.into()),
-            vhosts: None,
+            weight: None,
         };
-        s.order(order).unwrap();
+        s.order(command).unwrap();
     }
     s
 }
 
-/// A Homing director says one field more.
+/// A Homing proxy says one field more.
 const OWN_VERSION: &str = "VERSION\tdirector\t1\t9\thoming=12\tjoining";
 
-/// The block of hosts, as both directors write it.
+/// The block of hosts, as both proxies write it.
 const BLOCK: [&str; 5] = [
     "HOST-HAND-START\t0",
     "HOST\t10.0.0.1\t100\t\tU0\t",
@@ -291,12 +291,12 @@ fn the_recorded_handshake() {
     let mut s = recorded();
     let right = s.reached(22);
     let me = "ME\t127.77.0.21\t17790\t1795459389";
-    let directors = [
+    let proxies = [
         "DIRECTOR\t127.77.0.21\t17790",
         "DIRECTOR\t127.77.0.22\t17790",
     ];
-    assert_eq!(s.all(right), [&[OWN_VERSION, me], &directors[..]].concat());
-    // The recorded director counts its rounds from 0, of which two hosts made two.
+    assert_eq!(s.all(right), [&[OWN_VERSION, me], &proxies[..]].concat());
+    // The recorded proxy counts its rounds from 0, of which two hosts made two.
     *s.ring.tier.rounds.seq_mut() = 2;
     let peer = "ME\t127.77.0.22\t17790\t1795459389";
     s.say(right, VERSION);
@@ -309,7 +309,7 @@ fn the_recorded_handshake() {
     let left = s.accept(22);
     assert_eq!(s.all(left), [OWN_VERSION, me], "before a byte was read");
     s.batch(left, &[VERSION, peer]);
-    s.batch(left, &directors);
+    s.batch(left, &proxies);
     s.batch(left, &BLOCK);
     assert_eq!(s.all(left), Vec::<String>::new());
     assert_eq!(s.all(right), Vec::<String>::new());
@@ -335,7 +335,7 @@ fn the_recorded_bytes() {
     s.say(right, "DONE");
     let left = s.joined(22);
     s.forget();
-    // A SYNC of another director's goes on as it came.
+    // A SYNC of another proxy's goes on as it came.
     let sync = b"\x53\x59\x4e\x43\x09\x31\x32\x37\x2e\x37\x37\x2e\x30\x2e\x32\x32\x09\x31\x37\x37\
         \x39\x30\x09\x33\x09\x39\x09\x31\x37\x39\x35\x34\x35\x39\x33\x38\x39\x09\x32\x36\x32\x33\
         \x30\x32\x33\x31\x37\x33\x0a";

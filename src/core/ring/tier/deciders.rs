@@ -1,8 +1,8 @@
-//! User entries have two bytes for the director that has placed the user. These are the numbers.
+//! User entries have two bytes for the proxy that has placed the user. These are the numbers.
 
 use homing_wire::ring::MemberId;
 
-/// Directors by their number, which begins with 1. Number 0 is this director.
+/// Proxies by their number, which begins with 1. Number 0 is this proxy.
 #[derive(Debug, Default)]
 pub(crate) struct Deciders(Vec<MemberId>);
 
@@ -23,7 +23,7 @@ impl Deciders {
         u16::try_from(at + 1).unwrap_or(0)
     }
 
-    /// The director that has a number. `None`: this one.
+    /// The proxy that has a number. `None`: this one.
     pub fn get(&self, number: u16) -> Option<MemberId> {
         self.0.get(usize::from(number).checked_sub(1)?).copied()
     }

@@ -1,14 +1,14 @@
-//! What this director knows of its tier, and shows to logins in snapshots.
+//! What this proxy knows of its tier, and shows to logins in snapshots.
 //!
 //! [`TierState`] holds the parts that a snapshot is made of. Users, moves and commands build on it, and it knows none of
 //! them. Its own methods are the few steps that involve several of its parts.
 //!
 //! | module | what it is about |
 //! |---|---|
-//! | `rounds` | SYNC: whether all directors agree |
+//! | `rounds` | SYNC: whether all proxies agree |
 //! | `questions` | the table of questions that are on their way round the ring |
 //! | `kicks` | kicks that belong to no move |
-//! | `deciders` | which director has placed a user |
+//! | `deciders` | which proxy has placed a user |
 //! | `recent_lines` | lines about users that came a moment ago |
 //! | `settings` | settings that must be the same everywhere |
 
@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::drains::Drains;
-use super::driver::{Event, Kick, Limits, Now, OrderError, Table};
+use super::driver::{CommandError, Event, Kick, Limits, Now, Table};
 use super::leases::Leases;
 use super::locators::LocatorChanges;
 use super::mesh::{Mesh, News};
@@ -29,7 +29,7 @@ use crate::snapshot_builder::SnapshotBuilder;
 use crate::users::{Entry, SHARDS, Shard, shard_of};
 use crate::{BackendSlot, Mono, UserKey};
 use homing_wire::identity::BackendId;
-use homing_wire::ring::{Command, Hash, Host, MemberId, Order, Origin, Stamps, Sync};
+use homing_wire::ring::{Broadcast, Command, Hash, Host, MemberId, Origin, Stamps, Sync};
 
 mod deciders;
 mod kicks;
@@ -164,7 +164,7 @@ impl TierState {
             },
             alone: self.mesh.right().is_none(),
             tell: self.mesh.has_connection(|peer| peer.is_connected),
-            // The users of a director that rejoins may be outdated until the handshake has named them.
+            // The users of a proxy that rejoins may be outdated until the handshake has named them.
             asks: !standing.is_rejoining() && self.mesh.informant().is_some(),
             min_version: standing.min_version(),
         }
@@ -222,7 +222,7 @@ impl TierState {
             .end_void(self.builder.backends(), &mut self.mesh);
     }
 
-    /// Closes all tags that have a standby. A director that starts or rejoins may have missed the beginning of a switch.
+    /// Closes all tags that have a standby. A proxy that starts or rejoins may have missed the beginning of a switch.
     pub fn close_pairs(&mut self) {
         let first_roll_call = self.questions.roll_calls.next_serial();
         let now = self.now().mono;
@@ -264,20 +264,20 @@ impl TierState {
 
     /// The address of the backend that the snapshot has in a slot.
     pub fn address_of(&self, slot: BackendSlot) -> Option<BackendId> {
-        self.snapshot.backend(slot).map(|backend| backend.ip)
+        self.snapshot.backend(slot).map(|backend| backend.id)
     }
 
     /// Rejects a backend on the side of its tag that gets no users.
-    pub fn must_serve(&self, backend: &Backend) -> Result<(), OrderError> {
+    pub fn must_serve(&self, backend: &Backend) -> Result<(), CommandError> {
         match self.builder.role(backend) {
-            Some(PairRole::Standby) => Err(OrderError::IsStandby(backend.ip)),
-            Some(PairRole::InactivePrimary) => Err(OrderError::HasFailedOver(backend.ip)),
+            Some(PairRole::Standby) => Err(CommandError::IsStandby(backend.id)),
+            Some(PairRole::InactivePrimary) => Err(CommandError::HasFailedOver(backend.id)),
             Some(PairRole::Primary | PairRole::ActiveStandby) | None => Ok(()),
         }
     }
 
-    /// With fencing: fails unless this director is known to be in a ring with a majority.
-    pub fn require_majority(&self) -> Result<(), OrderError> {
+    /// With fencing: fails unless this proxy is known to be in a ring with a majority.
+    pub fn require_majority(&self) -> Result<(), CommandError> {
         self.leases.require_majority(0, None, &self.mesh)
     }
 
@@ -306,31 +306,31 @@ impl TierState {
         }
     }
 
-    /// Tells all directors but one where a user lives.
+    /// Tells all proxies but one where a user lives.
     pub fn announce_user(&mut self, entry: &Entry, except: Option<MemberId>) {
-        if let Some(host) = self.address_of(entry.backend())
+        if let Some(backend) = self.address_of(entry.backend())
             && let Some(hash) = Hash::new(entry.key().hash.0)
         {
             self.mesh.announce(News {
                 hash,
-                host,
+                backend,
                 time: entry.stamp(),
                 except,
             });
         }
     }
 
-    /// Tells all directors but one of a backend as it is stored. Without an origin the command is ours.
+    /// Tells all proxies but one of a backend as it is stored. Without an origin the command is ours.
     pub fn announce_backend(
         &mut self,
-        ip: BackendId,
+        id: BackendId,
         origin: Option<Origin>,
         except: Option<MemberId>,
     ) {
         let origin = origin.unwrap_or_else(|| self.mesh.own_origin());
         let backends = self.builder.backends();
-        if let Some(backend) = backends.find(ip) {
-            let line = Command::Order(origin, Order::Host(host_line(backends, backend)));
+        if let Some(backend) = backends.find(id) {
+            let line = Command::Broadcast(origin, Broadcast::Host(host_line(backends, backend)));
             self.mesh.broadcast(&line, except);
         }
     }
@@ -345,7 +345,7 @@ impl TierState {
         self.kicks.under_way() < self.limits().max_parallel_kicks
     }
 
-    /// A neighbour or the list of directors has changed, so a roll call must confirm the majority.
+    /// A neighbour or the list of proxies has changed, so a roll call must confirm the majority.
     pub fn doubt_majority(&mut self) {
         self.leases.doubt_majority(&mut self.questions);
     }
@@ -360,7 +360,7 @@ impl TierState {
         self.rounds.begin(self.builder.backends(), &mut self.mesh);
     }
 
-    /// A backend or the list of directors has changed. Asks the others whether they agree.
+    /// A backend or the list of proxies has changed. Asks the others whether they agree.
     pub fn sync_ring(&mut self) {
         self.doubt_backends();
         self.rounds
@@ -390,15 +390,16 @@ impl TierState {
         }
     }
 
-    /// Sends further SYNCs round a synced ring, behind which the rounds of all other directors are over.
+    /// Sends further SYNCs round a synced ring, behind which the rounds of all other proxies are over.
     pub fn begin_further_rounds(&mut self) {
         self.rounds
             .begin_further(self.builder.backends(), &mut self.mesh);
     }
 
     /// Whether a change of this backend can cross no other one.
-    pub fn may_change(&self, ip: BackendId) -> bool {
-        self.rounds.may_change(self.backends().find(ip), &self.mesh)
+    pub fn may_change(&self, backend: BackendId) -> bool {
+        self.rounds
+            .may_change(self.backends().find(backend), &self.mesh)
     }
 
     /// SYNC. Returns whether the ring has become synced by it.
@@ -407,7 +408,7 @@ impl TierState {
         // Logins go by what it is about before it goes on.
         self.refresh(table);
         let backends = self.builder.backends();
-        if sync.director == self.mesh.me() {
+        if sync.proxy == self.mesh.me() {
             let is_synced =
                 self.rounds.is_home(&sync, backends, &mut self.mesh) && self.may_be_synced();
             if is_synced {
@@ -419,7 +420,7 @@ impl TierState {
             return false;
         };
         if let Some(repair) = passed.repair {
-            self.repair(sync.director, repair);
+            self.repair(sync.proxy, repair);
         }
         if passed.lets_resend {
             self.rounds
@@ -428,12 +429,12 @@ impl TierState {
         false
     }
 
-    /// Another director has other backends. Tells all of ours to everybody.
+    /// Another proxy has other backends. Tells all of ours to everybody.
     fn repair(&mut self, differing: MemberId, repair: Repair) {
         self.mesh.log(Event::Repair(differing));
-        let all: Vec<BackendId> = self.backends().iter().map(|backend| backend.ip).collect();
-        for ip in all {
-            self.announce_backend(ip, None, None);
+        let all: Vec<BackendId> = self.backends().iter().map(|backend| backend.id).collect();
+        for id in all {
+            self.announce_backend(id, None, None);
         }
         // We may lack a backend. Others send theirs only when a SYNC of ours differs.
         if repair == Repair::Repeated && self.is_synced() {
@@ -460,14 +461,14 @@ impl TierState {
 
 /// Whether a backend is up and has a weight.
 pub(crate) fn takes_users(backend: &Backend) -> bool {
-    !backend.down && backend.vhosts > 0
+    !backend.down && backend.weight > 0
 }
 
 /// A backend as lines have it.
 pub(crate) fn host_line<'a>(backends: &'a Backends, backend: &'a Backend) -> Host<'a> {
     Host {
-        ip: backend.ip,
-        vhosts: backend.vhosts,
+        id: backend.id,
+        weight: backend.weight,
         tag: backends.tag_name(backend.tag).into(),
         down: backend.down,
         changed: backend.last_updown_change.0,

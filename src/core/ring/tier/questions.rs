@@ -1,4 +1,4 @@
-//! The table of questions that this director has sent round the ring, and that are not home: QUIET, ROLL, MAY-MOVE and
+//! The table of questions that this proxy has sent round the ring, and that are not home: QUIET, ROLL, MAY-MOVE and
 //! HOMES. It numbers them, remembers what each was about, and finds those that were lost.
 
 use std::collections::VecDeque;
@@ -23,11 +23,11 @@ pub(crate) enum QuietPurpose {
     Drain(BackendId),
     /// The flush of this ticket, at this backend.
     Flush(Ticket, BackendId),
-    /// This director's proxy is about to end a session of the user.
+    /// This proxy's proxy is about to end a session of the user.
     Inquiry,
 }
 
-/// A user who has passed a test here, and for whom QUIET asks the other directors.
+/// A user who has passed a test here, and for whom QUIET asks the other proxies.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Proposal {
     pub key: UserKey,

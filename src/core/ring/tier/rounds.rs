@@ -1,7 +1,7 @@
 //! Rounds of synchronisation (docs/protocol/ring.md, SYNC lines).
 //!
-//! A SYNC goes from right to right behind all that its director has sent. When it is home unchanged, all directors have
-//! the same backends. A director next to a gap says so by RING-OPEN, and further rounds find out when it is closed.
+//! A SYNC goes from right to right behind all that its proxy has sent. When it is home unchanged, all proxies have
+//! the same backends. A proxy next to a gap says so by RING-OPEN, and further rounds find out when it is closed.
 
 use std::time::Duration;
 
@@ -11,11 +11,11 @@ use crate::ring::driver::{ConnId, Event, Now, Table};
 use crate::ring::mesh::{Mesh, PeerConnection};
 use crate::ring::timers::Timer;
 use crate::{Mono, Wall};
-use homing_wire::ring::{Command, MINOR, MemberId, Order, Origin, Sync};
+use homing_wire::ring::{Broadcast, Command, MINOR, MemberId, Origin, Sync};
 
 /// How long our SYNC may be under way before it is sent again.
 const RESEND: Duration = Duration::from_secs(5);
-/// Replaces [`RESEND`] between Homing directors, in the first seconds of a round. In a slow ring more SYNCs would only
+/// Replaces [`RESEND`] between Homing proxies, in the first seconds of a round. In a slow ring more SYNCs would only
 /// be in each other's way.
 const RESEND_HOMING: Duration = Duration::from_secs(2);
 /// Within this time after a repair another one would say the same, behind lines that are still on their way. It would
@@ -58,14 +58,14 @@ pub(super) enum Repair {
     Repeated,
 }
 
-/// What follows from another director's SYNC.
+/// What follows from another proxy's SYNC.
 pub(super) struct PassedSync {
     pub repair: Option<Repair>,
     /// It shows that the ring is closed, so a SYNC of ours that was lost may be sent again.
     pub lets_resend: bool,
 }
 
-/// This director's rounds.
+/// This proxy's rounds.
 #[derive(Debug)]
 pub(crate) struct Rounds {
     /// Number of our newest SYNC.
@@ -104,7 +104,7 @@ pub(crate) struct Rounds {
 
 impl Rounds {
     /// The first number is the clock's, so that a process that restarts goes on above the numbers of the one before. A
-    /// director that has missed the restart would take lower ones for old news.
+    /// proxy that has missed the restart would take lower ones for old news.
     pub(super) fn new(now: Now) -> Rounds {
         Rounds {
             seq: short(now.wall),
@@ -179,7 +179,7 @@ impl Rounds {
         std::mem::take(&mut self.is_pending)
     }
 
-    /// All directors agree, or there are no others.
+    /// All proxies agree, or there are no others.
     pub fn complete(&mut self, mesh: &mut Mesh) {
         mesh.timers_mut().stop(Timer::ResendSync);
         if !mesh.standing().is_synced() {
@@ -215,7 +215,7 @@ impl Rounds {
         self.send(backends, mesh);
     }
 
-    /// Begins a round after a change of a backend or of the list of directors.
+    /// Begins a round after a change of a backend or of the list of proxies.
     pub(super) fn begin_for_change(&mut self, backends: &Backends, mesh: &mut Mesh) {
         self.outdate();
         self.begun = mesh.now().mono;
@@ -249,7 +249,7 @@ impl Rounds {
         };
         let now = mesh.now().wall;
         let sync = Sync {
-            director: mesh.me(),
+            proxy: mesh.me(),
             seq: self.seq,
             minor: MINOR,
             time: Some(short(now)),
@@ -286,7 +286,7 @@ impl Rounds {
         }
     }
 
-    /// Sends our SYNC again if directors have come or gone since the last one, at most once a second.
+    /// Sends our SYNC again if proxies have come or gone since the last one, at most once a second.
     pub(super) fn resend_if_rewired(&mut self, backends: &Backends, mesh: &mut Mesh) {
         if mesh.rewirings() != self.rewirings_sent && self.sent != Some(mesh.now().wall) {
             self.resend(backends, mesh);
@@ -329,7 +329,7 @@ impl Rounds {
         is_news
     }
 
-    /// Passes the SYNC of another director on, unless it is outdated or differs. `None`: that director is unknown.
+    /// Passes the SYNC of another proxy on, unless it is outdated or differs. `None`: that proxy is unknown.
     pub(super) fn pass_on<T: Table>(
         &mut self,
         sync: Sync,
@@ -339,7 +339,7 @@ impl Rounds {
     ) -> Option<PassedSync> {
         let now = mesh.now();
         let hosts_hash = backends.hosts_hash();
-        let member = mesh.members_mut().get_mut(sync.director)?;
+        let member = mesh.members_mut().get_mut(sync.proxy)?;
         let verdict = member.receive_sync(&sync, hosts_hash, now.wall.0);
         let mut repair = None;
         match verdict {
@@ -386,7 +386,7 @@ impl Rounds {
             return mesh.ping_neighbours();
         }
         self.has_parked = true;
-        if let Some(member) = mesh.members_mut().get_mut(sync.director) {
+        if let Some(member) = mesh.members_mut().get_mut(sync.proxy) {
             member.parked = Some(Parked {
                 seq: sync.seq,
                 minor: sync.minor,
@@ -402,12 +402,12 @@ impl Rounds {
             return;
         }
         self.has_parked = false;
-        let directors: Vec<MemberId> = mesh.members().iter().map(|member| member.id).collect();
-        for director in directors {
-            let member = mesh.members_mut().get_mut(director);
+        let proxies: Vec<MemberId> = mesh.members().iter().map(|member| member.id).collect();
+        for proxy in proxies {
+            let member = mesh.members_mut().get_mut(proxy);
             if let Some(parked) = member.and_then(|member| member.parked.take()) {
                 let sync = Sync {
-                    director,
+                    proxy,
                     seq: parked.seq,
                     minor: parked.minor,
                     time: Some(parked.time),
@@ -418,7 +418,7 @@ impl Rounds {
         }
     }
 
-    /// Whether a change of this backend can cross no other one. Homing directors know by our SYNC what we have seen. A
+    /// Whether a change of this backend can cross no other one. Homing proxies know by our SYNC what we have seen. A
     /// Dovecot takes every change for a crossing one until its own round is home.
     pub(super) fn may_change(&self, backend: Option<&Backend>, mesh: &Mesh) -> bool {
         let now = mesh.now().mono;
@@ -492,15 +492,15 @@ impl Rounds {
         }
     }
 
-    /// Sends RING-OPEN if this director has lost a neighbour, and has no other one yet.
+    /// Sends RING-OPEN if this proxy has lost a neighbour, and has no other one yet.
     pub fn announce_gap(&self, mesh: &mut Mesh) {
         if mesh.take_gap() {
-            mesh.issue(Order::RingOpen(self.seq));
+            mesh.issue(Broadcast::RingOpen(self.seq));
         }
     }
 
     /// RING-OPEN, for the first time. The ring is closed again when a SYNC of ours that was sent later is home. A line
-    /// that has come the long way round may be about a gap that is closed: a later SYNC of its director was faster.
+    /// that has come the long way round may be about a gap that is closed: a later SYNC of its proxy was faster.
     pub fn gap_announced(
         &mut self,
         id: ConnId,
@@ -509,11 +509,11 @@ impl Rounds {
         backends: &Backends,
         mesh: &mut Mesh,
     ) {
-        let issuer = origin.and_then(|origin| mesh.members().get(origin.director));
+        let issuer = origin.and_then(|origin| mesh.members().get(origin.proxy));
         if issuer.is_some_and(|issuer| issuer.is_closed_since(round)) {
             return;
         }
-        mesh.forward(Order::RingOpen(round), origin, mesh.member_at(id));
+        mesh.forward(Broadcast::RingOpen(round), origin, mesh.member_at(id));
         if mesh.standing().is_synced() && mesh.right().is_some() {
             mesh.standing_mut().set_open(true);
             // One that is under way may have passed the gap before it was there.
@@ -524,7 +524,7 @@ impl Rounds {
     }
 }
 
-/// Whether both neighbours are Homing directors.
+/// Whether both neighbours are Homing proxies.
 fn is_between_homing(mesh: &Mesh) -> bool {
     mesh.has_both_neighbours() && mesh.neighbours().all(PeerConnection::is_homing)
 }

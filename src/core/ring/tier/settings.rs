@@ -1,5 +1,5 @@
-//! Settings that must be the same at all directors. Each sends what it has, and logs a difference
-//! (docs/protocol/ring.md, between Homing directors).
+//! Settings that must be the same at all proxies. Each sends what it has, and logs a difference
+//! (docs/protocol/ring.md, between Homing proxies).
 
 use super::TierState;
 use crate::pairs::{self, Standbys};

@@ -1,7 +1,7 @@
 //! What the serving cores have noted about users, and ASK.
 //!
-//! A director that is still being sent all users serves already. It asks for those that it does not know
-//! (docs/protocol/ring.md, between Homing directors).
+//! A proxy that is still being sent all users serves already. It asks for those that it does not know
+//! (docs/protocol/ring.md, between Homing proxies).
 
 use super::{AHEAD, UserLines};
 use crate::ring::driver::{Output, Table};
@@ -46,8 +46,8 @@ impl UserLines {
         }
     }
 
-    /// ASK: the user logs in at a director that is joining. To us it is a login like those of our own cores, and USER the
-    /// answer. While we must wait ourselves there is none, and that director asks again.
+    /// ASK: the user logs in at a proxy that is joining. To us it is a login like those of our own cores, and USER the
+    /// answer. While we must wait ourselves there is none, and that proxy asks again.
     pub fn ask_received<T: Table>(
         &mut self,
         hash: Hash,
@@ -66,7 +66,7 @@ impl UserLines {
         let now = tier.now().wall;
         let room = table.room();
         let placed = table.with(shard_of(key.hash), |shard| {
-            // Its session is at the other director, which notes whether that can be seen.
+            // Its session is at the other proxy, which notes whether that can be seen.
             let login = shard.login(Via::Proxy, key, now, &snapshot, || room);
             // The answer below takes the place of the note.
             shard.take_note(key);
@@ -74,7 +74,7 @@ impl UserLines {
             entry.filter(|_| matches!(login.decision, Decision::Go(_)))
         });
         match placed {
-            // Even if nothing is new to others: the director that asks does not know it.
+            // Even if nothing is new to others: the proxy that asks does not know it.
             Some(entry) => tier.announce_user(&entry, None),
             None => self.noted(key, tier, table),
         }

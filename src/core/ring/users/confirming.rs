@@ -1,4 +1,4 @@
-//! Users near their expiry whose place is being confirmed by all directors (docs/protocol/ring.md, weak users).
+//! Users near their expiry whose place is being confirmed by all proxies (docs/protocol/ring.md, weak users).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -7,11 +7,11 @@ use crate::ring::driver::{Output, Table};
 use crate::ring::tier::TierState;
 use crate::users::{Entry, shard_of};
 use crate::{Mono, UserKey};
-use homing_wire::ring::{Hash, Order};
+use homing_wire::ring::{Broadcast, Hash};
 
 /// A confirmation that has not come back by then will not.
 const LIMIT: Duration = Duration::from_secs(30);
-/// A question that was not answered by then was lost, with a connection or its director. Logins that wait for the
+/// A question that was not answered by then was lost, with a connection or its proxy. Logins that wait for the
 /// answer have time for some more.
 const REPEAT: Duration = Duration::from_secs(5);
 /// A confirmation that has not come back by then is not waited for in haste.
@@ -29,7 +29,7 @@ pub(super) struct Confirming {
 struct Unconfirmed {
     /// It is given up then.
     until: Mono,
-    /// This director asks: it has asked before, or the one that did has had time to ask again.
+    /// This proxy asks: it has asked before, or the one that did has had time to ask again.
     asks: bool,
 }
 
@@ -45,7 +45,7 @@ impl Confirming {
             .is_some_and(|&(at, _)| now.duration_since(at) < SOON)
     }
 
-    /// A user waits for confirmation. `is_ours`: it was this director that asked.
+    /// A user waits for confirmation. `is_ours`: it was this proxy that asked.
     pub fn add(&mut self, key: UserKey, is_ours: bool, now: Mono) {
         if let Some(known) = self.users.get_mut(&key) {
             known.asks |= is_ours;
@@ -94,13 +94,13 @@ impl Confirming {
     }
 }
 
-/// Sends USER-WEAK, if that passes all directors that may serve. Otherwise it is sent at a later tick.
+/// Sends USER-WEAK, if that passes all proxies that may serve. Otherwise it is sent at a later tick.
 fn send_question(entry: &Entry, tier: &mut TierState) {
     tier.recent_lines.forget();
     if tier.leases.reaches_all_that_serve(tier.now().mono)
-        && let Some(host) = tier.address_of(entry.backend())
+        && let Some(backend) = tier.address_of(entry.backend())
         && let Some(hash) = Hash::new(entry.key().hash.0)
     {
-        tier.mesh.issue(Order::UserWeak { hash, host });
+        tier.mesh.issue(Broadcast::UserWeak { hash, backend });
     }
 }

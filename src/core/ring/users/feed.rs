@@ -1,4 +1,4 @@
-//! Our users for a director that we have dialled, slice by slice (docs/protocol/ring.md, connections).
+//! Our users for a proxy that we have dialled, slice by slice (docs/protocol/ring.md, connections).
 
 use crate::ring::driver::{ConnId, Table};
 use crate::ring::mesh::{Mesh, PeerConnection};
@@ -32,11 +32,11 @@ impl Feed {
         }
     }
 
-    /// A director is done with sending us its users. One to the right that is joining as we are has been sent ours
+    /// A proxy is done with sending us its users. One to the right that is joining as we are has been sent ours
     /// before, and nobody else would send it these: all are sent once more. It is in a complete ring when its own SYNC
     /// is home. That has to pass us, and comes behind these users.
     ///
-    /// Between Homing directors only, since a Dovecot does not say that it is joining. With fencing any right gets them: it
+    /// Between Homing proxies only, since a Dovecot does not say that it is joining. With fencing any right gets them: it
     /// may have been away for a moment, and must know every user.
     pub fn repeat(&mut self, left: ConnId, tier: &mut TierState) {
         let has_sent_users = tier
@@ -159,9 +159,9 @@ impl UserWriter<'_> {
                 self.mesh.send_ahead(self.id, &Command::HandUser(user));
             } else if !line
                 .as_mut()
-                .is_some_and(|line| line.host == user.host && line.push(user.hash, user.time))
+                .is_some_and(|line| line.backend == user.backend && line.push(user.hash, user.time))
             {
-                let mut next = HandUsers::new(user.host, user.time);
+                let mut next = HandUsers::new(user.backend, user.time);
                 next.push(user.hash, user.time);
                 self.write_line(line.replace(next));
             }
@@ -184,7 +184,7 @@ impl UserWriter<'_> {
 fn hand_user(entry: &Entry, snapshot: &Snapshot) -> Option<HandUser> {
     Some(HandUser {
         hash: Hash::new(entry.key().hash.0)?,
-        host: snapshot.backend(entry.backend())?.ip,
+        backend: snapshot.backend(entry.backend())?.id,
         time: u32::try_from(entry.stamp().0).unwrap_or(u32::MAX),
         weak: entry.is_weak(),
     })

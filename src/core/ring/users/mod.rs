@@ -1,11 +1,11 @@
-//! Users: lines of other directors about them, and our own lines (docs/protocol/ring.md, users).
+//! Users: lines of other proxies about them, and our own lines (docs/protocol/ring.md, users).
 //!
 //! | module | what it is about |
 //! |---|---|
 //! | `source` | whose memory counts: ours, or that of a line's sender |
-//! | `asking` | notes of the serving cores, and users that a joining director does not know yet |
+//! | `asking` | notes of the serving cores, and users that a joining proxy does not know yet |
 //! | `confirming` | users near their expiry |
-//! | `feed` | our users for a director that joins |
+//! | `feed` | our users for a proxy that joins |
 
 use super::driver::{ConnId, Kick, Output, Table};
 use super::mesh::Mesh;
@@ -19,7 +19,7 @@ use crate::users::{
 };
 use crate::{BackendSlot, Mono, UserHash, UserKey, Wall};
 use homing_wire::identity::BackendId;
-use homing_wire::ring::{Command, HandUser, HandUsers, Hash, MemberId, Order, Origin};
+use homing_wire::ring::{Broadcast, Command, HandUser, HandUsers, Hash, MemberId, Origin};
 
 mod asking;
 mod confirming;
@@ -45,8 +45,8 @@ struct Placed {
 
 impl Placed {
     /// `None`: the backend is unknown, and the line is ignored.
-    fn new(hash: Hash, host: BackendId, stamp: Option<Wall>, tier: &TierState) -> Option<Placed> {
-        let backend = tier.backends().find(host)?;
+    fn new(hash: Hash, id: BackendId, stamp: Option<Wall>, tier: &TierState) -> Option<Placed> {
+        let backend = tier.backends().find(id)?;
         Some(Placed {
             key: UserKey {
                 tag: backend.tag,
@@ -72,7 +72,7 @@ enum LineKind {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct WeakLine {
     pub hash: Hash,
-    pub host: BackendId,
+    pub backend: BackendId,
     pub origin: Origin,
     pub seen: Seen,
 }
@@ -85,18 +85,18 @@ pub(crate) struct LineContext<'a, T> {
     pub table: &'a mut T,
 }
 
-/// Follows what other directors and the serving cores say of users.
+/// Follows what other proxies and the serving cores say of users.
 #[derive(Debug, Default)]
 pub(crate) struct UserLines {
     /// Users that were read and not followed yet.
     batch: Vec<(Placed, LineKind)>,
     confirming: Confirming,
-    /// When this director started, or began to join its ring again.
+    /// When this proxy started, or began to join its ring again.
     started: Wall,
 }
 
 impl UserLines {
-    /// This director starts, or begins to join its ring again.
+    /// This proxy starts, or begins to join its ring again.
     pub fn set_started(&mut self, now: Wall) {
         self.started = now;
     }
@@ -121,10 +121,14 @@ impl UserLines {
             Command::User { time: None, .. } if line.tier.mesh.peer_knows(line.id, 1) => {
                 line.tier.mesh.charge(IDLE_LINE)
             }
-            Command::User { hash, host, time } => {
+            Command::User {
+                hash,
+                backend,
+                time,
+            } => {
                 let correction = line.tier.mesh.correction(line.id).whole;
                 let stamp = time.map(|time| Wall(ours(time, correction)));
-                match Placed::new(*hash, *host, stamp, line.tier) {
+                match Placed::new(*hash, *backend, stamp, line.tier) {
                     Some(placed) => self.add(placed, LineKind::Announced(IDLE_LINE), line),
                     None => line.tier.mesh.charge(IDLE_LINE),
                 }
@@ -150,7 +154,7 @@ impl UserLines {
         kind: LineKind,
         line: &mut LineContext<'_, T>,
     ) -> bool {
-        let Some(backend) = line.tier.backends().find(users.host) else {
+        let Some(backend) = line.tier.backends().find(users.backend) else {
             return false;
         };
         let tag = backend.tag;
@@ -211,7 +215,7 @@ impl UserLines {
     pub fn hand_user_received<T: Table>(&mut self, user: &HandUser, line: &mut LineContext<'_, T>) {
         line.tier.mesh.count_users(line.id, 1);
         let time = ours(user.time.into(), line.tier.mesh.correction(line.id).whole);
-        let Some(mut placed) = Placed::new(user.hash, user.host, Some(Wall(time)), line.tier)
+        let Some(mut placed) = Placed::new(user.hash, user.backend, Some(Wall(time)), line.tier)
         else {
             return;
         };
@@ -224,8 +228,8 @@ impl UserLines {
 
     /// USER-WEAK.
     pub fn weak_received<T: Table>(&mut self, weak: WeakLine, line: &mut LineContext<'_, T>) {
-        let copy = WeakCopy::of(weak.seen, weak.origin.director == line.tier.mesh.me());
-        let Some(mut placed) = Placed::new(weak.hash, weak.host, None, line.tier) else {
+        let copy = WeakCopy::of(weak.seen, weak.origin.proxy == line.tier.mesh.me());
+        let Some(mut placed) = Placed::new(weak.hash, weak.backend, None, line.tier) else {
             return;
         };
         placed.is_weak = copy.is_weak();
@@ -243,7 +247,7 @@ impl UserLines {
             (Announcement::Weak(recipients), stored) => {
                 let stored = stored.and_then(|entry| tier.address_of(entry.backend()));
                 let onward = WeakLine {
-                    host: stored.unwrap_or(weak.host),
+                    backend: stored.unwrap_or(weak.backend),
                     origin: match weak.seen {
                         Seen::NoOrigin => tier.mesh.own_origin(),
                         Seen::New | Seen::Duplicate => weak.origin,
@@ -371,7 +375,7 @@ fn is_echo<T: Table>(placed: &Placed, tier: &TierState, table: &mut T) -> bool {
 
 /// Passes on a user of a handshake if it is news to the others. They know most users from us or from the sender, or get
 /// them in a handshake. They do not know how a conflict has ended, or that a place is of before a later one. Nor do they
-/// know who has logged in while directors were apart.
+/// know who has logged in while proxies were apart.
 fn pass_on_handed(result: &UpdateResult, source: &LineSource, tier: &mut TierState) {
     let is_in_a_ring = matches!(source.past(), StaleSide::Neither | StaleSide::Theirs);
     if is_in_a_ring && result.created || result.kick.is_some() || result.insists {
@@ -390,7 +394,7 @@ fn pass_on(result: &UpdateResult, sender: Option<MemberId>, tier: &mut TierState
 
 /// Counts a copy of a USER-WEAK line, and returns whether it is one of those that are followed.
 fn passes_weak(origin: Origin, mesh: &mut Mesh) -> bool {
-    let member = mesh.members_mut().get_mut(origin.director);
+    let member = mesh.members_mut().get_mut(origin.proxy);
     member.is_none_or(|member| member.pass_weak(origin.seq))
 }
 
@@ -398,11 +402,11 @@ fn forward_weak(weak: WeakLine, from: ConnId, except: Option<MemberId>, mesh: &m
     if !passes_weak(weak.origin, mesh) {
         return;
     }
-    let order = Order::UserWeak {
+    let broadcast = Broadcast::UserWeak {
         hash: weak.hash,
-        host: weak.host,
+        backend: weak.backend,
     };
-    let command = Command::Order(weak.origin, order);
+    let command = Command::Broadcast(weak.origin, broadcast);
     // In a ring of two the sender is at both ends, and the line must go on all the same.
     let is_ring_of_two = mesh.left_member().is_some() && mesh.left_member() == mesh.right_member();
     let other_side = match mesh.left().zip(mesh.right()) {

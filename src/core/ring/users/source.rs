@@ -23,9 +23,9 @@ pub(super) struct LineSource {
     since: Wall,
     /// It was in no complete ring when it connected.
     is_joining: bool,
-    /// This director speaks for a complete ring.
+    /// This proxy speaks for a complete ring.
     is_our_ring_complete: bool,
-    /// This director has known users before that the others may have moved since.
+    /// This proxy has known users before that the others may have moved since.
     may_be_outdated: bool,
 }
 
@@ -38,7 +38,7 @@ impl LineSource {
         let age = peer
             .map_or(0, |peer| now.mono.since(peer.since))
             .div_ceil(Mono::SECOND);
-        // With fencing a director may get its lease between its VERSION and its backends. Its users must not count as
+        // With fencing a proxy may get its lease between its VERSION and its backends. Its users must not count as
         // remembered then, or they would be forgotten with our first lease.
         let has_lease =
             |peer: &PeerConnection| tier.has_fencing() && peer.exchange.has_replaced_backends;

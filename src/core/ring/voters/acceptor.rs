@@ -1,4 +1,4 @@
-//! What this director has promised and accepted for the next version of the voters: the acceptor of Paxos.
+//! What this proxy has promised and accepted for the next version of the voters: the acceptor of Paxos.
 
 use homing_wire::ring::{Ballot, BallotNumber, BallotPhase, Proposal};
 

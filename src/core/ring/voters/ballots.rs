@@ -9,13 +9,13 @@ use super::campaign::Campaign;
 use super::seats::Seats;
 use super::votes::digest;
 use crate::Mono;
-use crate::ring::driver::{ConnId, OrderError, RequestError, Ticket};
+use crate::ring::driver::{CommandError, ConnId, RequestError, Ticket};
 use crate::ring::leases::is_majority;
 use crate::ring::tier::TierState;
 use crate::ring::timers::Timer;
 use homing_wire::ring::{Ballot, BallotNumber, BallotPhase, Command, MAX_VOTERS, MemberId, Voters};
 
-/// After the ballot of another director this one proposes nothing for so long, so that two do not outbid each other for
+/// After the ballot of another proxy this one proposes nothing for so long, so that two do not outbid each other for
 /// ever. It is longer than the longest pause of a campaign.
 const YIELD: Duration = Duration::from_secs(2);
 /// How long a command may take. It outlasts the pause after the change before, and operators' tools wait longer.
@@ -38,11 +38,11 @@ impl VoterChange {
         }
     }
 
-    /// Fails unless the directors in the ring are a majority before and after the change.
-    fn check(self, tier: &TierState) -> Result<(), OrderError> {
+    /// Fails unless the proxies in the ring are a majority before and after the change.
+    fn check(self, tier: &TierState) -> Result<(), CommandError> {
         match self {
             VoterChange::Add(_) if tier.mesh.listed().count() >= MAX_VOTERS => {
-                Err(OrderError::TooManyVoters)
+                Err(CommandError::TooManyVoters)
             }
             VoterChange::Add(_) => tier.leases.require_majority(1, None, &tier.mesh),
             VoterChange::Remove(member) => {
@@ -77,9 +77,9 @@ impl Ballots {
         ticket: Ticket,
         change: VoterChange,
         tier: &TierState,
-    ) -> Result<(), OrderError> {
+    ) -> Result<(), CommandError> {
         if self.command.is_some() {
-            return Err(OrderError::VotersChanging);
+            return Err(CommandError::VotersChanging);
         }
         let is_done = tier
             .votes
@@ -87,7 +87,7 @@ impl Ballots {
             .is_some_and(|seats| change.is_done(seats));
         match change {
             VoterChange::Add(_) if is_done => {}
-            VoterChange::Remove(_) if is_done => return Err(OrderError::UnknownDirector),
+            VoterChange::Remove(_) if is_done => return Err(CommandError::UnknownProxy),
             _ => change.check(tier)?,
         }
         self.command = Some(WaitingChange {
@@ -106,7 +106,7 @@ impl Ballots {
             Ok(())
         } else if command.until <= tier.now().mono {
             let refusal = command.change.check(tier).err();
-            Err(refusal.unwrap_or(OrderError::VotersUndecided).into())
+            Err(refusal.unwrap_or(CommandError::VotersUndecided).into())
         } else {
             return None;
         };
@@ -127,7 +127,7 @@ impl Ballots {
         };
     }
 
-    /// The next version of the voters, if this director wants one.
+    /// The next version of the voters, if this proxy wants one.
     fn wish(&self, tier: &TierState) -> Option<Voters> {
         let mesh = &tier.mesh;
         let Some(seats) = tier.votes.seats() else {
@@ -237,7 +237,7 @@ impl Ballots {
         None
     }
 
-    /// Leaves the field to another director for a while.
+    /// Leaves the field to another proxy for a while.
     fn stand_back(&mut self, tier: &TierState) {
         self.campaign = None;
         self.yields_until = tier.now().mono + YIELD;

@@ -1,6 +1,6 @@
-//! This director's attempt to change the voters: the proposer of Paxos.
+//! This proxy's attempt to change the voters: the proposer of Paxos.
 //!
-//! A director signs a ballot only when its promise is on disk, and passes it on unsigned until then. So a line is repeated
+//! A proxy signs a ballot only when its promise is on disk, and passes it on unsigned until then. So a line is repeated
 //! until it has its quorum, and a disk that hangs holds up nobody else.
 
 use std::time::Duration;

@@ -6,7 +6,7 @@
 //! | module | what it is about |
 //! |---|---|
 //! | `seats` | one version of the voters, and the changes that can follow it |
-//! | `acceptor` | what this director has promised and accepted |
+//! | `acceptor` | what this proxy has promised and accepted |
 //! | `campaign` | its own attempt to change the voters |
 //! | `votes` | all of these, the disk, and who signs a roll call as what |
 //! | `ballots` | proposing a change, and passing ballots on |

@@ -1,4 +1,4 @@
-//! One version of the voters, with its waits on this director's clock, and the changes that can follow it.
+//! One version of the voters, with its waits on this proxy's clock, and the changes that can follow it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,12 +14,12 @@ const OLD_LEASES: u8 = FENCED_AFTER.as_secs() as u8;
 /// The lower bits of a version are of its proposer, so that two rings that were founded apart never share one.
 const PROPOSER_BITS: u32 = 16;
 
-/// The voters that this director goes by.
+/// The voters that this proxy goes by.
 #[derive(Debug)]
 pub(super) struct Seats {
     version: u64,
     seats: BTreeMap<MemberId, LocalSeat>,
-    /// Until then no director is added or removed. Majorities of lists that differ by two need not share a director.
+    /// Until then no proxy is added or removed. Majorities of lists that differ by two need not share a proxy.
     paused_until: Mono,
 }
 
@@ -46,7 +46,7 @@ impl Seats {
         }
     }
 
-    /// The first voters of a ring: the directors of its list, with this process in its seat. Without a disk nobody can
+    /// The first voters of a ring: the proxies of its list, with this process in its seat. Without a disk nobody can
     /// tell a first start from a restart of all, so `is_first_start` is false and earlier processes are waited for.
     pub fn found(is_first_start: bool, mesh: &Mesh) -> Voters {
         let seat = |member| Seat {

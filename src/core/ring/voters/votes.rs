@@ -1,6 +1,6 @@
-//! The voters as this director knows them, what it has signed about their next version, and what follows for roll calls.
+//! The voters as this proxy knows them, what it has signed about their next version, and what follows for roll calls.
 //!
-//! A director that has accepted a change casts no vote until it knows the outcome. So once a majority has accepted it, the
+//! A proxy that has accepted a change casts no vote until it knows the outcome. So once a majority has accepted it, the
 //! old voters can grant no further lease, and the waits of the new ones may begin.
 
 use std::collections::BTreeSet;
@@ -102,7 +102,7 @@ impl Votes {
         }
     }
 
-    /// Sends the voters to a director that we meet.
+    /// Sends the voters to a proxy that we meet.
     pub fn offer(&self, id: ConnId, mesh: &mut Mesh) {
         if let Some(seats) = &self.seats {
             mesh.send(id, &Command::Voters(seats.to_voters(mesh.now().mono)));
@@ -226,7 +226,7 @@ impl Votes {
         waits.find_map(|(member, wait)| (member == mesh.me()).then_some(wait))
     }
 
-    /// The directors whose earlier processes may still write to backends, and for how long.
+    /// The proxies whose earlier processes may still write to backends, and for how long.
     pub fn predecessors(&self, now: Mono) -> impl Iterator<Item = (MemberId, Duration)> {
         let seats = self.seats.iter();
         seats.flat_map(move |seats| seats.predecessors(now))

@@ -13,7 +13,7 @@ fn claim(shard: &mut Shard, backend: BackendId, snapshot: &Snapshot) -> Verdict 
 #[test]
 fn a_login_goes_where_its_user_is_and_waits_while_it_moves() {
     let snapshot = ring();
-    let ip = |slot| snapshot.backend(slot).expect("a backend").ip;
+    let ip = |slot| snapshot.backend(slot).expect("a backend").id;
     let (hashed, other) = (snapshot.choose(USER).unwrap(), other_backend(&snapshot));
     assert_eq!(Home::of(None, USER, &snapshot), Home::At(ip(hashed)));
     assert_eq!(Home::of(None, key(2, 77), &snapshot), Home::Nowhere);
@@ -37,10 +37,10 @@ fn a_login_goes_where_its_user_is_and_waits_while_it_moves() {
 }
 
 #[test]
-fn no_password_goes_to_a_backend_before_the_director_knows_where_its_user_lives() {
+fn no_password_goes_to_a_backend_before_the_proxy_knows_where_its_user_lives() {
     let synced = ring();
     let told = Entry::new(USER, other_backend(&synced), Wall(NOW));
-    let home = Home::At(synced.backend(told.backend()).unwrap().ip);
+    let home = Home::At(synced.backend(told.backend()).unwrap().id);
     let mut saved = told;
     saved.set_remembered(true);
     let joining = Home::Wait(DelayReason::NotHandshaked);

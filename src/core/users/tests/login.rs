@@ -199,7 +199,7 @@ fn near_expiry_another_backend_must_be_confirmed() {
     let on_choice = aged(&snapshot, 871);
     std::sync::Arc::make_mut(&mut snapshot.rings)[0] = Default::default();
     waits(on_choice, &snapshot, DelayReason::Weak, Note::Confirm);
-    // Directors that are too old cannot be asked.
+    // Proxies that are too old cannot be asked.
     snapshot.ring_min_version = 0;
     goes(entry, &snapshot);
     snapshot.ring_min_version = 1;
@@ -401,10 +401,10 @@ proptest! {
                 1 => snapshot.synced = !snapshot.synced,
                 2 => {
                     let slot = seconds as usize % 4;
-                    let ip = BackendId::from([10, 9, 9, 9]);
+                    let id = BackendId::from([10, 9, 9, 9]);
                     std::sync::Arc::make_mut(&mut snapshot.backends)[slot] = match snapshot.backends[slot] {
                         Some(_) => None,
-                        None => Some(BackendView { ip, locator: Some(ip.default_locator()), name: None, suffix: Box::default(), shown: Default::default() }),
+                        None => Some(BackendView { id, locator: Some(id.default_locator()), name: None, suffix: Box::default(), shown: Default::default() }),
                     };
                     // The ring never chooses a backend that is not there.
                     let there = |slot: usize| snapshot.backends[slot].is_some();

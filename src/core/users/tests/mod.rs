@@ -22,7 +22,7 @@ use homing_wire::identity::BackendId;
 /// A time well behind the base of the stamps.
 const NOW: u64 = 1_795_459_438;
 
-/// A complete, synced ring of several directors with backends 10.0.0.1 to 10.0.0.3 in slots 0 to 2
+/// A complete, synced ring of several proxies with backends 10.0.0.1 to 10.0.0.3 in slots 0 to 2
 /// without a tag, 10.0.1.1 in slot 3 with tag `t`, and tag `none` without backends.
 fn ring() -> Snapshot {
     let mut backends = Backends::new();
@@ -32,21 +32,21 @@ fn ring() -> Snapshot {
         ([10, 0, 0, 3].into(), b""),
         ([10, 0, 1, 1].into(), b"t"),
     ];
-    for (ip, tag) in all {
+    for (id, tag) in all {
         backends
             .add(NewBackend {
-                ip,
+                id,
                 name: None,
                 tag,
-                vhosts: 100,
+                weight: 100,
             })
             .unwrap();
     }
     backends.intern_tag(b"none").unwrap();
-    let view = |ip| {
+    let view = |id| {
         Some(BackendView {
-            ip,
-            locator: Some(ip.default_locator()),
+            id,
+            locator: Some(id.default_locator()),
             name: None,
             suffix: Box::default(),
             shown: Default::default(),
@@ -67,7 +67,7 @@ fn ring() -> Snapshot {
         expiry: Expiry::new(900),
         username_hash: Arc::new(Template::parse("%Lu", &|_| None).unwrap()),
         master_user_separator: None,
-        backends: all.iter().map(|&(ip, _)| view(ip)).collect(),
+        backends: all.iter().map(|&(id, _)| view(id)).collect(),
         rings: backends.rings().into(),
         tags: Arc::new(tag_ids(
             [&b"t"[..], b"none"].into_iter(),

@@ -19,7 +19,7 @@ fn with(mut entry: Entry, change: impl FnOnce(&mut Entry)) -> Entry {
     entry
 }
 
-/// A move of [`USER`] to [`HOST_2`] at [`NOW`], issued by director 3, and the entry afterwards.
+/// A move of [`USER`] to [`HOST_2`] at [`NOW`], issued by proxy 3, and the entry afterwards.
 fn start(before: Option<Entry>, snapshot: &Snapshot) -> (Started, Entry) {
     let mut shard = Shard::new(5);
     if let Some(entry) = before {
@@ -189,7 +189,7 @@ fn an_operator_moves_a_user_that_is_neither_there_nor_moving() {
         if let Some(entry) = before {
             shard.insert(entry);
         }
-        let ordered = shard.order_move(USER, HOST_2, Wall(NOW), &snapshot);
+        let ordered = shard.command_move(USER, HOST_2, Wall(NOW), &snapshot);
         assert_eq!(ordered, wanted, "{before:?}");
         let after = match ordered {
             Ordered::There(entry) => Some(entry),
@@ -218,7 +218,7 @@ fn a_kill_without_a_move_leaves_the_user_where_it_is() {
 /// A confirmation crosses a move: its origin gets it back with the old backend. Both take what it
 /// says, or, once they are no longer weak, both keep what they have.
 #[test]
-fn a_weak_user_stays_weak_and_all_directors_end_up_with_one_backend() {
+fn a_weak_user_stays_weak_and_all_proxies_end_up_with_one_backend() {
     let snapshot = ring();
     let weak = with(stored(HOST_1, 880), |entry| entry.set_weak(true));
     let (_, moved) = start(Some(weak), &snapshot);
@@ -260,7 +260,7 @@ fn a_weak_user_stays_weak_and_all_directors_end_up_with_one_backend() {
 #[derive(Clone, Copy, Debug)]
 enum Step {
     Start(u32, u16),
-    Order(u32, u16),
+    Command(u32, u16),
     Kill(u32),
     End(u32),
     Login(u32),
@@ -275,7 +275,7 @@ fn step() -> impl Strategy<Value = Step> {
     let slot = 0..3u16;
     prop_oneof![
         (user.clone(), slot.clone()).prop_map(|(user, slot)| Step::Start(user, slot)),
-        (user.clone(), slot.clone()).prop_map(|(user, slot)| Step::Order(user, slot)),
+        (user.clone(), slot.clone()).prop_map(|(user, slot)| Step::Command(user, slot)),
         user.clone().prop_map(Step::Kill),
         user.clone().prop_map(Step::End),
         user.prop_map(Step::Login),
@@ -307,8 +307,8 @@ proptest! {
                     let entry = shard.peek(key(0, user), at, &snapshot).unwrap();
                     prop_assert!(entry.is_killing() && entry.backend() == to);
                 }
-                Step::Order(user, slot) => {
-                    shard.order_move(key(0, user), BackendSlot(slot), at, &snapshot);
+                Step::Command(user, slot) => {
+                    shard.command_move(key(0, user), BackendSlot(slot), at, &snapshot);
                 }
                 Step::Kill(user) => {
                     shard.start_kill(key(0, user), at, &snapshot);

@@ -234,7 +234,7 @@ fn recorded_conflicts_end_on_the_lower_address() {
     is(older.stored, HOST_1, NOW - 1, false);
 }
 
-/// From another director that has started since the user logged in.
+/// From another proxy that has started since the user logged in.
 fn repeated(backend: BackendSlot, stamp: u64) -> RemoteUpdate {
     RemoteUpdate {
         handed: true,
@@ -263,7 +263,7 @@ fn of_a_user_that_is_only_remembered_the_later_place_counts() {
 
 /// Each finds its own place the later one. The address decides when both have said so.
 #[test]
-fn two_directors_whose_clocks_differ_agree_on_a_remembered_user() {
+fn two_proxies_whose_clocks_differ_agree_on_a_remembered_user() {
     let answer = RemoteUpdate {
         handed: false,
         ..repeated(HOST_1, NOW - 6)
@@ -282,7 +282,7 @@ fn a_user_is_remembered_until_it_logs_in() {
     let mut shard = shard_with(remembered());
     shard.login(Via::Proxy, USER, Wall(NOW), &world(), || Ok(()));
     assert!(!shard.table.get(USER).unwrap().is_remembered());
-    // Against a login what another director remembers counts for nothing, and a login there as always.
+    // Against a login what another proxy remembers counts for nothing, and a login there as always.
     for (age, winner) in [(3, HOST_2), (1, HOST_1)] {
         let heard = hear_at(&mut shard, repeated(HOST_1, NOW - age), NOW);
         assert_eq!(heard.kick, Some(winner));
@@ -292,11 +292,11 @@ fn a_user_is_remembered_until_it_logs_in() {
 #[test]
 fn addresses_are_compared_as_bytes() {
     let mut backends = Backends::new();
-    let ips: [BackendId; 2] = [[10, 0, 0, 10].into(), [10, 0, 0, 9].into()];
-    let view = |ip| {
+    let ids: [BackendId; 2] = [[10, 0, 0, 10].into(), [10, 0, 0, 9].into()];
+    let view = |id| {
         Some(BackendView {
-            ip,
-            locator: Some(ip.default_locator()),
+            id,
+            locator: Some(id.default_locator()),
             name: None,
             suffix: Box::default(),
             shown: Default::default(),
@@ -304,7 +304,7 @@ fn addresses_are_compared_as_bytes() {
     };
     backends.intern_tag(b"").unwrap();
     let snapshot = Snapshot {
-        backends: ips.map(view).into(),
+        backends: ids.map(view).into(),
         ..world()
     };
     let mut shard = shard_with(stored(BackendSlot(0), 1));
@@ -554,7 +554,7 @@ proptest! {
         }
     }
 
-    /// Two directors that decided differently agree once each has heard the other.
+    /// Two proxies that decided differently agree once each has heard the other.
     #[test]
     fn a_conflict_is_decided_the_same_on_both_sides(a in 0u16..3, b in 0u16..3, ages in (0u64..54, 0u64..54)) {
         let one = stored(BackendSlot(a), ages.0);

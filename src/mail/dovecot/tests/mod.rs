@@ -471,7 +471,7 @@ fn a_route_comes_from_the_passdb() {
 ssl=any-cert\tdirector_tag=gold\tsource_ip=10.0.0.2\tproxy_nopipelining=y\tpass=secret",
     );
     let expected = Route {
-        host: Some([10, 0, 0, 9].into()),
+        backend: Some([10, 0, 0, 9].into()),
         name: Some("mail.example.org".into()),
         port: Some(1143),
         tls: RouteTls::StartTls,

@@ -13,12 +13,12 @@ use crate::auth::password_check::Server;
 use crate::auth::reconnect::refused;
 use crate::config::Service;
 use homing_core::Mono;
-use homing_net::Stream;
-use homing_net::TlsPeer;
-use homing_net::clock::nanos;
-use homing_net::driver::{Driver, Event};
-use homing_net::io::UnixAddress;
+use homing_os::clock::nanos;
+use homing_os::driver::{Driver, Event};
+use homing_os::io::UnixAddress;
 use homing_settings::mail_auth::AuthServerAddress;
+use homing_tls::Stream;
+use homing_tls::TlsPeer;
 use homing_wire::wiping::append;
 
 /// For one address to answer the connection.
@@ -100,7 +100,7 @@ impl Call {
                 let mut why = "its name has not been found yet".to_owned();
                 while let Some(&to) = self.addresses.get(self.address) {
                     self.address += 1;
-                    let dialled = homing_net::socket(None, to)
+                    let dialled = homing_os::socket(None, to)
                         .and_then(|fd| io.dial(fd, to, now.after(DIAL_LIMIT), self.owner));
                     match dialled {
                         Ok(sock) => return self.end = Some(Stream::new(sock)),

@@ -11,10 +11,10 @@ use homing_mail::sasl::Credentials;
 use super::{Ticket, Verdicts, ended, number};
 use crate::auth::reconnect::{ConnectAttempt, Reconnect};
 use homing_core::Mono;
-use homing_net::clock;
-use homing_net::driver::{Driver, Event, Sock};
-use homing_net::io::UnixAddress;
-use homing_net::random::seed;
+use homing_os::clock;
+use homing_os::driver::{Driver, Event, Sock};
+use homing_os::io::UnixAddress;
+use homing_os::random::seed;
 
 /// For all that auth says first, as in Dovecot.
 const HANDSHAKE_LIMIT: Duration = Duration::from_secs(30);

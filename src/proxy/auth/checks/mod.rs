@@ -16,9 +16,9 @@ use crate::auth::password_check::PasswordCheck;
 use crate::config::Service;
 use crate::worker::token::Token;
 use homing_core::Mono;
-use homing_net::driver::{Driver, Event};
-use homing_net::io::UnixAddress;
-use homing_net::random::seed;
+use homing_os::driver::{Driver, Event};
+use homing_os::io::UnixAddress;
+use homing_os::random::seed;
 
 mod call;
 mod link;

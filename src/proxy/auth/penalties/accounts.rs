@@ -6,7 +6,7 @@ use std::time::Duration;
 use homing_core::ip_text::ip_text;
 use homing_mail::attacks::{Accounts, Attack, Guess, Noted, THRESHOLD, WINDOW};
 use homing_mail::shown;
-use homing_net::metrics::Counter;
+use homing_os::metrics::Counter;
 use homing_settings::BruteForce;
 use homing_wire::metrics::Exposition;
 use parking_lot::MutexGuard;

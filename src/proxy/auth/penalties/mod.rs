@@ -8,14 +8,14 @@
 //! | `accounts` | accounts under attack: their queues, the log and the metrics |
 //! | `news` | what proxies tell each other |
 //! | `shared_count` | how full a table is, over all its shards |
-//! | `carry_over` | the tables in an upgrade |
+//! | `upgrade_state` | the tables in an upgrade |
 
 mod accounts;
-mod carry_over;
 mod news;
 mod queue;
 mod shared_count;
 mod turn;
+mod upgrade_state;
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, Hasher, RandomState};
@@ -34,12 +34,12 @@ use parking_lot::{Mutex, MutexGuard};
 use siphasher::sip::SipHasher13;
 
 use accounts::AccountShard;
-pub(crate) use carry_over::InheritedPenalties;
 pub use news::NewsOutbox;
 use queue::Queue;
 pub(crate) use queue::Waker;
 use shared_count::SharedCount;
 pub(crate) use turn::{PasswordTurn, TurnAnswer};
+pub(crate) use upgrade_state::InheritedPenalties;
 
 /// Locks, so that threads seldom wait for each other.
 const SHARDS: usize = 32;

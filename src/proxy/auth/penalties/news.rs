@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use homing_core::Mono;
 use homing_core::admission::Rate;
-use homing_core::homes::DirectorName;
+use homing_core::homes::ProxyName;
 use homing_mail::attacks::{Checked, Guess};
 use homing_mail::penalty::{Attempt, MAX_DELAY};
-use homing_net::clock;
-use homing_net::metrics::Counter;
+use homing_os::clock;
+use homing_os::metrics::Counter;
 use homing_user_table::homes::Wake;
 use homing_wire::ring::{LoginNews, MemberId, NewsKind, WrongPassword};
 use parking_lot::Mutex;
@@ -168,7 +168,7 @@ impl Registry {
             .for_each(Counter::publish);
     }
 
-    /// Takes the news of another proxy. A director without mail listeners only passes it on.
+    /// Takes the news of another proxy. A proxy without mail listeners only passes it on.
     pub fn hear(&self, origin: MemberId, news: &LoginNews) {
         let (Some(penalties), now) = (self.penalties.get(), clock::mono()) else {
             return;
@@ -180,7 +180,7 @@ impl Registry {
         {
             tracing::warn!(
                 "brute force: {} does not slow attacks, and this proxy does: set brute_force = \"slow\" there too",
-                DirectorName(origin)
+                ProxyName(origin)
             );
         }
         let origin = penalties.hash(&[

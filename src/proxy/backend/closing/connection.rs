@@ -10,8 +10,9 @@ use homing_core::log_limit::left_out;
 use homing_mail::Secret;
 use homing_mail::log::shown;
 use homing_mail::scanner::{END_OF_IDLE, Outstanding, Scanner};
-use homing_net::driver::{Driver, Event};
-use homing_net::{Stream, tcp};
+use homing_os::driver::{Driver, Event};
+use homing_os::tcp;
+use homing_tls::Stream;
 use homing_wire::identity::BackendService;
 
 use super::ClosingContext;

@@ -18,8 +18,8 @@ use std::time::Duration;
 
 use homing_core::Mono;
 use homing_core::log_limit::LogLimit;
-use homing_net::clock::nanos;
-use homing_net::driver::{Driver, Event};
+use homing_os::clock::nanos;
+use homing_os::driver::{Driver, Event};
 use homing_user_table::permit::Lapse;
 use slab::Slab;
 

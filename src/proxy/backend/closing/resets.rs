@@ -4,7 +4,7 @@ use std::fmt;
 use std::os::fd::BorrowedFd;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use homing_net::tcp;
+use homing_os::tcp;
 use homing_wire::metrics::{Exposition, Kind};
 
 /// The resets of this process, in the order of [`ResetReason::ALL`]. They are too rare to be counted for each thread.

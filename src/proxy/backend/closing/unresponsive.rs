@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use homing_core::Mono;
-use homing_net::clock::nanos;
+use homing_os::clock::nanos;
 use homing_wire::identity::BackendId;
 
 /// This many timeouts in a row are no longer the trouble of one process or one user.

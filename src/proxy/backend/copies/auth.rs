@@ -38,7 +38,7 @@ pub(super) fn route(mailbox: &str, config: &Config) -> Result<Option<Route>, Cop
         Ok(Err(why)) => return Err(unknown(why.to_string())),
         Err(error) => return Err(unknown(format!("{}: {error}", path.display()))),
     };
-    let what = match (&found.route.host, found.tag.is_empty()) {
+    let what = match (&found.route.backend, found.tag.is_empty()) {
         (Some(_), _) => "host",
         (None, false) => "tag",
         (None, true) => return Ok(Some(found.route)),

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use homing_core::Mono;
+use homing_dial::backend::TlsPlan;
 use homing_mail::check::Route;
-use homing_net::clock;
-use homing_shared::backend::TlsPlan;
+use homing_os::clock;
 use homing_wire::identity::BackendId;
 
 use super::hold::PlaceHold;

@@ -4,10 +4,11 @@ use std::os::fd::AsFd;
 use std::time::Duration;
 
 use homing_core::Mono;
+use homing_dial::backend::{DialPlan, Dialer, RunningInquiry, UpstreamError};
 use homing_mail::backend_dialogue::Inquiry;
-use homing_net::wake::Wake;
-use homing_net::{TlsPeer, clock, driver};
-use homing_shared::backend::{DialPlan, Dialer, RunningInquiry, UpstreamError};
+use homing_os::wake::Wake;
+use homing_os::{clock, driver};
+use homing_tls::TlsPeer;
 
 use super::CopyError;
 use super::backends::Caller;

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use homing_core::users::Verdict;
 use homing_core::{Mono, UserKey, Via};
+use homing_dial::backend::FENCED;
 use homing_mail::routed::RoutedProtocol;
-use homing_net::clock;
-use homing_shared::backend::FENCED;
+use homing_os::clock;
 
 use super::backends::CopyBackend;
 use super::{CopyError, Tier};

@@ -1,10 +1,10 @@
 //! The login by which a migration opens any user's mailbox: a master user, or one password for all users.
 
+use homing_dial::files::{SetupError, read_password};
 use homing_mail::Secret;
 use homing_mail::sasl::{Credentials, Mechanism};
-use homing_net::sandbox::run_unconfined;
+use homing_os::sandbox::run_unconfined;
 use homing_settings::{Config, key};
-use homing_shared::files::{SetupError, read_password};
 
 /// `migration_master_user`, and the content of `migration_password_file`.
 pub(super) struct MigrationLogin {

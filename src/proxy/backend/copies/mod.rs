@@ -36,9 +36,9 @@ use std::sync::Arc;
 
 use homing_core::Mono;
 use homing_mail::name::home_key;
-use homing_net::sandbox::{self, Files};
-use homing_net::wiping_allocator::wipe_freed_memory;
-use homing_net::{clock, random};
+use homing_os::sandbox::{self, Files};
+use homing_os::wiping_allocator::wipe_freed_memory;
+use homing_os::{clock, random};
 use homing_user_table::UserTable;
 use homing_wire::copy::{CopyState, CopyStatus, CopyStep, StartCopy};
 use homing_wire::identity::BackendId;

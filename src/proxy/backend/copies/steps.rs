@@ -236,7 +236,7 @@ impl Step<'_> {
             }
             [other] if other.shown.down => Standby::LeftOut("it is down"),
             [other] => {
-                let standby = self.caller.backend(other.ip, self.route.as_ref())?;
+                let standby = self.caller.backend(other.id, self.route.as_ref())?;
                 self.check_settings(&standby)?;
                 Standby::Running(standby)
             }

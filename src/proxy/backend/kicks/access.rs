@@ -18,7 +18,7 @@ use crate::backend::secured::Secured;
 use crate::backend::tls_choice::{logins_need_tls, with_starttls};
 use crate::config::ServiceBuilder;
 use homing_core::snapshot::Snapshot;
-use homing_shared::backend::{DialPlan, Dialer, TlsPlan, UpstreamTls};
+use homing_dial::backend::{DialPlan, Dialer, TlsPlan, UpstreamTls};
 use homing_wire::identity::BackendId;
 use homing_wire::identity::BackendService;
 
@@ -57,7 +57,7 @@ impl DoveadmAccess {
         DoveadmAccess::new(&services.link, &services.doveadm, &services.secured)
     }
 
-    /// For a director without mail listeners. A file that cannot be used is logged.
+    /// For a proxy without mail listeners. A file that cannot be used is logged.
     pub fn read(config: &Config) -> Option<DoveadmAccess> {
         if !administers_backends(config) {
             return None;

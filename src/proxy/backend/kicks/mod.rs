@@ -27,7 +27,7 @@ mod worker;
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwapOption;
-use homing_net::mailbox::Mailbox;
+use homing_os::mailbox::Mailbox;
 use homing_wire::identity::BackendId;
 
 use crate::registry::{LiveSession, Registry};

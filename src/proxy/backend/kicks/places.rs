@@ -5,7 +5,7 @@ use std::sync::Arc;
 use homing_core::snapshot::Snapshot;
 use homing_core::users::Entry;
 use homing_core::{BackendSlot, Mono, UserHash, UserKey};
-use homing_net::clock;
+use homing_os::clock;
 use homing_user_table::UserTable;
 use homing_user_table::homes::suspension;
 use homing_wire::identity::BackendId;
@@ -118,7 +118,7 @@ impl Places<'_> {
     /// Whether the backend is in the ring's list.
     pub fn is_listed(&self) -> bool {
         let mut backends = self.snapshot.backends.iter().flatten();
-        backends.any(|backend| backend.ip == self.backend)
+        backends.any(|backend| backend.id == self.backend)
     }
 
     /// A proxy that is joining, has stood still or has lost its lease may have missed a move back to this backend.
@@ -166,6 +166,6 @@ impl Places<'_> {
 
     fn is_here(&self, slot: BackendSlot) -> bool {
         let backend = self.snapshot.backend(slot);
-        backend.is_some_and(|backend| backend.ip == self.backend)
+        backend.is_some_and(|backend| backend.id == self.backend)
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use homing_core::Mono;
 use homing_mail::doveadm::{UserList, UserMask};
-use homing_net::clock::nanos;
+use homing_os::clock::nanos;
 use homing_wire::identity::BackendId;
 
 use super::places::Places;

@@ -4,8 +4,8 @@ use std::fmt::Display;
 
 use homing_core::log_limit::{LogLimit, left_out};
 use homing_mail::shown;
-use homing_net::clock;
-use homing_net::metrics::Counter;
+use homing_os::clock;
+use homing_os::metrics::Counter;
 use homing_wire::identity::BackendId;
 use homing_wire::words::counted;
 

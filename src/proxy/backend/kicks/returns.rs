@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use homing_core::pairs::PairRole;
 use homing_core::snapshot::{BackendState, BackendView, Snapshot};
-use homing_net::clock::{self, nanos};
-use homing_shared::local_proxy::ReturnCheck;
+use homing_dial::local_proxy::ReturnCheck;
+use homing_os::clock::{self, nanos};
 use homing_wire::identity::BackendId;
 
 use super::KickRequest;
@@ -39,9 +39,9 @@ impl Registry {
 
     /// Kicks the users who live elsewhere at each backend that has returned between two snapshots.
     ///
-    /// Every director does so, since the one that gave the command may fail or have no doveadm port.
+    /// Every proxy does so, since the one that gave the command may fail or have no doveadm port.
     pub(crate) fn kick_after_returns(&self, previous: &Snapshot, current: &Snapshot) {
-        // A joining director only learns how things have been.
+        // A joining proxy only learns how things have been.
         if !previous.handshaked || Arc::ptr_eq(&previous.backends, &current.backends) {
             return;
         }
@@ -61,7 +61,7 @@ impl Registry {
 /// The name of a backend's tag. `None`: the backend is not in the list.
 pub(in crate::backend) fn tag_of(backend: BackendId, snapshot: &Snapshot) -> Option<&[u8]> {
     let mut backends = snapshot.backends.iter().flatten();
-    let id = backends.find(|view| view.ip == backend)?.shown.tag;
+    let id = backends.find(|view| view.id == backend)?.shown.tag;
     let named = snapshot.tags.iter().find(|tag| *tag.1 == id);
     Some(named.map_or(&[], |tag| tag.0))
 }
@@ -69,15 +69,15 @@ pub(in crate::backend) fn tag_of(backend: BackendId, snapshot: &Snapshot) -> Opt
 /// The backends that are up again, were added again, or serve again after a failover.
 fn returned(previous: &Snapshot, current: &Snapshot) -> Vec<BackendId> {
     let earlier: BTreeMap<BackendId, BackendState> = (previous.backends.iter().flatten())
-        .map(|view| (view.ip, view.shown))
+        .map(|view| (view.id, view.shown))
         .collect();
-    let has_returned = |view: &&BackendView| match earlier.get(&view.ip) {
+    let has_returned = |view: &&BackendView| match earlier.get(&view.id) {
         _ if view.shown.down => false,
         Some(before) => before.down || is_failback(before.role, view.shown.role),
-        None => previous.gone.iter().any(|removed| removed.0 == view.ip),
+        None => previous.gone.iter().any(|removed| removed.0 == view.id),
     };
     let backends = current.backends.iter().flatten();
-    backends.filter(has_returned).map(|view| view.ip).collect()
+    backends.filter(has_returned).map(|view| view.id).collect()
 }
 
 fn is_failback(before: Option<PairRole>, now: Option<PairRole>) -> bool {

@@ -5,14 +5,15 @@ use std::time::Duration;
 
 use homing_core::Mono;
 use homing_mail::doveadm::{DoveadmClient, DoveadmError, DoveadmReply};
-use homing_net::clock::{self, nanos};
-use homing_net::driver::{Driver, Event};
-use homing_net::{TlsPeer, tcp};
+use homing_os::clock::{self, nanos};
+use homing_os::driver::{Driver, Event};
+use homing_os::tcp;
+use homing_tls::TlsPeer;
 
 use super::access::DoveadmAccess;
 use super::places::Places;
 use super::queue::KickQueue;
-use homing_shared::backend::{RunningInquiry, UpstreamError};
+use homing_dial::backend::{RunningInquiry, UpstreamError};
 
 /// From the dial to the end of the list. Dovecot lists 100,000 users in about a second.
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use homing_core::Mono;
 use homing_mail::doveadm::UserList;
-use homing_net::clock::nanos;
+use homing_os::clock::nanos;
 
 use super::places::{ListedPlace, Places};
 use super::returns::ReturnGuard;

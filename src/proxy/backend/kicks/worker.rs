@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use homing_core::Mono;
-use homing_net::clock;
-use homing_net::driver::{self, Driver, Event, take_turns};
-use homing_net::mailbox::Mailbox;
-use homing_net::sandbox::{self, Files};
-use homing_net::threads::{self, Cpus};
-use homing_net::wiping_allocator::wipe_freed_memory;
+use homing_os::clock;
+use homing_os::driver::{self, Driver, Event, take_turns};
+use homing_os::mailbox::Mailbox;
+use homing_os::sandbox::{self, Files};
+use homing_os::threads::{self, Cpus};
+use homing_os::wiping_allocator::wipe_freed_memory;
 use homing_user_table::UserTable;
 use homing_wire::identity::BackendId;
 

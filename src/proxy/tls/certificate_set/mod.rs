@@ -11,7 +11,7 @@ use super::certificates::CertificateFile;
 use crate::tls::certificate_files::{CertificateFileError, Content};
 use homing_core::Wall;
 use homing_core::availability::{CertificateDefect, CertificateWarning};
-use homing_net::chain::{CertificateFacts, Chain};
+use homing_tls::chain::{CertificateFacts, Chain};
 
 /// 9999-12-31: certificates without an end have this one.
 const NEVER: Wall = Wall(253_402_300_799);
@@ -112,7 +112,7 @@ fn names(key: &CertifiedKey) -> Vec<String> {
 
 /// As `2027-01-31 12:00 UTC`.
 pub(crate) fn date(time: Wall) -> String {
-    homing_net::certificate_date(time.0)
+    homing_tls::certificate_date(time.0)
 }
 
 /// All certificates.

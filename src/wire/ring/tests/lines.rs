@@ -6,7 +6,7 @@ fn error(line: &[u8], context: Context) -> RingError {
     whole(line, context).expect_err("must be refused")
 }
 
-/// A line that a director of minor version 9 sent: read, and written again, byte by byte.
+/// A line that a proxy of minor version 9 sent: read, and written again, byte by byte.
 fn same(line: &[u8], stage: Stage) {
     let command = whole(line, at(stage)).unwrap_or_else(|error| panic!("{error}"));
     assert_eq!(
@@ -70,7 +70,7 @@ fn recorded_lines_of_an_established_ring() {
         same(line, Stage::Handshake);
     }
     let kick = whole(lines[3], ESTABLISHED).expect("read before");
-    let Command::Order(_, Order::UserKick(name)) = kick else {
+    let Command::Broadcast(_, Broadcast::UserKick(name)) = kick else {
         panic!("{kick:?}");
     };
     assert_eq!(*name, *b"foo\tbar");
@@ -139,13 +139,13 @@ fn users_of_old_peers_are_told_apart_by_their_fields() {
     };
     let plain = Command::User {
         hash: hash(7),
-        host: [10, 0, 0, 1].into(),
+        backend: [10, 0, 0, 1].into(),
         time: None,
     };
     assert_eq!(whole(b"USER\t7\t10.0.0.1", old), Ok(plain));
     let user = HandUser {
         hash: hash(7),
-        host: [10, 0, 0, 1].into(),
+        backend: [10, 0, 0, 1].into(),
         time: 5,
         weak: true,
     };
@@ -272,7 +272,7 @@ fn the_origin_of_garbage_is_known() {
         panic!("the prefix is fine");
     };
     let origin = Origin {
-        director: director(31),
+        proxy: proxy(31),
         seq: 4,
     };
     assert_eq!(received.origin, origin);
@@ -282,13 +282,13 @@ fn the_origin_of_garbage_is_known() {
 
 /// T15.
 #[test]
-fn vhosts_are_limited() {
+fn weights_are_limited() {
     let most = b"HOST\t1.1.1.1\t1\t1\t10.0.0.1\t1000000";
     assert!(whole(most, ESTABLISHED).is_ok());
     let more = b"HOST\t1.1.1.1\t1\t1\t10.0.0.1\t1000001";
     assert_eq!(
         error(more, ESTABLISHED),
-        RingError::TooManyVhosts(1_000_001)
+        RingError::WeightTooHigh(1_000_001)
     );
 }
 
@@ -305,15 +305,15 @@ fn lines_have_a_length() {
 /// T14: 956 plain bytes are the longest name, or 478 that are escaped.
 #[test]
 fn a_kick_must_fit_whoever_forwards_it() {
-    let kick = |length, byte: u8| Order::UserKick(vec![byte; length].into());
+    let kick = |length, byte: u8| Broadcast::UserKick(vec![byte; length].into());
     assert!(kick(956, b'x').fits() && !kick(957, b'x').fits());
     assert!(kick(478, b'\t').fits() && !kick(479, b'\t').fits());
     let origin = Origin {
-        director: director(1),
+        proxy: proxy(1),
         seq: 1,
     };
     let mut out = Vec::new();
-    let long = Command::Order(origin, kick(1100, b'x'));
+    let long = Command::Broadcast(origin, kick(1100, b'x'));
     assert_eq!(long.write(NOW, &mut out), Err(DoesNotFit));
     assert!(out.is_empty());
 }
@@ -321,11 +321,11 @@ fn a_kick_must_fit_whoever_forwards_it() {
 #[test]
 fn hosts_in_the_forms_of_old_versions() {
     let origin = Origin {
-        director: director(32),
+        proxy: proxy(32),
         seq: 5,
     };
     let broadcast = |host: &Host<'static>, ring| {
-        let order = Command::Order(origin, Order::Host(host.clone()));
+        let order = Command::Broadcast(origin, Broadcast::Host(host.clone()));
         let line = written(
             &order,
             Versions {
@@ -390,7 +390,7 @@ fn syncs_and_users_for_old_peers() {
     assert_eq!(sync.min_minor(), 0);
     assert_eq!(Command::Quit((&b""[..]).into()).min_minor(), 3);
     assert_eq!(Command::Options.min_minor(), 5);
-    assert_eq!(Command::DirectorRemove(director(1)).min_minor(), 2);
+    assert_eq!(Command::DirectorRemove(proxy(1)).min_minor(), 2);
 }
 
 #[test]

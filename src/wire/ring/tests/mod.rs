@@ -11,7 +11,7 @@ const NOW: Versions = Versions {
     homing: HOMING,
 };
 
-/// An established connection to a director of our own version.
+/// An established connection to a proxy of our own version.
 const ESTABLISHED: Context = Context {
     stage: Stage::Established,
     role: Role::Acceptor,
@@ -29,7 +29,7 @@ fn at(stage: Stage) -> Context {
 fn whole(line: &[u8], context: Context) -> Result<Command<'_>, RingError> {
     Ok(match parse(line, context)? {
         Line::Command(command) => command,
-        Line::Received(received) => Command::Order(received.origin, received.order()?),
+        Line::Received(received) => Command::Broadcast(received.origin, received.order()?),
     })
 }
 
@@ -41,7 +41,7 @@ fn written(command: &Command<'_>, versions: Versions) -> Vec<u8> {
     out
 }
 
-fn director(last: u8) -> MemberId {
+fn proxy(last: u8) -> MemberId {
     MemberId::new([127, 77, 0, last].into(), 17790)
 }
 
@@ -49,10 +49,10 @@ fn hash(hash: u32) -> Hash {
     Hash::new(hash).expect("a user hash")
 }
 
-fn host(vhosts: u32, tag: &[u8]) -> Host<'_> {
+fn host(weight: u32, tag: &[u8]) -> Host<'_> {
     Host {
-        ip: [10, 0, 0, 2].into(),
-        vhosts,
+        id: [10, 0, 0, 2].into(),
+        weight,
         tag: tag.into(),
         down: false,
         changed: 0,

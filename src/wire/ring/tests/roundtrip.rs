@@ -23,7 +23,7 @@ fn an_id() -> impl Strategy<Value = MemberId> {
 }
 
 fn an_origin() -> impl Strategy<Value = Origin> {
-    (an_id(), any::<u32>()).prop_map(|(director, seq)| Origin { director, seq })
+    (an_id(), any::<u32>()).prop_map(|(proxy, seq)| Origin { proxy, seq })
 }
 
 /// Bytes as a field can hold them: everything but NUL.
@@ -42,14 +42,14 @@ fn a_host() -> impl Strategy<Value = Host<'static>> {
     let stamps = prop::option::of(stamps);
     (
         any::<BackendId>(),
-        0..=MAX_VHOSTS,
+        0..=MAX_WEIGHT,
         bytes(40),
         state,
         (name, stamps),
     )
-        .prop_map(|(ip, vhosts, tag, (down, changed), (name, stamps))| Host {
-            ip,
-            vhosts,
+        .prop_map(|(id, weight, tag, (down, changed), (name, stamps))| Host {
+            id,
+            weight,
             tag,
             down,
             changed,
@@ -59,23 +59,25 @@ fn a_host() -> impl Strategy<Value = Host<'static>> {
 }
 
 // Boxed: a union of this many strategies is larger than a test's stack.
-fn an_order() -> BoxedStrategy<Order<'static>> {
+fn an_order() -> BoxedStrategy<Broadcast<'static>> {
     let user = || (any::<Hash>(), any::<BackendId>());
     prop_oneof![
-        user().prop_map(|(hash, host)| Order::UserWeak { hash, host }),
-        a_host().prop_map(Order::Host),
-        any::<BackendId>().prop_map(Order::HostRemove),
-        any::<BackendId>().prop_map(Order::HostFlush),
-        (user(), prop::option::of(a_time())).prop_map(|((hash, host), stamp)| Order::UserMove {
-            hash,
-            host,
-            stamp
+        user().prop_map(|(hash, backend)| Broadcast::UserWeak { hash, backend }),
+        a_host().prop_map(Broadcast::Host),
+        any::<BackendId>().prop_map(Broadcast::HostRemove),
+        any::<BackendId>().prop_map(Broadcast::HostFlush),
+        (user(), prop::option::of(a_time())).prop_map(|((hash, backend), stamp)| {
+            Broadcast::UserMove {
+                hash,
+                backend,
+                stamp,
+            }
         }),
-        bytes(300).prop_map(Order::UserKick),
-        (bytes(100), bytes(100)).prop_map(|(field, value)| Order::UserKickAlt { field, value }),
-        user().prop_map(|(hash, except)| Order::UserKickHash { hash, except }),
-        any::<Hash>().prop_map(Order::UserKilledEverywhere),
-        any::<u32>().prop_map(Order::RingOpen),
+        bytes(300).prop_map(Broadcast::UserKick),
+        (bytes(100), bytes(100)).prop_map(|(field, value)| Broadcast::UserKickAlt { field, value }),
+        user().prop_map(|(hash, except)| Broadcast::UserKickHash { hash, except }),
+        any::<Hash>().prop_map(Broadcast::UserKilledEverywhere),
+        any::<u32>().prop_map(Broadcast::RingOpen),
     ]
     .boxed()
 }
@@ -86,8 +88,8 @@ fn a_load() -> impl Strategy<Value = Option<Load>> {
 
 fn a_sync() -> impl Strategy<Value = Sync> {
     let tail = (1..=u32::MAX, any::<u32>(), any::<u32>());
-    (an_id(), any::<u32>(), prop::option::of(tail)).prop_map(|(director, seq, tail)| Sync {
-        director,
+    (an_id(), any::<u32>(), prop::option::of(tail)).prop_map(|(proxy, seq, tail)| Sync {
+        proxy,
         seq,
         minor: tail.map_or(0, |tail| tail.0),
         time: tail.map(|tail| tail.1),
@@ -124,7 +126,7 @@ fn a_handshake_line() -> BoxedStrategy<(Command<'static>, Stage)> {
             .prop_map(|(hash, host, time, weak)| {
                 let user = HandUser {
                     hash,
-                    host,
+                    backend: host,
                     time,
                     weak,
                 };
@@ -172,7 +174,7 @@ fn a_roll_entry() -> impl Strategy<Value = RollEntry> {
     ];
     let parts = (any::<u32>(), attendance, prop::option::of(remark));
     parts.prop_map(|(number, attendance, remark)| RollEntry {
-        director: Fingerprint(number),
+        proxy: Fingerprint(number),
         attendance,
         remark,
     })
@@ -181,17 +183,17 @@ fn a_roll_entry() -> impl Strategy<Value = RollEntry> {
 /// As long as they can be, so that writing them shows that they fit.
 fn a_line_of_level_5() -> BoxedStrategy<Command<'static>> {
     let moved =
-        any::<(Hash, BackendId, u64, bool)>().prop_map(|(hash, host, stamp, is_held)| Moved {
+        any::<(Hash, BackendId, u64, bool)>().prop_map(|(hash, backend, stamp, is_held)| Moved {
             hash,
-            host,
+            backend,
             stamp,
             is_held,
         });
-    let directors = prop::collection::vec(a_roll_entry(), MAX_ROLL_DIRECTORS);
+    let proxies = prop::collection::vec(a_roll_entry(), MAX_ROLL_PROXIES);
     let ending = prop::collection::vec(any::<Hash>(), MAX_ROLL_USERS);
     let numbers = any::<(u32, u32, [bool; 12], Option<u8>)>();
-    let roll = (an_id(), numbers, directors, ending).prop_map(
-        |(caller, (number, hosts_hash, flags, detour), directors, ending)| RollCall {
+    let roll = (an_id(), numbers, proxies, ending).prop_map(
+        |(caller, (number, hosts_hash, flags, detour), proxies, ending)| RollCall {
             caller,
             number,
             hosts_hash,
@@ -211,7 +213,7 @@ fn a_line_of_level_5() -> BoxedStrategy<Command<'static>> {
                 has_lasting_sessions: flags[10],
                 caller_is_ending: flags[11],
             },
-            directors,
+            proxies,
             ending,
             detour,
         },
@@ -456,7 +458,8 @@ fn an_ordinary_line() -> BoxedStrategy<Command<'static>> {
     prop_oneof![
         a_load().prop_map(Command::Ping),
         a_load().prop_map(Command::Pong),
-        (any::<BackendId>(), a_time()).prop_map(|(ip, when)| Command::HostGone { ip, when }),
+        (any::<BackendId>(), a_time())
+            .prop_map(|(backend, when)| Command::BackendGone { backend, when }),
         (any::<u32>(), any::<u32>(), any::<Option<u8>>()).prop_map(|(hash, expire, separator)| {
             Command::Settings(Settings {
                 username_hash: hash,
@@ -472,27 +475,27 @@ fn an_ordinary_line() -> BoxedStrategy<Command<'static>> {
         text.prop_map(Command::Quit),
         an_id().prop_map(Command::Director),
         an_id().prop_map(Command::DirectorRemove),
-        (an_id(), any::<u32>()).prop_map(|(director, number)| Command::Joined { director, number }),
+        (an_id(), any::<u32>()).prop_map(|(proxy, number)| Command::Joined { proxy, number }),
         (
             an_id(),
             any::<u32>(),
             a_quiet_test(),
             prop::collection::vec(1..=u32::MAX, 0..=MAX_QUIET)
         )
-            .prop_map(|(director, number, test, users)| Command::Quiet {
-                director,
+            .prop_map(|(proxy, number, test, users)| Command::Quiet {
+                proxy,
                 number,
                 test,
                 users: users.into_iter().filter_map(Hash::new).collect(),
             }),
-        (an_id(), any::<u32>(), an_id()).prop_map(|(director, number, by)| Command::NotAsked {
-            director,
+        (an_id(), any::<u32>(), an_id()).prop_map(|(proxy, number, by)| Command::NotAsked {
+            proxy,
             number,
             by,
         }),
-        (an_id(), any::<u32>(), "[a-z\t:]{0,40}").prop_map(|(director, number, text)| {
+        (an_id(), any::<u32>(), "[a-z\t:]{0,40}").prop_map(|(proxy, number, text)| {
             Command::Ordered {
-                director,
+                proxy,
                 number,
                 text: text.into_bytes().into(),
             }
@@ -504,14 +507,14 @@ fn an_ordinary_line() -> BoxedStrategy<Command<'static>> {
             any::<(u32, u32, u32)>()
         )
             .prop_map(
-                |(director, (number, ip, state, rate), vhosts, (begun, moved, until))| {
+                |(proxy, (number, backend, state, rate), weight, (begun, moved, until))| {
                     Command::Drain(Drain {
-                        ip,
-                        director,
+                        backend,
+                        proxy,
                         number,
                         state,
                         rate,
-                        vhosts: vhosts.map(u32::from),
+                        weight: weight.map(u32::from),
                         begun: begun.into(),
                         moved: moved.into(),
                         until: until.into(),
@@ -519,13 +522,18 @@ fn an_ordinary_line() -> BoxedStrategy<Command<'static>> {
                 }
             ),
         a_sync().prop_map(Command::Sync),
-        user.prop_map(|(hash, host, time)| Command::User { hash, host, time }),
+        user.prop_map(|(hash, id, time)| Command::User {
+            hash,
+            backend: id,
+            time
+        }),
         any::<Hash>().prop_map(Command::UserKilled),
         (any::<Hash>(), "[a-z\t]{0,40}").prop_map(|(hash, tag)| Command::Ask {
             hash,
             tag: Cow::Owned(tag.into_bytes()),
         }),
-        (an_origin(), an_order()).prop_map(|(origin, order)| Command::Order(origin, order)),
+        (an_origin(), an_order())
+            .prop_map(|(origin, broadcast)| Command::Broadcast(origin, broadcast)),
     ]
     .boxed()
 }
@@ -557,11 +565,11 @@ proptest! {
         name in bytes(700),
         ring in 0..=MINOR,
     ) {
-        let order = Order::UserKick(name);
-        let fits = order.fits();
+        let broadcast = Broadcast::UserKick(name);
+        let fits = broadcast.fits();
         let mut out = b"before".to_vec();
         let versions = Versions { peer: MINOR, ring, homing: 0 };
-        let wrote = Command::Order(origin, order).write(versions, &mut out);
+        let wrote = Command::Broadcast(origin, broadcast).write(versions, &mut out);
         prop_assert!(wrote.is_ok() || !fits);
         prop_assert!(out.len() <= b"before".len() + MAX_LINE + 1);
         prop_assert!(wrote.is_ok() || out == b"before");

@@ -265,7 +265,7 @@ fn storm(proxy: usize, meanwhile: impl FnOnce()) {
 }
 
 fn client_hello() -> Vec<u8> {
-    let config = ClientConfig::builder_with_provider(homing::net::key_exchange::all_groups());
+    let config = ClientConfig::builder_with_provider(homing::tls::key_exchange::all_groups());
     let config = config.with_safe_default_protocol_versions().expect("TLS");
     let config = config.with_root_certificates(RootCertStore::empty());
     let name = "localhost".try_into().expect("a name");

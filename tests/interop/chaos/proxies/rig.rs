@@ -331,7 +331,7 @@ impl Rig {
     pub fn upgrade(&self, proxy: usize, meanwhile: impl FnOnce()) {
         let known = self.log(proxy).len();
         self.signal(proxy, libc::SIGUSR2);
-        let heir = wait_for("a new process takes over", PATIENCE, || {
+        let successor = wait_for("a new process takes over", PATIENCE, || {
             let log = self.log(proxy);
             let (_, rest) = log[known..].split_once("upgrade: process ")?;
             rest.split_once(" has taken over")?.0.parse().ok()
@@ -339,7 +339,10 @@ impl Rig {
         // The new process must end with the test, also if that fails.
         let result = catch_unwind(AssertUnwindSafe(meanwhile));
         let mut process = self.processes[proxy].lock();
-        process.as_mut().expect("a process").taken_over_by(heir);
+        process
+            .as_mut()
+            .expect("a process")
+            .taken_over_by(successor);
         result.unwrap_or_else(|panic| resume_unwind(panic));
     }
 

@@ -14,7 +14,7 @@ pub const TAGGED: &str = "tagged-";
 /// A backend's share of new users.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Weight {
-    pub vhosts: u32,
+    pub weight: u32,
     pub up: bool,
     /// It has [`TAG`], and takes users that have it, and no others.
     pub tagged: bool,
@@ -38,8 +38,8 @@ impl Change {
     /// The words after `doveadm director`.
     pub fn words(self) -> Vec<String> {
         let words = match self {
-            Self::Add(address, vhosts) => format!("add {address} {vhosts}"),
-            Self::Update(address, vhosts) => format!("update {address} {vhosts}"),
+            Self::Add(address, weight) => format!("add {address} {weight}"),
+            Self::Update(address, weight) => format!("update {address} {weight}"),
             Self::Down(address) => format!("down {address}"),
             Self::Up(address) => format!("up {address}"),
             Self::Remove(address) => format!("remove {address}"),
@@ -53,7 +53,7 @@ impl Backends {
     pub fn configured(addresses: &[Ipv4Addr], tagged: &[Ipv4Addr]) -> Self {
         let backend = |address: &Ipv4Addr| {
             let weight = Weight {
-                vhosts: 100,
+                weight: 100,
                 up: true,
                 tagged: tagged.contains(address),
             };
@@ -64,15 +64,15 @@ impl Backends {
 
     pub fn apply(&mut self, change: Change) {
         match change {
-            Change::Add(address, vhosts) => {
+            Change::Add(address, weight) => {
                 let weight = Weight {
-                    vhosts,
+                    weight,
                     up: true,
                     tagged: false,
                 };
                 self.0.insert(address, weight);
             }
-            Change::Update(address, vhosts) => self.weight(address).vhosts = vhosts,
+            Change::Update(address, weight) => self.weight(address).weight = weight,
             Change::Down(address) => self.weight(address).up = false,
             Change::Up(address) => self.weight(address).up = true,
             Change::Remove(address) => {
@@ -95,7 +95,7 @@ impl Backends {
         let usable = usable.filter(|(_, weight)| weight.up && weight.tagged == tagged);
         let mut points: Vec<_> = usable
             .flat_map(|(address, weight)| {
-                (0..weight.vhosts).map(move |n| (md5(&format!("{address}-{n}")), *address))
+                (0..weight.weight).map(move |n| (md5(&format!("{address}-{n}")), *address))
             })
             .collect();
         points.sort_unstable();

@@ -474,7 +474,7 @@ impl Ring {
         said
     }
 
-    /// The same for an order that may fail: what it says, and its exit status.
+    /// The same for a command that may fail: what it says, and its exit status.
     pub fn try_homing_at(&self, number: usize, words: &[&str]) -> (String, Option<i32>) {
         let output = Command::new(HOMING)
             .args(words)

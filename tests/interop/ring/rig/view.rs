@@ -67,7 +67,7 @@ pub fn address(text: &str) -> Option<Ipv4Addr> {
 pub fn backends(rows: &[Vec<String>]) -> Backends {
     let backend = |row: &Vec<String>| {
         let weight = Weight {
-            vhosts: row[1].parse().expect("vhosts"),
+            weight: row[1].parse().expect("vhosts"),
             up: row[4] == "U",
             tagged: row[3] == TAG,
         };

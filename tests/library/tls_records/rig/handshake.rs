@@ -3,8 +3,8 @@
 
 use std::sync::{Arc, LazyLock, OnceLock};
 
-use homing::net::key_exchange::{ServerConfigs, all_groups};
-use homing::net::{Tls, TlsSession, trust};
+use homing::tls::key_exchange::{ServerConfigs, all_groups};
+use homing::tls::{Tls, TlsSession, trust};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::aws_lc_rs::ALL_CIPHER_SUITES;
 use rustls::crypto::{

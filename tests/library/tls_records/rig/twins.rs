@@ -3,7 +3,7 @@
 //!
 //! Tickets and hellos are well-formed, since only rustls parses them.
 
-use homing::net::TlsSession;
+use homing::tls::TlsSession;
 use homing::wire::wiping::Secret;
 
 use super::{ALERT, DATA, HANDSHAKE, Keys, all_setups, key_update, message, ticket};

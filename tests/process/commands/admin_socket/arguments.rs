@@ -1,4 +1,4 @@
-//! What somebody means with a word, a place or an order of options.
+//! What somebody means with a word, a place or a command of options.
 
 use std::process::Command;
 

@@ -1,4 +1,4 @@
-//! How long lookups took, as the director tells it, and HdrHistogram's Python port reads it.
+//! How long lookups took, as the proxy tells it, and HdrHistogram's Python port reads it.
 
 use std::time::Duration;
 
@@ -86,7 +86,7 @@ fn lookups_are_counted_by_socket_by_what_they_waited_for_and_by_core() {
     let longest = named(&delays, "no hosts")[0]["max"]
         .as_u64()
         .expect("a number");
-    // The director may have read the request some time after it was sent.
+    // The proxy may have read the request some time after it was sent.
     assert!(u128::from(longest) >= wait.as_nanos() / 2, "{delays}");
     assert_eq!(
         count(&stand.json(&["histogram", "login"]), "login"),

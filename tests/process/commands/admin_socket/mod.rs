@@ -105,8 +105,8 @@ impl Stand {
 #[test]
 fn a_drain_takes_its_time_and_ends() {
     let stand = Stand::new();
-    let (vhosts, users) = stand.backend("10.2.0.1");
-    assert!(vhosts == 100 && users > 5, "{users}");
+    let (weight, users) = stand.backend("10.2.0.1");
+    assert!(weight == 100 && users > 5, "{users}");
     let begun = clock::now();
     let said = stand.json(&["drain", "10.2.0.1", "--rate", "10", "--wait"]);
     // The first leaves at once; the last one's move takes the kick delay.
@@ -151,8 +151,8 @@ fn a_drain_goes_on_without_its_client_and_can_be_changed_and_cancelled() {
     stand.ok(&["drain", "10.2.0.2", "--rate", "1"]);
     assert_eq!(status()["rate"], 1);
     stand.ok(&["drain", "10.2.0.2", "--cancel"]);
-    let (vhosts, left) = stand.backend("10.2.0.2");
-    assert_eq!(vhosts, 100);
+    let (weight, left) = stand.backend("10.2.0.2");
+    assert_eq!(weight, 100);
     assert!(left > 0 && left < users, "{left} of {users}");
     assert_eq!(status()["state"], json!(null));
     // There is nothing to wait for or to cancel any more.

@@ -1,4 +1,4 @@
-//! A director that joins an encrypted ring is asked by many clients while its neighbour's handshake stands still.
+//! A proxy that joins an encrypted ring is asked by many clients while its neighbour's handshake stands still.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader, Read, Write};
@@ -6,8 +6,8 @@ use std::net::TcpStream;
 use std::sync::Arc;
 use std::thread;
 
+use homing::cluster::ring_tls::{Certificates, Opened, RingTransport};
 use homing::core::Wall;
-use homing::director::director_tls::{Certificates, Opened, RingTransport};
 use homing::settings::RingTls;
 
 use super::neighbour::{PORT, Ring, connect_from};
@@ -96,7 +96,7 @@ fn answer(mut stream: TcpStream, first: &str) {
 }
 
 #[test]
-fn a_joining_director_asks_inside_tls_for_thousands_of_users() {
+fn a_joining_proxy_asks_inside_tls_for_thousands_of_users() {
     let (authority, ring) = (Authority::new(), Ring::new(40));
     let given = authority.give(ring.homing);
     let site = site(ring.homing, &[ring.other], &given, &authority.pem());
@@ -106,7 +106,7 @@ fn a_joining_director_asks_inside_tls_for_thousands_of_users() {
     let files = RingTls { cert, key, ca };
     let loaded = Certificates::load(&files, Some(&ring.other.into()), Wall(seconds())).unwrap();
 
-    // Whom it dials is there, or it would serve alone after 20 s. No director has both: this one has no TLS.
+    // Whom it dials is there, or it would serve alone after 20 s. No proxy has both: this one has no TLS.
     let right = ring.dialled();
     let me = format!(
         "VERSION\tdirector\t1\t9\nME\t{}\t{PORT}\t{}\nDONE\n",

@@ -1,4 +1,4 @@
-//! A director that floods, garbles, does not read or does not answer is cut off with the reason in the log, and
+//! A proxy that floods, garbles, does not read or does not answer is cut off with the reason in the log, and
 //! the two Homings beside it go on as a ring of their own.
 
 use std::io::Write;
@@ -12,7 +12,7 @@ use super::ring_line;
 use homing_kit::standalone::peer::host;
 use homing_kit::standalone::{EchoAuth, Homing, Peer, Site, clock, wait_until};
 
-/// Three times as many as a director may say at once.
+/// Three times as many as a proxy may say at once.
 const ORDERS: u32 = 300_000;
 /// That they may take at least: ten thousand a second may go on, and some are in the kernel's buffers.
 const ALLOWED: Duration = Duration::from_secs(8);

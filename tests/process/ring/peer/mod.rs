@@ -1,4 +1,4 @@
-//! A running Homing in a ring of two, whose other director is played by the test.
+//! A running Homing in a ring of two, whose other proxy is played by the test.
 
 mod asking;
 mod bad;

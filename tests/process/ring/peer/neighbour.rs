@@ -1,4 +1,4 @@
-//! The other director of a ring of two, played by hand: it answers PING, and brings SYNC back.
+//! The other proxy of a ring of two, played by hand: it answers PING, and brings SYNC back.
 
 use std::collections::BTreeMap;
 use std::io::{ErrorKind, Read, Write};
@@ -46,7 +46,7 @@ impl Ring {
         }
     }
 
-    /// Homing's next connection to the other director.
+    /// Homing's next connection to the other proxy.
     pub fn dialled(&self) -> TcpStream {
         let (stream, from) = wait_for("to be dialled", || self.listener.accept().ok());
         assert_eq!(
@@ -109,7 +109,7 @@ impl Line {
     }
 }
 
-/// The director with both its connections.
+/// The proxy with both its connections.
 pub struct Neighbour {
     /// Homing dialled it.
     from_homing: Line,
@@ -235,7 +235,7 @@ impl Neighbour {
         self.to_homing.write(&format!("{line}\n"));
     }
 
-    /// Both its connections, to do what no director does.
+    /// Both its connections, to do what no proxy does.
     pub fn streams(&self) -> [TcpStream; 2] {
         [&self.from_homing, &self.to_homing].map(|line| line.stream.try_clone().unwrap())
     }

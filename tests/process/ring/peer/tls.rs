@@ -1,4 +1,4 @@
-//! Homing directors that speak TLS with each other: real processes, and what they tell a neighbour
+//! Homing proxies that speak TLS with each other: real processes, and what they tell a neighbour
 //! that has none.
 
 use std::io::{Read, Write};
@@ -12,7 +12,7 @@ use homing_kit::standalone::homing::run;
 use homing_kit::standalone::peer::host;
 use homing_kit::standalone::{EchoAuth, Homing, Peer, SOON, Site, clock, wait_until};
 
-/// A director at `own`, in a ring with `others`, with this certificate and key.
+/// A proxy at `own`, in a ring with `others`, with this certificate and key.
 pub fn site(own: IpAddr, others: &[IpAddr], given: &(String, String), ca: &str) -> Site {
     let all = [&[own], others].concat();
     let all: Vec<String> = all.iter().map(|ip| format!("{ip}:{PORT}")).collect();
@@ -55,7 +55,7 @@ fn is_one(homings: &[Homing], name: &str) {
 }
 
 #[test]
-fn three_directors_are_one_ring_and_a_renewed_certificate_is_taken() {
+fn three_proxies_are_one_ring_and_a_renewed_certificate_is_taken() {
     let authority = Authority::new();
     let ips = [1, 2, 3].map(|last| at(20, last));
     let mut homings: Vec<Homing> = Vec::new();
@@ -159,7 +159,7 @@ fn who_demands_tls_says_nothing_plain_but_its_name() {
 
     let plain = format!("VERSION\tdirector\t1\t9\n{me}");
 
-    // Dialling a director that has TLS, and then something else.
+    // Dialling a proxy that has TLS, and then something else.
     let mut stream = ring.dialled();
     quiet(&mut stream);
     stream
@@ -190,7 +190,7 @@ fn who_demands_tls_says_nothing_plain_but_its_name() {
 }
 
 #[test]
-fn who_does_not_demand_tls_takes_plain_directors_too() {
+fn who_does_not_demand_tls_takes_plain_proxies_too() {
     let authority = Authority::new();
     let ring = Ring::new(22);
     let given = authority.give(ring.homing);

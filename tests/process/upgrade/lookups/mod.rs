@@ -1,4 +1,4 @@
-//! A running Homing whose program is started again and takes over (docs/protocol/takeover.md): under load, with
+//! A running Homing whose program is started again and takes over (docs/protocol/upgrade.md): under load, with
 //! everything half done that can be, in a ring, and by processes that are none or die in the midst of it.
 //!
 //! | module | what it does |

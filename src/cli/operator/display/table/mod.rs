@@ -1,11 +1,11 @@
 //! Tables: titles, then rows, columns two blanks apart.
 //!
-//! Programs read the columns and titles of the first release, whole and in the director's order, so that `awk` and
+//! Programs read the columns and titles of the first release, whole and in the proxy's order, so that `awk` and
 //! `grep` go on working. People read a table that fits their terminal, problems first.
 
 use unicode_width::UnicodeWidthStr;
 
-use homing_net::known_names::with_names;
+use homing_os::known_names::with_names;
 use homing_wire::escape::escape_controls;
 
 /// Blanks between columns.

@@ -11,7 +11,7 @@ fn table() -> Table {
 }
 
 #[test]
-fn programs_get_the_columns_and_titles_of_the_first_release_in_the_directors_order() {
+fn programs_get_the_columns_and_titles_of_the_first_release_in_the_proxies_order() {
     let released = "address        vhosts  tag\n\
                     10.0.0.1            5  -\n\
                     2001:db8::1:2    1200  t1\n";

@@ -40,8 +40,8 @@ impl<'a> BackendChecks<'a> {
         let of_tag = |tag: &String| {
             let hosts = hosts
                 .iter()
-                .filter(|host| host.tag == tag.as_bytes() && is_in_service(host));
-            Vec::from_iter(hosts.map(|host| host.ip))
+                .filter(|backend| backend.tag == tag.as_bytes() && is_in_service(backend));
+            Vec::from_iter(hosts.map(|backend| backend.id))
         };
         let mut checks = BackendChecks {
             args,

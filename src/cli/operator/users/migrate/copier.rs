@@ -8,7 +8,7 @@ use crate::operator::connection::client::Client;
 use crate::operator::failure::Failure;
 use homing_api::requests::{ApiError, TypedRequest};
 use homing_core::Mono;
-use homing_net::clock;
+use homing_os::clock;
 use homing_wire::copy::{CopyStarted, CopyState, CopyStatus, ShowCopy, StartCopy};
 
 /// Between two questions about a check or a listing.

@@ -7,7 +7,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use nix::sys::signal::{SigSet, Signal, killpg};
 use nix::unistd::{Pid, setsid};
 
-use homing_net::known_names;
+use homing_os::known_names;
 use homing_wire::admin::Host;
 use homing_wire::identity::BackendId;
 
@@ -35,17 +35,17 @@ pub(super) struct CopyCommand(Child);
 
 impl CopyCommand {
     /// The command waits for [`CopyCommand::release`]. Names reach it only through its environment.
-    /// `hosts` has the present addresses of named backends.
+    /// `backends` has the present addresses of named backends.
     pub(super) fn prepare(
         text: &str,
         user: &str,
         new_tag: &str,
         route: &Route,
-        hosts: &[Host],
+        backends: &[Host],
     ) -> io::Result<CopyCommand> {
         let [old, new] = [route.old_backend, route.new_backend].map(|backend| {
-            let listed = hosts.iter().find(|host| host.ip == backend);
-            known_names::for_script(backend, listed.and_then(|host| host.locator))
+            let listed = backends.iter().find(|row| row.id == backend);
+            known_names::for_script(backend, listed.and_then(|row| row.locator))
         });
         let mut command = Command::new("sh");
         command

@@ -1,6 +1,6 @@
 //! One user's migration, step by step (docs/migrate/dovecot-2.4.md).
 //!
-//! Each step is decided by a report of all directors that was asked for after the step before. A job may be killed at
+//! Each step is decided by a report of all proxies that was asked for after the step before. A job may be killed at
 //! any point: the user then stays suspended, and the [`Note`] tells the next run what to do.
 
 use super::MigrateArgs;
@@ -17,7 +17,7 @@ use homing_api::homes::{HomesReport, Obstacle, Placement};
 use homing_api::requests::ApiError;
 use homing_core::Mono;
 use homing_mail::user_map::REQUIRE_RECORDS;
-use homing_net::clock;
+use homing_os::clock;
 use homing_wire::copy::{CopyStatus, CopyStep, StartCopy};
 
 const BY_HAND: &str = "check the copy and the map, then run `homing user resume`";
@@ -78,7 +78,7 @@ enum Stage {
     NotCopied(Ending),
     /// The copy is in doubt for this reason, which the note must say before the job ends.
     Doubtful(String),
-    /// The job ends so when all directors have resumed the user.
+    /// The job ends so when all proxies have resumed the user.
     Resuming(Ending),
 }
 
@@ -92,7 +92,7 @@ pub(super) enum Step {
 }
 
 pub(super) struct Job {
-    /// As it was typed, and after the first report as the directors name it.
+    /// As it was typed, and after the first report as the proxies name it.
     pub(super) user: String,
     pub(super) tag: String,
     /// When it was last asked about.
@@ -383,7 +383,7 @@ impl Job {
         self.note.as_ref().map(Note::to_string).unwrap_or_default()
     }
 
-    /// Whether any director has it.
+    /// Whether any proxy has it.
     fn has_own_suspension(&self, report: &HomesReport, index: usize) -> bool {
         let own = Some(self.own_reason());
         report.user(index).any(|it| it.1.suspension == own)
@@ -479,9 +479,9 @@ impl Job {
     }
 
     fn route(&mut self, tag: &str, placement: Placement<'_>) -> Result<Route, Step> {
-        let mut backend = |ip: Option<_>, of: Option<&str>| {
+        let mut backend = |id: Option<_>, of: Option<&str>| {
             let tag = of.map_or_else(|| self.tag.clone(), str::to_owned);
-            ip.ok_or_else(|| self.give_up(&format!("tag {tag} has no backend in service")))
+            id.ok_or_else(|| self.give_up(&format!("tag {tag} has no backend in service")))
         };
         Ok(Route {
             old_tag: tag.to_owned(),
@@ -515,11 +515,11 @@ impl Job {
         route: &Route,
         shared: &mut Shared<'_>,
     ) -> Result<CopyCommand, Step> {
-        let hosts = match route.old_backend.is_named() || route.new_backend.is_named() {
+        let backends = match route.old_backend.is_named() || route.new_backend.is_named() {
             true => shared.link.hosts()?,
             false => Vec::new(),
         };
-        CopyCommand::prepare(text, &self.user, &self.tag, route, &hosts)
+        CopyCommand::prepare(text, &self.user, &self.tag, route, &backends)
             .map_err(|error| self.give_up(&format!("sh cannot be started: {error}")))
     }
 
@@ -556,7 +556,7 @@ impl Job {
     ) -> Result<Step, Step> {
         let own = self.own_reason();
         let has_own = self.has_own_suspension(report, index);
-        // The director was killed before it had passed the suspension on, or another run was faster.
+        // The proxy was killed before it had passed the suspension on, or another run was faster.
         if !has_own && report.unanswered.is_empty() {
             return Ok(self.enter(Stage::Prepared));
         }
@@ -770,7 +770,7 @@ impl Job {
             return Ok(Step::Over(ending));
         };
         let has_own = self.has_own_suspension(report, index);
-        // Again after a restart of the director. It refuses if the suspension is lifted already, or is another one.
+        // Again after a restart of the proxy. It refuses if the suspension is lifted already, or is another one.
         if has_own && shared.link.change(&self.user, (own, None)).is_ok() {
             self.resumed = Some(clock::mono());
             return Ok(Step::Advanced);

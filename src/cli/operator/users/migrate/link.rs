@@ -1,4 +1,4 @@
-//! The connection to the director, which may restart during a run.
+//! The connection to the proxy, which may restart during a run.
 
 use crate::operator::connect;
 use crate::operator::connection::client::Client;
@@ -50,7 +50,7 @@ impl<'a> ReconnectingClient<'a> {
         Ok(reply)
     }
 
-    /// Asks all directors. Each reads its map file again if that has changed.
+    /// Asks all proxies. Each reads its map file again if that has changed.
     pub(super) fn report(
         &mut self,
         users: Vec<String>,

@@ -13,7 +13,7 @@
 //! | `note` | what a suspension says about its migration |
 //! | `copier` | who copies the mail: the proxy, or the operator's command |
 //! | `copy_command` | the operator's command |
-//! | `link` | the connection to the director |
+//! | `link` | the connection to the proxy |
 //! | `progress`, `report` | what is printed, and what is written to a file |
 
 mod backend_checks;
@@ -45,7 +45,7 @@ use crate::operator::{Done, connect};
 use backend_checks::BackendChecks;
 use homing_core::Mono;
 use homing_mail::user_map::KnownTags;
-use homing_net::clock;
+use homing_os::clock;
 use homing_wire::copy::DifferenceKind;
 use link::ReconnectingClient;
 use note::{Note, Owner};
@@ -160,9 +160,9 @@ pub(crate) fn run(args: &MigrateArgs) -> Done {
     }
     let mut client = connect(&args.common)?;
     let ring = preflight::check_ring(&mut client)?;
-    let hosts = client.hosts()?;
-    let known = hosts.iter().map(|host| &host.tag[..]).collect();
-    let mut selection = Selection::of(args, &hosts, &known)?;
+    let backends = client.hosts()?;
+    let known = backends.iter().map(|backend| &backend.tag[..]).collect();
+    let mut selection = Selection::of(args, &backends, &known)?;
     let users = match &mut selection {
         Some(selection) => selection.new_users(&mut client)?,
         None => wanted(args, &known)?,
@@ -170,7 +170,7 @@ pub(crate) fn run(args: &MigrateArgs) -> Done {
     let plan = preflight::Plan::of(&mut client, users)?;
     if args.dry_run {
         plan.tell_renamed();
-        let checks = BackendChecks::run(&plan, &mut client, &hosts, args);
+        let checks = BackendChecks::run(&plan, &mut client, &backends, args);
         return dry_run::show(&plan, &checks, &mut client, args);
     }
     let uses_records = preflight::check_records(&mut client, &ring, args)?;
@@ -181,7 +181,7 @@ pub(crate) fn run(args: &MigrateArgs) -> Done {
             format!("nobody was migrated: {}", failure.text),
         )
     };
-    let checks = BackendChecks::run(&plan, &mut client, &hosts, args).map_err(nobody)?;
+    let checks = BackendChecks::run(&plan, &mut client, &backends, args).map_err(nobody)?;
     checks.confirm()?;
     checks.trial(&plan, &mut client).map_err(nobody)?;
     let report = Report::open(args, selection.is_some())?;

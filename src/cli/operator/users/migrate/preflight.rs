@@ -20,7 +20,7 @@ use homing_wire::words::counted;
 /// Most changed names that are shown.
 const NAMED: usize = 20;
 
-/// Returns what the directors have said.
+/// Returns what the proxies have said.
 pub(super) fn check_ring(client: &mut Client) -> Result<HomesReport, Failure> {
     suspensions::list(client, Some(""))?;
     let question = RingHomes {

@@ -12,7 +12,7 @@ use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{self, safe};
 use crate::operator::failure::{Code, Failure, Outcome};
 use homing_core::Mono;
-use homing_net::clock;
+use homing_os::clock;
 use homing_wire::copy::{CopyStatus, DifferenceKind};
 use homing_wire::escape::escape_controls;
 use homing_wire::words::{counted, first_few, rough_duration};
@@ -300,7 +300,7 @@ impl<'a> Progress<'a> {
         }
         if count(Verdict::Suspended) > 0 {
             eprintln!("homing: users are left suspended: `homing user suspend` lists them");
-            outcome.failed(Code::Astray);
+            outcome.failed(Code::Misplaced);
         }
         Ok(outcome)
     }

@@ -13,7 +13,7 @@ use crate::operator::users::{NAME_BYTES, question_bytes};
 use homing_api::homes::HomesReport;
 use homing_api::requests::ApiError;
 use homing_core::Mono;
-use homing_net::clock;
+use homing_os::clock;
 
 /// The pause between two turns, in nanoseconds. A turn asks one question, and the whole ring carries 50 a second.
 const TURN: u64 = Mono::SECOND / 40;
@@ -28,7 +28,7 @@ pub(super) struct Run<'a, 'p> {
     progress: &'p mut Progress<'a>,
     waiting: VecDeque<Job>,
     jobs: Vec<Job>,
-    /// Less than [`NAME_BYTES`] where the director makes names longer, as by a default domain.
+    /// Less than [`NAME_BYTES`] where the proxy makes names longer, as by a default domain.
     name_bytes: usize,
     failures_in_a_row: u32,
     /// No further command begins.

@@ -35,15 +35,15 @@ pub(super) struct Selection {
 }
 
 /// Whether a backend has users, or would get some.
-pub(super) fn is_in_service(host: &Host) -> bool {
-    !host.down && PairRole::serves(host.role)
+pub(super) fn is_in_service(backend: &Host) -> bool {
+    !backend.down && PairRole::serves(backend.role)
 }
 
 impl Selection {
     /// `None`: the users are named.
     pub(super) fn of(
         args: &MigrateArgs,
-        hosts: &[Host],
+        backends: &[Host],
         known: &KnownTags,
     ) -> Result<Option<Selection>, Failure> {
         let (Some(to), true) = (&args.to, args.domain.is_some() || args.all_of.is_some()) else {
@@ -59,20 +59,20 @@ impl Selection {
             return Err(Failure::usage("--all-of and --to name the same tag"));
         }
         let mut sources = BTreeMap::new();
-        for tag in BTreeSet::from_iter(hosts.iter().map(|host| lossy(&host.tag))) {
+        for tag in BTreeSet::from_iter(backends.iter().map(|backend| lossy(&backend.tag))) {
             if tag == to || only.as_ref().is_some_and(|only| *only != tag) {
                 continue;
             }
-            let Some(host) = hosts
+            let Some(backend) = backends
                 .iter()
-                .find(|host| host.tag == tag.as_bytes() && is_in_service(host))
+                .find(|backend| backend.tag == tag.as_bytes() && is_in_service(backend))
             else {
                 let text = format!(
                     "tag {tag} has no backend in service to list its users: name a tag with --all-of"
                 );
                 return Err(Failure::temporary(safe(&text)));
             };
-            sources.insert(tag, host.ip);
+            sources.insert(tag, backend.id);
         }
         let key = |domain: &String| {
             let name = format!("@{}", domain.trim().trim_start_matches('@'));
@@ -80,9 +80,9 @@ impl Selection {
         };
         Ok(Some(Selection {
             domain: args.domain.as_ref().map(key),
-            target: (hosts.iter())
-                .find(|host| host.tag == to.as_bytes() && is_in_service(host))
-                .map(|host| host.ip),
+            target: (backends.iter())
+                .find(|backend| backend.tag == to.as_bytes() && is_in_service(backend))
+                .map(|backend| backend.id),
             is_by_imap: args.imapc,
             to,
             sources,

@@ -26,7 +26,7 @@ fn the_walk_is_dialled_in_its_order_until_somebody_answers() {
 #[test]
 fn the_removed_and_those_that_failed_are_passed_over() {
     let mut s = Scripted::started(&five(33));
-    s.order(Order::RemoveDirector(d(35))).unwrap();
+    s.order(TierCommand::RemoveProxy(d(35))).unwrap();
     s.refused(34);
     let right = s.reached(31);
     s.say(right, "GARBAGE");
@@ -234,7 +234,7 @@ fn a_connect_clears_the_failure_of_whom_it_names() {
 }
 
 #[test]
-fn a_director_line_clears_the_failure_only_after_the_handshake() {
+fn a_proxy_line_clears_the_failure_only_after_the_handshake() {
     let (mut s, left, _) = without_33();
     let young = s.met(31);
     s.say(young, &naming("DIRECTOR", 33));
@@ -324,7 +324,7 @@ fn who_is_alone_tries_the_preferred_right_every_30_seconds() {
 #[test]
 fn a_later_loss_is_accepted_at_once_and_the_left_presumed_dead() {
     let mut s = Scripted::started(&Setup {
-        directors: vec![32, 33],
+        proxies: vec![32, 33],
         ..Setup::default()
     });
     let right = s.answered(33);
@@ -360,7 +360,7 @@ fn a_better_right_is_dialled_soon_and_then_every_30_seconds_until_it_is_there() 
 }
 
 #[test]
-fn a_director_is_dialled_once_a_second_at_most() {
+fn a_proxy_is_dialled_once_a_second_at_most() {
     let (mut s, _, right) = between();
     s.pass(1);
     s.say(right, "QUIT\tShutting down");

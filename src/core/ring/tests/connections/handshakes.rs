@@ -26,9 +26,9 @@ fn only_addresses_of_the_list_are_accepted() {
 }
 
 #[test]
-fn the_address_of_a_removed_director_is_refused() {
+fn the_address_of_a_removed_proxy_is_refused() {
     let (mut s, ..) = between();
-    s.order(Order::RemoveDirector(d(31))).unwrap();
+    s.order(TierCommand::RemoveProxy(d(31))).unwrap();
     let conn = s.accept(31);
     assert!(s.is_closed(conn) && s.all(conn).is_empty());
 }
@@ -140,7 +140,7 @@ fn done_right_after_me_is_a_handshake() {
 }
 
 #[test]
-fn done_is_answered_and_the_others_hear_of_the_director() {
+fn done_is_answered_and_the_others_hear_of_the_proxy() {
     let (mut s, left, right) = between();
     s.lost(left);
     s.forget();
@@ -215,17 +215,17 @@ fn a_version_is_checked() {
 
 #[test]
 fn a_version_before_tags_is_refused_where_there_are_tags() {
-    for (vhosts, refused) in [(100, true), (0, false)] {
+    for (weight, refused) in [(100, true), (0, false)] {
         let (mut s, ..) = between();
-        let order = Order::SetBackend {
-            ip: backend(9),
+        let command = TierCommand::SetBackend {
+            backend: backend(9),
             tag: Some(b"east".to_vec()),
-            vhosts: Some(vhosts),
+            weight: Some(weight),
         };
-        s.order(order).unwrap();
+        s.order(command).unwrap();
         let conn = s.accept(31);
         s.say(conn, "VERSION\tdirector\t1\t6");
-        assert_eq!(s.is_closed(conn), refused, "{vhosts} vhosts");
+        assert_eq!(s.is_closed(conn), refused, "{weight} vhosts");
         assert!(!s.avoids(31));
     }
 }

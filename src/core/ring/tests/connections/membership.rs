@@ -1,4 +1,4 @@
-//! Directors that are added and removed.
+//! Proxies that are added and removed.
 
 use super::*;
 
@@ -93,7 +93,7 @@ fn an_me_takes_the_mark_away_where_another_has_the_same_address() {
 }
 
 #[test]
-fn a_removed_director_is_forgotten_after_30_seconds_at_the_latest() {
+fn a_removed_proxy_is_forgotten_after_30_seconds_at_the_latest() {
     let (mut s, left, _) = whole(&five(33));
     s.say(left, &naming("DIRECTOR-REMOVE", 35));
     s.pass_ms(29_999);
@@ -105,7 +105,7 @@ fn a_removed_director_is_forgotten_after_30_seconds_at_the_latest() {
 #[test]
 fn an_operator_who_removes_us_changes_nothing_here() {
     let (mut s, left, right) = between();
-    s.order(Order::RemoveDirector(d(32))).unwrap();
+    s.order(TierCommand::RemoveProxy(d(32))).unwrap();
     let line = naming("DIRECTOR-REMOVE", 32);
     assert_eq!(
         (s.sent(left), s.sent(right)),
@@ -115,9 +115,9 @@ fn an_operator_who_removes_us_changes_nothing_here() {
 }
 
 #[test]
-fn an_operator_who_adds_a_director_begins_no_round() {
+fn an_operator_who_adds_a_proxy_begins_no_round() {
     let (mut s, left, right) = between();
-    s.order(Order::AddDirector(d(40))).unwrap();
+    s.order(TierCommand::AddProxy(d(40))).unwrap();
     let line = naming("DIRECTOR", 40);
     assert_eq!(
         (s.read(left), s.read(right)),
@@ -127,7 +127,7 @@ fn an_operator_who_adds_a_director_begins_no_round() {
 }
 
 #[test]
-fn a_director_line_goes_on_unless_it_should_be_our_right() {
+fn a_proxy_line_goes_on_unless_it_should_be_our_right() {
     let (mut s, left, right) = whole(&five(33));
     s.say(left, &naming("DIRECTOR", 33));
     assert_eq!(s.sent(right), Vec::<String>::new(), "ourselves");
@@ -142,7 +142,7 @@ fn a_director_line_goes_on_unless_it_should_be_our_right() {
 }
 
 #[test]
-fn a_director_line_begins_the_count_of_its_director_anew() {
+fn a_proxy_line_begins_the_count_of_its_proxy_anew() {
     let (mut s, left, _) = between();
     s.say(left, &from("USER-KICK", 33, 500, "a"));
     s.say(left, &from("USER-KICK", 33, 3, "b"));

@@ -16,7 +16,7 @@ mod timers;
 fn five(us: u8) -> Setup {
     Setup {
         us,
-        directors: vec![31, 32, 33, 34, 35],
+        proxies: vec![31, 32, 33, 34, 35],
         ..Setup::default()
     }
 }

@@ -288,9 +288,9 @@ fn a_connect_that_leads_to_nothing_better_ends_its_connection_after_a_second() {
 }
 
 #[test]
-fn a_connect_to_a_removed_director_is_not_followed() {
+fn a_connect_to_a_removed_proxy_is_not_followed() {
     let (mut s, _, right) = with(32, 35);
-    s.order(Order::RemoveDirector(d(34))).unwrap();
+    s.order(TierCommand::RemoveProxy(d(34))).unwrap();
     s.say(right, &naming("CONNECT", 34));
     assert!(s.dials.is_empty());
     s.pass(1);
@@ -332,7 +332,7 @@ fn a_connect_from_the_right_closes_it_after_what_came_with_it() {
 }
 
 #[test]
-fn a_connect_may_name_a_director_that_is_new() {
+fn a_connect_may_name_a_proxy_that_is_new() {
     let (mut s, left, _) = with(32, 35);
     s.pass(1);
     s.say(left, "CONNECT\t127.77.0.33\t17791");

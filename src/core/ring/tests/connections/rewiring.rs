@@ -1,4 +1,4 @@
-//! How Homing directors change neighbours: CONNECT, JOINED and RING-OPEN. The tested director is .33 of five.
+//! How Homing proxies change neighbours: CONNECT, JOINED and RING-OPEN. The tested proxy is .33 of five.
 
 use super::*;
 
@@ -37,9 +37,9 @@ fn the_right_stays_until_the_better_one_is_done() {
     assert!(s.is_closed(right) && !s.is_closed(better));
 }
 
-/// A joining director serves before its handshake ends, so a move must not complete without it.
+/// A joining proxy serves before its handshake ends, so a move must not complete without it.
 #[test]
-fn a_move_waits_for_the_director_that_joins() {
+fn a_move_waits_for_the_proxy_that_joins() {
     let (mut s, left, right) = without_the_best();
     s.say(right, &naming("CONNECT", 34));
     s.pass(2);
@@ -76,7 +76,7 @@ fn who_has_joined_is_told_on_once() {
 }
 
 #[test]
-fn the_list_of_a_director_that_joins_is_no_news() {
+fn the_list_of_a_proxy_that_joins_is_no_news() {
     let (mut s, _, right) = without_the_best();
     let conn = s.accept(31);
     introduce(&mut s, conn, 31);

@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// A SYNC of this director with our hosts hash.
+/// A SYNC of this proxy with our hosts hash.
 fn sync(s: &Scripted, n: u8, seq: u32, ahead: i64) -> String {
     let hash = s.ring.backends().hosts_hash();
     with_hash(s, (n, seq, ahead), hash)
@@ -20,7 +20,7 @@ fn syncs(s: &mut Scripted, conn: ConnId) -> Vec<String> {
 }
 
 #[test]
-fn another_directors_sync_goes_to_the_right_wherever_it_comes_from() {
+fn another_proxies_sync_goes_to_the_right_wherever_it_comes_from() {
     let (mut s, left, right) = between();
     let line = sync(&s, 31, 7, 0);
     s.say(left, &line);
@@ -129,7 +129,7 @@ fn four_copies_pass_until_the_number_or_the_clock_goes_on() {
 }
 
 #[test]
-fn a_sync_waits_for_a_right_the_newest_of_each_director() {
+fn a_sync_waits_for_a_right_the_newest_of_each_proxy() {
     let mut s = Scripted::started(&Setup::default());
     let left = s.joined(31);
     let right = s.reached(33);
@@ -200,7 +200,7 @@ fn other_hosts_are_waited_for_once_and_then_told_again() {
 }
 
 #[test]
-fn a_removed_directors_sync_counts_as_any() {
+fn a_removed_proxies_sync_counts_as_any() {
     let (mut s, left, right) = whole(&five(33));
     s.say(left, &naming("DIRECTOR-REMOVE", 35));
     s.forget();
@@ -211,7 +211,7 @@ fn a_removed_directors_sync_counts_as_any() {
 }
 
 #[test]
-fn an_unknown_directors_sync_goes_no_further() {
+fn an_unknown_proxies_sync_goes_no_further() {
     let (mut s, left, right) = between();
     s.say(left, &sync(&s, 99, 7, 0));
     assert_eq!(syncs(&mut s, right), Vec::<String>::new());
@@ -268,8 +268,8 @@ fn one_batch_of_lines_has_one_sync_behind_all_that_it_caused() {
 #[test]
 fn who_has_agreed_changes_a_host_again_although_our_round_is_under_way() {
     let (mut s, left, _) = between();
-    let weight = |s: &Scripted| s.ring.backends().find(backend(1)).unwrap().vhosts;
-    let host = |n, seq, vhosts| from("HOST", n, seq, &format!("10.0.0.1\t{vhosts}\t\tU0\t"));
+    let weight = |s: &Scripted| s.ring.backends().find(backend(1)).unwrap().weight;
+    let host = |n, seq, weight| from("HOST", n, seq, &format!("10.0.0.1\t{weight}\t\tU0\t"));
     s.say(left, &host(31, 1, 13));
     let agrees = sync(&s, 31, 7, 0);
     s.say(left, &agrees);

@@ -164,7 +164,7 @@ fn an_me_must_come_within_10_seconds_of_the_last_byte() {
     s.pass_ms(1);
     assert!(s.is_closed(conn));
 
-    // Anyone who is dialled may be a Homing director, which says it at once.
+    // Anyone who is dialled may be a Homing proxy, which says it at once.
     let mut s = Scripted::started(&Setup::default());
     let conn = s.reached(33);
     s.pass_ms(3_999);
@@ -327,7 +327,7 @@ fn who_leaves_says_so_to_all() {
     assert!(s.dials.is_empty());
 }
 
-/// A dialled director that says it is Homing, and is done; it answers no PING.
+/// A dialled proxy that says it is Homing, and is done; it answers no PING.
 fn homing_right(s: &mut Scripted, conn: ConnId) {
     let me = s.me(33);
     s.batch(conn, &["VERSION\tdirector\t1\t9\thoming=1", &me, "DONE"]);

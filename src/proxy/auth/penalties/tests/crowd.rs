@@ -1,9 +1,9 @@
 //! Thousands of users at one address, on a clock of the test.
 
-use homing_wire::carry_over::{PenaltyShard, sections, write};
+use homing_wire::upgrade_state::{PenaltyShard, sections, write};
 
 use super::*;
-use crate::upgrade::carry_over::InheritedProxy;
+use crate::upgrade::upgrade_state::InheritedProxy;
 
 const USERS: usize = 10_000;
 const PHONES: usize = 300;

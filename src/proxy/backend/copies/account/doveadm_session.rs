@@ -2,8 +2,8 @@
 
 use std::fmt::Display;
 
+use homing_dial::backend::UpstreamError;
 use homing_mail::doveadm::{CommandAnswer, DoveadmClient, DoveadmError, DoveadmReply};
-use homing_shared::backend::UpstreamError;
 
 use crate::backend::copies::CopyError;
 use crate::backend::copies::backends::{Caller, CopyBackend};

@@ -3,9 +3,9 @@
 use std::fmt::Display;
 use std::io::ErrorKind;
 
+use homing_dial::backend::UpstreamError;
 use homing_mail::mailbox_client::{ClientError, MailboxClient, Reply};
 use homing_mail::{Protocol, shown};
-use homing_shared::backend::UpstreamError;
 
 use super::Account;
 use crate::backend::copies::CopyError;

@@ -20,7 +20,7 @@ use std::{panic, thread};
 
 use homing_mail::inventory::doveadm::Detail;
 use homing_mail::inventory::{Correction, InventoryError, MailInventory, Properties, Sharer};
-use homing_net::wiping_allocator::wipe_freed_memory;
+use homing_os::wiping_allocator::wipe_freed_memory;
 use homing_wire::copy::{DifferenceKind, StartCopy};
 
 use super::CopyError;

@@ -4,7 +4,7 @@
 
 use homing_mail::Protocol;
 use homing_mail::inventory::imap;
-use homing_net::random;
+use homing_os::random;
 use homing_wire::copy::DifferenceKind;
 
 use super::Account;

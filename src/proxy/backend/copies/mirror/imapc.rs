@@ -3,8 +3,8 @@
 //! They travel in the doveadm command, and count only for it. So the password is in no configuration, argument list or
 //! log of the new backend. Only the plugin and the namespace for POP3 cannot be set so.
 
+use homing_dial::backend::TlsPlan;
 use homing_mail::{Protocol, Secret};
-use homing_shared::backend::TlsPlan;
 use homing_wire::copy::DifferenceKind;
 
 use super::namespaces::NamespaceOptions;

@@ -18,7 +18,7 @@ use homing_mail::Secret;
 use homing_mail::doveadm::CommandAnswer;
 use homing_mail::inventory::doveadm::{PERSONAL_FOLDERS, column};
 use homing_mail::inventory::{FolderId, INBOX};
-use homing_net::clock;
+use homing_os::clock;
 
 use super::account::{Account, DoveadmView, View};
 use super::{CopyError, home};

@@ -1,0 +1,237 @@
+//! The handler of each released command. The admin socket and HTTP both end here.
+//!
+//! A handler answers at once, or hands a ticket to the ring thread or to a job. `id` names the caller.
+
+use super::typed_replies::ReplyForm;
+use super::user_tags::{AwaitsTag, name_without_tag};
+use super::{AdminIo, SessionWatch};
+use homing_api::requests::ApiRequest;
+use homing_api::session::log_words;
+use homing_api::{Fault, Response, Whose, json_command, rows};
+use homing_cluster::messages::{health, ring};
+use homing_core::UserHash;
+use homing_core::log_limit::AUDIT;
+use homing_core::ring::{Request, Ticket, Whereabouts};
+use homing_os::{clock, known_names, resolver};
+use homing_settings::mail::serves_only_mail;
+use homing_wire::admin::{ATTACKS, Command, Fact, HOMES, MAIL_ONLY, Reply, Weight};
+use homing_wire::identity::BackendId;
+
+impl AdminIo {
+    /// Begins a command, after a lookup in `user_map` if it needs one. The log shows it as `words`.
+    pub(super) fn begin(&mut self, id: u32, command: Command, words: &str) {
+        let has_map = || self.setup.daemon.user_table.homes.map().is_some();
+        match name_without_tag(&command)
+            .filter(|_| has_map())
+            .map(Vec::from)
+        {
+            Some(name) => self.find_tag(id, &name, AwaitsTag::Command(command, words.to_owned())),
+            None => self.carry_out(id, command, words),
+        }
+    }
+
+    /// Carries out a command that needs nothing more of `user_map`.
+    pub(super) fn carry_out(&mut self, id: u32, command: Command, words: &str) {
+        if let Command::HostSet(Weight {
+            name: Some(name), ..
+        }) = &command
+        {
+            known_names::learn(name);
+            resolver::admit(name);
+        }
+        let response = match command {
+            Command::HostList => self.hosts(),
+            Command::HealthList => self.health(),
+            Command::HealthHold(backend) => {
+                self.tell_health(id, backend, health::Message::Hold, words)
+            }
+            Command::HealthRelease(backend) => {
+                self.tell_health(id, backend, health::Message::Release, words)
+            }
+            Command::MailTrust => Response::Trust(self.setup.daemon.mail.counts.trust_rows()),
+            Command::Failures(user) => {
+                let hash = user.map(|user| self.setup.context().hash(&user));
+                Response::Failures(rows::failures(&self.setup.failures_of(hash)))
+            }
+            Command::UserLookup {
+                user,
+                tag,
+                why: false,
+            } => self.look_up(self.setup.context().hash(&user), &tag, Vec::new()),
+            Command::Request(ref json) => match json_command::read(json) {
+                Ok(Some(carried)) => return self.begin_carried(id, carried),
+                Ok(None) => match ApiRequest::of_command(&command) {
+                    Ok(request) => {
+                        // Filters of the log know some requests by their released words.
+                        let words = log_words(&request.oldest_command().line());
+                        return self.begin_typed(id, request, &words, ReplyForm::Json);
+                    }
+                    Err(error) => Response::Api(Err(error)),
+                },
+                Err(error) => Response::Api(Err(error)),
+            },
+            Command::Ban { .. }
+            | Command::BanEnd(_)
+            | Command::BanList
+            | Command::Leave(_)
+            | Command::Join => {
+                let form = ReplyForm::ReleasedLine;
+                match ApiRequest::of_command(&command) {
+                    Ok(request) => return self.begin_typed(id, request, words, form),
+                    Err(error) => form.response(Err(error)),
+                }
+            }
+            Command::MailSessions { user, backend: row } => {
+                let user = user.as_deref().filter(|name| !name.is_empty());
+                return self.list_sessions(id, user, row);
+            }
+            Command::Sessions(whose) => {
+                if let Some(watch) = self.session_watch(id) {
+                    *watch = SessionWatch::default();
+                }
+                return self.count(id, Whose::of(whose, &self.setup.context()));
+            }
+            Command::SessionsLeft { misplaced } => return self.count_left(id, misplaced),
+            command => return self.delegate(id, command, words),
+        };
+        self.respond(id, response);
+    }
+
+    /// A command that came as JSON differs from its released line only in the form of the reply.
+    fn begin_carried(&mut self, id: u32, command: Command) {
+        if let Some(conn) = self.conns.get_mut(&id) {
+            conn.session.reply_in_json();
+        }
+        let words = log_words(&command.line());
+        self.begin(id, command, &words);
+    }
+
+    /// Hands a command to the thread that answers it.
+    fn delegate(&mut self, id: u32, command: Command, words: &str) {
+        let ticket = self.ticket(id);
+        let message = match command {
+            Command::HostListRemoved => return self.jobs.read_settings(ticket),
+            Command::UserList(backend) => return self.jobs.list_users(ticket, backend),
+            Command::Histograms(core) => {
+                let core = core.map(|number| number as usize);
+                return self.jobs.ask_cores(ticket, core);
+            }
+            Command::Logins => return self.jobs.ask_login_status(ticket),
+            Command::DirectorList { tls: false } => ring::Message::Report(ticket),
+            Command::DirectorList { tls: true } => ring::Message::ReportTls(ticket),
+            Command::DrainList => ring::Message::Drains(ticket),
+            Command::UserLookup { user, tag, .. } => {
+                ring::Message::Why(ticket, self.setup.context().hash(&user), tag.to_vec())
+            }
+            command => {
+                let Some(request) = self.setup.context().ring_request(&command) else {
+                    return self.refuse(ticket, Fault::NoUser);
+                };
+                if request != Request::Confirmations {
+                    self.log_change(id, words);
+                }
+                ring::Message::Request(ticket, request)
+            }
+        };
+        self.setup.daemon.ring.send(message);
+    }
+
+    /// Rejects a command. Its connection is closed once the earlier replies are sent.
+    fn refuse(&mut self, ticket: Ticket, fault: Fault) {
+        let Some(id) = self.redeem(ticket) else {
+            return;
+        };
+        match self.conns.get_mut(&id) {
+            Some(conn) => conn.session.refuse(fault),
+            None => self.close(id),
+        }
+    }
+
+    /// Who has sent the command that is under way.
+    pub(super) fn operator(&self, id: u32) -> &str {
+        let peer = self.conns.get(&id).map(|conn| &conn.peer);
+        peer.or(self.calls.get(&id).map(|call| &call.operator))
+            .map_or("", String::as_str)
+    }
+
+    /// Logs a change with its operator. There is no rate limit: an audit may look for any one of them.
+    pub(super) fn log_change(&self, id: u32, words: &str) {
+        let text = format!("{}: {words}", self.operator(id));
+        tracing::info!(target: AUDIT, "admin client {text}");
+        self.setup.daemon.ring.send(ring::Message::Ordered(text));
+    }
+
+    fn hosts(&self) -> Response {
+        let user_table = &self.setup.daemon.user_table;
+        let snapshot = user_table.snapshot();
+        let users = user_table.users_per_backend(clock::wall(), &snapshot);
+        Response::Hosts(rows::hosts(&snapshot, &users))
+    }
+
+    fn health(&self) -> Response {
+        let daemon = &self.setup.daemon;
+        let checks = daemon.health.rows();
+        let logins = daemon.mail.counts.times();
+        let commands = daemon.ring_history.lock().orders();
+        Response::Health(rows::health(&checks, &logins, &commands))
+    }
+
+    /// Sends a message about a known backend to the health thread.
+    fn tell_health(
+        &self,
+        id: u32,
+        backend_id: BackendId,
+        message: fn(BackendId) -> health::Message,
+        words: &str,
+    ) -> Response {
+        self.log_change(id, words);
+        let snapshot = self.setup.daemon.user_table.snapshot();
+        let mut backends = snapshot.backends.iter().flatten();
+        if !backends.any(|backend| backend.id == backend_id) {
+            return Response::Status(Reply::NotFound);
+        }
+        self.setup.daemon.health.send(message(backend_id));
+        Response::OK
+    }
+
+    fn look_up(&self, hash: UserHash, tag: &[u8], facts: Vec<Fact>) -> Response {
+        let user_table = &self.setup.daemon.user_table;
+        let snapshot = user_table.snapshot();
+        let peek = |key| user_table.peek(key, clock::wall(), &snapshot);
+        let row = rows::lookup((hash, tag), &snapshot, &self.setup.initial, peek);
+        Response::Lookup(row, facts)
+    }
+
+    /// The response to a lookup, with what the ring knows of the user.
+    pub(super) fn explain(
+        &self,
+        hash: UserHash,
+        tag: &[u8],
+        known: Option<&Whereabouts>,
+    ) -> Response {
+        let failures = self.setup.failures_of(Some(hash));
+        let failed = failures.iter().map(|kept| kept.count).sum();
+        let mut facts = rows::facts(hash, known, failed);
+        if hash.0 == 0 {
+            facts.extend(self.proxy_facts());
+        }
+        self.look_up(hash, tag, facts)
+    }
+
+    /// Facts about this proxy. No user has the hash 0, so a lookup of that hash asks for them.
+    fn proxy_facts(&self) -> Vec<Fact> {
+        let daemon = &self.setup.daemon;
+        let user_table = &daemon.user_table;
+        let mut facts = Vec::new();
+        if serves_only_mail(&user_table.config().load()) {
+            facts.push((MAIL_ONLY.to_owned(), "yes".to_owned()));
+        }
+        if !user_table.homes.is_idle(&user_table.snapshot()) {
+            facts.push((HOMES.to_owned(), "yes".to_owned()));
+        }
+        if let Some(attacks @ 1..) = daemon.mail.count_attacks() {
+            facts.push((ATTACKS.to_owned(), attacks.to_string()));
+        }
+        facts
+    }
+}

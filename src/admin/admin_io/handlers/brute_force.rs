@@ -1,0 +1,86 @@
+//! The accounts under attack, the list of bans, and their changes.
+
+use std::time::Duration;
+
+use super::{Handlers, page};
+use homing_api::attacks::{AttackRow, Attacks, ListAttacks};
+use homing_api::documents::lossy;
+use homing_api::outcome::{Outcome, RingChange};
+use homing_api::requests::{AddBan, ApiError, Bans, Completed, EndBan, Handle, Handled, ListBans};
+use homing_core::{Wall, bans};
+use homing_os::clock;
+use homing_settings::BruteForce;
+use homing_wire::admin::{BanRow, Network};
+use homing_wire::upgrade_state::Attack;
+
+impl Handle<ListAttacks> for Handlers<'_> {
+    fn handle(&self, request: ListAttacks) -> Handled<Attacks> {
+        let daemon = &self.setup.daemon;
+        let is_slowed = daemon.user_table.config().load().brute_force == BruteForce::Slow;
+        let wall = clock::wall().0;
+        let now = Duration::from_nanos(clock::mono().0);
+        let wall_time = |mono: Duration| wall.saturating_sub(now.saturating_sub(mono).as_secs());
+        let attack_row = |attack: Attack| AttackRow {
+            user: lossy(&attack.account),
+            since: wall_time(attack.since),
+            guesses: attack.guesses,
+            last: wall_time(attack.last),
+            client: attack.client,
+            is_slowed,
+        };
+        let only = request.user.map(|user| self.setup.mailbox(&user));
+        let mut rows = Vec::from_iter(daemon.mail.attacks().into_iter().map(attack_row));
+        rows.retain(|row| only.as_ref().is_none_or(|user| *user == row.user));
+        rows.retain(|row| Some(&row.user) > request.cursor.as_ref());
+        rows.sort_by(|one, other| one.user.cmp(&other.user));
+        let (items, next) = page(rows.into_iter(), request.limit, |row| row.user.clone());
+        Ok(Outcome::Reply(Attacks { items, next }))
+    }
+}
+
+impl Handle<ListBans> for Handlers<'_> {
+    fn handle(&self, request: ListBans) -> Handled<Bans> {
+        let snapshot = self.setup.daemon.user_table.snapshot();
+        let now = clock::wall();
+        let all = bans::list(&snapshot.records, now).into_iter();
+        let rows = all.map(|(network, ban)| BanRow {
+            network: Network(network),
+            since: ban.since,
+            seconds_left: (ban.expires - now.0).max(1),
+            why: ban.why,
+            by: ban.by,
+        });
+        let rest = rows.filter(|ban| Some(ban.network) > request.cursor);
+        let (items, next) = page(rest, request.limit, |ban| ban.network);
+        Ok(Outcome::Reply(Bans { items, next }))
+    }
+}
+
+impl Handle<AddBan> for Handlers<'_> {
+    fn handle(&self, ban: AddBan) -> Handled<Completed> {
+        let network = ban.network.0;
+        if self.setup.daemon.mail.banned.is_trusted(network) {
+            return Err(ApiError::Refused(format!(
+                "{network} has addresses of haproxy_trusted_networks, login_trusted_networks or \
+                 mail_unlimited_networks, which are never banned"
+            )));
+        }
+        let records = &self.setup.daemon.user_table.snapshot().records;
+        let expires = Wall(clock::wall().0 + u64::from(ban.seconds));
+        let change = bans::change(records, network, expires, (&ban.why, self.operator));
+        Ok(Outcome::Change(RingChange::Record(change)))
+    }
+}
+
+impl Handle<EndBan> for Handlers<'_> {
+    fn handle(&self, ban: EndBan) -> Handled<Completed> {
+        let network = ban.network.0;
+        let records = &self.setup.daemon.user_table.snapshot().records;
+        if !bans::is_banned(records, network, clock::wall()) {
+            return Err(ApiError::NotFound(format!("{network} is not banned")));
+        }
+        // An expired ban replaces the present one.
+        let change = bans::change(records, network, Wall(0), ("", self.operator));
+        Ok(Outcome::Change(RingChange::Record(change)))
+    }
+}

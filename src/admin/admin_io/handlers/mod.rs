@@ -1,0 +1,63 @@
+//! The handler of each typed request. Handlers run on the admin thread, one at a time, and never wait.
+//!
+//! | module | requests |
+//! |---|---|
+//! | `brute_force` | accounts under attack, and bans |
+//! | `copies` | the steps of a migration at the backends |
+//! | `proxies` | the name of a proxy that is added |
+//! | `failback` | a tag goes to its standby, or returns to its primaries |
+//! | `fence_command` | an operator overrules the fence command |
+//! | `home_records` | the homes that Homing has changed |
+//! | `process` | this process leaves or joins its tier; reloads and upgrades; its sandbox |
+//! | `queries` | those that all proxies answer |
+//! | `suspensions` | suspended users |
+//! | `test_logins` | the connections of `homing check --login` |
+//! | `traces` | the dialogues of one user |
+//! | `user_map` | the user map in force, and a user's tag |
+
+mod brute_force;
+mod copies;
+mod failback;
+mod fence_command;
+mod home_records;
+mod process;
+mod proxies;
+mod queries;
+mod suspensions;
+mod test_logins;
+mod traces;
+mod user_map;
+
+use super::setup::Setup;
+use homing_api::requests::ApiError;
+
+/// What a handler can reach.
+pub(super) struct Handlers<'a> {
+    setup: &'a Setup,
+    /// Who has sent the request. Bans and suspensions keep the name.
+    operator: &'a str,
+}
+
+impl<'a> Handlers<'a> {
+    /// The handlers for one request of this operator.
+    pub(super) fn new(setup: &'a Setup, operator: &'a str) -> Handlers<'a> {
+        Handlers { setup, operator }
+    }
+}
+
+/// The first `limit` rows, and the cursor for the rest if there is any.
+fn page<Row, Cursor>(
+    mut rows: impl Iterator<Item = Row>,
+    limit: Option<usize>,
+    cursor: impl Fn(&Row) -> Cursor,
+) -> (Vec<Row>, Option<Cursor>) {
+    let items: Vec<Row> = rows.by_ref().take(limit.unwrap_or(usize::MAX)).collect();
+    let next = rows.next().and(items.last()).map(cursor);
+    (items, next)
+}
+
+/// Where a part of a list begins whose cursor is a number.
+fn position(cursor: Option<&str>) -> Result<usize, ApiError> {
+    let invalid = |_| ApiError::Invalid("the cursor is not that of this list".to_owned());
+    cursor.map_or(Ok(0), |text| text.parse().map_err(invalid))
+}

@@ -1,0 +1,95 @@
+//! Requests about this process: whether its mail listeners are open, reloads and upgrades, its sandbox, and the names that it knows.
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+
+use super::Handlers;
+use homing_api::names::{ListNames, Names};
+use homing_api::outcome::Outcome;
+use homing_api::process::{ProcessStatus, Reload, ShowProcess, Upgrade};
+use homing_api::requests::{ApiError, Completed, Handle, Handled, Join, Leave};
+use homing_api::sandbox::{Sandbox, SandboxLayer, ShowSandbox};
+use homing_cluster::messages::ring::Message;
+use homing_core::ring::Input;
+use homing_os::{known_names, sandbox};
+use homing_wire::admin::{Presence, Reply};
+
+impl Handle<Leave> for Handlers<'_> {
+    fn handle(&self, leave: Leave) -> Handled<Completed> {
+        self.change_listeners(Presence::Leave(leave.graceful))
+    }
+}
+
+impl Handle<Join> for Handlers<'_> {
+    fn handle(&self, _: Join) -> Handled<Completed> {
+        self.change_listeners(Presence::Join)
+    }
+}
+
+impl Handle<ListNames> for Handlers<'_> {
+    fn handle(&self, _: ListNames) -> Handled<Names> {
+        let names = known_names::all();
+        Ok(Outcome::Reply(Names { names }))
+    }
+}
+
+impl Handle<ShowSandbox> for Handlers<'_> {
+    fn handle(&self, _: ShowSandbox) -> Handled<Sandbox> {
+        let layers = sandbox::layers().map(|(layer, failure)| SandboxLayer {
+            layer: layer.name().to_owned(),
+            in_force: failure.is_none(),
+            why: failure.map(ToString::to_string),
+        });
+        let layers = layers.collect();
+        Ok(Outcome::Reply(Sandbox { layers }))
+    }
+}
+
+impl Handle<ShowProcess> for Handlers<'_> {
+    fn handle(&self, _: ShowProcess) -> Handled<ProcessStatus> {
+        Ok(Outcome::Reply(self.setup.daemon.process.status()))
+    }
+}
+
+impl Handle<Reload> for Handlers<'_> {
+    fn handle(&self, _: Reload) -> Handled<ProcessStatus> {
+        self.signal(Signal::SIGHUP)
+    }
+}
+
+impl Handle<Upgrade> for Handlers<'_> {
+    fn handle(&self, _: Upgrade) -> Handled<ProcessStatus> {
+        self.signal(Signal::SIGUSR2)
+    }
+}
+
+impl Handlers<'_> {
+    /// Takes the way that systemd and scripts take, so control has one. The reply is the status from before the signal.
+    fn signal(&self, signal: Signal) -> Handled<ProcessStatus> {
+        let before = self.setup.daemon.process.status();
+        match sandbox::run_unconfined(move || kill(Pid::this(), signal)) {
+            Ok(Ok(())) => Ok(Outcome::Reply(before)),
+            _ => Err(ApiError::TryAgain(format!(
+                "{signal} could not be sent: send it to process {}",
+                before.pid
+            ))),
+        }
+    }
+
+    fn change_listeners(&self, presence: Presence) -> Handled<Completed> {
+        let daemon = &self.setup.daemon;
+        let reply = daemon.mail.presence.change(presence);
+        if let Some(is_open) = daemon.mail.presence.is_open() {
+            daemon.ring.send(Message::Input(Input::HasLeft(!is_open)));
+        }
+        match reply {
+            Reply::Ok => Ok(Outcome::Reply(Completed::Done)),
+            Reply::NotFound => Err(ApiError::NotFound(
+                "this Homing has no mail listener".to_owned(),
+            )),
+            _ => Err(ApiError::TryAgain(
+                "not all listeners could be changed; see the log".to_owned(),
+            )),
+        }
+    }
+}

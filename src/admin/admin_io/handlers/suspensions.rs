@@ -1,0 +1,103 @@
+//! The list of suspensions, and their changes.
+
+use super::{Handlers, page};
+use homing_api::documents::lossy;
+use homing_api::homes::{ChangeSuspension, ListSuspensions, MAX_WHY, Suspension, Suspensions};
+use homing_api::outcome::{Outcome, RingChange};
+use homing_api::requests::{ApiError, Completed, Handle, Handled};
+use homing_core::records::{Record, RecordChange, RecordKind};
+use homing_core::snapshot::Snapshot;
+use homing_core::suspension::{reason_and_operator, record_text};
+
+impl Handle<ListSuspensions> for Handlers<'_> {
+    fn handle(&self, request: ListSuspensions) -> Handled<Suspensions> {
+        let snapshot = self.setup.daemon.user_table.snapshot();
+        let only = request.user.map(|user| self.setup.mailbox(&user));
+        let cursor = request.cursor;
+        let is_wanted = |mailbox: &[u8]| {
+            only.as_ref().is_none_or(|user| user.as_bytes() == mailbox)
+                && cursor.as_ref().is_none_or(|last| last.as_bytes() < mailbox)
+        };
+        let rows = snapshot
+            .records
+            .all(RecordKind::Suspension)
+            .filter(|(mailbox, _)| is_wanted(mailbox))
+            .map(|(mailbox, record)| suspension_row(mailbox, record));
+        let (items, next) = page(rows, request.limit, |row| row.user.clone());
+        Ok(Outcome::Reply(Suspensions { items, next }))
+    }
+}
+
+fn suspension_row(mailbox: &[u8], record: &Record) -> Suspension {
+    let (why, by) = reason_and_operator(record);
+    Suspension {
+        user: lossy(mailbox),
+        since: record.since.0,
+        why: why.to_owned(),
+        by: by.to_owned(),
+    }
+}
+
+impl Handle<ChangeSuspension> for Handlers<'_> {
+    fn handle(&self, change: ChangeSuspension) -> Handled<Completed> {
+        check_form(&change)?;
+        let snapshot = self.setup.daemon.user_table.snapshot();
+        let user = self.setup.mailbox(&change.user);
+        let record = snapshot
+            .records
+            .get(RecordKind::Suspension, user.as_bytes());
+        let present = record.map_or("", |record| reason_and_operator(record).0);
+        if change.expected.is_some_and(|expected| expected != present) {
+            let text = format!("somebody else has changed the suspension of {user}");
+            return Err(ApiError::Refused(text));
+        }
+        if change.why.is_some() {
+            self.check_support(&snapshot)?;
+        } else if record.is_none() {
+            return Err(ApiError::NotFound(format!("{user} is not suspended")));
+        }
+        Ok(Outcome::Change(RingChange::Record(RecordChange {
+            kind: RecordKind::Suspension,
+            key: user.into_bytes(),
+            text: change.why.map(|why| record_text(&why, self.operator)),
+        })))
+    }
+}
+
+/// Rejects a name that is not one mailbox.
+pub(super) fn check_name(user: &str) -> Result<(), ApiError> {
+    let invalid = |text: &str| Err(ApiError::Invalid(text.to_owned()));
+    if user.trim().is_empty() || user.contains(char::is_control) {
+        return invalid("the user's name is empty, or has a control character");
+    }
+    if user.starts_with(['@', '*']) {
+        return invalid("this is for one mailbox, not for a domain or a pattern");
+    }
+    Ok(())
+}
+
+/// Also rejects a reason that no record can hold.
+fn check_form(change: &ChangeSuspension) -> Result<(), ApiError> {
+    check_name(&change.user)?;
+    match &change.why {
+        Some(why) if !(1..=MAX_WHY).contains(&why.len()) => Err(ApiError::Invalid(format!(
+            "the reason must have 1 to {MAX_WHY} bytes"
+        ))),
+        _ => Ok(()),
+    }
+}
+
+impl Handlers<'_> {
+    /// Rejects a new suspension or home if the ring cannot enforce it, or this proxy cannot save it.
+    pub(super) fn check_support(&self, snapshot: &Snapshot) -> Result<(), ApiError> {
+        if let Some(unsupported) = snapshot.homes.unsupported {
+            return Err(ApiError::Refused(unsupported.to_string()));
+        }
+        let config = self.setup.daemon.user_table.config().load();
+        if config.state_path.is_none() {
+            let text = "this proxy has no state_path: set it, and restart Homing";
+            return Err(ApiError::Refused(text.to_owned()));
+        }
+        Ok(())
+    }
+}

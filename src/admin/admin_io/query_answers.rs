@@ -1,0 +1,129 @@
+//! This proxy's answers to queries that go to the whole ring, its own among them.
+
+use serde_json::json;
+
+use super::homes_query;
+use super::jobs::Jobs;
+use super::setup::Setup;
+use homing_api::command_text::operator_text;
+use homing_api::outcome::RingQuery;
+use homing_api::requests::{RingSessions, RingWhy};
+use homing_api::ring_report::{MAX_SESSIONS, RingReport};
+use homing_api::rows;
+use homing_api::tier::{ProxyTrace, SettingInForce, TierEvent, TraceQuery};
+use homing_cluster::messages::ring::Message;
+use homing_proxy::registry::ListPosition;
+use homing_proxy::trace::TraceCommand;
+use homing_wire::admin::{MailSessionRow, User};
+use homing_wire::identity::BackendId;
+use homing_wire::ring::{MemberId, Query};
+
+/// Deliveries to one user that an answer has.
+const MAX_DELIVERIES: usize = 20;
+
+/// Sends the answer of this proxy, `me`, to the ring thread. Anything but a [`RingQuery`] gets an empty answer.
+pub(super) fn answer(setup: &Setup, jobs: &Jobs, query: &Query, me: MemberId) {
+    let is_own = query.id.asker == me;
+    let answer = match serde_json::from_slice::<RingQuery>(&query.question) {
+        // Up to 1.0.1 a local query went round the ring too.
+        Ok(question) if question.is_local() && !is_own => return,
+        Ok(RingQuery::Sessions(request)) => json!(sessions_report(setup, &request, me)).to_string(),
+        Ok(RingQuery::Why(request)) => json!(failures_report(setup, &request, me)).to_string(),
+        Ok(RingQuery::Homes(request)) => return homes_query::answer(setup, query.id, request),
+        Ok(RingQuery::Tier(_)) => return jobs.report_to_ring(query.id),
+        Ok(RingQuery::Events(_)) => {
+            let (events, _) = setup.daemon.ring_history.lock().events(0);
+            json!(TierEvent::of_proxy(events)).to_string()
+        }
+        Ok(RingQuery::Settings(_)) => json!(settings(setup)).to_string(),
+        Ok(RingQuery::Trace(trace)) => {
+            json!(trace_lines(setup, trace, query.id.asker, is_own)).to_string()
+        }
+        Err(_) => String::new(),
+    };
+    setup
+        .daemon
+        .ring
+        .send(Message::AnswerQuery(query.id, answer.into_bytes()));
+}
+
+fn settings(setup: &Setup) -> Vec<SettingInForce> {
+    let in_force = homing_settings::in_force(&setup.daemon.user_table.config().current());
+    let row = |setting: homing_settings::InForce| SettingInForce {
+        name: setting.name,
+        value: setting.value,
+        is_default: setting.is_default,
+    };
+    in_force.into_iter().map(row).collect()
+}
+
+/// `is_own`: the lines do not leave this process by the ring.
+fn trace_lines(setup: &Setup, query: TraceQuery, asker: MemberId, is_own: bool) -> ProxyTrace {
+    let command = TraceCommand {
+        id: query.id,
+        user: query.order.user,
+        has_arguments: query.order.arguments,
+        is_local: query.order.local,
+        operator: operator_text(&query.operator, asker),
+    };
+    let mut batch = match setup.daemon.mail.read_trace(&command) {
+        Ok(batch) => batch,
+        Err(error) => return ProxyTrace::new(Vec::new(), 0, Some(error.to_string())),
+    };
+    let mut problem = None;
+    if command.has_arguments
+        && !is_own
+        && !setup.daemon.user_table.config().load().has_encrypted_ring()
+    {
+        batch
+            .lines
+            .iter_mut()
+            .for_each(|line| line.step.arguments = None);
+        problem =
+            Some("it sends no arguments, since it does not require TLS on the ring".to_owned());
+    }
+    ProxyTrace::new(batch.lines, batch.lost, problem)
+}
+
+fn sessions_report(setup: &Setup, request: &RingSessions, me: MemberId) -> RingReport {
+    let limit = request.limit.unwrap_or(MAX_SESSIONS).min(MAX_SESSIONS);
+    let user = request.user.as_deref().filter(|name| !name.is_empty());
+    let sessions = oldest_sessions(setup, user, request.backend, limit);
+    RingReport::of(me, sessions, limit, Vec::new(), Vec::new())
+}
+
+fn failures_report(setup: &Setup, request: &RingWhy, me: MemberId) -> RingReport {
+    let user = request.user.as_deref().filter(|name| !name.is_empty());
+    let hash = user.map(|name| setup.context().hash(&User::Name(name.into())));
+    let failures = rows::failures(&setup.failures_of(hash));
+    let sessions = match user {
+        Some(_) => oldest_sessions(setup, user, None, MAX_SESSIONS),
+        None => Vec::new(),
+    };
+    let deliveries = user.map(|name| {
+        setup
+            .daemon
+            .mail
+            .deliveries(Some(name.as_bytes()), MAX_DELIVERIES)
+    });
+    RingReport::of(
+        me,
+        sessions,
+        MAX_SESSIONS,
+        failures,
+        deliveries.unwrap_or_default(),
+    )
+}
+
+/// Up to `limit + 1` sessions of this proxy. The extra one shows that there are more.
+fn oldest_sessions(
+    setup: &Setup,
+    user: Option<&str>,
+    backend: Option<BackendId>,
+    limit: usize,
+) -> Vec<MailSessionRow> {
+    let user = user.map(str::as_bytes);
+    let index = &setup.daemon.mail.sessions;
+    let page = index.page(user, backend, &ListPosition::default(), limit + 1);
+    page.iter().map(|session| session.row()).collect()
+}

@@ -1,0 +1,197 @@
+//! Operators keep their connections through an upgrade (docs/protocol/upgrade.md).
+//!
+//! A command that the ring carries over keeps its ticket, and the new process answers it. Any other command that is not
+//! answered has changed nothing yet, so the new process reads its line again. The client notices only a pause.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::os::fd::OwnedFd;
+use std::time::Duration;
+
+use crossbeam::channel::{Sender, bounded};
+use socket2::SockRef;
+
+use super::client::AdminConnection;
+use super::{AdminIo, SessionWatch};
+use homing_api::{InterruptedSession, Response, Session};
+use homing_cluster::pause::Paused;
+use homing_core::ring::{Answer, CommandError, Ticket};
+use homing_wire::upgrade_state::OperatorConnection;
+
+/// How long the admin thread may take to give its connections up. It waits for nothing.
+const TRANSFER_LIMIT: Duration = Duration::from_secs(5);
+
+/// A connection to an admin listener, between two processes.
+#[derive(Debug)]
+pub struct HandedOperator {
+    /// Its socket.
+    pub fd: OwnedFd,
+    /// Where the conversation stands.
+    pub state: OperatorConnection,
+}
+
+/// Asks the resting admin thread for its connections.
+pub struct TransferRequest {
+    /// The commands that the next process goes on with.
+    carried: BTreeSet<Ticket>,
+    /// The next process takes the connections, and answers those commands.
+    is_attended: bool,
+    reply_to: Sender<Vec<HandedOperator>>,
+}
+
+/// The admin thread stands still. It goes on when this is dropped.
+pub struct RestingAdmin {
+    paused: Paused,
+    requests: Sender<TransferRequest>,
+}
+
+impl RestingAdmin {
+    pub(super) fn new(paused: Paused, requests: Sender<TransferRequest>) -> RestingAdmin {
+        RestingAdmin { paused, requests }
+    }
+
+    /// Ends the thread, and returns its connections. The ring thread must have ended, so that no answer is lost.
+    /// `carried`: the commands that the next process goes on with.
+    pub fn hand_over(self, carried: BTreeSet<Ticket>) -> Vec<HandedOperator> {
+        self.end(carried, true)
+    }
+
+    /// As [`RestingAdmin::hand_over`], for a next process that takes no connections. They get their last replies, and
+    /// are closed.
+    pub fn dismiss(self, carried: BTreeSet<Ticket>) {
+        for operator in self.end(carried, false) {
+            // One line fits into the buffer of a client that has read its earlier replies.
+            let flags = nix::libc::MSG_DONTWAIT | nix::libc::MSG_NOSIGNAL;
+            let _ = SockRef::from(&operator.fd).send_with_flags(&operator.state.unsent, flags);
+        }
+    }
+
+    fn end(self, carried: BTreeSet<Ticket>, is_attended: bool) -> Vec<HandedOperator> {
+        let (reply_to, reply) = bounded(1);
+        let request = TransferRequest {
+            carried,
+            is_attended,
+            reply_to,
+        };
+        // It fails if the thread was never started. Then there is no connection.
+        let _ = self.requests.try_send(request);
+        drop(self.paused);
+        reply.recv_timeout(TRANSFER_LIMIT).unwrap_or_default()
+    }
+}
+
+/// Answers to commands of the process before, whose connections have not come yet. The ring limits those commands.
+pub(super) struct InheritedAnswers {
+    /// The tickets of this process are higher.
+    last_ticket: Ticket,
+    answers: BTreeMap<Ticket, Answer>,
+}
+
+impl InheritedAnswers {
+    pub(super) fn below(last_ticket: Ticket) -> InheritedAnswers {
+        InheritedAnswers {
+            last_ticket,
+            answers: BTreeMap::new(),
+        }
+    }
+
+    /// Keeps an answer that no connection waits for, if its command is inherited.
+    pub(super) fn keep(&mut self, ticket: Ticket, answer: Answer) {
+        if ticket <= self.last_ticket {
+            self.answers.insert(ticket, answer);
+        }
+    }
+}
+
+impl AdminIo {
+    /// The last work of the thread. Its driver stands still, and stays so.
+    pub(super) fn hand_over(&mut self, request: &TransferRequest) {
+        self.left = true;
+        self.read_replies();
+        let mut awaited = BTreeMap::new();
+        for &ticket in &request.carried {
+            let Some(id) = self.redeem(ticket) else {
+                continue;
+            };
+            // Connections of HTTP end with this process.
+            if request.is_attended && self.conns.contains_key(&id) {
+                awaited.insert(id, ticket);
+            } else {
+                let goes_on = Answer::Failed(CommandError::GoesOn.into());
+                self.respond(id, Response::from(&goes_on));
+            }
+        }
+        self.calls.clear();
+        let conns = std::mem::take(&mut self.conns).into_iter();
+        let handed = conns.filter_map(|(id, conn)| self.detach(conn, awaited.remove(&id)));
+        // Control may have given up. The connections are closed then.
+        let _ = request.reply_to.try_send(handed.collect());
+    }
+
+    /// `None`: the connection is closed instead.
+    fn detach(&mut self, conn: AdminConnection, awaits: Option<Ticket>) -> Option<HandedOperator> {
+        let socket = self.io.detach(conn.sock)?;
+        // The rest of a list of users may have hundreds of megabytes.
+        if conn.list.is_some() {
+            return None;
+        }
+        let session = conn.session.interrupt(awaits.is_some())?;
+        let state = OperatorConnection {
+            ip: conn.ip,
+            peer: conn.peer,
+            is_greeted: session.is_greeted,
+            awaits: awaits.map(|ticket| ticket.0),
+            replies_in_json: session.replies_in_json,
+            unread: [&session.unread[..], &conn.early, &socket.unread].concat(),
+            unsent: [&socket.unsent[..], &session.unsent].concat(),
+            counted: conn.watch.stored(),
+        };
+        Some(HandedOperator {
+            fd: socket.fd,
+            state,
+        })
+    }
+
+    /// Goes on with the connections of the process before.
+    pub(super) fn adopt(&mut self, operators: Vec<HandedOperator>) {
+        let mut answers = std::mem::take(&mut self.inherited.answers);
+        for operator in operators {
+            let awaits = operator.state.awaits.map(Ticket);
+            let Some(id) = self.attach(operator) else {
+                continue;
+            };
+            if let Some(ticket) = awaits {
+                match answers.remove(&ticket) {
+                    Some(answer) => self.respond(id, Response::from(&answer)),
+                    None => _ = self.tickets.insert(ticket, id),
+                }
+            }
+            self.work(id);
+        }
+    }
+
+    /// Returns the connection's id. `None`: it is closed instead.
+    fn attach(&mut self, operator: HandedOperator) -> Option<u32> {
+        let state = operator.state;
+        // The upgrade may have changed the allow lists.
+        let is_allowed = |ip| self.listeners.values().any(|gate| gate.lets_in(ip));
+        if !state.ip.is_none_or(is_allowed) {
+            let peer = state.peer;
+            tracing::warn!("admin client {peer}: no allow list has it, closing the connection");
+            return None;
+        }
+        let id = self.next_id();
+        let sock = self.io.adopt(operator.fd, id);
+        let sock = sock.inspect_err(|error| self.not_accepted(error)).ok()?;
+        let session = InterruptedSession {
+            is_greeted: state.is_greeted,
+            replies_in_json: state.replies_in_json,
+            unread: state.unread,
+            unsent: state.unsent,
+        };
+        let mut conn = AdminConnection::new(sock, state.ip, state.peer, self.now);
+        conn.session = Session::resume(session, state.awaits.is_some());
+        conn.watch = SessionWatch::of_stored(state.counted);
+        self.conns.insert(id, conn);
+        Some(id)
+    }
+}

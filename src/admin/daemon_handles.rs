@@ -1,0 +1,113 @@
+//! The parts of the daemon that the admin thread and HTTP look at.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crossbeam::channel::bounded;
+
+use crate::ProcessRecord;
+use homing_cluster::messages::health::HealthHandle;
+use homing_cluster::messages::ring::Message;
+use homing_cluster::state::StateDisk;
+use homing_cluster::user_map::UserMapLoader;
+use homing_cluster::{cores::Cores, ring_history::RingHistory};
+use homing_core::availability::{
+    Availability, Facts, FenceCommandFacts, HomesFacts, Ring, Tag, UnreachableBackend, judge,
+};
+use homing_core::ring::{Now, RingView};
+use homing_os::clock;
+use homing_os::mailbox::Mailbox;
+use homing_proxy::registry::Registry;
+use homing_user_table::UserTable;
+
+/// How long the ring thread may take to answer: it works for milliseconds at a time.
+const ANSWER_LIMIT: Duration = Duration::from_secs(2);
+
+/// Handles of the other threads, and of what they share.
+pub struct DaemonHandles {
+    /// The snapshot, the user table and the configuration.
+    pub user_table: Arc<UserTable>,
+    /// The serving cores, which tell how long lookups took.
+    pub cores: Arc<Cores>,
+    /// The mailbox of the ring thread.
+    pub ring: Arc<Mailbox<Message>>,
+    /// What the ring did, and what operators have changed.
+    pub ring_history: Arc<RingHistory>,
+    /// The health of backends.
+    pub health: Arc<HealthHandle>,
+    /// The mail proxy's sessions and counters.
+    pub mail: Arc<Registry>,
+    /// Reads `user_map` again, and says what has become of that.
+    pub user_map: Arc<UserMapLoader>,
+    /// Whether the state can be saved.
+    pub state_disk: Arc<StateDisk>,
+    /// The results of reloads and upgrades.
+    pub process: Arc<ProcessRecord>,
+}
+
+impl DaemonHandles {
+    /// Whether everybody can log in, and the facts behind that. Waits for the ring thread, two seconds at most.
+    pub fn login_status(&self) -> (Facts, Availability) {
+        self.login_status_by(self.ring_view())
+    }
+
+    /// Waits for the ring thread. `None`: it has not answered within two seconds.
+    pub(crate) fn ring_view(&self) -> Option<RingView> {
+        let (sender, receiver) = bounded(1);
+        self.ring.send(Message::RingView(sender));
+        receiver.recv_timeout(ANSWER_LIMIT).ok()
+    }
+
+    pub(crate) fn login_status_by(&self, view: Option<RingView>) -> (Facts, Availability) {
+        let snapshot = self.user_table.snapshot();
+        let users = self.user_table.counted_per_backend(snapshot.backends.len());
+        let checks = self.health.rows();
+        let failing = checks.iter().filter(|row| row.is_failing);
+        let now = Now {
+            mono: clock::mono(),
+            wall: clock::wall(),
+        };
+        let unreachable = |id| {
+            let others = checks
+                .iter()
+                .find(|row| row.backend == id)
+                .map(|row| row.others);
+            let others = others.unwrap_or_default();
+            UnreachableBackend {
+                id,
+                passes_elsewhere: others.good,
+                fails_elsewhere: others.failed + others.not_accepting,
+            }
+        };
+        let mut timed_out = self.mail.unreachable.backends();
+        // Nobody needs a backend that is down and has no users.
+        for (backend, &users) in snapshot.backends.iter().zip(&users) {
+            if let Some(backend) = backend.as_ref().filter(|it| it.shown.down && users == 0) {
+                timed_out.remove(&backend.id);
+            }
+        }
+        let (certificates, crls) = (self.mail.certificates.load(), self.mail.crls.load());
+        let without_fence_command = self.health.proxies_without_fence_command();
+        let facts = Facts {
+            has_left: self.mail.presence.is_open() == Some(false),
+            serves_lookups: self.cores.connections() > 0,
+            map_refusal: self.user_map.status().refusal,
+            standbys: homing_core::availability::of_standbys(&snapshot, view.as_ref(), &checks),
+            locators: homing_core::availability::of_locators(&snapshot),
+            full_backends: homing_core::availability::of_full_backends(&checks),
+            fence_command: FenceCommandFacts::of(&checks, without_fence_command),
+            no_quorum: self.health.no_quorum(),
+            unreachable: timed_out.into_iter().map(unreachable).collect(),
+            certificates: Vec::from_iter(&certificates.warnings | &crls.warnings),
+            tags: Tag::all(&snapshot, &users, &failing.map(|row| row.backend).collect()),
+            ring: Ring::of(view.as_ref(), &self.health.silent(), &snapshot, now),
+            failures: self.user_table.failures.lock().recent(now.mono),
+            waiting: self.mail.waiting_logins.all(),
+            state_fault: self.state_disk.fault(),
+            spellings: self.mail.spellings(now.mono),
+            homes: HomesFacts::of(&snapshot, self.user_map.outage(), now.wall),
+        };
+        let availability = judge(&facts);
+        (facts, availability)
+    }
+}

@@ -1,0 +1,77 @@
+//! The tokens and the certificate of HTTP, read from the files that the configuration names.
+
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::sync::Arc;
+
+use rustls::ServerConfig;
+use rustls::sign::SingleCertAndKey;
+use rustls::version::TLS13;
+
+use homing_api::http::tokens::Tokens;
+use homing_cluster::ring_tls::Unusable;
+use homing_cluster::ring_tls::certificates::certified_key;
+use homing_os::container::is_mounted_secret;
+use homing_settings::{Certificate, Config};
+use homing_tls::key_exchange::ServerConfigs;
+use homing_tls::trust::read_secret;
+
+const TOKENS: &str = "http_tokens";
+const CERT: &str = "http_tls_cert";
+const KEY: &str = "http_tls_key";
+
+/// The contents of the files of `http_tokens` and `http_tls_*`. A reload reads them again.
+pub struct HttpCredentials {
+    /// Whose requests over TCP are answered.
+    pub tokens: Tokens,
+    /// For TCP; `None`: plain.
+    pub tls: Option<ServerConfigs>,
+}
+
+impl HttpCredentials {
+    /// Reads the files.
+    ///
+    /// # Errors
+    /// One of them cannot be used.
+    pub fn load(config: &Config) -> Result<HttpCredentials, Unusable> {
+        let tokens = config.http_tokens.as_deref();
+        Ok(HttpCredentials {
+            tokens: tokens.map(tokens_of).transpose()?.unwrap_or_default(),
+            tls: config.http_tls().as_ref().map(tls_of).transpose()?,
+        })
+    }
+}
+
+fn unusable(setting: &'static str, what: String) -> Unusable {
+    Unusable { setting, what }
+}
+
+fn tokens_of(file: &Path) -> Result<Tokens, Unusable> {
+    let name = file.display();
+    let bytes = read_secret(file).map_err(|error| unusable(TOKENS, format!("{name}: {error}")))?;
+    let mode = std::fs::metadata(file).map_or(0, |it| it.mode());
+    if mode & 0o007 != 0 && !is_mounted_secret(file) {
+        let what = format!("{name}: all local users can access it: chmod o-rwx {name}");
+        return Err(unusable(TOKENS, what));
+    }
+    let tokens =
+        Tokens::parse(&bytes).map_err(|fault| unusable(TOKENS, format!("{name}: {fault}")))?;
+    match tokens.is_empty() {
+        true => Err(unusable(TOKENS, format!("{name}: no token in it"))),
+        false => Ok(tokens),
+    }
+}
+
+fn tls_of(files: &Certificate) -> Result<ServerConfigs, Unusable> {
+    let key = certified_key((CERT, &files.cert), (KEY, &files.key))?;
+    let key = Arc::new(SingleCertAndKey::from(key));
+    let configure = |provider| {
+        let mut config = ServerConfig::builder_with_provider(provider)
+            .with_protocol_versions(&[&TLS13])?
+            .with_no_client_auth()
+            .with_cert_resolver(key.clone());
+        config.alpn_protocols = vec![b"http/1.1".to_vec()];
+        Ok(config)
+    };
+    ServerConfigs::new(configure).map_err(|error| unusable(CERT, error.to_string()))
+}

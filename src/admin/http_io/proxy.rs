@@ -1,0 +1,197 @@
+//! How HTTP reaches the admin thread: commands and responses travel as values.
+
+use std::fmt::Display;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::time::{sleep, timeout};
+
+use super::call::Caller;
+use crate::admin_io::SessionWatch;
+use crate::admin_io::admin_thread::{AdminHandle, LocalCall, LocalRequest, Message};
+use homing_api::http::problem::{Fault, Problem};
+use homing_api::http::tokens::Role;
+use homing_api::operator::Conversation;
+use homing_api::requests::ApiRequest;
+use homing_api::session::log_words;
+use homing_api::{Response, released};
+use homing_wire::admin::{Command, MAX_LINE};
+
+/// Conversations at a time; more wait.
+const SESSIONS_MAX: usize = 32;
+/// Conversations at a time for `read` tokens. The rest of `SESSIONS_MAX` is kept for commands.
+const READ_SESSIONS_MAX: usize = 24;
+/// How long a place among them is waited for.
+const PLACE_LIMIT: Duration = Duration::from_secs(5);
+/// A command may wait 30 s to run and 30 s more for its OK (docs/protocol/admin.md, waiting).
+const REPLY_LIMIT: Duration = Duration::from_secs(70);
+/// How long a flush or a graceful command may take until the answer is that it is under way.
+const LONG_LIMIT: Duration = Duration::from_secs(10);
+
+/// The admin thread, and the limit on conversations with it.
+pub(super) struct AdminLink {
+    admin: AdminHandle,
+    places: Arc<Semaphore>,
+    /// A `read` token needs one of these first.
+    read_places: Arc<Semaphore>,
+}
+
+/// The commands of one HTTP request, one at a time.
+pub(super) struct AdminCalls {
+    admin: AdminHandle,
+    caller: Caller,
+    watch: SessionWatch,
+    pending: Option<oneshot::Receiver<(Response, SessionWatch)>>,
+    _places: Vec<OwnedSemaphorePermit>,
+}
+
+impl AdminLink {
+    pub(super) fn new(admin: AdminHandle) -> AdminLink {
+        AdminLink {
+            admin,
+            places: Arc::new(Semaphore::new(SESSIONS_MAX)),
+            read_places: Arc::new(Semaphore::new(READ_SESSIONS_MAX)),
+        }
+    }
+
+    /// Begins a conversation on behalf of an operator.
+    pub(super) async fn open(&self, caller: &Caller) -> Result<AdminCalls, Problem> {
+        let Ok(Ok(places)) = timeout(PLACE_LIMIT, self.take_places(caller.role)).await else {
+            let what = "too many commands and queries are already in progress; try again later";
+            return Err(Problem::new(503, Fault::State, what));
+        };
+        Ok(AdminCalls {
+            admin: self.admin.clone(),
+            caller: caller.clone(),
+            watch: SessionWatch::default(),
+            pending: None,
+            _places: places,
+        })
+    }
+
+    async fn take_places(&self, role: Role) -> Result<Vec<OwnedSemaphorePermit>, AcquireError> {
+        let mut places = Vec::new();
+        if role == Role::Read {
+            places.push(Arc::clone(&self.read_places).acquire_owned().await?);
+        }
+        places.push(Arc::clone(&self.places).acquire_owned().await?);
+        Ok(places)
+    }
+}
+
+impl Conversation for AdminCalls {
+    type Fault = Problem;
+    /// Clients hang up after some seconds, and a command that was not sent by then never is.
+    const COUNTS_BEFORE: u32 = 1;
+    /// A quarter of all that there may be.
+    const RESTORES_BY: usize = SESSIONS_MAX / 4;
+
+    async fn say(&mut self, command: &Command) -> Result<(), Problem> {
+        self.send(LocalRequest::Command(command.clone()), command)
+    }
+
+    async fn reply(&mut self, command: &Command) -> Result<Response, Problem> {
+        self.response_within(REPLY_LIMIT).await?.ok_or_else(|| {
+            let what = format!("{} got no response in time", command.word());
+            Problem::new(504, Fault::Director, what)
+        })
+    }
+
+    async fn long_command(
+        &mut self,
+        command: Command,
+        graceful: Option<u32>,
+    ) -> Result<Response, Problem> {
+        let is_flush = matches!(
+            command,
+            Command::HostFlush(_) | Command::HostResetUsers { .. }
+        );
+        let command = command.gracefully(graceful);
+        self.say(&command).await?;
+        let response = match is_flush || graceful.is_some() {
+            true => self.response_within(LONG_LIMIT).await?,
+            false => Some(self.reply(&command).await?),
+        };
+        let response = response.filter(|it| !it.is_under_way());
+        Ok(response.unwrap_or(Response::UnderWay))
+    }
+
+    async fn is_homing(&mut self) -> Result<bool, Problem> {
+        Ok(true)
+    }
+
+    async fn pause(&mut self, time: Duration) {
+        sleep(time).await;
+    }
+
+    fn unexpected(&self, what: &dyn Display) -> Problem {
+        Problem::proxy(what.to_string())
+    }
+}
+
+impl AdminCalls {
+    /// Has the handler of a typed request carry it out.
+    pub(super) async fn request(
+        &mut self,
+        request: ApiRequest,
+    ) -> Result<serde_json::Value, Problem> {
+        let command = request.oldest_command();
+        self.send(LocalRequest::Typed(request), &command)?;
+        Ok(released::result(self.reply(&command).await?)?)
+    }
+
+    /// `command` is what the log shows. Its line has the limits of the admin socket, since the ring passes it on.
+    fn send(&mut self, request: LocalRequest, command: &Command) -> Result<(), Problem> {
+        let line = command.line();
+        if line.len() >= MAX_LINE {
+            let bytes = line.len() + 1;
+            let what = match command {
+                Command::Ban { .. } => format!(
+                    "'why' is too long: the ban would have {bytes} bytes, and the limit is {MAX_LINE}"
+                ),
+                _ => format!("a name is too long: the command would have {bytes} bytes"),
+            };
+            return Err(Problem::new(422, Fault::Client, what));
+        }
+        let (respond_to, pending) = oneshot::channel();
+        let call = LocalCall {
+            operator: self.caller.text.clone(),
+            role: self.caller.role,
+            words: log_words(&line),
+            watch: std::mem::take(&mut self.watch),
+            respond_to,
+        };
+        self.admin.send(Message::Call(request, Box::new(call)));
+        self.pending = Some(pending);
+        Ok(())
+    }
+
+    /// `None`: the response has not come in time, and the command goes on.
+    async fn response_within(&mut self, limit: Duration) -> Result<Option<Response>, Problem> {
+        let pending = self.pending.take();
+        let pending = pending.ok_or_else(|| Problem::proxy("no command is in progress"))?;
+        let Ok(received) = timeout(limit, pending).await else {
+            return Ok(None);
+        };
+        let ended = "the proxy closed the connection: it is stopping, or rejects the command; its log says why";
+        let (response, watch) = received.map_err(|_| Problem::new(503, Fault::Director, ended))?;
+        self.watch = watch;
+        Ok(Some(response))
+    }
+}
+
+/// Whether the proxy did what it was told, or does it. `what`: what the command was about.
+pub(super) fn judge(reply: &Response, what: &str) -> Result<StatusCode, Problem> {
+    match *reply {
+        Response::OK => Ok(StatusCode::OK),
+        Response::UnderWay => Ok(StatusCode::ACCEPTED),
+        Response::Status(reply) => Err(Problem::of_reply(reply, what)),
+        _ => Err(Problem::new(
+            409,
+            Fault::State,
+            format!("{what}: {}", reply.text()),
+        )),
+    }
+}

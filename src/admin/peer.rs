@@ -1,0 +1,61 @@
+//! Names the user at the other end of a unix socket, so that the log says which operator gave a command.
+
+use std::fs::{File, read_to_string};
+use std::io::Read;
+
+use homing_os::sandbox;
+
+/// So much of the list of users is read, in bytes.
+const PASSWD_MAX: u64 = 1 << 20;
+
+/// A process and its user in words. Names are those of /etc/passwd: a directory service that hangs must hold nothing up.
+pub fn on_path(pid: i32, uid: u32) -> String {
+    let named = sandbox::run_unconfined(move || with_names(pid, uid));
+    named.unwrap_or_else(|_| describe(pid, uid, None, ""))
+}
+
+fn with_names(pid: i32, uid: u32) -> String {
+    // Whom `sudo` and `su` hide: the user of the login; the highest number says that there was none.
+    let login = read_to_string(format!("/proc/{pid}/loginuid")).ok();
+    let login = login.and_then(|text| text.trim().parse().ok());
+    let login = login.filter(|&it| it != u32::MAX && it != uid);
+    let mut passwd = String::new();
+    // Without the list there are numbers.
+    let _ = File::open("/etc/passwd").map(|it| it.take(PASSWD_MAX).read_to_string(&mut passwd));
+    describe(pid, uid, login, &passwd)
+}
+
+fn describe(pid: i32, uid: u32, login: Option<u32>, passwd: &str) -> String {
+    let mut text = format!("pid {pid} uid {uid}");
+    if let Some(name) = name_of(uid, passwd) {
+        text += &format!(" ({name})");
+    }
+    if let Some(login) = login {
+        let name = name_of(login, passwd).map_or_else(|| format!("uid {login}"), str::to_owned);
+        text += &format!(", logged in as {name}");
+    }
+    text
+}
+
+fn name_of(uid: u32, passwd: &str) -> Option<&str> {
+    passwd.lines().find_map(|line| {
+        let mut fields = line.split(':');
+        let name = fields.next()?;
+        (fields.nth(1)?.parse() == Ok(uid)).then_some(name)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::describe;
+
+    #[test]
+    fn users_have_names_and_sudo_hides_nobody() {
+        let passwd = "root:x:0:0:root:/root:/bin/sh\nann:x:1000:1000::/home/ann:/bin/sh\n+::::::\n";
+        assert_eq!(describe(7, 1000, None, passwd), "pid 7 uid 1000 (ann)");
+        let sudo = describe(7, 0, Some(1000), passwd);
+        assert_eq!(sudo, "pid 7 uid 0 (root), logged in as ann");
+        let unknown = describe(7, 5000, Some(6000), passwd);
+        assert_eq!(unknown, "pid 7 uid 5000, logged in as uid 6000");
+    }
+}

@@ -1,0 +1,638 @@
+//! The thread: probes, connections of other proxies, and what is decided a few times a second.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::os::fd::AsFd;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use crossbeam::channel::bounded;
+use parking_lot::Mutex;
+
+use super::Worker;
+use super::links::Links;
+use super::probe::{Probing, without_errno};
+use super::returns::PendingReturns;
+use super::target::Target;
+use super::unfenced_users::UnfencedUsers;
+use crate::listener::{BoundListener, Service};
+use crate::member_names::MemberNames;
+use crate::messages::health::{FIRST_TICKET, HealthHandle, Message};
+use crate::messages::ring;
+use crate::ring_history::RingHistory;
+use crate::ring_tls::Certificates;
+use homing_core::Mono;
+use homing_core::availability::SILENT;
+use homing_core::health::{Backend, Failure, Health, Plan, Policy, Probe, Rhythm, View};
+use homing_core::log_limit::{LogLimit, left_out};
+use homing_dial::backend::UpstreamError;
+use homing_dial::files::SetupError;
+use homing_dial::local_proxy::LocalProxy;
+use homing_mail::health_check::Protocol;
+use homing_os::clock;
+use homing_os::driver::{self, Event, take_turns};
+use homing_os::mailbox::Mailbox;
+use homing_os::random;
+use homing_os::sandbox::{self, Files};
+use homing_os::threads::{self, Cpus};
+use homing_os::wiping_allocator::wipe_freed_memory;
+use homing_settings::{Config, HealthCheck};
+use homing_user_table::UserTable;
+use homing_wire::health::MarkLine;
+
+/// How often is decided.
+const TICK: u64 = Mono::SECOND / 4;
+/// How often the others are told, if nothing is new.
+const HEARTBEAT_INTERVAL: u64 = Mono::SECOND;
+/// How often the sessions at a backend without a greeting are probed, until one passes.
+const SESSION_PROBE_INTERVAL: u64 = Mono::SECOND / 2;
+/// An older view of the ring does not count: its thread may stand still.
+const RING_VIEW_LIMIT: u64 = 5 * Mono::SECOND;
+/// Probes under way at a time; each is a descriptor. With a timeout of 5 s, 50 hanging backends are
+/// found out each second, and others wait for their turn.
+const PROBES_MAX: usize = 256;
+/// Longest wait while there is nothing to do.
+const IDLE: Duration = Duration::from_secs(60);
+
+/// What the thread needs.
+pub struct Setup {
+    /// Where other proxies listen: the port of our own listener. `None`: votes are not exchanged.
+    pub port: Option<u16>,
+    /// For connections between proxies; `None`: they are plain.
+    pub certificates: Option<Arc<Certificates>>,
+    /// Looks up the names of proxies.
+    pub member_names: Arc<MemberNames>,
+    /// What the state on disk says of who has set which backend's state.
+    pub marks: Vec<MarkLine>,
+    /// The snapshot and the user table.
+    pub user_table: Arc<UserTable>,
+    /// Kicks users at a backend before it returns.
+    pub registry: Arc<dyn LocalProxy>,
+    /// Of the ring thread, which carries requests out.
+    pub ring: Arc<Mailbox<ring::Message>>,
+    /// Where others leave messages.
+    pub handle: Arc<HealthHandle>,
+    /// What handle_event, for the page.
+    pub ring_history: Arc<RingHistory>,
+}
+
+/// The thread, as seen by control. It ends when it is told to.
+pub struct HealthThread {
+    handle: Arc<HealthHandle>,
+    thread: Mutex<Option<JoinHandle<()>>>,
+}
+
+impl HealthThread {
+    /// Starts it.
+    ///
+    /// # Errors
+    /// Out of descriptors or threads.
+    pub fn start(setup: Setup) -> io::Result<HealthThread> {
+        let handle = Arc::clone(&setup.handle);
+        let worker = Worker::new(setup)?;
+        let thread = threads::spawn("health", Cpus::All, move || worker.work())?;
+        Ok(HealthThread {
+            handle,
+            thread: Mutex::new(Some(thread)),
+        })
+    }
+
+    /// The process ends: everything is closed, and the thread ends. Waits for that.
+    pub fn leave(&self) {
+        self.handle.send(Message::Leave);
+        if let Some(Err(_)) = self.thread.lock().take().map(JoinHandle::join) {
+            tracing::error!("the thread of the health checks ended with an error");
+        }
+    }
+}
+
+impl Service for HealthThread {
+    fn listen(&self, number: usize, listener: BoundListener) -> io::Result<()> {
+        self.handle.send(Message::Listen(number, listener.fd));
+        Ok(())
+    }
+
+    fn unlisten(&self, number: usize) {
+        self.handle.send(Message::Unlisten(number));
+    }
+}
+
+/// The configuration in the units of [`Health`], which cannot read [`Config`] itself.
+fn policy(config: &Config, checks: &[HealthCheck]) -> Policy {
+    let nanos = clock::nanos;
+    let plan = |check: &HealthCheck| Plan {
+        name: check.name.clone(),
+        rhythm: Rhythm {
+            interval: nanos(check.interval),
+            timeout: nanos(check.timeout),
+            rise: check.rise,
+            fall: check.fall,
+            fall_share: check.fall_share,
+        },
+        port: check.port,
+        awaits_greeting: check.protocol != Protocol::Tcp,
+        tag: check.tag.clone().map(String::into_bytes),
+        except_tags: (check.except_tags.iter().cloned().map(String::into_bytes)).collect(),
+        backends: check.backends.clone(),
+        failover: check.failover,
+    };
+    let has_fence_command = config.health_fence_command.is_some();
+    Policy {
+        checks: checks.iter().map(plan).collect(),
+        default_checks: config.default_checks(),
+        quorum: config.health_quorum,
+        floor: config.health_floor,
+        slow_start: nanos(config.health_slow_start),
+        relapse_wait: nanos(config.health_relapse_wait),
+        act: config.health_act,
+        fence_limit: has_fence_command.then_some(config.health_fence_timeout),
+    }
+}
+
+impl Worker {
+    fn new(mut setup: Setup) -> io::Result<Worker> {
+        let io = driver::new(setup.handle.mailbox.as_fd())?;
+        let now = clock::mono();
+        let config = setup.user_table.config().current();
+        let mut worker = Worker {
+            health: Health::new(policy(&config, &config.health_checks))
+                .recalling(std::mem::take(&mut setup.marks)),
+            checks: config.health_checks.clone(),
+            told_checks: Vec::new(),
+            config,
+            setup,
+            targets: Vec::new(),
+            io,
+            links: Links::default(),
+            probing: BTreeMap::new(),
+            last_token: 0,
+            ring_view: None,
+            ring_view_at: now,
+            asked: None,
+            next_tick: now,
+            next_beat: now,
+            next_session_probe: now,
+            no_quorum_since: None,
+            last_news: 0,
+            ticket: FIRST_TICKET,
+            flushes: BTreeMap::new(),
+            returns: PendingReturns::default(),
+            fence_command: None,
+            unfenced_users: UnfencedUsers::default(),
+            seed: random::seed() | 1,
+            now,
+            log: LogLimit::default(),
+            log_of_all: LogLimit::default(),
+            left: false,
+        };
+        worker.load_targets();
+        // For a file that is written before anything is decided.
+        worker
+            .setup
+            .handle
+            .marks
+            .store(Arc::new(worker.health.all_marks()));
+        Ok(worker)
+    }
+
+    fn load_targets(&mut self) {
+        let load = |check: &HealthCheck| {
+            let check = check.clone();
+            let load = move || Target::load(&check).map(Arc::new);
+            sandbox::run_unconfined(load).map_err(SetupError::NoThread)?
+        };
+        self.targets = self.checks.iter().map(load).collect();
+        for (check, target) in self.checks.iter().zip(&self.targets) {
+            if let Err(why) = target {
+                tracing::error!("health check {}: {why}: it is not made", check.name);
+            }
+        }
+    }
+
+    fn work(mut self) {
+        // Some checks log in.
+        wipe_freed_memory();
+        sandbox::confine(Files::None, self.io.ring());
+        let turn = || self.turn().map(|()| !self.left);
+        take_turns("check the health of backends", turn);
+        // After an upgrade the next process runs it again.
+        self.kill_fence_command();
+    }
+
+    fn turn(&mut self) -> io::Result<()> {
+        self.io.wait(self.longest())?;
+        self.now = clock::mono();
+        while let Some(event) = self.io.next() {
+            match event {
+                Event::Woken => self.read_mailbox(),
+                Event::Accepted(_, fd) => self.take(fd),
+                Event::Refused(error) if homing_os::acceptor::is_shut(&error) => {}
+                Event::Refused(error) => {
+                    self.warn(|| format!("health: cannot accept other proxies: {error}"));
+                }
+                Event::Connected(token)
+                | Event::Received(token)
+                | Event::Readable(token)
+                | Event::Sent(token)
+                | Event::WriteClosed(token)
+                | Event::Ended(token, _) => self.handle_event(token, event),
+                Event::Unlistened(_) => {}
+            }
+        }
+        if !self.is_idle() {
+            self.end_late_probes();
+            if self.next_tick <= self.now {
+                self.next_tick = self.now.after(TICK);
+                self.tick();
+            }
+        }
+        Ok(())
+    }
+
+    /// There is nothing to check, nobody to tell, and no backend that health has taken down before.
+    fn is_idle(&self) -> bool {
+        self.checks.is_empty() && self.setup.port.is_none() && !self.health.has_taken_down()
+    }
+
+    fn handle_event(&mut self, token: u32, event: Event) {
+        if self.probing.contains_key(&token) {
+            self.probe_goes_on(token, event);
+        } else if self.links.incoming.contains_key(&token) {
+            self.incoming_goes_on(token, &event);
+        } else {
+            self.outgoing_goes_on(token, &event);
+        }
+    }
+
+    fn longest(&self) -> Duration {
+        if self.is_idle() {
+            return IDLE;
+        }
+        let late = self.probing.values().map(|it| it.running.deadline).min();
+        let next = late.map_or(self.next_tick, |late| late.min(self.next_tick));
+        Duration::from_nanos(next.since(clock::mono()))
+    }
+
+    fn read_mailbox(&mut self) {
+        let handle = Arc::clone(&self.setup.handle);
+        for message in handle.mailbox.take() {
+            match message {
+                Message::Listen(number, fd) => self.io.listen(number, fd),
+                Message::Unlisten(number) => self.io.unlisten(number),
+                Message::Reloaded(config, certificates) => self.reloaded(config, certificates),
+                Message::Hold(backend) => self.health.hold(backend),
+                Message::Removed(backend) => self.health.removed(backend, self.now),
+                Message::Weighed(backend, weight) => self.health.weighed(backend, weight),
+                Message::Release(backend) => self.health.release(backend),
+                Message::Answered(ticket) => {
+                    if let Some(backend) = self.flushes.remove(&ticket) {
+                        self.health.flushed(backend, self.now);
+                    }
+                }
+                Message::OverruleFence(backend) => self.health.overrule_fence(backend, self.now),
+                Message::FenceEnded(result) => {
+                    self.fence_command = None;
+                    self.health.fence_ended(result, self.now);
+                }
+                Message::Leave => self.left = true,
+            }
+        }
+    }
+
+    fn reloaded(&mut self, config: Arc<Config>, certificates: Option<Arc<Certificates>>) {
+        self.config = config;
+        self.setup.certificates = certificates;
+        // Also for equal checks: files may be others under the same names.
+        self.apply_checks(self.config.checks_after(&self.told_checks));
+        if self.is_idle() {
+            self.setup.handle.rows.store(Arc::default());
+            self.show_quorum();
+        }
+    }
+
+    /// A witness follows the default checks of the proxies.
+    fn follow_proxies(&mut self) {
+        let told = self.health.votes().default_checks(self.now);
+        if told == self.told_checks {
+            return;
+        }
+        self.told_checks = told.to_vec();
+        let checks = self.config.checks_after(&self.told_checks);
+        if checks != self.checks {
+            let names = Vec::from_iter(checks.iter().map(|check| check.name.as_str()));
+            tracing::info!(
+                "health: the checks of this witness are now {}",
+                names.join(", ")
+            );
+            self.apply_checks(checks);
+        }
+    }
+
+    fn apply_checks(&mut self, checks: Vec<HealthCheck>) {
+        if checks != self.checks {
+            // Their numbers may mean others.
+            for (_, probing) in std::mem::take(&mut self.probing) {
+                self.io.close(probing.running.upstream.sock);
+                let why = "the checks have changed".to_owned();
+                self.health.not_probed(probing.probe, why);
+            }
+        }
+        self.health.set_policy(policy(&self.config, &checks));
+        self.checks = checks;
+        self.load_targets();
+    }
+
+    /// Decides, begins probes, and tells the others.
+    fn tick(&mut self) {
+        self.refresh_ring_view();
+        self.follow_proxies();
+        self.probe_sessions();
+        for probing in self.probing.values_mut() {
+            probing.prompt_if_late(self.now, &mut *self.io);
+        }
+        let Some(view) = self.view() else {
+            return;
+        };
+        let (now, wall) = (self.now, clock::wall());
+        let steps = self
+            .health
+            .look(view, || next_random(&mut self.seed), now, wall);
+        for step in self.returns.delay(steps, &self.health, &self.setup, now) {
+            self.carry_out(step, wall);
+        }
+        let unfenced = self.health.unfenced_backends(now);
+        self.unfenced_users
+            .refresh(unfenced, &self.setup.user_table, now);
+        self.begin_probes();
+        self.tend_links();
+        let news = self.health.news();
+        if self.next_beat <= now || news != self.last_news {
+            self.last_news = news;
+            self.next_beat = now.after(HEARTBEAT_INTERVAL);
+            self.tell_all();
+        }
+        self.setup
+            .handle
+            .rows
+            .store(Arc::new(self.health.rows(now)));
+        self.setup
+            .handle
+            .marks
+            .store(Arc::new(self.health.all_marks()));
+        let silent = self.health.votes().silent(SILENT, now);
+        self.setup.handle.silent.store(Arc::new(silent.collect()));
+        let lacking = Arc::new(self.health.proxies_without_fence_command(now));
+        self.setup.handle.without_fence_command.store(lacking);
+        self.show_quorum();
+    }
+
+    /// Finds out whether backends without a greeting still serve their sessions.
+    fn probe_sessions(&mut self) {
+        for (backend, at) in self.setup.registry.take_passed_session_probes() {
+            self.health.session_passed(backend, at);
+        }
+        if self.now < self.next_session_probe {
+            return;
+        }
+        for backend in self.health.backends_in_doubt(self.now) {
+            self.next_session_probe = self.now.after(SESSION_PROBE_INTERVAL);
+            self.setup.registry.probe_sessions(backend);
+        }
+    }
+
+    /// After a start the others need a moment to dial this proxy, and that is no fault.
+    fn show_quorum(&mut self) {
+        let lack = self.health.lacking_quorum(self.now);
+        let since = self.no_quorum_since.unwrap_or(self.now);
+        self.no_quorum_since = lack.map(|_| since);
+        let lasting = lack.filter(|_| self.now.since(since) >= SILENT);
+        self.setup.handle.no_quorum.store(lasting.map(Arc::new));
+    }
+
+    /// Takes the answer to the last question to the ring thread, and asks again.
+    fn refresh_ring_view(&mut self) {
+        if let Some(answer) = self.asked.as_ref().and_then(|it| it.try_recv().ok()) {
+            self.ring_view = Some(answer);
+            self.ring_view_at = self.now;
+            self.asked = None;
+        }
+        if self.asked.is_none() {
+            let (sender, receiver) = bounded(1);
+            self.setup.ring.send(ring::Message::RingView(sender));
+            self.asked = Some(receiver);
+        }
+    }
+
+    fn view(&self) -> Option<View> {
+        let ring_view = self.ring_view.as_ref()?;
+        let snapshot = self.setup.user_table.snapshot();
+        let mut tags: Vec<&[u8]> = vec![b""; snapshot.tag_count()];
+        for (name, tag) in snapshot.tags.iter() {
+            if let Some(place) = tags.get_mut(usize::from(tag.0)) {
+                *place = name;
+            }
+        }
+        // Only of those that are down it matters, and counting millions costs.
+        let mut listed = snapshot.backends.iter().flatten();
+        let users = match listed.any(|backend| backend.shown.down) {
+            true => self
+                .setup
+                .user_table
+                .counted_per_backend(snapshot.backends.len()),
+            false => Vec::new(),
+        };
+        let slots = snapshot.backends.iter().enumerate();
+        let backends = slots.filter_map(|(slot, backend)| {
+            let backend = backend.as_ref()?;
+            let shown = backend.shown;
+            let tag = tags.get(usize::from(shown.tag.0)).copied();
+            let it = Backend {
+                tag: tag.unwrap_or_default().to_vec(),
+                weight: shown.weight,
+                down: shown.down,
+                is_drained: ring_view.drained.contains(&backend.id),
+                changed: shown.last_updown_change,
+                role: shown.role,
+                is_dormant: shown.is_dormant,
+                is_missing_from_dns: self.setup.user_table.backend_dns.is_missing(backend.id),
+                users: users.get(slot).copied().unwrap_or(0),
+            };
+            Some((backend.id, it))
+        });
+        let is_fresh = self.now.since(self.ring_view_at) < RING_VIEW_LIMIT;
+        Some(View {
+            me: ring_view.me,
+            proxies: ring_view.proxies.clone(),
+            neighbours: ring_view.neighbours.clone(),
+            handshaked: ring_view.handshaked && is_fresh,
+            joined: ring_view.joined && is_fresh,
+            backends: backends.collect(),
+        })
+    }
+
+    fn begin_probes(&mut self) {
+        let room = PROBES_MAX.saturating_sub(self.probing.len());
+        let due = self
+            .health
+            .due(room, || next_random(&mut self.seed), self.now);
+        for probe in due {
+            self.begin_probe(probe);
+        }
+    }
+
+    fn begin_probe(&mut self, probe: Probe) {
+        let target = match self.targets.get(probe.check) {
+            Some(Ok(target)) => Arc::clone(target),
+            Some(Err(why)) => return self.health.not_probed(probe, format!("not made: {why}")),
+            None => return,
+        };
+        let name = self
+            .ring_view
+            .as_ref()
+            .and_then(|it| it.names.get(&probe.backend).cloned());
+        let token = self.next_token();
+        let timeout = target.check.timeout;
+        match target.start(
+            probe.backend,
+            name.as_deref(),
+            &mut *self.io,
+            token,
+            &self.setup.user_table.snapshot().locators,
+            self.now,
+        ) {
+            Ok(running) => {
+                let probing = Probing {
+                    probe,
+                    running,
+                    timeout,
+                };
+                self.probing.insert(token, probing);
+            }
+            Err(error) => self.not_connected(probe, &error),
+        }
+    }
+
+    fn not_connected(&mut self, probe: Probe, error: &io::Error) {
+        let is_refused = error.kind() == io::ErrorKind::ConnectionRefused;
+        if is_our_own(error) {
+            self.not_begun(probe, error);
+        } else if is_refused && self.health.probes_host_only(probe) {
+            self.passed(probe);
+        } else {
+            let failure = Failure {
+                why: without_errno(error),
+                // A full listen queue drops the connection's first packet.
+                lacks_greeting: error.kind() == io::ErrorKind::TimedOut,
+            };
+            self.failed(probe, failure);
+        }
+    }
+
+    fn not_begun(&mut self, probe: Probe, error: &io::Error) {
+        let why = format!("not made: {}", without_errno(error));
+        self.warn(|| {
+            format!(
+                "health: backend {} cannot be checked: {error}",
+                probe.backend
+            )
+        });
+        self.health.not_probed(probe, why);
+    }
+
+    fn probe_goes_on(&mut self, token: u32, event: Event) {
+        let Some(probing) = self.probing.get_mut(&token) else {
+            return;
+        };
+        let probe = probing.probe;
+        let result = match event {
+            Event::Connected(_) if self.health.probes_host_only(probe) => Some(Ok(())),
+            event => probing.running.handle(event, &mut *self.io),
+        };
+        let Some(result) = result else {
+            return;
+        };
+        let result = result.map_err(|error| (probing.failure(&error), error));
+        self.end_probe(token);
+        match result {
+            Err((_, UpstreamError::Connect(error))) => self.not_connected(probe, &error),
+            Err((failure, _)) => self.failed(probe, failure),
+            Ok(()) => self.passed(probe),
+        }
+    }
+
+    fn passed(&mut self, probe: Probe) {
+        self.health.probed(probe, Ok(()), self.now, clock::wall());
+    }
+
+    fn end_probe(&mut self, token: u32) {
+        if let Some(probing) = self.probing.remove(&token) {
+            self.io.close(probing.running.upstream.sock);
+        }
+    }
+
+    fn end_late_probes(&mut self) {
+        let now = self.now;
+        let late = self
+            .probing
+            .iter()
+            .filter(|(_, it)| it.running.deadline <= now);
+        let late: Vec<_> = late
+            .map(|(token, it)| (*token, it.probe, it.failure(&UpstreamError::TimedOut)))
+            .collect();
+        for (token, probe, failure) in late {
+            self.end_probe(token);
+            self.failed(probe, failure);
+        }
+    }
+
+    fn failed(&mut self, probe: Probe, failure: Failure) {
+        self.setup
+            .user_table
+            .backend_dns
+            .connection_failed(probe.backend);
+        self.health
+            .probed(probe, Err(failure), self.now, clock::wall());
+    }
+
+    /// A number for a new socket.
+    pub(super) fn next_token(&mut self) -> u32 {
+        // The last one with this number has ended long ago.
+        self.last_token = self.last_token.wrapping_add(1);
+        self.last_token
+    }
+
+    pub(super) fn random(&mut self) -> u64 {
+        next_random(&mut self.seed)
+    }
+
+    pub(super) fn warn(&mut self, text: impl FnOnce() -> String) {
+        if let Some(more) = self.log.allow(self.now) {
+            tracing::warn!("{}{}", text(), left_out(more));
+        }
+    }
+}
+
+/// Errors of the kernel that say nothing of the other side.
+fn is_our_own(error: &io::Error) -> bool {
+    use nix::errno::Errno;
+    let ours = [
+        Errno::EMFILE,
+        Errno::ENFILE,
+        Errno::ENOBUFS,
+        Errno::ENOMEM,
+        Errno::EADDRNOTAVAIL,
+        Errno::EADDRINUSE,
+    ];
+    error
+        .raw_os_error()
+        .is_some_and(|number| ours.contains(&Errno::from_raw(number)))
+}
+
+/// xorshift64*: it only scatters times.
+fn next_random(seed: &mut u64) -> u64 {
+    *seed ^= *seed >> 12;
+    *seed ^= *seed << 25;
+    *seed ^= *seed >> 27;
+    seed.wrapping_mul(0x2545_f491_4f6c_dd1d) >> 16
+}

@@ -1,0 +1,81 @@
+//! One probe of a backend.
+
+use std::io;
+use std::time::Duration;
+
+use homing_dial::backend::{RunningInquiry, UpstreamError};
+use homing_mail::backend_dialogue::Inquiry;
+use homing_mail::health_check::HealthDialogue;
+use homing_os::driver::Driver;
+use homing_tls::TlsPeer;
+
+use homing_core::Mono;
+use homing_core::health::{Failure, Probe};
+
+/// A probe that is under way.
+pub(super) struct Probing {
+    pub probe: Probe,
+    pub running: RunningInquiry<HealthDialogue>,
+    pub timeout: Duration,
+}
+
+impl Probing {
+    /// Speaks first if half of the timeout has passed without a greeting, to tell a hung backend from a full one.
+    pub fn prompt_if_late(&mut self, now: Mono, io: &mut dyn Driver) {
+        let RunningInquiry {
+            upstream,
+            inquiry,
+            deadline,
+        } = &mut self.running;
+        let is_late = now + self.timeout / 2 >= *deadline;
+        if is_late && upstream.is_connected() && !upstream.is_handshaking() {
+            inquiry.prompt_greeting();
+            let output = inquiry.take_output();
+            if !output.is_empty() {
+                upstream.send(output, io);
+            }
+        }
+    }
+
+    /// The failure that this error of its connection means.
+    pub fn failure(&self, error: &UpstreamError) -> Failure {
+        let is_silence = matches!(
+            error,
+            UpstreamError::Closed | UpstreamError::TimedOut | UpstreamError::NoGreeting
+        );
+        Failure {
+            why: self.explain(error),
+            lacks_greeting: is_silence && self.running.inquiry.awaits_greeting(),
+        }
+    }
+
+    /// Why it has failed, for the log and `homing health`.
+    fn explain(&self, error: &UpstreamError) -> String {
+        let RunningInquiry {
+            upstream, inquiry, ..
+        } = &self.running;
+        match error {
+            UpstreamError::Connect(error) => without_errno(error),
+            UpstreamError::Closed => format!("{error}: {}", inquiry.waits_for()),
+            UpstreamError::TimedOut | UpstreamError::NoGreeting => {
+                let missing = match (upstream.is_connected(), upstream.is_handshaking()) {
+                    (false, _) => "no connection".to_owned(),
+                    (true, true) => "TLS does not begin".to_owned(),
+                    (true, false) => inquiry.waits_for(),
+                };
+                format!("{missing} within {} s", self.timeout.as_secs())
+            }
+            UpstreamError::Tls(error) => error.explain(TlsPeer::CheckedBackend),
+            UpstreamError::Dialogue(error) => inquiry.explain(error),
+        }
+    }
+}
+
+/// Without the number of the error.
+pub(super) fn without_errno(error: &io::Error) -> String {
+    let text = error.to_string();
+    match text.split_once(" (os error") {
+        Some((text, _)) => text.to_lowercase(),
+        None => text,
+    }
+}

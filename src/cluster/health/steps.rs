@@ -1,0 +1,69 @@
+//! Carries out what [`homing_core::health`] has decided.
+
+use super::Worker;
+use crate::messages::ring;
+use homing_core::health::Step;
+use homing_core::ip_text::ip_text;
+use homing_core::ring::{Level, Request, Ticket, TierCommand};
+use homing_core::{Wall, say};
+
+impl Worker {
+    /// Waits for nothing: results arrive as messages, or show in the list of backends.
+    pub(super) fn carry_out(&mut self, step: Step, wall: Wall) {
+        match step {
+            Step::Say(level, text) => self.log_decision(level, &text, wall),
+            Step::Ask(request) => self.ask_ring(request),
+            Step::RunFence { backend, until } => self.run_fence_command(backend, until),
+            Step::KillFence => self.kill_fence_command(),
+        }
+    }
+
+    fn log_decision(&mut self, level: Level, text: &str, wall: Wall) {
+        // What concerns all backends is not lost among what is said of each.
+        let (limit, cause) = match level {
+            Level::Error => (&mut self.log_of_all, "outage"),
+            _ => (&mut self.log, "health"),
+        };
+        self.setup
+            .ring_history
+            .lock()
+            .say(level, cause, text, wall, self.now);
+        if let Some(more) = limit.allow(self.now) {
+            say!(level, text, more);
+        }
+    }
+
+    fn ask_ring(&mut self, request: Request) {
+        let ticket = Ticket(self.ticket);
+        self.ticket += 1;
+        tracing::info!("health orders {}", in_words(&request));
+        if let Request::ResetUsers {
+            backend: Some(backend),
+            ..
+        } = request
+        {
+            self.flushes.insert(ticket, backend);
+        }
+        self.setup
+            .ring
+            .send(ring::Message::Request(ticket, request));
+    }
+}
+
+/// As an operator would type it.
+fn in_words(request: &Request) -> String {
+    match request {
+        Request::Command(TierCommand::Down(backend)) => format!("down {}", ip_text(*backend)),
+        Request::Command(TierCommand::Up(backend)) => format!("up {}", ip_text(*backend)),
+        Request::Command(TierCommand::UpdateBackend {
+            backend,
+            weight: Some(weight),
+            ..
+        }) => format!("update {} {weight}", ip_text(*backend)),
+        Request::ResetUsers {
+            backend: Some(backend),
+            ..
+        } => format!("flush {}", ip_text(*backend)),
+        other => format!("{other:?}"),
+    }
+}

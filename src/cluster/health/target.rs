@@ -1,0 +1,140 @@
+//! What a check needs of the machine: authorities, the password.
+
+use std::io;
+use std::sync::Arc;
+
+use homing_mail::health_check::HealthDialogue;
+use homing_mail::sasl::{Credentials, Proof};
+use parking_lot::Mutex;
+use rustls::ClientConfig;
+use rustls::client::Resumption;
+
+use homing_core::Mono;
+use homing_core::locators::Locators;
+use homing_dial::backend::{
+    DialPlan, Dialer, ProxyHeader, RunningInquiry, SourceAddresses, TlsPlan, UpstreamTls,
+};
+use homing_dial::files::{Mark, SetupError, mark, read_password, tls_client};
+use homing_os::clock;
+use homing_os::driver::Driver;
+use homing_os::sandbox::run_unconfined;
+use homing_settings::{CheckTls, HealthCheck};
+use homing_tls::trust::certificates;
+use homing_wire::identity::BackendId;
+
+/// A check that can be made.
+#[derive(Debug)]
+pub struct Target {
+    /// As the settings have it.
+    pub check: HealthCheck,
+    /// With the marks that the files of Homing's certificate had before they were read.
+    client: Option<Mutex<(Vec<Mark>, Arc<ClientConfig>)>>,
+    login: Option<Credentials>,
+}
+
+impl Target {
+    /// Reads what the settings name.
+    ///
+    /// # Errors
+    /// A file cannot be used; in words that name it, and nothing of what is in it.
+    pub fn load(check: &HealthCheck) -> Result<Target, SetupError> {
+        let client = match check.tls {
+            CheckTls::No => None,
+            CheckTls::Yes | CheckTls::StartTls => Some(Mutex::new((marks(check), client(check)?))),
+        };
+        let login = match (&check.user, &check.password_file) {
+            (Some(user), Some(file)) => Some(Credentials {
+                user: user.clone().into_bytes(),
+                mailbox: Vec::new(),
+                proof: Proof::Password(read_password("password_file", file)?),
+                mechanism: check.mechanism,
+            }),
+            _ => None,
+        };
+        Ok(Target {
+            check: check.clone(),
+            client,
+            login,
+        })
+    }
+
+    /// Follows a renewal of Homing's certificate. The old one would expire, and all backends would fail the check.
+    fn renewed_client(&self) -> Option<Arc<ClientConfig>> {
+        let marks = marks(&self.check);
+        let mut known = self.client.as_ref()?.lock();
+        // The proxy logs why changed files cannot be used.
+        if known.0 != marks
+            && let check = self.check.clone()
+            && let Ok(Ok(new)) = run_unconfined(move || client(&check))
+        {
+            *known = (marks, new);
+        }
+        Some(Arc::clone(&known.1))
+    }
+
+    /// Dials a backend. `name`: its host name, if it has one. The events of `owner` belong to the result.
+    ///
+    /// # Errors
+    /// The kernel refuses to begin, for want of something or since there is no way to the backend.
+    pub(super) fn start(
+        &self,
+        backend: BackendId,
+        name: Option<&str>,
+        io: &mut dyn Driver,
+        owner: u32,
+        locators: &Locators,
+        now: Mono,
+    ) -> io::Result<RunningInquiry<HealthDialogue>> {
+        let check = &self.check;
+        let name = check.tls_name.as_deref().or(name).map(Box::from);
+        let tls = self
+            .renewed_client()
+            .map(|config| UpstreamTls { config, name });
+        let plan = DialPlan {
+            backend,
+            port: check.port,
+            source: check.source,
+            header: match check.haproxy {
+                Some(true) => ProxyHeader::Local,
+                _ => ProxyHeader::None,
+            },
+            tls: match tls {
+                Some(tls) if check.tls == CheckTls::Yes => TlsPlan::Implicit(tls),
+                Some(tls) => TlsPlan::OnRequest(tls),
+                None => TlsPlan::Never,
+            },
+        };
+        let starttls = check.tls == CheckTls::StartTls;
+        let dialogue = HealthDialogue::new(check.protocol, starttls, self.login.as_ref());
+        let sources = SourceAddresses::default();
+        let dialer = Dialer::for_inquiries(&sources, locators);
+        let deadline = now.after(clock::nanos(check.timeout));
+        RunningInquiry::start(dialogue, dialer, plan, deadline, owner, io)
+    }
+}
+
+fn marks(check: &HealthCheck) -> Vec<Mark> {
+    let files = check
+        .tls_certificate
+        .iter()
+        .flat_map(|pair| [&pair.cert, &pair.key]);
+    files.cloned().map(mark).collect()
+}
+
+fn client(check: &HealthCheck) -> Result<Arc<ClientConfig>, SetupError> {
+    let with = |roots| tls_client(&check.tls_policy, check.tls_certificate.as_ref(), roots);
+    let mut client = match (&check.tls_ca, check.tls_verify) {
+        (Some(file), true) => {
+            let fault = |what: &dyn std::fmt::Display| SetupError::file("tls_ca", file, what);
+            let authorities = certificates(file).map_err(|error| fault(&error))?;
+            with(Some(authorities)).map_err(|error| match error {
+                SetupError::NoAuthority => fault(&"none of its certificates can be used"),
+                other => other,
+            })?
+        }
+        _ => with(None)?,
+    };
+    // A probe is to find out whether a new client is served.
+    client.resumption = Resumption::disabled();
+    Ok(Arc::new(client))
+}

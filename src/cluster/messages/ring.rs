@@ -1,0 +1,92 @@
+//! Messages to the ring thread, and its replies.
+
+use std::os::fd::OwnedFd;
+use std::sync::Arc;
+
+use crossbeam::channel::Sender;
+
+use crate::ring_tls::Certificates;
+use crate::sessions;
+use homing_core::UserHash;
+use homing_core::ring::{
+    Answer, Draining, Input, QueryEvent, Report, Request, RingView, Ticket, Whereabouts,
+};
+use homing_os::mailbox::Mailbox;
+use homing_settings::Config;
+use homing_wire::dns_name::DnsName;
+use homing_wire::ring::QueryId;
+use homing_wire::upgrade_state::{RingKnowledge, WaitingCommand};
+
+/// What the ring tells those who asked, by their tickets.
+pub type Replies = Mailbox<(Ticket, Reply)>;
+
+/// The reply to one of them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Reply {
+    /// To [`Message::Request`]: now or later, unless the process ends before.
+    Answer(Answer),
+    /// To [`Message::Report`]: at once.
+    Report(Report),
+    /// To [`Message::ReportTls`]: at once, with our certificate's expiry and the proxies that have left.
+    ReportTls(Report, Box<RingView>),
+    /// To [`Message::Drains`]: at once.
+    Drains(Vec<Draining>),
+    /// To [`Message::Why`]: at once. `None`: no backend ever had the tag.
+    Why(UserHash, Vec<u8>, Option<Whereabouts>),
+    /// News of a query, ours or another proxy's. Its ticket means nothing.
+    Query(Box<QueryEvent>),
+}
+
+/// A message to the ring thread.
+pub enum Message {
+    /// Accept from this listener, to be called by this number.
+    Listen(usize, OwnedFd),
+    /// No longer accept from a listener.
+    Unlisten(usize),
+    /// No longer accept from any listener.
+    StopListening,
+    /// Tell the machine.
+    Input(Input<'static>),
+    /// An operator is about to add the proxy of this name.
+    MemberName(DnsName),
+    /// The `promote_command` of this tag has ended.
+    Promoted(Box<[u8]>, Result<(), String>),
+    /// An operator asks for something.
+    Request(Ticket, Request),
+    /// An operator has given a command: who and what.
+    Ordered(String),
+    /// An operator asks all proxies: the number of the query, and the question.
+    Ask(u64, Vec<u8>),
+    /// An operator asks only this proxy: the number of the query, and the question.
+    AskSelf(u64, Vec<u8>),
+    /// This proxy's answer to a query.
+    AnswerQuery(QueryId, Vec<u8>),
+    /// An operator asks how the ring is.
+    Report(Ticket),
+    /// The same, and what is encrypted.
+    ReportTls(Ticket),
+    /// An operator asks which backends are being drained.
+    Drains(Ticket),
+    /// An operator asks why a user is where it is under a tag.
+    Why(Ticket, UserHash, Vec<u8>),
+    /// A command of the ring's is over.
+    Over(sessions::Answer),
+    /// A reload has put this configuration in force, and has read its certificates for new connections.
+    Reloaded(Arc<Config>, Option<Arc<Certificates>>),
+    /// Send a line for the log.
+    Summary(Sender<String>),
+    /// Send the commands that are set aside for the next process.
+    WaitingCommands(Sender<Vec<WaitingCommand>>),
+    /// The process before this one knew this. It comes before [`Input::Start`].
+    Inherit(Box<RingKnowledge>),
+    /// The last votes of the process before this one. They come before [`Input::Start`].
+    InheritVotes(Box<homing_wire::ring::SavedVotes>),
+    /// At [`Message::Leave`] send what the next process inherits.
+    MakeWay(Sender<RingKnowledge>),
+    /// Send our place among the proxies by address, from 0.
+    Rank(Sender<usize>),
+    /// Send where we stand.
+    RingView(Sender<RingView>),
+    /// The process ends: say goodbye.
+    Leave,
+}

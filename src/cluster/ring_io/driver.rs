@@ -1,0 +1,603 @@
+//! The machine of the ring together with what it works on: the table that serving cores share.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use crate::ring_tls::Certificates;
+use crate::sessions::{DovecotSession, User};
+use crate::state::{SavedUsers, VoteFile};
+use homing_core::homes::{HomeVerdict, LocalHomes, NO_MAP};
+use homing_core::pairs::{Standby, Standbys};
+use homing_core::ring::{
+    ConnId, Draining, Event, Input, Limits, Now, Output, Permission, Recall, Report, Ring,
+    RingState, RingView, Table, Tls, Whereabouts,
+};
+use homing_core::snapshot::Snapshot;
+use homing_core::split::Split;
+use homing_core::user_hash::cut_master_user;
+use homing_core::users::Shard;
+use homing_core::{Mono, Refusal, UserHash, UserKey};
+use homing_dial::local_proxy::LocalProxy;
+use homing_os::{known_names, random};
+use homing_settings::{Config, TagSettings};
+use homing_user_table::UserTable;
+use homing_wire::dns_name::DnsName;
+use homing_wire::identity::BackendId;
+use homing_wire::ring::{HomeQuestion, LoginNews, MemberId, QuietTest};
+use homing_wire::ring::{RecordLine, SavedVotes};
+use homing_wire::upgrade_state::{RingKnowledge, StoredBan, StoredLocator, WaitingCommand};
+use homing_wire::words::counted;
+
+/// The configuration in the units of the ring's state machine, which cannot read [`Config`] itself.
+pub fn limits(config: &Config) -> Limits {
+    let number = |number: u32| usize::try_from(number).unwrap_or(usize::MAX);
+    Limits {
+        ping_idle: config.director_ping_idle_timeout,
+        ping_max: config.director_ping_max_timeout,
+        kick_delay: config.director_user_kick_delay,
+        move_limit: config.move_timeout,
+        max_parallel_moves: number(config.director_max_parallel_moves),
+        max_parallel_kicks: number(config.director_max_parallel_kicks),
+        output_buffer: usize::try_from(config.director_output_buffer_size).unwrap_or(usize::MAX),
+        flush_script: config.director_flush_socket.is_some()
+            || config.director_flush_command.is_some(),
+        tls: tls(config),
+        jitter: random::seed(),
+    }
+}
+
+/// The `standby` of each tag that has one.
+pub fn standbys(config: &Config) -> Standbys {
+    let standby = |tag: &TagSettings| {
+        let standby = Standby {
+            backend: tag.standby?,
+            is_manual: tag.is_manual,
+            promote_limit: tag
+                .promote_command
+                .as_ref()
+                .map(|_| config.health_fence_timeout),
+        };
+        Some((tag.name.as_bytes().into(), standby))
+    };
+    config.tags.iter().filter_map(standby).collect()
+}
+
+fn tls(config: &Config) -> Tls {
+    // No configuration may let named proxies in without proof.
+    let has_tls = config.has_ring_tls() || config.has_named_proxies();
+    match (has_tls, config.requires_ring_tls()) {
+        (false, _) => Tls::Off,
+        (true, false) => Tls::Offered,
+        (true, true) => Tls::Required,
+    }
+}
+
+/// What [`super::RingIo`] needs of the machine, so that sockets can be tested with another one.
+pub trait Machine {
+    /// Something has happened.
+    fn handle(&mut self, input: Input<'_>, now: Now);
+
+    /// What to do since the last call.
+    fn take_outputs(&mut self) -> Vec<Output>;
+
+    /// Shows the bytes that wait to be written; they must be taken out.
+    fn unwritten(&mut self, each: &mut dyn FnMut(ConnId, &mut Vec<u8>));
+
+    /// When [`Input::Tick`] is due.
+    fn next_deadline(&self) -> Option<Mono>;
+
+    /// Whether somebody may be waiting for what other proxies say.
+    fn is_awaited(&self) -> bool;
+
+    /// What the mail threads may do.
+    fn permission(&self) -> Permission {
+        Permission::Always
+    }
+
+    /// A number for a connection that was accepted.
+    fn next_conn(&mut self) -> ConnId;
+
+    /// For new connections; `None`: they are plain.
+    fn certificates(&self) -> Option<Arc<Certificates>>;
+
+    /// The names of the proxies. Empty in a ring of addresses.
+    fn member_names(&self) -> BTreeMap<MemberId, DnsName> {
+        BTreeMap::new()
+    }
+
+    /// Sessions that were there at the start; false: it is too early to place their users.
+    fn learn(&mut self, learnt: &[DovecotSession], now: Now) -> bool;
+
+    /// Users that were saved are taken in at once; false: it is too early to say whether they are needed.
+    fn recall(&mut self, saved: &mut SavedUsers, now: Now) -> bool;
+
+    /// Whether lookups have got a new snapshot since the last call.
+    fn take_published(&mut self) -> bool;
+
+    /// Every note that was there after the last snapshot was published has been told.
+    fn caught_up(&mut self, now: Now);
+
+    /// Follows a reload. Open connections keep their certificates.
+    fn reloaded(&mut self, config: &Config, certificates: Option<Arc<Certificates>>);
+
+    /// One line for the log.
+    fn summary(&self) -> String;
+
+    /// Our place among the proxies by address, from 0.
+    fn rank(&self) -> usize;
+
+    /// Whether there is such a backend.
+    fn has_backend(&self, backend: BackendId) -> bool;
+
+    /// Where we stand.
+    fn ring_view(&self) -> RingView;
+
+    /// The rows of DIRECTOR-LIST.
+    fn report(&self, now: Now) -> Report;
+
+    /// The rows of HOMING-DRAIN-LIST.
+    fn drains(&self) -> Vec<Draining>;
+
+    /// The commands that are set aside for the next process.
+    fn waiting_commands(&self) -> &[WaitingCommand] {
+        &[]
+    }
+
+    /// See [`Ring::inherit`].
+    fn inherit(&mut self, _knowledge: RingKnowledge) {}
+
+    /// See [`Ring::recall_votes`].
+    fn recall_votes(&mut self, _votes: SavedVotes) {}
+
+    /// See [`Ring::split`].
+    fn split(&self) -> Split {
+        Split::default()
+    }
+
+    /// See [`Ring::save_for_upgrade`].
+    fn save_for_upgrade(&mut self) -> Option<RingKnowledge> {
+        None
+    }
+
+    /// What is known of a user under a tag.
+    fn whereabouts(&mut self, hash: UserHash, tag: &[u8], now: Now) -> Option<Whereabouts>;
+}
+
+/// The user table and the snapshot, as the machine is given them.
+struct SharedTable {
+    user_table: Arc<UserTable>,
+    published: bool,
+    /// Since the last snapshot was published not all notes were told that may be older.
+    behind: bool,
+    /// Sessions of Homing's own proxy.
+    mail: Arc<dyn LocalProxy>,
+}
+
+impl Table for SharedTable {
+    fn publish(&mut self, snapshot: &Arc<Snapshot>) {
+        self.mail.follow_bans(&snapshot.records);
+        let previous = self.user_table.snapshot();
+        self.user_table.publish(Arc::clone(snapshot));
+        self.mail.snapshot_published(&previous, snapshot);
+        self.published = true;
+        self.behind = true;
+    }
+
+    fn is_caught_up(&self) -> bool {
+        !self.behind
+    }
+
+    fn with<R>(&mut self, shard: usize, action: impl FnOnce(&mut Shard) -> R) -> R {
+        self.user_table.with_shard(shard, action)
+    }
+
+    fn fetch(&self, users: impl Iterator<Item = UserKey> + Clone) {
+        for user in users.clone() {
+            self.user_table.fetch_shard(user.hash);
+        }
+        for user in users {
+            self.user_table.fetch_entry(user);
+        }
+    }
+
+    fn is_quiet(&mut self, user: UserHash, test: QuietTest, ends: bool) -> bool {
+        self.mail.passes_quiet_test(user, test, ends)
+    }
+
+    fn take_quiet_inquiries(&mut self, most: usize) -> Vec<UserHash> {
+        self.mail.take_quiet_inquiries(most)
+    }
+
+    fn quiet_inquiry_answered(&mut self, user: UserHash, is_silent: bool) {
+        self.mail.answer_quiet_inquiry(user, is_silent);
+    }
+
+    fn serves_tasks(&self) -> bool {
+        self.mail.serves_tasks()
+    }
+
+    fn stop_new_tasks(&mut self, user: UserHash) -> Option<homing_core::ring::LocalTask> {
+        self.mail.stop_new_tasks(user)
+    }
+
+    fn allow_new_tasks(&mut self, user: UserHash) {
+        self.mail.allow_new_tasks(user);
+    }
+
+    fn knows_all_tasks(&self) -> bool {
+        self.mail.knows_all_tasks()
+    }
+
+    fn ending(&mut self) -> Vec<UserHash> {
+        self.mail.ending_users()
+    }
+
+    fn displaced(&mut self, user: Option<UserHash>) {
+        self.mail.end_misplaced(user);
+    }
+
+    fn end_all_sessions(&mut self) {
+        self.mail.end_all_sessions();
+    }
+
+    fn local_homes(&self) -> LocalHomes {
+        let (config, map) = (self.user_table.config().load(), self.user_table.homes.map());
+        let digest = map.as_ref().map(|it| it.digest());
+        LocalHomes {
+            is_used: map.is_some() || config.tags.iter().any(|it| it.standby.is_some()),
+            digest: digest.or(places_users(&config).then_some(NO_MAP)),
+            has_state_path: config.state_path.is_some(),
+            confirmations: self.user_table.homes.confirmations(),
+        }
+    }
+
+    fn map_sums(&self) -> Vec<u64> {
+        let map = self.user_table.homes.map();
+        map.map(|map| map.sums().to_vec()).unwrap_or_default()
+    }
+
+    fn take_home_questions(&mut self) -> Vec<(u64, HomeQuestion)> {
+        self.user_table.homes.take_questions()
+    }
+
+    fn home_decided(&mut self, number: u64, verdict: HomeVerdict) {
+        self.user_table.homes.decide(number, verdict);
+    }
+
+    fn disputes_home(&mut self, question: &HomeQuestion) -> bool {
+        let places_users = places_users(&self.user_table.config().load());
+        let snapshot = self.user_table.snapshot();
+        self.user_table
+            .homes
+            .disputes(question, places_users, &snapshot)
+    }
+
+    fn sessions_of(&mut self, mailbox: &[u8], keep_tag: Option<&[u8]>, ends: bool) -> usize {
+        self.mail.sessions_of(mailbox, keep_tag, ends)
+    }
+
+    fn take_login_news(&mut self) -> Vec<LoginNews> {
+        self.mail.take_login_news()
+    }
+
+    fn login_news(&mut self, origin: MemberId, news: &LoginNews) {
+        self.mail.apply_login_news(origin, news);
+    }
+
+    fn end_sessions_at(&mut self, backend: BackendId, spares_tasks: bool) -> bool {
+        self.mail.end_sessions_at(backend, spares_tasks)
+    }
+
+    fn leave_address(&mut self, backend: BackendId) {
+        self.mail.leave_address(backend);
+    }
+
+    fn room(&self) -> Result<(), Refusal> {
+        self.user_table.room()
+    }
+}
+
+impl Drop for SharedTable {
+    fn drop(&mut self) {
+        self.user_table.homes.close();
+    }
+}
+
+/// False for a witness, which has only listeners for proxies and operators.
+pub fn places_users(config: &Config) -> bool {
+    !config.is_witness()
+}
+
+/// The machine and its table. Knows neither sockets nor clocks.
+pub struct Driver {
+    ring: Ring,
+    table: SharedTable,
+    vote_file: Option<VoteFile>,
+    certificates: Option<Arc<Certificates>>,
+}
+
+impl Driver {
+    /// `user_table` must have begun with the ring's first snapshot, and `certificates` be there if the
+    /// ring's limits are for TLS. `mail`: the sessions of Homing's own proxy.
+    pub fn new(
+        ring: Ring,
+        user_table: Arc<UserTable>,
+        certificates: Option<Arc<Certificates>>,
+        mail: Arc<dyn LocalProxy>,
+    ) -> Driver {
+        mail.follow_bans(&ring.snapshot().records);
+        Driver {
+            ring,
+            certificates,
+            vote_file: None,
+            table: SharedTable {
+                user_table,
+                published: false,
+                behind: false,
+                mail,
+            },
+        }
+    }
+
+    /// The snapshot and the user table.
+    pub fn user_table(&self) -> &Arc<UserTable> {
+        &self.table.user_table
+    }
+
+    /// This named proxy keeps its vote in `file`. Before the ring thread starts.
+    pub fn keep_votes_in(&mut self, file: VoteFile) {
+        self.ring.save_votes_on_disk();
+        self.vote_file = Some(file);
+    }
+
+    pub(super) fn take_vote_file(&mut self) -> Option<VoteFile> {
+        self.vote_file.take()
+    }
+
+    /// See [`Ring::inherit_commands`].
+    pub fn inherit_commands(&mut self, commands: Vec<WaitingCommand>, has_left: bool) {
+        self.ring.inherit_commands(commands, has_left);
+    }
+
+    /// See [`Ring::inherit_bans`]. They are in force before the first client is accepted.
+    pub fn inherit_bans(&mut self, stored: &[StoredBan]) {
+        self.table.mail.follow_bans(self.ring.inherit_bans(stored));
+    }
+
+    /// See [`Ring::inherit_records`]. They are in force before the first client is accepted.
+    pub fn inherit_records(&mut self, lines: &[RecordLine]) {
+        self.ring.inherit_records(lines, &mut self.table);
+    }
+
+    /// See [`Ring::inherit_locators`]. They are in use before the first client is accepted.
+    pub fn inherit_locators(&mut self, stored: &[StoredLocator]) {
+        self.ring.inherit_locators(stored, &mut self.table);
+    }
+
+    /// This process takes over from one whose lease ends at this moment of the boot clock.
+    pub fn inherit_lease(&mut self, until: u64) {
+        self.ring.inherit_lease(super::permit::mono_of(until));
+    }
+
+    /// The machine, to be asked.
+    pub fn ring(&self) -> &Ring {
+        &self.ring
+    }
+
+    /// The log names a command as the cause of the sessions that it ends. `text`: the operator, a colon, and the command.
+    fn note_command(&self, text: &str, elsewhere: Option<MemberId>) {
+        let Some((operator, words)) = text.split_once(": ") else {
+            return;
+        };
+        let operator = match elsewhere {
+            Some(_) => format!("{operator} at proxy {}", who(elsewhere)),
+            None => operator.to_owned(),
+        };
+        let mail = &self.table.mail;
+        mail.note_operator_command(&operator, words, self.ring.snapshot());
+    }
+}
+
+fn who(id: Option<MemberId>) -> String {
+    id.map_or_else(|| "none".to_owned(), |id| id.released_form().to_string())
+}
+
+impl Machine for Driver {
+    fn handle(&mut self, input: Input<'_>, now: Now) {
+        if let Input::Ordered(text) = input {
+            self.note_command(text, None);
+        }
+        self.ring.handle(input, now, &mut self.table);
+    }
+
+    fn caught_up(&mut self, now: Now) {
+        if std::mem::take(&mut self.table.behind) {
+            // What was held back goes on.
+            self.handle(Input::Notes(&[]), now);
+        }
+    }
+
+    fn take_outputs(&mut self) -> Vec<Output> {
+        let outputs = self.ring.take_outputs();
+        for output in &outputs {
+            if let Output::Event(Event::OrderedAt(proxy, text)) = output {
+                self.note_command(text, Some(*proxy));
+            }
+            // Before the event is logged.
+            if let Output::Event(Event::Member(proxy, true)) = output
+                && let Some(name) = self.ring.members().name(*proxy)
+            {
+                known_names::learn(name);
+            }
+        }
+        outputs
+    }
+
+    fn unwritten(&mut self, each: &mut dyn FnMut(ConnId, &mut Vec<u8>)) {
+        for (id, bytes) in self.ring.unwritten() {
+            each(id, bytes);
+        }
+    }
+
+    fn next_deadline(&self) -> Option<Mono> {
+        self.ring.next_deadline()
+    }
+
+    fn is_awaited(&self) -> bool {
+        self.ring.is_awaited()
+    }
+
+    fn permission(&self) -> Permission {
+        self.ring.permission()
+    }
+
+    fn next_conn(&mut self) -> ConnId {
+        self.ring.next_conn()
+    }
+
+    fn certificates(&self) -> Option<Arc<Certificates>> {
+        self.certificates.clone()
+    }
+
+    fn member_names(&self) -> BTreeMap<MemberId, DnsName> {
+        self.ring.member_names()
+    }
+
+    fn take_published(&mut self) -> bool {
+        std::mem::take(&mut self.table.published)
+    }
+
+    fn learn(&mut self, learnt: &[DovecotSession], now: Now) -> bool {
+        if !self.ring.standing().handshaked {
+            return false;
+        }
+        let snapshot = Arc::clone(self.ring.snapshot());
+        let (mut scratch, mut users) = (Vec::new(), 0);
+        for DovecotSession { user, backend } in learnt {
+            let hash = match user {
+                User::Hash(hash) => UserHash(*hash),
+                User::Name(name) => {
+                    let name = cut_master_user(name, snapshot.master_user_separator);
+                    snapshot.username_hash.hash(name, &mut scratch)
+                }
+            };
+            let Some(backend) = self
+                .ring
+                .backends()
+                .find(snapshot.locators.backend_at(*backend))
+            else {
+                continue;
+            };
+            let tag = backend.tag;
+            let key = UserKey { tag, hash };
+            if snapshot.is_idle(backend.slot) {
+                self.ring.end_stray_session(key);
+                continue;
+            }
+            let user_table = &self.table.user_table;
+            users += usize::from(user_table.learn(key, backend.slot, now.wall, &snapshot));
+        }
+        tracing::info!(
+            "{users} placed by existing sessions",
+            users = counted(users, "user")
+        );
+        true
+    }
+
+    fn recall(&mut self, saved: &mut SavedUsers, now: Now) -> bool {
+        let user_table = &self.table.user_table;
+        let snapshot = Arc::clone(self.ring.snapshot());
+        // Before anybody is met: those who start too compare with it what they remember.
+        for (backend, its) in std::mem::take(&mut saved.users) {
+            if let Some(backend) = self.ring.backends().find(backend) {
+                let home = (backend.tag, backend.slot);
+                saved.taken += user_table.recall(&its, home, now.wall, &snapshot);
+            }
+        }
+        match self.ring.recall() {
+            Recall::NotYet => return false,
+            Recall::Now => {
+                if !self.ring.members().are_all_homing() {
+                    user_table.tell_remembered();
+                }
+                tracing::info!("state: {} restored", counted(saved.taken, "user"));
+            }
+            Recall::Never => {
+                tracing::info!("state: not needed, the ring tells of its backends and users");
+            }
+        }
+        saved.settled.store(true, Ordering::Release);
+        true
+    }
+
+    fn reloaded(&mut self, config: &Config, certificates: Option<Arc<Certificates>>) {
+        self.ring.set_limits(limits(config));
+        self.ring.set_standbys(standbys(config));
+        self.certificates = certificates;
+    }
+
+    fn summary(&self) -> String {
+        let RingState {
+            handshaked,
+            synced,
+            alone,
+            tell,
+            min_version,
+            ..
+        } = self.ring.standing();
+        format!(
+            "ring: members={} left={} right={} handshaked={handshaked} synced={synced} \
+             alone={alone} tell={tell} version={min_version}",
+            self.ring.members().iter().count(),
+            who(self.ring.left()),
+            who(self.ring.right()),
+        )
+    }
+
+    fn rank(&self) -> usize {
+        self.ring.members().rank()
+    }
+
+    fn has_backend(&self, backend: BackendId) -> bool {
+        self.ring.backends().find(backend).is_some()
+    }
+
+    fn ring_view(&self) -> RingView {
+        self.ring.view()
+    }
+
+    fn report(&self, now: Now) -> Report {
+        self.ring.report(now)
+    }
+
+    fn drains(&self) -> Vec<Draining> {
+        self.ring.drains()
+    }
+
+    fn waiting_commands(&self) -> &[WaitingCommand] {
+        self.ring.waiting_commands()
+    }
+
+    fn inherit(&mut self, knowledge: RingKnowledge) {
+        self.ring.inherit(knowledge);
+    }
+
+    fn recall_votes(&mut self, votes: SavedVotes) {
+        self.ring.recall_votes(votes);
+    }
+
+    fn split(&self) -> Split {
+        self.ring.split()
+    }
+
+    fn save_for_upgrade(&mut self) -> Option<RingKnowledge> {
+        Some(self.ring.save_for_upgrade())
+    }
+
+    fn whereabouts(&mut self, hash: UserHash, tag: &[u8], now: Now) -> Option<Whereabouts> {
+        let tag = self.ring.snapshot().tag(tag)?;
+        let key = UserKey { tag, hash };
+        Some(self.ring.whereabouts(key, now, &mut self.table))
+    }
+}

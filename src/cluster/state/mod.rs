@@ -1,0 +1,52 @@
+//! The state of the proxy on disk, for a start after a power cut ([`homing_core::state`]).
+//!
+//! | file | what |
+//! |---|---|
+//! | `read` | at the start: read within a time, or not at all |
+//! | `write` | one whole file in the place of the one before |
+//! | `state_thread` | the thread that writes now and then, and at the end |
+//! | `records` | the files of suspensions, bans and failovers |
+//! | `homes` | the file of the home records |
+//! | `appended` | appends to that file, and to the journal of the records |
+//! | `votes` | the file with a named proxy's vote |
+//! | `disk` | whether the files can be written, for the status |
+//! | `place` | the directory, and what is wrong with it |
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use homing_core::state::SavedUser;
+use homing_wire::identity::BackendId;
+
+mod appended;
+mod disk;
+mod homes;
+mod place;
+mod read;
+mod records;
+mod state_thread;
+mod votes;
+mod write;
+
+pub use disk::StateDisk;
+pub use homes::{check_home_records, read_home_records};
+pub use place::{look, prepare};
+pub use read::{LIMIT, Unread, at_start, read};
+pub use records::{UnreadRecords, read_records};
+pub use state_thread::{Setup, StateThread};
+pub use votes::{VoteFile, VoteKeeper};
+pub use write::write_to;
+
+/// Users that were saved, until it is known whether they are needed.
+#[derive(Debug)]
+pub struct SavedUsers {
+    /// By the address of their backend.
+    pub users: Vec<(BackendId, Vec<SavedUser>)>,
+    /// How many were taken in.
+    pub taken: u64,
+    /// Set when they were taken in, or are not needed: what is written before has not got them.
+    pub settled: Arc<AtomicBool>,
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,316 @@
+//! The thread that writes the file. It may wait for a disk as long as the disk likes: nobody waits for it
+//! but the end of the process, and that only for a while.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use crossbeam::channel::{Receiver, RecvTimeoutError, Sender, bounded, unbounded};
+
+use super::disk::{self, DiskAccess, StateDisk};
+use super::homes::HomesFile;
+use super::records::RecordsFile;
+use super::write::write;
+use crate::messages::health::HealthHandle;
+use crate::messages::ring;
+use crate::pause::{PauseRequest, Paused, pause};
+use homing_core::Mono;
+use homing_core::home_records::HomeRecords;
+use homing_core::log_limit::{LogLimit, left_out};
+use homing_core::records::Records;
+use homing_core::ring::Input;
+use homing_core::state::Head;
+use homing_os::clock;
+use homing_os::mailbox::Mailbox;
+use homing_os::threads::{self, Cpus};
+use homing_user_table::UserTable;
+use homing_wire::words::counted;
+
+/// How long the end waits for the last file.
+const END_LIMIT: Duration = Duration::from_secs(10);
+
+/// After a failed write of the records the next one is tried this soon. Operators wait for it.
+const RECORDS_RETRY: Duration = Duration::from_secs(1);
+
+/// How often the disk is checked. Writes alone would show a fault, or its end, only after `state_interval`.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Where the state is written.
+#[derive(Debug)]
+pub struct Setup {
+    /// `state_path`.
+    pub path: PathBuf,
+    /// The settings in force; the time in it does not count.
+    pub head: Head,
+    /// See [`super::SavedUsers::settled`].
+    pub settled: Arc<AtomicBool>,
+}
+
+enum Message {
+    Reloaded,
+    /// The snapshot has records that are not on disk.
+    Records,
+    PauseRequest(PauseRequest),
+    Leave(Sender<()>),
+}
+
+#[derive(Debug, Default)]
+struct Counts {
+    written: AtomicU64,
+    failed: AtomicU64,
+    /// When the last file was written; 0: never.
+    last: AtomicU64,
+}
+
+/// The thread, as seen by control.
+pub struct StateThread {
+    mailbox: Sender<Message>,
+    counts: Arc<Counts>,
+}
+
+impl StateThread {
+    /// Starts it, if there is something to do for it.
+    pub fn start(
+        setup: Option<Setup>,
+        user_table: &Arc<UserTable>,
+        health: &Arc<HealthHandle>,
+        ring: Arc<Mailbox<ring::Message>>,
+        disk: &Arc<StateDisk>,
+    ) -> Option<StateThread> {
+        let setup = setup?;
+        let (mailbox, messages) = unbounded();
+        let counts = Arc::new(Counts::default());
+        let writer = Writer {
+            setup,
+            user_table: Arc::clone(user_table),
+            health: Arc::clone(health),
+            counts: Arc::clone(&counts),
+            limit: LogLimit::rare(),
+            disk: Arc::clone(disk),
+            ring,
+            records_file: RecordsFile::default(),
+            homes_file: HomesFile::default(),
+        };
+        let own = mailbox.clone();
+        // A thread that is not there needs not know.
+        let wake = move || drop(own.send(Message::Records));
+        user_table.homes.attach_writer(Arc::new(wake));
+        if let Err(error) = threads::spawn("state", Cpus::All, move || writer.serve(&messages)) {
+            tracing::error!("state: will not be written: {error}");
+        }
+        Some(StateThread { mailbox, counts })
+    }
+
+    /// Wakes the thread, which plans its next write by the new `state_interval`.
+    pub fn reloaded(&self) {
+        // A thread that is not there needs not know.
+        let _ = self.mailbox.send(Message::Reloaded);
+    }
+
+    /// Writes nothing while the guard is there, since another process may be about to. `None`: it is writing, and
+    /// not done after ten seconds.
+    pub fn rest(&self) -> Option<Paused> {
+        let (message, asked) = pause();
+        // A thread that is not there does not write.
+        let _ = self.mailbox.send(Message::PauseRequest(message));
+        asked.wait(END_LIMIT)
+    }
+
+    /// The process ends: writes once more. Waits for that, ten seconds at most.
+    pub fn leave(&self) {
+        let (sender, receiver) = bounded(1);
+        if self.mailbox.send(Message::Leave(sender)).is_ok()
+            && receiver.recv_timeout(END_LIMIT) == Err(RecvTimeoutError::Timeout)
+        {
+            let limit = END_LIMIT.as_secs();
+            tracing::error!(
+                "state: could not be written within {limit} s, the file is an older one"
+            );
+        }
+    }
+
+    /// One line for the log.
+    pub fn summary(&self) -> String {
+        let count = |count: &AtomicU64| count.load(Ordering::Relaxed);
+        let Counts {
+            written,
+            failed,
+            last,
+        } = &*self.counts;
+        let (written, failed, last) = (count(written), count(failed), count(last));
+        format!("state: written={written} failed={failed} last={last}")
+    }
+}
+
+struct Writer {
+    setup: Setup,
+    user_table: Arc<UserTable>,
+    health: Arc<HealthHandle>,
+    counts: Arc<Counts>,
+    limit: LogLimit,
+    disk: Arc<StateDisk>,
+    ring: Arc<Mailbox<ring::Message>>,
+    records_file: RecordsFile,
+    homes_file: HomesFile,
+}
+
+impl Writer {
+    fn serve(mut self, messages: &Receiver<Message>) {
+        let mut due = self.next();
+        loop {
+            if self.has_disk_recovered() {
+                due = due.map(|_| clock::mono());
+            }
+            let pause = match self.save_records(false) {
+                true => CHECK_INTERVAL,
+                false => RECORDS_RETRY,
+            };
+            let left = due.map(|due| Duration::from_nanos(due.since(clock::mono())));
+            match messages.recv_timeout(left.map_or(pause, |left| left.min(pause))) {
+                Ok(Message::Reloaded) => due = self.next(),
+                Ok(Message::Records) => {}
+                Ok(Message::PauseRequest(rest)) => {
+                    // The next process reads them from the file, and would not start with a damaged one.
+                    self.save_records(true);
+                    rest.take();
+                    due = self.next();
+                }
+                Ok(Message::Leave(done)) => {
+                    // The next start may be that of a release without the journal.
+                    self.save_records(RecordsFile::has_journal(&self.setup.path));
+                    self.write(true);
+                    // Anyone who waits may have given up.
+                    let _ = done.send(());
+                    return;
+                }
+                Err(RecvTimeoutError::Timeout) if due.is_none_or(|it| clock::mono() < it) => {}
+                Err(RecvTimeoutError::Timeout) => {
+                    self.write(false);
+                    due = self.next();
+                }
+                Err(RecvTimeoutError::Disconnected) => return,
+            }
+        }
+    }
+
+    /// Checks the disk. True: it was full or read-only at the last check, and is not now.
+    fn has_disk_recovered(&self) -> bool {
+        let error = disk::check(&self.setup.path).err();
+        let had_failed = self
+            .disk
+            .note(DiskAccess::Check, &self.setup.path, error.as_ref());
+        had_failed && error.is_none()
+    }
+
+    /// Writes the records if they have changed, and with `again` all of them if there are any. False: that has failed.
+    fn save_records(&mut self, again: bool) -> bool {
+        // The homes first: a user must not be resumed on disk before the new home is there.
+        let snapshot = self.user_table.snapshot();
+        let has_homes = self.save_homes(&snapshot.home_records);
+        self.save_other_records(&snapshot.records, again) && has_homes
+    }
+
+    fn save_homes(&mut self, records: &Arc<HomeRecords>) -> bool {
+        let path = &self.setup.path;
+        let saved = self.homes_file.save(path, records);
+        self.disk
+            .note(DiskAccess::WriteHomes, path, saved.as_ref().err());
+        match &saved {
+            Ok(true) => {
+                let input = Input::HomesSaved(records.version());
+                self.ring.send(ring::Message::Input(input));
+            }
+            Ok(false) => {}
+            Err(error) => {
+                if let Some(more) = self.limit.allow(clock::mono()) {
+                    let (path, more) = (path.display(), left_out(more));
+                    tracing::error!(
+                        "state: {path}.homes or its stamp file cannot be written: {error}{more}"
+                    );
+                }
+            }
+        }
+        saved.is_ok()
+    }
+
+    fn save_other_records(&mut self, records: &Records, again: bool) -> bool {
+        let is_new = self.records_file.is_behind(records);
+        if !is_new && (!again || records.line_count() == 0) {
+            self.disk
+                .note(DiskAccess::WriteRecords, &self.setup.path, None);
+            return true;
+        }
+        let saved = match again {
+            true => self.records_file.rewrite(&self.setup.path, records),
+            false => self.records_file.save(&self.setup.path, records),
+        };
+        let error = saved.err();
+        self.disk
+            .note(DiskAccess::WriteRecords, &self.setup.path, error.as_ref());
+        if let Some(error) = error {
+            if let Some(more) = self.limit.allow(clock::mono()) {
+                let (path, more) = (self.setup.path.display(), left_out(more));
+                tracing::error!("state: {path}.records cannot be written: {error}{more}");
+            }
+            return false;
+        }
+        let saved = Input::RecordsSaved(records.version());
+        self.ring.send(ring::Message::Input(saved));
+        true
+    }
+
+    fn next(&self) -> Option<Mono> {
+        let nanos = clock::nanos(self.user_table.config().load().state_interval);
+        (nanos > 0).then(|| clock::mono().after(nanos))
+    }
+
+    /// `last`: the process ends.
+    fn write(&mut self, last: bool) {
+        // The file has users that we do not know yet, and nobody else may.
+        let joined = self.user_table.snapshot().handshaked;
+        if !joined || !self.setup.settled.load(Ordering::Acquire) {
+            return tracing::debug!("state: not written, no ring was found yet");
+        }
+        let begun = clock::mono();
+        let wall = clock::wall();
+        let head = self.setup.head.at(wall);
+        let path = &self.setup.path;
+        let written = write(path, &head, &self.user_table, &self.health.marks());
+        let had_failed = self
+            .disk
+            .note(DiskAccess::WriteState, path, written.as_ref().err());
+        match written {
+            Ok(users) => {
+                let took = clock::mono().since(begun) / 1_000_000;
+                self.counts.written.fetch_add(1, Ordering::Relaxed);
+                self.counts.last.store(wall.0, Ordering::Relaxed);
+                if had_failed {
+                    tracing::info!(
+                        "state: written again, {users} in {took} ms",
+                        users = counted(users, "user")
+                    );
+                } else {
+                    tracing::debug!("state: {users} users written in {took} ms");
+                }
+            }
+            Err(error) => {
+                self.counts.failed.fetch_add(1, Ordering::Relaxed);
+                let path = self.setup.path.display();
+                if last {
+                    let since = match self.counts.last.load(Ordering::Relaxed) {
+                        0 => "since the start".to_owned(),
+                        last => format!("in the last {} s", wall.0.saturating_sub(last)),
+                    };
+                    tracing::error!(
+                        "state: {path} cannot be written at the end: {error}. Changes made {since} are \
+                         lost, unless another proxy has them"
+                    );
+                } else if let Some(more) = self.limit.allow(clock::mono()) {
+                    let more = left_out(more);
+                    tracing::error!("state: {path} cannot be written: {error}{more}");
+                }
+            }
+        }
+    }
+}

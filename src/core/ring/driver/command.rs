@@ -1,0 +1,280 @@
+//! Operators' commands that change backends, users or members, and why one is rejected.
+
+use std::fmt;
+use std::net::{IpAddr, SocketAddr};
+use std::num::NonZeroU32;
+
+use thiserror::Error;
+
+use crate::UserHash;
+use crate::backends::BackendError;
+use crate::ip_text::ip_text;
+use homing_wire::admin::MAX_WEIGHT;
+use homing_wire::dns_name::DnsName;
+use homing_wire::identity::BackendId;
+use homing_wire::ring::{MemberId, Task};
+
+/// An operator's command.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TierCommand {
+    /// Adds a backend, or gives a known one another weight.
+    SetBackend {
+        /// Its address.
+        backend: BackendId,
+        /// Tag of a new one; a known one keeps its tag, which must be this one if it is given.
+        tag: Option<Vec<u8>>,
+        /// Weight; `None`: as it is, 100 for a new one.
+        weight: Option<u32>,
+    },
+    /// Adds a backend of a host name; nothing happens if it is known.
+    AddNamed {
+        /// Its address.
+        backend: BackendId,
+        /// The host name.
+        name: String,
+        /// Its tag; empty for none.
+        tag: Vec<u8>,
+        /// Its weight.
+        weight: u32,
+    },
+    /// [`TierCommand::SetBackend`] for a backend that is known by its DNS name.
+    SetNamed {
+        /// Its name.
+        name: DnsName,
+        /// Tag of a new one; a known one keeps its tag, which must be this one if it is given.
+        tag: Option<Vec<u8>>,
+        /// Weight; `None`: as it is, 100 for a new one.
+        weight: Option<u32>,
+    },
+    /// Adds the targets of an SRV set, except those that are known or were removed.
+    Discover {
+        /// The targets.
+        names: Vec<DnsName>,
+        /// Their tag; empty for none.
+        tag: Vec<u8>,
+    },
+    /// Gives a known backend another weight.
+    UpdateBackend {
+        /// Its address.
+        backend: BackendId,
+        /// Must be its tag if it is given.
+        tag: Option<Vec<u8>>,
+        /// Weight; `None`: as it is, but the others are told about it.
+        weight: Option<u32>,
+    },
+    /// Puts a backend into service.
+    Up(BackendId),
+    /// Takes a backend out of service; its users stay.
+    Down(BackendId),
+    /// Removes a backend, and forgets its users.
+    Remove(BackendId),
+    /// Forgets the users of a backend. Ends no sessions.
+    ForgetUsers(BackendId),
+    /// Gives a backend no new users, and has its users leave it, this many a second, [`crate::ring::MAX_RATE`]
+    /// at most. Of a backend that is being drained, only the rate changes.
+    Drain(BackendId, NonZeroU32),
+    /// Ends a drain, and gives the backend the weight that it had before.
+    CancelDrain(BackendId),
+    /// Sends a user to another backend.
+    Move(UserHash, BackendId),
+    /// Ends the sessions of a login name.
+    KickUser(Vec<u8>),
+    /// Ends the sessions whose passdb field has a value.
+    KickAlt(Vec<u8>, Vec<u8>),
+    /// Ends the sessions of a user hash on all backends but one.
+    KickHash(UserHash, BackendId),
+    /// Adds a proxy to the ring, if it is not there. It is not dialled.
+    AddProxy(MemberId),
+    /// Removes a proxy from the ring.
+    RemoveProxy(MemberId),
+    /// Removes the first proxy in the list that has this address.
+    RemoveProxyAt(IpAddr),
+}
+
+impl TierCommand {
+    /// The backend to which it gives another weight or state. Such changes can cross; that a backend
+    /// goes, or its users, cannot.
+    pub(crate) fn changes_backend(&self) -> Option<BackendId> {
+        match self {
+            TierCommand::SetBackend { backend, .. }
+            | TierCommand::UpdateBackend { backend, .. }
+            | TierCommand::Up(backend)
+            | TierCommand::Down(backend) => Some(*backend),
+            TierCommand::SetNamed { name, .. } => Some(BackendId::of_name(name)),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn removes_proxy(&self) -> bool {
+        matches!(
+            self,
+            TierCommand::RemoveProxy(_) | TierCommand::RemoveProxyAt(_)
+        )
+    }
+
+    /// Whether it is one of those that end sessions and change nothing.
+    pub fn is_kick(&self) -> bool {
+        matches!(
+            self,
+            TierCommand::KickUser(_) | TierCommand::KickAlt(..) | TierCommand::KickHash(..)
+        )
+    }
+}
+
+/// Why a command was not carried out. Nothing was changed.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum CommandError {
+    /// The backend is not in the list, or does not fit.
+    #[error(transparent)]
+    Backend(#[from] BackendError),
+    /// [`MAX_WEIGHT`].
+    #[error("weight {0} is above {MAX_WEIGHT}")]
+    WeightTooHigh(u32),
+    /// The last change of this backend is still on its way round the ring.
+    #[error("backend {} is being updated: try again later", ip_text(*.0))]
+    Updating(BackendId),
+    /// A backend's tag cannot be changed.
+    #[error("backend {} has another tag", ip_text(*.0))]
+    OtherTag(BackendId),
+    /// An address in the range of named backends' ids cannot be added.
+    #[error("addresses in 100::/64 are reserved: add a named backend as name:HOST")]
+    ReservedAddress,
+    /// Another name has the same id.
+    #[error("another backend's name has the same hash: choose another name")]
+    NameCollision,
+    /// The user is being moved.
+    #[error("user is being moved: try again later")]
+    Moving,
+    /// There is no such proxy.
+    #[error("proxy is not in the ring")]
+    UnknownProxy,
+    /// [`crate::members::MAX_MEMBERS`].
+    #[error("no room for another proxy")]
+    TooManyProxies,
+    /// An address cannot join a ring of named proxies.
+    #[error("the proxies of this ring are known by name: give name:HOST[:PORT]")]
+    NeedsName,
+    /// A named proxy cannot join a ring of addresses.
+    #[error(
+        "the proxies of this ring are known by address, and a ring cannot mix both kinds: give an address"
+    )]
+    NeedsAddress,
+    /// A backend cannot be drained.
+    #[error("no other backend of its tag can accept the users of backend {}", ip_text(*.0))]
+    NobodyElse(BackendId),
+    /// A user cannot move to a standby.
+    #[error(
+        "backend {} is a standby, and gets users only when all others of its tag are down: `homing backend disable \
+         PRIMARY` switches the whole tag", ip_text(*.0)
+    )]
+    IsStandby(BackendId),
+    /// A user cannot move to a primary after a failover.
+    #[error(
+        "the tag of backend {} has failed over to its standby: `homing failback TAG` switches the whole tag back",
+        ip_text(*.0)
+    )]
+    HasFailedOver(BackendId),
+    /// There is no drain of this backend.
+    #[error("backend {} is not being drained", ip_text(*.0))]
+    NotDraining(BackendId),
+    /// [`crate::ring::MAX_DRAINS`].
+    #[error("too many backends are being drained")]
+    TooManyDrains,
+    /// A proxy of the ring does not know [`homing_wire::ring::Command::Quiet`].
+    #[error(
+        "proxy {}:{} cannot say which sessions are quiet, since it is no Homing or an older one: upgrade it, or repeat \
+         the command with --now (an older command: without --gentle)",
+        ip_text(.0.released_form().ip()), .0.released_form().port()
+    )]
+    NotGraceful(MemberId),
+    /// The question about quiet sessions has not come round the ring in time.
+    #[error(
+        "the other proxies do not say which sessions are quiet: look at `homing ring status`, and try again"
+    )]
+    Unanswered,
+    /// A graceful order was not carried out, since a later one is about the same user.
+    #[error(
+        "another command for this user came meanwhile: `homing user show USER` shows where the user is; repeat this \
+         command if it is still wanted"
+    )]
+    Overtaken,
+    /// A command has not failed, but its answer would come from a process that does not have the operator's connection.
+    #[error(
+        "not done yet: an upgrade has begun. The command goes on with its deadline, and the log will have its result"
+    )]
+    GoesOn,
+    /// A delivery or command has outlasted the wait. Other users of a flush have moved.
+    #[error(
+        "{0}. Wait until it has ended, or end its process on the backend, and then repeat the command"
+    )]
+    Stays(Box<Staying>),
+    /// No question has come round the ring in time.
+    #[error(
+        "a user was not moved, because not all proxies have said whether a delivery or command is under way. Check \
+         `homing ring status`, and repeat the command"
+    )]
+    TasksUnknown,
+    /// With fencing: this proxy is not in a ring with a majority, or does not know yet that it is.
+    #[error(
+        "this proxy is not part of a majority (director_fencing), or does not know it yet: try again in 10 s, or give \
+         the command to a proxy whose `homing ring status` shows a majority"
+    )]
+    NoMajority,
+    /// With fencing: the proxies in the ring would be no majority of the changed list.
+    #[error(
+        "the proxies in the ring would be no majority afterwards (director_fencing): start or remove those that are \
+         missing first, and keep at least two"
+    )]
+    LosesMajority,
+    /// In a fenced ring of names: another command to add or remove a proxy waits here.
+    #[error("another proxy is being added or removed: wait until that command has returned")]
+    VotersChanging,
+    /// In a fenced ring of names: the ballot has not ended in time. It may still succeed.
+    #[error(
+        "no majority has confirmed the change yet: check the list in `homing ring status`, and repeat the command"
+    )]
+    VotersUndecided,
+    /// [`homing_wire::ring::MAX_VOTERS`].
+    #[error(
+        "a ring of names with director_fencing has {} proxies at most: remove one first",
+        homing_wire::ring::MAX_VOTERS
+    )]
+    TooManyVoters,
+    /// Names so long that some proxy could not read the line.
+    #[error("the name is too long for the ring")]
+    TooLong,
+}
+
+/// Users who have not moved, because their tasks did not end in time.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Staying {
+    /// How many.
+    pub count: usize,
+    /// The task of one of them.
+    pub task: Task,
+}
+
+impl fmt::Display for Staying {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let task = &self.task;
+        let user = &task.user;
+        match self.count {
+            1 => write!(f, "user {user} was not moved")?,
+            count => write!(f, "{count} users were not moved, among them {user}")?,
+        }
+        write!(
+            f,
+            ": `{}` has run for {} s at ",
+            task.activity, task.seconds
+        )?;
+        match task.proxy.released_form().port() {
+            // A proxy without a ring has no address.
+            0 => f.write_str("this proxy"),
+            port => write!(
+                f,
+                "proxy {}",
+                SocketAddr::new(task.proxy.released_form().ip(), port)
+            ),
+        }
+    }
+}

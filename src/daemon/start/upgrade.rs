@@ -1,0 +1,100 @@
+//! `homing run` in the place of a proxy that runs (docs/protocol/upgrade.md).
+
+use std::mem::take;
+use std::os::fd::AsFd;
+
+use super::direct::{control_source, direct, drop_privileges, override_cores, prepare, read_again};
+use super::log::Level;
+use super::{RunOptions, faults, state};
+use crate::control::{Handed, Origin, Succession};
+use crate::keeper::KeeperEvent;
+use crate::preflight::Refused;
+use crate::sockets::default_admin::DefaultAdmin;
+use crate::upgrade::DEFAULT_ADMIN;
+use crate::upgrade::give::{Program, is_fallback};
+use crate::upgrade::listeners::ListenerPlan;
+use crate::upgrade::take::OldProcess;
+use homing_cluster::user_map::MapFile;
+use homing_settings::{Config, Listener, Sockets};
+
+/// Takes over, and directs until told to stop.
+pub(super) fn take_over(
+    args: &RunOptions,
+    settings: Config,
+    mut old: OldProcess,
+    level: Level,
+) -> Result<(), Refused> {
+    let ready = get_ready(args, &settings, &mut old);
+    let (mut plan, map_file) = ready.inspect_err(|refused| old.refuse(&refused.sentence))?;
+    let (mut all, saved) = old.take_all(&settings).map_err(Refused::environment)?;
+    let made = take(&mut all.listeners.kept).into_iter();
+    let made = made.map(|(index, fd)| KeeperEvent::Made { index, fd });
+    let default_admin = DefaultAdmin::of(&settings, &args.file);
+    let others = &mut all.listeners.handed;
+    // Without it control makes one. Not here: logins stand still, and the old process may yet go on.
+    let inherited = others.pop_if(|(at, _)| *at == DEFAULT_ADMIN as usize);
+    let mut inherited = inherited.map(|(_, fd)| fd);
+    plan.change.needless_admin = inherited.take_if(|_| default_admin.is_none());
+    let handed = take(&mut all.listeners.handed)
+        .into_iter()
+        .filter_map(|(at, fd)| {
+            let Listener { kind, place, .. } = plan.handed.get(at)?.clone();
+            Some(Handed { kind, fd, place })
+        });
+    let kept_state = state::kept(&settings, Some(saved));
+    let cores = args.cores;
+    let origin = Origin {
+        source: control_source(None)?,
+        keeper: None,
+        kept: plan.kept,
+        made: made.collect(),
+        change: Some(plan.change),
+        default_admin,
+        default_admin_fd: inherited,
+        left: Vec::new(),
+        before: Some(all),
+        map_file,
+        succession: Some(succession(&settings, &args.file)?),
+        master: None,
+        handed: handed.collect(),
+    };
+    let adjust = move |new: &mut Config| override_cores(new, cores);
+    let read = read_again(args, Sockets::FromSettings);
+    direct(settings, origin, kept_state, (read, level), adjust)
+}
+
+/// Everything that may fail, while the other process serves on.
+fn get_ready(
+    args: &RunOptions,
+    settings: &Config,
+    old: &mut OldProcess,
+) -> Result<(ListenerPlan, Option<MapFile>), Refused> {
+    let running = std::env::current_exe().unwrap_or_default();
+    let version = homing_os::release::name();
+    tracing::info!(
+        "upgrade: the new program is {}, version {version}",
+        running.display()
+    );
+    // The keeper finds out what is wrong with new listeners.
+    prepare(args, settings, &[], false)?;
+    drop_privileges(settings)?;
+    let map_file = faults::map_file(settings)?;
+    let (offer, keeper) = old.offer().map_err(Refused::environment)?;
+    // A process that stands in for a dead one saves the sessions, whatever the files hold.
+    if let Some(keeper) = keeper.as_ref().filter(|_| !is_fallback()) {
+        faults::check_kept_certificates(settings, keeper.as_fd())?;
+    }
+    Ok((ListenerPlan::make(settings, &offer, keeper)?, map_file))
+}
+
+/// How another process will take over from this one.
+pub(super) fn succession(settings: &Config, file: &std::path::Path) -> Result<Succession, Refused> {
+    let program = Program::this()
+        .map_err(|error| Refused::environment(format!("cannot read /proc/self/exe: {error}")))?;
+    let head = state::head(settings);
+    Ok(Succession {
+        program,
+        head,
+        config_file: file.to_owned(),
+    })
+}

@@ -1,0 +1,28 @@
+//! A process that takes the place of another one while logins go on (docs/protocol/upgrade.md).
+//!
+//! | module | what it is |
+//! |---|---|
+//! | [`process_channel`](homing_os::process_channel) | the socket between the two |
+//! | [`give`] | the old process: starts the new one, and shows it everything |
+//! | [`take`] | the new process: takes it in, and waits for the word |
+//! | [`upgrade_state`] | the new process: bans, penalties, keys, commands and their operators, knowledge of the ring |
+//! | [`listeners`] | the new process: listeners that come, go or change |
+//! | [`restart`] | no process at the other end yet: systemd keeps connections until the next start |
+//!
+//! The old process shows what it has and changes nothing by it, while its cores stand still. The word to go
+//! is the only moment that counts. Before it the new process has touched nothing, and the old one can go on as if nothing
+//! had happened. After it the old one never reads, writes or accepts again.
+//!
+//! [`Cores::freeze`](homing_cluster::cores::Cores::freeze) stops the cores between two turns.
+//! [`Relay::show`](homing_dovecot::Relay::show) writes their connections, and
+//! [`Relay::take_up`](homing_dovecot::Relay::take_up) goes on with them in the new process.
+
+pub mod give;
+pub mod listeners;
+pub mod restart;
+pub mod take;
+pub mod upgrade_state;
+
+/// The number of the default admin socket among the listeners that others have made. It is in no offer. A release that
+/// lacks this socket finds no listener of that number, and closes the descriptor.
+pub(crate) const DEFAULT_ADMIN: u32 = u32::MAX;

@@ -1,0 +1,95 @@
+//! The DNS names behind the ids of named proxies and backends, for what operators read.
+//!
+//! An id is a hash of its name, so an entry is true for ever, and one table serves the whole process. Only the words of
+//! a message may depend on whether a name is in it.
+
+use std::borrow::Cow;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use homing_wire::dns_name::DnsName;
+use homing_wire::identity::BackendId;
+use homing_wire::ip_text::{AddressShaped, ip_text};
+use homing_wire::name_text::replace_ids;
+use homing_wire::script::ScriptBackend;
+use parking_lot::RwLock;
+
+/// Several times the most backends and proxies. Further names are shown as their ids.
+const MAX_NAMES: usize = 65_536;
+
+static NAMES: RwLock<BTreeMap<IpAddr, DnsName>> = RwLock::new(BTreeMap::new());
+/// Spares a tier of addresses the search for ids in each line of its log.
+static HAS_NAMES: AtomicBool = AtomicBool::new(false);
+
+/// From now on [`name_of`] knows this name.
+pub fn learn(name: &DnsName) {
+    let mut names = NAMES.write();
+    if names.len() < MAX_NAMES {
+        let id = BackendId::of_name(name).shape();
+        names.entry(id).or_insert_with(|| name.clone());
+    }
+    HAS_NAMES.store(true, Ordering::Release);
+}
+
+/// The name that an id stands for. An address takes no lock, and a known name only once in each thread.
+pub fn name_of(id: impl AddressShaped) -> Option<DnsName> {
+    let id = id.shape();
+    if !BackendId::new(id).is_named() {
+        return None;
+    }
+    thread_local! {
+        static SEEN: RefCell<BTreeMap<IpAddr, DnsName>> = const { RefCell::new(BTreeMap::new()) };
+    }
+    let look_up = || NAMES.read().get(&id).cloned();
+    let seen = SEEN.try_with(|seen| match seen.borrow_mut().entry(id) {
+        Entry::Occupied(known) => Some(known.get().clone()),
+        Entry::Vacant(place) => Some(place.insert(look_up()?).clone()),
+    });
+    // A thread that ends may still log.
+    seen.unwrap_or_else(|_| look_up())
+}
+
+/// Whether a host name is the identity of a proxy or a backend.
+pub fn is_identity(name: &str) -> bool {
+    let name = name.parse::<DnsName>();
+    name.is_ok_and(|name| name_of(BackendId::of_name(&name)).is_some())
+}
+
+/// All names that [`name_of`] knows.
+pub fn all() -> Vec<DnsName> {
+    NAMES.read().values().cloned().collect()
+}
+
+/// A text for operators, with the name in the place of each known id. The log, commands and HTTP pass all their output
+/// through it, so a message elsewhere just writes the id.
+pub fn with_names(text: &str) -> Cow<'_, str> {
+    match HAS_NAMES.load(Ordering::Acquire) {
+        true => replace_ids(text, name_of),
+        false => Cow::Borrowed(text),
+    }
+}
+
+/// [`with_names`] for text in bytes. Bytes that are not UTF-8 stay as they are.
+pub fn bytes_with_names(bytes: &[u8]) -> Cow<'_, [u8]> {
+    let text = HAS_NAMES
+        .load(Ordering::Acquire)
+        .then(|| str::from_utf8(bytes));
+    match text.and_then(Result::ok).map(with_names) {
+        Some(Cow::Owned(replaced)) => Cow::Owned(replaced.into_bytes()),
+        _ => Cow::Borrowed(bytes),
+    }
+}
+
+/// What an operator's script is told about a backend that has this locator.
+pub fn for_script(backend: BackendId, locator: Option<IpAddr>) -> ScriptBackend {
+    let name = name_of(backend);
+    let address = match (locator, &name) {
+        (Some(locator), _) => ip_text(locator),
+        (None, Some(name)) => name.to_string(),
+        (None, None) => ip_text(backend),
+    };
+    ScriptBackend { address, name }
+}

@@ -1,0 +1,557 @@
+//! What a process says to the one that takes its place, and that one to it (docs/protocol/upgrade.md).
+//!
+//! Both ends are Homing, of any two versions: the hello never changes, and what follows it is only
+//! read by who knows the sender's [`VERSION`]. Nothing here leaves the machine or reaches a disk.
+
+use std::net::IpAddr;
+
+use crate::home::HomeFailure;
+use crate::identity::BackendId;
+use crate::identity::BackendService;
+use crate::wiping::Secret;
+use serde::{Deserialize, Serialize};
+
+/// Of everything but the hello; goes up with any change of it.
+pub const VERSION: u32 = 1;
+
+/// Length of a [`Head`] in bytes.
+pub const HEAD: usize = 8;
+
+/// Largest payload of a frame in bytes. A connection has a few hundred KiB at most as a rule, one whose
+/// client reads nothing while very many of its lookups are answered has more.
+pub const MAX_PAYLOAD: usize = 64 << 20;
+
+/// Most descriptors of one frame; the kernel takes 253.
+pub const MAX_DESCRIPTORS: usize = 250;
+
+const MAGIC: &[u8; 16] = b"HOMING TAKEOVER\n";
+
+/// A bit of the byte behind the version in a hello. Processes that do not know the byte ignore it.
+const PERMITS: u8 = 1;
+/// Another bit of that byte.
+const UPGRADE_STATE: u8 = 2;
+/// And another.
+const MAILBOXES: u8 = 4;
+/// The bit for [`knows_late_upgrade_state`].
+const LATE_UPGRADE_STATE: u8 = 8;
+
+/// What a frame is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u8)]
+pub enum Kind {
+    /// First of both sides.
+    Hello = 0,
+    /// Old: an [`Offer`].
+    Offer,
+    /// New: it is ready to take everything. Each byte names a [`SESSION_FORMAT`] that it reads.
+    Willing,
+    /// Old: [`Listeners`], with their descriptors.
+    Listeners,
+    /// Old: a piece of the user table and the backends, in the form of `core::state`.
+    State,
+    /// Old: a [`Relay`], with one or two descriptors.
+    Relay,
+    /// Old: a [`Parked`] lookup of the relay before it.
+    Parked,
+    /// Old: an [`End`]; nothing more comes.
+    End,
+    /// New: it has everything, and only waits for the word.
+    Taken,
+    /// Old: serve logins; I never will again.
+    Go,
+    /// Old: I have left the proxy ring.
+    Gone,
+    /// New: it will not, and why, as text.
+    Refused,
+    /// Old, after a [`Kind::Gone`] that has announced it: [`MailSession`]s that it still has.
+    Sessions,
+    /// Old: those of these numbers have ended.
+    Ended,
+    /// New: end those of these numbers.
+    EndSessions,
+    /// Old, before their [`Kind::Sessions`]: [`MailHome`]s of those whose auth service has said more than a name.
+    Homes,
+    /// A [`Permit`], to a process whose hello [`knows_permits`]. Old: before [`Kind::End`]. New: for the sessions that are
+    /// left with the old one, again and again.
+    Permit,
+    /// Old, any number before [`Kind::End`], to a process whose hello [`knows_upgrade_state`]: sections of
+    /// [`upgrade_state`](crate::upgrade_state). Also between [`Kind::Go`] and [`Kind::Gone`], if it [`knows_late_upgrade_state`].
+    UpgradeState,
+    /// Old, after [`Follows::Moves`]: a [`MovedPortion`], with two descriptors for each session.
+    Moved,
+    /// New: it serves the last portion of this sender.
+    Adopted,
+    /// Old: a number, and a [`PlaceQuestion`].
+    Question,
+    /// New: that number, and a [`PlaceAnswer`].
+    Answer,
+    /// Old: all sessions have moved that could, and systemd knows the new process.
+    Settled,
+    /// New, after [`Follows::Moves`]: an operator has kicked those of these numbers, so they get no wake-up line.
+    Unwanted,
+    /// Old, before their [`Kind::Sessions`]: the numbers and mailboxes of those whose mailbox does not follow from their
+    /// name. This kind and the next three go only to a process whose hello [`knows_mailboxes`].
+    Mailboxes,
+    /// Old, in place of [`Kind::Question`]: a number, and a [`MailboxQuestion`].
+    MailboxQuestion,
+    /// New: that number, and a [`MailboxAnswer`].
+    MailboxAnswer,
+    /// New: end those of these numbers when nothing is under way in them.
+    EndGracefully,
+}
+
+const KINDS: [Kind; 28] = [
+    Kind::Hello,
+    Kind::Offer,
+    Kind::Willing,
+    Kind::Listeners,
+    Kind::State,
+    Kind::Relay,
+    Kind::Parked,
+    Kind::End,
+    Kind::Taken,
+    Kind::Go,
+    Kind::Gone,
+    Kind::Refused,
+    Kind::Sessions,
+    Kind::Ended,
+    Kind::EndSessions,
+    Kind::Homes,
+    Kind::Permit,
+    Kind::UpgradeState,
+    Kind::Moved,
+    Kind::Adopted,
+    Kind::Question,
+    Kind::Answer,
+    Kind::Settled,
+    Kind::Unwanted,
+    Kind::Mailboxes,
+    Kind::MailboxQuestion,
+    Kind::MailboxAnswer,
+    Kind::EndGracefully,
+];
+
+/// The first bytes of a frame.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Head {
+    /// What it is.
+    pub kind: Kind,
+    /// How many descriptors come with it.
+    pub descriptors: usize,
+    /// Bytes that follow.
+    pub length: usize,
+}
+
+/// Why bytes are not what the other process should have sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Fault {
+    /// Not of Homing, or damaged.
+    #[error("the other process does not speak the takeover protocol")]
+    Foreign,
+    /// Of another version.
+    #[error(
+        "the other process uses takeover format {0}, and this program format {VERSION}: restart \
+         the proxy instead"
+    )]
+    Version(u32),
+    /// A frame's content is not what its kind says.
+    #[error("the other process sent a damaged {0:?} frame")]
+    Damaged(Kind),
+}
+
+impl Head {
+    /// As bytes; `None`: it is more than a frame may have.
+    pub fn encode(self) -> Option<[u8; HEAD]> {
+        if self.length > MAX_PAYLOAD || self.descriptors > MAX_DESCRIPTORS {
+            return None;
+        }
+        let [a, b, c, d] = u32::try_from(self.length).ok()?.to_le_bytes();
+        let descriptors = u8::try_from(self.descriptors).ok()?;
+        Some([self.kind as u8, descriptors, 0, 0, a, b, c, d])
+    }
+
+    /// From bytes.
+    ///
+    /// # Errors
+    /// [`Fault::Foreign`].
+    pub fn decode(bytes: [u8; HEAD]) -> Result<Head, Fault> {
+        let [kind, descriptors, 0, 0, a, b, c, d] = bytes else {
+            return Err(Fault::Foreign);
+        };
+        let head = Head {
+            kind: *KINDS.get(usize::from(kind)).ok_or(Fault::Foreign)?,
+            descriptors: usize::from(descriptors),
+            length: u32::from_le_bytes([a, b, c, d]) as usize,
+        };
+        // What is too much for one is none.
+        head.encode().map(|_| head).ok_or(Fault::Foreign)
+    }
+}
+
+/// The payload of a hello.
+pub fn hello() -> Vec<u8> {
+    let features = PERMITS | UPGRADE_STATE | MAILBOXES | LATE_UPGRADE_STATE;
+    [&MAGIC[..], &VERSION.to_le_bytes(), &[features]].concat()
+}
+
+fn has_feature(hello: &[u8], feature: u8) -> bool {
+    let features = hello.get(MAGIC.len() + size_of_val(&VERSION));
+    features.is_some_and(|features| features & feature != 0)
+}
+
+/// Whether the sender of a hello knows [`Kind::Permit`].
+pub fn knows_permits(hello: &[u8]) -> bool {
+    has_feature(hello, PERMITS)
+}
+
+/// Whether the sender of a hello knows [`Kind::UpgradeState`].
+pub fn knows_upgrade_state(hello: &[u8]) -> bool {
+    has_feature(hello, UPGRADE_STATE)
+}
+
+/// Whether the sender of a hello takes [`Kind::UpgradeState`] after [`Kind::Go`] too: what the old process knew of the ring,
+/// and the connections of operators. It also knows the section for the commands that those wait for.
+pub fn knows_late_upgrade_state(hello: &[u8]) -> bool {
+    knows_upgrade_state(hello) && has_feature(hello, LATE_UPGRADE_STATE)
+}
+
+/// Whether the sender of a hello knows [`Kind::Mailboxes`].
+pub fn knows_mailboxes(hello: &[u8]) -> bool {
+    has_feature(hello, MAILBOXES)
+}
+
+/// Until when a proxy may relay.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Permit {
+    /// Nanoseconds of `CLOCK_BOOTTIME`.
+    pub until: u64,
+    /// It is a lease of `director_fencing`: sessions end then. Otherwise they wait.
+    pub is_lease: bool,
+}
+
+/// Whether the other side's hello is of this version.
+///
+/// # Errors
+/// [`Fault::Foreign`], [`Fault::Version`].
+pub fn check_hello(payload: &[u8]) -> Result<(), Fault> {
+    let version = payload.strip_prefix(MAGIC).ok_or(Fault::Foreign)?;
+    match version
+        .first_chunk()
+        .map(|bytes| u32::from_le_bytes(*bytes))
+    {
+        Some(VERSION) => Ok(()),
+        Some(version) => Err(Fault::Version(version)),
+        None => Err(Fault::Foreign),
+    }
+}
+
+/// What the new process must know of the listeners before anything stops.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Offer {
+    /// Listeners that the keeper makes, in its own words and order.
+    pub kept: String,
+    /// What each of them speaks.
+    pub kinds: Vec<String>,
+    /// Places of those that somebody else made.
+    pub handed: Vec<String>,
+}
+
+/// Which descriptors come with this frame: the keeper's socket if there is a keeper, then listeners that
+/// it made, then others.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Listeners {
+    /// The keeper's socket comes first.
+    pub keeper: bool,
+    /// By their place in [`Offer::kept`].
+    pub kept: Vec<u32>,
+    /// By their place in [`Offer::handed`].
+    pub handed: Vec<u32>,
+}
+
+/// A connection. With it come its descriptor and, if [`Relay::dialled`], that of its connection to auth.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Relay<'a> {
+    /// What it speaks, and how far an authreply client has said so.
+    pub role: u8,
+    /// It has a connection to auth.
+    pub dialled: bool,
+    /// Bytes that the client did not take yet.
+    pub to_client: &'a [u8],
+    /// Bytes that auth did not take yet.
+    pub to_auth: &'a [u8],
+    /// What the client has asked.
+    pub asked: Unfinished<'a>,
+    /// Requests that are not answered, with what they said of their client.
+    #[serde(borrow)]
+    pub open: Vec<(u32, &'a [u8])>,
+    /// What auth has answered, or an authreply client or notifier said.
+    pub replies: Unfinished<'a>,
+    /// Minor version of auth's protocol; 0 until it has said.
+    pub auth_minor: u32,
+    /// Requests that auth is yet to be told to forget.
+    pub cancels: Vec<u32>,
+    /// Requests that it was told to forget, unconfirmed.
+    pub cancelled: Vec<u32>,
+}
+
+/// A line of which the rest has not come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Unfinished<'a> {
+    /// Its bytes so far.
+    pub bytes: &'a [u8],
+    /// It is too long, and skipped up to its end.
+    pub skipping: bool,
+}
+
+/// A lookup that waits. Clocks of both processes are the same.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Parked<'a> {
+    /// Auth's line.
+    pub line: &'a [u8],
+    /// The client's local address; empty: not known or of no use.
+    pub local_ip: String,
+    /// Its port; 0: as above.
+    pub local_port: u32,
+    /// Dovecot's session, for the log.
+    pub session: String,
+    /// Since when it waits, monotonic nanoseconds.
+    pub since: u64,
+    /// When it must be answered, as above.
+    pub deadline: u64,
+}
+
+/// How many relays and parked lookups there were.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct End {
+    /// Connections.
+    pub relays: u64,
+    /// Lookups that wait.
+    pub parked: u64,
+}
+
+/// What [`Kind::Gone`] says of mail clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Follows {
+    /// There are none.
+    Nothing,
+    /// They stay with the old process, which lists them.
+    Sessions,
+    /// It lists them, and hands them over.
+    Moves,
+}
+
+impl Follows {
+    /// As the payload.
+    pub fn payload(self) -> &'static [u8] {
+        match self {
+            Follows::Nothing => b"",
+            Follows::Sessions => b"sessions",
+            Follows::Moves => b"moves",
+        }
+    }
+
+    /// The other way round.
+    pub fn of(payload: &[u8]) -> Follows {
+        let mut known = [Follows::Sessions, Follows::Moves].into_iter();
+        known
+            .find(|it| it.payload() == payload)
+            .unwrap_or(Follows::Nothing)
+    }
+}
+
+/// The form of a session in a [`MovedPortion`]. Sessions stay with an old process whose form the new one does not read.
+pub const SESSION_FORMAT: u8 = 1;
+
+/// Sessions that the old process has given up for good.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct MovedPortion<'a> {
+    /// For [`Kind::Adopted`].
+    pub sender: u32,
+    /// [`MailSession::number`] of each, and its state.
+    #[serde(borrow)]
+    pub sessions: Vec<(u64, &'a [u8])>,
+}
+
+/// What a login in the old process asks.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PlaceQuestion {
+    /// The tag of the user's backends.
+    pub tag: Vec<u8>,
+    /// The hash of its mailbox.
+    pub hash: u32,
+    /// `None`: where does the user live? Else: may the session with this number begin?
+    pub session: Option<u64>,
+}
+
+/// A [`PlaceQuestion`] with what the map and the suspensions need.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MailboxQuestion {
+    /// Its tag is the auth service's.
+    pub place: PlaceQuestion,
+    /// The full name. Empty: an older process has asked.
+    pub mailbox: Vec<u8>,
+    /// The auth service has named the backend. [`PlaceAnswer::Granted`] then says that the user is not suspended.
+    pub is_fixed: bool,
+}
+
+/// The answer to a [`MailboxQuestion`]: the user's tag, and the place there.
+pub type MailboxAnswer = Result<(Vec<u8>, PlaceAnswer), HomeFailure>;
+
+/// The answer to a [`PlaceQuestion`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PlaceAnswer {
+    /// The user lives there. A session at another backend may not begin.
+    At(BackendId),
+    /// The user is entered, and the session begins.
+    Granted,
+    /// The user is being moved, or the ring is not synced.
+    Moving,
+    /// Nothing is decided yet: the backend waits.
+    Later,
+    /// The user has no place.
+    Refused,
+}
+
+/// A session of a mail client that the old process still has. Clocks of both processes are the same.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MailSession {
+    /// What the old process calls it.
+    pub number: u64,
+    /// As in settings; what stands behind it is the proxy's.
+    pub protocol: String,
+    /// The hash of its mailbox.
+    pub hash: u32,
+    /// Whose mailbox it is, as it was typed.
+    pub user: Vec<u8>,
+    /// Whether settings make the mailbox's name of that.
+    pub follows_rules: bool,
+    /// Where the reader is.
+    pub client: IpAddr,
+    /// Where its backend is.
+    pub backend: BackendService,
+    /// Whether the reader speaks TLS.
+    pub tls: bool,
+    /// Its name in the logs.
+    pub id: String,
+    /// Since when it lives, monotonic nanoseconds.
+    pub since: u64,
+    /// When bytes last went either way, as above.
+    pub active: u64,
+    /// Bytes sent to the backend, and to the reader.
+    pub bytes: (u64, u64),
+}
+
+/// What an auth service has said of the user of a [`MailSession`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MailHome {
+    /// [`MailSession::number`].
+    pub number: u64,
+    /// The tag of the user's backends. `None`: the user is not placed. The service has named the backend, or the
+    /// listener has its own. In the second case a row with an empty tag stands before this one.
+    pub tag: Option<Vec<u8>>,
+}
+
+/// A payload. Grown by hand: lines of auth are in it, and no unwiped piece may be left behind.
+pub fn encode<T: Serialize>(payload: &T) -> Secret {
+    let mut room = 4096;
+    loop {
+        let mut bytes = Secret::new(vec![0; room]);
+        match postcard::to_slice(payload, &mut bytes).map(|used| used.len()) {
+            Ok(used) => {
+                bytes.truncate(used);
+                return bytes;
+            }
+            Err(_) if room <= 2 * MAX_PAYLOAD => room *= 4,
+            // Larger than any frame: the head will say so.
+            Err(_) => return bytes,
+        }
+    }
+}
+
+/// A payload of this kind.
+///
+/// # Errors
+/// [`Fault::Damaged`]: also when there is something behind it.
+pub fn decode<'a, T: Deserialize<'a>>(kind: Kind, bytes: &'a [u8]) -> Result<T, Fault> {
+    match postcard::take_from_bytes(bytes) {
+        Ok((payload, [])) => Ok(payload),
+        _ => Err(Fault::Damaged(kind)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn heads_come_back_and_nothing_else_is_one() {
+        for kind in KINDS {
+            let head = Head {
+                kind,
+                descriptors: 2,
+                length: 70_000,
+            };
+            assert_eq!(Head::decode(head.encode().unwrap()), Ok(head));
+        }
+        let too = |descriptors, length| Head {
+            kind: Kind::Relay,
+            descriptors,
+            length,
+        };
+        assert_eq!(too(MAX_DESCRIPTORS + 1, 0).encode(), None);
+        assert_eq!(too(0, MAX_PAYLOAD + 1).encode(), None);
+        let [a, b, c, d] = (MAX_PAYLOAD as u32 + 1).to_le_bytes();
+        for bad in [
+            [KINDS.len() as u8, 0, 0, 0, 0, 0, 0, 0],
+            [5, 0, 1, 0, 0, 0, 0, 0],
+            [5, 251, 0, 0, 0, 0, 0, 0],
+            [5, 0, 0, 0, a, b, c, d],
+        ] {
+            assert_eq!(Head::decode(bad), Err(Fault::Foreign));
+        }
+    }
+
+    #[test]
+    fn another_version_is_named() {
+        assert_eq!(check_hello(&hello()), Ok(()));
+        let mut newer = hello();
+        newer[16] = 9;
+        // Later versions may say more.
+        newer.extend(b"and more");
+        assert_eq!(check_hello(&newer), Err(Fault::Version(9)));
+        assert!(Fault::Version(9).to_string().contains("format 9"));
+        assert_eq!(check_hello(b"GET / HTTP/1.0"), Err(Fault::Foreign));
+        assert_eq!(check_hello(&hello()[..18]), Err(Fault::Foreign));
+    }
+
+    #[test]
+    fn a_relay_comes_back_and_is_not_read_from_less() {
+        let long = vec![7; 100_000];
+        let relay = Relay {
+            role: 3,
+            dialled: true,
+            to_client: &long,
+            to_auth: b"AUTH\t1",
+            asked: Unfinished {
+                bytes: b"AUTH\t2\tPLA",
+                skipping: false,
+            },
+            open: vec![(1, b"session=x"), (2, b"")],
+            replies: Unfinished {
+                bytes: b"",
+                skipping: true,
+            },
+            auth_minor: 4,
+            cancels: vec![1],
+            cancelled: vec![2, 3],
+        };
+        let bytes = encode(&relay);
+        assert_eq!(decode(Kind::Relay, &bytes), Ok(relay));
+        for cut in [0, 1, 50_000, bytes.len() - 1] {
+            let cut = decode::<Relay<'_>>(Kind::Relay, &bytes[..cut]);
+            assert_eq!(cut, Err(Fault::Damaged(Kind::Relay)));
+        }
+        let more = [&bytes[..], b"x"].concat();
+        assert!(decode::<Relay<'_>>(Kind::Relay, &more).is_err());
+    }
+}
