@@ -4,17 +4,18 @@ use std::fs::{File, read_to_string};
 use std::io::Read;
 
 use homing_os::sandbox;
+use homing_wire::audit::{Account, Endpoint};
 
 /// So much of the list of users is read, in bytes.
 const PASSWD_MAX: u64 = 1 << 20;
 
-/// A process and its user in words. Names are those of /etc/passwd: a directory service that hangs must hold nothing up.
-pub fn on_path(pid: i32, uid: u32) -> String {
+/// A process and its user. Names are those of /etc/passwd: a directory service that hangs must hold nothing up.
+pub fn on_path(pid: i32, uid: u32) -> Endpoint {
     let named = sandbox::run_unconfined(move || with_names(pid, uid));
     named.unwrap_or_else(|_| describe(pid, uid, None, ""))
 }
 
-fn with_names(pid: i32, uid: u32) -> String {
+fn with_names(pid: i32, uid: u32) -> Endpoint {
     // Whom `sudo` and `su` hide: the user of the login; the highest number says that there was none.
     let login = read_to_string(format!("/proc/{pid}/loginuid")).ok();
     let login = login.and_then(|text| text.trim().parse().ok());
@@ -25,23 +26,21 @@ fn with_names(pid: i32, uid: u32) -> String {
     describe(pid, uid, login, &passwd)
 }
 
-fn describe(pid: i32, uid: u32, login: Option<u32>, passwd: &str) -> String {
-    let mut text = format!("pid {pid} uid {uid}");
-    if let Some(name) = name_of(uid, passwd) {
-        text += &format!(" ({name})");
+fn describe(pid: i32, uid: u32, login: Option<u32>, passwd: &str) -> Endpoint {
+    let account = |uid| name_of(uid, passwd).map_or(Account::Uid(uid), Account::Name);
+    Endpoint::Process {
+        pid,
+        uid,
+        name: name_of(uid, passwd),
+        login: login.map(account),
     }
-    if let Some(login) = login {
-        let name = name_of(login, passwd).map_or_else(|| format!("uid {login}"), str::to_owned);
-        text += &format!(", logged in as {name}");
-    }
-    text
 }
 
-fn name_of(uid: u32, passwd: &str) -> Option<&str> {
+fn name_of(uid: u32, passwd: &str) -> Option<String> {
     passwd.lines().find_map(|line| {
         let mut fields = line.split(':');
         let name = fields.next()?;
-        (fields.nth(1)?.parse() == Ok(uid)).then_some(name)
+        (fields.nth(1)?.parse() == Ok(uid)).then(|| name.to_owned())
     })
 }
 
@@ -52,10 +51,13 @@ mod tests {
     #[test]
     fn users_have_names_and_sudo_hides_nobody() {
         let passwd = "root:x:0:0:root:/root:/bin/sh\nann:x:1000:1000::/home/ann:/bin/sh\n+::::::\n";
-        assert_eq!(describe(7, 1000, None, passwd), "pid 7 uid 1000 (ann)");
-        let sudo = describe(7, 0, Some(1000), passwd);
+        assert_eq!(
+            describe(7, 1000, None, passwd).to_string(),
+            "pid 7 uid 1000 (ann)"
+        );
+        let sudo = describe(7, 0, Some(1000), passwd).to_string();
         assert_eq!(sudo, "pid 7 uid 0 (root), logged in as ann");
-        let unknown = describe(7, 5000, Some(6000), passwd);
+        let unknown = describe(7, 5000, Some(6000), passwd).to_string();
         assert_eq!(unknown, "pid 7 uid 5000, logged in as uid 6000");
     }
 }

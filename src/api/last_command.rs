@@ -3,34 +3,56 @@
 use std::collections::BTreeMap;
 
 use homing_core::Wall;
-use homing_wire::identity::BackendId;
+use homing_wire::admin::Command;
+use homing_wire::audit::AuditEntry;
+use homing_wire::identity::{BackendId, MemberId};
 
-/// Backends whose last order is remembered. A tier has some hundred; one with more forgets the oldest order.
+/// Backends whose last command is remembered. A tier has some hundred; one with more forgets the oldest command.
 const KEPT_MAX: usize = 4096;
 
-/// Orders that change whether a backend serves, and with which weight.
-const CHANGES: [&str; 8] = [
-    "HOST-SET",
-    "HOST-UPDATE",
-    "HOST-UP",
-    "HOST-DOWN",
-    "HOMING-DRAIN",
-    "HOMING-DRAIN-CANCEL",
-    "HOMING-HEALTH-HOLD",
-    "HOMING-HEALTH-RELEASE",
-];
-
-/// An operator's command for a backend.
+/// An operator's command at some proxy of the tier.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LastCommand {
-    /// The line of the admin protocol, with blanks instead of tabs.
-    pub order: String,
-    /// Who gave it, in the words of the log.
-    pub by: String,
-    /// The same in the words of events: `root at 10.1.0.3`.
-    pub operator: String,
-    /// When this proxy heard about it.
+    /// The command and its sender.
+    pub entry: AuditEntry,
+    /// The proxy that has received the command.
+    pub proxy: MemberId,
+    /// Whether `proxy` is this one.
+    pub is_local: bool,
+    /// When this proxy heard about the command.
     pub at: Wall,
+}
+
+impl LastCommand {
+    /// The sender in the words of the log, behind the proxy if that is another one.
+    pub fn sender(&self) -> String {
+        let client = &self.entry.client;
+        match self.is_local {
+            true => client.to_string(),
+            false => format!("at proxy {}: {client}", self.proxy.released_form()),
+        }
+    }
+
+    /// The sender in the words of events: `root at 10.1.0.3`.
+    pub fn operator(&self) -> String {
+        self.entry.client.operator_at(self.proxy)
+    }
+
+    /// The backend whose state or weight the command changes. A weight that comes with a name or a tag does not count.
+    fn backend(&self) -> Option<BackendId> {
+        match self.entry.command.action()? {
+            Command::HostSet(weight) | Command::HostUpdate(weight) => {
+                (weight.name.is_none() && weight.tag.is_none()).then_some(weight.backend)
+            }
+            Command::HostUp(backend)
+            | Command::HostDown(backend)
+            | Command::DrainBegin { backend, .. }
+            | Command::DrainCancel(backend)
+            | Command::HealthHold(backend)
+            | Command::HealthRelease(backend) => Some(*backend),
+            _ => None,
+        }
+    }
 }
 
 /// The last command that has changed each backend, for a bounded number of backends.
@@ -38,48 +60,31 @@ pub struct LastCommand {
 pub struct LastCommands(BTreeMap<BackendId, LastCommand>);
 
 impl LastCommands {
-    /// An operator has given a command, in the form of the log: who, a colon, and the command.
-    pub fn note(&mut self, text: &str, operator: &str, at: Wall) {
-        let Some((by, order)) = text.rsplit_once(": ") else {
+    /// Remembers a command if it changes a backend.
+    pub fn note(&mut self, command: LastCommand) {
+        let Some(backend) = command.backend() else {
             return;
         };
-        let mut words = order.split(' ').peekable();
-        // Behind the time of a graceful one comes the order itself.
-        if words.next_if_eq(&"HOMING-GENTLY").is_some() {
-            words.next();
-        }
-        let is_change = words.next().is_some_and(|word| CHANGES.contains(&word));
-        let Some(backend) = words.next().and_then(|word| word.parse().ok()) else {
-            return;
-        };
-        if !is_change {
-            return;
-        }
         if self.0.len() >= KEPT_MAX && !self.0.contains_key(&backend) {
-            let oldest = self.0.iter().min_by_key(|(_, order)| order.at);
+            let oldest = self.0.iter().min_by_key(|(_, last)| last.at);
             if let Some(oldest) = oldest.map(|(&backend, _)| backend) {
                 self.0.remove(&oldest);
             }
         }
-        let order = LastCommand {
-            order: order.to_owned(),
-            by: by.to_owned(),
-            operator: operator.to_owned(),
-            at,
-        };
-        self.0.insert(backend, order);
+        self.0.insert(backend, command);
     }
 
     /// The backends whose last command has begun a drain, each with its operator.
-    pub fn drains(&self) -> impl Iterator<Item = (BackendId, &str)> {
-        let drains = self
-            .0
-            .iter()
-            .filter(|(_, last)| last.order.contains("HOMING-DRAIN "));
-        drains.map(|(&backend, last)| (backend, last.operator.as_str()))
+    pub fn drains(&self) -> impl Iterator<Item = (BackendId, String)> {
+        self.0
+            .values()
+            .filter_map(|last| match last.entry.command.action()? {
+                Command::DrainBegin { backend, .. } => Some((*backend, last.operator())),
+                _ => None,
+            })
     }
 
-    /// The last order for this backend.
+    /// The last command that has changed this backend.
     pub fn of(&self, backend: BackendId) -> Option<&LastCommand> {
         self.0.get(&backend)
     }
@@ -89,9 +94,18 @@ impl LastCommands {
 mod tests {
     use super::*;
 
+    fn command(text: &str, at: u64) -> LastCommand {
+        LastCommand {
+            entry: AuditEntry::decode(text),
+            proxy: MemberId::new([10, 1, 0, 3].into(), 9090),
+            is_local: false,
+            at: Wall(at),
+        }
+    }
+
     #[test]
     fn the_last_change_of_a_backend_is_known_with_its_operator() {
-        let mut orders = LastCommands::default();
+        let mut commands = LastCommands::default();
         let ip = |last: u8| BackendId::from([10, 0, 0, last]);
         let lines = [
             "pid 7 uid 1000 (ann): HOST-SET 10.0.0.1 50",
@@ -102,29 +116,23 @@ mod tests {
             "pid 8 uid 0 (root): HOST-DOWN",
         ];
         for (at, line) in lines.iter().enumerate() {
-            orders.note(line, "ann", Wall(at as u64));
+            commands.note(command(line, at as u64));
         }
-        let last = orders.of(ip(1)).expect("it was changed");
-        assert_eq!(
-            (last.order.as_str(), last.by.as_str(), last.at),
-            ("HOST-DOWN 10.0.0.1", "10.9.0.1:4711", Wall(1))
-        );
-        assert_eq!(orders.of(ip(2)), None);
+        let last = commands.of(ip(1)).expect("it was changed");
+        assert_eq!(*last, command(lines[1], 1));
+        assert_eq!(last.sender(), "at proxy 10.1.0.3:9090: 10.9.0.1:4711");
+        assert_eq!(commands.of(ip(2)), None);
     }
 
     #[test]
-    fn orders_for_invented_backends_push_out_the_oldest_ones() {
-        let mut orders = LastCommands::default();
+    fn commands_for_invented_backends_push_out_the_oldest_ones() {
+        let mut commands = LastCommands::default();
         for number in 0..KEPT_MAX as u32 + 2 {
             let ip = std::net::Ipv4Addr::from(0x0a00_0000 + number);
-            orders.note(
-                &format!("ann: HOST-UP {ip}"),
-                "ann",
-                Wall(u64::from(number)),
-            );
+            commands.note(command(&format!("ann: HOST-UP {ip}"), number.into()));
         }
-        assert_eq!(orders.0.len(), KEPT_MAX);
-        assert_eq!(orders.of([10, 0, 0, 1].into()), None);
-        assert!(orders.of([10, 0, 0, 2].into()).is_some());
+        assert_eq!(commands.0.len(), KEPT_MAX);
+        assert_eq!(commands.of([10, 0, 0, 1].into()), None);
+        assert!(commands.of([10, 0, 0, 2].into()).is_some());
     }
 }

@@ -15,7 +15,7 @@
 //! | [`ring_report`] | what all proxies say to one question |
 //! | [`tier`] | the traffic, events, configuration and traces of all proxies |
 //! | [`process`] | reloads and upgrades |
-//! | [`command_text`] | an admin line as the command that sends it |
+//! | [`command_line`] | a command as an operator types it |
 //! | [`home_records`] | the homes that Homing has changed |
 //! | [`homes`] | suspensions, and what all proxies say about the homes of users |
 //! | [`names`] | the names of named backends and proxies |
@@ -39,7 +39,7 @@
 #![forbid(unsafe_code)]
 
 pub mod attacks;
-pub mod command_text;
+pub mod command_line;
 pub mod context;
 pub mod documents;
 pub mod dump;

@@ -5,10 +5,13 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 
 use crate::snapshot::{BackendView, Snapshot};
 use crate::{Mono, UserHash, Wall};
-use homing_wire::identity::BackendId;
+use homing_wire::admin::{Command, User};
+use homing_wire::audit::{AdminClient, AuditEntry};
+use homing_wire::identity::{BackendId, MemberId};
 use homing_wire::ip_text::ip_text;
 
 /// A move or a kick has ended its sessions by then. A graceful one has its own time on top.
@@ -29,9 +32,17 @@ enum Subject {
     Remove(BackendId),
 }
 
+/// Who has given a command. All sessions that the command ends share one value.
+#[derive(Debug, PartialEq, Eq)]
+struct Operator {
+    client: AdminClient,
+    /// The proxy that has received the command, unless it is this one.
+    elsewhere: Option<MemberId>,
+}
+
 #[derive(Clone, Debug)]
 struct Remembered {
-    operator: Option<String>,
+    operator: Option<Arc<Operator>>,
     until: Mono,
     /// Of a flush: when its backend last changed. After another change, users leave for another reason.
     backend_changed: Wall,
@@ -60,7 +71,7 @@ pub struct KickedSession {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KickCause {
     what: &'static str,
-    operator: Option<String>,
+    operator: Option<Arc<Operator>>,
     new_backend: Option<BackendId>,
 }
 
@@ -79,7 +90,10 @@ impl fmt::Display for KickCause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.what)?;
         if let Some(operator) = &self.operator {
-            write!(f, " by {operator}")?;
+            write!(f, " by {}", operator.client)?;
+            if let Some(proxy) = operator.elsewhere {
+                write!(f, " at proxy {}", proxy.released_form())?;
+            }
         }
         match self.new_backend {
             Some(backend) => write!(f, ", new backend {}", ip_text(backend)),
@@ -89,57 +103,60 @@ impl fmt::Display for KickCause {
 }
 
 impl RecentCommands {
-    /// An operator has given a command. `words`: its admin line as the log shows it. `hash_of`: hashes a login name.
+    /// Remembers a command that may end sessions. `elsewhere` is the proxy that has received it, unless that is this
+    /// one. `hash_of` hashes a login name.
     pub fn note(
         &mut self,
-        (operator, words): (&str, &str),
+        entry: &AuditEntry,
+        elsewhere: Option<MemberId>,
         hash_of: impl Fn(&[u8]) -> UserHash,
         snapshot: &Snapshot,
         now: Mono,
     ) {
-        let (seconds, words) = match split_word(words) {
-            ("HOMING-GENTLY", rest) => split_word(rest),
-            _ => ("0", words),
+        let Some(action) = entry.command.action() else {
+            return;
         };
-        let latest = now.after(u64::from(seconds.parse::<u32>().unwrap_or(0)) * Mono::SECOND);
-        let mut remember = |subject, lifetime: Option<u64>, backend_changed| {
-            let entry = Remembered {
-                operator: Some(operator.to_owned()),
-                until: lifetime.map_or(Mono(u64::MAX), |it| latest.after(it)),
+        let client = entry.client.clone();
+        let operator = Arc::new(Operator { client, elsewhere });
+        let mut remember = |subject, until, backend_changed| {
+            let remembered = Remembered {
+                operator: Some(Arc::clone(&operator)),
+                until,
                 backend_changed,
             };
-            self.insert(subject, entry);
+            self.insert(subject, remembered);
         };
-        let (short, long) = (Some(USER_COMMAND_LIFETIME), Some(BACKEND_COMMAND_LIFETIME));
-        let (command, arguments) = split_word(words);
-        match (command, split_word(arguments).0.parse::<BackendId>().ok()) {
-            ("USER-MOVE", _) => {
-                if let Some((user, to)) = arguments.rsplit_once(' ')
-                    && let Ok(to) = to.parse()
-                {
-                    let hash = user.parse().map(UserHash);
-                    let hash = hash.unwrap_or_else(|_| hash_of(&unescape(user)));
-                    remember(Subject::Move(hash, to), short, Wall(0));
-                }
+        let latest = now.after(u64::from(entry.command.within().unwrap_or(0)) * Mono::SECOND);
+        let soon = latest.after(USER_COMMAND_LIFETIME);
+        let late = latest.after(BACKEND_COMMAND_LIFETIME);
+        let never = Mono(u64::MAX);
+        match *action {
+            Command::UserMove { ref user, backend } => {
+                let hash = match user {
+                    User::Hash(hash) => UserHash(*hash),
+                    User::Name(name) => hash_of(name),
+                };
+                remember(Subject::Move(hash, backend), soon, Wall(0));
             }
-            ("USER-KICK", _) => {
-                let name = arguments.strip_suffix(" nowait").unwrap_or(arguments);
-                remember(Subject::Kick(hash_of(&unescape(name))), short, Wall(0));
+            Command::UserKick { ref user, .. } => {
+                remember(Subject::Kick(hash_of(user)), soon, Wall(0))
             }
-            ("HOST-RESET-USERS" | "HOST-FLUSH", id) => {
+            Command::HostResetUsers { backend: only, .. } | Command::HostFlush(only) => {
                 let all = snapshot.backends.iter().flatten();
-                for backend in all.filter(|it| id.is_none_or(|id| id == it.id)) {
-                    remember(Subject::Flush(backend.id), long, backend.shown.ordered);
+                for backend in all.filter(|backend| only.is_none_or(|id| id == backend.id)) {
+                    remember(Subject::Flush(backend.id), late, backend.shown.ordered);
                 }
             }
-            ("HOST-REMOVE", Some(id)) => {
-                remember(Subject::Remove(id), long, Wall(0));
-                self.0.remove(&Subject::Down(id));
+            Command::HostRemove(backend) => {
+                remember(Subject::Remove(backend), late, Wall(0));
+                self.0.remove(&Subject::Down(backend));
             }
-            ("HOMING-DRAIN", Some(id)) => remember(Subject::Drain(id), None, Wall(0)),
-            ("HOST-DOWN", Some(id)) => remember(Subject::Down(id), None, Wall(0)),
-            ("HOST-UP" | "HOMING-HEALTH-RELEASE", Some(id)) => {
-                self.0.remove(&Subject::Down(id));
+            Command::DrainBegin { backend, .. } => {
+                remember(Subject::Drain(backend), never, Wall(0))
+            }
+            Command::HostDown(backend) => remember(Subject::Down(backend), never, Wall(0)),
+            Command::HostUp(backend) | Command::HealthRelease(backend) => {
+                self.0.remove(&Subject::Down(backend));
             }
             _ => {}
         }
@@ -223,39 +240,9 @@ impl RecentCommands {
     }
 }
 
-fn split_word(text: &str) -> (&str, &str) {
-    text.split_once(' ').unwrap_or((text, ""))
-}
-
-/// Reverses `escape_ascii` for the bytes that a login name can have.
-pub fn unescape(text: &str) -> Vec<u8> {
-    let (mut name, mut rest) = (Vec::new(), text);
-    while let Some((plain, escaped)) = rest.split_once('\\') {
-        name.extend_from_slice(plain.as_bytes());
-        let digits = escaped.strip_prefix('x').and_then(|it| it.get(..2));
-        let (byte, length) = match digits.and_then(|it| u8::from_str_radix(it, 16).ok()) {
-            Some(byte) => (Some(byte), 3),
-            None => (escaped.bytes().next(), 1),
-        };
-        name.extend(byte);
-        rest = escaped.get(length..).unwrap_or_default();
-    }
-    name.extend_from_slice(rest.as_bytes());
-    name
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_name_comes_back_from_the_words_of_the_log() {
-        for name in ["ann", "müller@example.org", "o'neill \"x\" \\x41\\", ""] {
-            let logged = name.as_bytes().escape_ascii().to_string();
-            assert_eq!(unescape(&logged), name.as_bytes());
-        }
-        assert_eq!(unescape("a\\"), b"a");
-    }
 
     #[test]
     fn a_flood_of_kicks_pushes_out_the_oldest() {

@@ -9,6 +9,7 @@ use homing_core::ring::{Kick, LocalTask};
 use homing_core::snapshot::Snapshot;
 use homing_core::{Mono, UserHash};
 use homing_user_table::homes::{UserMap, Wake};
+use homing_wire::audit::AuditEntry;
 use homing_wire::identity::BackendId;
 use homing_wire::ring::{LoginNews, MemberId, QuietTest};
 
@@ -40,7 +41,12 @@ pub trait LocalProxy: SessionKicks {
     fn snapshot_published(&self, previous: &Snapshot, current: &Snapshot);
 
     /// Records an operator's command, so that the log can name it as the cause of the sessions that end.
-    fn note_operator_command(&self, operator: &str, words: &str, snapshot: &Snapshot);
+    fn note_operator_command(
+        &self,
+        entry: &AuditEntry,
+        elsewhere: Option<MemberId>,
+        snapshot: &Snapshot,
+    );
 
     /// Whether a user passes the ring's test at this proxy. `kick_follows`: if so, the user's next kick is graceful.
     fn passes_quiet_test(&self, user: UserHash, test: QuietTest, kick_follows: bool) -> bool;

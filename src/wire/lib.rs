@@ -4,6 +4,7 @@
 //! | module | what it is about |
 //! |---|---|
 //! | [`admin`] | what operators' tools say to a proxy, and what it answers |
+//! | [`audit`] | who has given which command |
 //! | [`auth`] | Dovecot's auth: requests of login processes, and the list of users |
 //! | [`ring`] | what proxies say to each other |
 //! | [`health`] | what they tell each other of the health of backends |
@@ -31,6 +32,7 @@
 
 pub mod admin;
 pub mod anvil;
+pub mod audit;
 pub mod auth;
 pub mod copy;
 pub mod dns_name;

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::audit::AdminClient;
 use crate::identity::BackendId;
 use crate::identity::BackendService;
 use crate::upgrade::encode;
@@ -334,7 +335,7 @@ pub struct OperatorConnection {
     /// The client's address, over TCP.
     pub ip: Option<IpAddr>,
     /// Who it is, for the log.
-    pub peer: String,
+    pub peer: AdminClient,
     /// The client has sent its greeting.
     pub is_greeted: bool,
     /// The client waits for the result of the [`WaitingCommand`] with this ticket.
@@ -584,7 +585,7 @@ mod tests {
         assert_in_frame(GOLDEN_LATE, &knowledge);
         let operator = OperatorConnection {
             ip: Some(ip(9)),
-            peer: "peer".into(),
+            peer: AdminClient::decode("peer"),
             is_greeted: true,
             awaits: Some(7),
             replies_in_json: false,

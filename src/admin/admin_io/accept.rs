@@ -15,6 +15,7 @@ use homing_core::Mono;
 use homing_core::log_limit::left_out;
 use homing_core::say;
 use homing_os::{self as net, refusal};
+use homing_wire::audit::{AdminClient, Endpoint};
 
 /// Most connections at once; more wait in the listener's queue. The descriptors are among those that
 /// are kept back for other things than logins.
@@ -77,7 +78,7 @@ impl AdminIo {
         let Some(address) = net::peer(&fd) else {
             let peer = match getsockopt(&fd, sockopt::PeerCredentials) {
                 Ok(it) => peer::on_path(it.pid(), it.uid()),
-                Err(_) => "on a path".to_owned(),
+                Err(_) => Endpoint::Unknown("on a path".to_owned()),
             };
             return self.serve(fd, None, peer);
         };
@@ -91,7 +92,7 @@ impl AdminIo {
         }
         // Replies are short, and each is waited for. Only speed is lost without it.
         let _ = SockRef::from(&fd).set_tcp_nodelay(true);
-        self.serve(fd, Some(ip), address.to_string());
+        self.serve(fd, Some(ip), Endpoint::Tcp(address));
     }
 
     /// Whether a client with this address may connect to a listener, or why not.
@@ -118,13 +119,13 @@ impl AdminIo {
         }
     }
 
-    fn serve(&mut self, fd: OwnedFd, ip: Option<IpAddr>, peer: String) {
+    fn serve(&mut self, fd: OwnedFd, ip: Option<IpAddr>, peer: Endpoint) {
         let id = self.next_id();
         let sock = match self.io.adopt(fd, id) {
             Ok(sock) => sock,
             Err(error) => return self.not_accepted(&error),
         };
-        let conn = AdminConnection::new(sock, ip, peer, self.now);
+        let conn = AdminConnection::new(sock, ip, AdminClient::Socket(peer), self.now);
         self.conns.insert(id, conn);
         self.work(id);
         self.look_for_room();

@@ -27,6 +27,7 @@ use homing_os::sandbox::{self, Files};
 use homing_os::threads::{self, Cpus};
 use homing_wire::admin::Command;
 use homing_wire::admin::histograms::HistogramRow;
+use homing_wire::audit::{AdminClient, LoggedCommand};
 use homing_wire::identity::BackendId;
 
 /// A message to the thread.
@@ -70,11 +71,11 @@ pub enum LocalRequest {
 /// The caller of a command that comes from inside the process.
 pub struct LocalCall {
     /// Who has sent it, for the log.
-    pub operator: String,
+    pub operator: AdminClient,
     /// What its token allows.
     pub role: Role,
     /// The command, for the log.
-    pub words: String,
+    pub logged: LoggedCommand,
     /// The caller's earlier count of sessions. It comes back with the response.
     pub watch: SessionWatch,
     /// Dropped without a response if the process ends, or has no thread for the work.
@@ -181,11 +182,12 @@ impl AdminIo {
 
     /// HTTP's own limits keep its calls few, so they are served however many connections there are.
     fn call(&mut self, request: LocalRequest, call: LocalCall) {
-        let (id, words) = (self.next_id(), call.words.clone());
+        let id = self.next_id();
+        let logged = call.logged.clone();
         self.calls.insert(id, call);
         match request {
-            LocalRequest::Command(command) => self.begin(id, command, &words),
-            LocalRequest::Typed(request) => self.begin_typed(id, request, &words, ReplyForm::Json),
+            LocalRequest::Command(command) => self.begin(id, command, &logged),
+            LocalRequest::Typed(request) => self.begin_typed(id, request, &logged, ReplyForm::Json),
         }
     }
 

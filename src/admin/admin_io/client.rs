@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use homing_mail::Secret;
+use homing_wire::audit::AdminClient;
 
 use super::SessionWatch;
 use homing_api::{Session, UserList};
@@ -15,7 +16,7 @@ pub(super) struct AdminConnection {
     /// Its address, over TCP.
     pub(super) ip: Option<IpAddr>,
     /// Who it is, for the log.
-    pub(super) peer: String,
+    pub(super) peer: AdminClient,
     pub(super) session: Session,
     /// What came when the session had no room for it.
     pub(super) early: Vec<u8>,
@@ -30,7 +31,12 @@ pub(super) struct AdminConnection {
 
 impl AdminConnection {
     /// Of a client with this address and this name.
-    pub(super) fn new(sock: Sock, ip: Option<IpAddr>, peer: String, now: Mono) -> AdminConnection {
+    pub(super) fn new(
+        sock: Sock,
+        ip: Option<IpAddr>,
+        peer: AdminClient,
+        now: Mono,
+    ) -> AdminConnection {
         AdminConnection {
             sock,
             ip,

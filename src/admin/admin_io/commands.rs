@@ -6,7 +6,6 @@ use super::typed_replies::ReplyForm;
 use super::user_tags::{AwaitsTag, name_without_tag};
 use super::{AdminIo, SessionWatch};
 use homing_api::requests::ApiRequest;
-use homing_api::session::log_words;
 use homing_api::{Fault, Response, Whose, json_command, rows};
 use homing_cluster::messages::{health, ring};
 use homing_core::UserHash;
@@ -15,23 +14,24 @@ use homing_core::ring::{Request, Ticket, Whereabouts};
 use homing_os::{clock, known_names, resolver};
 use homing_settings::mail::serves_only_mail;
 use homing_wire::admin::{ATTACKS, Command, Fact, HOMES, MAIL_ONLY, Reply, Weight};
+use homing_wire::audit::{AdminClient, AuditEntry, Endpoint, LoggedCommand};
 use homing_wire::identity::BackendId;
 
 impl AdminIo {
-    /// Begins a command, after a lookup in `user_map` if it needs one. The log shows it as `words`.
-    pub(super) fn begin(&mut self, id: u32, command: Command, words: &str) {
+    /// Begins a command, after a lookup in `user_map` if it needs one. The log shows it as `logged`.
+    pub(super) fn begin(&mut self, id: u32, command: Command, logged: &LoggedCommand) {
         let has_map = || self.setup.daemon.user_table.homes.map().is_some();
         match name_without_tag(&command)
             .filter(|_| has_map())
             .map(Vec::from)
         {
-            Some(name) => self.find_tag(id, &name, AwaitsTag::Command(command, words.to_owned())),
-            None => self.carry_out(id, command, words),
+            Some(name) => self.find_tag(id, &name, AwaitsTag::Command(command, logged.clone())),
+            None => self.carry_out(id, command, logged),
         }
     }
 
     /// Carries out a command that needs nothing more of `user_map`.
-    pub(super) fn carry_out(&mut self, id: u32, command: Command, words: &str) {
+    pub(super) fn carry_out(&mut self, id: u32, command: Command, logged: &LoggedCommand) {
         if let Command::HostSet(Weight {
             name: Some(name), ..
         }) = &command
@@ -43,10 +43,10 @@ impl AdminIo {
             Command::HostList => self.hosts(),
             Command::HealthList => self.health(),
             Command::HealthHold(backend) => {
-                self.tell_health(id, backend, health::Message::Hold, words)
+                self.tell_health(id, backend, health::Message::Hold, logged)
             }
             Command::HealthRelease(backend) => {
-                self.tell_health(id, backend, health::Message::Release, words)
+                self.tell_health(id, backend, health::Message::Release, logged)
             }
             Command::MailTrust => Response::Trust(self.setup.daemon.mail.counts.trust_rows()),
             Command::Failures(user) => {
@@ -63,8 +63,8 @@ impl AdminIo {
                 Ok(None) => match ApiRequest::of_command(&command) {
                     Ok(request) => {
                         // Filters of the log know some requests by their released words.
-                        let words = log_words(&request.oldest_command().line());
-                        return self.begin_typed(id, request, &words, ReplyForm::Json);
+                        let logged = LoggedCommand::new(request.oldest_command());
+                        return self.begin_typed(id, request, &logged, ReplyForm::Json);
                     }
                     Err(error) => Response::Api(Err(error)),
                 },
@@ -77,7 +77,7 @@ impl AdminIo {
             | Command::Join => {
                 let form = ReplyForm::ReleasedLine;
                 match ApiRequest::of_command(&command) {
-                    Ok(request) => return self.begin_typed(id, request, words, form),
+                    Ok(request) => return self.begin_typed(id, request, logged, form),
                     Err(error) => form.response(Err(error)),
                 }
             }
@@ -92,7 +92,7 @@ impl AdminIo {
                 return self.count(id, Whose::of(whose, &self.setup.context()));
             }
             Command::SessionsLeft { misplaced } => return self.count_left(id, misplaced),
-            command => return self.delegate(id, command, words),
+            command => return self.delegate(id, command, logged),
         };
         self.respond(id, response);
     }
@@ -102,12 +102,12 @@ impl AdminIo {
         if let Some(conn) = self.conns.get_mut(&id) {
             conn.session.reply_in_json();
         }
-        let words = log_words(&command.line());
-        self.begin(id, command, &words);
+        let logged = LoggedCommand::new(command.clone());
+        self.begin(id, command, &logged);
     }
 
     /// Hands a command to the thread that answers it.
-    fn delegate(&mut self, id: u32, command: Command, words: &str) {
+    fn delegate(&mut self, id: u32, command: Command, logged: &LoggedCommand) {
         let ticket = self.ticket(id);
         let message = match command {
             Command::HostListRemoved => return self.jobs.read_settings(ticket),
@@ -128,7 +128,7 @@ impl AdminIo {
                     return self.refuse(ticket, Fault::NoUser);
                 };
                 if request != Request::Confirmations {
-                    self.log_change(id, words);
+                    self.log_change(id, logged);
                 }
                 ring::Message::Request(ticket, request)
             }
@@ -148,17 +148,21 @@ impl AdminIo {
     }
 
     /// Who has sent the command that is under way.
-    pub(super) fn operator(&self, id: u32) -> &str {
+    pub(super) fn operator(&self, id: u32) -> &AdminClient {
+        static GONE: AdminClient = AdminClient::Socket(Endpoint::Unknown(String::new()));
         let peer = self.conns.get(&id).map(|conn| &conn.peer);
         peer.or(self.calls.get(&id).map(|call| &call.operator))
-            .map_or("", String::as_str)
+            .unwrap_or(&GONE)
     }
 
     /// Logs a change with its operator. There is no rate limit: an audit may look for any one of them.
-    pub(super) fn log_change(&self, id: u32, words: &str) {
-        let text = format!("{}: {words}", self.operator(id));
-        tracing::info!(target: AUDIT, "admin client {text}");
-        self.setup.daemon.ring.send(ring::Message::Ordered(text));
+    pub(super) fn log_change(&self, id: u32, logged: &LoggedCommand) {
+        let entry = Box::new(AuditEntry {
+            client: self.operator(id).clone(),
+            command: logged.clone(),
+        });
+        tracing::info!(target: AUDIT, "admin client {entry}");
+        self.setup.daemon.ring.send(ring::Message::Audit(entry));
     }
 
     fn hosts(&self) -> Response {
@@ -172,7 +176,7 @@ impl AdminIo {
         let daemon = &self.setup.daemon;
         let checks = daemon.health.rows();
         let logins = daemon.mail.counts.times();
-        let commands = daemon.ring_history.lock().orders();
+        let commands = daemon.ring_history.lock().last_commands();
         Response::Health(rows::health(&checks, &logins, &commands))
     }
 
@@ -182,9 +186,9 @@ impl AdminIo {
         id: u32,
         backend_id: BackendId,
         message: fn(BackendId) -> health::Message,
-        words: &str,
+        logged: &LoggedCommand,
     ) -> Response {
-        self.log_change(id, words);
+        self.log_change(id, logged);
         let snapshot = self.setup.daemon.user_table.snapshot();
         let mut backends = snapshot.backends.iter().flatten();
         if !backends.any(|backend| backend.id == backend_id) {

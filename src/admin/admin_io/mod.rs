@@ -226,8 +226,8 @@ impl AdminIo {
             let Some(command) = conn.session.next_command() else {
                 return self.rest(id);
             };
-            let words = conn.session.log_words();
-            self.begin(id, command, &words);
+            let logged = conn.session.logged(command.clone());
+            self.begin(id, command, &logged);
         }
         self.again.push_back(id);
     }

@@ -30,7 +30,7 @@ pub(super) fn make(daemon: &DaemonHandles) -> ProxyReport {
     };
     let (commands, unreachable) = {
         let history = daemon.ring_history.lock();
-        (history.orders(), history.unreachable().clone())
+        (history.last_commands(), history.unreachable().clone())
     };
     let report = ProxyReport {
         state: state(daemon),
@@ -43,10 +43,7 @@ pub(super) fn make(daemon: &DaemonHandles) -> ProxyReport {
             .into_iter()
             .map(|(proxy, since)| (proxy_name(proxy), since.0))
             .collect(),
-        drain_operators: commands
-            .drains()
-            .map(|(backend, operator)| (backend, operator.to_owned()))
-            .collect(),
+        drain_operators: commands.drains().collect(),
         limit_warnings: mail
             .limit_usage()
             .iter()

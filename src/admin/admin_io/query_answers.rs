@@ -5,7 +5,6 @@ use serde_json::json;
 use super::homes_query;
 use super::jobs::Jobs;
 use super::setup::Setup;
-use homing_api::command_text::operator_text;
 use homing_api::outcome::RingQuery;
 use homing_api::requests::{RingSessions, RingWhy};
 use homing_api::ring_report::{MAX_SESSIONS, RingReport};
@@ -64,7 +63,8 @@ fn trace_lines(setup: &Setup, query: TraceQuery, asker: MemberId, is_own: bool) 
         user: query.order.user,
         has_arguments: query.order.arguments,
         is_local: query.order.local,
-        operator: operator_text(&query.operator, asker),
+        client: query.operator,
+        asker: Some(asker),
     };
     let mut batch = match setup.daemon.mail.read_trace(&command) {
         Ok(batch) => batch,

@@ -135,7 +135,7 @@ impl Stage {
         let end = clock::mono().after(LIMIT.as_secs() * Mono::SECOND);
         while clock::mono() < end {
             // The logs of others come as well.
-            let is_request = |it: &ring::Message| !matches!(it, ring::Message::Ordered(_));
+            let is_request = |it: &ring::Message| !matches!(it, ring::Message::Audit(_));
             let mut messages = self.asked.take().into_iter().filter(is_request);
             if let Some(ring::Message::Request(ticket, request)) = messages.next() {
                 assert!(messages.next().is_none(), "one at a time");
@@ -238,10 +238,10 @@ fn a_typed_request_is_answered_in_the_form_of_its_line_and_logged_in_the_release
         client.shutdown(Shutdown::Write).unwrap();
         assert_eq!(rest(client), format!("{reply}\n"));
         let logged = stage.asked.take().into_iter().next();
-        let Some(ring::Message::Ordered(text)) = logged else {
+        let Some(ring::Message::Audit(entry)) = logged else {
             panic!("{line} is not logged");
         };
-        assert!(text.ends_with(": HOMING-LEAVE 5"), "{text}");
+        assert_eq!(entry.command.to_string(), "HOMING-LEAVE 5");
     }
 }
 

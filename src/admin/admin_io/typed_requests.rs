@@ -7,18 +7,19 @@ use super::user_tags::AwaitsTag;
 use homing_api::outcome::Outcome;
 use homing_api::requests::ApiRequest;
 use homing_cluster::messages::ring::Message;
+use homing_wire::audit::LoggedCommand;
 
 impl AdminIo {
-    /// Begins a typed request of the caller `id`. The log shows a change as `words`, also if its handler rejects it.
+    /// Begins a typed request of the caller `id`. The log shows a change as `logged`, also if its handler rejects it.
     pub(super) fn begin_typed(
         &mut self,
         id: u32,
         request: ApiRequest,
-        words: &str,
+        logged: &LoggedCommand,
         form: ReplyForm,
     ) {
         if request.is_change() {
-            self.log_change(id, words);
+            self.log_change(id, logged);
         }
         let handlers = Handlers::new(&self.setup, self.operator(id));
         match request.dispatch(&handlers) {

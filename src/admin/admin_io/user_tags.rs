@@ -15,6 +15,7 @@ use homing_settings::mail::serves_only_mail;
 use homing_settings::mail_auth::MailAuth;
 use homing_user_table::homes::{MapResult, suspension};
 use homing_wire::admin::{Command, LookupRow, Reply, User};
+use homing_wire::audit::LoggedCommand;
 use homing_wire::home::MapLine;
 use homing_wire::identity::BackendId;
 
@@ -23,7 +24,7 @@ pub enum AwaitsTag {
     /// The typed request `FindTag`.
     Request,
     /// A released command, with its words for the log.
-    Command(Command, String),
+    Command(Command, LoggedCommand),
 }
 
 impl Setup {
@@ -113,9 +114,9 @@ impl AdminIo {
         };
         match waiting {
             AwaitsTag::Request => self.respond(id, Response::Api(Ok(serde_json::json!(found)))),
-            AwaitsTag::Command(mut command, words) => match self.apply_tag(&mut command, found) {
+            AwaitsTag::Command(mut command, logged) => match self.apply_tag(&mut command, found) {
                 Some(response) => self.respond(id, response),
-                None => self.carry_out(id, command, &words),
+                None => self.carry_out(id, command, &logged),
             },
         }
         self.work(id);

@@ -31,6 +31,7 @@ use homing_cluster::listener::Gate;
 use homing_core::log_limit::left_out;
 use homing_os::acceptor::is_shut;
 use homing_os::clock;
+use homing_wire::audit::Endpoint;
 
 /// Most connections at once; more wait in the listener's queue. The descriptors are among those that
 /// are kept back for other things than logins.
@@ -56,7 +57,7 @@ pub(super) struct Peer {
     /// `None`: on a path, whose permissions have let it in.
     pub(super) ip: Option<IpAddr>,
     /// For the log.
-    pub(super) text: Arc<str>,
+    pub(super) endpoint: Endpoint,
 }
 
 /// How many connections there are.
@@ -188,9 +189,9 @@ fn take(
         });
     }
     if !app.conns.add(peer.ip) {
-        let text = &peer.text;
+        let from = &peer.endpoint;
         return app.complain(|| {
-            format!("HTTP connection of {text} rejected: it has {CONNS_OF_PEER} already")
+            format!("HTTP connection of {from} rejected: it has {CONNS_OF_PEER} already")
         });
     }
     let counted = Counted(Arc::clone(app), peer.ip);
@@ -228,21 +229,18 @@ fn peer_of(stream: &Stream) -> Peer {
     match stream {
         Stream::Tcp(_, address) => {
             let ip = address.ip().to_canonical();
-            let text = SocketAddr::new(ip, address.port()).to_string();
+            let endpoint = Endpoint::Tcp(SocketAddr::new(ip, address.port()));
             Peer {
                 ip: Some(ip),
-                text: text.into(),
+                endpoint,
             }
         }
         Stream::Unix(stream) => {
-            let text = match stream.peer_cred() {
+            let endpoint = match stream.peer_cred() {
                 Ok(it) => peer::on_path(it.pid().unwrap_or(0), it.uid()),
-                Err(_) => "a path".to_owned(),
+                Err(_) => Endpoint::Unknown("a path".to_owned()),
             };
-            Peer {
-                ip: None,
-                text: text.into(),
-            }
+            Peer { ip: None, endpoint }
         }
     }
 }

@@ -23,6 +23,7 @@ use homing_api::requests::ApiRequest;
 use homing_core::ip_text::ip_text;
 use homing_os::known_names::bytes_with_names;
 use homing_wire::admin::Reply;
+use homing_wire::audit::AdminClient;
 use homing_wire::identity::BackendId;
 
 /// Items of a list when nothing is said.
@@ -36,7 +37,7 @@ pub(super) struct Caller {
     /// What it may do.
     pub(super) role: Role,
     /// For the log: the token's name, and where it comes from.
-    pub(super) text: String,
+    pub(super) client: AdminClient,
 }
 
 /// One request.

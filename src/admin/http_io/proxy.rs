@@ -15,9 +15,9 @@ use homing_api::http::problem::{Fault, Problem};
 use homing_api::http::tokens::Role;
 use homing_api::operator::Conversation;
 use homing_api::requests::ApiRequest;
-use homing_api::session::log_words;
 use homing_api::{Response, released};
 use homing_wire::admin::{Command, MAX_LINE};
+use homing_wire::audit::LoggedCommand;
 
 /// Conversations at a time; more wait.
 const SESSIONS_MAX: usize = 32;
@@ -157,9 +157,9 @@ impl AdminCalls {
         }
         let (respond_to, pending) = oneshot::channel();
         let call = LocalCall {
-            operator: self.caller.text.clone(),
+            operator: self.caller.client.clone(),
             role: self.caller.role,
-            words: log_words(&line),
+            logged: LoggedCommand::spelled(&line, command.clone()),
             watch: std::mem::take(&mut self.watch),
             respond_to,
         };

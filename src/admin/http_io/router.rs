@@ -22,6 +22,7 @@ use homing_api::http::routes::{Method, Route};
 use homing_api::http::tokens::{Role, bearer};
 use homing_os::clock;
 use homing_os::metrics::Counter;
+use homing_wire::audit::AdminClient;
 use homing_wire::metrics::{Exposition, Kind};
 
 /// How long a client may take to send a document.
@@ -193,11 +194,11 @@ impl App {
         let caller = match header {
             None if needs.is_none() => Caller {
                 role: Role::Read,
-                text: format!("http {}", peer.text),
+                client: AdminClient::Http(peer.endpoint.clone()),
             },
             None if peer.ip.is_none() => Caller {
                 role: Role::Admin,
-                text: format!("http {}", peer.text),
+                client: AdminClient::Http(peer.endpoint.clone()),
             },
             None => return Err(self.unauthorized("a token is needed: Authorization: Bearer …")),
             Some(_) => {
@@ -206,12 +207,14 @@ impl App {
                         let what = "too many wrong tokens from this address: wait a minute";
                         return Err(self.over_rate(what));
                     }
-                    self.complain(|| format!("HTTP request of {} with a wrong token", peer.text));
+                    self.complain(|| {
+                        format!("HTTP request of {} with a wrong token", peer.endpoint)
+                    });
                     return Err(self.unauthorized("the token is not in http_tokens"));
                 };
                 Caller {
                     role,
-                    text: format!("http token {name} at {}", peer.text),
+                    client: AdminClient::Token(name.to_owned(), peer.endpoint.clone()),
                 }
             }
         };

@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::events::{self, Events};
-use crate::command_text::{command_text, operator_text};
-use crate::last_command::LastCommands;
+use crate::command_line::command_line;
+use crate::last_command::{LastCommand, LastCommands};
 use homing_core::log_limit::LogLimit;
 use homing_core::ring::{Change, Event, Kick, Level};
 use homing_core::{Mono, Wall};
+use homing_wire::audit::AuditEntry;
 use homing_wire::identity::MemberId;
 use homing_wire::metrics::{Exposition, Kind};
 
@@ -63,7 +64,7 @@ pub struct RingRecord {
     /// Why sessions could not be ended the last time.
     unended: String,
     events: Events,
-    orders: LastCommands,
+    last_commands: LastCommands,
     unreachable: BTreeMap<MemberId, Wall>,
     limits: BTreeMap<&'static str, LogLimit>,
 }
@@ -105,23 +106,22 @@ impl RingRecord {
         (self.counts.not_ended, self.unended.clone())
     }
 
-    /// An operator has given a command at the proxy `at`. `text`: who, a colon, and the admin line.
-    pub fn ordered(&mut self, text: &str, at: MemberId, wall: Wall, mono: Mono) {
-        self.note_command(text, text, at, wall, mono);
+    /// Records a command that an operator has given this proxy, `me`.
+    pub fn own_command(&mut self, entry: AuditEntry, me: MemberId, wall: Wall, mono: Mono) {
+        let command = LastCommand {
+            entry,
+            proxy: me,
+            is_local: true,
+            at: wall,
+        };
+        self.note_command(command, mono);
     }
 
-    /// `logged`: `text` as the log has it, with the proxy if that is another one.
-    fn note_command(&mut self, text: &str, logged: &str, at: MemberId, wall: Wall, mono: Mono) {
-        let (client, words) = text.split_once(": ").unwrap_or(("", text));
-        let operator = operator_text(client, at);
-        self.orders.note(logged, &operator, wall);
-        self.add(
-            wall,
-            mono,
-            "info",
-            events::COMMAND,
-            format!("{operator}: {}", command_text(words)),
-        );
+    fn note_command(&mut self, command: LastCommand, mono: Mono) {
+        let line = command_line(&command.entry.command);
+        let text = format!("{}: {line}", command.operator());
+        self.add(command.at, mono, "info", events::COMMAND, text);
+        self.last_commands.note(command);
     }
 
     /// These proxies are not heard now. Call it every second.
@@ -138,8 +138,8 @@ impl RingRecord {
     }
 
     /// What operators have changed last.
-    pub fn orders(&self) -> LastCommands {
-        self.orders.clone()
+    pub fn last_commands(&self) -> LastCommands {
+        self.last_commands.clone()
     }
 
     /// Something happened in the ring.
@@ -152,9 +152,14 @@ impl RingRecord {
             Event::NotSynced => counts.desyncs += 1,
             _ => {}
         }
-        if let Event::OrderedAt(proxy, text) = event {
-            let logged = event.to_string().replacen("admin client ", "", 1);
-            return self.note_command(text, &logged, *proxy, wall, mono);
+        if let Event::Audit(proxy, entry) = event {
+            let command = LastCommand {
+                entry: AuditEntry::clone(entry),
+                proxy: *proxy,
+                is_local: false,
+                at: wall,
+            };
+            return self.note_command(command, mono);
         }
         // Changes of backends are seen in the snapshot, no matter who made them.
         if !matches!(

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use hdrhistogram::Histogram;
 
-use super::last_command::LastCommands;
+use super::last_command::{LastCommand, LastCommands};
 use homing_core::availability::{Availability, CanLogIn};
 use homing_core::failures::Kept;
 use homing_core::ip_text::{ip_order, ip_text};
@@ -164,14 +164,15 @@ pub fn failures(all: &[Kept]) -> Vec<FailureRow> {
     all.iter().map(row).collect()
 }
 
-/// HOMING-HEALTH. `logins`: how long those at each backend take. `orders`: what operators have changed.
+/// HOMING-HEALTH. `logins`: how long those at each backend take. `commands`: what operators have changed.
 pub fn health(
     rows: &[homing_core::health::Row],
     logins: &BTreeMap<BackendId, Took>,
-    orders: &LastCommands,
+    commands: &LastCommands,
 ) -> Vec<HealthRow> {
     let row = |row: &homing_core::health::Row| {
-        let (order, login) = (orders.of(row.backend), logins.get(&row.backend));
+        let command = commands.of(row.backend);
+        let login = logins.get(&row.backend);
         HealthRow {
             backend: row.backend,
             tag: String::from_utf8_lossy(&row.tag).into_owned(),
@@ -191,9 +192,9 @@ pub fn health(
             took_p99_us: row.took.as_ref().map(|it| it.p99),
             login_us: login.map(|it| it.last),
             login_p99_us: login.map(|it| it.p99),
-            order: order.map(|it| it.order.clone()),
-            ordered_by: order.map(|it| it.by.clone()),
-            ordered_at: order.map(|it| it.at.0),
+            order: command.map(|last| last.entry.command.to_string()),
+            ordered_by: command.map(LastCommand::sender),
+            ordered_at: command.map(|last| last.at.0),
         }
     };
     rows.iter().map(row).collect()

@@ -9,6 +9,7 @@ use memchr::memchr;
 use super::json_command::JsonReply;
 use super::{Response, UserList};
 use homing_wire::admin::{AdminError, Command, END_OF_LIST, GREETING, MAX_LINE, handshake, parse};
+use homing_wire::audit::LoggedCommand;
 use homing_wire::line::{TooLong, strip_cr};
 
 /// Bytes that may wait to be worked on: some hundred commands. More are left in the socket.
@@ -167,9 +168,9 @@ impl Session {
         self.busy = false;
     }
 
-    /// The command that [`Session::next_command`] gave last, in the client's words, for the log.
-    pub fn log_words(&self) -> String {
-        log_words(&self.line)
+    /// Adds the client's spelling to the command that [`Session::next_command`] gave last.
+    pub fn logged(&self, command: Command) -> LoggedCommand {
+        LoggedCommand::spelled(&self.line, command)
     }
 
     /// Whether something is under way.
@@ -229,13 +230,6 @@ impl Session {
             ..Session::default()
         }
     }
-}
-
-/// An admin line, without its end, as the log shows it.
-pub fn log_words(line: &[u8]) -> String {
-    let words = line.split(|byte| *byte == b'\t');
-    let words: Vec<_> = words.map(|it| it.escape_ascii().to_string()).collect();
-    words.join(" ")
 }
 
 #[cfg(test)]

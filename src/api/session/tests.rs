@@ -236,7 +236,8 @@ fn commands_that_come_together_are_done_one_by_one() {
     session.respond(&Response::from(&Answer::Done));
     assert_eq!(session.next_command(), Some(Command::HostFlush(Some(a))));
     session.respond(&Response::from(&Answer::Done));
-    assert_eq!(session.log_words(), "HOST-FLUSH 10.0.0.1");
+    let logged = session.logged(Command::HostFlush(Some(a)));
+    assert_eq!(logged.to_string(), "HOST-FLUSH 10.0.0.1");
     assert_eq!(session.next_command(), Some(Command::HostList));
     session.out().extend_from_slice(b"row\n");
     session.end_list();

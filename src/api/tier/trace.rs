@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::ring_report::{MAX_ROW_BYTES, Unanswered, fitting};
+use homing_wire::audit::AdminClient;
 use homing_wire::trace::TraceLine;
 
 /// Begins a trace. It ends after 15 minutes, or when it has not been read for 8 s.
@@ -45,7 +46,7 @@ pub struct TraceQuery {
     /// What the operator has asked for.
     pub order: StartTrace,
     /// Who that is, for the logs.
-    pub operator: String,
+    pub operator: AdminClient,
 }
 
 /// One proxy's answer to a read.

@@ -13,6 +13,7 @@ use homing_core::ring::{
 };
 use homing_os::mailbox::Mailbox;
 use homing_settings::Config;
+use homing_wire::audit::AuditEntry;
 use homing_wire::dns_name::DnsName;
 use homing_wire::ring::QueryId;
 use homing_wire::upgrade_state::{RingKnowledge, WaitingCommand};
@@ -54,7 +55,7 @@ pub enum Message {
     /// An operator asks for something.
     Request(Ticket, Request),
     /// An operator has given a command: who and what.
-    Ordered(String),
+    Audit(Box<AuditEntry>),
     /// An operator asks all proxies: the number of the query, and the question.
     Ask(u64, Vec<u8>),
     /// An operator asks only this proxy: the number of the query, and the question.

@@ -22,6 +22,7 @@ use homing_dial::local_proxy::LocalProxy;
 use homing_os::{known_names, random};
 use homing_settings::{Config, TagSettings};
 use homing_user_table::UserTable;
+use homing_wire::audit::AuditEntry;
 use homing_wire::dns_name::DnsName;
 use homing_wire::identity::BackendId;
 use homing_wire::ring::{HomeQuestion, LoginNews, MemberId, QuietTest};
@@ -385,17 +386,10 @@ impl Driver {
         &self.ring
     }
 
-    /// The log names a command as the cause of the sessions that it ends. `text`: the operator, a colon, and the command.
-    fn note_command(&self, text: &str, elsewhere: Option<MemberId>) {
-        let Some((operator, words)) = text.split_once(": ") else {
-            return;
-        };
-        let operator = match elsewhere {
-            Some(_) => format!("{operator} at proxy {}", who(elsewhere)),
-            None => operator.to_owned(),
-        };
+    /// The log names a command as the cause of the sessions that it ends.
+    fn note_command(&self, entry: &AuditEntry, elsewhere: Option<MemberId>) {
         let mail = &self.table.mail;
-        mail.note_operator_command(&operator, words, self.ring.snapshot());
+        mail.note_operator_command(entry, elsewhere, self.ring.snapshot());
     }
 }
 
@@ -405,8 +399,8 @@ fn who(id: Option<MemberId>) -> String {
 
 impl Machine for Driver {
     fn handle(&mut self, input: Input<'_>, now: Now) {
-        if let Input::Ordered(text) = input {
-            self.note_command(text, None);
+        if let Input::Audit(entry) = input {
+            self.note_command(entry, None);
         }
         self.ring.handle(input, now, &mut self.table);
     }
@@ -421,8 +415,8 @@ impl Machine for Driver {
     fn take_outputs(&mut self) -> Vec<Output> {
         let outputs = self.ring.take_outputs();
         for output in &outputs {
-            if let Output::Event(Event::OrderedAt(proxy, text)) = output {
-                self.note_command(text, Some(*proxy));
+            if let Output::Event(Event::Audit(proxy, entry)) = output {
+                self.note_command(entry, Some(*proxy));
             }
             // Before the event is logged.
             if let Output::Event(Event::Member(proxy, true)) = output

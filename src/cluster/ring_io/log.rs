@@ -44,7 +44,7 @@ impl Log {
             };
             let text = format!("{event}{}", reason.unwrap_or_default());
             match event {
-                Event::OrderedAt(..) => tracing::info!(target: AUDIT, "{text}{}", left_out(more)),
+                Event::Audit(..) => tracing::info!(target: AUDIT, "{text}{}", left_out(more)),
                 _ => say!(event.level(), text, more),
             }
         }

@@ -35,6 +35,7 @@ use homing_os::mailbox::Mailbox;
 use homing_os::sandbox::{self, Files};
 use homing_os::threads::cpu_of_ring;
 use homing_user_table::notes::Notes;
+use homing_wire::audit::AuditEntry;
 use homing_wire::ring::SavedVotes;
 use homing_wire::upgrade_state::{RingKnowledge, WaitingCommand};
 
@@ -277,7 +278,7 @@ impl<M: Machine> RingIo<M> {
                     self.note_hand(ticket, &request);
                     requests.push((ticket, request));
                 }
-                Message::Ordered(text) => self.ordered(&text),
+                Message::Audit(entry) => self.audit(&entry),
                 Message::AskSelf(number, question) => {
                     self.handle(Input::Query(QueryInput::AskSelf(number, &question)));
                 }
@@ -345,12 +346,13 @@ impl<M: Machine> RingIo<M> {
     }
 
     /// An operator's command is an event here, and a line in the logs of other proxies.
-    fn ordered(&mut self, text: &str) {
+    fn audit(&mut self, entry: &AuditEntry) {
+        let me = self.machine.ring_view().me;
         let now = self.now;
         self.ring_history
             .lock()
-            .ordered(text, self.machine.ring_view().me, now.wall, now.mono);
-        self.handle(Input::Ordered(text));
+            .own_command(entry.clone(), me, now.wall, now.mono);
+        self.handle(Input::Audit(entry));
     }
 
     /// Hands on what came one after the other.

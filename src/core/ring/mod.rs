@@ -296,7 +296,7 @@ impl Ring {
                 }
                 self.tier.end_batch();
             }
-            Input::Ordered(text) => audit::announce(text, &mut tier.mesh),
+            Input::Audit(entry) => audit::announce(entry, &mut tier.mesh),
             Input::Query(input) => self.queries.handle(input, &mut tier.mesh),
             Input::Homes => self.homes.look(tier, table),
             Input::LoginNews => self

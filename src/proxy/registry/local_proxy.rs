@@ -10,6 +10,7 @@ use homing_core::{Mono, UserHash};
 use homing_dial::local_proxy::{KickedSessions, LocalProxy, ReturnCheck, SessionKicks};
 use homing_os::clock;
 use homing_user_table::homes::{UserMap, Wake};
+use homing_wire::audit::AuditEntry;
 use homing_wire::identity::BackendId;
 use homing_wire::ring::{LoginNews, MemberId, QuietTest};
 
@@ -64,8 +65,13 @@ impl LocalProxy for Registry {
         self.kick_after_returns(previous, current);
     }
 
-    fn note_operator_command(&self, operator: &str, words: &str, snapshot: &Snapshot) {
-        self.note_command((operator, words), snapshot);
+    fn note_operator_command(
+        &self,
+        entry: &AuditEntry,
+        elsewhere: Option<MemberId>,
+        snapshot: &Snapshot,
+    ) {
+        self.note_command(entry, elsewhere, snapshot);
     }
 
     fn passes_quiet_test(&self, user: UserHash, test: QuietTest, kick_follows: bool) -> bool {

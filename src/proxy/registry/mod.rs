@@ -32,7 +32,9 @@ use homing_core::{Mono, UserHash, UserKey};
 use homing_mail::name::Rules;
 use homing_os::clock;
 use homing_user_table::UserTable;
+use homing_wire::audit::AuditEntry;
 use homing_wire::identity::BackendId;
+use homing_wire::identity::MemberId;
 use parking_lot::Mutex;
 
 use crate::auth::penalties::{NewsOutbox, SharedPenalties};
@@ -229,10 +231,21 @@ impl Registry {
     }
 
     /// See [`RecentCommands::note`].
-    pub fn note_command(&self, command: (&str, &str), snapshot: &Snapshot) {
+    pub fn note_command(
+        &self,
+        entry: &AuditEntry,
+        elsewhere: Option<MemberId>,
+        snapshot: &Snapshot,
+    ) {
         let naming = self.sessions.naming();
         let mut commands = self.commands.lock();
-        commands.note(command, |name| naming.hash(name), snapshot, clock::mono());
+        commands.note(
+            entry,
+            elsewhere,
+            |name| naming.hash(name),
+            snapshot,
+            clock::mono(),
+        );
     }
 
     /// Ends the sessions and logins that the ring means, and returns them. The kick is complete when they are gone.

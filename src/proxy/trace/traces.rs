@@ -9,7 +9,8 @@ use homing_core::Mono;
 use homing_core::log_limit::AUDIT;
 use homing_mail::log::shown;
 use homing_os::clock::nanos;
-use homing_wire::identity::BackendId;
+use homing_wire::audit::AdminClient;
+use homing_wire::identity::{BackendId, MemberId};
 use homing_wire::trace::{TraceLine, TraceStep};
 use parking_lot::Mutex;
 
@@ -34,7 +35,18 @@ pub struct TraceCommand {
     /// Whether other proxies are left out.
     pub is_local: bool,
     /// Who has asked, for the log.
-    pub operator: String,
+    pub client: AdminClient,
+    /// The proxy whose query has brought the command. `None`: the client has sent it to this proxy.
+    pub asker: Option<MemberId>,
+}
+
+impl TraceCommand {
+    fn operator(&self) -> String {
+        match self.asker {
+            Some(proxy) => self.client.operator_at(proxy),
+            None => self.client.to_string(),
+        }
+    }
 }
 
 /// What has happened since the last read.
@@ -142,7 +154,7 @@ impl Traces {
                     target: AUDIT,
                     "trace of <{}> begins for {}{arguments}",
                     shown(&mailbox),
-                    shown(command.operator.as_bytes())
+                    shown(command.operator().as_bytes())
                 );
                 all.push(Trace {
                     command: command.clone(),
@@ -168,7 +180,7 @@ impl Traces {
                 target: AUDIT,
                 "trace of <{}> has ended for {}",
                 shown(&ended.mailbox),
-                shown(ended.command.operator.as_bytes())
+                shown(ended.command.operator().as_bytes())
             );
         }
     }
@@ -209,7 +221,8 @@ mod tests {
             user: "ann".to_owned(),
             has_arguments: false,
             is_local: false,
-            operator: "root".to_owned(),
+            client: AdminClient::decode("pid 7 uid 0 (root)"),
+            asker: None,
         }
     }
 

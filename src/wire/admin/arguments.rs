@@ -89,6 +89,16 @@ pub struct Weight {
     pub weight: Option<u32>,
 }
 
+impl Weight {
+    /// The backend as a command gives it: `name:HOST`, or its address.
+    pub fn backend_text(&self) -> String {
+        match &self.name {
+            Some(name) => format!("{PREFIX}{}", name.written()),
+            None => ip_text(self.backend),
+        }
+    }
+}
+
 impl User {
     fn of(text: TextArg) -> User {
         number(&text).map_or(User::Name(text), User::Hash)
@@ -308,9 +318,7 @@ arguments! {
     };
     Weight => |weight, name, line| {
         let tag = weight.tag.as_deref().map(|tag| [b"@", tag].concat());
-        let named = weight.name.as_ref().map(|name| format!("{PREFIX}{}", name.written()));
-        let backend = named.unwrap_or_else(|| ip_text(weight.backend));
-        line.push(&[backend.into_bytes(), tag.unwrap_or_default()].concat());
+        line.push(&[weight.backend_text().into_bytes(), tag.unwrap_or_default()].concat());
         weight.weight.write(name, line);
     };
     Whose => |whose, name, line| match whose {

@@ -59,7 +59,7 @@ fn run(session: &mut Session, head: u8) -> usize {
     let mut works = 0;
     while let Some(command) = session.next_command() {
         assert!(session.is_busy() && session.next_command().is_none());
-        assert!(session.log_words().is_ascii());
+        assert!(session.logged(command.clone()).to_string().is_ascii());
         match (CONTEXT.ring_request(&command), command) {
             (Some(_), _) => {
                 session.respond(&Response::from(&answer(head.wrapping_add(works as u8))))

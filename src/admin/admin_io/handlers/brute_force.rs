@@ -67,7 +67,12 @@ impl Handle<AddBan> for Handlers<'_> {
         }
         let records = &self.setup.daemon.user_table.snapshot().records;
         let expires = Wall(clock::wall().0 + u64::from(ban.seconds));
-        let change = bans::change(records, network, expires, (&ban.why, self.operator));
+        let change = bans::change(
+            records,
+            network,
+            expires,
+            (&ban.why, &self.operator.to_string()),
+        );
         Ok(Outcome::Change(RingChange::Record(change)))
     }
 }
@@ -80,7 +85,7 @@ impl Handle<EndBan> for Handlers<'_> {
             return Err(ApiError::NotFound(format!("{network} is not banned")));
         }
         // An expired ban replaces the present one.
-        let change = bans::change(records, network, Wall(0), ("", self.operator));
+        let change = bans::change(records, network, Wall(0), ("", &self.operator.to_string()));
         Ok(Outcome::Change(RingChange::Record(change)))
     }
 }

@@ -30,17 +30,18 @@ mod user_map;
 
 use super::setup::Setup;
 use homing_api::requests::ApiError;
+use homing_wire::audit::AdminClient;
 
 /// What a handler can reach.
 pub(super) struct Handlers<'a> {
     setup: &'a Setup,
     /// Who has sent the request. Bans and suspensions keep the name.
-    operator: &'a str,
+    operator: &'a AdminClient,
 }
 
 impl<'a> Handlers<'a> {
     /// The handlers for one request of this operator.
-    pub(super) fn new(setup: &'a Setup, operator: &'a str) -> Handlers<'a> {
+    pub(super) fn new(setup: &'a Setup, operator: &'a AdminClient) -> Handlers<'a> {
         Handlers { setup, operator }
     }
 }

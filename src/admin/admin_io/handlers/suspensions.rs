@@ -59,7 +59,9 @@ impl Handle<ChangeSuspension> for Handlers<'_> {
         Ok(Outcome::Change(RingChange::Record(RecordChange {
             kind: RecordKind::Suspension,
             key: user.into_bytes(),
-            text: change.why.map(|why| record_text(&why, self.operator)),
+            text: change
+                .why
+                .map(|why| record_text(&why, &self.operator.to_string())),
         })))
     }
 }

@@ -31,7 +31,8 @@ impl Handle<StartTrace> for Handlers<'_> {
             user: request.user,
             has_arguments: request.arguments,
             is_local: request.local,
-            operator: self.operator.to_owned(),
+            client: self.operator.clone(),
+            asker: None,
         };
         self.setup
             .daemon
@@ -60,7 +61,7 @@ impl Handle<ReadTrace> for Handlers<'_> {
                 arguments: command.has_arguments,
                 local: command.is_local,
             },
-            operator: command.operator,
+            operator: command.client,
         })))
     }
 }

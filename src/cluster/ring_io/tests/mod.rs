@@ -144,7 +144,7 @@ impl Machine for Script {
             | Input::Promoted(..)
             | Input::QuietInquiries
             | Input::VotesSaved(_)
-            | Input::Ordered(_) => Recorded::Other,
+            | Input::Audit(_) => Recorded::Other,
         };
         self.recorded.push(recorded);
     }

@@ -2,13 +2,15 @@
 
 use crate::ring::driver::{ConnId, Event};
 use crate::ring::mesh::Mesh;
+use homing_wire::audit::AuditEntry;
 use homing_wire::ring::{Command, MemberId};
 
 /// The longest text that is sent, in bytes. With every byte escaped the line still fits.
 const TEXT_MAX: usize = 400;
 
 /// An operator has given this proxy a command.
-pub(crate) fn announce(text: &str, mesh: &mut Mesh) {
+pub(crate) fn announce(entry: &AuditEntry, mesh: &mut Mesh) {
+    let text = entry.to_string();
     let proxy = mesh.me();
     let now = mesh.now().wall;
     let Some(member) = mesh.members_mut().get_mut(proxy) else {
@@ -41,5 +43,5 @@ pub(crate) fn received(id: ConnId, proxy: MemberId, number: u32, text: &[u8], me
     mesh.broadcast(&line, mesh.member_at(id));
     // Nobody's line may look like several in our log.
     let words = String::from_utf8_lossy(text).replace(char::is_control, " ");
-    mesh.log(Event::OrderedAt(proxy, words));
+    mesh.log(Event::Audit(proxy, Box::new(AuditEntry::decode(&words))));
 }

@@ -11,6 +11,7 @@ use super::record_events::{HomesEvent, TagEvent};
 use crate::ip_text::ip_text;
 use crate::words::{Utc, counted};
 use crate::{Mono, UserHash, Wall};
+use homing_wire::audit::AuditEntry;
 use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
 
@@ -116,7 +117,7 @@ pub enum Event {
     /// An operator's command was carried out.
     Ordered(Change),
     /// An operator has given another proxy a command: who and what.
-    OrderedAt(MemberId, String),
+    Audit(MemberId, Box<AuditEntry>),
     /// A line of a peer could not be followed.
     Ignored(String),
     /// The ring has come together without anybody who knows better: it is told about this many backends as they
@@ -309,7 +310,7 @@ impl Event {
             | Event::ResetOver(..)
             | Event::DrainOver(..)
             | Event::Member(..) => Level::Info,
-            Event::Quit(..) | Event::OrderedAt(..) => Level::Info,
+            Event::Quit(..) | Event::Audit(..) => Level::Info,
             Event::Unattended(_, None) => Level::Info,
             Event::Unattended(..) => Level::Error,
             Event::Ordered(change) => change.level(),
@@ -371,7 +372,7 @@ impl Event {
             Event::Notice(Notice::Excluded | Notice::NotExcluded) => "excluded",
             Event::Notice(_) => "fencing",
             Event::Homes(_) => "homes",
-            Event::OrderedAt(..) => "order",
+            Event::Audit(..) => "order",
             Event::Ignored(_) => "ignored",
             Event::MoveTimedOut(..) => "move",
             Event::Stays(..) | Event::TasksUnknown(..) => "stays",
@@ -539,8 +540,8 @@ impl fmt::Display for Event {
             Event::Homes(event) => event.fmt(f),
             Event::Tag(tag, event) => write!(f, "tag {tag}: {event}"),
             Event::Locator(event) => event.fmt(f),
-            Event::OrderedAt(id, text) => {
-                write!(f, "at proxy {}: admin client {text}", name(*id))
+            Event::Audit(id, entry) => {
+                write!(f, "at proxy {}: admin client {entry}", name(*id))
             }
             Event::Ignored(what) => f.write_str(what),
             Event::MoveTimedOut(hash, state) => write!(

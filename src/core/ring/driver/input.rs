@@ -7,6 +7,7 @@ use super::ending::FlushResult;
 use super::query::QueryInput;
 use super::request::{Request, Ticket};
 use crate::UserKey;
+use homing_wire::audit::AuditEntry;
 use homing_wire::dns_name::DnsName;
 use homing_wire::ring::MemberId;
 
@@ -72,7 +73,7 @@ pub enum Input<'a> {
     /// of a thousand backends take as long to make as ten thousand lookups.
     Requests(&'a [(Ticket, Request)]),
     /// An operator has given this proxy a command: who and what, for the logs of others.
-    Ordered(&'a str),
+    Audit(&'a AuditEntry),
     /// An operator asks all proxies, or this one answers.
     Query(QueryInput<'a>),
     /// The user map or the settings have changed, or logins have left [`crate::ring::Table::take_home_questions`].

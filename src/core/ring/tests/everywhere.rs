@@ -3,6 +3,7 @@
 use std::num::NonZeroU32;
 
 use super::*;
+use homing_wire::audit::AuditEntry;
 
 const USERS: u32 = 90;
 
@@ -131,14 +132,14 @@ fn who_has_ordered_what_is_in_the_logs_of_all() {
     (0..4).for_each(|node| world.start(node));
     world.pass(5);
     let text = "pid 7 uid 1000 (ann): HOST-DOWN 10.2.0.11";
-    world.input(1, Input::Ordered(text));
+    world.input(1, Input::Audit(&AuditEntry::decode(text)));
     world.settle();
-    world.input(1, Input::Ordered(text));
+    world.input(1, Input::Audit(&AuditEntry::decode(text)));
     world.settle();
     world.pass(5);
     let told = |node: usize| {
         let events = world.nodes[node].events.iter();
-        let of = |event: &&Event| matches!(event, Event::OrderedAt(at, _) if *at == id(1));
+        let of = |event: &&Event| matches!(event, Event::Audit(at, _) if *at == id(1));
         events.filter(of).map(Event::to_string).collect::<Vec<_>>()
     };
     let line = format!(

@@ -1,0 +1,46 @@
+//! The audit trail: who has given which command.
+//!
+//! The log, ring lines and upgrade frames carry these values as text. That text is released: log filters and older
+//! proxies read it. A process decodes it once, where it arrives.
+//!
+//! | module | what it is about |
+//! |---|---|
+//! | `client` | who has sent a command |
+//! | `command` | the command, and its words in the log |
+
+mod client;
+mod command;
+
+use std::fmt;
+
+pub use client::{Account, AdminClient, Endpoint};
+pub use command::{LoggedCommand, logged_argument};
+
+/// A change that an operator has asked for. Displays as `pid 7 uid 0 (root): HOST-DOWN 10.2.0.11`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AuditEntry {
+    /// Who has asked.
+    pub client: AdminClient,
+    /// What was asked for. The proxy may have rejected it.
+    pub command: LoggedCommand,
+}
+
+impl AuditEntry {
+    /// Reads the text of an ORDERED line. A client or a command of a later release keeps its text.
+    pub fn decode(text: &str) -> AuditEntry {
+        let (client, words) = text.split_once(": ").unwrap_or(("", text));
+        AuditEntry {
+            client: AdminClient::decode(client),
+            command: LoggedCommand::decode(words),
+        }
+    }
+}
+
+impl fmt::Display for AuditEntry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.client, self.command)
+    }
+}
+
+#[cfg(test)]
+mod tests;
