@@ -101,14 +101,9 @@ fn name(proxy: MemberId) -> String {
 
 /// What reports of the tier call a proxy.
 pub fn proxy_name(proxy: MemberId) -> String {
-    or_alone(name(proxy))
-}
-
-fn or_alone(name: String) -> String {
-    if name.ends_with(":0") {
-        ALONE.to_owned()
-    } else {
-        name
+    match proxy.released_form().port() {
+        0 => ALONE.to_owned(),
+        _ => name(proxy),
     }
 }
 
@@ -229,17 +224,12 @@ impl Answers {
     /// As [`Answers::read`], with the names of [`proxy_name`].
     pub(crate) fn of_proxies<T: DeserializeOwned>(self) -> (Vec<(String, T)>, Vec<Unanswered>) {
         let (answers, unanswered) = self.read();
-        (
-            answers
-                .into_iter()
-                .map(|(proxy, answer)| (or_alone(proxy), answer))
-                .collect(),
-            unanswered,
-        )
+        let named = |(proxy, answer)| (proxy_name(proxy), answer);
+        (answers.into_iter().map(named).collect(), unanswered)
     }
 
     /// The answers that have come, each with its proxy; and the other proxies.
-    fn read<T: DeserializeOwned>(self) -> (Vec<(String, T)>, Vec<Unanswered>) {
+    fn read<T: DeserializeOwned>(self) -> (Vec<(MemberId, T)>, Vec<Unanswered>) {
         let (mut answers, mut unanswered) = (Vec::new(), Vec::new());
         for (proxy, progress) in self.0 {
             let answer = match progress {
@@ -251,10 +241,12 @@ impl Answers {
                     serde_json::from_slice(&bytes).map_err(|_| NoAnswer::Invalid)
                 }
             };
-            let proxy = name(proxy);
             match answer {
                 Ok(answer) => answers.push((proxy, answer)),
-                Err(reason) => unanswered.push(Unanswered { proxy, reason }),
+                Err(reason) => unanswered.push(Unanswered {
+                    proxy: name(proxy),
+                    reason,
+                }),
             }
         }
         (answers, unanswered)
@@ -272,9 +264,9 @@ impl Answers {
             all.failures.extend(report.failures);
             all.deliveries.extend(report.deliveries);
             if !report.truncated.is_empty() {
-                all.truncated.push(proxy.clone());
+                all.truncated.push(name(proxy));
             }
-            all.answered.push(proxy);
+            all.answered.push(name(proxy));
         }
         all
     }

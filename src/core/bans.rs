@@ -12,7 +12,7 @@ use rpds::RedBlackTreeMapSync;
 
 use crate::Wall;
 use crate::records::{Record, RecordChange, RecordKind, Records};
-use crate::suspension::{record_text, split_text};
+use homing_wire::record_text::{split_operator, with_operator};
 use homing_wire::ring::RecordLine;
 use homing_wire::upgrade_state::StoredBan;
 
@@ -34,7 +34,7 @@ fn text(records: &Records, network: IpNet, expires: Wall, (why, by): (&str, &str
     let known = records.get(RecordKind::Ban, &key(network));
     let kept = known.map_or(expires, |it| parts(&it.text).1.max(expires));
     let why = &why[..why.floor_char_boundary(MAX_WHY)];
-    format!("{} {} {}", expires.0, kept.0, record_text(why, by))
+    format!("{} {} {}", expires.0, kept.0, with_operator(why, by))
 }
 
 /// Bans a network up to and including the second `expires`, instead of an earlier ban. `Wall(0)` lifts the ban.
@@ -126,7 +126,7 @@ pub fn is_banned(records: &Records, network: IpNet, now: Wall) -> bool {
 pub fn list(records: &Records, now: Wall) -> Vec<(IpNet, StoredBan)> {
     let stored = |(network, record): (IpNet, &Record)| {
         let (expires, _, rest) = parts(&record.text);
-        let (why, by) = split_text(rest);
+        let (why, by) = split_operator(rest);
         let ban = StoredBan {
             address: network.network(),
             prefix: network.prefix_len(),

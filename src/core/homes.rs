@@ -12,10 +12,6 @@ use homing_wire::ring::MemberId;
 /// The digest of a proxy that places users and has no `user_map`.
 pub const NO_MAP: u64 = 0;
 
-/// What is said while [`HomesState::has_uncompared_records`].
-pub const UNCOMPARED_RECORDS: &str = "home records may be outdated: this proxy has not reached all others since its \
-    start, and they may have later ones. Start the missing proxies, or remove them from the ring";
-
 /// Why a map that requires home records serves nobody.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum MissingRecords {

@@ -6,10 +6,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::ip_text::{ip_text, parse_lenient};
+use crate::ip_text::ip_text;
 use crate::records::{RecordKind, Records};
 pub use homing_wire::admin::PairRole;
 use homing_wire::identity::BackendId;
+use homing_wire::record_text::parse_failover;
 
 /// The `standby` settings, by tag.
 pub type Standbys = BTreeMap<Box<[u8]>, Standby>;
@@ -35,20 +36,6 @@ impl From<BackendId> for Standby {
     }
 }
 
-/// Why a standby takes over.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FailoverCause {
-    /// All primaries are down.
-    PrimariesDown,
-    /// `homing failover`.
-    Command,
-    /// The same, although the standby was down.
-    Forced,
-}
-
-/// Ends the text of a failover with [`FailoverCause::Forced`].
-pub const WAS_BEHIND: &str = "although it was behind";
-
 /// The tags that have a standby or have failed over.
 pub type Pairs = BTreeMap<Box<[u8]>, Pair>;
 
@@ -67,18 +54,6 @@ impl Pair {
     }
 }
 
-/// The text of a failover's record. Its first word is the standby.
-pub fn failover_text(standby: BackendId, cause: FailoverCause) -> String {
-    let standby = ip_text(standby);
-    match cause {
-        FailoverCause::PrimariesDown => format!("{standby} took over, all others were down"),
-        FailoverCause::Command => format!("{standby} took over by an operator's command"),
-        FailoverCause::Forced => {
-            format!("{standby} took over by an operator's command, {WAS_BEHIND}")
-        }
-    }
-}
-
 /// What the settings and the records say together.
 pub fn pairs(standbys: &Standbys, records: &Records) -> Pairs {
     let pair = |standby, has_failed_over| Pair {
@@ -89,8 +64,8 @@ pub fn pairs(standbys: &Standbys, records: &Records) -> Pairs {
     let configured =
         configured.map(|(tag, standby)| (tag.clone(), pair(Some(standby.backend), false)));
     let failed_over = records.all(RecordKind::Failover).map(|(tag, record)| {
-        let standby = record.text.split(' ').next().and_then(parse_lenient);
-        (Box::from(tag), pair(standby.map(BackendId::new), true))
+        let standby = parse_failover(&record.text).map(|(standby, _)| standby);
+        (Box::from(tag), pair(standby, true))
     });
     let mut pairs: Pairs = configured.collect();
     pairs.extend(failed_over);

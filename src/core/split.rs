@@ -5,19 +5,13 @@ use std::time::Duration;
 
 use crate::Mono;
 use crate::members::Rejection;
+use homing_wire::admin::topic::{REFUSES, UNAUTHENTICATED};
 use homing_wire::ring::MemberId;
 
 /// A restart of another proxy, or the closing of the ring round it, is over sooner and needs no line.
 const LASTING: Duration = Duration::from_secs(5);
 /// A split that goes on is logged again after this time.
 const REMINDER: Duration = Duration::from_hours(1);
-
-/// Ends the words about proxies that refuse this one.
-const REFUSES: &str = "refused this director: check its certificate, `homing ring add`, and that no other process has \
-                       its name";
-/// Ends the words about proxies that have not proved who they are.
-const UNAUTHENTICATED: &str =
-    "cannot be authenticated: check the ring's secret or certificates on both sides";
 
 /// The default is a whole ring.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -54,11 +48,6 @@ impl Split {
             let names = names(of_kind.map(|(member, _)| member));
             (!names.is_empty()).then(|| format!("{names} {words}"))
         })
-    }
-
-    /// Whether a text ends in one of [`Split::rejection_texts`].
-    pub fn is_rejection_text(text: &str) -> bool {
-        text.ends_with(REFUSES) || text.ends_with(UNAUTHENTICATED)
     }
 
     fn log_line(&self) -> String {

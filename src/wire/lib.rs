@@ -7,6 +7,7 @@
 //! | [`audit`] | who has given which command |
 //! | [`auth`] | Dovecot's auth: requests of login processes, and the list of users |
 //! | [`ring`] | what proxies say to each other |
+//! | [`record_text`] | the texts of suspensions, bans and failovers |
 //! | [`health`] | what they tell each other of the health of backends |
 //! | [`ipc`], [`anvil`] | how sessions of Dovecot 2.3 and of 2.4 are ended |
 //! | [`script`] | flush scripts |
@@ -51,6 +52,7 @@ pub mod metrics;
 pub mod name_text;
 pub mod named_member;
 pub mod ranks;
+pub mod record_text;
 pub mod ring;
 pub mod script;
 pub mod search_list;

@@ -4,9 +4,7 @@
 use std::fmt;
 
 use super::{CanLogIn, NAMED, Objection, RING};
-
-/// Begins the text of each such objection, and of no other.
-const SUBJECT: &str = "certificate ";
+use homing_wire::admin::topic::CERTIFICATE;
 
 /// What is wrong. Dates are written out.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
@@ -94,14 +92,7 @@ impl fmt::Display for CertificateWarning {
             CertificateDefect::ExpiredCrl { .. } => "revocation list ",
             _ => "",
         };
-        write!(f, "{SUBJECT}{kind}{}: {}", self.file, self.defect)
-    }
-}
-
-impl CertificateWarning {
-    /// Whether the text of an objection is about a certificate.
-    pub fn is_subject_of(text: &str) -> bool {
-        text.starts_with(SUBJECT)
+        write!(f, "{CERTIFICATE}{kind}{}: {}", self.file, self.defect)
     }
 }
 
@@ -110,7 +101,7 @@ pub(super) fn of_ring() -> Objection {
     Objection {
         everybody: CanLogIn::Partly,
         text: format!(
-            "{SUBJECT}of the ring: it has expired, and other proxies reject new connections: renew it"
+            "{CERTIFICATE}of the ring: it has expired, and other proxies reject new connections: renew it"
         ),
         look: RING,
     }
@@ -130,7 +121,7 @@ pub(super) fn objections(warnings: &[CertificateWarning]) -> Vec<Objection> {
     let mut all: Vec<Objection> = named.collect();
     all.sort_by_key(|it| it.everybody);
     if all.len() > NAMED {
-        let more = format!("{SUBJECT}warnings: {} more", all.len() - NAMED);
+        let more = format!("{CERTIFICATE}warnings: {} more", all.len() - NAMED);
         all[NAMED].text = more;
         all.truncate(NAMED + 1);
     }

@@ -5,13 +5,9 @@ use std::collections::BTreeMap;
 use super::{CanLogIn, HEALTH, Objection, names};
 use crate::health::{Decision, FenceStatus, Row};
 use crate::ip_text::ip_text;
+use homing_wire::admin::topic::{NO_FENCE_COMMAND, UNFENCED};
 use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
-
-/// Begins the text about a backend that is not fenced.
-const UNFENCED: &str = "the users of backend";
-/// Begins the text about proxies without the command.
-const MISSING: &str = "health_fence_command is missing at";
 
 /// What an operator must know about `health_fence_command`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -31,11 +27,6 @@ impl FenceCommandFacts {
             unfenced: unfenced.collect(),
             proxies_without,
         }
-    }
-
-    /// Whether the text of an objection is about the fence command.
-    pub fn is_subject_of(text: &str) -> bool {
-        text.starts_with(UNFENCED) || text.starts_with(MISSING)
     }
 
     pub(super) fn objections(&self) -> impl Iterator<Item = Objection> {
@@ -66,7 +57,7 @@ fn of_proxies(proxies: &[MemberId]) -> Option<Objection> {
     (!all.is_empty()).then(|| Objection {
         everybody: CanLogIn::Yes,
         text: format!(
-            "{MISSING} {}: set it at all proxies, and upgrade those that are too old for it",
+            "{NO_FENCE_COMMAND} {}: set it at all proxies, and upgrade those that are too old for it",
             names(&all)
         ),
         look: HEALTH,

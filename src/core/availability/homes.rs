@@ -2,19 +2,17 @@
 
 use super::{CanLogIn, NAMED, Objection, RING};
 use crate::Wall;
-use crate::homes::{HomesState, MapAgreement, MissingRecords, ProxyName, UNCOMPARED_RECORDS};
+use crate::homes::{HomesState, MapAgreement, MissingRecords, ProxyName};
 use crate::records::RecordKind;
 use crate::snapshot::Snapshot;
 use crate::suspension::reason_and_operator;
 use crate::words::rough_duration;
+use homing_wire::admin::topic::{
+    HOMES_FIXED, HOMES_UNKNOWN, MAPS_DIFFER, SUSPENSIONS, UNCOMPARED_RECORDS,
+};
 
-/// The commands that tell more.
-const SUSPENSIONS: &str = "homing suspend";
+/// The command that tells more about user maps.
 const MAPS: &str = "homing user-map";
-/// Begins the text of an objection to the ring as a whole.
-const UNSUPPORTED: &str = "homes cannot change: ";
-const DIFFER: &str = "user maps differ: ";
-const UNKNOWN: &str = "homes are unknown: ";
 
 /// What is known of homes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -77,12 +75,6 @@ impl HomesFacts {
         }
     }
 
-    /// Whether an objection with this text and command is one of these.
-    pub fn is_subject_of(text: &str, look: &str) -> bool {
-        let subjects = [UNSUPPORTED, DIFFER, UNKNOWN, UNCOMPARED_RECORDS];
-        look == SUSPENSIONS || subjects.iter().any(|subject| text.starts_with(subject))
-    }
-
     /// A suspension is only a warning: an operator wants it, and a migration makes some for hours.
     pub(super) fn objections(&self) -> Vec<Objection> {
         let mut all = Vec::new();
@@ -95,36 +87,43 @@ impl HomesFacts {
         };
         if let (MapAgreement::Differ(proxy), None) = (self.state.maps, self.state.open_dispute) {
             let text = format!(
-                "{DIFFER}{} has another user_map, and users whose home has changed fail temporarily",
+                "{MAPS_DIFFER}{} has another user_map, and users whose home has changed fail temporarily",
                 ProxyName(proxy)
             );
             add(CanLogIn::Partly, text, MAPS);
         }
         if let Some(dispute) = self.state.open_dispute {
             let text = format!(
-                "{DIFFER}{} had another user_map and has gone, so users whose home may differ fail temporarily. Start \
+                "{MAPS_DIFFER}{} had another user_map and has gone, so users whose home may differ fail temporarily. Start \
                  it, or run `homing user-map --confirm DIGEST` with this proxy's digest if its map is right",
                 ProxyName(dispute.proxy)
             );
             add(CanLogIn::Partly, text, MAPS);
         }
         if self.state.awaits_records {
-            let text = format!("{UNKNOWN}logins wait until all proxies have the same home records");
+            let text =
+                format!("{HOMES_UNKNOWN}logins wait until all proxies have the same home records");
             add(CanLogIn::Partly, text, RING);
         }
         match &self.map_fault {
             Some(MapOutage::AwaitsRecords) => {}
-            Some(MapOutage::NoRecords(why)) => add(CanLogIn::No, format!("{UNKNOWN}{why}"), MAPS),
+            Some(MapOutage::NoRecords(why)) => {
+                add(CanLogIn::No, format!("{HOMES_UNKNOWN}{why}"), MAPS)
+            }
             Some(MapOutage::Socketmap { why, has_cache }) => {
                 let effect = match has_cache {
                     true => "users without a cached response fail temporarily",
                     false => "logins and deliveries fail temporarily",
                 };
-                add(CanLogIn::Partly, format!("{UNKNOWN}{why}: {effect}"), MAPS);
+                add(
+                    CanLogIn::Partly,
+                    format!("{HOMES_UNKNOWN}{why}: {effect}"),
+                    MAPS,
+                );
             }
             Some(MapOutage::UnknownTag { user, why }) => {
                 let text = format!(
-                    "{UNKNOWN}{why}. Users with that tag, such as {user}, fail temporarily: correct the server's data"
+                    "{HOMES_UNKNOWN}{why}. Users with that tag, such as {user}, fail temporarily: correct the server's data"
                 );
                 add(CanLogIn::Partly, text, MAPS);
             }
@@ -134,7 +133,7 @@ impl HomesFacts {
             add(CanLogIn::Yes, UNCOMPARED_RECORDS.to_owned(), RING);
         }
         if let Some(why) = self.state.unsupported {
-            add(CanLogIn::Yes, format!("{UNSUPPORTED}{why}"), RING);
+            add(CanLogIn::Yes, format!("{HOMES_FIXED}{why}"), RING);
         }
         for (age, user, why) in &self.oldest {
             let text = format!(

@@ -3,21 +3,14 @@
 use super::{BACKENDS, CanLogIn, NAMED, Objection, RING};
 use crate::ring::LocatorEvent;
 use crate::snapshot::{BackendView, Snapshot};
-
-/// What begins each text of this module.
-const SUBJECT: &str = "named backends: ";
-
-/// Whether an objection is about the addresses of named backends.
-pub fn is_about_locators(text: &str) -> bool {
-    text.starts_with(SUBJECT)
-}
+use homing_wire::admin::topic::LOCATORS;
 
 /// What an operator must know about the addresses of named backends.
 pub fn of_locators(snapshot: &Snapshot) -> Vec<Objection> {
     let locators = &snapshot.locators;
     let objection = |text: String, look| Objection {
         everybody: CanLogIn::Partly,
-        text: format!("{SUBJECT}{text}"),
+        text: format!("{LOCATORS}{text}"),
         look,
     };
     let older = locators.older_proxy().map(LocatorEvent::OlderProxy);

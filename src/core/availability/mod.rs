@@ -19,21 +19,20 @@ use std::fmt;
 
 use crate::ring::{FencingStatus, VoteObstacle};
 use crate::split::Split;
+use homing_wire::admin::topic::{HEARD, MAP_REFUSED};
 
 use crate::Mono;
 use crate::failures::Recent;
 pub use certificate::{CertificateDefect, CertificateWarning};
 pub use fence_command::FenceCommandFacts;
 pub use homes::{HomesFacts, MapOutage};
-pub use locators::{is_about_locators, of_locators};
+pub use locators::of_locators;
 pub use logins::{LONG_WAIT, WaitingLogins};
-pub use not_accepting::{is_about_full_backend, of_full_backends};
-pub use pairs::{is_about_standby, of_standbys};
-pub use spellings::{TWO_SPELLINGS, spelling_warning};
-pub use split::is_about_split;
+pub use not_accepting::of_full_backends;
+pub use pairs::of_standbys;
+pub use spellings::spelling_warning;
 pub use state_file::StateFault;
 pub use tier::NoQuorum;
-pub use unfenced::PROMISE_VOID;
 pub use unreachable::UnreachableBackend;
 
 /// Proxies say something every two seconds. One that has said nothing for this long is silent, nanoseconds.
@@ -292,9 +291,6 @@ fn of_fencing(status: &FencingStatus) -> Option<Objection> {
     })
 }
 
-/// How the objection about a refused `user_map` begins.
-pub const MAP_REFUSED: &str = "the old user map is in force";
-
 fn of_map_refusal(why: &str) -> Objection {
     Objection {
         everybody: CanLogIn::Partly,
@@ -327,10 +323,7 @@ fn missing(ring: &Ring) -> Option<Objection> {
     };
     Some(Objection {
         everybody: CanLogIn::Partly,
-        text: format!(
-            "{alone}{heard} of {all}{}{names} {are} silent",
-            split::HEARD
-        ),
+        text: format!("{alone}{heard} of {all}{HEARD}{names} {are} silent"),
         look: RING,
     })
 }

@@ -5,9 +5,7 @@ use std::collections::BTreeMap;
 use super::{CanLogIn, HEALTH, Objection};
 use crate::health::{Decision, Row};
 use crate::ip_text::ip_text;
-
-/// Follows the backend in the text of each objection.
-const PREDICATE: &str = "is not accepting";
+use homing_wire::admin::topic::NOT_ACCEPTING;
 
 /// One objection for each backend that is not accepting.
 pub fn of_full_backends(checks: &[Row]) -> Vec<Objection> {
@@ -18,7 +16,7 @@ pub fn of_full_backends(checks: &[Row]) -> Vec<Objection> {
     let objection = |(backend, gets_new_users)| Objection {
         everybody: CanLogIn::Partly,
         text: format!(
-            "backend {} {PREDICATE}: its sessions work, but new logins get no greeting, and new users {}. \
+            "backend {} {NOT_ACCEPTING}: its sessions work, but new logins get no greeting, and new users {}. \
              In Dovecot, raise process_limit of the login services, or let each process serve many clients",
             ip_text(backend),
             match gets_new_users {
@@ -30,9 +28,4 @@ pub fn of_full_backends(checks: &[Row]) -> Vec<Objection> {
     };
     let backends = BTreeMap::from_iter(full);
     backends.into_iter().map(objection).collect()
-}
-
-/// Whether the text of an objection is one of [`of_full_backends`].
-pub fn is_about_full_backend(text: &str) -> bool {
-    text.starts_with("backend ") && text.contains(PREDICATE)
 }

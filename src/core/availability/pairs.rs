@@ -3,25 +3,19 @@
 use super::{BACKENDS, CanLogIn, Objection, RING};
 use crate::TagId;
 use crate::health::{Decision, Row};
-use crate::pairs::{PairRole, WAS_BEHIND};
+use crate::pairs::PairRole;
 use crate::promotion::Promotion;
 use crate::records::RecordKind;
 use crate::ring::RingView;
 use crate::snapshot::{BackendView, Snapshot};
 use crate::words::Utc;
-
-/// What begins each text of this module.
-const SUBJECT: &str = "standby: ";
-
-/// Whether an objection is about a standby.
-pub fn is_about_standby(text: &str) -> bool {
-    text.starts_with(SUBJECT)
-}
+use homing_wire::admin::topic::STANDBY;
+use homing_wire::record_text::{FailoverCause, parse_failover};
 
 fn objection(everybody: CanLogIn, text: &str, look: &'static str) -> Objection {
     Objection {
         everybody,
-        text: format!("{SUBJECT}{text}"),
+        text: format!("{STANDBY}{text}"),
         look,
     }
 }
@@ -69,11 +63,11 @@ fn of_tag(name: &[u8], id: TagId, snapshot: &Snapshot, checks: &[Row]) -> Option
     }
     if let Some(record) = snapshot.records.get(RecordKind::Failover, name) {
         let (since, why) = (Utc(record.since.0), &record.text);
-        let advice = match why.ends_with(WAS_BEHIND) {
-            true => {
+        let advice = match parse_failover(why) {
+            Some((_, FailoverCause::Forced)) => {
                 "The primary has mail that the standby lacks. Do not overwrite either copy: merge them both ways"
             }
-            false => "Bring the primary's copy up to date, and keep mail that only it has",
+            _ => "Bring the primary's copy up to date, and keep mail that only it has",
         };
         let text = format!(
             "tag {tag} has failed over at {since}: {why}. {advice}, then run `homing failback {tag}`"

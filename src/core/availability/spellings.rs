@@ -1,10 +1,8 @@
 //! One mailbox that may be in use under two names, such as `ann` and `ann@example.org`.
 
 use super::{CanLogIn, Objection};
+use homing_wire::admin::topic::TWO_SPELLINGS;
 use homing_wire::traffic::NameSpellings;
-
-/// Begins the text of the warning.
-pub const TWO_SPELLINGS: &str = "user names have two spellings";
 
 /// The warning for a tier that has seen both spellings. `None`: it has seen one at most.
 pub fn spelling_warning(spellings: &NameSpellings) -> Option<String> {

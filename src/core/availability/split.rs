@@ -1,22 +1,7 @@
 //! Other proxies reject this one, or it has no vote.
 
 use super::{CanLogIn, Objection, RING, Ring};
-use crate::split::Split;
-
-/// Begins the text about a proxy that a majority refuses.
-const EXCLUDED: &str = "a majority refuses this director, and it serves no clients";
-/// Begins the text about a proxy without a vote.
-const NO_VOTE: &str = "no lease is possible";
-/// Is in the text about proxies that are missing.
-pub(super) const HEARD: &str = " directors heard: ";
-
-/// Whether the text of an objection is about proxies that this one does not reach, or that do not count it.
-pub fn is_about_split(text: &str) -> bool {
-    text.starts_with(EXCLUDED)
-        || text.starts_with(NO_VOTE)
-        || text.contains(HEARD)
-        || Split::is_rejection_text(text)
-}
+use homing_wire::admin::topic::{EXCLUDED, NO_VOTE};
 
 /// They come first, since they are the cause of a lost lease and of a ring that is not joined.
 pub(super) fn objections(ring: &Ring) -> impl Iterator<Item = Objection> {

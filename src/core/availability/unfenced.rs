@@ -2,9 +2,7 @@
 
 use super::{CanLogIn, Objection, RING};
 use crate::ring::FencingStatus;
-
-/// How the warning begins.
-pub const PROMISE_VOID: &str = "the promise of fencing is void";
+use homing_wire::admin::topic::PROMISE_VOID;
 
 /// A warning: everybody can log in, but a partition may put a user on two backends.
 pub(super) fn objection(status: &FencingStatus) -> Option<Objection> {

@@ -1,10 +1,8 @@
 //! Backends that this proxy's own proxy cannot connect to, and whether other proxies have the same trouble.
 
 use super::{CanLogIn, HEALTH, Objection};
+use homing_wire::admin::topic::THIS_PROXY;
 use homing_wire::identity::BackendId;
-
-/// Begins the text of each objection about this proxy alone.
-const SUBJECT: &str = "this proxy";
 
 /// A backend that this proxy cannot connect to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,11 +16,6 @@ pub struct UnreachableBackend {
 }
 
 impl UnreachableBackend {
-    /// Whether the text of an objection is about such a backend, or says that this proxy has left.
-    pub fn is_subject_of(text: &str) -> bool {
-        text.starts_with(SUBJECT)
-    }
-
     /// `proxies` counts this one too.
     pub(super) fn objection(&self, proxies: u32) -> Objection {
         let (backend, passes, fails) = (self.id, self.passes_elsewhere, self.fails_elsewhere);
@@ -41,7 +34,7 @@ impl UnreachableBackend {
         Objection {
             everybody: CanLogIn::Partly,
             text: format!(
-                "{SUBJECT}{alone} cannot connect to backend {backend}, and rejects logins there{elsewhere}"
+                "{THIS_PROXY}{alone} cannot connect to backend {backend}, and rejects logins there{elsewhere}"
             ),
             look: HEALTH,
         }
@@ -50,6 +43,8 @@ impl UnreachableBackend {
 
 #[test]
 fn only_the_checks_of_all_other_proxies_show_that_this_proxy_is_alone() {
+    use homing_wire::admin::topic::Topic;
+
     let text = |proxies, passes_elsewhere, fails_elsewhere| {
         let backend = UnreachableBackend {
             id: [10, 0, 0, 1].into(),
@@ -57,7 +52,7 @@ fn only_the_checks_of_all_other_proxies_show_that_this_proxy_is_alone() {
             fails_elsewhere,
         };
         let text = backend.objection(proxies).text;
-        assert!(UnreachableBackend::is_subject_of(&text));
+        assert_eq!(Topic::of(&text), Some(Topic::ThisProxy));
         text.replace(
             "cannot connect to backend 10.0.0.1, and rejects logins there",
             "…",

@@ -15,6 +15,7 @@ mod pair_role;
 mod proxies;
 mod replies;
 mod rows;
+pub mod topic;
 mod waiting;
 
 pub use arguments::{TextArg, User, Weight, Whose};

@@ -7,7 +7,8 @@ use homing_api::outcome::{Outcome, RingChange};
 use homing_api::requests::{ApiError, Completed, Handle, Handled};
 use homing_core::records::{Record, RecordChange, RecordKind};
 use homing_core::snapshot::Snapshot;
-use homing_core::suspension::{reason_and_operator, record_text};
+use homing_core::suspension::reason_and_operator;
+use homing_wire::record_text::with_operator;
 
 impl Handle<ListSuspensions> for Handlers<'_> {
     fn handle(&self, request: ListSuspensions) -> Handled<Suspensions> {
@@ -59,9 +60,7 @@ impl Handle<ChangeSuspension> for Handlers<'_> {
         Ok(Outcome::Change(RingChange::Record(RecordChange {
             kind: RecordKind::Suspension,
             key: user.into_bytes(),
-            text: change
-                .why
-                .map(|why| record_text(&why, &self.operator.to_string())),
+            text: change.why.map(|why| with_operator(&why, self.operator)),
         })))
     }
 }

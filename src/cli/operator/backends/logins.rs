@@ -5,10 +5,7 @@ use std::collections::BTreeSet;
 use crate::operator::connection::client::Client;
 use crate::operator::display::output;
 use crate::operator::failure::Failure;
-use homing_core::availability::{
-    CertificateWarning, FenceCommandFacts, HomesFacts, MAP_REFUSED, PROMISE_VOID, StateFault,
-    UnreachableBackend, is_about_full_backend, is_about_locators, is_about_split, is_about_standby,
-};
+use homing_wire::admin::topic::Topic;
 use homing_wire::admin::{Command, LoginsRow};
 
 /// What begins every line but the first.
@@ -29,18 +26,8 @@ pub(crate) fn warn_of_hidden_faults(client: &mut Client) {
         return;
     }
     for row in ask(client).unwrap_or_default() {
-        if HomesFacts::is_subject_of(&row.text, &row.look)
-            || UnreachableBackend::is_subject_of(&row.text)
-            || row.text.starts_with(MAP_REFUSED)
-            || row.text.starts_with(PROMISE_VOID)
-            || CertificateWarning::is_subject_of(&row.text)
-            || FenceCommandFacts::is_subject_of(&row.text)
-            || StateFault::is_subject_of(&row.text)
-            || is_about_full_backend(&row.text)
-            || is_about_split(&row.text)
-            || is_about_standby(&row.text)
-            || is_about_locators(&row.text)
-        {
+        // The warning about spellings comes with the notes on the whole tier.
+        if row.topic().is_some_and(|topic| topic != Topic::Spellings) {
             eprintln!("homing: {}", output::safe(&row.text));
         }
     }

@@ -9,7 +9,7 @@ use crate::operator::connection::client::Client;
 use crate::operator::display::output::{self, safe};
 use crate::operator::failure::Failure;
 use homing_api::tier::{ShowTier, TierReport};
-use homing_core::availability::TWO_SPELLINGS;
+use homing_wire::admin::topic::Topic;
 use homing_wire::admin::{Host, REQUESTS};
 
 /// In a pipe, and on a terminal without a size, the table stands alone and the notes go to standard error. If that is no
@@ -32,7 +32,7 @@ pub(crate) fn tell(client: &mut Client, backends: &[Host]) -> Result<(), Failure
         return Ok(());
     };
     // The answer above has this proxy's own warning.
-    let is_about_spellings = |text: &str| text.starts_with(TWO_SPELLINGS);
+    let is_about_spellings = |text: &str| Topic::of(text) == Some(Topic::Spellings);
     if logins::ask(client)?
         .iter()
         .any(|row| is_about_spellings(&row.text))

@@ -19,9 +19,9 @@ use homing_api::operator::suspensions::{self, SuspendRequest};
 use homing_api::requests::ApiError;
 use homing_api::user_tag::FindTag;
 use homing_core::Mono;
-use homing_core::suspension::{CHANGE_OF_HOME, MIGRATION};
 use homing_mail::user_map::{KnownTags, REQUIRE_RECORDS, map_line};
 use homing_os::clock;
+use homing_wire::record_text::{CHANGE_OF_HOME, is_migration};
 use homing_wire::words::counted;
 
 /// Between two questions to the ring, which carries 50 a second.
@@ -173,10 +173,7 @@ fn change(client: &mut Client, user: &str, args: &HomeArgs) -> Result<(), Failur
     let users = [user.to_owned()];
     let before = wait_for(client, &users, args.timeout, HomesReport::unfit_for_records)?;
     let reason = before.user(0).find_map(|(_, home)| home.suspension.clone());
-    if let Some(reason) = reason
-        .as_ref()
-        .filter(|reason| reason.starts_with(MIGRATION))
-    {
+    if let Some(reason) = reason.as_ref().filter(|reason| is_migration(reason)) {
         let text = format!(
             "{user} is suspended for a {reason}: let it finish, or run `homing user resume`"
         );

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use crate::homes::{ProxyName, Unsupported};
+use homing_wire::admin::topic::UNCOMPARED_RECORDS;
 use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
 
@@ -56,7 +57,7 @@ impl fmt::Display for HomesEvent {
                 plain(user),
                 plain(tag)
             ),
-            HomesEvent::RecordsAreUncompared => f.write_str(crate::homes::UNCOMPARED_RECORDS),
+            HomesEvent::RecordsAreUncompared => f.write_str(UNCOMPARED_RECORDS),
             HomesEvent::MapsAgree => f.write_str("all proxies have the same user_map"),
             HomesEvent::Unsupported(why) => {
                 write!(

@@ -9,7 +9,6 @@ use super::switches::{backends_of, log_tag};
 use crate::Mono;
 use crate::backends::Backend;
 use crate::homes::MapAgreement;
-use crate::pairs::{FailoverCause, failover_text};
 use crate::promotion::Promotion;
 use crate::records::{RecordChange, RecordKind};
 use crate::ring::driver::{
@@ -19,6 +18,7 @@ use crate::ring::mesh::Mesh;
 use crate::ring::records::RecordKeeper;
 use crate::ring::tier::{TierState, takes_users};
 use homing_wire::identity::BackendId;
+use homing_wire::record_text::{FailoverCause, failover_text};
 
 /// How long the answer to a failback waits for the switch. With the wait for a synced ring before it, that stays below
 /// the 70 s that operators' tools wait.

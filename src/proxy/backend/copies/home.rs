@@ -2,9 +2,10 @@
 
 use std::sync::mpsc;
 
-use homing_core::suspension::{MIGRATION, reason_and_operator};
+use homing_core::suspension::reason_and_operator;
 use homing_user_table::homes::suspension;
 use homing_wire::copy::CopyStep;
+use homing_wire::record_text::is_migration;
 
 use super::CopyError;
 use super::account::Account;
@@ -18,7 +19,7 @@ pub(super) fn check(source: Account<'_>, target: &CopyBackend) -> Result<(), Cop
     let snapshot = user_table.snapshot();
     let reason = suspension(mailbox, &snapshot).map(|record| reason_and_operator(record).0);
     match (source.request.step, reason) {
-        (CopyStep::Last, Some(reason)) if reason.starts_with(MIGRATION) => {}
+        (CopyStep::Last, Some(reason)) if is_migration(reason) => {}
         (CopyStep::Last, _) => return failed("the user is not suspended for a migration"),
         (_, Some(_)) => return failed("the user is suspended"),
         (_, None) => {}

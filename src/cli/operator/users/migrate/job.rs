@@ -1,7 +1,7 @@
 //! One user's migration, step by step (docs/migrate/dovecot-2.4.md).
 //!
 //! Each step is decided by a report of all proxies that was asked for after the step before. A job may be killed at
-//! any point: the user then stays suspended, and the [`Note`] tells the next run what to do.
+//! any point: the user then stays suspended, and the [`MigrationNote`] tells the next run what to do.
 
 use super::MigrateArgs;
 use super::backend_checks::BackendChecks;
@@ -9,7 +9,7 @@ use super::copier::{CopyEnd, MessageCount, ProxyCopy, RunningCopy};
 use super::copy_command::{CopyCommand, Route};
 use super::groups::{Membership, Phase};
 use super::link::{LinkError, ReconnectingClient};
-use super::note::{Note, Owner, session_member};
+use super::note::{Owner, own_note, session_member};
 use super::preflight::Plan;
 use super::progress::{Ending, Verdict};
 use homing_api::home_records::ChangeHomes;
@@ -19,6 +19,7 @@ use homing_core::Mono;
 use homing_mail::user_map::REQUIRE_RECORDS;
 use homing_os::clock;
 use homing_wire::copy::{CopyStatus, CopyStep, StartCopy};
+use homing_wire::record_text::MigrationNote;
 
 const BY_HAND: &str = "check the copy and the map, then run `homing user resume`";
 /// How often a copy begins again because the proxy has restarted.
@@ -103,7 +104,7 @@ pub(super) struct Job {
     stage: Stage,
     is_known: bool,
     /// The suspension that this job has made or taken over.
-    note: Option<Note>,
+    note: Option<MigrationNote>,
     /// An earlier run had left the user suspended.
     is_inherited: bool,
     /// The step before the suspension has succeeded.
@@ -380,7 +381,10 @@ impl Job {
     }
 
     fn own_reason(&self) -> String {
-        self.note.as_ref().map(Note::to_string).unwrap_or_default()
+        self.note
+            .as_ref()
+            .map(MigrationNote::to_string)
+            .unwrap_or_default()
     }
 
     /// Whether any proxy has it.
@@ -401,7 +405,7 @@ impl Job {
             self.is_known = true;
         }
         let why = report.user(index).find_map(|it| it.1.suspension.as_deref());
-        let note = why.and_then(Note::parse);
+        let note = why.and_then(MigrationNote::parse);
         self.is_inherited = note.is_some() && (self.is_inherited || note != self.note);
         self.note = note;
         self.exclude_earlier_run()?;
@@ -462,7 +466,7 @@ impl Job {
         let Some(note) = self.note.as_ref().filter(|_| self.is_inherited) else {
             return Ok(());
         };
-        let text = match note.owner() {
+        let text = match Owner::of(note) {
             Owner::Gone => return Ok(()),
             Owner::Command(pid) => {
                 return Err(self.enter(Stage::Orphan(note.session.unwrap_or(pid))));
@@ -528,7 +532,7 @@ impl Job {
             Some(text) => Some(self.prepare_command(text, &route, shared)?),
             None => None,
         };
-        let note = Note::new(
+        let note = own_note(
             &route.old_tag,
             &self.tag,
             command.as_ref().map(CopyCommand::session),
@@ -748,11 +752,11 @@ impl Job {
     /// Keeps later runs from resuming the user at the new tag.
     fn mark_failed(&mut self, shared: &mut Shared<'_>) -> Result<(), Step> {
         let before = self.own_reason();
-        let failed = self.note.clone().map(|it| Note {
+        let failed = self.note.clone().map(|it| MigrationNote {
             has_failed: true,
             ..it
         });
-        let change = (before, failed.as_ref().map(Note::to_string));
+        let change = (before, failed.as_ref().map(MigrationNote::to_string));
         shared.link.change(&self.user, change)?;
         self.note = failed;
         Ok(())

@@ -47,8 +47,9 @@ use homing_core::Mono;
 use homing_mail::user_map::KnownTags;
 use homing_os::clock;
 use homing_wire::copy::DifferenceKind;
+use homing_wire::record_text::MigrationNote;
 use link::ReconnectingClient;
-use note::{Note, Owner};
+use note::Owner;
 use progress::Progress;
 use report::Report;
 use selection::Selection;
@@ -203,8 +204,8 @@ pub(crate) fn run(args: &MigrateArgs) -> Done {
 
 /// The process on this machine that still works on the migration which gave this reason for a suspension.
 pub(crate) fn running_here(why: &str) -> Option<i32> {
-    let note = Note::parse(why)?;
-    match (note.owner(), note.session) {
+    let note = MigrationNote::parse(why)?;
+    match (Owner::of(&note), note.session) {
         (Owner::Running(_), Some(session)) => note::session_member(session),
         (Owner::Running(pid) | Owner::Command(pid), _) => Some(pid),
         (Owner::Unknown | Owner::Gone, _) => None,

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::MigrateArgs;
 use super::copier::finish_at_proxy;
-use super::note::Note;
 use super::preflight::find_home;
 use super::progress::{Ending, Progress, Verdict};
 use super::user_list::Wanted;
@@ -19,6 +18,7 @@ use homing_mail::user_map::KnownTags;
 use homing_wire::admin::{Host, PairRole};
 use homing_wire::copy::{CopyState, StartListing};
 use homing_wire::identity::BackendId;
+use homing_wire::record_text::MigrationNote;
 
 /// Which users are meant.
 pub(super) struct Selection {
@@ -106,7 +106,7 @@ impl Selection {
                 }
                 let home = find_home(client, &name)?;
                 // A killed run may have recorded the new home, and left the user suspended.
-                let note = home.suspension.as_deref().and_then(Note::parse);
+                let note = home.suspension.as_deref().and_then(MigrationNote::parse);
                 let is_unfinished =
                     note.is_some_and(|note| note.from == *tag && note.to == self.to);
                 if !self.is_in_domain(&home.user) {
