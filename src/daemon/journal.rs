@@ -14,7 +14,6 @@ use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
 
 use super::log_queue::LogQueue;
-use homing_os::known_names::with_names;
 use homing_wire::escape::escape_controls;
 
 const SOCKET: &str = "/run/systemd/journal/socket";
@@ -81,8 +80,7 @@ impl Fields {
 
 impl Visit for Fields {
     fn record_str(&mut self, field: &Field, value: &str) {
-        let value = with_names(value);
-        let value = &escape_controls(&value);
+        let value = &escape_controls(value);
         match field.name() {
             "message" => self.put("MESSAGE", value),
             name => {

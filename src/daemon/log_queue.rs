@@ -1,7 +1,6 @@
 //! The log on its way out. Anyone who logs never waits: a thread of its own writes, and lines that find no room are
 //! counted and told about.
 
-use std::borrow::Cow;
 use std::io;
 use std::os::fd::AsFd;
 use std::sync::Arc;
@@ -16,7 +15,6 @@ use nix::sys::signal::{SigSet, SigmaskHow};
 use tracing_subscriber::fmt::MakeWriter;
 
 use homing_os::io::wait;
-use homing_os::known_names::{bytes_with_names, with_names};
 use homing_os::threads::{self, Cpus};
 use homing_wire::log::harmless;
 use homing_wire::words::counted;
@@ -92,14 +90,14 @@ impl LogQueue {
         spare.unwrap_or_else(|| String::with_capacity(USUAL_LINE))
     }
 
-    /// As [`LogQueue::put`], with names in the place of ids and with control characters escaped. `line` ends with LF.
+    /// As [`LogQueue::put`], with control characters escaped. `line` ends with LF.
     pub fn put_text(&self, line: String) {
         let is_other = |any, byte: u8| any | !matches!(byte, b' '..=b'~');
         let text = line.strip_suffix('\n').unwrap_or(&line);
         let is_printable = !text.bytes().fold(false, is_other);
-        match with_names(&line) {
-            Cow::Borrowed(_) if is_printable => self.put(line.into_bytes()),
-            text => self.put(harmless(text.as_bytes())),
+        match is_printable {
+            true => self.put(line.into_bytes()),
+            false => self.put(harmless(line.as_bytes())),
         }
     }
 
@@ -209,7 +207,7 @@ pub struct Entry<'a>(&'a LogQueue);
 impl io::Write for Entry<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         // The subscriber formats into a buffer of its own and hands over whole events.
-        self.0.put(harmless(&bytes_with_names(bytes)));
+        self.0.put(harmless(bytes));
         Ok(bytes.len())
     }
 

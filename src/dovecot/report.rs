@@ -12,6 +12,7 @@ use homing_core::lookup::Socket;
 use homing_core::parking::Parked;
 use homing_core::user_hash::cut_master_user;
 use homing_core::{DelayReason, Refusal, Via};
+use homing_os::known_names::with_names;
 use homing_wire::auth::Refused;
 use homing_wire::home::{HomeFailure, HomeFault};
 use homing_wire::line::TooLong;
@@ -110,6 +111,7 @@ impl Context {
             return;
         };
         let user = printable(user);
+        let why = with_names(why);
         let line = format!("User {user} host lookup failed: {why}{}", left_out(more));
         match reason.is_ours() {
             true => tracing::error!(session = about.session, "{line}"),

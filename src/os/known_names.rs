@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use homing_wire::dns_name::DnsName;
 use homing_wire::identity::BackendId;
 use homing_wire::ip_text::{AddressShaped, ip_text};
-use homing_wire::name_text::replace_ids;
+use homing_wire::name_text::{Identity, Named, replace_ids};
 use homing_wire::script::ScriptBackend;
 use parking_lot::RwLock;
 
@@ -21,7 +21,7 @@ use parking_lot::RwLock;
 const MAX_NAMES: usize = 65_536;
 
 static NAMES: RwLock<BTreeMap<IpAddr, DnsName>> = RwLock::new(BTreeMap::new());
-/// Spares a tier of addresses the search for ids in each line of its log.
+/// Spares a tier of addresses the search for ids.
 static HAS_NAMES: AtomicBool = AtomicBool::new(false);
 
 /// From now on [`name_of`] knows this name.
@@ -63,23 +63,17 @@ pub fn all() -> Vec<DnsName> {
     NAMES.read().values().cloned().collect()
 }
 
-/// A text for operators, with the name in the place of each known id. The log, commands and HTTP pass all their output
-/// through it, so a message elsewhere just writes the id.
+/// A backend or a proxy as the log and the labels of metrics show it: by its name, if it has one.
+pub fn named(id: impl Identity) -> Named {
+    id.named(name_of)
+}
+
+/// Shows an operator a sentence or a document that ring or admin lines carry, and that has ids for that reason. Code
+/// that has the id itself uses [`named`].
 pub fn with_names(text: &str) -> Cow<'_, str> {
     match HAS_NAMES.load(Ordering::Acquire) {
         true => replace_ids(text, name_of),
         false => Cow::Borrowed(text),
-    }
-}
-
-/// [`with_names`] for text in bytes. Bytes that are not UTF-8 stay as they are.
-pub fn bytes_with_names(bytes: &[u8]) -> Cow<'_, [u8]> {
-    let text = HAS_NAMES
-        .load(Ordering::Acquire)
-        .then(|| str::from_utf8(bytes));
-    match text.and_then(Result::ok).map(with_names) {
-        Some(Cow::Owned(replaced)) => Cow::Owned(replaced.into_bytes()),
-        _ => Cow::Borrowed(bytes),
     }
 }
 

@@ -1,9 +1,15 @@
-//! Names in what operators write and read: the prefix `name:`, and ids in the text of a message.
+//! Names in what operators write and read: the prefix `name:`, and the name in the place of an id.
+//!
+//! Code that has an id formats it by [`Identity::named`]. Ring and admin lines keep the ids, also inside their
+//! sentences and JSON documents. [`replace_ids`] makes such a text fit for an operator.
 
 use std::borrow::Cow;
-use std::net::{IpAddr, Ipv6Addr};
+use std::fmt;
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
 use crate::dns_name::{DnsName, InvalidName};
+use crate::identity::{BackendService, MemberId};
+use crate::ip_text::{AddressShaped, ip_text};
 
 /// Before a host name, it asks that the name be the identity.
 pub(crate) const PREFIX: &str = "name:";
@@ -22,13 +28,72 @@ pub fn with_prefix(name: &DnsName) -> String {
     format!("{PREFIX}{name}")
 }
 
+/// Finds the name behind an id. The pure crates hold no table of names, so their callers pass this lookup.
+pub type NameOf = fn(IpAddr) -> Option<DnsName>;
+
+/// The id of a backend or a proxy, with or without a port.
+pub trait Identity: Copy {
+    /// The address-shaped id, and the port.
+    fn parts(self) -> (IpAddr, Option<u16>);
+
+    /// The id for an operator: `NAME` or `NAME:PORT`. An address, or an id whose name is unknown, shows as on the wire.
+    fn named(self, name_of: NameOf) -> Named {
+        let (id, port) = self.parts();
+        let name = name_of(id);
+        Named { id, name, port }
+    }
+}
+
+impl<T: AddressShaped> Identity for T {
+    fn parts(self) -> (IpAddr, Option<u16>) {
+        (self.shape(), None)
+    }
+}
+
+impl Identity for SocketAddr {
+    fn parts(self) -> (IpAddr, Option<u16>) {
+        (self.ip(), Some(self.port()))
+    }
+}
+
+impl Identity for MemberId {
+    fn parts(self) -> (IpAddr, Option<u16>) {
+        self.released_form().parts()
+    }
+}
+
+impl Identity for BackendService {
+    fn parts(self) -> (IpAddr, Option<u16>) {
+        self.released_form().parts()
+    }
+}
+
+/// Displays an id as [`Identity::named`] describes.
+#[derive(Clone, Debug)]
+pub struct Named {
+    id: IpAddr,
+    name: Option<DnsName>,
+    port: Option<u16>,
+}
+
+impl fmt::Display for Named {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (&self.name, self.port) {
+            (Some(name), Some(port)) => write!(f, "{name}:{port}"),
+            (Some(name), None) => name.fmt(f),
+            (None, Some(port)) => SocketAddr::new(self.id, port).fmt(f),
+            (None, None) => ip_text(self.id).fmt(f),
+        }
+    }
+}
+
 /// Whether a text may contain the id of a name.
 pub fn may_have_id(text: &[u8]) -> bool {
     memchr::memmem::find(text, ID_START.as_bytes()).is_some()
 }
 
-/// Replaces each id that `name_of` knows by its name, and `[ID]:PORT` by `NAME:PORT`. A name needs no escapes, so JSON and
-/// the labels of metrics stay valid.
+/// Replaces each id that `name_of` knows by its name, and `[ID]:PORT` by `NAME:PORT`. A name needs no escapes, so JSON
+/// stays valid.
 pub fn replace_ids(text: &str, name_of: impl Fn(IpAddr) -> Option<DnsName>) -> Cow<'_, str> {
     let mut replaced = String::new();
     let mut copied = 0;
@@ -75,9 +140,24 @@ mod tests {
 
     const ID: &str = "100::9014:2144:928e:7362";
 
-    fn replaced(text: &str) -> String {
+    fn name_of(id: IpAddr) -> Option<DnsName> {
         let name: DnsName = "imap-0.example.org".parse().unwrap();
-        replace_ids(text, |id| (id == name.id()).then(|| name.clone())).into_owned()
+        (id == name.id()).then_some(name)
+    }
+
+    fn replaced(text: &str) -> String {
+        replace_ids(text, name_of).into_owned()
+    }
+
+    #[test]
+    fn a_value_and_its_text_on_the_wire_are_shown_alike() {
+        for text in [ID, "100::1", "10.0.0.1", "2001:db8::1"] {
+            let id: IpAddr = text.parse().unwrap();
+            assert_eq!(id.named(name_of).to_string(), replaced(text));
+            let proxy = MemberId::new(id, 9090);
+            let on_the_wire = proxy.released_form().to_string();
+            assert_eq!(proxy.named(name_of).to_string(), replaced(&on_the_wire));
+        }
     }
 
     #[test]

@@ -161,7 +161,7 @@ impl AdminIo {
             client: self.operator(id).clone(),
             command: logged.clone(),
         });
-        tracing::info!(target: AUDIT, "admin client {entry}");
+        tracing::info!(target: AUDIT, "admin client {}", known_names::with_names(&entry.to_string()));
         self.setup.daemon.ring.send(ring::Message::Audit(entry));
     }
 

@@ -298,10 +298,7 @@ pub(super) async fn plan(call: Call) -> Answer {
             .filter(|_| id == backend_id.released_form())
     };
     let document = serde_json::to_string(&planned).map_err(Problem::proxy)?;
-    json_text(
-        StatusCode::OK,
-        replace_ids(&document, name_of).into_owned().into(),
-    )
+    json_text(StatusCode::OK, &replace_ids(&document, name_of))
 }
 
 pub(super) async fn dump(call: Call) -> Answer {

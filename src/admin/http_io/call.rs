@@ -1,6 +1,5 @@
 //! What an endpoint is given, and what it gives back.
 
-use std::borrow::Cow;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -21,7 +20,7 @@ use homing_api::http::routes::Route;
 use homing_api::http::tokens::Role;
 use homing_api::requests::ApiRequest;
 use homing_core::ip_text::ip_text;
-use homing_os::known_names::bytes_with_names;
+use homing_os::known_names::with_names;
 use homing_wire::admin::Reply;
 use homing_wire::audit::AdminClient;
 use homing_wire::identity::BackendId;
@@ -192,22 +191,15 @@ pub(super) fn json(document: &impl Serialize) -> Answer {
 
 /// A document with another status.
 pub(super) fn json_with(status: StatusCode, document: &impl Serialize) -> Answer {
-    let bytes = serde_json::to_vec(document)
+    let document = serde_json::to_string(document)
         .map_err(|error| Problem::proxy(format!("a document cannot be written: {error}")))?;
-    json_text(status, bytes)
+    json_text(status, &document)
 }
 
 /// A document that is JSON already.
-pub(super) fn json_text(status: StatusCode, bytes: Vec<u8>) -> Answer {
-    Ok(text(status, "application/json", with_names(bytes)))
-}
-
-/// A body in which named backends and proxies have their names, not their ids.
-pub(super) fn with_names(body: Vec<u8>) -> Vec<u8> {
-    match bytes_with_names(&body) {
-        Cow::Owned(replaced) => replaced,
-        Cow::Borrowed(_) => body,
-    }
+pub(super) fn json_text(status: StatusCode, document: &str) -> Answer {
+    let body = with_names(document).into_owned();
+    Ok(text(status, "application/json", body))
 }
 
 /// A text of any media type.
@@ -229,8 +221,8 @@ pub(super) fn text(
 /// A problem.
 pub(super) fn problem(problem: &Problem) -> Response {
     let status = StatusCode::from_u16(problem.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-    let document = serde_json::to_vec(problem).unwrap_or_default();
-    text(status, MEDIA_TYPE, with_names(document))
+    let document = serde_json::to_string(problem).unwrap_or_default();
+    text(status, MEDIA_TYPE, with_names(&document).into_owned())
 }
 
 /// Does work that waits or takes long, on another thread.

@@ -3,7 +3,7 @@
 use axum::http::header::{CONTENT_SECURITY_POLICY, REFERRER_POLICY};
 use axum::http::{HeaderValue, StatusCode};
 
-use super::call::{Answer, Call, json, text, with_names};
+use super::call::{Answer, Call, json, text};
 use super::{endpoints, scrape};
 use homing_api::http::documents as doc;
 use homing_api::http::problem::Problem;
@@ -33,11 +33,7 @@ pub(super) async fn openapi(_: Call) -> Answer {
 pub(super) async fn metrics(call: Call) -> Answer {
     let format = Format::of(&call.accept);
     let body = scrape::scrape(&call, format).await?;
-    Ok(text(
-        StatusCode::OK,
-        format.media_type(),
-        with_names(body.into()),
-    ))
+    Ok(text(StatusCode::OK, format.media_type(), body))
 }
 
 pub(super) async fn status(call: Call) -> Answer {

@@ -1,5 +1,7 @@
 //! The documents about logins: whether everybody can log in.
 
+use std::net::SocketAddr;
+
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -79,18 +81,20 @@ pub struct Fencing {
     pub moves_held: usize,
     /// Proxies that serve without a lease: older ones, and those with fencing off. They make the promise void.
     #[serde(rename = "directors_unfenced")]
-    pub proxies_unfenced: Vec<String>,
+    #[schemars(with = "Vec<String>")]
+    pub proxies_unfenced: Vec<SocketAddr>,
 }
 
 impl Fencing {
     fn of(status: &FencingStatus) -> Fencing {
         let address = |proxy: &MemberId| proxy.released_form().to_string();
+        let unfenced = status.unfenced.iter();
         Fencing {
             lease_seconds: status.lease_secs,
             proxies_present: status.present,
             proxies_awaited: status.awaited.iter().map(address).collect(),
             moves_held: status.held_moves,
-            proxies_unfenced: status.unfenced.iter().map(address).collect(),
+            proxies_unfenced: unfenced.map(|proxy| proxy.released_form()).collect(),
         }
     }
 }

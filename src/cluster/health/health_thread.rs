@@ -32,6 +32,7 @@ use homing_dial::local_proxy::LocalProxy;
 use homing_mail::health_check::Protocol;
 use homing_os::clock;
 use homing_os::driver::{self, Event, take_turns};
+use homing_os::known_names::named;
 use homing_os::mailbox::Mailbox;
 use homing_os::random;
 use homing_os::sandbox::{self, Files};
@@ -534,7 +535,7 @@ impl Worker {
         self.warn(|| {
             format!(
                 "health: backend {} cannot be checked: {error}",
-                probe.backend
+                named(probe.backend)
             )
         });
         self.health.not_probed(probe, why);

@@ -10,6 +10,7 @@ use std::os::fd::OwnedFd;
 use std::time::Duration;
 
 use homing_mail::Secret;
+use homing_os::known_names::named;
 use socket2::SockRef;
 
 use super::Worker;
@@ -242,7 +243,7 @@ impl Worker {
         let Some(ring_view) = &self.ring_view else {
             return Err(String::new());
         };
-        let name = id.released_form();
+        let name = named(id);
         if id == ring_view.me {
             return Err(format!("it says that it is {name}, which is this proxy"));
         }
@@ -361,7 +362,10 @@ impl Worker {
             self.setup.member_names.connection_failed(id, host);
         }
         if !std::mem::replace(&mut out.complained, true) {
-            let name = SocketAddr::new(id.released_form().ip(), self.setup.port.unwrap_or(0));
+            let name = named(SocketAddr::new(
+                id.released_form().ip(),
+                self.setup.port.unwrap_or(0),
+            ));
             self.warn(|| format!("health: proxy {name} does not get our votes: {why}"));
         }
     }
@@ -420,7 +424,7 @@ impl Worker {
         }
         if out.read_greeting(id, &plain)? {
             if std::mem::take(&mut out.complained) {
-                let name = id.released_form();
+                let name = named(id);
                 tracing::info!("health: proxy {name} gets our votes");
             }
             self.tell(id);
@@ -479,7 +483,7 @@ impl Outgoing {
                     greeted = true;
                 }
                 Ok((_, me)) => {
-                    let me = me.released_form();
+                    let me = named(me);
                     wrong = Some(format!("it says that it is {me}"));
                 }
                 Err(error) => wrong = Some(error.to_string()),

@@ -3,9 +3,9 @@
 use super::Worker;
 use crate::messages::ring;
 use homing_core::health::Step;
-use homing_core::ip_text::ip_text;
 use homing_core::ring::{Level, Request, Ticket, TierCommand};
 use homing_core::{Wall, say};
+use homing_os::known_names::{named, with_names};
 
 impl Worker {
     /// Waits for nothing: results arrive as messages, or show in the list of backends.
@@ -29,7 +29,7 @@ impl Worker {
             .lock()
             .say(level, cause, text, wall, self.now);
         if let Some(more) = limit.allow(self.now) {
-            say!(level, text, more);
+            say!(level, with_names(text), more);
         }
     }
 
@@ -53,17 +53,17 @@ impl Worker {
 /// As an operator would type it.
 fn in_words(request: &Request) -> String {
     match request {
-        Request::Command(TierCommand::Down(backend)) => format!("down {}", ip_text(*backend)),
-        Request::Command(TierCommand::Up(backend)) => format!("up {}", ip_text(*backend)),
+        Request::Command(TierCommand::Down(backend)) => format!("down {}", named(*backend)),
+        Request::Command(TierCommand::Up(backend)) => format!("up {}", named(*backend)),
         Request::Command(TierCommand::UpdateBackend {
             backend,
             weight: Some(weight),
             ..
-        }) => format!("update {} {weight}", ip_text(*backend)),
+        }) => format!("update {} {weight}", named(*backend)),
         Request::ResetUsers {
             backend: Some(backend),
             ..
-        } => format!("flush {}", ip_text(*backend)),
+        } => format!("flush {}", named(*backend)),
         other => format!("{other:?}"),
     }
 }

@@ -7,6 +7,7 @@ use homing_core::Mono;
 use homing_core::log_limit::{AUDIT, LogLimit, left_out};
 use homing_core::ring::{Event, Level};
 use homing_core::say;
+use homing_os::known_names::with_names;
 use homing_wire::ring::MemberId;
 
 /// The limits by cause.
@@ -43,6 +44,7 @@ impl Log {
                 _ => None,
             };
             let text = format!("{event}{}", reason.unwrap_or_default());
+            let text = with_names(&text);
             match event {
                 Event::Audit(..) => tracing::info!(target: AUDIT, "{text}{}", left_out(more)),
                 _ => say!(event.level(), text, more),

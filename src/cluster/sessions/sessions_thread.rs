@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use homing_core::say;
 use homing_mail::Secret;
+use homing_os::known_names::with_names;
 
 use super::flush::Flushes;
 use super::permissions::{closed, names, remedy};
@@ -411,7 +412,7 @@ impl Thread {
         let Some(more) = limit.allow(clock::mono()) else {
             return;
         };
-        say!(level, text, more);
+        say!(level, with_names(text), more);
     }
 }
 

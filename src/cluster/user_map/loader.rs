@@ -19,6 +19,7 @@ use homing_mail::name::Rules;
 use homing_mail::shown;
 use homing_mail::user_map::{MapChanges, MovedUser, REQUIRE_RECORDS};
 use homing_os::clock;
+use homing_os::known_names::with_names;
 use homing_os::sandbox;
 use homing_os::threads::{self, Cpus};
 use homing_settings::Config;
@@ -275,7 +276,7 @@ impl UserMapLoader {
         load: impl FnOnce() -> Result<LoadedMap, UserMapError>,
     ) -> Result<LoadedMap, UserMapError> {
         load().inspect_err(|error| {
-            tracing::error!("{error}");
+            tracing::error!("{}", with_names(&error.to_string()));
             let (text, holds_until) = (error.to_string(), clock::mono().after(REFUSAL_HOLDS));
             self.state.lock().refusal = Some(MapRefusal {
                 text,

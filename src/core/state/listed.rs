@@ -1,12 +1,10 @@
 //! `director_mail_servers`, as it was when it was last read: what has been changed in it since is a command, what
 //! differs from it otherwise was ordered by command and stays.
 
-use std::fmt;
-
 use super::SavedBackend;
 use crate::Wall;
-use crate::ip_text::ip_text;
 use homing_wire::identity::BackendId;
+use homing_wire::name_text::{Identity, NameOf};
 use homing_wire::ring::Stamps;
 
 /// A backend of `director_mail_servers`.
@@ -37,23 +35,20 @@ pub enum Change {
     Name(BackendId),
 }
 
-impl fmt::Display for Change {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Change::Added(backend) => write!(f, "backend {} is added", ip_text(*backend)),
-            Change::Removed(backend) => write!(f, "backend {} is removed", ip_text(*backend)),
-            Change::Weight(backend, weight) => {
-                write!(f, "backend {} has {weight} vhosts", ip_text(*backend))
-            }
-            Change::Tag(backend) => write!(
-                f,
-                "backend {} has another tag, its users are forgotten",
-                ip_text(*backend)
+impl Change {
+    /// The change in the words of the log.
+    pub fn text(&self, name_of: NameOf) -> String {
+        let (backend, what) = match self {
+            Change::Added(backend) => (backend, "is added".to_owned()),
+            Change::Removed(backend) => (backend, "is removed".to_owned()),
+            Change::Weight(backend, weight) => (backend, format!("has {weight} vhosts")),
+            Change::Tag(backend) => (
+                backend,
+                "has another tag, its users are forgotten".to_owned(),
             ),
-            Change::Name(backend) => {
-                write!(f, "backend {} has another host name", ip_text(*backend))
-            }
-        }
+            Change::Name(backend) => (backend, "has another host name".to_owned()),
+        };
+        format!("backend {} {what}", backend.named(name_of))
     }
 }
 

@@ -86,6 +86,7 @@ use homing_core::host_names::HostNames;
 use homing_core::ring::Input;
 use homing_core::snapshot::Snapshot;
 use homing_dovecot::upgrade::Carried;
+use homing_os::known_names::with_names;
 use homing_os::threads;
 use homing_proxy::MailThreads;
 use homing_proxy::config::ServiceBuilder;
@@ -434,7 +435,7 @@ fn configured(reload: &Reload) -> Configured {
         }
         Err(problems) => {
             for problem in problems {
-                tracing::error!("HOST-LIST-REMOVED: {problem}");
+                tracing::error!("HOST-LIST-REMOVED: {}", with_names(&problem.to_string()));
             }
             None
         }

@@ -20,6 +20,7 @@ use homing_cluster::ring_io::Driver;
 use homing_cluster::ring_tls::Certificates;
 use homing_cluster::sessions;
 use homing_cluster::user_map::UserMapLoader;
+use homing_os::known_names::with_names;
 use homing_os::{random, sandbox};
 use homing_proxy::config::{ProxyFiles, ServiceBuilder};
 use homing_proxy::registry::Registry;
@@ -38,7 +39,7 @@ pub(super) fn override_cores(settings: &mut Config, cores: Option<u16>) {
 
 pub(super) fn warn(warnings: impl IntoIterator<Item: std::fmt::Display>) {
     for warning in warnings {
-        tracing::warn!("{warning}");
+        tracing::warn!("{}", with_names(&warning.to_string()));
     }
 }
 
@@ -256,10 +257,11 @@ fn apply(
         let proxy_files = ProxyFiles::read(&new)
             .map_err(|error| logged(vec![format!("{error}; nothing was changed")]))?;
         for change in &changes {
+            let text = with_names(&change.to_string()).into_owned();
             match change.reload {
-                table::Reload::Live => tracing::info!("reload: {change}"),
+                table::Reload::Live => tracing::info!("reload: {text}"),
                 table::Reload::Restart | table::Reload::RingDecides => {
-                    tracing::warn!("reload: {change}")
+                    tracing::warn!("reload: {text}")
                 }
             }
         }
@@ -284,6 +286,8 @@ fn usable<T>(read: Result<T, Refused>, files: &str) -> Result<T, Vec<String>> {
 
 /// Logs why a reload is refused.
 fn logged(lines: Vec<String>) -> Vec<String> {
-    lines.iter().for_each(|line| tracing::error!("{line}"));
+    lines
+        .iter()
+        .for_each(|line| tracing::error!("{}", with_names(line)));
     lines
 }

@@ -66,7 +66,10 @@ pub fn build(settings: &homing_settings::Config, before: SavedRing) -> Result<Ri
     if !saved.is_empty() || removed.iter().any(|(backend, _)| backend.is_named()) {
         match proxy.recall(saved, removed, now.wall) {
             Ok(()) => gone = Some(super::state::differences(settings, saved, removed)),
-            Err(error) => tracing::error!("state: its backends are not used: {error}"),
+            Err(error) => tracing::error!(
+                "state: its backends are not used: {}",
+                known_names::with_names(&error.to_string())
+            ),
         }
     }
     let mut ring = Ring::new(

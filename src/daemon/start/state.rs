@@ -9,7 +9,6 @@ use super::ring::SavedRing;
 use homing_cluster::privileges;
 use homing_cluster::state::{self, SavedUsers, Setup, Unread};
 use homing_core::Wall;
-use homing_core::ip_text::ip_text;
 use homing_core::state::{Head, Listed, Saved, SavedBackend, SavedUser, follow};
 use homing_core::words::counted;
 use homing_os::{clock, known_names};
@@ -100,7 +99,7 @@ fn tell_flushes(saved: &Saved) {
         let at = saved.backends.iter().position(|it| it.id == *ip);
         let left = at.map_or(0, |at| saved.users[at].len());
         if left > 0 {
-            let ip = ip_text(*ip);
+            let ip = known_names::named(*ip);
             tracing::warn!(
                 "state: backend {ip} was being flushed when the proxy ended, with {left} left \
                  there: homing backend rebalance --now {ip} goes on with them",
@@ -176,6 +175,7 @@ fn carry_out(settings: &Config, backends: &mut Vec<SavedBackend>, before: Option
     };
     let after = listed(settings);
     for change in follow(backends, (before, &after), clock::wall()) {
+        let change = change.text(known_names::name_of);
         tracing::warn!("state: director_mail_servers was changed: {change}");
     }
 }
@@ -210,7 +210,7 @@ pub(super) fn differences(
     let mut lines = Vec::new();
     let mut gone = removed.to_vec();
     for server in servers {
-        let ip = ip_text(server.id);
+        let ip = known_names::named(server.id);
         match saved.iter().find(|backend| backend.id == server.id) {
             None => {
                 if removed.iter().all(|(ip, _)| *ip != server.id) {
@@ -239,7 +239,7 @@ pub(super) fn differences(
         .iter()
         .filter(|backend| !(has_services && backend.id.is_named()))
         .filter(|it| servers.iter().all(|server| server.id != it.id));
-    lines.extend(added.map(|it| format!("{} had been added", ip_text(it.id))));
+    lines.extend(added.map(|it| format!("{} had been added", known_names::named(it.id))));
     for line in lines.iter().take(DIFFERENCES) {
         tracing::info!("state: not as in director_mail_servers: {line}");
     }

@@ -17,6 +17,7 @@ use crate::routed::{
     Wanted,
 };
 use crate::text::shown;
+use homing_wire::name_text::Identity;
 
 /// How long a command waits while its user moves: as long as a login.
 const MOVE_PATIENCE: Duration = Duration::from_secs(30);
@@ -379,7 +380,7 @@ impl Job {
         let why = format!("{why}{doubt}");
         let has_values = call.is_some_and(|call| call.has_values);
         if self.command.scope() == Scope::AnyBackend && !is_in_doubt && !self.backends.is_empty() {
-            self.log(Level::Warning, &format!("{backend}{why}"), context);
+            self.log(Level::Warning, &why, context);
             return self.ask_next(shared, context);
         }
         shared.client.explain(&format!("{backend}{why}"), context);
@@ -454,18 +455,18 @@ impl Job {
             Outcome::Failed | Outcome::InDoubt => Level::Error,
             _ => Level::Info,
         };
-        match &self.call {
-            Some(call) => self.log(
-                level,
-                &format!("backend {}: {words}", call.address),
-                context,
-            ),
-            None => self.log(level, words, context),
-        }
+        self.log(level, words, context);
     }
 
     fn log(&self, level: Level, words: &str, context: &mut Context) {
-        let words = format!("{}: {words}", self.command.name());
+        let command = self.command.name();
+        let words = match &self.call {
+            Some(call) => {
+                let backend = call.address.named(context.name_of);
+                format!("{command}: backend {backend}: {words}")
+            }
+            None => format!("{command}: {words}"),
+        };
         context.act(Action::Log(level, words));
     }
 }

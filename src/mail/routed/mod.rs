@@ -22,6 +22,7 @@ use std::time::Duration;
 
 use homing_wire::home::HomeFailure;
 use homing_wire::identity::BackendService;
+use homing_wire::name_text::NameOf;
 
 use crate::check::Route;
 use crate::dialogue::backend::StartTls;
@@ -311,6 +312,8 @@ pub struct Context {
     pub origin: Origin,
     /// Oldest first.
     pub actions: VecDeque<Action>,
+    /// The names of backends, for the log.
+    pub name_of: NameOf,
 }
 
 impl Context {

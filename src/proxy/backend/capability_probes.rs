@@ -13,6 +13,7 @@ use std::time::Duration;
 use crossbeam::channel::{Receiver, RecvTimeoutError, Sender, TryRecvError, bounded};
 use homing_mail::Protocol;
 use homing_mail::capability_probe::{CapabilityProbe, Offered, Trust};
+use homing_os::known_names::named;
 use homing_wire::identity::BackendId;
 use homing_wire::identity::BackendService;
 use homing_wire::words::counted;
@@ -404,7 +405,7 @@ impl Worker {
             let was_unusable = replace(&mut known.is_unusable, why.is_some());
             if let Some(why) = why.filter(|_| !was_unusable) {
                 let name = protocol.name();
-                tracing::error!("{name} at {to}: no password goes there: {why}");
+                tracing::error!("{name} at {}: no password goes there: {why}", named(*to));
             }
             match answer {
                 Ok((offered, own)) => {
@@ -417,8 +418,9 @@ impl Worker {
                 }
                 // Health checks, and logins that fail, say that a backend is bad.
                 Err(why) => tracing::debug!(
-                    "{} at {to} does not list its capabilities: {why}",
-                    protocol.name()
+                    "{} at {} does not list its capabilities: {why}",
+                    protocol.name(),
+                    named(*to)
                 ),
             }
         }
@@ -442,8 +444,9 @@ impl Worker {
                 && was != Some(Trust::No)
             {
                 tracing::warn!(
-                    "backend {backend} does not trust this proxy: all clients share one address there, and one brute \
-                     force attack delays everybody. Add to its Dovecot: login_trusted_networks = {own}"
+                    "backend {} does not trust this proxy: all clients share one address there, and one brute \
+                     force attack delays everybody. Add to its Dovecot: login_trusted_networks = {own}",
+                    named(*backend)
                 );
             }
         }

@@ -9,6 +9,7 @@ use homing_mail::Protocol;
 use homing_mail::capability_probe::Trust;
 use homing_mail::log::{BackendFailureKind, Cause, Event};
 use homing_mail::routed::RoutedProtocol;
+use homing_os::known_names::named;
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::backend::closing::write_reset_metrics;
@@ -17,7 +18,6 @@ use crate::metrics::login_times::LoginTimer;
 use crate::metrics::recent_times::RecentTimes;
 use crate::registry::Registry;
 use crate::shared_map::SharedMap;
-use homing_core::ip_text::ip_text;
 use homing_core::times::Took;
 use homing_wire::admin::TrustRow;
 use homing_wire::identity::BackendId;
@@ -318,7 +318,7 @@ impl Registry {
         let waiting = waiting.into_iter().take(BACKENDS_MAX);
         out.samples(
             "backend",
-            waiting.map(|(backend, count)| (ip_text(backend), count)),
+            waiting.map(|(backend, count)| (named(backend), count)),
         );
     }
 }
@@ -422,7 +422,10 @@ impl Counts {
         out.family("homing_mail_backend_trust", Kind::Gauge, help);
         for (backend, trust) in self.trust() {
             out.sample(
-                &[("backend", &ip_text(backend)), ("trust", trust.name())],
+                &[
+                    ("backend", &named(backend).to_string()),
+                    ("trust", trust.name()),
+                ],
                 true,
             );
         }
@@ -431,7 +434,7 @@ impl Counts {
         for (backend, took) in self.times().into_iter().take(BACKENDS_MAX) {
             for (of, micros) in [("last", took.last), ("p99", took.p99)] {
                 out.sample(
-                    &[("backend", &ip_text(backend)), ("of", of)],
+                    &[("backend", &named(backend).to_string()), ("of", of)],
                     micros as f64 / 1e6,
                 );
             }

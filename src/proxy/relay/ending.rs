@@ -11,6 +11,7 @@ use homing_mail::Secret;
 use homing_mail::log::named;
 use homing_mail::scanner::{Activity, Outstanding, Violation};
 use homing_os::clock::nanos;
+use homing_os::known_names::with_names;
 use homing_os::tcp;
 use homing_tls::Stream;
 
@@ -241,7 +242,8 @@ impl Relay {
         let idle = now.since(self.entered.live().active()) / Mono::SECOND;
         let sent = self.backend.sent;
         let out = self.client.stream.sent;
-        let event = format_args!("{how} ({idle}s idle, in={sent}, out={out}){cause}");
+        let named_cause = with_names(&cause);
+        let event = format_args!("{how} ({idle}s idle, in={sent}, out={out}){named_cause}");
         tracing::info!(message = named(protocol, self.log_line(event)));
         if let Some(trace) = &self.trace {
             trace.note(&format!("{how}{cause}"), now);

@@ -16,6 +16,7 @@ use homing_mail::routed::{
 };
 use homing_mail::session::{Claim, Destination};
 use homing_os::clock::nanos;
+use homing_os::known_names::{name_of, with_names};
 use homing_user_table::homes::MIGRATION_WAIT;
 use homing_wire::identity::BackendId;
 use homing_wire::identity::BackendService;
@@ -496,9 +497,9 @@ impl Client {
             _ if words.is_empty() => {}
             Some(backend) => self.log_line(
                 level,
-                format_args!("{}", who.at(backend, format_args!("{words}"))),
+                format_args!("{}", who.at(backend, name_of, format_args!("{words}"))),
             ),
-            None => self.log_line(level, format_args!("{words}: {who}")),
+            None => self.log_line(level, format_args!("{}: {who}", with_names(words))),
         }
         // For `homing why`. A quota check that fails harms nobody.
         if level != Level::Info && protocol != RoutedProtocol::QuotaStatus {

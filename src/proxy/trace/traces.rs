@@ -9,6 +9,7 @@ use homing_core::Mono;
 use homing_core::log_limit::AUDIT;
 use homing_mail::log::shown;
 use homing_os::clock::nanos;
+use homing_os::known_names::with_names;
 use homing_wire::audit::AdminClient;
 use homing_wire::identity::{BackendId, MemberId};
 use homing_wire::trace::{TraceLine, TraceStep};
@@ -43,7 +44,7 @@ pub struct TraceCommand {
 impl TraceCommand {
     fn operator(&self) -> String {
         match self.asker {
-            Some(proxy) => self.client.operator_at(proxy),
+            Some(proxy) => with_names(&self.client.operator_at(proxy)).into_owned(),
             None => self.client.to_string(),
         }
     }

@@ -8,6 +8,7 @@ use homing_core::Mono;
 use homing_core::ip_text::ip_text;
 use homing_mail::log::shown;
 use homing_os::clock;
+use homing_os::known_names::named;
 use homing_wire::identity::BackendId;
 use homing_wire::metrics::{BACKENDS_MAX, Exposition, Kind};
 use homing_wire::traffic::{
@@ -130,7 +131,10 @@ impl Registry {
     pub(crate) fn write_traffic_metrics(&self, out: &mut Exposition) {
         let mut rows = self.backend_traffic(clock::mono());
         rows.truncate(BACKENDS_MAX);
-        let backend = |row: &BackendTraffic| row.backend.map_or("none".to_owned(), ip_text);
+        let backend = |row: &BackendTraffic| match row.backend {
+            Some(backend) => named(backend).to_string(),
+            None => "none".to_owned(),
+        };
         let mut family = |name, kind, help, value: fn(&BackendTraffic) -> u64| {
             out.family(name, kind, help);
             for row in &rows {

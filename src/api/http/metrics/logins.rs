@@ -4,9 +4,10 @@ use crate::http::logins::Logins;
 use Kind::Gauge;
 use homing_core::availability::CanLogIn;
 use homing_wire::metrics::{BACKENDS_MAX, Exposition, Kind};
+use homing_wire::name_text::{Identity, NameOf};
 
 /// Writes the answer, and the figures that it rests on.
-pub fn write_metrics(logins: &Logins, out: &mut Exposition) {
+pub fn write_metrics(logins: &Logins, name_of: NameOf, out: &mut Exposition) {
     let help =
         "Whether everybody can log in, as this proxy sees it: 1 for the answer, 0 for the others.";
     out.family("homing_everybody_can_log_in", Gauge, help);
@@ -61,6 +62,6 @@ pub fn write_metrics(logins: &Logins, out: &mut Exposition) {
     let help = "With director_fencing: 1 for each proxy that serves without a lease, and so makes the promise void.";
     out.family("homing_fencing_director_unfenced", Gauge, help);
     for proxy in fencing.iter().flat_map(|fencing| &fencing.proxies_unfenced) {
-        out.sample(&[("director", proxy)], true);
+        out.sample(&[("director", &proxy.named(name_of).to_string())], true);
     }
 }

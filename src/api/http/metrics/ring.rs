@@ -2,16 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use homing_core::ip_text::ip_text;
 use homing_core::snapshot::Snapshot;
 use homing_wire::admin::Peer;
+use homing_wire::identity::MemberId;
 use homing_wire::metrics::{Exposition, Kind};
+use homing_wire::name_text::{Identity, NameOf};
 
 /// Connections of the ring that have metrics of their own: far more than any ring has.
 const CONNECTIONS_MAX: usize = 200;
 
 /// `peers`: the rows of DIRECTOR-LIST, with TLS.
-pub fn write_metrics(snapshot: &Snapshot, peers: &[Peer], out: &mut Exposition) {
+pub fn write_metrics(snapshot: &Snapshot, peers: &[Peer], name_of: NameOf, out: &mut Exposition) {
     let help = "1: the ring was complete at least once.";
     out.gauge("homing_ring_handshaked", help, snapshot.handshaked);
     let help = "1: all proxies agree on the backends.";
@@ -33,10 +34,10 @@ pub fn write_metrics(snapshot: &Snapshot, peers: &[Peer], out: &mut Exposition) 
     let ends = peers.iter().find_map(|it| it.certificate_ends);
     let help = "When this proxy's ring certificate expires, in seconds since 1970.";
     out.gauge("homing_ring_certificate_expiry_seconds", help, ends);
-    write_connections(peers, out);
+    write_connections(peers, name_of, out);
 }
 
-fn write_connections(peers: &[Peer], out: &mut Exposition) {
+fn write_connections(peers: &[Peer], name_of: NameOf, out: &mut Exposition) {
     // Two connections of one kind to one proxy would have the same labels.
     let mut known: BTreeMap<(String, &str), &Peer> = BTreeMap::new();
     for peer in peers.iter().filter(|it| it.bytes_in.is_some()) {
@@ -45,11 +46,8 @@ fn write_connections(peers: &[Peer], out: &mut Exposition) {
             .zip(peer.port)
             .filter(|_| known.len() < CONNECTIONS_MAX)
         {
-            let name = match (ip_text(ip), port) {
-                (address, port) if address.contains(':') => format!("[{address}]:{port}"),
-                (address, port) => format!("{address}:{port}"),
-            };
-            known.insert((name, &peer.kind), peer);
+            let proxy = MemberId::new(ip, port).named(name_of);
+            known.insert((proxy.to_string(), &peer.kind), peer);
         }
     }
     let mut each = |name, kind, help, unit: f64, value: fn(&Peer) -> Option<u64>| {

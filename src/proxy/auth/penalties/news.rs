@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use homing_core::Mono;
 use homing_core::admission::Rate;
-use homing_core::homes::ProxyName;
 use homing_mail::attacks::{Checked, Guess};
 use homing_mail::penalty::{Attempt, MAX_DELAY};
 use homing_os::clock;
+use homing_os::known_names::named;
 use homing_os::metrics::Counter;
 use homing_user_table::homes::Wake;
 use homing_wire::ring::{LoginNews, MemberId, NewsKind, WrongPassword};
@@ -179,8 +179,8 @@ impl Registry {
             && penalties.mismatches.lock().allow(now).is_some()
         {
             tracing::warn!(
-                "brute force: {} does not slow attacks, and this proxy does: set brute_force = \"slow\" there too",
-                ProxyName(origin)
+                "brute force: proxy {} does not slow attacks, and this proxy does: set brute_force = \"slow\" there too",
+                named(origin)
             );
         }
         let origin = penalties.hash(&[

@@ -5,6 +5,7 @@ use std::fmt::Display;
 use homing_core::log_limit::{LogLimit, left_out};
 use homing_mail::shown;
 use homing_os::clock;
+use homing_os::known_names::named;
 use homing_os::metrics::Counter;
 use homing_wire::identity::BackendId;
 use homing_wire::words::counted;
@@ -53,7 +54,10 @@ impl KickReport {
         if let Some(more) = self.successes.allow(clock::mono()) {
             let user = shown(mailbox);
             let more = left_out(more);
-            tracing::info!("backend {}: user <{user}> {outcome}{more}", self.backend);
+            tracing::info!(
+                "backend {}: user <{user}> {outcome}{more}",
+                named(self.backend)
+            );
         }
     }
 
@@ -63,7 +67,7 @@ impl KickReport {
         if let Some(more) = self.failures.allow(clock::mono()) {
             tracing::warn!(
                 "backend {}: processes of user <{}> may still run there and damage the mailbox: {why}{}",
-                self.backend,
+                named(self.backend),
                 shown(mailbox),
                 left_out(more)
             );
@@ -72,7 +76,7 @@ impl KickReport {
 
     /// The backend has no process of a user who lives elsewhere, or only those of `remaining` users.
     pub fn sweep_ended(&self, kicked: usize, remaining: usize) {
-        let backend = self.backend;
+        let backend = named(self.backend);
         let kicked = counted(kicked, "user");
         if remaining == 0 {
             tracing::info!(
@@ -93,7 +97,7 @@ impl KickReport {
         FAILURES.add(1);
         tracing::warn!(
             "backend {} returns unchecked, and old processes there {RISK}: {why}; Homing tries again",
-            self.backend
+            named(self.backend)
         );
     }
 }

@@ -8,6 +8,7 @@ use homing_core::pairs::PairRole;
 use homing_core::snapshot::{BackendState, BackendView, Snapshot};
 use homing_dial::local_proxy::ReturnCheck;
 use homing_os::clock::{self, nanos};
+use homing_os::known_names::named;
 use homing_wire::identity::BackendId;
 
 use super::KickRequest;
@@ -50,8 +51,9 @@ impl Registry {
             match self.backend_kicks.requests_for(tag) {
                 Some(requests) => requests.send(KickRequest::Return(backend, None)),
                 None => tracing::warn!(
-                    "backend {backend} returns unchecked, and old processes there {RISK}: \
-                     set doveadm_backend_port and doveadm_backend_password_file, so that Homing kicks them"
+                    "backend {} returns unchecked, and old processes there {RISK}: \
+                     set doveadm_backend_port and doveadm_backend_password_file, so that Homing kicks them",
+                    named(backend)
                 ),
             }
         }
