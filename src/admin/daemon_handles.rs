@@ -8,13 +8,14 @@ use crossbeam::channel::bounded;
 use crate::ProcessRecord;
 use homing_cluster::messages::health::HealthHandle;
 use homing_cluster::messages::ring::Message;
+use homing_cluster::ring_history::RingHistory;
 use homing_cluster::state::StateDisk;
 use homing_cluster::user_map::UserMapLoader;
-use homing_cluster::{cores::Cores, ring_history::RingHistory};
 use homing_core::availability::{
     Availability, Facts, FenceCommandFacts, HomesFacts, Ring, Tag, UnreachableBackend, judge,
 };
 use homing_core::ring::{Now, RingView};
+use homing_dovecot::cores::Cores;
 use homing_os::clock;
 use homing_os::mailbox::Mailbox;
 use homing_proxy::registry::Registry;

@@ -4,7 +4,7 @@ use std::io;
 use std::path::PathBuf;
 use std::thread::JoinHandle;
 
-use homing_dial::files::kept_file;
+use homing_os::kept_file;
 use homing_os::threads::{self, Cpus};
 
 /// Writes a small file without waiting for the disk.

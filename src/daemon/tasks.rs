@@ -16,7 +16,7 @@ use tokio::io::unix::AsyncFd;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::{LocalSet, spawn_blocking, spawn_local};
 
-use homing_cluster::executor;
+use homing_os::executor;
 use homing_os::threads::{self, Cpus};
 
 /// Where tasks run.

@@ -9,8 +9,8 @@ use crossbeam::channel::bounded;
 
 use super::systemd;
 use super::tasks::{blocking, sleep};
-use homing_cluster::cores::Cores;
 use homing_cluster::messages::ring;
+use homing_dovecot::cores::Cores;
 use homing_os::mailbox::Mailbox;
 use homing_proxy::Liveness;
 

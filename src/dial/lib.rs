@@ -1,13 +1,9 @@
-//! What the mail proxy and the proxy share, so that neither depends on the other.
+//! Opens every connection to a backend, for the mail proxy and for health checks.
 //!
 //! | module | what it does |
 //! |---|---|
 //! | [`backend`] | opens every connection to a backend |
-//! | [`files`] | files that both read or write |
-//! | [`listener`] | how a thread gets its listeners |
 //! | [`local_proxy`] | what the proxy asks of the mail proxy in its process |
 
 pub mod backend;
-pub mod files;
-pub mod listener;
 pub mod local_proxy;

@@ -1,8 +1,11 @@
-//! The relay of one serving core: client connections, their auth connections, and the lookups in
-//! between.
+//! Serves Dovecot's login processes: relays their connections to auth, answers their lookups, and ends their sessions.
+//! This file has the [`Relay`] of one serving core.
 //!
 //! | module | what it does |
 //! |---|---|
+//! | [`lookup_service`] | starts the serving cores, and gives them their listeners |
+//! | [`cores`], `serving_core` | the mailboxes of all cores; the loop of one |
+//! | [`sessions`] | lists and ends sessions through Dovecot's ipc or anvil, and runs flush scripts |
 //! | `lookup_batch` | lookups of one read, answered together |
 //! | [`upgrade`] | connections from one process to the next |
 //! | [`login_process`] | the state of one connection, as a value |
@@ -17,14 +20,18 @@
 //! Everything a connection is lies in [`login_process::LoginConnection`] and its driver, so that it can be written
 //! out and taken up by another process.
 
+pub mod cores;
 mod forward;
 mod homes;
 pub mod login_process;
 mod lookup_batch;
+pub mod lookup_service;
 mod lookups;
 mod pace;
 mod report;
 pub mod requests;
+mod serving_core;
+pub mod sessions;
 pub mod upgrade;
 pub mod waits;
 

@@ -5,7 +5,10 @@
 //! | [`clock`], [`wake`], [`mailbox`] | time, and messages between threads |
 //! | [`process_channel`], [`descriptors`] | frames and descriptors between processes |
 //! | [`threads`], [`spread`] | starts threads on their CPUs; spreads connections over them |
-//! | [`sandbox`] | confines threads |
+//! | [`executor`], [`pause`] | makes a pinned thread an executor; suspends a thread for an upgrade |
+//! | [`sandbox`], [`privileges`] | confines threads; drops root's rights |
+//! | [`program`] | runs an operator's program with a time limit |
+//! | [`files`], [`kept_file`] | notices that a file has changed; replaces one |
 //! | [`container`] | the mounts of a container |
 //! | [`release`] | version and commit of the program |
 //! | [`random`], [`wiping_allocator`], `say` | single calls of the system, and the log |
@@ -21,11 +24,17 @@ pub mod clock;
 pub mod container;
 pub mod descriptors;
 pub mod driver;
+pub mod executor;
+pub mod files;
 pub mod io;
+pub mod kept_file;
 pub mod known_names;
 pub mod mailbox;
 pub mod metrics;
+pub mod pause;
+pub mod privileges;
 pub mod process_channel;
+pub mod program;
 pub mod random;
 pub mod release;
 pub mod resolver;

@@ -75,12 +75,12 @@ use backend::kicks::DoveadmAccess;
 use config::{ProxyFiles, ServiceBuilder, SetupError};
 use homing_core::Mono;
 use homing_core::user_hash::Template;
-use homing_dial::listener::{self, BoundListener};
 use homing_os::mailbox::Mailbox;
 use homing_os::process_channel::Channel;
 use homing_os::tcp;
 use homing_os::threads::{self, Cpus};
 use homing_os::{clock, driver};
+use homing_settings::bound_listener::{self, BoundListener};
 use homing_settings::{Certificate, Config, ListenerKind, SharedConfig};
 use homing_user_table::UserTable;
 use listen::listeners::Listeners;
@@ -495,7 +495,7 @@ impl MailThreads {
     }
 }
 
-impl listener::Service for MailThreads {
+impl bound_listener::Service for MailThreads {
     fn listen(&self, number: usize, listener: BoundListener) -> io::Result<()> {
         match listener.kind {
             ListenerKind::Mail(protocol) => {

@@ -7,10 +7,10 @@
 //! | `schema` | what a declaration can say, and what it expands to: [`table`] |
 //! | `grammar` | text to single values, and back: [`kinds`], [`address`], [`log_level`] |
 //! | `loading` | [`load`]: a TOML file to [`Config`], or everything that is wrong with it; [`text_file`] |
-//! | `listening` | the `[[listener]]` tables, and the kinds of listeners |
+//! | `listening` | the `[[listener]]` tables, the kinds of listeners, and each with its socket: [`bound_listener`] |
 //! | `tier` | proxies, backends and tags: [`health`], [`network`], [`user_map`] |
 //! | `proxy` | what only the mail proxy needs: [`mail`], [`mail_auth`], the policy for TLS |
-//! | `files` | the secrets that only a reload reads again |
+//! | [`files`] | the files that the settings name: passwords, aliases, the state folder |
 //! | `shared` | the configuration in force, which all threads read |
 //! | [`mod@diff`] | what a reload would change, and whether it can |
 //! | `in_force` | a configuration as rows, for operators |
@@ -21,7 +21,7 @@
 
 mod config;
 pub mod diff;
-mod files;
+pub mod files;
 mod grammar;
 pub mod import;
 mod in_force;
@@ -33,6 +33,7 @@ mod shared;
 mod tier;
 
 pub use grammar::{address, kinds, log_level};
+pub use listening::bound_listener;
 pub use loading::text_file;
 pub use proxy::{mail, mail_auth};
 pub use schema::table;

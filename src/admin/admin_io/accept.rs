@@ -10,11 +10,11 @@ use socket2::SockRef;
 use super::client::AdminConnection;
 use super::{AdminIo, IDLE_LIMIT};
 use crate::peer;
-use homing_cluster::listener::Gate;
 use homing_core::Mono;
 use homing_core::log_limit::left_out;
 use homing_core::say;
 use homing_os::{self as net, refusal};
+use homing_settings::bound_listener::Gate;
 use homing_wire::audit::{AdminClient, Endpoint};
 
 /// Most connections at once; more wait in the listener's queue. The descriptors are among those that

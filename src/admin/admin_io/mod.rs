@@ -48,7 +48,7 @@ pub use setup::{Configured, Count, Setup};
 
 use admin_thread::{LocalCall, Message};
 use client::AdminConnection;
-use homing_cluster::listener::Gate;
+use homing_settings::bound_listener::Gate;
 use jobs::Jobs;
 
 use homing_api::{Response, UserList, rows};

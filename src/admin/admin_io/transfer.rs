@@ -13,8 +13,8 @@ use socket2::SockRef;
 use super::client::AdminConnection;
 use super::{AdminIo, SessionWatch};
 use homing_api::{InterruptedSession, Response, Session};
-use homing_cluster::pause::Paused;
 use homing_core::ring::{Answer, CommandError, Ticket};
+use homing_os::pause::Paused;
 use homing_wire::upgrade_state::OperatorConnection;
 
 /// How long the admin thread may take to give its connections up. It waits for nothing.

@@ -27,10 +27,10 @@ use tokio_rustls::LazyConfigAcceptor;
 use super::App;
 use super::write_timeout::WriteTimeout;
 use crate::peer;
-use homing_cluster::listener::Gate;
 use homing_core::log_limit::left_out;
 use homing_os::acceptor::is_shut;
 use homing_os::clock;
+use homing_settings::bound_listener::Gate;
 use homing_wire::audit::Endpoint;
 
 /// Most connections at once; more wait in the listener's queue. The descriptors are among those that

@@ -56,13 +56,13 @@ use super::lazy_thread::LazyThread;
 use crate::DaemonHandles;
 use homing_api::http::history::History;
 use homing_api::http::rate::Rates;
-use homing_cluster::listener::{BoundListener, Gate, Service};
 use homing_core::Wall;
 use homing_core::log_limit::LogLimit;
 use homing_core::stats::Stats;
 use homing_os::clock;
 use homing_os::sandbox::{self, Files};
 use homing_os::threads::{self, Cpus};
+use homing_settings::bound_listener::{BoundListener, Gate, Service};
 use proxy::AdminLink;
 
 /// Threads for what waits or takes long: counts of cores, walks through the user table.

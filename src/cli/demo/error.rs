@@ -6,8 +6,8 @@ use std::process::ExitCode;
 
 use super::client::ClientError;
 use crate::operator::Failure;
-use homing_cluster::privileges::PrivilegeError;
 use homing_daemon::preflight::Exit;
+use homing_os::privileges::PrivilegeError;
 
 /// The exit status after a failed check.
 const CHECK_FAILED: u8 = 1;

@@ -41,7 +41,7 @@ use clap::Args;
 use nix::sys::signal::{SigSet, Signal};
 
 use error::{DemoError, cannot};
-use homing_cluster::privileges;
+use homing_os::privileges;
 use homing_os::threads::{self, Cpus};
 use supervisor::Supervisor;
 use tier::Tier;

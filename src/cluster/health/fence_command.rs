@@ -6,9 +6,9 @@ use parking_lot::Mutex;
 
 use super::Worker;
 use crate::messages::health::Message;
-use crate::program::running::{Handle, Running};
-use crate::program::{Invocation, SEARCH_PATH};
 use homing_core::Mono;
+use homing_os::program::running::{Handle, Running};
+use homing_os::program::{Invocation, SEARCH_PATH};
 use homing_os::{known_names, sandbox};
 use homing_wire::identity::BackendId;
 

@@ -32,13 +32,13 @@ use std::sync::Arc;
 
 use crossbeam::channel::Receiver;
 
-use crate::program::running::Handle;
 use homing_core::Mono;
 use homing_core::health::Health;
 use homing_core::log_limit::LogLimit;
 use homing_core::ring::{RingView, Ticket};
-use homing_dial::files::SetupError;
 use homing_os::driver;
+use homing_os::program::running::Handle;
+use homing_settings::files::SetupError;
 use homing_settings::{Config, HealthCheck};
 use homing_wire::health::DefaultCheck;
 use homing_wire::identity::BackendId;

@@ -11,13 +11,15 @@ use rustls::client::Resumption;
 
 use homing_core::Mono;
 use homing_core::locators::Locators;
+use homing_dial::backend::tls_client;
 use homing_dial::backend::{
     DialPlan, Dialer, ProxyHeader, RunningInquiry, SourceAddresses, TlsPlan, UpstreamTls,
 };
-use homing_dial::files::{Mark, SetupError, mark, read_password, tls_client};
 use homing_os::clock;
 use homing_os::driver::Driver;
+use homing_os::files::{Mark, mark};
 use homing_os::sandbox::run_unconfined;
+use homing_settings::files::{SetupError, read_password};
 use homing_settings::{CheckTls, HealthCheck};
 use homing_tls::trust::certificates;
 use homing_wire::identity::BackendId;

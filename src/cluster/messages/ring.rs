@@ -6,11 +6,11 @@ use std::sync::Arc;
 use crossbeam::channel::Sender;
 
 use crate::ring_tls::Certificates;
-use crate::sessions;
 use homing_core::UserHash;
 use homing_core::ring::{
     Answer, Draining, Input, QueryEvent, Report, Request, RingView, Ticket, Whereabouts,
 };
+use homing_dovecot::sessions;
 use homing_os::mailbox::Mailbox;
 use homing_settings::Config;
 use homing_wire::audit::AuditEntry;

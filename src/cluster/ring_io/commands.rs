@@ -1,4 +1,4 @@
-//! Kicks and flush scripts. Another thread carries them out ([`crate::sessions`]), so that the
+//! Kicks and flush scripts. Another thread carries them out ([`homing_dovecot::sessions`]), so that the
 //! ring waits for none.
 //!
 //! The machine must hear nothing of a command that it has taken back: its user may be moved again. So
@@ -6,9 +6,9 @@
 
 use std::collections::HashMap;
 
-use crate::sessions::{Answer, Sessions, Ticket};
 use homing_core::UserKey;
 use homing_core::ring::{Flush, FlushResult, Input, Kick};
+use homing_dovecot::sessions::{Answer, Sessions, Ticket};
 
 /// What is under way. As many as there are moves.
 #[derive(Default)]

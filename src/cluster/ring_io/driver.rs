@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use crate::ring_tls::Certificates;
-use crate::sessions::{DovecotSession, User};
 use crate::state::{SavedUsers, VoteFile};
 use homing_core::homes::{HomeVerdict, LocalHomes, NO_MAP};
 use homing_core::pairs::{Standby, Standbys};
@@ -19,6 +18,7 @@ use homing_core::user_hash::cut_master_user;
 use homing_core::users::Shard;
 use homing_core::{Mono, Refusal, UserHash, UserKey};
 use homing_dial::local_proxy::LocalProxy;
+use homing_dovecot::sessions::{DovecotSession, User};
 use homing_os::{known_names, random};
 use homing_settings::{Config, TagSettings};
 use homing_user_table::UserTable;

@@ -50,15 +50,15 @@ use permit::PermitKeeper;
 use splits::SplitLog;
 use tcp::RingSocket;
 
-use super::cores::Cores;
 use super::member_names::MemberNames;
 use super::messages::health::{self, HealthHandle};
 use super::messages::ring::{Message, Replies, Reply};
 use super::ring_history::RingHistory;
-use super::sessions::DovecotSession;
 use super::state::{SavedUsers, VoteKeeper};
 use homing_core::ring::{Change, ConnId, Event as RingEvent, Input, Now, Output, Ticket};
 use homing_core::{Mono, UserKey};
+use homing_dovecot::cores::Cores;
+use homing_dovecot::sessions::DovecotSession;
 use homing_os::clock;
 use homing_os::driver::{self as sockets, Event, Sock};
 use homing_os::io::{Read, receive};

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use crate::messages::ring::Message;
-use crate::program::running::Running;
-use crate::program::{Invocation, SEARCH_PATH};
 use homing_core::ring::Promote;
 use homing_os::mailbox::Mailbox;
+use homing_os::program::running::Running;
+use homing_os::program::{Invocation, SEARCH_PATH};
 use homing_os::{known_names, sandbox};
 use homing_user_table::UserTable;
 

@@ -15,25 +15,24 @@ use super::commands::Commands;
 use super::permit::PermitKeeper;
 use super::tcp::RingSocket;
 use super::{Driver, LOST_PER_TURN, Machine, RingIo};
-use crate::cores::Cores;
-use crate::executor;
-use crate::listener::{BoundListener, Service};
-use crate::lookup_service::StartError;
 use crate::member_names::MemberNames;
 use crate::messages::health::{self, HealthHandle};
 use crate::messages::ring::{Message, Replies, Reply};
 use crate::ring_history::RingHistory;
-use crate::sessions::{self, DovecotSession, Sessions};
 use crate::state::{SavedUsers, VoteKeeper};
 use homing_core::Mono;
 use homing_core::ring::{Input, QueryInput, Request, RingView, Ticket, TierCommand};
 use homing_core::users::SHARDS;
 use homing_dial::local_proxy::LocalProxy;
+use homing_dovecot::cores::Cores;
+use homing_dovecot::sessions::{self, DovecotSession, Sessions};
 use homing_os::clock;
 use homing_os::driver::{self, Event, take_turns};
+use homing_os::executor;
 use homing_os::mailbox::Mailbox;
 use homing_os::sandbox::{self, Files};
 use homing_os::threads::cpu_of_ring;
+use homing_settings::bound_listener::{BoundListener, Service};
 use homing_user_table::notes::Notes;
 use homing_wire::audit::AuditEntry;
 use homing_wire::ring::SavedVotes;
@@ -84,7 +83,7 @@ impl RingThread {
     ///
     /// # Errors
     /// Out of descriptors or threads.
-    pub fn start(mut setup: Setup) -> Result<RingThread, StartError> {
+    pub fn start(mut setup: Setup) -> io::Result<RingThread> {
         let members = setup.driver.ring().members();
         let own = (!members.are_named()).then(|| members.locator(members.me()).ip());
         let mailbox = Arc::new(Mailbox::new()?);

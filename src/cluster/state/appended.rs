@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use homing_core::appended_file::{FileFormat, FileHead, FileUpdate};
-use homing_dial::files::kept_file;
+use homing_os::kept_file;
 
 /// `None`: the file is missing, damaged, or shorter than its head says.
 pub(super) fn read_head(path: &Path, format: FileFormat) -> Option<FileHead> {

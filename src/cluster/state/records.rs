@@ -8,7 +8,8 @@ use thiserror::Error;
 use super::appended::{read_head, write_update};
 use homing_core::appended_file::FileHead;
 use homing_core::records::{RecordFileError, Records, WholeFile};
-use homing_dial::files::{Mark, kept_file, mark};
+use homing_os::files::{Mark, mark};
+use homing_os::kept_file;
 
 /// Why a start cannot have its records. Without them it might serve a suspended user, an outdated primary, or
 /// an old home.

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 
 use crate::messages::ring;
 use homing_core::ring::Input;
-use homing_dial::files::kept_file;
+use homing_os::kept_file;
 use homing_os::mailbox::Mailbox;
 use homing_os::threads::{self, Cpus};
 use homing_wire::ring::SavedVotes;

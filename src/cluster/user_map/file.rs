@@ -117,7 +117,7 @@ impl MapFile {
 
 /// Those of logins, for the map at `path`.
 pub(super) fn rules(config: &Config, path: &Path) -> Result<Rules, UserMapError> {
-    homing_dial::files::names(config).map_err(|cause| UserMapError::new(path.display(), cause))
+    homing_settings::files::names(config).map_err(|cause| UserMapError::new(path.display(), cause))
 }
 
 fn parse(file: &File, mut parser: MapParser) -> Result<MapTable, RefusalCause> {

@@ -3,7 +3,7 @@
 
 use std::path::PathBuf;
 
-use homing_dial::files::kept_file;
+use homing_os::kept_file;
 use homing_settings::Config;
 
 /// The file beside `state_path`.

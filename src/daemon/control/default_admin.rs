@@ -7,8 +7,8 @@ use std::time::Duration;
 use super::Shared;
 use super::listening::Which;
 use crate::tasks::{blocking, sleep};
-use homing_cluster::listener::BoundListener;
 use homing_settings::ListenerKind;
+use homing_settings::bound_listener::BoundListener;
 
 /// Between two tries to make it: an operator who has made its directory should not have to wait.
 const PAUSE: Duration = Duration::from_secs(1);

@@ -6,8 +6,8 @@ use super::{STATUS_PAUSE, Shared};
 use crate::keeper::{KeeperError, KeeperEvent};
 use crate::start::admin::gate;
 use crate::tasks::{readable, sleep};
-use homing_cluster::listener::{BoundListener, Gate, Service};
 use homing_dovecot::upgrade::Carried;
+use homing_settings::bound_listener::{BoundListener, Gate, Service};
 use homing_settings::{ListenAddress, ListenerKind, listener_kinds, place_text};
 
 /// A listener that somebody else has made: systemd or Dovecot's master.

@@ -68,24 +68,24 @@ use homing_admin::admin_io::transfer::HandedOperator;
 use homing_admin::http_io;
 use homing_admin::http_io::{HttpThread, Phase};
 use homing_api::Context;
-use homing_cluster::cores::Message;
-use homing_cluster::executor;
 use homing_cluster::health::{self, HealthThread};
 use homing_cluster::host_names::{self, HostNamesThread};
-use homing_cluster::lookup_service::{LookupService, StartError};
 use homing_cluster::member_names::{self, MemberNames};
 use homing_cluster::messages::health::HealthHandle;
 use homing_cluster::named_backends::NamedBackendsThread;
 use homing_cluster::ring_io::ring_thread::RingThread;
 use homing_cluster::ring_io::{self, Driver};
 use homing_cluster::ring_tls::Certificates;
-use homing_cluster::sessions;
 use homing_cluster::state::{self, SavedUsers, StateThread};
 use homing_cluster::user_map::{MapFile, UserMapLoader};
 use homing_core::host_names::HostNames;
 use homing_core::ring::Input;
 use homing_core::snapshot::Snapshot;
+use homing_dovecot::cores::Message;
+use homing_dovecot::lookup_service::{LookupService, StartError};
+use homing_dovecot::sessions;
 use homing_dovecot::upgrade::Carried;
+use homing_os::executor;
 use homing_os::known_names::with_names;
 use homing_os::threads;
 use homing_proxy::MailThreads;
@@ -375,7 +375,7 @@ fn start_ring(
     (learnt, saved): (Vec<sessions::DovecotSession>, Option<SavedUsers>),
     lookups: &LookupService,
     handles: &SharedHandles,
-) -> Result<RingThread, StartError> {
+) -> std::io::Result<RingThread> {
     let setup = ring_io::ring_thread::Setup {
         driver,
         own: handles.own.clone(),

@@ -14,7 +14,7 @@ use nix::unistd::geteuid;
 use socket2::SockRef;
 
 use super::sockets::{is_fifo, is_listening};
-use homing_cluster::privileges::{self, Account, PrivilegeError};
+use homing_os::privileges::{self, Account, PrivilegeError};
 use homing_settings::{ListenAddress, ListenerKind, Transport};
 use homing_wire::dovecot_service::{LISTENERS_MAX, Plan, WrongVariable, status};
 

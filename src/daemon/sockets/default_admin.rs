@@ -16,7 +16,7 @@ use nix::sys::socket::{Shutdown, shutdown};
 use nix::unistd::{AccessFlags, access};
 
 use super::{BindClass, BindError, Bound, bind, bind_now, directory_of, remove_stale};
-use homing_cluster::privileges::Account;
+use homing_os::privileges::Account;
 use homing_settings::mail::serves_mail;
 use homing_settings::{Config, ListenAddress, Listener, ListenerKind};
 

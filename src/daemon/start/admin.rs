@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv6Addr};
 
 use ipnet::IpNet;
 
-use homing_cluster::listener::Gate;
+use homing_settings::bound_listener::Gate;
 use homing_settings::{Clients, Config, ListenAddress, ListenerKind};
 
 /// The gate of a listener at this place. Dovecot's master knows no list of networks: it is that of the

@@ -14,13 +14,13 @@ use crate::control::{self, Control, Origin, Read, ReadAgain, Reload, Reloaded, S
 use crate::preflight::{self, Refused};
 use crate::signals::{self, ControlSource};
 use homing_admin::http_io;
-use homing_cluster::lookup_service::{LookupService, check_auth_paths};
-use homing_cluster::privileges;
 use homing_cluster::ring_io::Driver;
 use homing_cluster::ring_tls::Certificates;
-use homing_cluster::sessions;
 use homing_cluster::user_map::UserMapLoader;
+use homing_dovecot::lookup_service::{LookupService, check_auth_paths};
+use homing_dovecot::sessions;
 use homing_os::known_names::with_names;
+use homing_os::privileges;
 use homing_os::{random, sandbox};
 use homing_proxy::config::{ProxyFiles, ServiceBuilder};
 use homing_proxy::registry::Registry;

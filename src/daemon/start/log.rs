@@ -14,8 +14,8 @@ use crate::dovecot_log;
 use crate::journal;
 use crate::log_queue::{self, LogQueue};
 use crate::text_log::{TextLayer, Utc};
-use homing_cluster::executor;
 use homing_core::log_limit::AUDIT;
+use homing_os::executor;
 use homing_settings::{LogFormat, log_level};
 
 /// How long the last lines may take at the end of the process.
@@ -157,7 +157,7 @@ mod tests {
     fn warnings_of_the_executor_stay_out_of_the_log() {
         let allows = |target: &str| parse("trace").would_enable(target, &tracing::Level::WARN);
         assert!(!allows(&format!("{}::sys::uring", executor::LOG_TARGET)));
-        assert!(allows("homing_cluster::executor"));
+        assert!(allows("homing_os::executor"));
     }
 
     #[test]

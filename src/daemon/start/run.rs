@@ -24,8 +24,8 @@ use crate::systemd;
 use crate::upgrade::give::OPTION;
 use crate::upgrade::restart;
 use crate::upgrade::take::OldProcess;
-use homing_cluster::privileges;
-use homing_cluster::sessions;
+use homing_dovecot::sessions;
+use homing_os::privileges;
 use homing_settings::network::SystemNetwork;
 use homing_settings::{self as settings, Config, ListenerKind, Loaded, Problem, Sockets};
 

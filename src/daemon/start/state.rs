@@ -6,11 +6,11 @@ use std::sync::atomic::AtomicBool;
 use nix::unistd::{Gid, Uid};
 
 use super::ring::SavedRing;
-use homing_cluster::privileges;
 use homing_cluster::state::{self, SavedUsers, Setup, Unread};
 use homing_core::Wall;
 use homing_core::state::{Head, Listed, Saved, SavedBackend, SavedUser, follow};
 use homing_core::words::counted;
+use homing_os::privileges;
 use homing_os::{clock, known_names};
 use homing_proxy::config::{own_certificate_file, tls_list};
 use homing_settings::Config;

@@ -13,10 +13,10 @@ use crossbeam::channel::bounded;
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, socketpair};
 use parking_lot::Mutex;
 
-use homing_cluster::cores::{Cores, Message};
 use homing_cluster::state::write_to;
 use homing_core::Mono;
 use homing_core::state::Head;
+use homing_dovecot::cores::{Cores, Message};
 use homing_os::clock;
 use homing_os::process_channel::{Channel, ChannelError};
 use homing_user_table::UserTable;

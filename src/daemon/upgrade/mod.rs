@@ -13,7 +13,7 @@
 //! is the only moment that counts. Before it the new process has touched nothing, and the old one can go on as if nothing
 //! had happened. After it the old one never reads, writes or accepts again.
 //!
-//! [`Cores::freeze`](homing_cluster::cores::Cores::freeze) stops the cores between two turns.
+//! [`Cores::freeze`](homing_dovecot::cores::Cores::freeze) stops the cores between two turns.
 //! [`Relay::show`](homing_dovecot::Relay::show) writes their connections, and
 //! [`Relay::take_up`](homing_dovecot::Relay::take_up) goes on with them in the new process.
 

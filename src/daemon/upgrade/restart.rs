@@ -13,7 +13,7 @@ use nix::sys::socket::{AddressFamily, SockFlag, SockType, setsockopt, socketpair
 use parking_lot::Mutex;
 
 use crate::systemd;
-use homing_cluster::cores::{Cores, Message};
+use homing_dovecot::cores::{Cores, Message};
 use homing_dovecot::upgrade::Carried;
 use homing_os::process_channel::{Channel, ChannelError};
 use homing_wire::upgrade::Kind;

@@ -1,8 +1,8 @@
 //! The passwords of doveadm's clients and backends, from their files.
 
-use homing_dial::files::{SetupError, read_password};
 use homing_mail::Secret;
 use homing_mail::doveadm::DoveadmPasswords;
+use homing_settings::files::{SetupError, read_password};
 use homing_settings::mail::{serves_doveadm, uses_backend_doveadm};
 use homing_settings::{Config, key};
 

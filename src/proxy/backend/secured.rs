@@ -19,7 +19,7 @@ use homing_os::threads::{self, Cpus};
 use homing_settings::{Config, SharedConfig};
 use parking_lot::Mutex;
 
-use homing_dial::files::kept_file;
+use homing_os::kept_file;
 use homing_wire::identity::BackendId;
 use homing_wire::identity::BackendService;
 

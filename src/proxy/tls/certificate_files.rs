@@ -7,8 +7,8 @@ use homing_mail::Secret;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroize;
 
-pub use homing_dial::files::Mark;
-use homing_dial::files::mark;
+pub use homing_os::files::Mark;
+use homing_os::files::mark;
 use homing_settings::Certificate;
 use homing_tls::chain::{Chain, ChainError};
 use homing_tls::pem::FormatError;

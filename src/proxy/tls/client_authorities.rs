@@ -26,7 +26,7 @@ use crate::listen::listeners::Listeners;
 use crate::tls::POLICY_IS_VALID;
 use crate::tls::certificate_set::date;
 use crate::tls::certificates::Certificates;
-use homing_dial::files::{Mark, mark};
+use homing_os::files::{Mark, mark};
 
 const CA_FILE: &str = "ssl_server_ca_file";
 const CRL_FILE: &str = "ssl_server_crl_file";

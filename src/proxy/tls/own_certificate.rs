@@ -13,7 +13,7 @@ use zeroize::Zeroizing;
 
 use crate::tls::certificate_files::Content;
 use crate::tls::certificate_set::CertificateSet;
-use homing_dial::files::kept_file;
+use homing_os::kept_file;
 
 /// A certificate and its key.
 pub(crate) type Pem = Zeroizing<String>;

@@ -4,10 +4,12 @@
 //! |---|---|
 //! | `listener` | the `[[listener]]` tables |
 //! | `listener_kind` | all that is known of each kind of listener |
+//! | `bound_listener` | a listener with its socket, as a thread gets it |
 //! | `own_address` | ring and health listeners without an address |
 //! | `own_backends` | backends of one listener alone |
 //! | `own_logins` | a listener's own PROXY header and headers for the auth server |
 
+pub mod bound_listener;
 pub(crate) mod listener;
 pub(crate) mod listener_kind;
 pub(crate) mod own_address;

@@ -13,11 +13,11 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use homing::cluster::privileges;
 use homing::daemon::keeper::{
     ChangeError, Keeper, KeeperError, KeeperEvent, PreparedChange, Readable,
 };
 use homing::daemon::sockets::{BindClass, is_fifo, is_listening};
+use homing::os::privileges;
 use homing::settings::{ListenAddress, Listener, ListenerKind};
 use homing_kit::standalone::wait_for as eventually;
 use homing_kit::{HOMING as PROGRAM, child};

@@ -7,11 +7,11 @@ use std::time::Duration;
 use nix::poll::{PollFlags, PollTimeout};
 
 use super::*;
-use crate::cores::Message as News;
 use crate::ring_tls::Certificates;
 use homing_core::ring::{Answer, Flush, FlushResult, Kick, Report, Request, Ticket, TierCommand};
 use homing_core::users::SHARDS;
 use homing_core::{TagId, UserHash};
+use homing_dovecot::cores::Message as News;
 use homing_os::io::wait;
 use homing_wire::admin::{DirectorRow, RingStatus};
 use homing_wire::identity::BackendId;

@@ -1,9 +1,9 @@
 //! The login by which a migration opens any user's mailbox: a master user, or one password for all users.
 
-use homing_dial::files::{SetupError, read_password};
 use homing_mail::Secret;
 use homing_mail::sasl::{Credentials, Mechanism};
 use homing_os::sandbox::run_unconfined;
+use homing_settings::files::{SetupError, read_password};
 use homing_settings::{Config, key};
 
 /// `migration_master_user`, and the content of `migration_password_file`.

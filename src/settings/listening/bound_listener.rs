@@ -6,7 +6,7 @@ use std::os::fd::OwnedFd;
 
 use ipnet::IpNet;
 
-use homing_settings::ListenerKind;
+use crate::ListenerKind;
 
 /// Who may connect over TCP: clients of these networks. Empty on a path, where the mode decides.
 #[derive(Clone, Debug, Default)]

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use crate::mail::serves_mail;
+use crate::{Config, text_file};
 use homing_mail::name::{Aliases, Rules};
-use homing_settings::mail::serves_mail;
-use homing_settings::{Config, text_file};
 
 use super::error::SetupError;
 

@@ -12,16 +12,19 @@ use socket2::Socket;
 use super::ProgramError;
 
 /// What ends a script early.
-pub(crate) enum Running {
+pub enum Running {
     /// Nothing can be ended yet, or any more.
     Nothing,
+    /// The connection to a flush socket, which is shut down.
     Stream(Socket),
+    /// A child process, which is killed with its group.
     Program(Program),
     /// It is to end at once.
     Aborted,
 }
 
-pub(crate) type Handle = Arc<Mutex<Running>>;
+/// Shared by the thread that waits for a script and the thread that may end it.
+pub type Handle = Arc<Mutex<Running>>;
 
 impl Running {
     /// Ends it, and whatever it becomes later.
@@ -39,7 +42,7 @@ impl Running {
 }
 
 /// Lets the script be ended from now on, unless it has been already.
-pub(crate) fn register(handle: &Handle, running: Running) -> Result<(), ProgramError> {
+pub fn register(handle: &Handle, running: Running) -> Result<(), ProgramError> {
     let mut state = handle.lock();
     if matches!(*state, Running::Aborted) {
         return Err(ProgramError::Aborted);
@@ -49,18 +52,18 @@ pub(crate) fn register(handle: &Handle, running: Running) -> Result<(), ProgramE
 }
 
 /// A running program. Until it is reaped its number stays its own.
-pub(crate) struct Program {
+pub struct Program {
     child: Child,
     /// The process group of the program and its children.
     group: Pid,
     reaped: bool,
     /// We have ended it.
-    pub killed: bool,
+    pub(super) killed: bool,
 }
 
 impl Program {
     /// Without `group` the child leads its own. The leader of another group must not be reaped before the child.
-    pub fn new(child: Child, group: Option<Pid>) -> Program {
+    pub(super) fn new(child: Child, group: Option<Pid>) -> Program {
         Program {
             group: group.unwrap_or(Pid::from_raw(child.id().cast_signed())),
             child,
@@ -70,7 +73,7 @@ impl Program {
     }
 
     /// Ends it and all that it has started.
-    pub fn kill(&mut self) {
+    pub(super) fn kill(&mut self) {
         if self.reaped {
             return;
         }
@@ -82,7 +85,7 @@ impl Program {
     }
 
     /// How it has ended, if it has.
-    pub fn status(&mut self) -> Option<ExitStatus> {
+    pub(super) fn status(&mut self) -> Option<ExitStatus> {
         let status = self.child.try_wait().ok().flatten();
         self.reaped |= status.is_some();
         status

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use nix::unistd::{AccessFlags, access};
 
-use crate::privileges;
+use homing_os::privileges;
 use homing_settings::{Config, KickService};
 
 /// Sockets in base_dir, in the order in which they are tried.

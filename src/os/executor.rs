@@ -20,8 +20,8 @@ use std::time::Duration;
 use glommio::{GlommioError, LocalExecutor, LocalExecutorBuilder, Placement};
 use nix::sys::prctl;
 
-use homing_os::driver::may_use_io_uring;
-use homing_os::threads::{self, Cpus};
+use crate::driver::may_use_io_uring;
+use crate::threads::{self, Cpus};
 
 /// Longer than anything that a thread is stopped for. A machine that was suspended is no such case: the timer
 /// stands still then.

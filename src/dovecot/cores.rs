@@ -10,11 +10,11 @@ use crossbeam::channel::Sender;
 use crossbeam::utils::CachePadded;
 use parking_lot::Mutex;
 
+use crate::login_process::Role;
+use crate::upgrade::Carried;
+use crate::waits::Waits;
 use homing_core::stats::{Counted, Stats};
 use homing_core::{Mono, UserKey};
-use homing_dovecot::login_process::Role;
-use homing_dovecot::upgrade::Carried;
-use homing_dovecot::waits::Waits;
 use homing_os::clock;
 use homing_os::mailbox::Mailbox;
 use homing_os::process_channel::{Channel, ChannelError};

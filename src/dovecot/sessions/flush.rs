@@ -11,13 +11,13 @@ use parking_lot::Mutex;
 use socket2::{Domain, SockAddr, Socket, Type};
 
 use super::{Answer, Answers, Ticket};
-use crate::program::running::{Handle, Running, register};
-use crate::program::{Invocation, ProgramError};
 use homing_core::Mono;
 use homing_core::locators::Locators;
 use homing_core::ring::{Flush, FlushResult};
 use homing_os::clock;
 use homing_os::io::read_until;
+use homing_os::program::running::{Handle, Running, register};
+use homing_os::program::{Invocation, ProgramError};
 use homing_os::{known_names, sandbox};
 use homing_settings::FlushUri;
 use homing_settings::network::{Network, SystemNetwork};

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use homing_settings::Certificate;
+use homing_settings::files::SetupError;
 use homing_tls::chain::Chain;
 use homing_tls::key_exchange::allowed_by;
 use homing_tls::trust::{self, MAX_PEM, read_bytes};
@@ -11,8 +12,6 @@ use homing_wire::tls::TlsPolicy;
 use rustls::ClientConfig;
 use rustls::pki_types::CertificateDer;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-
-use super::error::SetupError;
 
 /// TLS with a server. It is shown `certificate` if it asks. Without `authorities` any certificate of its own will do.
 ///

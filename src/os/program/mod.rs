@@ -5,7 +5,7 @@
 //! | `running` | how another thread ends a program early |
 //! | `watchdog` | kills a program when this process stalls or dies |
 
-pub(crate) mod running;
+pub mod running;
 #[cfg(test)]
 mod tests;
 mod watchdog;
@@ -20,33 +20,45 @@ use nix::poll::PollFlags;
 use nix::sys::signal::SigSet;
 use nix::unistd::Pid;
 
-use homing_core::Mono;
-use homing_os::clock;
-use homing_os::io::wait;
+use crate::clock;
+use crate::io::wait;
 use homing_wire::script::Answer;
+use homing_wire::time::Mono;
 use running::{Handle, Program, Running, register};
 use watchdog::Watchdog;
 
 /// The `PATH` that systemd gives a service.
-pub(crate) const SEARCH_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+pub const SEARCH_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// How often it is looked at whether a program has ended that has closed its output, or whose
 /// children keep it open.
 const LOOK_MS: u16 = 20;
 
-/// Why a program has not succeeded. `output` is the beginning of what it has printed, in one line.
+/// Why a program has not succeeded.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ProgramError {
+pub enum ProgramError {
+    /// The program or its watchdog could not be started.
     #[error("cannot run {0}: {1}")]
     Spawn(PathBuf, io::Error),
+    /// The program has ended by itself, with a failure.
     #[error("{path}: {status}{}", after_colon(output))]
     Exited {
+        /// The executable.
         path: PathBuf,
+        /// The exit code or the signal.
         status: ExitStatus,
+        /// The beginning of what the program has printed, in one line.
         output: String,
     },
+    /// The program was killed, or its time was over before its start.
     #[error("{path}: killed at its time limit{}", after_colon(output))]
-    TimedOut { path: PathBuf, output: String },
+    TimedOut {
+        /// The executable.
+        path: PathBuf,
+        /// The beginning of what the program has printed, in one line.
+        output: String,
+    },
+    /// Another thread has cancelled the run.
     #[error("aborted")]
     Aborted,
 }
@@ -59,8 +71,10 @@ fn after_colon(output: &str) -> String {
 }
 
 /// One run of a program.
-pub(crate) struct Invocation {
+pub struct Invocation {
+    /// The executable.
     pub path: PathBuf,
+    /// Passed as they are, without a shell.
     pub arguments: Vec<String>,
     /// All variables that the program gets.
     pub environment: Vec<(&'static str, String)>,

@@ -1,8 +1,22 @@
 //! The files that belong to a configuration, and which of them are read only at the start and at a reload.
+//!
+//! | module | what it does |
+//! |---|---|
+//! | `error` | why a file that the settings name cannot be used |
+//! | `names` | the rules for names, with the file of aliases |
+//! | `password` | a file with one password |
+
+mod error;
+mod names;
+mod password;
 
 use std::collections::BTreeSet;
 use std::env;
 use std::path::PathBuf;
+
+pub use error::SetupError;
+pub use names::names;
+pub use password::read_password;
 
 use crate::Config;
 

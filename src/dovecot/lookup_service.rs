@@ -8,17 +8,17 @@ use std::thread::JoinHandle;
 
 use parking_lot::Mutex;
 
-use super::cores::{Cores, Message};
-use super::executor;
-use super::listener::{BoundListener, Service};
 use super::serving_core::serve;
+use crate::cores::{Cores, Message};
+use crate::login_process::{Greeting, Role};
+use crate::{Relay, Setup};
 use homing_core::lookup::Socket;
 use homing_core::snapshot::Snapshot;
-use homing_dovecot::login_process::{Greeting, Role};
-use homing_dovecot::{Relay, Setup};
 use homing_os::driver;
+use homing_os::executor;
 use homing_os::io::UnixAddress;
 use homing_os::threads;
+use homing_settings::bound_listener::{BoundListener, Service};
 use homing_settings::{Config, ListenerKind, SharedConfig, key};
 use homing_user_table::UserTable;
 

@@ -11,11 +11,11 @@ use std::time::Duration;
 use crossbeam::channel::Sender;
 use nix::poll::PollFlags;
 
-use super::cores::{Cores, Message};
+use crate::Relay;
+use crate::cores::{Cores, Message};
+use crate::login_process::Role;
 use homing_core::log_limit::{LogLimit, left_out};
 use homing_core::say;
-use homing_dovecot::Relay;
-use homing_dovecot::login_process::Role;
 use homing_os::acceptor::Early;
 use homing_os::driver::{Event, quiesce, take_turns};
 use homing_os::io::wait;
