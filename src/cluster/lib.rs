@@ -6,7 +6,7 @@
 //! | [`health`], [`host_names`], [`named_backends`], [`messages`] | backends are checked, and their names looked up |
 //! | [`member_names`] | the addresses of named proxies |
 //! | [`named_servers`] | looks up the auth server, the socketmap and relays again |
-//! | [`resolver_files`], `saved_file` | the domains and addresses of host names, kept for the next start |
+//! | [`resolver_files`] | the domains and addresses of host names, kept for the next start |
 //! | [`user_map`] | the homes of users, from a file or a socketmap |
 //! | [`state`] | backends and users for the next start |
 
@@ -20,6 +20,5 @@ pub mod resolver_files;
 pub mod ring_history;
 pub mod ring_io;
 pub mod ring_tls;
-mod saved_file;
 pub mod state;
 pub mod user_map;

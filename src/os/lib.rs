@@ -8,7 +8,8 @@
 //! | [`executor`], [`pause`] | makes a pinned thread an executor; suspends a thread for an upgrade |
 //! | [`sandbox`], [`privileges`] | confines threads; drops root's rights |
 //! | [`program`] | runs an operator's program with a time limit |
-//! | [`files`], [`kept_file`] | notices that a file has changed; replaces one |
+//! | [`files`] | replaces a file atomically, and notices that one has changed |
+//! | [`store`] | the state folder: all files that a process leaves for the next one |
 //! | [`container`] | the mounts of a container |
 //! | [`release`] | version and commit of the program |
 //! | [`random`], [`wiping_allocator`], `say` | single calls of the system, and the log |
@@ -27,7 +28,6 @@ pub mod driver;
 pub mod executor;
 pub mod files;
 pub mod io;
-pub mod kept_file;
 pub mod known_names;
 pub mod mailbox;
 pub mod metrics;
@@ -40,6 +40,7 @@ pub mod release;
 pub mod resolver;
 pub mod sandbox;
 pub mod spread;
+pub mod store;
 pub mod tcp;
 pub mod threads;
 pub mod wake;

@@ -6,7 +6,9 @@
 use std::io;
 use std::sync::LazyLock;
 use std::thread::{Builder, JoinHandle};
+use std::time::Duration;
 
+use crossbeam::channel::bounded;
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
 /// The CPUs of the process. Read before the first thread is pinned.
@@ -87,6 +89,21 @@ pub fn spawn<T: Send + 'static>(
         run_on(cpus);
         work()
     })
+}
+
+/// Runs `work` on a new thread, so that a disk that hangs holds up the caller for `limit` at most. `None`: the time is
+/// over, and the thread goes on by itself.
+///
+/// # Errors
+/// Out of threads or memory.
+pub fn run_within<T: Send + 'static>(
+    name: &str,
+    limit: Duration,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> io::Result<Option<T>> {
+    let (sender, result) = bounded(1);
+    spawn(name, Cpus::All, move || drop(sender.send(work())))?;
+    Ok(result.recv_timeout(limit).ok())
 }
 
 #[test]

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +12,7 @@ use homing_mail::name::Rules;
 use homing_mail::sasl::Mechanism;
 use homing_mail::session::Policy;
 use homing_mail::{Protocol, Secret};
+use homing_os::store::{FileKind, Store, StoredFile};
 use jiff::tz::TimeZone;
 use parking_lot::Mutex;
 
@@ -22,7 +22,7 @@ use crate::auth::penalties::SharedPenalties;
 use crate::backend::copies::migration_login_warning;
 use crate::backend::link::BackendLink;
 use crate::backend::pool::{Group, ListenerSpec, Pool, group_of};
-use crate::backend::secured::{self, Secured};
+use crate::backend::secured::Secured;
 use crate::limits::session_limit::{SessionLimit, mail_sessions};
 use crate::listen::origin::is_in;
 use crate::routed::{RoutedService, check_spool_dir};
@@ -214,19 +214,11 @@ impl ProxyFiles {
     }
 }
 
-/// Where the list of backends that have had TLS is kept for the next start. `None`: nowhere, or nobody needs it.
-pub fn tls_list(settings: &Config) -> Option<PathBuf> {
-    let directories = std::env::var_os("STATE_DIRECTORY");
-    let place = || secured::place(settings.state_path.as_deref(), directories.as_deref());
-    serves_mail(settings).then(place).flatten()
-}
-
 /// Where the certificate is kept that Homing signs itself. `None`: nowhere, or the settings have others.
-pub fn own_certificate_file(settings: &Config) -> Option<PathBuf> {
+pub fn own_certificate_file(settings: &Config) -> Option<StoredFile> {
     let is_needed = settings.ssl_server_cert_file.is_empty();
-    tls_list(settings)
-        .filter(|_| is_needed)
-        .map(|list| list.with_extension("pem"))
+    let store = settings.mail_store().filter(|_| is_needed)?;
+    Some(store.file(FileKind::OWN_CERTIFICATE))
 }
 
 /// Whether backends and the service that checks passwords can be asked, as far as files decide that. Returns warnings
@@ -330,19 +322,18 @@ impl ServiceBuilder {
         // Until the files have been read.
         let name = nix::unistd::gethostname().unwrap_or_default();
         let name = name.to_string_lossy();
-        let kept = own_certificate_file(settings);
-        let kept = kept.filter(|it| it.parent().is_some_and(Path::is_dir));
-        let own = own_certificate(&name, kept.as_deref(), inherited.own_certificate);
+        let store = settings.mail_store().filter(Store::has_folder);
+        let stored = |kind| store.as_ref().map(|store| store.file(kind));
+        let kept = own_certificate_file(settings).filter(|_| store.is_some());
+        let own = own_certificate(&name, kept.as_ref(), inherited.own_certificate);
         let (certificates, own_certificate) = own.map_err(|_| SetupError::ServerTls)?;
-        let list = tls_list(settings).filter(|it| it.parent().is_some_and(Path::is_dir));
-        let default_file = list.as_ref().map(|it| it.with_extension("default-cert"));
+        let default_file = stored(FileKind::DEFAULT_CERTIFICATES);
         let pairs = settings.server_certificates();
         let certificates = Arc::new(Certificates::new(certificates, pairs, default_file));
-        let is_kept = list.is_some();
-        let secured = Secured::open(list, shared.clone());
+        let secured = Secured::open(stored(FileKind::TLS_BACKENDS), shared.clone());
         let link = BackendLink::of(settings)?;
         if settings.for_any_backend(|it| !it.verifies_backends()) {
-            warn_unverified(is_kept);
+            warn_unverified(store.is_some());
         }
         check_spool_dir(settings);
         let limit = mail_sessions(settings);

@@ -24,12 +24,12 @@ pub use handle::MemberNames;
 pub use saved::read_saved;
 
 use crate::messages::ring::Message;
-use crate::saved_file::SavedFile;
 use handle::Request;
 use homing_core::Mono;
 use homing_core::ring::{Input, RingView};
 use homing_os::mailbox::Mailbox;
 use homing_os::resolver::{self, LookupError};
+use homing_os::store::{BackgroundWriter, FileKind};
 use homing_os::threads::{self, Cpus};
 use homing_os::{clock, known_names};
 use homing_settings::network::{Network, SystemNetwork};
@@ -52,14 +52,16 @@ pub fn start(handle: &Arc<MemberNames>, config: &SharedConfig, ring: Arc<Mailbox
         return;
     }
     let (answers, answered) = unbounded();
-    let file = settings.state_path.as_deref().map(saved::path_of);
+    let file = settings
+        .state_store()
+        .map(|store| store.file(FileKind::MEMBERS));
     let worker = Worker {
         handle: Arc::downgrade(handle),
         config: config.clone(),
         ring,
         records: BTreeMap::new(),
         answers,
-        file: file.map(SavedFile::new),
+        file: file.map(BackgroundWriter::new),
         catches_up_until: clock::mono() + CATCH_UP,
     };
     let requests = handle.requests();
@@ -83,7 +85,7 @@ struct Worker {
     records: BTreeMap<MemberId, Record>,
     answers: Sender<Answer>,
     /// `None`: there is no `state_path`.
-    file: Option<SavedFile>,
+    file: Option<BackgroundWriter>,
     catches_up_until: Mono,
 }
 

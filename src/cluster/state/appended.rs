@@ -3,14 +3,13 @@
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::FileExt;
-use std::path::Path;
 
 use homing_core::appended_file::{FileFormat, FileHead, FileUpdate};
-use homing_os::kept_file;
+use homing_os::store::StoredFile;
 
 /// `None`: the file is missing, damaged, or shorter than its head says.
-pub(super) fn read_head(path: &Path, format: FileFormat) -> Option<FileHead> {
-    let file = File::open(path).ok()?;
+pub(super) fn read_head(file: &StoredFile, format: FileFormat) -> Option<FileHead> {
+    let file = File::open(file.path()).ok()?;
     let mut bytes = vec![0; format.head_size()];
     file.read_exact_at(&mut bytes, 0).ok()?;
     let head = format.parse_head(&bytes).ok()?;
@@ -18,15 +17,15 @@ pub(super) fn read_head(path: &Path, format: FileFormat) -> Option<FileHead> {
 }
 
 /// When this returns, the update survives a power cut.
-pub(super) fn write_update(path: &Path, update: &FileUpdate) -> io::Result<()> {
+pub(super) fn write_update(file: &StoredFile, update: &FileUpdate) -> io::Result<()> {
     match update {
-        FileUpdate::Replace(bytes) => kept_file::write(path, bytes, 0o600),
+        FileUpdate::Replace(bytes) => file.write(bytes),
         FileUpdate::Append {
             offset,
             lines,
             head,
         } => {
-            let file = OpenOptions::new().write(true).open(path)?;
+            let file = OpenOptions::new().write(true).open(file.path())?;
             file.write_all_at(lines, *offset)?;
             file.sync_data()?;
             file.write_all_at(head, 0)?;

@@ -1,4 +1,4 @@
-//! The state of the proxy on disk, for a start after a power cut ([`homing_core::state`]).
+//! What the ring keeps in the [store](homing_os::store), for a start after a power cut ([`homing_core::state`]).
 //!
 //! | file | what |
 //! |---|---|
@@ -10,7 +10,6 @@
 //! | `appended` | appends to that file, and to the journal of the records |
 //! | `votes` | the file with a named proxy's vote |
 //! | `disk` | whether the files can be written, for the status |
-//! | `place` | the directory, and what is wrong with it |
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -21,7 +20,6 @@ use homing_wire::identity::BackendId;
 mod appended;
 mod disk;
 mod homes;
-mod place;
 mod read;
 mod records;
 mod state_thread;
@@ -30,7 +28,6 @@ mod write;
 
 pub use disk::StateDisk;
 pub use homes::{check_home_records, read_home_records};
-pub use place::{look, prepare};
 pub use read::{LIMIT, Unread, at_start, read};
 pub use records::{UnreadRecords, read_records};
 pub use state_thread::{Setup, StateThread};

@@ -3,15 +3,15 @@
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
-use crossbeam::channel::bounded;
 use nix::unistd::{Gid, getegid, geteuid, getgroups};
 use thiserror::Error;
 
 use homing_core::state::{Decoder, Fault, Saved};
-use homing_os::threads::{self, Cpus};
+use homing_os::store::{FileKind, Store};
+use homing_os::threads;
 
 /// How long the start waits for the disk.
 pub const LIMIT: Duration = Duration::from_secs(5);
@@ -48,18 +48,14 @@ pub enum Unread {
 ///
 /// # Errors
 /// There is none, or it cannot be used.
-pub fn at_start(path: &Path, max_users: u64) -> Result<Saved, Unread> {
-    let (sender, receiver) = bounded(1);
-    let path: PathBuf = path.to_owned();
-    threads::spawn("state", Cpus::All, move || {
-        // Nobody may wait any more.
-        let _ = sender.send(open(&path).and_then(|file| {
-            ours(&file)?;
-            decode(file, max_users)
-        }));
-    })
-    .map_err(Unread::Io)?;
-    receiver.recv_timeout(LIMIT).unwrap_or(Err(Unread::TooSlow))
+pub fn at_start(store: &Store, max_users: u64) -> Result<Saved, Unread> {
+    let stored = store.file(FileKind::STATE);
+    let read = threads::run_within("state", LIMIT, move || {
+        let file = open(stored.path())?;
+        ours(&file)?;
+        decode(file, max_users)
+    });
+    read.map_err(Unread::Io)?.unwrap_or(Err(Unread::TooSlow))
 }
 
 /// Reads the file, however long that takes and no matter who may have written it: to be shown.

@@ -1,14 +1,14 @@
 //! The thread that writes the file. It may wait for a disk as long as the disk likes: nobody waits for it
 //! but the end of the process, and that only for a while.
 
-use std::path::PathBuf;
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use crossbeam::channel::{Receiver, RecvTimeoutError, Sender, bounded, unbounded};
 
-use super::disk::{self, DiskAccess, StateDisk};
+use super::disk::{DiskAccess, StateDisk};
 use super::homes::HomesFile;
 use super::records::RecordsFile;
 use super::write::write;
@@ -23,6 +23,7 @@ use homing_core::state::Head;
 use homing_os::clock;
 use homing_os::mailbox::Mailbox;
 use homing_os::pause::{PauseRequest, Paused, pause};
+use homing_os::store::Store;
 use homing_os::threads::{self, Cpus};
 use homing_user_table::UserTable;
 use homing_wire::words::counted;
@@ -39,8 +40,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Where the state is written.
 #[derive(Debug)]
 pub struct Setup {
-    /// `state_path`.
-    pub path: PathBuf,
+    /// The folder of `state_path`.
+    pub store: Store,
     /// The settings in force; the time in it does not count.
     pub head: Head,
     /// See [`super::SavedUsers::settled`].
@@ -82,6 +83,7 @@ impl StateThread {
         let (mailbox, messages) = unbounded();
         let counts = Arc::new(Counts::default());
         let writer = Writer {
+            records_file: RecordsFile::new(&setup.store),
             setup,
             user_table: Arc::clone(user_table),
             health: Arc::clone(health),
@@ -89,7 +91,6 @@ impl StateThread {
             limit: LogLimit::rare(),
             disk: Arc::clone(disk),
             ring,
-            records_file: RecordsFile::default(),
             homes_file: HomesFile::default(),
         };
         let own = mailbox.clone();
@@ -178,7 +179,7 @@ impl Writer {
                 }
                 Ok(Message::Leave(done)) => {
                     // The next start may be that of a release without the journal.
-                    self.save_records(RecordsFile::has_journal(&self.setup.path));
+                    self.save_records(self.records_file.has_journal());
                     self.write(true);
                     // Anyone who waits may have given up.
                     let _ = done.send(());
@@ -196,10 +197,10 @@ impl Writer {
 
     /// Checks the disk. True: it was full or read-only at the last check, and is not now.
     fn has_disk_recovered(&self) -> bool {
-        let error = disk::check(&self.setup.path).err();
+        let error = self.setup.store.check_disk().err();
         let had_failed = self
             .disk
-            .note(DiskAccess::Check, &self.setup.path, error.as_ref());
+            .note(DiskAccess::Check, &self.setup.store, error.as_ref());
         had_failed && error.is_none()
     }
 
@@ -212,52 +213,44 @@ impl Writer {
     }
 
     fn save_homes(&mut self, records: &Arc<HomeRecords>) -> bool {
-        let path = &self.setup.path;
-        let saved = self.homes_file.save(path, records);
-        self.disk
-            .note(DiskAccess::WriteHomes, path, saved.as_ref().err());
-        match &saved {
-            Ok(true) => {
-                let input = Input::HomesSaved(records.version());
-                self.ring.send(ring::Message::Input(input));
-            }
-            Ok(false) => {}
-            Err(error) => {
-                if let Some(more) = self.limit.allow(clock::mono()) {
-                    let (path, more) = (path.display(), left_out(more));
-                    tracing::error!(
-                        "state: {path}.homes or its stamp file cannot be written: {error}{more}"
-                    );
-                }
-            }
-        }
-        saved.is_ok()
+        let saved = self.homes_file.save(&self.setup.store, records);
+        let news =
+            saved.map(|has_changed| has_changed.then(|| Input::HomesSaved(records.version())));
+        self.report(DiskAccess::WriteHomes, ".homes or its stamp file", news)
     }
 
     fn save_other_records(&mut self, records: &Records, again: bool) -> bool {
-        let is_new = self.records_file.is_behind(records);
-        if !is_new && (!again || records.line_count() == 0) {
-            self.disk
-                .note(DiskAccess::WriteRecords, &self.setup.path, None);
-            return true;
-        }
-        let saved = match again {
-            true => self.records_file.rewrite(&self.setup.path, records),
-            false => self.records_file.save(&self.setup.path, records),
+        let is_due = self.records_file.is_behind(records) || again && records.line_count() > 0;
+        let saved = match (is_due, again) {
+            (false, _) => Ok(()),
+            (true, true) => self.records_file.rewrite(records),
+            (true, false) => self.records_file.save(records),
         };
-        let error = saved.err();
-        self.disk
-            .note(DiskAccess::WriteRecords, &self.setup.path, error.as_ref());
-        if let Some(error) = error {
-            if let Some(more) = self.limit.allow(clock::mono()) {
-                let (path, more) = (self.setup.path.display(), left_out(more));
-                tracing::error!("state: {path}.records cannot be written: {error}{more}");
+        let news = saved.map(|()| is_due.then(|| Input::RecordsSaved(records.version())));
+        self.report(DiskAccess::WriteRecords, ".records", news)
+    }
+
+    /// Gives the result of saving records to the status, and to the ring or the log. Returns whether they are saved.
+    fn report(
+        &mut self,
+        access: DiskAccess,
+        suffix: &str,
+        news: io::Result<Option<Input<'static>>>,
+    ) -> bool {
+        let store = &self.setup.store;
+        self.disk.note(access, store, news.as_ref().err());
+        let is_saved = news.is_ok();
+        match news {
+            Ok(Some(input)) => self.ring.send(ring::Message::Input(input)),
+            Ok(None) => {}
+            Err(error) => {
+                if let Some(more) = self.limit.allow(clock::mono()) {
+                    let more = left_out(more);
+                    tracing::error!("state: {store}{suffix} cannot be written: {error}{more}");
+                }
             }
-            return false;
         }
-        let saved = Input::RecordsSaved(records.version());
-        self.ring.send(ring::Message::Input(saved));
-        true
+        is_saved
     }
 
     fn next(&self) -> Option<Mono> {
@@ -275,11 +268,11 @@ impl Writer {
         let begun = clock::mono();
         let wall = clock::wall();
         let head = self.setup.head.at(wall);
-        let path = &self.setup.path;
-        let written = write(path, &head, &self.user_table, &self.health.marks());
+        let store = &self.setup.store;
+        let written = write(store, &head, &self.user_table, &self.health.marks());
         let had_failed = self
             .disk
-            .note(DiskAccess::WriteState, path, written.as_ref().err());
+            .note(DiskAccess::WriteState, store, written.as_ref().err());
         match written {
             Ok(users) => {
                 let took = clock::mono().since(begun) / 1_000_000;
@@ -296,19 +289,18 @@ impl Writer {
             }
             Err(error) => {
                 self.counts.failed.fetch_add(1, Ordering::Relaxed);
-                let path = self.setup.path.display();
                 if last {
                     let since = match self.counts.last.load(Ordering::Relaxed) {
                         0 => "since the start".to_owned(),
                         last => format!("in the last {} s", wall.0.saturating_sub(last)),
                     };
                     tracing::error!(
-                        "state: {path} cannot be written at the end: {error}. Changes made {since} are \
+                        "state: {store} cannot be written at the end: {error}. Changes made {since} are \
                          lost, unless another proxy has them"
                     );
                 } else if let Some(more) = self.limit.allow(clock::mono()) {
                     let more = left_out(more);
-                    tracing::error!("state: {path} cannot be written: {error}{more}");
+                    tracing::error!("state: {store} cannot be written: {error}{more}");
                 }
             }
         }

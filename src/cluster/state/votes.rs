@@ -6,8 +6,7 @@
 
 use std::fs::{File, OpenOptions};
 use std::io;
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
-use std::path::{Path, PathBuf};
+use std::os::unix::fs::OpenOptionsExt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,8 +15,9 @@ use parking_lot::Mutex;
 
 use crate::messages::ring;
 use homing_core::ring::Input;
-use homing_os::kept_file;
+use homing_os::files::FileIdentity;
 use homing_os::mailbox::Mailbox;
+use homing_os::store::{FileKind, Store, StoredFile};
 use homing_os::threads::{self, Cpus};
 use homing_wire::ring::SavedVotes;
 use homing_wire::upgrade_state::{VoteHolder, sections, write};
@@ -30,7 +30,7 @@ const LAST_WRITE_LIMIT: Duration = Duration::from_secs(5);
 /// `STATE_PATH.votes`. Every process that uses it holds a shared lock on `STATE_PATH.votes.lock`.
 #[derive(Debug)]
 pub struct VoteFile {
-    path: PathBuf,
+    stored: StoredFile,
     /// This process.
     holder: VoteHolder,
     _lock: File,
@@ -41,24 +41,25 @@ impl VoteFile {
     ///
     /// # Errors
     /// The lock cannot be made.
-    pub fn open(state_path: &Path) -> io::Result<(VoteFile, Option<SavedVotes>)> {
-        let path = state_path.with_added_extension("votes");
+    pub fn open(store: &Store) -> io::Result<(VoteFile, Option<SavedVotes>)> {
         let mut options = OpenOptions::new();
-        options.read(true).write(true).create(true).mode(0o600);
-        let lock = options
-            .custom_flags(libc::O_NOFOLLOW)
-            .open(path.with_added_extension("lock"))?;
+        options
+            .read(true)
+            .write(true)
+            .custom_flags(libc::O_NOFOLLOW);
+        let lock = store.file(FileKind::VOTES_LOCK);
+        let lock = lock.open_or_create(&mut options)?;
         let is_only_user = lock.try_lock().is_ok();
         lock.lock_shared()?;
-        let metadata = lock.metadata()?;
+        let identity = FileIdentity::from(lock.metadata()?);
         let file = VoteFile {
             holder: VoteHolder {
                 boot: std::fs::read_to_string(BOOT_ID).unwrap_or_default(),
-                device: metadata.dev(),
-                inode: metadata.ino(),
+                device: identity.device,
+                inode: identity.inode,
                 has_ended: false,
             },
-            path,
+            stored: store.file(FileKind::VOTES),
             _lock: lock,
         };
         let saved = file.read().map(|(mut votes, writer)| {
@@ -74,18 +75,18 @@ impl VoteFile {
 
     /// Without the file this process is like one on a new disk, which is safe.
     fn read(&self) -> Option<(SavedVotes, VoteHolder)> {
-        let path = self.path.display();
-        let content = match std::fs::read(&self.path) {
+        let file = &self.stored;
+        let content = match std::fs::read(file.path()) {
             Ok(content) => content,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return None,
             Err(error) => {
-                tracing::warn!("state: {path} is not used, it cannot be read: {error}");
+                tracing::warn!("state: {file} is not used, it cannot be read: {error}");
                 return None;
             }
         };
         let found = decode(&content);
         if found.is_none() {
-            tracing::warn!("state: {path} is not used, it is damaged");
+            tracing::warn!("state: {file} is not used, it is damaged");
         }
         found
     }
@@ -98,18 +99,18 @@ impl VoteFile {
         let mut content = Secret::default();
         write(votes, &mut content);
         write(&holder, &mut content);
-        kept_file::write(&self.path, &content, 0o600)
+        self.stored.write(&*content)
     }
 
     /// A full disk must not cost the ring a vote. So this process goes on, and leaves the next one no outdated promise.
     fn write_or_remove(&self, votes: &SavedVotes, has_ended: bool) {
         if let Err(error) = self.write(votes, has_ended) {
             // Where this fails the disk is read-only, and the next process cannot claim the file either.
-            let _ = std::fs::remove_file(&self.path);
+            let _ = self.stored.remove();
             tracing::error!(
                 "state: {} cannot be written: {error}. After a restart the other proxies must give this one its \
                  vote again",
-                self.path.display()
+                self.stored
             );
         }
     }
@@ -253,15 +254,15 @@ mod tests {
         }
         let (votes, _) = decode(GOLDEN).unwrap();
         let directory = tempfile::tempdir().unwrap();
-        let state = directory.path().join("state");
-        let token_in = |state: &Path| VoteFile::open(state).unwrap().1.unwrap().token;
+        let state = Store::at(directory.path().join("state"));
+        let token_in = |state: &Store| VoteFile::open(state).unwrap().1.unwrap().token;
 
         let (mut first, nothing) = VoteFile::open(&state).unwrap();
         assert_eq!(nothing, None);
         first.write(&votes, false).unwrap();
         assert_eq!(token_in(&state), None, "it runs");
-        let copy = directory.path().join("copy");
-        std::fs::copy(&first.path, copy.with_added_extension("votes")).unwrap();
+        let copy = Store::at(directory.path().join("copy"));
+        std::fs::copy(first.stored.path(), copy.file(FileKind::VOTES).path()).unwrap();
         assert_eq!(token_in(&copy), None, "a copy");
         drop(first);
         assert_eq!(token_in(&state), votes.token, "it has crashed here");

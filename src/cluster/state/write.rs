@@ -1,60 +1,42 @@
 //! A whole file in the place of the one before, which stays as it is if anything fails.
 
-use std::fs::{File, OpenOptions};
+use std::fs::OpenOptions;
 use std::io::{self, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use homing_core::Wall;
 use homing_core::state::{Encoder, Head, MAGIC, Places};
 use homing_os::clock;
+use homing_os::files::{Leftover, temporary_path};
+use homing_os::store::{FileKind, Store};
 use homing_user_table::UserTable;
 use homing_wire::health::MarkLine;
 
 /// Bytes gathered before a write.
 const PIECE: usize = 256 * 1024;
 
-/// Writes what the user table holds to `path`. Returns how many users that were. No lock is held but for a
+/// Writes what the user table holds to the state file. Returns how many users that were. No lock is held but for a
 /// copy of a thousandth of the users, and no more than such a copy is held in addition to them.
 ///
 /// # Errors
-/// `path` is then what it was.
+/// The disk has failed, or another program's file is in the way.
 pub(super) fn write(
-    path: &Path,
+    store: &Store,
     head: &Head,
     user_table: &UserTable,
     marks: &[MarkLine],
 ) -> io::Result<u64> {
-    let beside = beside(path);
-    ours_or_nothing(path)?;
-    if ours_or_nothing(&beside)? {
+    let file = store.file(FileKind::STATE);
+    let temporary = temporary_path(file.path());
+    ours_or_nothing(file.path())?;
+    if ours_or_nothing(&temporary)? {
         // Of a process that was killed meanwhile.
-        std::fs::remove_file(&beside)?;
+        std::fs::remove_file(&temporary)?;
     }
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .custom_flags(libc::O_NOFOLLOW)
-        .open(&beside)?;
-    let written = write_to(&mut file, head, user_table, marks);
-    let done = written.and_then(|users| {
-        file.sync_all()?;
-        std::fs::rename(&beside, path)?;
-        sync_directory(path)?;
-        Ok(users)
-    });
-    if done.is_err() {
-        // It has its new name already if the directory alone could not be written.
-        let _ = std::fs::remove_file(&beside);
-    }
-    done
-}
-
-fn beside(path: &Path) -> PathBuf {
-    let mut name = path.as_os_str().to_owned();
-    name.push(".new");
-    name.into()
+    file.write_with(Leftover::Refuse, |new| {
+        write_to(new, head, user_table, marks)
+    })
 }
 
 /// Whether there is a file, which may be replaced then.
@@ -85,14 +67,6 @@ fn ours_or_nothing(path: &Path) -> io::Result<bool> {
     Err(io::Error::other(format!(
         "{path} is in the way, and Homing has not written it: move it, or set another state_path"
     )))
-}
-
-/// Without it a power cut could undo the rename.
-fn sync_directory(path: &Path) -> io::Result<()> {
-    let parent = path
-        .parent()
-        .filter(|parent| !parent.as_os_str().is_empty());
-    File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
 }
 
 /// Writes what the user table holds, and nothing more. Returns how many users that were.

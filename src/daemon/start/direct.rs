@@ -193,10 +193,10 @@ fn start_tier(
     own: &Arc<Registry>,
 ) -> Result<(LookupService, Driver, Option<Arc<Certificates>>), Refused> {
     let settings = &config.current();
-    if let Some(path) = &settings.state_path {
-        before.records = homing_cluster::state::read_records(path).map_err(Refused::config)?;
+    if let Some(store) = &settings.state_store() {
+        before.records = homing_cluster::state::read_records(store).map_err(Refused::config)?;
         before.home_records =
-            homing_cluster::state::read_home_records(path).map_err(Refused::config)?;
+            homing_cluster::state::read_home_records(store).map_err(Refused::config)?;
     }
     let vote_file = ring::open_vote_file(settings, &mut before);
     let ring = ring::build(settings, before)?;

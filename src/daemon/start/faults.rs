@@ -265,10 +265,10 @@ fn files(subject: &Subject<'_>, warnings: &mut Vec<String>) -> Vec<Fault> {
         .flatten()
         .map(by_whom)
         .map(Refused::config);
-    let state_path = settings.state_path.as_deref().filter(|_| subject.begins);
-    let records = state_path.and_then(|path| {
-        let of_homes = || state::check_home_records(path).err();
-        state::read_records(path).err().or_else(of_homes)
+    let store = settings.state_store().filter(|_| subject.begins);
+    let records = store.and_then(|store| {
+        let of_homes = || state::check_home_records(&store).err();
+        state::read_records(&store).err().or_else(of_homes)
     });
     let records = records
         .filter(state::UnreadRecords::is_damaged)
@@ -301,7 +301,7 @@ fn permission_warnings(subject: &Subject<'_>) -> Vec<String> {
             said.push(format!("health_check {}: {error}", check.name));
         }
     }
-    if let Some(what) = settings.state_path.as_deref().and_then(state::look) {
+    if let Some(what) = settings.state_store().and_then(|store| store.warning()) {
         said.push(format!("state_path: {what}"));
     }
     for (key, program) in programs(settings) {

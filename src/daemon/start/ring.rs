@@ -113,9 +113,9 @@ pub(super) fn saved_members(
     let Some(me) = settings.own_member.map(id).filter(|me| me.is_named()) else {
         return Vec::new();
     };
-    let mut members = match (carried, &settings.state_path) {
+    let mut members = match (carried, settings.state_store()) {
         (Some(text), _) => SavedMember::read_all(text).unwrap_or_default(),
-        (None, Some(path)) => read_saved(path),
+        (None, Some(store)) => read_saved(&store),
         (None, None) => Vec::new(),
     };
     match members.iter_mut().find(|member| member.id() == me) {
@@ -133,19 +133,17 @@ pub(super) fn open_vote_file(
     settings: &homing_settings::Config,
     before: &mut SavedRing,
 ) -> Option<VoteFile> {
-    let path = settings
-        .state_path
-        .as_ref()
+    let store = settings
+        .state_store()
         .filter(|_| settings.has_named_proxies())?;
-    match VoteFile::open(path) {
+    match VoteFile::open(&store) {
         Ok((file, saved)) => {
             before.votes = before.votes.take().or(saved);
             Some(file)
         }
         Err(error) => {
-            let path = path.display();
             tracing::warn!(
-                "state: {path}.votes cannot be kept, so a restart loses this proxy's vote: {error}"
+                "state: {store}.votes cannot be kept, so a restart loses this proxy's vote: {error}"
             );
             None
         }

@@ -11,8 +11,9 @@ use homing_core::Wall;
 use homing_core::state::{Head, Listed, Saved, SavedBackend, SavedUser, follow};
 use homing_core::words::counted;
 use homing_os::privileges;
+use homing_os::store::FileKind;
 use homing_os::{clock, known_names};
-use homing_proxy::config::{own_certificate_file, tls_list};
+use homing_proxy::config::own_certificate_file;
 use homing_settings::Config;
 use homing_wire::health::MarkLine;
 use homing_wire::identity::BackendId;
@@ -34,18 +35,17 @@ pub(super) struct SavedState {
 
 /// Reads the file of the settings. Whatever is wrong with it is logged, and no reason not to start.
 pub(super) fn recall(settings: &Config) -> SavedState {
-    let Some(path) = &settings.state_path else {
+    let Some(store) = settings.state_store() else {
         return SavedState::default();
     };
-    let shown = path.display();
-    let saved = match state::at_start(path, settings.user_table_limit) {
+    let saved = match state::at_start(&store, settings.user_table_limit) {
         Ok(saved) => Some(saved),
         Err(Unread::Missing) => {
-            tracing::info!("state: {shown}: there is none yet");
+            tracing::info!("state: {store}: there is none yet");
             None
         }
         Err(error) => {
-            tracing::error!("state: {shown} is not used: {error}");
+            tracing::error!("state: {store} is not used: {error}");
             None
         }
     };
@@ -58,8 +58,8 @@ pub(super) fn recall(settings: &Config) -> SavedState {
 /// What a start has of a file, or of the proxy that it takes over from.
 pub(super) fn kept(settings: &Config, saved: Option<Saved>) -> SavedState {
     let settled = Arc::new(AtomicBool::new(saved.is_none()));
-    let setup = settings.state_path.as_ref().map(|path| Setup {
-        path: path.clone(),
+    let setup = settings.state_store().map(|store| Setup {
+        store,
         head: head(settings),
         settled: Arc::clone(&settled),
     });
@@ -270,16 +270,17 @@ pub(super) fn prepare_for(settings: &Config, uid: Option<u32>, gid: Option<u32>)
         _ => None,
     };
     let files = [
-        settings.state_path.clone(),
-        tls_list(settings),
+        settings
+            .state_store()
+            .map(|store| store.file(FileKind::STATE)),
+        settings
+            .mail_store()
+            .map(|store| store.file(FileKind::TLS_BACKENDS)),
         own_certificate_file(settings),
     ];
-    for path in files.iter().flatten() {
-        if let Err(error) = state::prepare(path, ids) {
-            tracing::warn!(
-                "state: the place of {} is not ready: {error}",
-                path.display()
-            );
+    for file in files.iter().flatten() {
+        if let Err(error) = file.prepare(ids) {
+            tracing::warn!("state: the place of {file} is not ready: {error}");
         }
     }
 }

@@ -2,24 +2,21 @@
 //! taken the offer away.
 
 use std::collections::BTreeSet;
-use std::ffi::OsStr;
 use std::fs;
 use std::io;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use crossbeam::channel::bounded;
 use homing_core::Mono;
 use homing_mail::dialogue::backend::StartTls;
 use homing_os::sandbox;
-use homing_os::threads::{self, Cpus};
+use homing_os::threads;
 use homing_settings::{Config, SharedConfig};
 use parking_lot::Mutex;
 
-use homing_os::kept_file;
+use homing_os::store::StoredFile;
 use homing_wire::identity::BackendId;
 use homing_wire::identity::BackendService;
 
@@ -29,8 +26,6 @@ const MAX: usize = 100_000;
 const PAUSE: u64 = 10 * Mono::SECOND;
 /// How long the end of the process waits for the disk.
 const LAST_SAVE_LIMIT: Duration = Duration::from_secs(2);
-/// Its name in a directory of the service. The packages keep the state beside it, as `state`.
-const NAME: &str = "state.tls";
 
 /// The backends that have had TLS, and so get no password without it.
 #[derive(Debug, Default)]
@@ -38,29 +33,17 @@ pub(crate) struct Secured {
     seen: ArcSwap<BTreeSet<BackendService>>,
     config: SharedConfig,
     /// Where they are kept for the next start.
-    file: Option<PathBuf>,
+    file: Option<StoredFile>,
     /// The file lacks one of them.
     is_unsaved: AtomicBool,
     /// No write begins before this time. Locked during a write.
     retry: Mutex<u64>,
 }
 
-/// Where the list is kept for the next start: beside the file of `state_path`, or else in the directory that the service
-/// was given. `None`: nowhere.
-pub(crate) fn place(state: Option<&Path>, directories: Option<&OsStr>) -> Option<PathBuf> {
-    if let Some(state) = state {
-        let mut name = state.as_os_str().to_owned();
-        name.push(".tls");
-        return Some(name.into());
-    }
-    let first = std::env::split_paths(directories?).next()?;
-    first.is_absolute().then(|| first.join(NAME))
-}
-
 impl Secured {
     /// Begins with those that the process before this one has seen, and keeps them there.
-    pub fn open(file: Option<PathBuf>, config: SharedConfig) -> Secured {
-        let seen = file.as_deref().map(read).transpose();
+    pub fn open(file: Option<StoredFile>, config: SharedConfig) -> Secured {
+        let seen = file.as_ref().map(read).transpose();
         let seen = seen.unwrap_or_else(|error| {
             tracing::warn!("which backends have had TLS is not known: {error}");
             None
@@ -110,7 +93,7 @@ impl Secured {
     /// Writes the list if it has changed. A write that fails is tried again after [`PAUSE`].
     fn save(&self, now: Mono) {
         let mut retry = self.retry.lock();
-        let Some(file) = self.file.as_deref().filter(|_| now.0 >= *retry) else {
+        let Some(file) = self.file.as_ref().filter(|_| now.0 >= *retry) else {
             return;
         };
         if !self.is_unsaved.swap(false, Ordering::Acquire) {
@@ -121,7 +104,6 @@ impl Secured {
         if let Err(error) = write(file, &self.seen.load()) {
             self.is_unsaved.store(true, Ordering::Relaxed);
             *retry = now.after(PAUSE).0;
-            let file = file.display();
             tracing::warn!("{file}: {error}: after a restart a backend may do without TLS");
         }
     }
@@ -136,35 +118,37 @@ impl Secured {
 
     /// Saves at the end of the process. A disk that hangs does not hold up the end.
     pub fn save_last(self: &Arc<Self>) {
-        let (this, (done, ended)) = (Arc::clone(self), bounded(1));
-        let save = move || {
-            this.save(Mono(u64::MAX));
-            done.send(())
-        };
-        if self.file.is_some() && threads::spawn("mail-save", Cpus::All, save).is_ok() {
-            let _ = ended.recv_timeout(LAST_SAVE_LIMIT);
+        if self.file.is_some() {
+            let this = Arc::clone(self);
+            let save = move || this.save(Mono(u64::MAX));
+            let _ = threads::run_within("mail-save", LAST_SAVE_LIMIT, save);
         }
     }
 }
 
-fn read(file: &Path) -> io::Result<BTreeSet<BackendService>> {
-    match fs::read_to_string(file) {
+fn read(file: &StoredFile) -> io::Result<BTreeSet<BackendService>> {
+    match fs::read_to_string(file.path()) {
         Ok(text) => Ok(text.lines().filter_map(|it| it.parse().ok()).collect()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(BTreeSet::new()),
         Err(error) => Err(error),
     }
 }
 
-fn write(file: &Path, seen: &BTreeSet<BackendService>) -> io::Result<()> {
+fn write(file: &StoredFile, seen: &BTreeSet<BackendService>) -> io::Result<()> {
     let lines: String = seen.iter().map(|it| format!("{it}\n")).collect();
-    kept_file::write(file, lines.as_bytes(), 0o666)
+    file.write(lines)
 }
 
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+
+    use homing_os::store::{FileKind, Store};
+
     use super::*;
 
-    fn open(file: Option<PathBuf>) -> Secured {
+    fn open(store: Option<Store>) -> Secured {
+        let file = store.map(|store| store.file(FileKind::TLS_BACKENDS));
         Secured::open(file, SharedConfig::default())
     }
 
@@ -175,16 +159,16 @@ mod tests {
 
     #[test]
     fn the_list_of_a_release_is_read() {
-        let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden/state/state.tls");
+        let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden/state/state");
         let backend = "127.0.0.11:10143".parse().unwrap();
-        let secured = open(Some(file));
+        let secured = open(Some(Store::at(file)));
         assert_eq!(secured.starttls(backend), StartTls::Required);
     }
 
     #[test]
     fn who_had_tls_needs_it_after_a_restart_too() {
         let dir = tempfile::tempdir().unwrap();
-        let state = place(Some(&dir.path().join("state")), None);
+        let state = Some(Store::at(dir.path().join("state")));
         let backends: Vec<BackendService> = ["10.0.0.1:143", "[2001:db8::1]:110"]
             .map(|it| it.parse().unwrap())
             .into();
@@ -199,7 +183,7 @@ mod tests {
         ] {
             assert_eq!(first.starttls(other.parse().unwrap()), meant, "{other}");
         }
-        let second = open(place(None, Some(dir.path().as_os_str())));
+        let second = open(Store::in_first_of(dir.path().as_os_str()));
         for backend in &backends {
             assert_eq!(second.starttls(*backend), StartTls::Required);
         }
@@ -235,7 +219,7 @@ mod tests {
     fn a_list_that_could_not_be_written_is_written_later() {
         let dir = tempfile::tempdir().unwrap();
         let state = dir.path().join("missing/state");
-        let file = place(Some(&state), None);
+        let file = Some(Store::at(state));
         let backend = "10.0.0.1:143".parse().unwrap();
         let first = open(file.clone());
         note(&first, backend, Mono(0));

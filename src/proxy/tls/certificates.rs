@@ -15,7 +15,7 @@ use crate::tls::certificate_set::{CertificateSet, date};
 use homing_core::Wall;
 use homing_core::availability::CertificateWarning;
 use homing_os::clock;
-use homing_os::kept_file;
+use homing_os::store::StoredFile;
 use homing_settings::Certificate;
 use homing_tls::chain::CertificateFacts;
 use homing_tls::trust;
@@ -78,7 +78,7 @@ pub struct Certificates {
     /// Files that have been the default for clients without SNI, the oldest first. The first that is there serves.
     defaults: Mutex<Vec<PathBuf>>,
     /// Where these names are kept for the next process.
-    default_file: Option<PathBuf>,
+    default_file: Option<StoredFile>,
 }
 
 impl Certificates {
@@ -86,9 +86,10 @@ impl Certificates {
     pub fn new(
         self_signed: CertificateSet,
         pairs: Vec<Certificate>,
-        default_file: Option<PathBuf>,
+        default_file: Option<StoredFile>,
     ) -> Certificates {
-        let text: String = default_file.iter().flat_map(fs::read_to_string).collect();
+        let path = default_file.iter().map(StoredFile::path);
+        let text: String = path.flat_map(fs::read_to_string).collect();
         Certificates {
             self_signed,
             configured: ArcSwap::default(),
@@ -148,9 +149,8 @@ impl Certificates {
             .map(|it| format!("{}\n", it.display()))
             .collect();
         if let Some(file) = &self.default_file
-            && let Err(error) = kept_file::write(file, lines.concat().as_bytes(), 0o644)
+            && let Err(error) = file.write(lines.concat())
         {
-            let file = file.display();
             tracing::warn!("{file}: {error}: a restart may change the default certificate");
         }
     }
@@ -218,12 +218,14 @@ impl ResolvesServerCert for Certificates {
 
 #[cfg(test)]
 mod tests {
+    use homing_os::store::{FileKind, Store};
+
     use super::*;
 
     #[test]
     fn the_stored_default_is_read() {
-        let file = "../../tests/golden/state/state.default-cert";
-        let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(file);
+        let state = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden/state/state");
+        let file = Store::at(state).file(FileKind::DEFAULT_CERTIFICATES);
         let certificates = Certificates::new(CertificateSet::default(), Vec::new(), Some(file));
         let stored = "/etc/letsencrypt/live/mail.example.org/fullchain.pem";
         assert_eq!(*certificates.defaults.lock(), [Path::new(stored)]);

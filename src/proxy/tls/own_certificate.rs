@@ -13,7 +13,7 @@ use zeroize::Zeroizing;
 
 use crate::tls::certificate_files::Content;
 use crate::tls::certificate_set::CertificateSet;
-use homing_os::kept_file;
+use homing_os::store::StoredFile;
 
 /// A certificate and its key.
 pub(crate) type Pem = Zeroizing<String>;
@@ -24,16 +24,16 @@ pub(crate) type Pem = Zeroizing<String>;
 /// Out of random numbers.
 pub(crate) fn own_certificate(
     name: &str,
-    file: Option<&Path>,
+    file: Option<&StoredFile>,
     inherited: Option<Pem>,
 ) -> Result<(CertificateSet, Pem), rcgen::Error> {
     // No certificate is for a host name such as `12345`.
     let is_name = matches!(ServerName::try_from(name), Ok(ServerName::DnsName(_)));
     let name = if is_name { name } else { "localhost" };
-    let file = match file.map(|file| read(name, file)) {
+    let file = match file.map(|file| read(name, file.path())) {
         Some(Ok(Some(kept))) => return Ok(kept),
         Some(Err(error)) => {
-            let file = file.unwrap_or(Path::new("")).display();
+            let file = file.map_or(Path::new(""), StoredFile::path).display();
             tracing::warn!("{file}: {error}: until a restart clients see another certificate");
             None
         }
@@ -48,12 +48,14 @@ pub(crate) fn own_certificate(
         }
     };
     if let Some(file) = file
-        && let Err(error) = kept_file::write(file, pem.as_bytes(), 0o600)
+        && let Err(error) = file.write(pem.as_bytes())
     {
-        let file = file.display();
         tracing::warn!("{file}: {error}: after a restart clients see another certificate");
     }
-    Ok((set_of(file.unwrap_or(Path::new("")), &pem), pem))
+    Ok((
+        set_of(file.map_or(Path::new(""), StoredFile::path), &pem),
+        pem,
+    ))
 }
 
 /// `None`: there is none, or it is for another name.
@@ -85,10 +87,14 @@ fn set_of(file: &Path, pem: &str) -> CertificateSet {
 mod tests {
     use std::os::unix::fs::PermissionsExt;
 
+    use homing_os::store::{FileKind, Store};
+
     use super::*;
 
     fn own_certificate(name: &str, file: Option<&Path>) -> Result<CertificateSet, rcgen::Error> {
-        super::own_certificate(name, file, None).map(|(set, _)| set)
+        let store = file.map(|file| Store::at(file.with_extension("")));
+        let file = store.map(|store| store.file(FileKind::OWN_CERTIFICATE));
+        super::own_certificate(name, file.as_ref(), None).map(|(set, _)| set)
     }
 
     #[test]

@@ -11,7 +11,6 @@ mod names;
 mod password;
 
 use std::collections::BTreeSet;
-use std::env;
 use std::path::PathBuf;
 
 pub use error::SetupError;
@@ -19,25 +18,20 @@ pub use names::names;
 pub use password::read_password;
 
 use crate::Config;
+use crate::mail::serves_mail;
+use homing_os::store::Store;
 
 impl Config {
-    /// Where the search domains of host names are kept: beside `state_path`, or else in the service's directory.
-    pub fn full_names_file(&self) -> Option<PathBuf> {
-        self.names_file("names")
+    /// The state folder of `state_path`. Without it nothing of the ring is saved.
+    pub fn state_store(&self) -> Option<Store> {
+        self.state_path.as_ref().map(Store::at)
     }
 
-    /// Where the last addresses of host names are kept: beside `state_path`, or else in the service's directory.
-    pub fn last_addresses_file(&self) -> Option<PathBuf> {
-        self.names_file("hosts")
-    }
-
-    fn names_file(&self, extension: &str) -> Option<PathBuf> {
-        let of_service = || {
-            let directory = env::split_paths(&env::var_os("STATE_DIRECTORY")?).next()?;
-            directory.is_absolute().then(|| directory.join("state"))
-        };
-        let state = self.state_path.clone().or_else(of_service)?;
-        Some(state.with_added_extension(extension))
+    /// Where a mail proxy keeps its own files: beside `state_path`, or else in the service's directory. `None`: there
+    /// is neither, or no listener for mail clients.
+    pub fn mail_store(&self) -> Option<Store> {
+        let store = self.state_store().or_else(Store::of_service);
+        store.filter(|_| serves_mail(self))
     }
 
     /// The files of passwords, tokens and keys that no thread watches by itself, with the certificates of those keys.

@@ -28,6 +28,7 @@ use crate::tier::tags;
 use crate::tier::user_map::UserMapSource;
 use crate::{Config, FlushUri, Haproxy, Listener, ListenerKind, key};
 use homing_core::user_hash::{Template, TemplateError};
+use homing_os::store::{FileKind, Store};
 use tracing_subscriber::filter::Targets;
 
 /// Longest lookup timeout in seconds that mail clients wait for: they give up near 60 s, and the login at the backend
@@ -54,17 +55,13 @@ pub(crate) fn resolve(
     sockets: &Sockets,
     problems: &mut Problems<'_>,
 ) -> Config {
-    if let Some(file) = s.full_names_file()
-        && let Err(error) = network.recall_names(&file)
-    {
-        let what = format!(
-            "{}: {error}, so its host name is searched again",
-            file.display()
-        );
-        problems.warning(document.place(key::state_path), key::state_path.name, what);
-    }
-    if let Some(file) = s.last_addresses_file() {
-        network.recall_addresses(&file);
+    if let Some(store) = s.state_store().or_else(Store::of_service) {
+        let file = store.file(FileKind::SEARCH_DOMAINS);
+        if let Err(error) = network.recall_names(file.path()) {
+            let what = format!("{file}: {error}, so its host name is searched again");
+            problems.warning(document.place(key::state_path), key::state_path.name, what);
+        }
+        network.recall_addresses(store.file(FileKind::LAST_ADDRESSES).path());
     }
     let lists = [key::director_servers, key::director_mail_servers].map(|key| document.list(key));
     let network = &CachedNetwork::new(network, servers::host_names(lists[0], lists[1]));

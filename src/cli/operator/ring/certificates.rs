@@ -1,8 +1,8 @@
 //! `homing ring certificates`: an authority of the ring's own, and a certificate for each proxy.
 
-use std::fs::{self, DirBuilder, OpenOptions};
+use std::fs::{self, DirBuilder};
 use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -19,6 +19,7 @@ use crate::operator::options::args::CertificatesArgs;
 use homing_cluster::ring_tls::{Certificates, Subject};
 use homing_core::Wall;
 use homing_os::clock;
+use homing_os::files::{self, Leftover};
 use homing_settings::RingTls;
 use homing_tls::pem;
 
@@ -196,17 +197,10 @@ fn last(params: &mut CertificateParams, days: u64, now: Wall) {
 
 /// Replaces a file at once, so that nobody finds half of it.
 fn write(file: &Path, text: &str, mode: u32) -> Result<(), Failure> {
-    let new = PathBuf::from(format!("{}.new", file.display()));
-    let written = || {
-        // Left from a command that was interrupted.
-        let _ = fs::remove_file(&new);
-        let mut options = OpenOptions::new();
-        let mut opened = options.write(true).create_new(true).mode(mode).open(&new)?;
-        opened.write_all(text.as_bytes())?;
-        opened.sync_all()?;
-        fs::rename(&new, file)
-    };
-    written().map_err(|error| failed(file, &error))
+    // Left from a command that was interrupted.
+    let _ = fs::remove_file(files::temporary_path(file));
+    let fill = |new: &mut fs::File| new.write_all(text.as_bytes());
+    files::replace(file, mode, Leftover::Refuse, fill).map_err(|error| failed(file, &error))
 }
 
 fn failed(file: &Path, error: &io::Error) -> Failure {

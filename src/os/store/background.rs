@@ -1,15 +1,14 @@
 //! A small file beside the state, which is written at each change.
 
 use std::io;
-use std::path::PathBuf;
 use std::thread::JoinHandle;
 
-use homing_os::kept_file;
-use homing_os::threads::{self, Cpus};
+use super::StoredFile;
+use crate::threads::{self, Cpus};
 
 /// Writes a small file without waiting for the disk.
-pub(crate) struct SavedFile {
-    path: PathBuf,
+pub struct BackgroundWriter {
+    file: StoredFile,
     /// What was written last, or is being written. `None` after a failure.
     text: Option<String>,
     writing: Option<JoinHandle<io::Result<()>>>,
@@ -17,10 +16,11 @@ pub(crate) struct SavedFile {
     has_complained: bool,
 }
 
-impl SavedFile {
-    pub fn new(path: PathBuf) -> SavedFile {
-        SavedFile {
-            path,
+impl BackgroundWriter {
+    /// Writes nothing before the first update.
+    pub fn new(file: StoredFile) -> BackgroundWriter {
+        BackgroundWriter {
+            file,
             text: None,
             writing: None,
             has_complained: false,
@@ -39,9 +39,9 @@ impl SavedFile {
             return;
         }
         self.text = Some(text.to_owned());
-        let path = self.path.clone();
+        let file = self.file.clone();
         let text = text.to_owned();
-        let write = move || kept_file::write(&path, text.as_bytes(), 0o600);
+        let write = move || file.write(text);
         match threads::spawn("names-save", Cpus::All, write) {
             Ok(thread) => self.writing = Some(thread),
             Err(error) => self.failed(&error),
@@ -51,7 +51,7 @@ impl SavedFile {
     fn failed(&mut self, error: &io::Error) {
         self.text = None;
         if !std::mem::replace(&mut self.has_complained, true) {
-            tracing::error!("state: {} cannot be written: {error}", self.path.display());
+            tracing::error!("state: {} cannot be written: {error}", self.file);
         }
     }
 }
