@@ -16,7 +16,7 @@ use super::probe::{Probing, without_errno};
 use super::returns::PendingReturns;
 use super::target::Target;
 use super::unfenced_users::UnfencedUsers;
-use crate::member_names::MemberNames;
+use crate::dns::MemberNames;
 use crate::messages::health::{FIRST_TICKET, HealthHandle, Message};
 use crate::messages::ring;
 use crate::ring_history::RingHistory;

@@ -15,7 +15,7 @@ use homing_wire::health::MarkLine;
 use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
 
-/// Tickets of our requests begin here, so that they are none of an operator's, nor of [`crate::host_names`]'.
+/// Tickets of our requests begin here, so that they are none of an operator's, nor of [`crate::dns`].
 /// The list of backends shows the result of a request. Its answer only says that it is over.
 pub const FIRST_TICKET: u64 = Ticket::FIRST_OF_HEALTH.0;
 

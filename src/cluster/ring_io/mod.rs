@@ -50,7 +50,7 @@ use permit::PermitKeeper;
 use splits::SplitLog;
 use tcp::RingSocket;
 
-use super::member_names::MemberNames;
+use super::dns::MemberNames;
 use super::messages::health::{self, HealthHandle};
 use super::messages::ring::{Message, Replies, Reply};
 use super::ring_history::RingHistory;

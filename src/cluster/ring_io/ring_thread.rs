@@ -15,7 +15,7 @@ use super::commands::Commands;
 use super::permit::PermitKeeper;
 use super::tcp::RingSocket;
 use super::{Driver, LOST_PER_TURN, Machine, RingIo};
-use crate::member_names::MemberNames;
+use crate::dns::MemberNames;
 use crate::messages::health::{self, HealthHandle};
 use crate::messages::ring::{Message, Replies, Reply};
 use crate::ring_history::RingHistory;

@@ -68,11 +68,9 @@ use homing_admin::admin_io::transfer::HandedOperator;
 use homing_admin::http_io;
 use homing_admin::http_io::{HttpThread, Phase};
 use homing_api::Context;
+use homing_cluster::dns::{Dns, MemberNames};
 use homing_cluster::health::{self, HealthThread};
-use homing_cluster::host_names::{self, HostNamesThread};
-use homing_cluster::member_names::{self, MemberNames};
 use homing_cluster::messages::health::HealthHandle;
-use homing_cluster::named_backends::NamedBackendsThread;
 use homing_cluster::ring_io::ring_thread::RingThread;
 use homing_cluster::ring_io::{self, Driver};
 use homing_cluster::ring_tls::Certificates;
@@ -200,9 +198,8 @@ struct Shared {
     ring: RingThread,
     admin: AdminThread,
     http: HttpThread,
-    names: HostNamesThread,
+    dns: RefCell<Dns>,
     member_names: Arc<MemberNames>,
-    named_backends: NamedBackendsThread,
     keep: Option<StateThread>,
     health: HealthThread,
     mail: MailThreads,
@@ -253,13 +250,12 @@ pub fn run(mut control: Control) -> Result<(), StartError> {
         &ring,
         &handles,
     )?;
-    let names = HostNamesThread::start(host_names::Setup {
-        names: control.names,
-        network: Arc::new(SystemNetwork),
-        user_table: Arc::clone(lookups.user_table()),
-        ring: ring.mailbox(),
-    });
-    let named_backends = NamedBackendsThread::new(Arc::clone(lookups.user_table()), ring.mailbox());
+    let dns = Dns::start(
+        control.names,
+        Arc::new(SystemNetwork),
+        Arc::clone(lookups.user_table()),
+        ring.mailbox(),
+    );
     let health = HealthThread::start(health::Setup {
         port: control.health_port,
         certificates: control.certificates,
@@ -285,9 +281,8 @@ pub fn run(mut control: Control) -> Result<(), StartError> {
         ring,
         admin,
         http,
-        names,
+        dns: RefCell::new(dns),
         member_names: handles.member_names,
-        named_backends,
         keep,
         health,
         handle: handles.health,
@@ -457,8 +452,7 @@ async fn look_after(
     shared.ring.feed(Input::Start);
     shared.ring.feed(Input::Upgrading(false));
     // Not earlier: its news would make the ring dial while the process before is still in it.
-    let config = shared.lookups.user_table().config();
-    member_names::start(&shared.member_names, config, shared.ring.mailbox());
+    shared.dns.borrow_mut().watch_members(&shared.member_names);
     begin(predecessor::admit_logins(Rc::clone(&shared)));
     begin(default_admin::make_later(Rc::clone(&shared), takes_over));
     begin(ready::end_start(Rc::clone(&shared)));

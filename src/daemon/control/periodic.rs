@@ -8,8 +8,6 @@ use super::{STATUS_PAUSE, Shared};
 use crate::dovecot_master::StatusReporter;
 use crate::tasks::sleep;
 use crate::watchdog::Watchdog;
-use homing_cluster::named_servers::NamedServersThread;
-use homing_cluster::resolver_files::ResolverFile;
 use homing_core::ring::Input;
 use homing_core::users::SHARDS;
 use homing_os::clock;
@@ -33,14 +31,9 @@ pub(super) async fn watch_kernel_limits(shared: Rc<Shared>) {
 /// and what the resolver has learnt of host names.
 pub(super) async fn sweep(shared: Rc<Shared>) {
     let mut swept = 0;
-    let config = shared.lookups.user_table().config();
-    let mut resolver_files = ResolverFile::all(&config.current());
-    let named_servers = NamedServersThread::new(config.clone());
     while !shared.stop.get() {
         sleep(SWEEP_PAUSE).await;
-        shared.named_backends.start_if_needed();
-        named_servers.start_if_needed();
-        resolver_files.iter_mut().for_each(ResolverFile::update);
+        shared.dns.borrow_mut().poll();
         let user_table = shared.lookups.user_table();
         let shards = SHARDS.div_ceil(SWEEP_ROUNDS);
         user_table.sweep(shards, clock::wall());

@@ -119,7 +119,7 @@ impl Shared {
             changes,
         } = reloaded;
         self.lookups.user_table().config().store(config.clone());
-        self.names.reloaded();
+        self.dns.borrow().reloaded();
         if let Some(keep) = &self.keep {
             keep.reloaded();
         }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use homing_admin::ProcessRecord;
-use homing_cluster::member_names::MemberNames;
+use homing_cluster::dns::MemberNames;
 use homing_cluster::messages::health::HealthHandle;
 use homing_cluster::messages::ring::Replies;
 use homing_cluster::ring_history::RingHistory;

@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use crate::preflight::Refused;
-use homing_cluster::member_names::read_saved;
+use homing_cluster::dns::read_saved;
 use homing_cluster::ring_io::{limits, standbys};
 use homing_cluster::ring_tls::{Certificates, Subject};
 use homing_cluster::state::VoteFile;

@@ -4,7 +4,10 @@ use std::io;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use crossbeam::channel::{Receiver, Sender, bounded, never};
+
 use super::*;
+use crate::dns::Dns;
 use homing_core::ring::TierCommand;
 use homing_core::snapshot::RingState;
 use homing_core::snapshot_builder::{Config, Seed, SnapshotBuilder};
@@ -13,6 +16,7 @@ use homing_settings::SharedConfig;
 use homing_wire::identity::BackendId;
 
 const HOSTS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
+const MAX_RUNNING: usize = HostNameWatcher::MAX_RUNNING;
 const OFTEN: Duration = Duration::from_millis(10);
 const LIMIT: u64 = 60 * Mono::SECOND;
 
@@ -48,7 +52,7 @@ fn new_address(host: &str) -> IpAddr {
 }
 
 struct Stage {
-    thread: HostNamesThread,
+    dns: Dns,
     config: SharedConfig,
     network: Arc<Slow>,
     ring: Arc<Mailbox<Message>>,
@@ -97,14 +101,14 @@ impl Stage {
         });
         let ring = Arc::new(Mailbox::new().unwrap());
         let config = SharedConfig::new(every(interval));
-        let thread = HostNamesThread::start(Setup {
-            names: HostNames::new(HOSTS.map(|host| (host, "", BackendId::new(ip(1))))),
-            network: Arc::clone(&network) as Arc<dyn Network + Send + Sync>,
-            user_table: Arc::new(user_table(config.clone())),
-            ring: Arc::clone(&ring),
-        });
+        let dns = Dns::start(
+            HostNames::new(HOSTS.map(|host| (host, "", BackendId::new(ip(1))))),
+            Arc::clone(&network) as Arc<dyn Network + Send + Sync>,
+            Arc::new(user_table(config.clone())),
+            Arc::clone(&ring),
+        );
         Stage {
-            thread,
+            dns,
             config,
             network,
             ring,
@@ -133,9 +137,9 @@ fn wait_until(what: &str, mut done: impl FnMut() -> bool) {
 fn a_few_lookups_run_at_a_time_and_what_they_find_is_asked_for() {
     let mut stage = Stage::new(OFTEN);
     let running = || stage.network.running.load(Ordering::SeqCst);
-    wait_until("lookups begin", || running() == RUNNING_MAX);
+    wait_until("lookups begin", || running() == MAX_RUNNING);
     sleep(300);
-    assert_eq!(stage.begun(), RUNNING_MAX);
+    assert_eq!(stage.begun(), MAX_RUNNING);
     stage.gate = None;
     let mut asked = Vec::new();
     wait_until("all new addresses are asked for", || {
@@ -160,7 +164,22 @@ fn a_few_lookups_run_at_a_time_and_what_they_find_is_asked_for() {
     for host in HOSTS {
         assert!(asked.contains(&wanted(host)), "{host}: {asked:?}");
     }
-    assert_eq!(stage.network.most.load(Ordering::SeqCst), RUNNING_MAX);
+    assert_eq!(stage.network.most.load(Ordering::SeqCst), MAX_RUNNING);
+}
+
+#[test]
+fn lookups_that_hang_hold_up_no_other_watcher() {
+    let mut stage = Stage::new(OFTEN);
+    wait_until("lookups hang", || stage.begun() == MAX_RUNNING);
+    let names = HostNames::new([("g", "", BackendId::new(ip(1)))]);
+    let other = HostNameWatcher::new(
+        names,
+        stage.network.clone(),
+        &stage.dns.user_table,
+        &stage.ring,
+    );
+    stage.dns.scheduler.add(other.unwrap(), never()).unwrap();
+    wait_until("another lookup begins", || stage.begun() > MAX_RUNNING);
 }
 
 #[test]
@@ -170,10 +189,10 @@ fn a_reload_changes_how_often() {
     sleep(200);
     assert_eq!(stage.begun(), 0);
     stage.config.store(every(OFTEN));
-    stage.thread.reloaded();
+    stage.dns.reloaded();
     wait_until("lookups go on", || stage.begun() > 3 * HOSTS.len());
     stage.config.store(every(Duration::ZERO));
-    stage.thread.reloaded();
+    stage.dns.reloaded();
     // It may be waiting for the ring to say where we stand.
     wait_until("lookups end", || {
         let before = stage.begun();
@@ -184,11 +203,11 @@ fn a_reload_changes_how_often() {
 
 #[test]
 fn without_names_there_is_no_thread() {
-    let thread = HostNamesThread::start(Setup {
-        names: HostNames::default(),
-        network: Arc::new(homing_settings::network::SystemNetwork),
-        user_table: Arc::new(user_table(SharedConfig::new(every(OFTEN)))),
-        ring: Arc::new(Mailbox::new().unwrap()),
-    });
-    assert!(thread.sender.send(()).is_err());
+    let dns = Dns::start(
+        HostNames::default(),
+        Arc::new(homing_settings::network::SystemNetwork),
+        Arc::new(user_table(SharedConfig::new(every(OFTEN)))),
+        Arc::new(Mailbox::new().unwrap()),
+    );
+    assert!(!dns.scheduler.has_thread());
 }

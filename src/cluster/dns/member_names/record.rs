@@ -60,10 +60,6 @@ impl Record {
         self.asked_at
     }
 
-    pub fn is_running(&self) -> bool {
-        self.is_running
-    }
-
     pub fn is_in_dns(&self) -> bool {
         self.address.is_some() && !self.is_missing
     }

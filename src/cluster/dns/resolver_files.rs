@@ -9,7 +9,7 @@ use homing_settings::Config;
 type ChangedText = fn(&mut u64) -> Option<String>;
 
 /// A file that [`resolver::recall`] or [`resolver::recall_addresses`] reads. A proxy without host names writes none.
-pub struct ResolverFile {
+pub(super) struct ResolverFile {
     file: BackgroundWriter,
     changed_text: ChangedText,
     /// `None`: the file is as the start has found it.

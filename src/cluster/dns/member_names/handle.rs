@@ -1,4 +1,4 @@
-//! What other threads ask of the thread `members`. None of it waits.
+//! What other threads ask about named proxies. None of it waits.
 
 use std::net::IpAddr;
 
@@ -12,7 +12,7 @@ const MAX_REQUESTS: usize = 256;
 
 /// One request.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Request {
+pub(crate) enum Request {
     /// A connection to a member at this address has failed or ended.
     Failed(MemberId, IpAddr),
     /// A member may have a new address.
@@ -21,7 +21,7 @@ pub(super) enum Request {
     ListChanged,
 }
 
-/// The thread's mailbox, and what it has for the next process. In a ring of addresses nobody reads it.
+/// Requests for lookups of named proxies, and their addresses for the next process. Unused in a ring of addresses.
 #[derive(Debug)]
 pub struct MemberNames {
     sender: Sender<Request>,
@@ -70,7 +70,7 @@ impl MemberNames {
         *self.saved.lock() = Some(text);
     }
 
-    pub(super) fn requests(&self) -> Receiver<Request> {
+    pub(crate) fn requests(&self) -> Receiver<Request> {
         self.receiver.clone()
     }
 }
