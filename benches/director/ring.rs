@@ -66,7 +66,7 @@ impl Three {
                     ring,
                     Arc::clone(&user_table),
                     None,
-                    Arc::new(homing::proxy::registry::Registry::default()),
+                    Arc::new(homing::proxy::MailProxy::default()),
                 ),
                 user_table,
                 ends: HashMap::new(),

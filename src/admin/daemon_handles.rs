@@ -18,7 +18,7 @@ use homing_core::ring::{Now, RingView};
 use homing_dovecot::cores::Cores;
 use homing_os::clock;
 use homing_os::mailbox::Mailbox;
-use homing_proxy::registry::Registry;
+use homing_proxy::MailProxy;
 use homing_user_table::UserTable;
 
 /// How long the ring thread may take to answer: it works for milliseconds at a time.
@@ -37,7 +37,7 @@ pub struct DaemonHandles {
     /// The health of backends.
     pub health: Arc<HealthHandle>,
     /// The mail proxy's sessions and counters.
-    pub mail: Arc<Registry>,
+    pub mail: Arc<MailProxy>,
     /// Reads `user_map` again, and says what has become of that.
     pub user_map: Arc<UserMapLoader>,
     /// Whether the state can be saved.
@@ -87,7 +87,7 @@ impl DaemonHandles {
                 timed_out.remove(&backend.id);
             }
         }
-        let (certificates, crls) = (self.mail.certificates.load(), self.mail.crls.load());
+        let (certificates, crls) = (self.mail.tls.certificates.load(), self.mail.tls.crls.load());
         let without_fence_command = self.health.proxies_without_fence_command();
         let facts = Facts {
             has_left: self.mail.presence.is_open() == Some(false),

@@ -4,6 +4,7 @@
 //! | module | what it does |
 //! |---|---|
 //! | [`config`] | from the configuration to what each listener serves |
+//! | `mail_proxy` | the parts that the threads share with the rest of the process |
 //! | `listen` | the listeners, and where their clients come from |
 //! | `worker` | one thread's loop and its timers |
 //! | `connection` | the stages of a client that logs in |
@@ -21,6 +22,7 @@
 //! | `traffic` | logins, deliveries and bytes by backend; the heaviest users and clients |
 //! | [`trace`] | the dialogues of one user, for an operator |
 //! | `upgrade` | sessions, logins and state that go to the next process |
+//! | `token` | what each socket of a thread belongs to |
 //! | `shared_map` | a map that threads read without a lock |
 //! | `test_builds` | a guard that only test builds can switch off |
 //!
@@ -35,6 +37,7 @@ mod connection;
 mod limits;
 mod listen;
 mod login;
+mod mail_proxy;
 mod metrics;
 mod placement;
 pub mod registry;
@@ -43,16 +46,21 @@ mod routed;
 mod shared_map;
 mod test_builds;
 pub mod tls;
+mod token;
 pub mod trace;
 mod traffic;
 mod upgrade;
 mod worker;
 
+pub use backend::copies::CopyError;
+pub use backend::kicks::ReturnCheck;
 pub use limits::{banned, session_limit};
 pub use listen::maintenance;
+pub use listen::test_logins::TestLoginError;
+pub use mail_proxy::MailProxy;
 pub use metrics::{counts, login_times};
 pub use tls::{certificate_files, certificates};
-pub use upgrade::{Predecessor, SessionTransfer, upgrade_state};
+pub use upgrade::{SessionTransfer, upgrade_state};
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -86,7 +94,7 @@ use homing_user_table::UserTable;
 use listen::listeners::Listeners;
 use metrics::counts::ThreadLoad;
 use placement::Placement;
-use registry::Registry;
+use registry::{CommandSender, Registry};
 use tls::certificates::Certificates;
 use upgrade::InheritedSessions;
 use worker::Worker;
@@ -137,6 +145,7 @@ pub struct MailThreads {
     probes: Mutex<Option<CapabilityProbes>>,
     threads: Mutex<Vec<JoinHandle<()>>>,
     certificates: Option<Arc<Certificates>>,
+    proxy: Arc<MailProxy>,
     registry: Arc<Registry>,
     config: SharedConfig,
     template: Arc<Template>,
@@ -160,10 +169,11 @@ impl MailThreads {
     pub fn start(
         services: Option<ServiceBuilder>,
         user_table: &Arc<UserTable>,
-        registry: &Arc<Registry>,
+        proxy: &Arc<MailProxy>,
         cores: usize,
         spawn: SpawnMail,
     ) -> io::Result<MailThreads> {
+        let registry = &proxy.registry;
         let shared = services
             .as_ref()
             .map(|it| (it.secured.clone(), it.penalties.clone()));
@@ -171,6 +181,8 @@ impl MailThreads {
         let link = ThreadLink {
             thread: services.as_ref().map_or(0, |_| cores),
             commands: Arc::new(Mailbox::new()?),
+            queues: Arc::default(),
+            proxy: Arc::clone(proxy),
             registry: Arc::clone(registry),
             secured,
             penalties,
@@ -182,7 +194,7 @@ impl MailThreads {
             registry
                 .sessions
                 .set_name_rules(services.names.clone(), &template);
-            registry.attach_penalties(&services.penalties);
+            proxy.brute_force.attach(&services.penalties);
             relay::FOUND_BY_SWEEP.publish();
         }
         let limit = services.as_ref().map(|it| it.limit);
@@ -191,19 +203,18 @@ impl MailThreads {
             Some(services) => DoveadmAccess::of_services(services),
             None => DoveadmAccess::read(&user_table.config().current()),
         };
-        registry.configure_backend_kicks(access);
+        proxy.backend_kicks.configure(access, registry);
         let certificates = services.as_ref().map(|it| Arc::clone(&it.certificates));
         let listeners = services.map(|it| Arc::new(Listeners::new(it, mailboxes)));
         if let Some(listeners) = &listeners {
-            registry.presence.attach(listeners);
+            proxy.presence.attach(listeners);
         }
         let probes = listeners.as_ref().map(|listeners| {
             CapabilityProbes::start(
                 user_table,
                 Arc::clone(listeners),
                 Arc::clone(&link.secured),
-                Arc::clone(registry),
-                Arc::clone(&registry.unreachable),
+                Arc::clone(proxy),
             )
         });
         Ok(MailThreads {
@@ -211,6 +222,7 @@ impl MailThreads {
             probes: Mutex::new(probes.transpose()?),
             threads: Mutex::new(threads),
             certificates,
+            proxy: Arc::clone(proxy),
             registry: Arc::clone(registry),
             config: user_table.config().clone(),
             template,
@@ -276,8 +288,9 @@ impl MailThreads {
                 "mail-{core}: clients={connections} waiting={waiting} buffers={buffers} buffer_limit={buffer_limit}"
             )
         };
-        let threads = self.registry.counts.loads().into_iter().map(line);
-        threads.chain(self.registry.protocol_lines()).collect()
+        let threads = self.proxy.counts.loads().into_iter().map(line);
+        let protocols = self.proxy.counts.protocol_lines(&self.registry.sessions);
+        threads.chain(protocols).collect()
     }
 
     /// For the watchdog.
@@ -305,7 +318,7 @@ impl MailThreads {
 
     /// Brings the status of the certificates up to date, and logs new warnings.
     pub fn check_certificates(&self) {
-        let shown = &self.registry.certificates;
+        let shown = &self.proxy.tls.certificates;
         if let Some(status) = self
             .certificates
             .as_ref()
@@ -326,10 +339,10 @@ impl MailThreads {
 
     /// Serves new connections by `config`, which a reload has put in force, and by the files that it names.
     pub fn reloaded(&self, config: Arc<Config>, files: ProxyFiles) {
-        let turns = &self.registry.backend_turns;
+        let turns = &self.proxy.backend_turns;
         turns.set_limit(config.mail_backend_max_logins);
         let access = DoveadmAccess::new(&files.link, &files.doveadm, &self.link.secured);
-        self.registry.configure_backend_kicks(access);
+        self.proxy.backend_kicks.configure(access, &self.registry);
         self.registry
             .sessions
             .set_name_rules(files.names.clone(), &self.template);
@@ -365,7 +378,7 @@ impl MailThreads {
         self.is_succeeded.store(can_reconnect, Ordering::Relaxed);
         if can_reconnect {
             // Only the new process knows where users live from now on.
-            self.registry.configure_backend_kicks(None);
+            self.proxy.backend_kicks.configure(None, &self.registry);
         }
         self.probes.lock().take();
         self.duplicates_before_end();
@@ -484,13 +497,13 @@ impl MailThreads {
             }
         }
         self.link.secured.save_last();
-        let duplicates = self.registry.routed.duplicates() - reported;
+        let duplicates = self.proxy.routed.duplicates() - reported;
         routed::save_duplicates(duplicates, &self.config.load());
     }
 
     /// The first call marks the beginning of the end.
     fn duplicates_before_end(&self) -> u64 {
-        let so_far = || self.registry.routed.duplicates();
+        let so_far = || self.proxy.routed.duplicates();
         *self.duplicates_before_end.get_or_init(so_far)
     }
 }
@@ -526,9 +539,9 @@ fn start_workers(
     };
     limit.iter().for_each(SessionLimit::announce);
     let balance = Arc::new(Balance::new(last.thread, limit.unwrap_or_default())?);
-    last.registry.counts.timer.prepare(last.thread);
+    last.proxy.counts.timer.prepare(last.thread);
     if let Some(limit) = limit {
-        last.registry.session_limit.get_or_init(|| limit);
+        last.proxy.host_limits.note_session_limit(limit);
     }
     let (mut queues, mut threads) = (Vec::new(), Vec::new());
     for thread in 0..last.thread {
@@ -540,7 +553,12 @@ fn start_workers(
         threads.push(spawn(thread, Box::new(move || worker.work()))?);
     }
     let all = queues.iter().chain([&last.commands]);
-    last.registry.attach(all.cloned().collect());
+    let all = last.queues.get_or_init(|| all.cloned().collect());
+    let sender = |queue: CommandQueue| -> CommandSender {
+        Box::new(move |command| queue.send(ThreadCommand::Session(command)))
+    };
+    last.registry
+        .attach(all.iter().cloned().map(sender).collect());
     last.registry.attach_user_table(user_table);
     Ok((queues, threads))
 }

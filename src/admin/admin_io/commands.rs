@@ -233,7 +233,7 @@ impl AdminIo {
         if !user_table.homes.is_idle(&user_table.snapshot()) {
             facts.push((HOMES.to_owned(), "yes".to_owned()));
         }
-        if let Some(attacks @ 1..) = daemon.mail.count_attacks() {
+        if let Some(attacks @ 1..) = daemon.mail.brute_force.count_attacks() {
             facts.push((ATTACKS.to_owned(), attacks.to_string()));
         }
         facts

@@ -143,7 +143,7 @@ impl PendingAnswer {
             is_undecided: places.iter().any(|it| matches!(it, Some(Home::Wait(_)))),
             suspension: record.map(|it| reason_and_operator(it).0.to_owned()),
             is_saved: records.is_saved(RecordKind::Suspension, key),
-            sessions: self.daemon.mail.end_named(key, None, false)
+            sessions: self.daemon.mail.registry.end_named(key, None, false)
                 + self.daemon.mail.copies.running(key)
                 + usize::from(is_being_kicked),
             user,

@@ -34,10 +34,12 @@ pub(super) fn make(daemon: &DaemonHandles) -> ProxyReport {
     };
     let report = ProxyReport {
         state: state(daemon),
-        traffic: mail.traffic(clock::mono()),
+        traffic: mail.traffic.report(&mail.registry.sessions, clock::mono()),
         login_times: mail.counts.times().into_iter().map(login_time).collect(),
         failures: rows::failures(&failures),
-        deliveries: mail.deliveries(None, RECENT),
+        deliveries: mail
+            .traffic
+            .deliveries(&mail.registry.sessions, None, RECENT),
         spellings: mail.spellings(clock::mono()),
         unreachable: unreachable
             .into_iter()
@@ -67,7 +69,7 @@ fn state(daemon: &DaemonHandles) -> ProxyState {
         .mail
         .counts
         .connections()
-        .max(daemon.mail.sessions.len());
+        .max(daemon.mail.registry.sessions.len());
     ProxyState {
         version: process.version,
         commit: process.commit,
@@ -75,7 +77,7 @@ fn state(daemon: &DaemonHandles) -> ProxyState {
         state: state_word(&facts, connections).to_owned(),
         serves_mail: serves_mail(&config),
         connections: connections as u64,
-        connection_limit: daemon.mail.connection_limit() as u64,
+        connection_limit: daemon.mail.host_limits.connection_limit() as u64,
         summary: availability.to_string(),
         has_encrypted_ring: config.has_encrypted_ring(),
         certificates: certificates(daemon, &config, ring_expiry),
@@ -112,7 +114,7 @@ fn certificates(
             names: Vec::new(),
             expires: expires.0,
         });
-    let status = daemon.mail.certificates.load();
+    let status = daemon.mail.tls.certificates.load();
     let for_clients = status.files.iter().map(|certificate| CertificateRow {
         purpose: "mail".to_owned(),
         file: certificate.file.display().to_string(),

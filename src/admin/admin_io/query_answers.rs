@@ -66,7 +66,12 @@ fn trace_lines(setup: &Setup, query: TraceQuery, asker: MemberId, is_own: bool) 
         client: query.operator,
         asker: Some(asker),
     };
-    let mut batch = match setup.daemon.mail.read_trace(&command) {
+    let mut batch = match setup
+        .daemon
+        .mail
+        .traces
+        .follow(&command, &setup.daemon.mail.registry)
+    {
         Ok(batch) => batch,
         Err(error) => return ProxyTrace::new(Vec::new(), 0, Some(error.to_string())),
     };
@@ -101,10 +106,11 @@ fn failures_report(setup: &Setup, request: &RingWhy, me: MemberId) -> RingReport
         None => Vec::new(),
     };
     let deliveries = user.map(|name| {
-        setup
-            .daemon
-            .mail
-            .deliveries(Some(name.as_bytes()), MAX_DELIVERIES)
+        setup.daemon.mail.traffic.deliveries(
+            &setup.daemon.mail.registry.sessions,
+            Some(name.as_bytes()),
+            MAX_DELIVERIES,
+        )
     });
     RingReport::of(
         me,
@@ -123,7 +129,7 @@ fn oldest_sessions(
     limit: usize,
 ) -> Vec<MailSessionRow> {
     let user = user.map(str::as_bytes);
-    let index = &setup.daemon.mail.sessions;
+    let index = &setup.daemon.mail.registry.sessions;
     let page = index.page(user, backend, &ListPosition::default(), limit + 1);
     page.iter().map(|session| session.row()).collect()
 }

@@ -28,7 +28,13 @@ impl AdminIo {
         user: Option<&[u8]>,
         backend: Option<BackendId>,
     ) {
-        let sessions = self.setup.daemon.mail.sessions.find_for(user, backend);
+        let sessions = self
+            .setup
+            .daemon
+            .mail
+            .registry
+            .sessions
+            .find_for(user, backend);
         self.respond(
             id,
             Response::MailSessions(sessions.iter().map(|it| it.row()).collect()),
@@ -65,9 +71,12 @@ pub fn counter(daemon: Arc<DaemonHandles>) -> Count {
         };
         let config = user_table.config().current();
         let listed = sessions::list(&config, LIST_LIMIT, &mut each);
-        count_own(&daemon.mail, whose, &mut session_count, |hash, backend| {
-            user_table.is_elsewhere(hash, backend, wall, &snapshot)
-        });
+        count_own(
+            &daemon.mail.registry,
+            whose,
+            &mut session_count,
+            |hash, backend| user_table.is_elsewhere(hash, backend, wall, &snapshot),
+        );
         (session_count.failures, session_count.why) = daemon.ring_history.lock().unended();
         let unknown = |why| format!("sessions are not known: {why}");
         match listed {

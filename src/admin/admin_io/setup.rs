@@ -39,7 +39,7 @@ impl Setup {
     /// How commands are understood now. A reload may change the rules for names.
     pub(super) fn context(&self) -> Context {
         Context {
-            names: self.daemon.mail.names(),
+            names: self.daemon.mail.registry.names(),
             ..self.context.clone()
         }
     }
@@ -53,7 +53,7 @@ impl Setup {
         {
             return typed.to_owned();
         }
-        let rules = self.daemon.mail.names().unwrap_or_default();
+        let rules = self.daemon.mail.registry.names().unwrap_or_default();
         lossy(&rules.mailbox(typed.as_bytes()))
     }
 
@@ -62,7 +62,7 @@ impl Setup {
         let failures = &self.daemon.user_table.failures;
         let mut all: Vec<Kept> = failures.lock().last().cloned().collect();
         if let Some(hash) = user {
-            let names = self.daemon.mail.names();
+            let names = self.daemon.mail.registry.names();
             let mut scratch = Vec::new();
             all.retain(|kept| {
                 // A lookup reports the name as it is placed, so only the proxy's names need the rules.

@@ -30,7 +30,7 @@ pub enum AwaitsTag {
 impl Setup {
     /// The mailbox of a name, and what is known of it without the map.
     fn user_tag(&self, typed: &[u8]) -> (Vec<u8>, UserTag) {
-        let (user_table, names) = (&self.daemon.user_table, self.daemon.mail.names());
+        let (user_table, names) = (&self.daemon.user_table, self.daemon.mail.registry.names());
         let (snapshot, config) = (user_table.snapshot(), user_table.config().load());
         let typed = cut_master_user(typed, snapshot.master_user_separator);
         let mailbox = hashed(names.as_ref(), typed).into_owned();

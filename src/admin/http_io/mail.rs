@@ -32,7 +32,7 @@ pub(super) async fn sessions(call: Call) -> Answer {
     let user = call.query("user").map(TextArg::from);
     let user = user.as_deref().filter(|name| !name.is_empty());
     let backend = backend.transpose()?;
-    let sessions = &call.app.daemon.mail.sessions;
+    let sessions = &call.app.daemon.mail.registry.sessions;
     let page = sessions.page(user, backend, &after.unwrap_or_default(), limit + 1);
     let rows: Vec<_> = page.iter().take(limit).map(|it| it.row()).collect();
     let last = rows.last().filter(|_| page.len() > limit);

@@ -94,7 +94,7 @@ struct App {
 impl App {
     /// Mail sessions, and connections of login processes.
     fn connections(&self) -> usize {
-        self.daemon.mail.sessions.len() + self.daemon.cores.connections()
+        self.daemon.mail.registry.sessions.len() + self.daemon.cores.connections()
     }
 }
 

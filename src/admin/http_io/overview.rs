@@ -55,7 +55,7 @@ pub(super) async fn status(call: Call) -> Answer {
         backends: backends().count(),
         backends_down: backends().filter(|it| it.shown.down).count(),
         connections: call.app.daemon.cores.connections(),
-        mail_sessions: serves_mail.then(|| call.app.daemon.mail.sessions.len()),
+        mail_sessions: serves_mail.then(|| call.app.daemon.mail.registry.sessions.len()),
         mail_connections: serves_mail.then(|| call.app.daemon.mail.counts.connections()),
         not_ready: call.app.why_not_ready(),
         mail_accepts: serves_mail

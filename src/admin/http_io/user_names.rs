@@ -43,7 +43,7 @@ pub(super) async fn listed(
         .auth_userdb_path
         .clone();
     let snapshot = call.app.daemon.user_table.snapshot();
-    let rules = call.app.daemon.mail.names();
+    let rules = call.app.daemon.mail.registry.names();
     let mail = Arc::clone(&call.app.daemon.mail);
     let is_mail_only = serves_only_mail(&call.app.daemon.user_table.config().load());
     let list = move || {
@@ -68,7 +68,7 @@ pub(super) async fn listed(
         });
         match listed {
             Ok(()) => Ok(found.into_iter().map(|(hash, it)| (hash, it.1)).collect()),
-            Err(_) if is_mail_only => Ok(of_sessions(&mail.sessions, &wanted, span)),
+            Err(_) if is_mail_only => Ok(of_sessions(&mail.registry.sessions, &wanted, span)),
             Err(error) => {
                 let socket = socket.display();
                 let what = format!("auth cannot list the users ({socket}): {error}");

@@ -175,7 +175,7 @@ fn part(
 fn hash_of(call: &Call, user: &str) -> UserHash {
     let snapshot = call.app.daemon.user_table.snapshot();
     let name = cut_master_user(user.as_bytes(), snapshot.master_user_separator);
-    let rules = call.app.daemon.mail.names();
+    let rules = call.app.daemon.mail.registry.names();
     let name = hashed(rules.as_ref(), name);
     snapshot.username_hash.hash(&name, &mut Vec::new())
 }

@@ -26,7 +26,6 @@ use homing_core::availability::SILENT;
 use homing_core::health::{Backend, Failure, Health, Plan, Policy, Probe, Rhythm, View};
 use homing_core::log_limit::{LogLimit, left_out};
 use homing_dial::backend::UpstreamError;
-use homing_dial::local_proxy::LocalProxy;
 use homing_mail::health_check::Protocol;
 use homing_os::clock;
 use homing_os::driver::{self, Event, take_turns};
@@ -36,6 +35,7 @@ use homing_os::random;
 use homing_os::sandbox::{self, Files};
 use homing_os::threads::{self, Cpus};
 use homing_os::wiping_allocator::wipe_freed_memory;
+use homing_proxy::MailProxy;
 use homing_settings::bound_listener::{BoundListener, Service};
 use homing_settings::files::SetupError;
 use homing_settings::{Config, HealthCheck};
@@ -69,7 +69,7 @@ pub struct Setup {
     /// The snapshot and the user table.
     pub user_table: Arc<UserTable>,
     /// Kicks users at a backend before it returns.
-    pub registry: Arc<dyn LocalProxy>,
+    pub mail: Arc<MailProxy>,
     /// Of the ring thread, which carries requests out.
     pub ring: Arc<Mailbox<ring::Message>>,
     /// Where others leave messages.
@@ -390,7 +390,7 @@ impl Worker {
 
     /// Finds out whether backends without a greeting still serve their sessions.
     fn probe_sessions(&mut self) {
-        for (backend, at) in self.setup.registry.take_passed_session_probes() {
+        for (backend, at) in self.setup.mail.session_probes.take_passes() {
             self.health.session_passed(backend, at);
         }
         if self.now < self.next_session_probe {
@@ -398,7 +398,8 @@ impl Worker {
         }
         for backend in self.health.backends_in_doubt(self.now) {
             self.next_session_probe = self.now.after(SESSION_PROBE_INTERVAL);
-            self.setup.registry.probe_sessions(backend);
+            let mail = &self.setup.mail;
+            mail.session_probes.begin(backend, &mail.registry);
         }
     }
 

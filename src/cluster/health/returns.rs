@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use homing_core::Mono;
 use homing_core::health::{Health, Kind, Step};
 use homing_core::ring::{Request, TierCommand};
-use homing_dial::local_proxy::ReturnCheck;
+use homing_proxy::ReturnCheck;
 use homing_wire::identity::BackendId;
 
 use super::Setup;
@@ -29,7 +29,10 @@ impl PendingReturns {
                 return true;
             };
             let snapshot = setup.user_table.snapshot();
-            let check = setup.registry.check_before_return(backend, &snapshot);
+            let check = setup
+                .mail
+                .backend_kicks
+                .kick_before_return(backend, &snapshot);
             self.0.insert(backend, check);
             false
         });

@@ -17,9 +17,9 @@ use homing_core::split::Split;
 use homing_core::user_hash::cut_master_user;
 use homing_core::users::Shard;
 use homing_core::{Mono, Refusal, UserHash, UserKey};
-use homing_dial::local_proxy::LocalProxy;
 use homing_dovecot::sessions::{DovecotSession, User};
-use homing_os::{known_names, random};
+use homing_os::{clock, known_names, random};
+use homing_proxy::MailProxy;
 use homing_settings::{Config, TagSettings};
 use homing_user_table::UserTable;
 use homing_wire::audit::AuditEntry;
@@ -172,12 +172,12 @@ struct SharedTable {
     /// Since the last snapshot was published not all notes were told that may be older.
     behind: bool,
     /// Sessions of Homing's own proxy.
-    mail: Arc<dyn LocalProxy>,
+    mail: Arc<MailProxy>,
 }
 
 impl Table for SharedTable {
     fn publish(&mut self, snapshot: &Arc<Snapshot>) {
-        self.mail.follow_bans(&snapshot.records);
+        self.mail.banned.follow(&snapshot.records);
         let previous = self.user_table.snapshot();
         self.user_table.publish(Arc::clone(snapshot));
         self.mail.snapshot_published(&previous, snapshot);
@@ -203,15 +203,21 @@ impl Table for SharedTable {
     }
 
     fn is_quiet(&mut self, user: UserHash, test: QuietTest, ends: bool) -> bool {
-        self.mail.passes_quiet_test(user, test, ends)
+        match ends {
+            true => self.mail.registry.mark_if_quiet(user, test),
+            false => self.mail.registry.is_quiet(user, test),
+        }
     }
 
     fn take_quiet_inquiries(&mut self, most: usize) -> Vec<UserHash> {
-        self.mail.take_quiet_inquiries(most)
+        self.mail.registry.inquiries.take(most)
     }
 
     fn quiet_inquiry_answered(&mut self, user: UserHash, is_silent: bool) {
-        self.mail.answer_quiet_inquiry(user, is_silent);
+        self.mail
+            .registry
+            .inquiries
+            .answer(user, is_silent, clock::mono());
     }
 
     fn serves_tasks(&self) -> bool {
@@ -219,27 +225,27 @@ impl Table for SharedTable {
     }
 
     fn stop_new_tasks(&mut self, user: UserHash) -> Option<homing_core::ring::LocalTask> {
-        self.mail.stop_new_tasks(user)
+        self.mail.registry.close_gate(user)
     }
 
     fn allow_new_tasks(&mut self, user: UserHash) {
-        self.mail.allow_new_tasks(user);
+        self.mail.registry.open_gate(user);
     }
 
     fn knows_all_tasks(&self) -> bool {
-        self.mail.knows_all_tasks()
+        self.mail.registry.knows_all_tasks()
     }
 
     fn ending(&mut self) -> Vec<UserHash> {
-        self.mail.ending_users()
+        self.mail.registry.ending()
     }
 
     fn displaced(&mut self, user: Option<UserHash>) {
-        self.mail.end_misplaced(user);
+        self.mail.registry.check_places(user);
     }
 
     fn end_all_sessions(&mut self) {
-        self.mail.end_all_sessions();
+        self.mail.registry.end(&self.mail.registry.sessions.all());
     }
 
     fn local_homes(&self) -> LocalHomes {
@@ -275,19 +281,19 @@ impl Table for SharedTable {
     }
 
     fn sessions_of(&mut self, mailbox: &[u8], keep_tag: Option<&[u8]>, ends: bool) -> usize {
-        self.mail.sessions_of(mailbox, keep_tag, ends)
+        self.mail.registry.end_named(mailbox, keep_tag, ends)
     }
 
     fn take_login_news(&mut self) -> Vec<LoginNews> {
-        self.mail.take_login_news()
+        self.mail.brute_force.news.take()
     }
 
     fn login_news(&mut self, origin: MemberId, news: &LoginNews) {
-        self.mail.apply_login_news(origin, news);
+        self.mail.brute_force.hear(origin, news);
     }
 
     fn end_sessions_at(&mut self, backend: BackendId, spares_tasks: bool) -> bool {
-        self.mail.end_sessions_at(backend, spares_tasks)
+        self.mail.registry.end_at_backend(backend, spares_tasks)
     }
 
     fn leave_address(&mut self, backend: BackendId) {
@@ -325,9 +331,9 @@ impl Driver {
         ring: Ring,
         user_table: Arc<UserTable>,
         certificates: Option<Arc<Certificates>>,
-        mail: Arc<dyn LocalProxy>,
+        mail: Arc<MailProxy>,
     ) -> Driver {
-        mail.follow_bans(&ring.snapshot().records);
+        mail.banned.follow(&ring.snapshot().records);
         Driver {
             ring,
             certificates,
@@ -363,7 +369,10 @@ impl Driver {
 
     /// See [`Ring::inherit_bans`]. They are in force before the first client is accepted.
     pub fn inherit_bans(&mut self, stored: &[StoredBan]) {
-        self.table.mail.follow_bans(self.ring.inherit_bans(stored));
+        self.table
+            .mail
+            .banned
+            .follow(self.ring.inherit_bans(stored));
     }
 
     /// See [`Ring::inherit_records`]. They are in force before the first client is accepted.
@@ -389,7 +398,8 @@ impl Driver {
     /// The log names a command as the cause of the sessions that it ends.
     fn note_command(&self, entry: &AuditEntry, elsewhere: Option<MemberId>) {
         let mail = &self.table.mail;
-        mail.note_operator_command(entry, elsewhere, self.ring.snapshot());
+        mail.registry
+            .note_command(entry, elsewhere, self.ring.snapshot());
     }
 }
 

@@ -7,6 +7,7 @@
 //! | `tcp` | one connection |
 //! | `log` | what is logged, and how often |
 //! | `commands` | kicks and flush scripts, which another thread carries out |
+//! | `own_kicks` | kicks at Homing's own proxy |
 //! | `permit` | how long the mail threads may relay |
 //! | `promote_command` | runs the command that promotes a pair's storage |
 //! | `secure` | where TLS stands between sockets and machine |
@@ -27,6 +28,7 @@ mod accept;
 mod commands;
 pub mod driver;
 mod log;
+mod own_kicks;
 mod permit;
 mod promote_command;
 pub mod ring_thread;

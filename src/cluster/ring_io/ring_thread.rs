@@ -23,7 +23,6 @@ use crate::state::{SavedUsers, VoteKeeper};
 use homing_core::Mono;
 use homing_core::ring::{Input, QueryInput, Request, RingView, Ticket, TierCommand};
 use homing_core::users::SHARDS;
-use homing_dial::local_proxy::LocalProxy;
 use homing_dovecot::cores::Cores;
 use homing_dovecot::sessions::{self, DovecotSession, Sessions};
 use homing_os::clock;
@@ -32,6 +31,7 @@ use homing_os::executor;
 use homing_os::mailbox::Mailbox;
 use homing_os::sandbox::{self, Files};
 use homing_os::threads::cpu_of_ring;
+use homing_proxy::MailProxy;
 use homing_settings::bound_listener::{BoundListener, Service};
 use homing_user_table::notes::Notes;
 use homing_wire::audit::AuditEntry;
@@ -51,7 +51,7 @@ pub struct Setup {
     /// The machine.
     pub driver: Driver,
     /// The sessions of Homing's own proxy.
-    pub own: Arc<dyn LocalProxy>,
+    pub own: Arc<MailProxy>,
     /// Sessions that are there already.
     pub learnt: Vec<DovecotSession>,
     /// Users that were saved.
@@ -113,9 +113,12 @@ impl RingThread {
         let on_news = move || own_mailbox.send(Message::Input(Input::LoginNews));
         let own_mailbox = Arc::clone(&mailbox);
         let on_inquiry = move || own_mailbox.send(Message::Input(Input::QuietInquiries));
+        setup.own.brute_force.news.attach_ring(Arc::new(on_news));
         setup
             .own
-            .attach_ring(Arc::new(on_news), Arc::new(on_inquiry));
+            .registry
+            .inquiries
+            .attach_ring(Arc::new(on_inquiry));
         let permission = ring.machine.permission();
         ring.permit = Some(PermitKeeper::new(Arc::clone(&user_table), permission));
         ring.health = Some(setup.health);
@@ -137,7 +140,7 @@ impl RingThread {
         ring.learn();
         let sessions = Sessions::start(
             user_table.config().clone(),
-            setup.own,
+            super::own_kicks::at(Arc::clone(&setup.own.registry)),
             answers,
             homes,
             locators,

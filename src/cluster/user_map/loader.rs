@@ -14,7 +14,6 @@ use homing_core::Mono;
 use homing_core::availability::MapOutage;
 use homing_core::homes::MissingRecords;
 use homing_core::records::RecordKind;
-use homing_dial::local_proxy::LocalProxy;
 use homing_mail::name::Rules;
 use homing_mail::shown;
 use homing_mail::user_map::{MapChanges, MovedUser, REQUIRE_RECORDS};
@@ -22,6 +21,7 @@ use homing_os::clock;
 use homing_os::known_names::with_names;
 use homing_os::sandbox;
 use homing_os::threads::{self, Cpus};
+use homing_proxy::registry::Registry;
 use homing_settings::Config;
 use homing_settings::user_map::{SocketmapServer, UserMapSource};
 use homing_user_table::UserTable;
@@ -84,7 +84,7 @@ impl LoaderState {
 /// The one place where the map in force changes.
 pub struct UserMapLoader {
     user_table: Arc<UserTable>,
-    sessions: Arc<dyn LocalProxy>,
+    sessions: Arc<Registry>,
     /// Never held while a file is read.
     state: Mutex<LoaderState>,
     turn_ended: Condvar,
@@ -108,7 +108,7 @@ pub struct PreparedMap {
 
 impl UserMapLoader {
     /// Without a map.
-    pub fn new(user_table: Arc<UserTable>, sessions: Arc<dyn LocalProxy>) -> Arc<UserMapLoader> {
+    pub fn new(user_table: Arc<UserTable>, sessions: Arc<Registry>) -> Arc<UserMapLoader> {
         Arc::new(UserMapLoader {
             user_table,
             sessions,
@@ -482,9 +482,7 @@ impl PreparedMap {
                 _ => {}
             }
             let [old, new] = [old, map].map(|it| it.as_ref().map(LoadedMap::shared));
-            turn.0
-                .sessions
-                .user_map_changed(old.as_deref(), new.as_deref());
+            turn.0.sessions.map_changed(old.as_deref(), new.as_deref());
         };
         if let Err(error) = threads::spawn("user-map", Cpus::All, end_sessions) {
             tracing::error!(

@@ -26,7 +26,7 @@ const SYNC_PAUSE: Duration = Duration::from_millis(10);
 /// The new process: waits until the old one has left the ring, since two of one name would be no ring. Logins are served
 /// meanwhile.
 pub(super) async fn await_departure(shared: &Rc<Shared>, leaving: LeavingProcess) {
-    shared.own.set_misses_tasks(true);
+    shared.own.registry.set_misses_tasks(true);
     let departure = blocking(move || leaving.wait()).await.unwrap_or_default();
     match departure.sessions {
         Some((channel, follows)) => {
@@ -36,7 +36,7 @@ pub(super) async fn await_departure(shared: &Rc<Shared>, leaving: LeavingProcess
                 .mail
                 .take_inherited_sessions(channel, do_move, user_table);
         }
-        None => shared.own.set_misses_tasks(false),
+        None => shared.own.registry.set_misses_tasks(false),
     }
     if let Some(knowledge) = departure.carried.ring {
         shared.ring.inherit(knowledge);

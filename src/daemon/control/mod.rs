@@ -86,9 +86,9 @@ use homing_dovecot::upgrade::Carried;
 use homing_os::executor;
 use homing_os::known_names::with_names;
 use homing_os::threads;
+use homing_proxy::MailProxy;
 use homing_proxy::MailThreads;
 use homing_proxy::config::ServiceBuilder;
-use homing_proxy::registry::Registry;
 use homing_settings::ConfiguredBackend;
 use homing_settings::network::SystemNetwork;
 use homing_settings::{Config, Listener, Loaded, Problem};
@@ -145,7 +145,7 @@ pub struct Control {
     /// The machine of the ring.
     pub driver: Driver,
     /// The sessions of Homing's own proxy.
-    pub own: Arc<Registry>,
+    pub own: Arc<MailProxy>,
     /// The user map, which is in force already.
     pub user_map: Arc<UserMapLoader>,
     /// Sessions that are there already.
@@ -205,7 +205,7 @@ struct Shared {
     mail: MailThreads,
     handle: Arc<HealthHandle>,
     /// The sessions of Homing's own proxy.
-    own: Arc<Registry>,
+    own: Arc<MailProxy>,
     user_map: Arc<UserMapLoader>,
     /// Never borrowed across an await.
     keeper: RefCell<Option<Keeper>>,
@@ -261,7 +261,7 @@ pub fn run(mut control: Control) -> Result<(), StartError> {
         certificates: control.certificates,
         member_names: Arc::clone(&handles.member_names),
         marks: control.marks,
-        registry: handles.own.clone(),
+        mail: handles.own.clone(),
         user_table: Arc::clone(lookups.user_table()),
         ring: ring.mailbox(),
         handle: Arc::clone(&handles.health),
@@ -338,12 +338,11 @@ fn start_mail(
     handles: &SharedHandles,
 ) -> Result<MailThreads, StartError> {
     let cores = lookups.cores().count();
-    let registry = &handles.own;
     let table = lookups.user_table();
     Ok(MailThreads::start(
         config,
         table,
-        registry,
+        &handles.own,
         cores,
         executor::spawn_mail,
     )?)
@@ -457,7 +456,7 @@ async fn look_after(
     begin(default_admin::make_later(Rc::clone(&shared), takes_over));
     begin(ready::end_start(Rc::clone(&shared)));
     begin(sweep(Rc::clone(&shared)));
-    if shared.own.connection_limit() > 0 {
+    if shared.own.host_limits.connection_limit() > 0 {
         begin(watch_kernel_limits(Rc::clone(&shared)));
     }
     let keeper = Rc::clone(&shared);

@@ -22,7 +22,10 @@ const KERNEL_LIMITS_INTERVAL: Duration = Duration::from_secs(2);
 /// Reads the kernel's limits for the status and the metrics.
 pub(super) async fn watch_kernel_limits(shared: Rc<Shared>) {
     while !shared.stop.get() {
-        shared.own.note_kernel_limits(KernelLimits::read());
+        shared
+            .own
+            .host_limits
+            .note_kernel_limits(KernelLimits::read());
         sleep(KERNEL_LIMITS_INTERVAL).await;
     }
 }

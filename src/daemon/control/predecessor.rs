@@ -51,14 +51,14 @@ impl Shared {
     pub(super) fn look_for_predecessor(&self) {
         if self.has_predecessor() {
             tracing::info!("logins wait for a process that is still stopping");
-            self.own.hold_logins(true);
+            self.own.registry.hold_logins(true);
         }
     }
 }
 
 /// Lets logins go on when no process before this one is left.
 pub(super) async fn admit_logins(shared: Rc<Shared>) {
-    let registry = std::sync::Arc::clone(&shared.own);
+    let registry = std::sync::Arc::clone(&shared.own.registry);
     let limit = clock::mono().after(clock::nanos(shared.mail.shutdown_timeout() + MARGIN));
     while registry.are_logins_held() && shared.has_predecessor() && !shared.stop.get() {
         if clock::mono() >= limit {

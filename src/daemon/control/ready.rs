@@ -25,7 +25,7 @@ pub(super) async fn tell(shared: Rc<Shared>) {
         sleep(PAUSE).await;
     }
     // systemd takes the old process for the main one until its sessions are here.
-    while shared.own.predecessor.is_moving() && !shared.stop.get() {
+    while shared.own.registry.predecessor.is_moving() && !shared.stop.get() {
         sleep(PAUSE).await;
     }
     // A process that stops, or makes way for another one, has nothing more to say.
@@ -39,7 +39,7 @@ pub(super) async fn tell(shared: Rc<Shared>) {
 
 /// Has `/readyz` succeed as soon as a login waits neither for the ring, nor for its greeting, nor for an old process.
 pub(super) async fn end_start(shared: Rc<Shared>) {
-    let is_held = || shared.own.are_logins_held() || shared.own.presence.holds_greetings();
+    let is_held = || shared.own.registry.are_logins_held() || shared.own.presence.holds_greetings();
     while !shared.stop.get() && (!shared.answers() || is_held()) {
         sleep(PAUSE).await;
     }

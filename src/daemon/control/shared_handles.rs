@@ -9,14 +9,14 @@ use homing_cluster::messages::ring::Replies;
 use homing_cluster::ring_history::RingHistory;
 use homing_cluster::state::StateDisk;
 use homing_cluster::user_map::UserMapLoader;
-use homing_proxy::registry::Registry;
+use homing_proxy::MailProxy;
 
 pub(super) struct SharedHandles {
     pub(super) replies: Arc<Replies>,
     pub(super) ring_history: Arc<RingHistory>,
     pub(super) health: Arc<HealthHandle>,
     pub(super) member_names: Arc<MemberNames>,
-    pub(super) own: Arc<Registry>,
+    pub(super) own: Arc<MailProxy>,
     pub(super) user_map: Arc<UserMapLoader>,
     pub(super) state_disk: Arc<StateDisk>,
     pub(super) process: Arc<ProcessRecord>,
@@ -24,7 +24,7 @@ pub(super) struct SharedHandles {
 
 impl SharedHandles {
     pub(super) fn new(
-        own: &Arc<Registry>,
+        own: &Arc<MailProxy>,
         user_map: Arc<UserMapLoader>,
     ) -> std::io::Result<SharedHandles> {
         Ok(SharedHandles {

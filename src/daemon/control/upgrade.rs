@@ -239,7 +239,7 @@ impl Shared {
             user_table.each_shard(clock::wall(), &user_table.snapshot(), |entries| {
                 moving += entries.iter().filter(|entry| entry.is_killing()).count();
             });
-            if moving == 0 && !self.own.predecessor.is_moving() {
+            if moving == 0 && !self.own.registry.predecessor.is_moving() {
                 return Ok(());
             }
             if clock::mono() >= end {

@@ -22,8 +22,8 @@ use homing_dovecot::sessions;
 use homing_os::known_names::with_names;
 use homing_os::privileges;
 use homing_os::{random, sandbox};
+use homing_proxy::MailProxy;
 use homing_proxy::config::{ProxyFiles, ServiceBuilder};
-use homing_proxy::registry::Registry;
 use homing_settings::network::SystemNetwork;
 use homing_settings::table;
 use homing_settings::{
@@ -90,7 +90,7 @@ pub(super) fn direct(
     let secrets = SecretTargets::of(&settings);
     let shared = SharedConfig::new(settings);
     let settings = shared.current();
-    let own = Arc::new(Registry::new(shared.clone()));
+    let own = Arc::new(MailProxy::new(shared.clone()));
     // Nobody is served yet who could be placed elsewhere. The proxy before this one knew them all.
     let learnt = match &origin.before {
         None => sessions::learn(&settings),
@@ -116,7 +116,7 @@ pub(super) fn direct(
         .as_mut()
         .and_then(|before| before.carried.votes.take());
     let (lookups, driver, certificates) = start_tier(&shared, serves_dovecot, kept.ring, &own)?;
-    let user_map = UserMapLoader::new(Arc::clone(lookups.user_table()), own.clone());
+    let user_map = UserMapLoader::new(Arc::clone(lookups.user_table()), Arc::clone(&own.registry));
     user_map
         .start(origin.map_file.take())
         .map_err(Refused::config)?;
@@ -190,7 +190,7 @@ fn start_tier(
     config: &SharedConfig,
     serves_dovecot: bool,
     mut before: ring::SavedRing,
-    own: &Arc<Registry>,
+    own: &Arc<MailProxy>,
 ) -> Result<(LookupService, Driver, Option<Arc<Certificates>>), Refused> {
     let settings = &config.current();
     if let Some(store) = &settings.state_store() {

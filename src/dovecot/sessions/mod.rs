@@ -15,7 +15,6 @@ use homing_core::locators::Locators;
 use homing_core::ring::{Flush, FlushResult, Kick};
 use homing_core::sessions::Names;
 use homing_core::{UserHash, UserKey};
-use homing_dial::local_proxy::SessionKicks;
 use homing_os::mailbox::Mailbox;
 use homing_os::threads::{self, Cpus};
 use homing_settings::mail::serves_only_mail;
@@ -84,6 +83,18 @@ pub type Homes = Arc<dyn Fn(UserHash) -> Option<BackendId> + Send + Sync>;
 /// Says where the backends are now.
 pub type CurrentLocators = Arc<dyn Fn() -> Locators + Send + Sync>;
 
+/// Begins to end the sessions that a kick means at Homing's own proxy. `None`: there is none.
+pub type OwnKicks = Box<dyn Fn(&Kick) -> Option<Box<dyn KickedSessions>> + Send>;
+
+/// The sessions of one kick at Homing's own proxy. The kick is complete when they are gone.
+pub trait KickedSessions: Send {
+    /// Whether all their connections to backends are closed.
+    fn are_gone(&mut self) -> bool;
+
+    /// Ends the sessions that are left, also in the middle of a command.
+    fn end_now(&self);
+}
+
 enum Message {
     Kick(Ticket, Kick),
     AbortKick(Ticket),
@@ -105,7 +116,7 @@ impl Sessions {
     /// Out of descriptors or threads.
     pub fn start(
         config: SharedConfig,
-        own: Arc<dyn SessionKicks>,
+        own: OwnKicks,
         answers: Answers,
         homes: Homes,
         locators: CurrentLocators,

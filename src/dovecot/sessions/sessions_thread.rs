@@ -14,8 +14,8 @@ use homing_os::known_names::with_names;
 use super::flush::Flushes;
 use super::permissions::{closed, names, remedy};
 use super::{
-    Answer, Answers, CurrentLocators, Homes, Message, Ticket, flush_script, kick_service,
-    master_users,
+    Answer, Answers, CurrentLocators, Homes, KickedSessions, Message, OwnKicks, Ticket,
+    flush_script, kick_service, master_users,
 };
 use homing_core::Mono;
 use homing_core::log_limit::LogLimit;
@@ -23,7 +23,6 @@ use homing_core::ring::{Kick, Level};
 use homing_core::sessions::{
     EndRequest, Input, KickId, Output, Progress, RequestId, Service, Sessions, Target,
 };
-use homing_dial::local_proxy::{KickedSessions, SessionKicks};
 use homing_os::clock;
 use homing_os::driver::{self, Event, Sock};
 use homing_os::io::UnixAddress;
@@ -52,7 +51,7 @@ struct Unfinished {
 pub(super) struct Thread {
     config: SharedConfig,
     /// The sessions of Homing's own proxy.
-    own: Arc<dyn SessionKicks>,
+    own: OwnKicks,
     answers: Answers,
     homes: Homes,
     locators: CurrentLocators,
@@ -80,7 +79,7 @@ pub(super) struct Thread {
 impl Thread {
     pub fn new(
         config: SharedConfig,
-        own: Arc<dyn SessionKicks>,
+        own: OwnKicks,
         answers: Answers,
         homes: Homes,
         locators: CurrentLocators,
@@ -205,7 +204,7 @@ impl Thread {
     }
 
     fn kick(&mut self, ticket: Ticket, kick: Kick) {
-        if let Some(left) = Arc::clone(&self.own).begin_kick(&kick) {
+        if let Some(left) = (self.own)(&kick) {
             let until = clock::mono().after(clock::nanos(self.config.load().move_timeout));
             let until = (!matches!(kick, Kick::Moved(_))).then_some(until);
             return self.unfinished.push(Unfinished {

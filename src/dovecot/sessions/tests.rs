@@ -12,21 +12,11 @@ use tempfile::TempDir;
 use super::*;
 use homing_core::locators::Locators;
 use homing_core::{Mono, TagId, UserHash};
-use homing_dial::local_proxy::KickedSessions;
 use homing_os::clock;
 use homing_wire::identity::BackendId;
 
 /// Longer than anything takes that works.
 const LIMIT: Duration = Duration::from_secs(10);
-
-/// A proxy without clients.
-struct NoSessions;
-
-impl SessionKicks for NoSessions {
-    fn begin_kick(self: Arc<Self>, _: &Kick) -> Option<Box<dyn KickedSessions>> {
-        None
-    }
-}
 
 struct Rig {
     dir: TempDir,
@@ -47,7 +37,7 @@ impl Rig {
         Rig {
             sessions: Sessions::start(
                 SharedConfig::new(config),
-                Arc::new(NoSessions),
+                Box::new(|_| None),
                 answer,
                 Arc::new(|_| None),
                 Arc::new(Locators::default),

@@ -18,16 +18,15 @@ use homing_wire::identity::BackendId;
 use homing_wire::identity::BackendService;
 use homing_wire::words::counted;
 
+use crate::MailProxy;
 use crate::auth::offers::Offers;
 use crate::auth::password_check::PasswordCheck;
 use crate::backend::common_offer::TagOffers;
 use crate::backend::link::{BackendLink, Caller};
 use crate::backend::pool::Group;
 use crate::backend::secured::Secured;
-use crate::backend::unreachable::Unreachable;
 use crate::config::{Common, ServiceBuilder};
 use crate::listen::listeners::Listeners;
-use crate::registry::Registry;
 use crate::routed::{Utf8Offers, take_saved_duplicates};
 use crate::tls::certificate_files::Mark;
 use homing_core::Mono;
@@ -68,8 +67,7 @@ impl CapabilityProbes {
         user_table: &Arc<UserTable>,
         listeners: Arc<Listeners>,
         secured: Arc<Secured>,
-        registry: Arc<Registry>,
-        unreachable: Arc<Unreachable>,
+        proxy: Arc<MailProxy>,
     ) -> io::Result<CapabilityProbes> {
         let (stop, stopped) = bounded(0);
         let snapshot = user_table.cache();
@@ -85,8 +83,7 @@ impl CapabilityProbes {
                 known: BTreeMap::new(),
                 counted: BTreeMap::new(),
                 refused: Vec::new(),
-                registry,
-                unreachable,
+                proxy,
                 offers: Offers::default(),
                 utf8: Utf8Offers::default(),
             }
@@ -122,8 +119,7 @@ struct Worker {
     counted: BTreeMap<Group, usize>,
     /// Files of authorities that cannot be used, as they were then.
     refused: Vec<Mark>,
-    registry: Arc<Registry>,
-    unreachable: Arc<Unreachable>,
+    proxy: Arc<MailProxy>,
     /// Those of Dovecot's auth.
     offers: Offers,
     utf8: Utf8Offers,
@@ -138,17 +134,18 @@ impl Worker {
         loop {
             self.renew_authorities();
             crate::tls::client_authorities::renew(&self.listeners, &mut refused_for_clients);
-            crate::tls::client_authorities::check_crls(&self.listeners, &self.registry.crls);
+            crate::tls::client_authorities::check_crls(&self.listeners, &self.proxy.tls.crls);
             self.listeners.with_services(|it| it.tickets.expire());
             self.offers.look(&self.listeners, PROBE_TIMEOUT);
-            self.unreachable
+            self.proxy
+                .unreachable
                 .probe(&self.listeners.link(), &self.snapshot.load().locators);
             self.look(stopped);
             self.utf8
                 .look(&self.listeners, self.snapshot.load(), FIRST_TIMEOUTS[0]);
             self.secured.save_unconfined(clock::mono());
             let duplicates = take_saved_duplicates(self.listeners.link().config());
-            self.registry.routed.count_duplicates(duplicates);
+            self.proxy.routed.count_duplicates(duplicates);
             if stopped.recv_timeout(BACKEND_SCAN_INTERVAL) != Err(RecvTimeoutError::Timeout) {
                 return;
             }
@@ -227,11 +224,11 @@ impl Worker {
         let before = self.known.len();
         self.known.retain(|key, _| is_there(key));
         let has_gone = self.known.len() < before;
-        let counts = &self.registry.counts;
+        let counts = &self.proxy.counts;
         let is_known = |backend| targets.iter().any(|(_, known)| known.id() == backend);
         counts.forget_times(is_known);
         if has_gone {
-            self.registry.traffic.retain_backends(is_known);
+            self.proxy.traffic.retain_backends(is_known);
         }
         let now = clock::mono();
         let is_due = |(_, to): &&Target| {
@@ -246,7 +243,8 @@ impl Worker {
             }
             // Each chunk with a dead backend takes seconds, and logins must not wait for all of them.
             if index > 0 {
-                self.unreachable
+                self.proxy
+                    .unreachable
                     .probe(&self.listeners.link(), &self.snapshot.load().locators);
             }
             self.ask(some, PROBE_TIMEOUT);
@@ -439,7 +437,7 @@ impl Worker {
                 (known, Trust::Unknown) => known,
                 (_, now) => now,
             };
-            let was = self.registry.counts.trust().get(backend).copied();
+            let was = self.proxy.counts.trust().get(backend).copied();
             if let (Trust::No, Some(own)) = (offered.trust, known.own)
                 && was != Some(Trust::No)
             {
@@ -454,7 +452,7 @@ impl Worker {
             Some((*backend, known.own?))
         };
         let own = self.known.iter().filter_map(own).collect();
-        if trust != self.registry.counts.trust() {
+        if trust != self.proxy.counts.trust() {
             let count = |is: Trust| trust.values().filter(|it| **it == is).count();
             tracing::info!(
                 "of {} {} trust this proxy, {} do not, and {} do not show it",
@@ -464,7 +462,7 @@ impl Worker {
                 count(Trust::Unknown)
             );
         }
-        self.registry.counts.set_trust(trust, own);
+        self.proxy.counts.set_trust(trust, own);
     }
 
     fn host_name(&mut self, link: &BackendLink, backend: BackendId) -> Option<Box<str>> {

@@ -8,6 +8,7 @@
 //! | `secured` | which backends have had TLS |
 //! | `unreachable` | backends that this proxy cannot connect to |
 //! | `capability_probes` | asks backends what they offer |
+//! | `session_probes` | asks sessions whether their backend still completes commands |
 //! | `common_offer` | what clients are offered of that |
 //! | `closing` | connections whose session has ended, until the backend closes them too |
 //! | `copies` | has a backend copy a user's mail from another one, for a migration |
@@ -21,5 +22,6 @@ pub(crate) mod kicks;
 pub(crate) mod link;
 pub(crate) mod pool;
 pub(crate) mod secured;
+pub(crate) mod session_probes;
 pub(crate) mod tls_choice;
 pub(crate) mod unreachable;

@@ -12,7 +12,8 @@ mod usage;
 
 pub use forecast::{Change, Forecast, Need};
 pub use kernel::KernelLimits;
-pub use usage::LimitUsage;
+pub(crate) use usage::write_limit_metrics;
+pub use usage::{HostLimits, LimitUsage};
 
 /// A limit that grows with the number of clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,13 +1,17 @@
 //! How much of each limit is in use now.
 
 use std::collections::BTreeMap;
+use std::sync::OnceLock;
 
 use homing_core::ip_text::ip_text;
+use homing_settings::Config;
 use homing_wire::identity::BackendId;
 use homing_wire::metrics::{Exposition, Kind};
+use parking_lot::Mutex;
 
 use super::{KernelLimits, Limit, WARNING_PERCENT};
-use crate::registry::{Registry, SessionProtocol};
+use crate::limits::session_limit::SessionLimit;
+use crate::registry::{SessionIndex, SessionProtocol};
 
 /// The use of one limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,23 +75,46 @@ fn busiest_backend(counts: Vec<(BackendId, SessionProtocol, u64)>) -> Option<(Ba
     Some((backend, count))
 }
 
-impl Registry {
+/// The limits of this host, as last read.
+#[derive(Default)]
+pub struct HostLimits {
+    /// Unset where no mail is served.
+    sessions: OnceLock<SessionLimit>,
+    kernel: Mutex<KernelLimits>,
+}
+
+impl HostLimits {
+    /// Records the limit with which the mail threads have started. Only the first call counts.
+    pub(crate) fn note_session_limit(&self, limit: SessionLimit) {
+        let _ = self.sessions.set(limit);
+    }
+
+    /// How many client connections there may be. 0: no mail is served.
+    pub fn connection_limit(&self) -> usize {
+        self.sessions.get().map_or(0, |limit| limit.most)
+    }
+
     /// Gives the status new figures. The threads that answer it may not read `/proc`.
     pub fn note_kernel_limits(&self, kernel: KernelLimits) {
-        *self.kernel_limits.lock() = kernel;
+        *self.kernel.lock() = kernel;
     }
 
     /// All limits that this proxy can see. Empty where no mail is served.
-    pub fn limit_usage(&self) -> Vec<LimitUsage> {
-        let Some(limit) = self.session_limit.get() else {
+    pub(crate) fn usage(
+        &self,
+        connections: usize,
+        index: &SessionIndex,
+        config: &Config,
+    ) -> Vec<LimitUsage> {
+        let Some(limit) = self.sessions.get() else {
             return Vec::new();
         };
-        let kernel = *self.kernel_limits.lock();
+        let kernel = *self.kernel.lock();
         // The threads publish their connections once a second.
-        let clients = Some(self.counts.connections().max(self.sessions.len()) as u64);
-        let sources = self.config().load().login_source_ips.len().max(1) as u64;
+        let clients = Some(connections.max(index.len()) as u64);
+        let sources = config.login_source_ips.len().max(1) as u64;
         let ports = kernel.source_ports.map(|ports| ports * sources);
-        let (backend, sessions) = busiest_backend(self.sessions.counts_by_backend()).unzip();
+        let (backend, sessions) = busiest_backend(index.counts_by_backend()).unzip();
         let of_ports = LimitUsage::of(Limit::SourcePorts, sessions.or(Some(0)), ports);
         let all = [
             LimitUsage::of(Limit::Descriptors, clients, Some(limit.by_descriptors)),
@@ -102,14 +129,18 @@ impl Registry {
         ];
         all.into_iter().flatten().collect()
     }
+}
 
-    pub(crate) fn write_limit_metrics(&self, out: &mut Exposition) {
-        let help =
-            "The share in use of each limit of the host that grows with the number of clients.";
-        out.family("homing_mail_limit_usage_ratio", Kind::Gauge, help);
-        let sample = |it: LimitUsage| (it.limit.name(), it.used as f64 / it.available as f64);
-        out.samples("limit", self.limit_usage().into_iter().map(sample));
-    }
+pub(crate) fn write_limit_metrics(all: &[LimitUsage], out: &mut Exposition) {
+    let help = "The share in use of each limit of the host that grows with the number of clients.";
+    out.family("homing_mail_limit_usage_ratio", Kind::Gauge, help);
+    let sample = |usage: &LimitUsage| {
+        (
+            usage.limit.name(),
+            usage.used as f64 / usage.available as f64,
+        )
+    };
+    out.samples("limit", all.iter().map(sample));
 }
 
 #[test]

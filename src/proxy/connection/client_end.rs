@@ -10,9 +10,9 @@ use homing_tls::Stream;
 use super::buffers::Buffers;
 use crate::backend::unreachable::is_silence;
 use crate::config::Service;
+use crate::token::Token;
 use crate::worker::context::SessionContext;
 use crate::worker::timers::Timer;
-use crate::worker::token::Token;
 
 /// How often a connection with something under way is looked after.
 pub(crate) const BUSY_CHECK_INTERVAL: Duration = Duration::from_secs(1);

@@ -4,7 +4,6 @@
 //! |---|---|
 //! | `session_limit` | how many clients this machine has room for |
 //! | `budget` | one thread's memory for buffers |
-//! | `login_turns` | how many logins of one user wait for a backend |
 //! | `backend_turns` | how many logins are in progress at one backend |
 //! | `outage` | how logins probe a backend that restarts, and return to it |
 //! | `banned` | the ring's bans |
@@ -12,6 +11,5 @@
 pub(crate) mod backend_turns;
 pub mod banned;
 pub(crate) mod budget;
-pub(crate) mod login_turns;
 mod outage;
 pub mod session_limit;

@@ -7,9 +7,11 @@
 //! | `maintenance` | an operator takes the proxy out of its tier |
 //! | `proxy_headers` | load balancers, until they have named their client |
 //! | `origin` | where a client comes from |
+//! | `test_logins` | connections that `homing check --login` has announced |
 
 pub(crate) mod accept_pause;
 pub(crate) mod listeners;
 pub mod maintenance;
 pub(crate) mod origin;
 pub(crate) mod proxy_headers;
+pub(crate) mod test_logins;

@@ -14,7 +14,7 @@ use slab::Slab;
 
 use crate::config::Service;
 use crate::listen::origin::Peer;
-use crate::worker::token::Token;
+use crate::token::Token;
 use homing_core::Mono;
 use homing_os::driver::{Driver, Sock};
 use homing_settings::Haproxy;

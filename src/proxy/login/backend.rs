@@ -20,8 +20,8 @@ use crate::backend::link::Caller;
 use crate::backend::unreachable::is_silence;
 use crate::connection::buffers::{Side, Width};
 use crate::limits::backend_turns::Contact;
+use crate::token::Token;
 use crate::worker::context::SessionContext;
-use crate::worker::token::Token;
 
 impl Login {
     /// The backend has accepted the connection.
@@ -83,7 +83,7 @@ impl Login {
             true => 0,
             false => nanos(service.policy.backend_wait),
         };
-        let since = context.link.registry.unreachable.since(place.address);
+        let since = context.link.proxy.unreachable.since(place.address);
         since.is_some_and(|since| context.now.since(since) >= patience)
     }
 
@@ -201,7 +201,7 @@ impl Login {
             .backend()
             .filter(|_| error.is_some_and(is_silence))
         {
-            context.link.registry.unreachable.suspect(backend);
+            context.link.proxy.unreachable.suspect(backend);
         }
         let why = match error {
             Some(error) => format!("connection failed: {error}"),

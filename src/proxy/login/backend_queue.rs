@@ -5,9 +5,9 @@ use std::sync::Arc;
 use homing_mail::session::{Destination, Session};
 
 use crate::limits::backend_turns::{BackendTurn, Contact, TurnState};
+use crate::token::Token;
 use crate::worker::context::SessionContext;
 use crate::worker::link::ThreadCommand;
-use crate::worker::token::Token;
 
 /// Whether a login may connect to its backend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,7 +43,7 @@ impl BackendQueue {
         context: &SessionContext<'_>,
     ) -> BackendAdmission {
         let turn = self.turn.get_or_insert_with(|| {
-            let turns = &context.link.registry.backend_turns;
+            let turns = &context.link.proxy.backend_turns;
             let first_asked = *self.since.get_or_insert(context.now.0);
             BackendTurn::take(turns, place.address, first_asked, context.now, || {
                 let mailbox = Arc::clone(&context.link.commands);

@@ -95,7 +95,7 @@ impl Login {
             .deadline()
             .is_some_and(|deadline| now >= deadline);
         if is_overdue && self.is_in_backend_queue() && !self.session.is_parked() {
-            let limit = context.link.registry.backend_turns.limit();
+            let limit = context.link.proxy.backend_turns.limit();
             let why = format!(
                 "timed out in the queue for this backend: it is too slow for mail_backend_max_logins = {limit}"
             );
@@ -193,7 +193,7 @@ impl Login {
                 if let Some(trace) = &mut self.trace {
                     trace.proxy_sent(
                         self.session.client_out(),
-                        &context.link.registry.traces,
+                        &context.link.proxy.traces,
                         context.now,
                     );
                 }

@@ -13,9 +13,9 @@ use crate::auth::checks::Ticket;
 use crate::auth::penalties::{PasswordTurn, TurnAnswer};
 use crate::config::Service;
 use crate::connection::client_end::ClientEnd;
+use crate::token::Token;
 use crate::worker::context::SessionContext;
 use crate::worker::link::ThreadCommand;
-use crate::worker::token::Token;
 
 /// What goes on now that the turn has come.
 pub(super) enum Resumed {

@@ -14,10 +14,10 @@ use homing_wire::upgrade::PlaceAnswer;
 use super::home::wanted;
 use super::route;
 use super::state::{Login, LoginEnd, Undecided};
-use crate::limits::login_turns::Progress;
 use crate::placement::confirm::{SecondLook, TableAccess};
 use crate::placement::home_gate::Closed;
 use crate::placement::{Placement, UserBackend};
+use crate::registry::login_turns::Progress;
 use crate::registry::{Extras, SessionGuard, SessionInfo, SessionProtocol};
 use crate::worker::context::SessionContext;
 

@@ -49,7 +49,7 @@ impl Login {
                 Level::Info => tracing::info!(message = line),
             }
             let failure = self.failure(&event, service, context.placement);
-            if link.registry.traces.is_any_active(context.now) {
+            if link.proxy.traces.is_any_active(context.now) {
                 self.trace_result(&event, failure.as_ref(), context);
             }
             if let Some(failure) = failure {
@@ -72,7 +72,7 @@ impl Login {
         };
         context
             .link
-            .registry
+            .proxy
             .traffic
             .count(context.link.thread, &party, counts, context.now);
     }
@@ -129,7 +129,7 @@ impl Login {
             backend,
         };
         let trace = self.trace.get_or_insert_with(|| LoginTrace::new(protocol));
-        trace.conclude(connection, step, &registry.traces, context.now);
+        trace.conclude(connection, step, &context.link.proxy.traces, context.now);
     }
 
     /// Counts the login for the status while it has waited for its user's place, or for an absent backend, for more
@@ -146,7 +146,7 @@ impl Login {
             return;
         };
         if self.stalled.as_ref().map(|guard| guard.reason()) != Some(reason) {
-            let counts = &context.link.registry.waiting_logins;
+            let counts = &context.link.proxy.waiting_logins;
             self.stalled = reason.is_ours().then(|| counts.enter(reason));
         }
     }

@@ -23,15 +23,15 @@ use crate::connection::buffers::{Buffers, Side, Sockets, Width};
 use crate::connection::client_end::{BUSY_CHECK_INTERVAL, ClientEnd};
 use crate::connection::lingering::close_at_once;
 use crate::limits::budget::Budget;
-use crate::limits::login_turns::Turn;
 use crate::listen::origin::{Peer, origin, protection};
 use crate::metrics::waiting_logins::WaitingLoginGuard;
 use crate::placement::Placement;
+use crate::registry::login_turns::Turn;
 use crate::registry::{LoginGuard, SessionGuard};
 use crate::relay::AcceptedLogin;
+use crate::token::Token;
 use crate::trace::LoginTrace;
 use crate::worker::context::SessionContext;
-use crate::worker::token::Token;
 
 /// While this many bytes wait for the client, nothing more is read from it. Answers before the login are short.
 const MAX_WAITING: usize = 4 * 1024;
@@ -108,7 +108,7 @@ impl Login {
         let policy = Arc::clone(&service.policy);
         let timestamp = context.checks.timestamp(&service);
         let stream = Stream::new(context.io.adopt(socket, Token::Client(key).into())?);
-        let is_traced = context.link.registry.traces.is_any_active(context.now);
+        let is_traced = context.link.proxy.traces.is_any_active(context.now);
         Ok(Box::new(Login {
             trace: is_traced.then(|| LoginTrace::new(policy.protocol)),
             client: ClientEnd::new(service, key, stream, Buffers::new(width, 0)),

@@ -8,15 +8,13 @@ use crossbeam::utils::CachePadded;
 use homing_mail::Protocol;
 use homing_mail::capability_probe::Trust;
 use homing_mail::log::{BackendFailureKind, Cause, Event};
-use homing_mail::routed::RoutedProtocol;
 use homing_os::known_names::named;
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::backend::closing::write_reset_metrics;
 use crate::connection::buffers::Side;
 use crate::metrics::login_times::LoginTimer;
 use crate::metrics::recent_times::RecentTimes;
-use crate::registry::Registry;
+use crate::registry::SessionIndex;
 use crate::shared_map::SharedMap;
 use homing_core::times::Took;
 use homing_wire::admin::TrustRow;
@@ -265,16 +263,13 @@ impl Counts {
         }
         sum
     }
-}
 
-impl Registry {
     /// The sessions and logins of each protocol, for the log. None where no mail is served.
-    pub(crate) fn protocol_lines(&self) -> Vec<String> {
-        let logins = self.counts.sum(|it| &it.logins);
+    pub(crate) fn protocol_lines(&self, index: &SessionIndex) -> Vec<String> {
+        let logins = self.sum(|it| &it.logins);
         let mut lines = Vec::new();
-        for (protocol, (name, times)) in Protocol::ALL.into_iter().zip(self.counts.timer.read(None))
-        {
-            let sessions = self.sessions.count_of(protocol);
+        for (protocol, (name, times)) in Protocol::ALL.into_iter().zip(self.timer.read(None)) {
+            let sessions = index.count_of(protocol);
             let [ok, refused, failed] = RESULTS.map(|it| logins.get(&(name, it)).unwrap_or(&0));
             let [p50, p99] = [0.5, 0.99].map(|at| times.value_at_quantile(at) / 1000);
             lines.push(format!(
@@ -285,45 +280,13 @@ impl Registry {
         lines
     }
 
-    /// Writes the metrics of the mail proxy. The cost does not depend on the number of sessions.
-    pub fn write_metrics(&self, out: &mut Exposition) {
-        if let Some(accepts) = self.presence.is_open() {
-            let help = "1 if mail clients are accepted, 0 after `homing proxy drain`.";
-            out.gauge("homing_mail_accepts", help, accepts);
-        }
-        let end = self.certificates.load().expires.map(|end| end.0);
-        let help = "When the first certificate for mail clients expires, seconds since 1970.";
-        out.gauge("homing_mail_certificate_expiry_seconds", help, end);
-        let end = self.crls.load().expires.map(|end| end.0);
-        let help = "When the first CRL for client certificates expires, seconds since 1970.";
-        out.gauge("homing_mail_crl_expiry_seconds", help, end);
-        let sessions = Protocol::ALL.map(|it| (it.name(), self.sessions.count_of(it)));
-        let help = "Mail clients that are logged in through this proxy, and deliveries and commands in progress.";
-        out.family("homing_mail_sessions", Kind::Gauge, help);
-        let tasks = RoutedProtocol::ALL.map(|it| (it.name(), self.sessions.count_of(it)));
-        out.samples("protocol", sessions.into_iter().chain(tasks));
-        self.routed.write_metrics(out);
-        self.write_attack_metrics(out);
-        self.write_traffic_metrics(out);
-        self.write_limit_metrics(out);
-        self.counts.write_logins(out);
-        self.counts.write_load(out);
-        self.counts.write_backends(out);
-        self.counts.write_timeouts(out);
-        write_reset_metrics(out);
-        let known = self.counts.trust().into_keys().map(|backend| (backend, 0));
-        let waiting: BTreeMap<_, _> = known.chain(self.backend_turns.waiting()).collect();
-        let help = "Logins that wait for their turn at the backend, because of mail_backend_max_logins or mail_backend_wait.";
-        out.family("homing_mail_backend_logins_waiting", Kind::Gauge, help);
-        let waiting = waiting.into_iter().take(BACKENDS_MAX);
-        out.samples(
-            "backend",
-            waiting.map(|(backend, count)| (named(backend), count)),
-        );
+    pub(crate) fn write_metrics(&self, out: &mut Exposition) {
+        self.write_logins(out);
+        self.write_load(out);
+        self.write_backends(out);
+        self.write_timeouts(out);
     }
-}
 
-impl Counts {
     fn write_logins(&self, out: &mut Exposition) {
         let mut by_protocol =
             |name, help, (label, values): (_, &[&'static str]), mut counts: Logins| {

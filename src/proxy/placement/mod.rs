@@ -2,7 +2,6 @@
 
 pub(crate) mod confirm;
 pub(crate) mod home_gate;
-pub(crate) mod moved;
 mod user_hasher;
 
 use std::sync::Arc;
@@ -12,7 +11,7 @@ use homing_mail::session::{Claim, Destination};
 use self::user_hasher::UserHasher;
 use crate::backend::link::BackendLink;
 use crate::backend::secured::Secured;
-use crate::registry::{LiveSession, Registry, SessionInfo};
+use crate::registry::{LiveSession, Registry, SessionInfo, moved};
 use crate::worker::link::ThreadLink;
 use homing_core::failures::{Failure, Reason};
 use homing_core::kick_cause::{KickCause, KickedSession};

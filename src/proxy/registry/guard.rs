@@ -10,7 +10,7 @@ use homing_wire::identity::BackendId;
 use super::Registry;
 use super::owner::SessionOwner;
 use super::session::{Extras, LiveSession, SessionInfo};
-use crate::worker::token::Token;
+use crate::token::Token;
 
 /// A session as its thread holds it. Dropping it ends the session in the registry.
 pub(crate) struct SessionGuard {

@@ -395,7 +395,7 @@ impl SessionIndex {
     }
 
     /// Some of the sessions at a backend, and all if they are few. The cost does not grow with their number.
-    pub(super) fn sample_at(&self, backend: BackendId) -> Vec<Arc<LiveSession>> {
+    pub(crate) fn sample_at(&self, backend: BackendId) -> Vec<Arc<LiveSession>> {
         let mut found = Vec::new();
         for shard in &self.shards {
             let shard = shard.lock();

@@ -11,7 +11,7 @@ use homing_user_table::UserTable;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::session::LiveSession;
-use crate::placement::moved::has_left;
+use crate::registry::moved::has_left;
 
 /// Locks, so that threads seldom wait for each other.
 const SHARDS: usize = 32;

@@ -1,20 +1,21 @@
 //! What the mail threads share with operators and the ring: the live sessions, and the way to end them.
 
 mod census;
+mod command;
 mod expiring;
 mod guard;
 mod index;
 mod inquiries;
-mod local_proxy;
+pub(crate) mod login_turns;
 mod logins;
+pub(crate) mod moved;
 mod named;
 mod owner;
-mod probes;
+mod predecessor;
 mod quiet;
 mod relocated;
 mod session;
 mod tasks;
-mod test_logins;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -22,9 +23,6 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
-use crate::tls::certificates::CertificateStatus;
-use crate::tls::client_authorities::CrlStatus;
-use arc_swap::ArcSwap;
 use homing_core::kick_cause::RecentCommands;
 use homing_core::ring::Kick;
 use homing_core::snapshot::Snapshot;
@@ -37,86 +35,35 @@ use homing_wire::identity::BackendId;
 use homing_wire::identity::MemberId;
 use parking_lot::Mutex;
 
-use crate::auth::penalties::{NewsOutbox, SharedPenalties};
-pub use crate::backend::copies::{Copies, CopyError};
-use crate::backend::kicks::BackendKicks;
-use crate::backend::unreachable::Unreachable;
-use crate::capacity::KernelLimits;
-use crate::limits::backend_turns::BackendTurns;
-use crate::limits::banned::Banned;
-use crate::limits::login_turns::LoginTurns;
-use crate::limits::session_limit::SessionLimit;
-use crate::listen::maintenance::Maintenance;
-use crate::metrics::counts::Counts;
-use crate::metrics::waiting_logins::WaitingLoginCounts;
-use crate::routed::RoutedCounts;
 use crate::test_builds::keeps_moved_sessions;
-use crate::trace::Traces;
-use crate::traffic::Traffic;
-use crate::upgrade::Predecessor;
-use crate::worker::link::{CommandQueue, KickCommand, ThreadCommand};
+pub(crate) use command::{CommandSender, KickCommand, SessionCommand};
 pub(crate) use guard::SessionGuard;
 pub use index::SessionIndex;
 pub use inquiries::QuietInquiries;
+use login_turns::LoginTurns;
 pub(crate) use logins::LoginGuard;
 use logins::PendingLogins;
 pub(crate) use owner::SessionOwner;
-use probes::SessionProbes;
+pub use predecessor::Predecessor;
 use quiet::QuietMarks;
 use session::GracefulEnd;
 pub(crate) use session::{Extras, PENDING_LOGIN};
 pub use session::{ListPosition, LiveSession, SessionInfo, SessionProtocol};
 use tasks::Gates;
-pub use test_logins::{TestLoginError, TestLogins};
 
-/// The mail proxy as the rest of the process sees it. It exists, and is empty, where no mail is served.
+/// The sessions and logins of all mail threads. The registry exists, and is empty, where no mail is served.
 #[derive(Default)]
 pub struct Registry {
     /// The clients that are logged in.
     pub sessions: SessionIndex,
     /// The clients that are logging in at a backend.
     pub(crate) logins: Arc<PendingLogins>,
-    /// The results of logins.
-    pub counts: Counts,
-    pub(crate) traffic: Traffic,
-    /// The users whom operators trace.
-    pub traces: Arc<Traces>,
-    /// Logins that are stalled now.
-    pub waiting_logins: Arc<WaitingLoginCounts>,
-    /// Networks that operators have banned.
-    pub banned: Banned,
-    /// Connections that `homing check --login` has announced.
-    pub test_logins: TestLogins,
-    /// What the other proxies are to learn of wrong passwords.
-    pub news: Arc<NewsOutbox>,
-    pub(crate) penalties: OnceLock<Arc<SharedPenalties>>,
-    /// Whether clients are accepted.
-    pub presence: Maintenance,
-    /// Backends that this proxy cannot connect to.
-    pub unreachable: Arc<Unreachable>,
-    /// Backends without a greeting that still complete commands.
-    pub(crate) session_probes: SessionProbes,
-    /// The limits and the metrics of LMTP, doveadm and quota-status.
-    pub(crate) routed: Arc<RoutedCounts>,
     /// The process before this one.
     pub predecessor: Predecessor,
-    /// Logins in progress at each backend, and those that wait.
-    pub(crate) backend_turns: Arc<BackendTurns>,
-    /// The way to the thread that kicks users at backends.
-    pub(crate) backend_kicks: BackendKicks,
-    /// The copies of migrations.
-    pub copies: Copies,
-    /// Unset where no mail is served.
-    pub(crate) session_limit: OnceLock<SessionLimit>,
-    pub(crate) kernel_limits: Mutex<KernelLimits>,
     next_number: AtomicU64,
     /// By thread.
-    threads: OnceLock<Vec<CommandQueue>>,
-    pub(crate) user_table: OnceLock<Arc<UserTable>>,
-    /// The state of the certificates for clients.
-    pub certificates: ArcSwap<CertificateStatus>,
-    /// That of the CRLs for their certificates.
-    pub crls: ArcSwap<CrlStatus>,
+    threads: OnceLock<Vec<CommandSender>>,
+    user_table: OnceLock<Arc<UserTable>>,
     /// Whether users are silent at the other proxies.
     pub inquiries: QuietInquiries,
     /// Logins in progress, by user.
@@ -124,7 +71,6 @@ pub struct Registry {
     quiet_marks: Mutex<QuietMarks>,
     gates: Mutex<Gates>,
     has_had_task: AtomicBool,
-    config: homing_settings::SharedConfig,
     /// Sessions that were kicked. Some have ended.
     ending: Mutex<Vec<Weak<LiveSession>>>,
     /// Sessions that a new map has displaced. They end in portions.
@@ -144,29 +90,8 @@ impl std::fmt::Debug for Registry {
 }
 
 impl Registry {
-    /// An empty one, whose bans spare the networks that `config` trusts.
-    pub fn new(config: homing_settings::SharedConfig) -> Registry {
-        let backend_turns = Arc::<BackendTurns>::default();
-        backend_turns.set_limit(config.load().mail_backend_max_logins);
-        Registry {
-            backend_turns,
-            banned: Banned::new(config.clone()),
-            config,
-            ..Registry::default()
-        }
-    }
-
-    /// How many client connections there may be. 0: no mail is served.
-    pub fn connection_limit(&self) -> usize {
-        self.session_limit.get().map_or(0, |limit| limit.most)
-    }
-
-    pub(crate) fn config(&self) -> &homing_settings::SharedConfig {
-        &self.config
-    }
-
     /// Names the threads' queues, in their order. Only the first call counts: a process has one mail proxy.
-    pub(crate) fn attach(&self, threads: Vec<CommandQueue>) {
+    pub(crate) fn attach(&self, threads: Vec<CommandSender>) {
         let _ = self.threads.set(threads);
     }
 
@@ -176,9 +101,9 @@ impl Registry {
     }
 
     /// Leaves a command for a thread.
-    pub(crate) fn command(&self, thread: usize, command: ThreadCommand) {
-        if let Some(queue) = self.threads.get().and_then(|all| all.get(thread)) {
-            queue.send(command);
+    pub(crate) fn command(&self, thread: usize, command: SessionCommand) {
+        if let Some(send) = self.threads.get().and_then(|all| all.get(thread)) {
+            send(command);
         }
     }
 
@@ -226,8 +151,7 @@ impl Registry {
 
     /// Which names are one mailbox. `None`: no mail is served.
     pub fn names(&self) -> Option<Rules> {
-        self.presence.is_open()?;
-        Some(self.sessions.naming().rules.clone())
+        (self.last_thread() > 0).then(|| self.sessions.naming().rules.clone())
     }
 
     /// See [`RecentCommands::note`].
@@ -259,7 +183,7 @@ impl Registry {
                 if !self.knows_all_tasks() {
                     self.command(
                         self.last_thread(),
-                        ThreadCommand::KickUnlisted(name.clone()),
+                        SessionCommand::KickUnlisted(name.clone()),
                     );
                 }
                 let hash = self.sessions.naming().hash(name);
@@ -310,11 +234,11 @@ impl Registry {
         // Inherited sessions are checked every second.
         let Some(user) = user else {
             let own = 0..self.last_thread();
-            return own.for_each(|thread| self.command(thread, ThreadCommand::CheckPlace(None)));
+            return own.for_each(|thread| self.command(thread, SessionCommand::CheckPlace(None)));
         };
         for live in self.sessions.of_hash(user) {
             if let SessionOwner::Thread { thread, client } = live.owner() {
-                self.command(thread, ThreadCommand::CheckPlace(Some(client)));
+                self.command(thread, SessionCommand::CheckPlace(Some(client)));
             }
         }
     }
@@ -359,12 +283,12 @@ impl Registry {
                         number: live.position.number,
                         is_graceful,
                     };
-                    self.command(thread, ThreadCommand::Kick(kick));
+                    self.command(thread, SessionCommand::Kick(kick));
                 }
                 // Its thread looks at the flag.
                 SessionOwner::Copy => {}
                 SessionOwner::Predecessor { number } => {
-                    let kick = ThreadCommand::KickInherited {
+                    let kick = SessionCommand::KickInherited {
                         number,
                         is_graceful,
                     };

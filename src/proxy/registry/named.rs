@@ -21,6 +21,11 @@ impl Registry {
         let _ = self.user_table.set(Arc::clone(user_table));
     }
 
+    /// The table by which the sessions are placed. `None`: the mail threads have not started yet.
+    pub(crate) fn user_table(&self) -> Option<&Arc<UserTable>> {
+        self.user_table.get()
+    }
+
     /// The sessions that a move of this hash means: not those whose backend the ring has not chosen.
     ///
     /// With a `user_map` only those under the move's `tag`, if that is known. The others belong to another name, or to a

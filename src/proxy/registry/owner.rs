@@ -1,6 +1,6 @@
 //! Who ends a session when it is kicked.
 
-use crate::worker::token::Token;
+use crate::token::Token;
 
 /// Where the connections of a session are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

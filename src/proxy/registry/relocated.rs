@@ -2,14 +2,12 @@
 
 use homing_wire::identity::BackendId;
 
-use super::Registry;
-use crate::worker::link::ThreadCommand;
+use super::{Registry, SessionCommand};
 
 impl Registry {
     /// Ends the logins, sessions and tasks at a backend. The snapshot must hold up new ones already.
-    pub(super) fn end_at_former_address(&self, backend: BackendId) {
+    pub(crate) fn end_at_former_address(&self, backend: BackendId) {
         self.relocated.lock().insert(backend);
-        self.unreachable.forget(backend);
         // Logins first: one that succeeds meanwhile has its session before it leaves their list.
         let mut meant = self.logins.of(None);
         meant.retain(|login| login.about.backend == backend);
@@ -18,7 +16,7 @@ impl Registry {
         self.end(&meant);
         // Connections without a user, such as that of `doveadm who`, are in no list.
         for thread in 0..self.last_thread() {
-            self.command(thread, ThreadCommand::LeaveAddress(backend));
+            self.command(thread, SessionCommand::LeaveAddress(backend));
         }
     }
 

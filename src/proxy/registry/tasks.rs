@@ -9,7 +9,6 @@ use std::sync::atomic::Ordering;
 
 use homing_core::ring::LocalTask;
 use homing_core::{Mono, UserHash};
-use homing_mail::routed::RoutedProtocol;
 use homing_os::clock;
 
 use super::{Extras, Registry, SessionGuard, SessionInfo, SessionOwner};
@@ -53,9 +52,9 @@ impl Registry {
     /// - keep the guard until the backend has answered or is gone, also if the client has left. It keeps none between
     ///   requests, since a planned move waits for every guard.
     /// - not come here while it has a guard for the same user hash: the second would wait for the first.
-    /// - on [`crate::worker::link::ThreadCommand::Kick`] close the backend's connection, and then drop the guard. Only a
+    /// - on [`super::SessionCommand::Kick`] close the backend's connection, and then drop the guard. Only a
     ///   move that does not wait sends one, and it is never graceful. An operator's `kick` spares tasks.
-    /// - check the place on [`crate::worker::link::ThreadCommand::CheckPlace`], and refresh the user, as for a login's session.
+    /// - check the place on [`super::SessionCommand::CheckPlace`], and refresh the user, as for a login's session.
     ///
     /// Both commands carry the token in `owner`.
     pub(crate) fn enter_task(
@@ -90,12 +89,9 @@ impl Registry {
         self.gates.lock().closed_until.remove(&user);
     }
 
-    /// Whether a listener serves tasks, or the process before has left one.
-    pub fn serves_tasks(&self) -> bool {
-        let config = self.config.load();
-        let mut kinds = config.listeners.iter().map(|it| it.kind.name());
-        kinds.any(|name| RoutedProtocol::of(name).is_some())
-            || self.has_had_task.load(Ordering::Relaxed)
+    /// Whether a task has ever been entered, be it one of the process before.
+    pub(crate) fn has_had_task(&self) -> bool {
+        self.has_had_task.load(Ordering::Relaxed)
     }
 
     /// Says whether an upgrade is at a point where the other process may have tasks that are not known here.

@@ -13,7 +13,7 @@ use homing_wire::identity::BackendId;
 use homing_wire::ring::QuietTest;
 
 use super::*;
-use crate::worker::token::Token;
+use crate::token::Token;
 
 fn template() -> Arc<Template> {
     Arc::new(Template::parse("%Lu", &|_| None).unwrap())
@@ -34,15 +34,18 @@ fn set_default_domain(registry: &Registry, domain: &str) {
 /// A registry with two threads, and what takes the kicks that they have got.
 fn with_threads() -> (Arc<Registry>, impl Fn() -> Vec<(usize, KickCommand)>) {
     let registry = Arc::new(Registry::default());
-    let queues = [(); 2].map(|()| Arc::new(Mailbox::new().unwrap()));
-    registry.attach(queues.to_vec());
+    let queues = [(); 2].map(|()| Arc::new(Mailbox::<SessionCommand>::new().unwrap()));
+    let senders = queues
+        .clone()
+        .map(|queue| Box::new(move |command| queue.send(command)) as CommandSender);
+    registry.attach(senders.into());
     set_default_domain(&registry, "");
     let kicks = move || {
         let mut kicks = Vec::new();
         for (thread, queue) in queues.iter().enumerate() {
             for command in queue.take() {
                 match command {
-                    ThreadCommand::Kick(kick) => kicks.push((thread, kick)),
+                    SessionCommand::Kick(kick) => kicks.push((thread, kick)),
                     _ => panic!("no kick"),
                 }
             }
@@ -128,7 +131,7 @@ fn a_session_that_has_just_ended_is_no_silence() {
 #[test]
 fn a_login_in_progress_is_no_silence() {
     let registry = Registry::default();
-    let mut turn = crate::limits::login_turns::Turn::default();
+    let mut turn = crate::registry::login_turns::Turn::default();
     let source = (UserHash(7), "2001:db8::1".parse().unwrap(), false);
     turn.ask(&registry.login_turns, source, Mono(0));
     for test in [QuietTest::Silence, QuietTest::NoSession] {

@@ -108,11 +108,7 @@ impl DeliveryWatch {
         } else if silence >= SILENCE_LIMIT {
             return true;
         } else if silence >= Duration::from_secs(LOOK_EVERY.into()) / 2 {
-            context
-                .link
-                .registry
-                .unreachable
-                .suspect(live.about.address());
+            context.link.proxy.unreachable.suspect(live.about.address());
         }
         false
     }

@@ -48,7 +48,7 @@ impl Relay {
         }
         let how = match self.client.has_finished() {
             _ if error.is_some_and(is_silence) => {
-                context.link.registry.counts.time_out(Side::Backend);
+                context.link.proxy.counts.time_out(Side::Backend);
                 BACKEND_TIMEOUT
             }
             true => BY_CLIENT,
@@ -114,7 +114,7 @@ impl Relay {
         if !self.client.has_timed_out() {
             return self.end(BY_CLIENT, context);
         }
-        context.link.registry.counts.time_out(Side::Client);
+        context.link.proxy.counts.time_out(Side::Client);
         self.end(CLIENT_TIMEOUT, context)
     }
 
@@ -158,7 +158,7 @@ impl Relay {
         &mut self,
         context: &mut SessionContext<'_>,
     ) -> ControlFlow<RelayEnd> {
-        context.link.registry.counts.time_out(Side::Backend);
+        context.link.proxy.counts.time_out(Side::Backend);
         self.abort(BACKEND_TIMEOUT, ResetReason::Timeout, context)
     }
 

@@ -19,9 +19,9 @@ use super::session::{BackendClose, ClientFlow, PlaceState, Relay, RelayExtras};
 use crate::config::Service;
 use crate::connection::buffers::{Buffers, Width};
 use crate::connection::client_end::ClientEnd;
+use crate::token::Token;
 use crate::upgrade::Parcel;
 use crate::worker::context::SessionContext;
-use crate::worker::token::Token;
 
 /// [`homing_wire::upgrade::SESSION_FORMAT`] goes up with any change of this, of [`Scanner`] or of [`Stream::export`].
 #[derive(Serialize, Deserialize)]

@@ -24,9 +24,12 @@ impl Relay {
 
     /// Counts the login that has made this session, and has it traced if its user is.
     pub(super) fn observe_login(&mut self, context: &SessionContext<'_>) {
-        let (registry, live) = (&context.link.registry, self.entered.live());
-        registry.note_spelling(live, context.now);
-        self.trace = SessionTrace::of(live, registry, context.now);
+        let link = context.link;
+        let live = self.entered.live();
+        link.proxy
+            .traffic
+            .note_spelling(live, &link.registry.sessions, context.now);
+        self.trace = SessionTrace::of(live, &link.proxy.traces, &link.registry, context.now);
         self.count_traffic(1, context);
     }
 
@@ -49,7 +52,7 @@ impl Relay {
         let party = Party::of_session(&self.entered.live().about);
         context
             .link
-            .registry
+            .proxy
             .traffic
             .count(context.link.thread, &party, counts, context.now);
     }
@@ -57,7 +60,12 @@ impl Relay {
     /// An operator traces a user whose session this may be.
     pub fn join_trace(&mut self, context: &mut SessionContext<'_>) -> ControlFlow<RelayEnd> {
         if self.trace.is_none() {
-            self.trace = SessionTrace::of(self.entered.live(), &context.link.registry, context.now);
+            self.trace = SessionTrace::of(
+                self.entered.live(),
+                &context.link.proxy.traces,
+                &context.link.registry,
+                context.now,
+            );
             if let Some(trace) = &self.trace {
                 trace.note("session is open", context.now);
             }

@@ -80,7 +80,7 @@ impl Relay {
         let probe = extras.probe.as_mut();
         if probe.is_some_and(|probe| probe.take_pass(&self.scanner)) {
             let backend = self.entered.live().about.backend;
-            let probes = &context.link.registry.session_probes;
+            let probes = &context.link.proxy.session_probes;
             probes.note_pass(backend, context.now);
         }
         extras.probe.take_if(|probe| probe.is_over());

@@ -30,8 +30,8 @@ use crate::connection::lingering::{Lingering, untaken};
 use crate::limits::budget::{Charge, NARROW_COST};
 use crate::listen::origin::{self, origin};
 use crate::registry::ListPosition;
+use crate::token::Token;
 use crate::worker::timers::{Timer, since};
-use crate::worker::token::Token;
 
 /// While this many bytes wait for a peer, nothing more is read for it.
 pub(super) const MAX_WAITING: usize = 48 * 1024;
@@ -297,7 +297,7 @@ impl Client {
             Action::Seal => self.seal(env),
             Action::Replay(id) => self.replay(id, env),
             Action::Discard => self.discard(env),
-            Action::CountDuplicate => env.link.registry.routed.count_duplicates(1),
+            Action::CountDuplicate => env.link.proxy.routed.count_duplicates(1),
             Action::Log(level, words) => self.log(level, &words),
         }
     }

@@ -45,7 +45,8 @@ impl RoutedContext<'_> {
             io: self.io,
             placement: self.placement,
             timers: self.timers,
-            registry: &self.link.registry,
+            unreachable: &self.link.proxy.unreachable,
+            backend_kicks: &self.link.proxy.backend_kicks,
             knows_homes: self.knows_homes,
             now: self.now,
         };

@@ -32,7 +32,7 @@ use crate::placement::confirm::{SecondLook, TableAccess};
 use crate::placement::home_gate::{self, Closed, HomeGate};
 use crate::placement::{Claimed, UserBackend};
 use crate::registry::{Extras, SessionGuard, SessionInfo};
-use crate::worker::token::Token;
+use crate::token::Token;
 
 /// How long the entry of a user may wait for the ring.
 const KEEP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -474,7 +474,7 @@ impl Client {
             self.holds_by_user.remove(&(key, id));
         }
         let protocol = self.service.spec.protocol;
-        env.link.registry.routed.count(protocol, outcome);
+        env.link.proxy.routed.count(protocol, outcome);
         let backend = match &hold.state {
             HoldState::Held(held) => Some(held.target.address),
             HoldState::Void(backend) => *backend,

@@ -23,7 +23,7 @@ use crate::backend::link::Caller;
 use crate::backend::unreachable::is_silence;
 use crate::connection::keepalive::keep_alive;
 use crate::connection::lingering::close_at_once;
-use crate::worker::token::Token;
+use crate::token::Token;
 
 /// Sets the socket options for a doveadm command, which may be silent for hours. Other requests have timeouts.
 fn prepare_for_command(socket: BorrowedFd<'_>) {
@@ -86,8 +86,7 @@ impl Client {
         address: BackendService,
         env: &RoutedContext<'_>,
     ) -> Result<(), UpstreamFailure> {
-        let registry = &env.link.registry;
-        if registry.unreachable.contains(address) {
+        if env.link.proxy.unreachable.contains(address) {
             return Err(UpstreamFailure::Connect(
                 "this proxy cannot reach the backend".to_owned(),
             ));
@@ -167,7 +166,7 @@ impl Client {
             driver::Event::Ended(_, error) => {
                 let error = error.unwrap_or_else(|| io::ErrorKind::UnexpectedEof.into());
                 if is_silence(&error) {
-                    env.link.registry.unreachable.suspect(link.address());
+                    env.link.proxy.unreachable.suspect(link.address());
                 }
                 self.link_failed(id, error.to_string(), env);
             }

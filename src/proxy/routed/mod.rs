@@ -47,10 +47,10 @@ use homing_wire::identity::BackendId;
 use slab::Slab;
 
 use crate::listen::origin::Peer;
+use crate::token::Token;
 use crate::worker::balance::Balance;
 use crate::worker::context::ThreadResources;
 use crate::worker::timers::Timer;
-use crate::worker::token::Token;
 use client::Client;
 use context::{RoutedContext, RoutedResources};
 pub(crate) use counts::RoutedCounts;

@@ -34,7 +34,7 @@ impl Client {
         if counts.bytes() > 0 {
             let party = Party::of_session(&session.live().about);
             env.link
-                .registry
+                .proxy
                 .traffic
                 .count(env.link.thread, &party, counts, env.now);
         }
@@ -93,7 +93,7 @@ impl Client {
                 session: self.context.origin.session.to_string(),
             };
             let registry = &env.link.registry;
-            registry.traffic.note_delivery(
+            env.link.proxy.traffic.note_delivery(
                 env.link.thread,
                 registry.sessions.naming().hash(&hold.wanted.user),
                 row,
@@ -113,7 +113,11 @@ impl Client {
         let party = match (outcome, hold.held()) {
             (Outcome::Ok, Some(held)) if protocol == RoutedProtocol::Lmtp => {
                 counts.deliveries = 1;
-                registry.note_spelling(held.session.live(), env.now);
+                env.link.proxy.traffic.note_spelling(
+                    held.session.live(),
+                    &registry.sessions,
+                    env.now,
+                );
                 Party::of_session(&held.session.live().about)
             }
             (Outcome::Ok, _) => return,
@@ -127,7 +131,8 @@ impl Client {
                 }
             }
         };
-        registry
+        env.link
+            .proxy
             .traffic
             .count(env.link.thread, &party, counts, env.now);
     }
@@ -139,7 +144,7 @@ impl Client {
         env: &RoutedContext<'_>,
         step: impl FnOnce() -> TraceStep,
     ) {
-        let traces = &env.link.registry.traces;
+        let traces = &env.link.proxy.traces;
         if traces.is_any_active(env.now) {
             let connection = TracedConnection {
                 mailbox: self.service.names.mailbox(&hold.wanted.user),

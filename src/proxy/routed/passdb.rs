@@ -16,7 +16,7 @@ use homing_wire::auth::MAX_LINE;
 use homing_wire::line::Splitter;
 
 use crate::auth::reconnect::{ConnectAttempt, Reconnect};
-use crate::worker::token::Token;
+use crate::token::Token;
 
 /// How long a lookup may take. Then the connection is given up, with all its lookups.
 const TIMEOUT: Duration = Duration::from_secs(30);

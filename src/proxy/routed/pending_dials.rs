@@ -27,7 +27,7 @@ impl Client {
             return self.dial(upstream, hold, env);
         };
         let limit = self.service.config.lmtp_backend_max_connections;
-        let slots = &env.link.registry.routed.backend_slots;
+        let slots = &env.link.proxy.routed.backend_slots;
         let Some(slot) = slots.take(target.address.id(), limit) else {
             return self.tell(Event::Failed(upstream, UpstreamFailure::Busy), env);
         };

@@ -75,7 +75,7 @@ impl Client {
     fn message(&mut self, env: &mut RoutedContext<'_>) -> &mut Message {
         self.message.get_or_insert_with(|| Message {
             number: env.common.files.next_number(),
-            share: SpoolShare::new(&env.link.registry.routed),
+            share: SpoolShare::new(&env.link.proxy.routed),
             pieces: Vec::new(),
             held: 0,
             has_file: false,
@@ -151,7 +151,7 @@ impl Client {
             message.is_sealing = false;
             let result = message.error.clone().map_or(Ok(()), Err);
             if result.is_err() {
-                env.link.registry.routed.count_spool_failure();
+                env.link.proxy.routed.count_spool_failure();
             }
             self.tell(Event::Sealed(result), env);
         }
@@ -234,7 +234,7 @@ impl Client {
             }
             Done::Read(id, Err(error)) => {
                 message.replays.remove(&id);
-                env.link.registry.routed.count_spool_failure();
+                env.link.proxy.routed.count_spool_failure();
                 self.tell(Event::Replayed(id, Err(error)), env);
             }
         }

@@ -7,6 +7,7 @@
 //! | `certificate_files` | the files |
 //! | `own_certificate` | that of a proxy whose settings have none |
 //! | `client_authorities` | the CAs and CRLs of clients' certificates |
+//! | `status` | what operators see of certificates and CRLs |
 //! | `tickets` | the keys of session tickets |
 
 pub mod certificate_files;
@@ -14,6 +15,7 @@ pub mod certificate_set;
 pub mod certificates;
 pub(crate) mod client_authorities;
 pub(crate) mod own_certificate;
+pub(crate) mod status;
 pub(crate) mod tickets;
 
 use std::net::SocketAddr;

@@ -20,27 +20,30 @@ pub use traces::{MAX_DURATION, TooManyTraces, TraceBatch, TraceCommand, Traces};
 
 use homing_os::clock;
 
-use crate::registry::{Registry, SessionOwner};
-use crate::worker::link::ThreadCommand;
-use crate::worker::token::Token;
+use crate::registry::{Registry, SessionCommand, SessionOwner};
+use crate::token::Token;
 
 /// Running sessions of one user that a trace joins.
 const MAX_SESSIONS: usize = 1000;
 
-impl Registry {
+impl Traces {
     /// Begins a trace or renews it, and takes its lines. The user's running sessions are told each time, so that those
     /// which an upgrade has brought are traced too.
     ///
     /// # Errors
     /// It is a new one, and there is no room for it.
-    pub fn read_trace(&self, command: &TraceCommand) -> Result<TraceBatch, TooManyTraces> {
-        let mailbox = self
+    pub fn follow(
+        &self,
+        command: &TraceCommand,
+        registry: &Registry,
+    ) -> Result<TraceBatch, TooManyTraces> {
+        let mailbox = registry
             .sessions
             .naming()
             .rules
             .mailbox(command.user.as_bytes());
-        let batch = self.traces.read(command, mailbox, clock::mono())?;
-        for live in self
+        let batch = self.read(command, mailbox, clock::mono())?;
+        for live in registry
             .sessions
             .of_name(command.user.as_bytes())
             .iter()
@@ -51,7 +54,7 @@ impl Registry {
                 client: Token::Client(key),
             } = live.owner()
             {
-                self.command(thread, ThreadCommand::Trace(key));
+                registry.command(thread, SessionCommand::Trace(key));
             }
         }
         Ok(batch)

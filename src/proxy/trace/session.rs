@@ -23,18 +23,23 @@ pub(crate) struct SessionTrace {
 
 impl SessionTrace {
     /// `None`: nobody traces the user of this session.
-    pub fn of(live: &LiveSession, registry: &Registry, now: Mono) -> Option<Box<SessionTrace>> {
+    pub fn of(
+        live: &LiveSession,
+        traces: &Arc<Traces>,
+        registry: &Registry,
+        now: Mono,
+    ) -> Option<Box<SessionTrace>> {
         let about = &live.about;
         let SessionProtocol::Login(protocol) = about.protocol else {
             return None;
         };
-        if !registry.traces.is_any_active(now) {
+        if !traces.is_any_active(now) {
             return None;
         }
         let mailbox = registry.sessions.naming().rules.mailbox(&about.user);
-        registry.traces.is_traced(&mailbox, now).then(|| {
+        traces.is_traced(&mailbox, now).then(|| {
             Box::new(SessionTrace {
-                traces: Arc::clone(&registry.traces),
+                traces: Arc::clone(traces),
                 connection: TracedConnection {
                     mailbox,
                     session: live.position.id.to_string(),

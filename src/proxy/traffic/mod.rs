@@ -64,7 +64,7 @@ struct Stripe {
 
 /// The traffic of all mail threads.
 #[derive(Debug)]
-pub(crate) struct Traffic {
+pub struct Traffic {
     stripes: [CachePadded<Mutex<Stripe>>; STRIPES],
     spellings: SpellingExamples,
     started: Mono,
@@ -81,7 +81,7 @@ impl Default for Traffic {
 }
 
 impl Traffic {
-    pub fn count(&self, thread: usize, party: &Party<'_>, counts: TrafficCounts, now: Mono) {
+    pub(crate) fn count(&self, thread: usize, party: &Party<'_>, counts: TrafficCounts, now: Mono) {
         self.stripes[thread % STRIPES]
             .lock()
             .traffic
@@ -89,7 +89,7 @@ impl Traffic {
     }
 
     /// `name`: the hash of the recipient's name, by which an operator finds it.
-    pub fn note_delivery(&self, thread: usize, name: UserHash, row: DeliveryRow) {
+    pub(crate) fn note_delivery(&self, thread: usize, name: UserHash, row: DeliveryRow) {
         self.stripes[thread % STRIPES]
             .lock()
             .deliveries
@@ -97,7 +97,7 @@ impl Traffic {
     }
 
     /// Forgets the counts of backends that are no longer there.
-    pub fn retain_backends(&self, is_kept: impl Fn(BackendId) -> bool) {
+    pub(crate) fn retain_backends(&self, is_kept: impl Fn(BackendId) -> bool) {
         for stripe in &self.stripes {
             stripe.lock().traffic.retain_backends(&is_kept);
         }

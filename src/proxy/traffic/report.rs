@@ -15,20 +15,21 @@ use homing_wire::traffic::{
     BackendTraffic, ConsumerTraffic, DeliveryRow, ProxyTraffic, TrafficCounts,
 };
 
+use super::Traffic;
 use super::heaviest::count_requests;
 use super::thread_traffic::start_of_recent;
-use crate::registry::{Registry, SessionProtocol};
+use crate::registry::{SessionIndex, SessionProtocol};
 
 /// Users, and addresses, that a report names for each of bytes, requests and sessions.
 const TOP: usize = 20;
 
-impl Registry {
+impl Traffic {
     /// What this proxy's backends, heaviest users and heaviest clients are doing.
-    pub fn traffic(&self, now: Mono) -> ProxyTraffic {
-        let naming = self.sessions.naming();
+    pub fn report(&self, index: &SessionIndex, now: Mono) -> ProxyTraffic {
+        let naming = index.naming();
         let mut typed_names = BTreeMap::<Box<[u8]>, TrafficCounts>::new();
         let mut clients = BTreeMap::<IpAddr, TrafficCounts>::new();
-        for stripe in &self.traffic.stripes {
+        for stripe in &self.stripes {
             for slice in stripe.lock().traffic.recent_slices(now) {
                 add_all(
                     &mut typed_names,
@@ -54,37 +55,39 @@ impl Registry {
                 .map(|(name, counts)| (naming.rules.mailbox(&name), counts)),
         );
 
-        let busiest = self.sessions.users_with_most_sessions(TOP);
+        let busiest = index.users_with_most_sessions(TOP);
         let users = heaviest(
             &users,
             busiest.iter().map(|name| naming.rules.mailbox(name)),
         );
         let user_row = |(mailbox, recent): (Vec<u8>, _)| ConsumerTraffic {
             name: shown(&mailbox),
-            sessions: self.sessions.count_logins_of(&mailbox),
+            sessions: index.count_logins_of(&mailbox),
             recent,
         };
-        let clients = heaviest(
-            &clients,
-            self.sessions.clients_with_most_sessions(TOP).into_iter(),
-        );
+        let clients = heaviest(&clients, index.clients_with_most_sessions(TOP).into_iter());
         let client_row = |(client, recent)| ConsumerTraffic {
             name: ip_text(client),
-            sessions: self.sessions.estimate_logins_from(client),
+            sessions: index.estimate_logins_from(client),
             recent,
         };
-        let nanos = now.since(start_of_recent(now).max(self.traffic.started));
+        let nanos = now.since(start_of_recent(now).max(self.started));
         ProxyTraffic {
             seconds: nanos.max(Mono::SECOND) as f64 / Mono::SECOND as f64,
-            backends: self.backend_traffic(now),
+            backends: self.backend_traffic(index, now),
             users: users.into_iter().map(user_row).collect(),
             clients: clients.into_iter().map(client_row).collect(),
         }
     }
 
     /// The last `limit` deliveries to a mailbox, or to all. The newest comes first.
-    pub fn deliveries(&self, user: Option<&[u8]>, limit: usize) -> Vec<DeliveryRow> {
-        let naming = self.sessions.naming();
+    pub fn deliveries(
+        &self,
+        index: &SessionIndex,
+        user: Option<&[u8]>,
+        limit: usize,
+    ) -> Vec<DeliveryRow> {
+        let naming = index.naming();
         let (hash, mailbox) = user
             .map(|name| (naming.hash(name), naming.rules.mailbox(name)))
             .unzip();
@@ -94,7 +97,7 @@ impl Registry {
                 .is_none_or(|name| *name == naming.rules.mailbox(row.user.as_bytes()))
         };
         let mut rows = Vec::new();
-        for stripe in &self.traffic.stripes {
+        for stripe in &self.stripes {
             rows.extend(
                 stripe
                     .lock()
@@ -110,12 +113,12 @@ impl Registry {
         rows
     }
 
-    fn backend_traffic(&self, now: Mono) -> Vec<BackendTraffic> {
+    fn backend_traffic(&self, index: &SessionIndex, now: Mono) -> Vec<BackendTraffic> {
         let mut rows = BackendRows::default();
-        for (backend, protocol, sessions) in self.sessions.counts_by_backend() {
+        for (backend, protocol, sessions) in index.counts_by_backend() {
             rows.of(Some(backend), protocol).sessions += sessions;
         }
-        for stripe in &self.traffic.stripes {
+        for stripe in &self.stripes {
             stripe
                 .lock()
                 .traffic
@@ -128,8 +131,8 @@ impl Registry {
         rows.0.into_values().collect()
     }
 
-    pub(crate) fn write_traffic_metrics(&self, out: &mut Exposition) {
-        let mut rows = self.backend_traffic(clock::mono());
+    pub(crate) fn write_metrics(&self, index: &SessionIndex, out: &mut Exposition) {
+        let mut rows = self.backend_traffic(index, clock::mono());
         rows.truncate(BACKENDS_MAX);
         let backend = |row: &BackendTraffic| match row.backend {
             Some(backend) => named(backend).to_string(),

@@ -3,10 +3,12 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use homing_core::Mono;
+use homing_settings::Config;
 use homing_wire::traffic::NameSpellings;
 use parking_lot::Mutex;
 
-use crate::registry::{LiveSession, Registry};
+use super::Traffic;
+use crate::registry::{LiveSession, SessionIndex};
 
 /// An example is replaced at most this often, so nearly all logins only compare a time.
 const RENEWAL: u64 = 60 * Mono::SECOND;
@@ -31,10 +33,10 @@ impl SpellingExamples {
     }
 }
 
-impl Registry {
+impl Traffic {
     /// A backend has accepted the login or the delivery of this session.
-    pub(crate) fn note_spelling(&self, live: &LiveSession, now: Mono) {
-        let examples = &self.traffic.spellings;
+    pub(crate) fn note_spelling(&self, live: &LiveSession, index: &SessionIndex, now: Mono) {
+        let examples = &self.spellings;
         let is_due = now.0
             >= examples
                 .like(&live.about.user)
@@ -43,7 +45,7 @@ impl Registry {
         if !is_due || live.about.tag.is_none() {
             return;
         }
-        let naming = self.sessions.naming();
+        let naming = index.naming();
         if !naming.rules.default_domain.is_empty() {
             return;
         }
@@ -59,14 +61,19 @@ impl Registry {
 
     /// The spellings that are in use. There are none where the configuration has decided what a name without a domain
     /// means, or where the domain does not change a user's hash.
-    pub fn spellings(&self, now: Mono) -> NameSpellings {
-        let naming = self.sessions.naming();
-        if self.config().load().distinct_domainless_names
+    pub(crate) fn spellings(
+        &self,
+        index: &SessionIndex,
+        config: &Config,
+        now: Mono,
+    ) -> NameSpellings {
+        let naming = index.naming();
+        if config.distinct_domainless_names
             || naming.hash(b"ann") == naming.hash(b"ann@example.org")
         {
             return NameSpellings::default();
         }
-        let [without_domain, with_domain] = self.traffic.spellings.0.each_ref().map(|example| {
+        let [without_domain, with_domain] = self.spellings.0.each_ref().map(|example| {
             let (mailbox, seen) = example.mailbox.lock().clone()?;
             let is_current = now.since(seen) < LIFETIME && naming.rules.default_domain.is_empty();
             is_current.then(|| homing_mail::log::shown(&mailbox))

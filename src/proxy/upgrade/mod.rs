@@ -21,7 +21,6 @@ pub mod upgrade_state;
 
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use homing_mail::Secret;
@@ -78,40 +77,6 @@ pub(crate) enum Outgoing {
 
 /// The way to a process that takes sessions and answers questions.
 pub(crate) type Successor = Mailbox<Outgoing>;
-
-/// What the new process knows of the old one.
-#[derive(Debug, Default)]
-pub struct Predecessor {
-    may_send: AtomicBool,
-    is_moving: AtomicBool,
-    coming: AtomicUsize,
-}
-
-impl Predecessor {
-    /// Whether the sessions that it had at the upgrade are still coming.
-    pub fn is_moving(&self) -> bool {
-        self.is_moving.load(Ordering::Relaxed)
-    }
-
-    /// Whether a session may still come.
-    pub(crate) fn may_send(&self) -> bool {
-        self.may_send.load(Ordering::Relaxed)
-    }
-
-    /// How many sessions may still come. They need room here, before new clients.
-    pub(crate) fn coming(&self) -> usize {
-        if self.may_send() {
-            self.coming.load(Ordering::Relaxed)
-        } else {
-            0
-        }
-    }
-
-    pub(crate) fn set(&self, may_send: bool, is_moving: bool) {
-        self.may_send.store(may_send, Ordering::Relaxed);
-        self.is_moving.store(is_moving, Ordering::Relaxed);
-    }
-}
 
 /// In test builds the process dies here for the n-th time, if `HOMING_CRASH_AT` is `STEP N FILE` and this process is the
 /// one that removes the file. No other thread passes the step meanwhile.

@@ -26,8 +26,8 @@ use crate::config::Service;
 use crate::listen::listeners::Listeners;
 use crate::placement::{PlaceCheck, Placement, UserBackend};
 use crate::registry::{
-    Extras, LoginGuard, PENDING_LOGIN, Registry, SessionGuard, SessionInfo, SessionOwner,
-    SessionProtocol,
+    Extras, LoginGuard, PENDING_LOGIN, Registry, SessionCommand, SessionGuard, SessionInfo,
+    SessionOwner, SessionProtocol,
 };
 use crate::worker::link::{ThreadCommand, ThreadLink};
 
@@ -138,15 +138,19 @@ impl InheritedSessions {
         let mut ends = Vec::new();
         for command in self.link.commands.take() {
             match command {
-                ThreadCommand::KickInherited {
+                ThreadCommand::Session(SessionCommand::KickInherited {
                     number,
                     is_graceful: true,
-                } if self.channel.knows_mailboxes => {
+                }) if self.channel.knows_mailboxes => {
                     self.log_cause(number, clock::mono());
                     self.tell(Kind::EndGracefully, &vec![number])?;
                 }
-                ThreadCommand::KickInherited { number, .. } => ends.push(number),
-                ThreadCommand::KickUnlisted(name) => self.kicked.push(name),
+                ThreadCommand::Session(SessionCommand::KickInherited { number, .. }) => {
+                    ends.push(number)
+                }
+                ThreadCommand::Session(SessionCommand::KickUnlisted(name)) => {
+                    self.kicked.push(name)
+                }
                 ThreadCommand::Adopted(sender) => self.tell(Kind::Adopted, &sender)?,
                 ThreadCommand::Answered(asker, answer) => self.tell_answer(asker.serial, answer)?,
                 _ => {}
@@ -159,8 +163,7 @@ impl InheritedSessions {
         self.link
             .registry
             .predecessor
-            .coming
-            .store(self.sessions.len(), Ordering::Relaxed);
+            .expect_sessions(self.sessions.len());
         let now = clock::mono();
         // Read before the sessions are looked at. After a lapse they all are, before they may go on.
         let own = self.placement.permit();
@@ -291,9 +294,7 @@ impl InheritedSessions {
             sessions: arrived,
             sender,
         });
-        self.link
-            .registry
-            .command(self.portions % self.link.thread, adopt);
+        self.link.send_to(self.portions % self.link.thread, adopt);
         Ok(())
     }
 

@@ -97,7 +97,7 @@ impl SessionTransfer {
             channel.send(Kind::Sessions, &encode(&Vec::<u64>::new()), &[])?;
         }
         for thread in std::mem::take(&mut self.portions).into_keys() {
-            self.link.registry.command(thread, ThreadCommand::Departed);
+            self.link.send_to(thread, ThreadCommand::Departed);
         }
         self.heard = clock::mono();
         self.next_look = self.heard.after(LOOK);
@@ -195,7 +195,7 @@ impl SessionTransfer {
             Kind::Adopted => {
                 let thread = decode::<u32>(frame.kind, &frame.payload)? as usize;
                 if self.portions.remove(&thread).is_some() {
-                    registry.command(thread, ThreadCommand::Departed);
+                    self.link.send_to(thread, ThreadCommand::Departed);
                 }
             }
             Kind::Answer => {
@@ -214,7 +214,7 @@ impl SessionTransfer {
     fn pass_answer(&mut self, number: u64, answer: impl FnOnce(MailboxQuestion) -> MailboxAnswer) {
         if let Some((asker, question, _)) = self.questions.remove(&number) {
             let answered = ThreadCommand::Answered(asker, answer(question));
-            self.link.registry.command(asker.thread, answered);
+            self.link.send_to(asker.thread, answered);
         }
     }
 

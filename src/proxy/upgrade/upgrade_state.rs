@@ -66,7 +66,7 @@ impl MailThreads {
 
     /// Appends all other sections to a payload. Operators' commands must be paused.
     pub fn write_upgrade_state(&self, payload: &mut Secret) {
-        if let Some(leave) = self.registry.presence.leave() {
+        if let Some(leave) = self.proxy.presence.leave() {
             write(&leave, payload);
         }
         if let Some(listeners) = &self.listeners {

@@ -165,7 +165,7 @@ impl Worker {
         let Some(addresses) = addresses(&fd, &served) else {
             return;
         };
-        let test_logins = &self.thread.link.registry.test_logins;
+        let test_logins = &self.thread.link.proxy.test_logins;
         if let Some(client) = test_logins.take(addresses.0, arrived) {
             return self.enqueue((fd, service, Peer::of_test(addresses, client)), arrived);
         }

@@ -48,7 +48,8 @@ impl ThreadResources {
             io: &mut *self.io,
             placement: &mut self.placement,
             timers: &mut self.timers,
-            registry: &self.link.registry,
+            unreachable: &self.link.proxy.unreachable,
+            backend_kicks: &self.link.proxy.backend_kicks,
             knows_homes: self.knows_homes,
             now,
         };
@@ -82,7 +83,8 @@ impl SessionContext<'_> {
             io: self.io,
             placement: self.placement,
             timers: self.timers,
-            registry: &self.link.registry,
+            unreachable: &self.link.proxy.unreachable,
+            backend_kicks: &self.link.proxy.backend_kicks,
             knows_homes: self.knows_homes,
             now: self.now,
         };

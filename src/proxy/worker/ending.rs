@@ -11,14 +11,14 @@ use homing_os::clock;
 use super::Worker;
 use super::context::SessionContext;
 use super::departures::Departures;
-use super::link::KickCommand;
 use super::service_state::{DrainCause, ServiceState};
 use super::shutdown::{GracefulKick, Retirement, Retiring};
-use super::token::Token;
 use crate::connection::Connection;
 use crate::listen::accept_pause::AcceptPause;
 use crate::login::{Login, LoginEnd};
+use crate::registry::KickCommand;
 use crate::relay::{GracefulStep, Relay, RelayEnd};
+use crate::token::Token;
 
 /// Ends a session, and says why in the log.
 type EndSession = fn(&mut Relay, &mut SessionContext<'_>) -> ControlFlow<RelayEnd>;
@@ -137,7 +137,7 @@ impl Worker {
 
     /// A ban also ends connections that were there before it, unless somebody has logged in.
     pub(super) fn turn_away_banned(&mut self, now: Mono) {
-        let banned = &self.thread.link.registry.banned;
+        let banned = &self.thread.link.proxy.banned;
         if replace(&mut self.last_ban, banned.version()) == self.last_ban {
             return;
         }

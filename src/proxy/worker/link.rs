@@ -17,31 +17,20 @@ use crossbeam::channel::Sender;
 use homing_core::Mono;
 use homing_os::mailbox::Mailbox;
 use homing_user_table::homes::Wake;
-use homing_wire::identity::BackendId;
 use homing_wire::upgrade::MailboxAnswer;
 
+use crate::MailProxy;
 use crate::auth::penalties::SharedPenalties;
 use crate::backend::secured::Secured;
 use crate::config::Served;
-use crate::limits::login_turns::LoginTurns;
 use crate::listen::accept_pause::AcceptPause;
 use crate::metrics::counts::Counts;
-use crate::registry::{Registry, SessionOwner};
+use crate::registry::login_turns::LoginTurns;
+use crate::registry::{Registry, SessionCommand, SessionOwner};
 use crate::routed::Spooled;
+use crate::token::Token;
 use crate::upgrade::{Asker, Portion, Successor};
 use crate::worker::shutdown::Retirement;
-use crate::worker::token::Token;
-
-/// Ends a session, or takes a login off its backend. That may be over already, and its token may be another one's by now.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct KickCommand {
-    /// The session's client in its thread.
-    pub client: Token,
-    /// The number of its entry in the registry.
-    pub number: u64,
-    /// The session may first complete its user's action.
-    pub is_graceful: bool,
-}
 
 /// A command for one mail thread.
 pub(crate) enum ThreadCommand {
@@ -57,16 +46,8 @@ pub(crate) enum ThreadCommand {
     Reopen,
     /// Stop accepting from all listeners, then drop the sender.
     Pause(Sender<()>),
-    /// End a session.
-    Kick(KickCommand),
-    /// Check whether this client's sessions are where their users live. `None`: all sessions.
-    CheckPlace(Option<Token>),
-    /// Trace the session with this key, if its user is traced.
-    Trace(usize),
-    /// Probe the session with this key, if it is at this backend.
-    Probe(usize, BackendId),
-    /// Close the connections of routed clients to this backend, whose address has changed.
-    LeaveAddress(BackendId),
+    /// Act on sessions that the registry has found.
+    Session(SessionCommand),
     /// End a connection before its login: another thread needs room for a client that has arrived at this time.
     MakeRoom(Mono),
     /// This connection's turn at the password check, or at its backend, may have come. Or its user's home is known.
@@ -83,10 +64,6 @@ pub(crate) enum ThreadCommand {
     Adopt(Portion),
     /// For the last thread: the portion of this sender is adopted.
     Adopted(u32),
-    /// For the last thread: an operator has kicked this user, whose sessions the old process may not have listed yet.
-    KickUnlisted(Vec<u8>),
-    /// For the last thread: have the old process end the session or login that has this number there.
-    KickInherited { number: u64, is_graceful: bool },
     /// For the last thread: the home of a user in a question may be known.
     HomeKnown,
     /// Answer, for the watchdog.
@@ -104,6 +81,9 @@ pub(crate) struct ThreadLink {
     /// Its place in [`Registry::attach`].
     pub thread: usize,
     pub commands: CommandQueue,
+    /// The queues of all threads, once they have started.
+    pub queues: Arc<OnceLock<Vec<CommandQueue>>>,
+    pub proxy: Arc<MailProxy>,
     pub registry: Arc<Registry>,
     /// Which backends have had TLS.
     pub secured: Arc<Secured>,
@@ -115,12 +95,19 @@ pub(crate) struct ThreadLink {
 }
 
 impl ThreadLink {
+    /// Leaves a command for another thread.
+    pub fn send_to(&self, thread: usize, command: ThreadCommand) {
+        if let Some(queue) = self.queues.get().and_then(|all| all.get(thread)) {
+            queue.send(command);
+        }
+    }
+
     pub fn counts(&self) -> &Counts {
-        &self.registry.counts
+        &self.proxy.counts
     }
 
     pub fn is_banned(&self, client: IpAddr) -> bool {
-        self.registry.banned.has(client)
+        self.proxy.banned.has(client)
     }
 
     /// What sends [`ThreadCommand::Wake`] for this client to this thread.

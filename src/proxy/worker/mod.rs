@@ -13,7 +13,7 @@
 //! | `sweep`, `sweep_plan` | sessions that are not where their user lives |
 //! | `link` | the seam: what goes into a mail thread, and what comes out |
 //! | `context` | what a connection needs of its thread |
-//! | `token`, `timers` | what each socket belongs to; when its owner has something to do |
+//! | `timers` | when the owner of a socket has something to do |
 //! | `balance` | how threads give each other connections |
 //! | `shutdown` | the pace at which sessions end with their process |
 
@@ -35,7 +35,6 @@ mod sweep_plan;
 #[cfg(test)]
 mod tests;
 pub(crate) mod timers;
-pub(crate) mod token;
 
 use std::collections::VecDeque;
 use std::io;
@@ -56,13 +55,12 @@ use slab::Slab;
 use self::accepting::ThreadListeners;
 use self::balance::Balance;
 use self::context::{HandshakeQueue, SessionContext, ThreadResources};
-use self::link::{KickCommand, ThreadCommand, ThreadLink};
+use self::link::{ThreadCommand, ThreadLink};
 use self::newcomers::Newcomers;
 use self::service_state::{DrainCause, ServiceState};
 use self::shutdown::GracefulKick;
 use self::sweep_plan::SweepPlan;
 use self::timers::{Timer, TimerQueue, since};
-use self::token::Token;
 use crate::auth::checks::Checks;
 use crate::backend::closing::ClosingBackends;
 use crate::config::Served;
@@ -74,8 +72,10 @@ use crate::listen::proxy_headers::Arrivals;
 use crate::login::{Login, LoginEnd};
 use crate::metrics::counts::ThreadLoad;
 use crate::placement::{MOST_RENAMED, Placement};
+use crate::registry::{KickCommand, SessionCommand};
 use crate::relay::{Relay, RelayEnd};
 use crate::routed::RoutedClients;
+use crate::token::Token;
 use crate::upgrade::Portion;
 
 /// How often the thread publishes its load, and sees to its connection to the auth service.
@@ -428,7 +428,7 @@ impl Worker {
         thread.link.registry.end_rehomed(MOST_RENAMED);
         if thread.link.thread == 0 {
             thread.link.penalties.expire(since(now));
-            thread.link.registry.traces.remove_ended(now);
+            thread.link.proxy.traces.remove_ended(now);
         }
         for served in self.listeners.services() {
             if let Served::Login(service) = served {
@@ -570,29 +570,7 @@ impl Worker {
                 ThreadCommand::Pause(pausing) => self
                     .listeners
                     .stop_all_and_drop(pausing, &mut *self.thread.io),
-                ThreadCommand::Kick(kick) => self.kicks.push_back(kick),
-                ThreadCommand::CheckPlace(Some(Token::Client(key))) => self.plan_check(Some(key)),
-                ThreadCommand::CheckPlace(Some(Token::RoutedClient(key))) => {
-                    self.routed
-                        .check_places(Some(key), &mut self.thread, clock::mono());
-                }
-                ThreadCommand::CheckPlace(_) => {
-                    self.routed
-                        .check_places(None, &mut self.thread, clock::mono());
-                    self.plan_check(None);
-                }
-                ThreadCommand::Trace(key) => self.with_relay(key, clock::mono(), Relay::join_trace),
-                // A probe would hold up the session's move to the next process.
-                ThreadCommand::Probe(..) if self.state.departures_mut().is_some() => {}
-                ThreadCommand::Probe(key, backend) => {
-                    self.with_relay(key, clock::mono(), |relay, context| {
-                        relay.begin_probe(backend, context)
-                    });
-                }
-                ThreadCommand::LeaveAddress(backend) => {
-                    self.routed
-                        .leave_address(backend, &mut self.thread, clock::mono());
-                }
+                ThreadCommand::Session(command) => self.follow_session_command(command),
                 ThreadCommand::Spooled(result) => self.routed.spooled(result),
                 ThreadCommand::MakeRoom(arrived) => self.newcomers.owe(arrived),
                 ThreadCommand::Wake(client) => self.woken.push(client),
@@ -618,14 +596,41 @@ impl Worker {
                 }
                 ThreadCommand::Adopt(portion) => self.portions.push_back(portion),
                 // For the thread of inherited sessions.
-                ThreadCommand::Adopted(_)
-                | ThreadCommand::KickUnlisted(_)
-                | ThreadCommand::KickInherited { .. }
-                | ThreadCommand::HomeKnown => {}
+                ThreadCommand::Adopted(_) | ThreadCommand::HomeKnown => {}
                 ThreadCommand::Alive(answer) => _ = answer.try_send(()),
                 ThreadCommand::Leave => self.state = ServiceState::Stopped,
             }
         }
         self.serve_given();
+    }
+
+    fn follow_session_command(&mut self, command: SessionCommand) {
+        match command {
+            SessionCommand::Kick(kick) => self.kicks.push_back(kick),
+            SessionCommand::CheckPlace(Some(Token::Client(key))) => self.plan_check(Some(key)),
+            SessionCommand::CheckPlace(Some(Token::RoutedClient(key))) => {
+                self.routed
+                    .check_places(Some(key), &mut self.thread, clock::mono());
+            }
+            SessionCommand::CheckPlace(_) => {
+                self.routed
+                    .check_places(None, &mut self.thread, clock::mono());
+                self.plan_check(None);
+            }
+            SessionCommand::Trace(key) => self.with_relay(key, clock::mono(), Relay::join_trace),
+            // A probe would hold up the session's move to the next process.
+            SessionCommand::Probe(..) if self.state.departures_mut().is_some() => {}
+            SessionCommand::Probe(key, backend) => {
+                self.with_relay(key, clock::mono(), |relay, context| {
+                    relay.begin_probe(backend, context)
+                });
+            }
+            SessionCommand::LeaveAddress(backend) => {
+                self.routed
+                    .leave_address(backend, &mut self.thread, clock::mono());
+            }
+            // For the thread of inherited sessions.
+            SessionCommand::KickUnlisted(_) | SessionCommand::KickInherited { .. } => {}
+        }
     }
 }

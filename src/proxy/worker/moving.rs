@@ -6,11 +6,12 @@ use homing_core::Mono;
 use homing_os::wiping_allocator::make_slot;
 
 use super::Worker;
-use super::link::{KickCommand, ThreadCommand};
-use super::token::Token;
+use super::link::ThreadCommand;
 use crate::backend::closing::{ResetReason, reset};
 use crate::connection::Connection;
+use crate::registry::KickCommand;
 use crate::relay::Relay;
+use crate::token::Token;
 use crate::upgrade::{Parcel, Portion, crash_point};
 
 impl Worker {
@@ -73,7 +74,7 @@ impl Worker {
             }
         }
         crash_point("adopted");
-        let registry = &self.thread.link.registry;
-        registry.command(registry.last_thread(), ThreadCommand::Adopted(sender));
+        let link = &self.thread.link;
+        link.send_to(link.registry.last_thread(), ThreadCommand::Adopted(sender));
     }
 }

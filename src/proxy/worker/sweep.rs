@@ -10,9 +10,9 @@ use homing_core::Mono;
 
 use super::Worker;
 use super::sweep_plan::PlannedCheck;
-use super::token::Token;
 use crate::registry::{LiveSession, SessionOwner};
 use crate::relay::Relay;
+use crate::token::Token;
 
 /// Sessions of a backend that are fetched from the index at a time.
 const PAGE: usize = 256;

@@ -10,7 +10,6 @@ use homing_core::snapshot::RingState;
 use homing_core::snapshot_builder::SnapshotBuilder;
 use homing_core::users::shard_of;
 use homing_core::{TagId, UserHash, UserKey};
-use homing_dial::local_proxy::LocalProxy as _;
 use homing_mail::Protocol;
 use homing_os::clock;
 use homing_os::threads::{self, Cpus};
@@ -79,15 +78,15 @@ impl Rig {
             .unwrap();
         let snapshot = Arc::new(proxy.snapshot(RingState::alone()));
         let user_table = Arc::new(UserTable::new(snapshot, config.clone(), 1).unwrap());
-        let (services, registry) = (ServiceBuilder::of(&config).unwrap(), Arc::default());
+        let services = ServiceBuilder::of(&config).unwrap();
         let spawn: SpawnMail = |_, work| threads::spawn("mail", Cpus::All, work);
-        let mail = MailThreads::start(services, &user_table, &registry, 2, spawn).unwrap();
+        let mail = MailThreads::start(services, &user_table, &Arc::default(), 2, spawn).unwrap();
         mail.listen(0, listener.try_clone().unwrap().into(), Protocol::Imap)
             .unwrap();
         Rig {
+            registry: Arc::clone(&mail.registry),
             mail,
             listener,
-            registry,
             user_table,
             proxy,
         }
@@ -181,13 +180,13 @@ fn a_new_locator_ends_the_sessions_and_logins_at_its_backend_and_moves_no_user()
     let (client, key) = rig.log_in();
     let login = pending_login(&rig, key.hash);
     let [backend, other] = BACKENDS.map(BackendId::from);
-    rig.registry.leave_address(other);
-    assert_eq!(rig.registry.ending_users(), []);
+    rig.mail.proxy.leave_address(other);
+    assert_eq!(rig.registry.ending(), []);
 
-    rig.registry.leave_address(backend);
+    rig.mail.proxy.leave_address(backend);
     assert!(login.live().is_kicked());
     assert_closed(client);
-    assert!(rig.registry.ending_users().contains(&key.hash));
+    assert!(rig.registry.ending().contains(&key.hash));
     let home = rig.user_table.home_of(key.hash, clock::wall());
     assert_eq!(home, Some(backend));
 }
@@ -242,7 +241,7 @@ fn a_change_of_the_backends_kicks_the_login_of_a_user_without_an_entry() {
     let previous = rig.user_table.snapshot();
     let current = Arc::new(rig.proxy.snapshot(RingState::alone()));
     rig.user_table.publish(Arc::clone(&current));
-    rig.registry.snapshot_published(&previous, &current);
+    rig.mail.proxy.snapshot_published(&previous, &current);
     assert!(login.live().is_kicked());
 }
 

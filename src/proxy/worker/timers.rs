@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use homing_core::Mono;
 
-use super::token::Token;
+use crate::token::Token;
 
 /// The resolution of timers. A login that waits for a move or for its turn asks again this often.
 pub(crate) const TICK: u64 = Mono::SECOND / 10;

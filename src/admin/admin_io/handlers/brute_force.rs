@@ -29,7 +29,14 @@ impl Handle<ListAttacks> for Handlers<'_> {
             is_slowed,
         };
         let only = request.user.map(|user| self.setup.mailbox(&user));
-        let mut rows = Vec::from_iter(daemon.mail.attacks().into_iter().map(attack_row));
+        let mut rows = Vec::from_iter(
+            daemon
+                .mail
+                .brute_force
+                .attacks()
+                .into_iter()
+                .map(attack_row),
+        );
         rows.retain(|row| only.as_ref().is_none_or(|user| *user == row.user));
         rows.retain(|row| Some(&row.user) > request.cursor.as_ref());
         rows.sort_by(|one, other| one.user.cmp(&other.user));

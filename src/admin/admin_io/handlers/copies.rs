@@ -4,7 +4,7 @@ use super::suspensions::check_name;
 use super::{Handlers, position};
 use homing_api::outcome::Outcome;
 use homing_api::requests::{ApiError, Handle, Handled};
-use homing_proxy::registry::CopyError;
+use homing_proxy::CopyError;
 use homing_wire::copy::{CopyStarted, CopyStatus, ShowCopy, StartCopy, StartListing};
 
 fn started(id: Result<String, CopyError>) -> Handled<CopyStarted> {
@@ -17,7 +17,7 @@ impl Handle<StartCopy> for Handlers<'_> {
         check_name(&request.user)?;
         request.user = self.setup.mailbox(&request.user);
         let daemon = &self.setup.daemon;
-        started(daemon.mail.start_copy(&daemon.user_table, request))
+        started(daemon.mail.copies.start_copy(&daemon.user_table, request))
     }
 }
 
@@ -27,6 +27,7 @@ impl Handle<StartListing> for Handlers<'_> {
         started(
             daemon
                 .mail
+                .copies
                 .start_listing(&daemon.user_table, request.address),
         )
     }

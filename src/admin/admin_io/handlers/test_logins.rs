@@ -5,7 +5,7 @@ use homing_api::outcome::Outcome;
 use homing_api::requests::{ApiError, Handle, Handled};
 use homing_api::test_login::{ExpectTestLogin, FindTestSession, TestLogin, TestSession};
 use homing_os::clock;
-use homing_proxy::registry::TestLoginError;
+use homing_proxy::TestLoginError;
 
 impl Handle<ExpectTestLogin> for Handlers<'_> {
     fn handle(&self, request: ExpectTestLogin) -> Handled<TestLogin> {
@@ -20,7 +20,13 @@ impl Handle<ExpectTestLogin> for Handlers<'_> {
 
 impl Handle<FindTestSession> for Handlers<'_> {
     fn handle(&self, request: FindTestSession) -> Handled<TestSession> {
-        let newest = self.setup.daemon.mail.sessions.newest_of(request.client);
+        let newest = self
+            .setup
+            .daemon
+            .mail
+            .registry
+            .sessions
+            .newest_of(request.client);
         let session = newest.map(|live| live.row());
         Ok(Outcome::Reply(TestSession { session }))
     }

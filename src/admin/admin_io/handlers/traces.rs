@@ -37,7 +37,8 @@ impl Handle<StartTrace> for Handlers<'_> {
         self.setup
             .daemon
             .mail
-            .read_trace(&command)
+            .traces
+            .follow(&command, &self.setup.daemon.mail.registry)
             .map_err(|error| ApiError::TryAgain(error.to_string()))?;
         Ok(Outcome::Reply(TraceStarted {
             id: format!("{:016x}", command.id),

@@ -14,7 +14,7 @@ use slab::Slab;
 
 use crate::auth::password_check::PasswordCheck;
 use crate::config::Service;
-use crate::worker::token::Token;
+use crate::token::Token;
 use homing_core::Mono;
 use homing_os::driver::{Driver, Event};
 use homing_os::io::UnixAddress;

@@ -8,12 +8,10 @@ use homing_mail::attacks::{Accounts, Attack, Guess, Noted, THRESHOLD, WINDOW};
 use homing_mail::shown;
 use homing_os::metrics::Counter;
 use homing_settings::BruteForce;
-use homing_wire::metrics::Exposition;
 use parking_lot::MutexGuard;
 
 use super::queue::Queue;
 use super::{MAX_FAILURES, SHARDS, SharedPenalties};
-use crate::registry::Registry;
 
 /// Attacks at a time, over all shards: some 5 MB.
 const MAX_ATTACKS: usize = 32_768;
@@ -110,29 +108,11 @@ impl SharedPenalties {
         let lists = shards.map(|it| Vec::from_iter(it.lock().accounts.attacks().cloned()));
         lists.flatten().collect()
     }
-}
 
-impl Registry {
-    /// The accounts under attack, in no order.
-    pub fn attacks(&self) -> Vec<Attack> {
-        self.penalties
-            .get()
-            .map_or_else(Vec::new, |it| it.attacks())
-    }
-
-    /// How many there are. `None`: no mail is served.
-    pub fn count_attacks(&self) -> Option<usize> {
-        let shards = self.penalties.get()?.accounts.iter();
-        Some(shards.map(|it| it.lock().accounts.attacks().len()).sum())
-    }
-
-    pub(crate) fn write_attack_metrics(&self, out: &mut Exposition) {
-        let help =
-            "Accounts with 10 different wrong passwords in 10 minutes, at all proxies together.";
-        out.gauge(
-            "homing_mail_accounts_under_attack",
-            help,
-            self.count_attacks(),
-        );
+    pub(super) fn count_attacks(&self) -> usize {
+        let shards = self.accounts.iter();
+        shards
+            .map(|shard| shard.lock().accounts.attacks().len())
+            .sum()
     }
 }

@@ -34,7 +34,8 @@ use parking_lot::{Mutex, MutexGuard};
 use siphasher::sip::SipHasher13;
 
 use accounts::AccountShard;
-pub use news::NewsOutbox;
+pub use news::BruteForceWatch;
+use news::NewsOutbox;
 use queue::Queue;
 pub(crate) use queue::Waker;
 use shared_count::SharedCount;

@@ -6,18 +6,18 @@ use std::time::Duration;
 
 use homing_core::Mono;
 use homing_core::admission::Rate;
-use homing_mail::attacks::{Checked, Guess};
+use homing_mail::attacks::{Attack, Checked, Guess};
 use homing_mail::penalty::{Attempt, MAX_DELAY};
 use homing_os::clock;
 use homing_os::known_names::named;
 use homing_os::metrics::Counter;
 use homing_user_table::homes::Wake;
+use homing_wire::metrics::Exposition;
 use homing_wire::ring::{LoginNews, MemberId, NewsKind, WrongPassword};
 use parking_lot::Mutex;
 
 use super::SharedPenalties;
 use super::accounts::{ATTACKS, SLOWED};
-use crate::registry::Registry;
 use crate::worker::timers::since;
 
 /// Lines of each kind that a proxy sends in a second. A flood of one kind leaves room for the others.
@@ -158,9 +158,17 @@ impl SharedPenalties {
     }
 }
 
-impl Registry {
+/// The defence against brute force, as the ring and operators see it. It is empty where no mail is served.
+#[derive(Default)]
+pub struct BruteForceWatch {
+    /// What the other proxies are to learn of wrong passwords.
+    pub news: Arc<NewsOutbox>,
+    penalties: OnceLock<Arc<SharedPenalties>>,
+}
+
+impl BruteForceWatch {
     /// Connects the tables of the mail threads to the ring and to operators. Only the first call counts.
-    pub(crate) fn attach_penalties(&self, penalties: &Arc<SharedPenalties>) {
+    pub(crate) fn attach(&self, penalties: &Arc<SharedPenalties>) {
         let _ = penalties.outbox.set(Arc::clone(&self.news));
         let _ = self.penalties.set(Arc::clone(penalties));
         [&ATTACKS, &SLOWED, &UNSHARED]
@@ -188,5 +196,27 @@ impl Registry {
             &origin.released_form().port().to_le_bytes(),
         ]);
         penalties.hear(origin as u32, news, since(now));
+    }
+
+    /// The accounts under attack, in no order.
+    pub fn attacks(&self) -> Vec<Attack> {
+        self.penalties
+            .get()
+            .map_or_else(Vec::new, |penalties| penalties.attacks())
+    }
+
+    /// How many accounts are under attack. `None`: no mail is served.
+    pub fn count_attacks(&self) -> Option<usize> {
+        Some(self.penalties.get()?.count_attacks())
+    }
+
+    pub(crate) fn write_metrics(&self, out: &mut Exposition) {
+        let help =
+            "Accounts with 10 different wrong passwords in 10 minutes, at all proxies together.";
+        out.gauge(
+            "homing_mail_accounts_under_attack",
+            help,
+            self.count_attacks(),
+        );
     }
 }

@@ -195,7 +195,8 @@ impl ClosingConnection {
         for session in self.sessions.iter().filter(|_| self.is_end_in_doubt) {
             // In a suspension the user's other sessions may still be finishing their commands.
             if is_leaving(session, context) && session.live().cause_by_name().is_none() {
-                context.registry.kick_at_backend(session.share());
+                let snapshot = context.placement.snapshot();
+                context.backend_kicks.kick(session.share(), &snapshot);
             }
         }
     }
@@ -209,7 +210,7 @@ impl ClosingConnection {
             && tcp::delivery(socket).is_unanswered
             && !is_at_former_address
         {
-            context.registry.unreachable.suspect(self.backend);
+            context.unreachable.suspect(self.backend);
         }
         reset(socket, reason);
         context.io.close(self.stream.sock);
@@ -217,7 +218,8 @@ impl ClosingConnection {
         let may_kick = reason != ResetReason::Lease;
         for session in self.sessions.iter().filter(|_| may_kick) {
             if is_leaving(session, context) {
-                context.registry.kick_at_backend(session.share());
+                let snapshot = context.placement.snapshot();
+                context.backend_kicks.kick(session.share(), &snapshot);
             }
         }
     }

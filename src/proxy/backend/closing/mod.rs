@@ -27,10 +27,11 @@ pub(crate) use self::connection::EndedConnection;
 use self::connection::{ClosingConnection, Progress};
 pub(crate) use self::resets::{ResetReason, reset, write_reset_metrics};
 use self::unresponsive::UnresponsiveBackends;
+use super::kicks::BackendKicks;
+use super::unreachable::Unreachable;
 use crate::placement::Placement;
-use crate::registry::Registry;
+use crate::token::Token;
 use crate::worker::timers::{Timer, TimerQueue};
-use crate::worker::token::Token;
 
 /// How long a backend may take to accept the last bytes and close. Slow storage can pause its process for seconds. With
 /// the time for a last command and for a kick by doveadm, a move still ends within the default of `move_timeout`.
@@ -44,7 +45,8 @@ pub(crate) struct ClosingContext<'a> {
     pub io: &'a mut dyn Driver,
     pub placement: &'a mut Placement,
     pub timers: &'a mut TimerQueue,
-    pub registry: &'a Registry,
+    pub unreachable: &'a Unreachable,
+    pub backend_kicks: &'a BackendKicks,
     /// False after an upgrade: this process's user table is out of date.
     pub knows_homes: bool,
     pub now: Mono,
@@ -95,9 +97,7 @@ impl ClosingBackends {
         let connection = &mut self.entries[key].connection;
         let progress = match context.placement.permit().lapse() {
             Some(Lapse::Fence) => Progress::Reset(ResetReason::Lease),
-            _ if context.registry.unreachable.contains(backend) => {
-                Progress::Reset(ResetReason::Timeout)
-            }
+            _ if context.unreachable.contains(backend) => Progress::Reset(ResetReason::Timeout),
             Some(Lapse::Pause) => {
                 connection.forbid_commands();
                 connection.advance(context)

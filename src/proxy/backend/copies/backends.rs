@@ -83,7 +83,7 @@ pub(super) struct Caller<'t> {
 
 impl<'t> Caller<'t> {
     pub fn new(tier: &'t Tier, limit: Duration) -> Result<Caller<'t>, CopyError> {
-        let access = tier.registry.backend_kicks.access().ok_or_else(|| {
+        let access = tier.copies.backend_kicks.access().ok_or_else(|| {
             CopyError::Failed(
                 "this proxy has no doveadm_backend_port: set it, and doveadm_password_file"
                     .to_owned(),
@@ -149,7 +149,7 @@ impl<'t> Caller<'t> {
 
     /// Fails if the step must not go on.
     pub fn check(&self) -> Result<(), CopyError> {
-        if self.tier.registry.backend_kicks.access().is_none() {
+        if self.tier.copies.backend_kicks.access().is_none() {
             return Err(CopyError::Failed(
                 "the proxy was upgraded or reloaded during the copy".to_owned(),
             ));

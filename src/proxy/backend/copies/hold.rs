@@ -14,7 +14,7 @@ use homing_os::clock;
 
 use super::backends::CopyBackend;
 use super::{CopyError, Tier};
-use crate::placement::moved::has_left;
+use crate::registry::moved::has_left;
 use crate::registry::{Extras, SessionGuard, SessionInfo, SessionOwner};
 
 /// How long a move, or a ring that is not synced, is waited for.
@@ -75,7 +75,8 @@ impl PlaceHold {
         let now = clock::mono();
         // First the registry, then the table: either a move finds the task, or this sees the move.
         let Some(session) =
-            tier.registry
+            tier.copies
+                .registry
                 .enter_task(SessionOwner::Copy, about, extras, "migrate", now)
         else {
             return Ok(None);

@@ -44,6 +44,7 @@ use homing_wire::copy::{CopyState, CopyStatus, CopyStep, StartCopy};
 use homing_wire::identity::BackendId;
 use parking_lot::Mutex;
 
+use super::kicks::BackendKicks;
 use crate::registry::Registry;
 use first_passes::FirstPasses;
 pub(crate) use login::migration_login_warning;
@@ -86,13 +87,24 @@ struct CopyJob {
 }
 
 /// The steps that run, and those that have ended lately.
-#[derive(Default)]
 pub struct Copies {
+    registry: Arc<Registry>,
+    /// Knows the doveadm ports and passwords of the backends.
+    backend_kicks: Arc<BackendKicks>,
     jobs: Mutex<BTreeMap<String, CopyJob>>,
     first_passes: FirstPasses,
 }
 
 impl Copies {
+    pub(crate) fn new(registry: Arc<Registry>, backend_kicks: Arc<BackendKicks>) -> Copies {
+        Copies {
+            registry,
+            backend_kicks,
+            jobs: Mutex::default(),
+            first_passes: FirstPasses::default(),
+        }
+    }
+
     /// How many copies of a mailbox run. Each counts as a session for a suspension, so that no migration goes on beside
     /// the copy of another.
     pub fn running(&self, mailbox: &[u8]) -> usize {
@@ -162,26 +174,7 @@ impl Copies {
         };
         self.jobs.lock().insert(id.to_owned(), job);
     }
-}
 
-/// What a step works with.
-struct Tier {
-    registry: Arc<Registry>,
-    user_table: Arc<UserTable>,
-    /// The id of the step.
-    job: String,
-}
-
-impl Tier {
-    /// Changes the status that is shown while the step runs.
-    fn show_progress(&self, change: impl FnOnce(&mut CopyStatus)) {
-        if let Some(job) = self.registry.copies.jobs.lock().get_mut(&self.job) {
-            change(&mut job.status);
-        }
-    }
-}
-
-impl Registry {
     /// Begins a step of a migration, and returns its id. `request.user` must be the name of the mailbox.
     ///
     /// # Errors
@@ -219,9 +212,9 @@ impl Registry {
         mailbox: Option<Vec<u8>>,
         work: impl FnOnce(&Tier) -> Result<CopyStatus, CopyError> + Send + 'static,
     ) -> Result<String, CopyError> {
-        let id = self.copies.add(mailbox)?;
+        let id = self.add(mailbox)?;
         let tier = Tier {
-            registry: Arc::clone(self),
+            copies: Arc::clone(self),
             user_table: Arc::clone(user_table),
             job: id.clone(),
         };
@@ -229,12 +222,29 @@ impl Registry {
             wipe_freed_memory();
             sandbox::confine(Files::None, None);
             let result = work(&tier);
-            tier.registry.copies.end(&tier.job, result);
+            tier.copies.end(&tier.job, result);
         });
         if let Err(error) = spawned {
             let failure = CopyError::Failed(format!("cannot start a thread: {error}"));
-            self.copies.end(&id, Err(failure));
+            self.end(&id, Err(failure));
         }
         Ok(id)
+    }
+}
+
+/// What a step works with.
+struct Tier {
+    copies: Arc<Copies>,
+    user_table: Arc<UserTable>,
+    /// The id of the step.
+    job: String,
+}
+
+impl Tier {
+    /// Changes the status that is shown while the step runs.
+    fn show_progress(&self, change: impl FnOnce(&mut CopyStatus)) {
+        if let Some(job) = self.copies.jobs.lock().get_mut(&self.job) {
+            change(&mut job.status);
+        }
     }
 }

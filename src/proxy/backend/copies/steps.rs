@@ -258,7 +258,7 @@ impl Step<'_> {
         let messages = state.messages;
         states.insert(self.target.id, state);
         let tier = self.caller.tier;
-        tier.registry.copies.first_passes.keep(&tier.job, states);
+        tier.copies.first_passes.keep(&tier.job, states);
         Ok(CopyStatus {
             messages,
             target_state: Some(tier.job.clone()),
@@ -271,7 +271,6 @@ impl Step<'_> {
         let mut states = self
             .caller
             .tier
-            .registry
             .copies
             .first_passes
             .take(id)

@@ -27,11 +27,13 @@ mod worker;
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwapOption;
+use homing_core::snapshot::Snapshot;
 use homing_os::mailbox::Mailbox;
 use homing_wire::identity::BackendId;
 
 use crate::registry::{LiveSession, Registry};
 pub(crate) use access::DoveadmAccess;
+pub use returns::ReturnCheck;
 use returns::ReturnGuard;
 pub(super) use returns::tag_of;
 
@@ -45,7 +47,7 @@ enum KickRequest {
 
 /// The way to the thread, which starts when a doveadm port is first configured.
 #[derive(Default)]
-pub(crate) struct BackendKicks {
+pub struct BackendKicks {
     /// `None`: no backend has a doveadm port, or another process has taken over.
     access: ArcSwapOption<DoveadmAccess>,
     requests: OnceLock<Arc<Mailbox<KickRequest>>>,
@@ -63,38 +65,38 @@ impl BackendKicks {
         let is_reached = access.as_ref()?.reaches(tag);
         self.requests.get().map(Arc::as_ref).filter(|_| is_reached)
     }
-}
 
-impl Registry {
     /// Kicks the user of a session at its backend. Call it after a reset of the backend's connection, if the user is
     /// leaving that backend. It does not block.
     ///
     /// A move is confirmed when its sessions are dropped. So `session` is kept until the user's processes are gone, for
     /// some seconds at most. It is dropped at once without a doveadm port, and if the ring has not placed the user.
-    pub fn kick_at_backend(&self, session: Arc<LiveSession>) {
+    pub(crate) fn kick(&self, session: Arc<LiveSession>, snapshot: &Snapshot) {
         // The processes are at the backend's former address, which may be another server's by now.
-        let snapshot = self.user_table.get().map(|table| table.snapshot());
-        if snapshot.is_some_and(|snapshot| snapshot.locators.is_changing(session.about.backend)) {
+        if snapshot.locators.is_changing(session.about.backend) {
             return;
         }
         let tag = session.about.tag.as_deref();
-        if let Some(requests) = tag.and_then(|tag| self.backend_kicks.requests_for(tag)) {
+        if let Some(requests) = tag.and_then(|tag| self.requests_for(tag)) {
             requests.send(KickRequest::Leaving(session));
         }
     }
 
     /// Applies the settings of a start or a reload. Only control calls it, since it may start the thread.
-    pub(crate) fn configure_backend_kicks(self: &Arc<Self>, access: Option<DoveadmAccess>) {
-        let kicks = &self.backend_kicks;
+    pub(crate) fn configure(
+        self: &Arc<Self>,
+        access: Option<DoveadmAccess>,
+        registry: &Arc<Registry>,
+    ) {
         if access.is_some()
-            && kicks.requests.get().is_none()
-            && let Some(user_table) = self.user_table.get()
+            && self.requests.get().is_none()
+            && let Some(user_table) = registry.user_table()
         {
-            match worker::start(self, user_table) {
-                Ok(requests) => drop(kicks.requests.set(requests)),
+            match worker::start(self, registry, user_table) {
+                Ok(requests) => drop(self.requests.set(requests)),
                 Err(error) => tracing::error!("users cannot be kicked at backends: {error}"),
             }
         }
-        kicks.access.store(access.map(Arc::new));
+        self.access.store(access.map(Arc::new));
     }
 }

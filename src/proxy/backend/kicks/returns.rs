@@ -1,19 +1,18 @@
 //! A backend that was out of service may still have the processes of users who have moved since.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use homing_core::Mono;
 use homing_core::pairs::PairRole;
 use homing_core::snapshot::{BackendState, BackendView, Snapshot};
-use homing_dial::local_proxy::ReturnCheck;
 use homing_os::clock::{self, nanos};
 use homing_os::known_names::named;
 use homing_wire::identity::BackendId;
 
-use super::KickRequest;
 use super::report::RISK;
-use crate::registry::Registry;
+use super::{BackendKicks, KickRequest};
 
 /// How long a backend stays out of service for its kicks. They go on after its return.
 const RETURN_DELAY_LIMIT: Duration = Duration::from_secs(10);
@@ -21,18 +20,31 @@ const RETURN_DELAY_LIMIT: Duration = Duration::from_secs(10);
 /// Keeps a [`ReturnCheck`] pending until it is dropped.
 pub(super) type ReturnGuard = Arc<()>;
 
-impl Registry {
+/// The kicks at a backend that is about to return.
+#[derive(Debug)]
+pub struct ReturnCheck {
+    guard: Weak<()>,
+    until: Mono,
+}
+
+impl ReturnCheck {
+    /// Whether the backend may return: the old processes are gone, its doveadm has failed, or the time is over.
+    pub fn is_over(&self, now: Mono) -> bool {
+        self.guard.strong_count() == 0 || now >= self.until
+    }
+}
+
+impl BackendKicks {
     /// Begins to kick the users of a backend who live elsewhere, while it is still down. Without a doveadm port the
     /// check is over at once.
-    pub(crate) fn kick_before_return(
-        &self,
-        backend: BackendId,
-        snapshot: &Snapshot,
-    ) -> ReturnCheck {
+    pub fn kick_before_return(&self, backend: BackendId, snapshot: &Snapshot) -> ReturnCheck {
         let guard = ReturnGuard::default();
-        let check = ReturnCheck::new(&guard, clock::mono().after(nanos(RETURN_DELAY_LIMIT)));
+        let check = ReturnCheck {
+            guard: Arc::downgrade(&guard),
+            until: clock::mono().after(nanos(RETURN_DELAY_LIMIT)),
+        };
         let tag = tag_of(backend, snapshot);
-        if let Some(requests) = tag.and_then(|tag| self.backend_kicks.requests_for(tag)) {
+        if let Some(requests) = tag.and_then(|tag| self.requests_for(tag)) {
             requests.send(KickRequest::Return(backend, Some(guard)));
         }
         check
@@ -48,7 +60,7 @@ impl Registry {
         }
         for backend in returned(previous, current) {
             let tag = tag_of(backend, current).unwrap_or_default();
-            match self.backend_kicks.requests_for(tag) {
+            match self.requests_for(tag) {
                 Some(requests) => requests.send(KickRequest::Return(backend, None)),
                 None => tracing::warn!(
                     "backend {} returns unchecked, and old processes there {RISK}: \

@@ -16,12 +16,12 @@ use homing_os::wiping_allocator::wipe_freed_memory;
 use homing_user_table::UserTable;
 use homing_wire::identity::BackendId;
 
-use super::KickRequest;
 use super::places::Places;
 use super::queue::KickQueue;
 use super::report::KickReport;
 use super::returns::tag_of;
 use super::round::{Round, RoundError};
+use super::{BackendKicks, KickRequest};
 use crate::registry::Registry;
 
 /// Longest wait while there is nothing to do.
@@ -34,11 +34,13 @@ const MAX_ROUNDS: usize = 256;
 /// # Errors
 /// Out of descriptors or threads.
 pub(super) fn start(
+    kicks: &Arc<BackendKicks>,
     registry: &Arc<Registry>,
     user_table: &Arc<UserTable>,
 ) -> io::Result<Arc<Mailbox<KickRequest>>> {
     let requests = Arc::new(Mailbox::new()?);
     let worker = KickWorker {
+        kicks: Arc::clone(kicks),
         tier: Tier {
             registry: Arc::clone(registry),
             user_table: Arc::clone(user_table),
@@ -97,6 +99,7 @@ impl BackendWork {
 }
 
 struct KickWorker {
+    kicks: Arc<BackendKicks>,
     tier: Tier,
     io: driver::Any,
     requests: Arc<Mailbox<KickRequest>>,
@@ -214,7 +217,7 @@ impl KickWorker {
     }
 
     fn start_rounds(&mut self, now: Mono) {
-        let access = self.tier.registry.backend_kicks.access.load_full();
+        let access = self.kicks.access();
         self.backends.retain(|_, work| {
             let is_reached = access
                 .as_ref()

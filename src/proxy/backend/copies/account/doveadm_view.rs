@@ -59,7 +59,7 @@ impl<'a> DoveadmView<'a> {
         };
         // Without that field the backend keeps the name.
         let theirs = fields[user]["user"].as_str().unwrap_or(user);
-        let rules = caller.tier.registry.names().unwrap_or_default();
+        let rules = caller.tier.copies.registry.names().unwrap_or_default();
         if home_key(&rules.mailbox(theirs.as_bytes())) == home_key(user.as_bytes()) {
             return Ok(());
         }

@@ -9,9 +9,8 @@ use homing_mail::Protocol;
 use homing_wire::identity::BackendId;
 use parking_lot::Mutex;
 
-use super::{LiveSession, Registry, SessionOwner, SessionProtocol};
-use crate::worker::link::ThreadCommand;
-use crate::worker::token::Token;
+use crate::registry::{LiveSession, Registry, SessionCommand, SessionOwner, SessionProtocol};
+use crate::token::Token;
 
 /// The sessions among which the probes rotate, so that a few hung processes do not speak for their backend. A frozen
 /// backend leaves no more than these with an open probe.
@@ -21,18 +20,37 @@ const AT_A_TIME: usize = 2;
 
 /// What the probes of sessions have found.
 #[derive(Debug, Default)]
-pub(crate) struct SessionProbes {
+pub struct SessionProbes {
     /// When each backend has last passed one, until the health thread takes that.
     passes: Mutex<BTreeMap<BackendId, Mono>>,
     turn: AtomicUsize,
 }
 
 impl SessionProbes {
-    pub fn note_pass(&self, backend: BackendId, now: Mono) {
+    /// Begins probes in some sessions at a backend. A session ignores a probe while it has an open one.
+    pub fn begin(&self, backend: BackendId, registry: &Registry) {
+        let mut sessions = registry.sessions.sample_at(backend);
+        sessions.retain(|live| !live.about.protocol.is_task() && !live.is_kicked());
+        sessions.sort_by_cached_key(|live| rank(live));
+        sessions.truncate(CANDIDATES);
+        let first = self.turn.fetch_add(AT_A_TIME, Ordering::Relaxed) % sessions.len().max(1);
+        for live in sessions.iter().cycle().skip(first).take(AT_A_TIME) {
+            if let SessionOwner::Thread {
+                thread,
+                client: Token::Client(key),
+            } = live.owner()
+            {
+                registry.command(thread, SessionCommand::Probe(key, backend));
+            }
+        }
+    }
+
+    pub(crate) fn note_pass(&self, backend: BackendId, now: Mono) {
         self.passes.lock().insert(backend, now);
     }
 
-    pub(super) fn take_passes(&self) -> BTreeMap<BackendId, Mono> {
+    /// The backends that have passed a probe since the last call, and when.
+    pub fn take_passes(&self) -> BTreeMap<BackendId, Mono> {
         std::mem::take(&mut self.passes.lock())
     }
 }
@@ -42,25 +60,4 @@ impl SessionProbes {
 fn rank(live: &LiveSession) -> impl Ord + use<> {
     let is_imap = live.about.protocol == SessionProtocol::Login(Protocol::Imap);
     (!is_imap, !live.is_idling(), Reverse(live.active()))
-}
-
-impl Registry {
-    /// Begins probes in some sessions at a backend. A session ignores a probe while it has an open one.
-    pub(super) fn begin_session_probes(&self, backend: BackendId) {
-        let mut sessions = self.sessions.sample_at(backend);
-        sessions.retain(|live| !live.about.protocol.is_task() && !live.is_kicked());
-        sessions.sort_by_cached_key(|live| rank(live));
-        sessions.truncate(CANDIDATES);
-        let probes = &self.session_probes;
-        let first = probes.turn.fetch_add(AT_A_TIME, Ordering::Relaxed) % sessions.len().max(1);
-        for live in sessions.iter().cycle().skip(first).take(AT_A_TIME) {
-            if let SessionOwner::Thread {
-                thread,
-                client: Token::Client(key),
-            } = live.owner()
-            {
-                self.command(thread, ThreadCommand::Probe(key, backend));
-            }
-        }
-    }
 }

@@ -1,0 +1,178 @@
+//! The parts of the mail proxy that its threads share with the rest of the process.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use homing_core::Mono;
+use homing_core::snapshot::Snapshot;
+use homing_mail::Protocol;
+use homing_mail::routed::RoutedProtocol;
+use homing_os::known_names::named;
+use homing_settings::SharedConfig;
+use homing_wire::identity::BackendId;
+use homing_wire::metrics::{BACKENDS_MAX, Exposition, Kind};
+use homing_wire::traffic::NameSpellings;
+
+use crate::auth::penalties::BruteForceWatch;
+use crate::backend::closing::write_reset_metrics;
+use crate::backend::copies::Copies;
+use crate::backend::kicks::BackendKicks;
+use crate::backend::session_probes::SessionProbes;
+use crate::backend::unreachable::Unreachable;
+use crate::capacity::{HostLimits, LimitUsage, write_limit_metrics};
+use crate::limits::backend_turns::BackendTurns;
+use crate::limits::banned::Banned;
+use crate::listen::maintenance::Maintenance;
+use crate::listen::test_logins::TestLogins;
+use crate::metrics::counts::Counts;
+use crate::metrics::waiting_logins::WaitingLoginCounts;
+use crate::registry::Registry;
+use crate::routed::RoutedCounts;
+use crate::tls::status::TlsStatus;
+use crate::trace::Traces;
+use crate::traffic::Traffic;
+
+/// The mail proxy as the rest of the process sees it. It exists, and is empty, where no mail is served.
+///
+/// Each part owns its state, and no call waits for a mail thread. A method stands here only if it needs several parts.
+pub struct MailProxy {
+    /// The sessions and logins, and the way to end them.
+    pub registry: Arc<Registry>,
+    /// Whether clients are accepted.
+    pub presence: Maintenance,
+    /// Networks that operators have banned.
+    pub banned: Banned,
+    /// Wrong passwords, and the accounts under attack.
+    pub brute_force: BruteForceWatch,
+    /// Connections that `homing check --login` has announced.
+    pub test_logins: TestLogins,
+    /// The state of the certificates and CRLs for clients.
+    pub tls: TlsStatus,
+    /// How many clients the host has room for.
+    pub host_limits: HostLimits,
+
+    /// Backends that this proxy cannot connect to.
+    pub unreachable: Unreachable,
+    /// Backends without a greeting that still complete commands.
+    pub session_probes: SessionProbes,
+    /// Logins in progress at each backend, and those that wait.
+    pub(crate) backend_turns: Arc<BackendTurns>,
+    /// The way to the thread that kicks users at backends.
+    pub backend_kicks: Arc<BackendKicks>,
+    /// The copies of migrations.
+    pub copies: Arc<Copies>,
+
+    /// The results of logins.
+    pub counts: Counts,
+    /// Logins that are stalled now.
+    pub waiting_logins: Arc<WaitingLoginCounts>,
+    /// The limits and the metrics of LMTP, doveadm and quota-status.
+    pub(crate) routed: Arc<RoutedCounts>,
+    /// Logins, deliveries and bytes by backend, user and client.
+    pub traffic: Traffic,
+    /// The users whom operators trace.
+    pub traces: Arc<Traces>,
+    config: SharedConfig,
+}
+
+impl Default for MailProxy {
+    fn default() -> MailProxy {
+        MailProxy::new(SharedConfig::default())
+    }
+}
+
+impl MailProxy {
+    /// A proxy without clients. [`crate::MailThreads::start`] gives it threads.
+    pub fn new(config: SharedConfig) -> MailProxy {
+        let registry = Arc::<Registry>::default();
+        let backend_kicks = Arc::<BackendKicks>::default();
+        let copies = Copies::new(Arc::clone(&registry), Arc::clone(&backend_kicks));
+        let backend_turns = Arc::<BackendTurns>::default();
+        backend_turns.set_limit(config.load().mail_backend_max_logins);
+        MailProxy {
+            registry,
+            presence: Maintenance::default(),
+            banned: Banned::new(config.clone()),
+            brute_force: BruteForceWatch::default(),
+            test_logins: TestLogins::default(),
+            tls: TlsStatus::default(),
+            host_limits: HostLimits::default(),
+            unreachable: Unreachable::default(),
+            session_probes: SessionProbes::default(),
+            backend_turns,
+            backend_kicks,
+            copies: Arc::new(copies),
+            counts: Counts::default(),
+            waiting_logins: Arc::default(),
+            routed: Arc::default(),
+            traffic: Traffic::default(),
+            traces: Arc::default(),
+            config,
+        }
+    }
+
+    /// Follows a change of the backends. The user table must have published `current` in place of `previous`.
+    pub fn snapshot_published(&self, previous: &Snapshot, current: &Snapshot) {
+        // A user without an entry follows the hash ring, and no move announces that.
+        if !Arc::ptr_eq(&previous.backends, &current.backends) {
+            self.registry.kick_misplaced_logins(None);
+        }
+        self.backend_kicks.kick_after_returns(previous, current);
+    }
+
+    /// A backend's locator has changed. Ends the sessions, logins and other connections there.
+    pub fn leave_address(&self, backend: BackendId) {
+        self.unreachable.forget(backend);
+        self.registry.end_at_former_address(backend);
+    }
+
+    /// Whether a listener serves tasks, or the process before has left one.
+    pub fn serves_tasks(&self) -> bool {
+        let config = self.config.load();
+        let mut kinds = config.listeners.iter().map(|listener| listener.kind.name());
+        kinds.any(|name| RoutedProtocol::of(name).is_some()) || self.registry.has_had_task()
+    }
+
+    /// How much of each limit of the host is in use. Empty where no mail is served.
+    pub fn limit_usage(&self) -> Vec<LimitUsage> {
+        let index = &self.registry.sessions;
+        self.host_limits
+            .usage(self.counts.connections(), index, &self.config.load())
+    }
+
+    /// Examples of mailboxes in use with and without a domain, where that can split a user.
+    pub fn spellings(&self, now: Mono) -> NameSpellings {
+        let index = &self.registry.sessions;
+        self.traffic.spellings(index, &self.config.load(), now)
+    }
+
+    /// Writes the metrics of the mail proxy. The cost does not depend on the number of sessions.
+    pub fn write_metrics(&self, out: &mut Exposition) {
+        if let Some(accepts) = self.presence.is_open() {
+            let help = "1 if mail clients are accepted, 0 after `homing proxy drain`.";
+            out.gauge("homing_mail_accepts", help, accepts);
+        }
+        self.tls.write_metrics(out);
+        let index = &self.registry.sessions;
+        let sessions = Protocol::ALL.map(|protocol| (protocol.name(), index.count_of(protocol)));
+        let help = "Mail clients that are logged in through this proxy, and deliveries and commands in progress.";
+        out.family("homing_mail_sessions", Kind::Gauge, help);
+        let tasks = RoutedProtocol::ALL.map(|protocol| (protocol.name(), index.count_of(protocol)));
+        out.samples("protocol", sessions.into_iter().chain(tasks));
+        self.routed.write_metrics(out);
+        self.brute_force.write_metrics(out);
+        self.traffic.write_metrics(index, out);
+        write_limit_metrics(&self.limit_usage(), out);
+        self.counts.write_metrics(out);
+        write_reset_metrics(out);
+        let known = self.counts.trust().into_keys().map(|backend| (backend, 0));
+        let waiting: BTreeMap<_, _> = known.chain(self.backend_turns.waiting()).collect();
+        let help = "Logins that wait for their turn at the backend, because of mail_backend_max_logins or mail_backend_wait.";
+        out.family("homing_mail_backend_logins_waiting", Kind::Gauge, help);
+        let waiting = waiting.into_iter().take(BACKENDS_MAX);
+        out.samples(
+            "backend",
+            waiting.map(|(backend, count)| (named(backend), count)),
+        );
+    }
+}
