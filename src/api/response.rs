@@ -175,7 +175,7 @@ fn read_line(command: &Command, line: &[u8]) -> Response {
         (Command::UserLookup { .. }, _) => {
             LookupRow::read(line).map(|(row, facts)| Response::Lookup(row, facts))
         }
-        (Command::SessionsLeft { misplaced: true }, Some([count, why, ..])) => {
+        (Command::SessionsLeft { astray: true }, Some([count, why, ..])) => {
             let (count, why) = (count.parse().ok(), why.clone());
             Some(Response::Misplaced(Misplaced { count, why }))
         }

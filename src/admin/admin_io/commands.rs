@@ -91,7 +91,7 @@ impl AdminIo {
                 }
                 return self.count(id, Whose::of(whose, &self.setup.context()));
             }
-            Command::SessionsLeft { misplaced } => return self.count_left(id, misplaced),
+            Command::SessionsLeft { astray } => return self.count_left(id, astray),
             command => return self.delegate(id, command, logged),
         };
         self.respond(id, response);

@@ -138,7 +138,7 @@ async fn left_of<C: Conversation>(before: u64, proxy: &mut C) -> Result<Option<u
         pause = (pause * 2).clamp(FIRST_PAUSE, LONGEST_PAUSE);
         let Some(now) = count(
             proxy,
-            &Command::SessionsLeft { misplaced: false },
+            &Command::SessionsLeft { astray: false },
             MAX_COUNTS,
         )
         .await?
@@ -162,7 +162,7 @@ async fn misplaced<C: Conversation>(proxy: &mut C) -> Result<Option<Misplaced>, 
         proxy.pause(pause).await;
         found = match ask_with_retries(
             proxy,
-            &Command::SessionsLeft { misplaced: true },
+            &Command::SessionsLeft { astray: true },
             MAX_COUNTS,
         )
         .await?

@@ -174,8 +174,7 @@ commands! {
     "HOMING-SESSIONS-LEFT" SessionsLeft {
         /// Counts only those that should have ended: an [`super::Misplaced`].
         #[serde(default)]
-        #[serde(rename = "astray")]
-        misplaced: bool = sole_flag("astray"),
+        astray: bool = sole_flag("astray"),
     }
     /// The sessions of the mail proxy: [`super::MailSessionRow`]s.
     "HOMING-MAIL-SESSIONS" MailSessions {
@@ -372,7 +371,7 @@ mod tests {
             bytes().prop_map(|name| Command::Sessions(Whose::Name(name))),
             any::<Option<BackendId>>()
                 .prop_map(|backend| Command::Sessions(Whose::Backend(backend))),
-            any::<bool>().prop_map(|misplaced| Command::SessionsLeft { misplaced }),
+            any::<bool>().prop_map(|astray| Command::SessionsLeft { astray }),
             bytes().prop_map(Command::Request),
             any::<Option<BackendId>>().prop_map(Command::UserList),
             (user(), any::<BackendId>())
