@@ -146,7 +146,7 @@ impl From<RunArgs> for RunOptions {
         RunOptions {
             file: args.config.config,
             cores: args.cores,
-            take_over: args.take_over,
+            is_upgrade: args.take_over,
         }
     }
 }

@@ -11,7 +11,7 @@ use crossbeam::utils::CachePadded;
 use parking_lot::Mutex;
 
 use crate::login_process::Role;
-use crate::upgrade::Carried;
+use crate::upgrade::TransferredRelay;
 use crate::waits::Waits;
 use homing_core::stats::{Counted, Stats};
 use homing_core::{Mono, UserKey};
@@ -44,7 +44,7 @@ pub enum Message {
     /// Show all connections to the process at the other end, and say how many that were.
     Show(Arc<Mutex<Channel>>, Sender<Result<End, ChannelError>>),
     /// Serve this connection of the process before us.
-    TakeUp(Box<Carried>),
+    Restore(Box<TransferredRelay>),
     /// Close everything and end.
     Stop,
 }

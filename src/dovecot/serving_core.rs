@@ -172,8 +172,8 @@ impl Server {
                     // As above.
                     let _ = sender.try_send(self.relay.show(&mut channel.lock()));
                 }
-                Message::TakeUp(carried) => {
-                    self.relay.take_up(*carried);
+                Message::Restore(transferred) => {
+                    self.relay.restore_relay(*transferred);
                     self.cores
                         .set_connections(self.core, self.relay.connections());
                 }

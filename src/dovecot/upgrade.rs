@@ -32,7 +32,7 @@ const ROLES: [Role; 6] = [
 
 /// A connection on its way into this process, with its lookups that wait. Known to be whole.
 #[derive(Debug)]
-pub struct Carried {
+pub struct TransferredRelay {
     role: Role,
     relay: Secret,
     client: OwnedFd,
@@ -40,12 +40,12 @@ pub struct Carried {
     parked: Vec<Secret>,
 }
 
-impl Carried {
+impl TransferredRelay {
     /// From the frame of a relay.
     ///
     /// # Errors
     /// The other process did not send what this one knows.
-    pub fn new(mut frame: Frame) -> Result<Carried, Fault> {
+    pub fn new(mut frame: Frame) -> Result<TransferredRelay, Fault> {
         let damaged = Fault::Damaged(Kind::Relay);
         let shown: wire::Relay<'_> = wire::decode(Kind::Relay, &frame.payload)?;
         let role = *ROLES.get(usize::from(shown.role)).ok_or(damaged)?;
@@ -55,7 +55,7 @@ impl Carried {
         if auth.is_some() != dialled || !frame.descriptors.is_empty() {
             return Err(damaged);
         }
-        Ok(Carried {
+        Ok(TransferredRelay {
             role,
             relay: frame.payload,
             client,
@@ -67,7 +67,7 @@ impl Carried {
     /// One of its lookups that wait, in order of arrival.
     ///
     /// # Errors
-    /// As [`Carried::new`].
+    /// As [`TransferredRelay::new`].
     pub fn park(&mut self, frame: Frame) -> Result<(), Fault> {
         wire::decode::<wire::Parked<'_>>(Kind::Parked, &frame.payload)?;
         self.parked.push(frame.payload);
@@ -138,21 +138,21 @@ impl Relay {
     }
 
     /// Serves a connection from where the other process has left it.
-    pub fn take_up(&mut self, carried: Carried) {
-        let Ok(shown) = wire::decode::<wire::Relay<'_>>(Kind::Relay, &carried.relay) else {
+    pub fn restore_relay(&mut self, transferred: TransferredRelay) {
+        let Ok(shown) = wire::decode::<wire::Relay<'_>>(Kind::Relay, &transferred.relay) else {
             unreachable!("looked at when it came");
         };
         let Some(id) = self.next_id() else {
             return;
         };
-        let mut conn = match self.watch(carried.role, carried.client, id) {
+        let mut conn = match self.watch(transferred.role, transferred.client, id) {
             Ok(conn) => conn,
             Err(error) => return unwatched(&error),
         };
         self.io
             .send(conn.client, Secret::new(shown.to_client.to_vec()));
         let said = Secret::new(shown.to_auth.to_vec());
-        if let Some(fd) = carried.auth {
+        if let Some(fd) = transferred.auth {
             match self.io.adopt(fd, id.owner(true)) {
                 Ok(auth) => {
                     self.io.send(auth, said);
@@ -177,7 +177,7 @@ impl Relay {
         conn.cancelled = VecDeque::from(shown.cancelled);
         send_cancels(&mut conn, &mut *self.io);
         self.conns.insert(conn);
-        for parked in &carried.parked {
+        for parked in &transferred.parked {
             self.park_again(id, parked);
         }
         self.go_on(id, Next::Open);

@@ -112,7 +112,7 @@ impl<T: Default, C: AdditionCount> TableShard<T, C> {
     }
 
     /// Replaces the entries of an empty shard with those of the process before an upgrade.
-    pub fn inherit(&mut self, generations: Generations<T>) {
+    pub fn restore(&mut self, generations: Generations<T>) {
         self.additions.add(generations.added as u64);
         self.generations = generations;
     }
@@ -223,11 +223,11 @@ mod tests {
     }
 
     #[test]
-    fn inherited_entries_count_against_the_capacity() {
+    fn restored_entries_count_against_the_capacity() {
         let mut before = shards();
         (0..CAPACITY).for_each(|hash| before[0].insert(hash, NOW));
         let mut after = shards();
-        after[0].inherit(before[0].generations().clone());
+        after[0].restore(before[0].generations().clone());
         after[0].expire(NOW);
         assert!(after[0].contains(0));
         after[1].expire(NOW);

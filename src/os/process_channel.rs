@@ -14,8 +14,7 @@ use crate::clock;
 use crate::io::wait;
 use homing_wire::time::Mono;
 use homing_wire::upgrade::{
-    Fault, HEAD, Head, Kind, MAX_DESCRIPTORS, check_hello, hello, knows_late_upgrade_state,
-    knows_mailboxes, knows_permits, knows_upgrade_state,
+    Fault, Features, HEAD, Head, Kind, MAX_DESCRIPTORS, check_hello, hello,
 };
 
 /// Pause while the kernel has too many of our descriptors on their way to the other process.
@@ -39,7 +38,7 @@ pub enum ChannelError {
     #[error(transparent)]
     Fault(#[from] Fault),
     /// A frame that should have come later, or never.
-    #[error("the other process sent {0:?} out of turn")]
+    #[error("the other process sent {0} out of turn")]
     OutOfTurn(Kind),
     /// More than a frame can have.
     #[error("a connection has more to hand over than fits")]
@@ -76,14 +75,8 @@ pub struct Channel {
     deadline: Mono,
     /// Frames that came while a send waited. `None`: nothing is read then.
     inbox: Option<VecDeque<Frame>>,
-    /// The other process has said in its hello that it knows [`Kind::Permit`].
-    pub knows_permits: bool,
-    /// The same for [`Kind::UpgradeState`].
-    pub knows_upgrade_state: bool,
-    /// It takes [`Kind::UpgradeState`] after [`Kind::Go`] too.
-    pub knows_late_upgrade_state: bool,
-    /// It knows [`Kind::Mailboxes`].
-    pub knows_mailboxes: bool,
+    /// What the other process has announced in its hello.
+    pub peer: Features,
 }
 
 impl Channel {
@@ -93,10 +86,7 @@ impl Channel {
             socket,
             deadline: Mono(0),
             inbox: None,
-            knows_permits: false,
-            knows_upgrade_state: false,
-            knows_late_upgrade_state: false,
-            knows_mailboxes: false,
+            peer: Features::default(),
         };
         channel.allow(limit);
         channel
@@ -128,10 +118,7 @@ impl Channel {
     /// It is none of us, or of another version.
     pub fn expect_hello(&mut self) -> Result<(), ChannelError> {
         let hello = self.expect(Kind::Hello)?;
-        self.knows_permits = knows_permits(&hello.payload);
-        self.knows_upgrade_state = knows_upgrade_state(&hello.payload);
-        self.knows_late_upgrade_state = knows_late_upgrade_state(&hello.payload);
-        self.knows_mailboxes = knows_mailboxes(&hello.payload);
+        self.peer = Features::of_hello(&hello.payload);
         Ok(check_hello(&hello.payload)?)
     }
 

@@ -60,7 +60,7 @@ pub use listen::test_logins::TestLoginError;
 pub use mail_proxy::MailProxy;
 pub use metrics::{counts, login_times};
 pub use tls::{certificate_files, certificates};
-pub use upgrade::{SessionTransfer, upgrade_state};
+pub use upgrade::SessionTransfer;
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -80,7 +80,7 @@ use crate::limits::session_limit::SessionLimit;
 use crate::tls::certificate_files::Content;
 use backend::capability_probes::CapabilityProbes;
 use backend::kicks::DoveadmAccess;
-use config::{ProxyFiles, ServiceBuilder, SetupError};
+use config::{ProxyFiles, RestoredServices, ServiceBuilder, SetupError};
 use homing_core::Mono;
 use homing_core::user_hash::Template;
 use homing_os::mailbox::Mailbox;
@@ -91,12 +91,13 @@ use homing_os::{clock, driver};
 use homing_settings::bound_listener::{self, BoundListener};
 use homing_settings::{Certificate, Config, ListenerKind, SharedConfig};
 use homing_user_table::UserTable;
+use homing_wire::upgrade_state::{Leave, RawSection, SectionWriter, Stage, Transfer};
 use listen::listeners::Listeners;
 use metrics::counts::ThreadLoad;
 use placement::Placement;
 use registry::{CommandSender, Registry};
 use tls::certificates::Certificates;
-use upgrade::InheritedSessions;
+use upgrade::PredecessorSessions;
 use worker::Worker;
 use worker::balance::Balance;
 use worker::link::{CommandQueue, ThreadCommand, ThreadLink};
@@ -152,9 +153,7 @@ pub struct MailThreads {
     /// That of the thread for the sessions of the process before this one.
     link: ThreadLink,
     /// That thread, and what ends it.
-    inherited: Mutex<Option<(Arc<AtomicBool>, JoinHandle<()>)>>,
-    /// Another process has taken over, and knows better where users live.
-    is_succeeded: Arc<AtomicBool>,
+    predecessor: Mutex<Option<(Arc<AtomicBool>, JoinHandle<()>)>>,
     /// From then on nobody waits for the process before this one.
     last_moment: Mutex<Option<Mono>>,
     /// The count of possible duplicates when the process began to end. The next process counts those after it.
@@ -187,7 +186,7 @@ impl MailThreads {
             secured,
             penalties,
             turns: Arc::clone(&registry.login_turns),
-            successor: Arc::default(),
+            succession: Arc::default(),
         };
         let template = Arc::clone(&user_table.snapshot().username_hash);
         if let Some(services) = &services {
@@ -227,8 +226,7 @@ impl MailThreads {
             config: user_table.config().clone(),
             template,
             link,
-            inherited: Mutex::default(),
-            is_succeeded: Arc::default(),
+            predecessor: Mutex::default(),
             last_moment: Mutex::default(),
             duplicates_before_end: OnceLock::new(),
         })
@@ -374,8 +372,8 @@ impl MailThreads {
 
     /// The process is to end: no more clients come, and sessions end when nothing is under way in them. Returns how long
     /// that takes at most, and never more than `most`; `None`: there are none.
-    pub fn retire(&self, can_reconnect: bool, most: Duration) -> Option<Duration> {
-        self.is_succeeded.store(can_reconnect, Ordering::Relaxed);
+    pub fn retire(&self, most: Duration) -> Option<Duration> {
+        let can_reconnect = self.link.succession.is_committed();
         if can_reconnect {
             // Only the new process knows where users live from now on.
             self.proxy.backend_kicks.configure(None, &self.registry);
@@ -399,9 +397,9 @@ impl MailThreads {
     pub fn have_ended(&self) -> bool {
         let last_moment = *self.last_moment.lock();
         let is_late = last_moment.is_some_and(|until| self.is_past(until));
-        let inherited = self.inherited.lock();
-        let mut inherited = inherited.iter();
-        inherited.all(|(_, thread)| is_late || thread.is_finished())
+        let predecessor = self.predecessor.lock();
+        let mut predecessor = predecessor.iter();
+        predecessor.all(|(_, thread)| is_late || thread.is_finished())
             && self.threads.lock().iter().all(JoinHandle::is_finished)
     }
 
@@ -410,7 +408,7 @@ impl MailThreads {
     fn is_past(&self, until: Mono) -> bool {
         let now = clock::mono();
         let spares_deliveries =
-            self.is_succeeded.load(Ordering::Relaxed) && now < until.after(routed::DELIVERY_GRACE);
+            self.link.succession.is_committed() && now < until.after(routed::DELIVERY_GRACE);
         let has_deliveries = || {
             let sessions = self.registry.sessions.all();
             let lmtp = RoutedProtocol::Lmtp.into();
@@ -432,11 +430,12 @@ impl MailThreads {
         }
     }
 
-    /// Before [`MailThreads::retire`]: the process that has taken over takes the sessions. False: there are no mail
-    /// threads, or no descriptor is left.
-    pub fn let_sessions_move(&self) -> bool {
-        let set = |mailbox| self.link.successor.set(mailbox).is_ok();
-        self.listeners.is_some() && Mailbox::new().is_ok_and(set)
+    /// The new process of an upgrade decides where users live from now on. Call it before [`MailThreads::retire`].
+    /// Returns whether sessions move there, which needs mail threads and a free descriptor too.
+    pub fn commit_upgrade(&self, takes_sessions: bool) -> bool {
+        self.link
+            .succession
+            .commit(takes_sessions && self.listeners.is_some())
     }
 
     /// After [`MailThreads::retire`]: for the process that has taken over.
@@ -445,26 +444,20 @@ impl MailThreads {
     }
 
     /// The process before this one still has sessions, and reports them. `moves`: it hands them over.
-    pub fn take_inherited_sessions(
-        &self,
-        channel: Channel,
-        moves: bool,
-        user_table: &Arc<UserTable>,
-    ) {
+    pub fn receive_sessions(&self, channel: Channel, moves: bool, user_table: &Arc<UserTable>) {
         let stop = Arc::new(AtomicBool::new(false));
-        let inherited = InheritedSessions::new(
+        let predecessor = PredecessorSessions::new(
             channel,
             Placement::new(user_table, &self.link),
             self.link.clone(),
             self.listeners.clone(),
-            Arc::clone(&self.is_succeeded),
         );
         self.registry.predecessor.set(moves, moves);
         let stopped = Arc::clone(&stop);
         match threads::spawn("mail-handover", Cpus::All, move || {
-            inherited.look_after(&stopped)
+            predecessor.look_after(&stopped)
         }) {
-            Ok(thread) => *self.inherited.lock() = Some((stop, thread)),
+            Ok(thread) => *self.predecessor.lock() = Some((stop, thread)),
             // The old process notices, and ends them.
             Err(error) => {
                 self.registry.set_misses_tasks(false);
@@ -474,8 +467,8 @@ impl MailThreads {
         }
     }
 
-    fn end_inherited_sessions(&self) {
-        if let Some((stop, thread)) = self.inherited.lock().take() {
+    fn end_predecessor_sessions(&self) {
+        if let Some((stop, thread)) = self.predecessor.lock().take() {
             stop.store(true, Ordering::Relaxed);
             if thread.join().is_err() {
                 tracing::error!("a thread of the mail proxy ended with an error");
@@ -486,7 +479,7 @@ impl MailThreads {
     /// The process ends: everything is closed, and the threads end. Waits for that.
     pub fn leave(&self) {
         let reported = self.duplicates_before_end();
-        self.end_inherited_sessions();
+        self.end_predecessor_sessions();
         self.probes.lock().take();
         if let Some(listeners) = &self.listeners {
             listeners.leave();
@@ -505,6 +498,34 @@ impl MailThreads {
     fn duplicates_before_end(&self) -> u64 {
         let so_far = || self.proxy.routed.duplicates();
         *self.duplicates_before_end.get_or_init(so_far)
+    }
+}
+
+/// What the mail proxy begins with after an upgrade.
+#[derive(Default)]
+pub struct RestoredProxy {
+    /// For [`ServiceBuilder::restoring`].
+    pub services: RestoredServices,
+    /// For [`maintenance::Maintenance::stay_out`].
+    pub leave: Option<Leave>,
+}
+
+/// Saving also works after the threads have retired.
+impl Transfer for MailThreads {
+    type Restored = RestoredProxy;
+    const STAGES: &'static [Stage] = Stage::ALL;
+
+    fn save(&self, writer: &mut SectionWriter<'_>) {
+        writer.save(&*self.link.proxy);
+        if let Some(listeners) = &self.listeners {
+            writer.save(&*self.link.penalties);
+            listeners.with_services(|services| writer.save(services));
+        }
+    }
+
+    fn restore(restored: &mut RestoredProxy, section: RawSection<'_>) -> bool {
+        let RestoredProxy { services, leave } = restored;
+        MailProxy::restore(leave, section) || ServiceBuilder::restore(services, section)
     }
 }
 

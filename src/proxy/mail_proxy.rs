@@ -12,6 +12,7 @@ use homing_settings::SharedConfig;
 use homing_wire::identity::BackendId;
 use homing_wire::metrics::{BACKENDS_MAX, Exposition, Kind};
 use homing_wire::traffic::NameSpellings;
+use homing_wire::upgrade_state::{Leave, RawSection, SectionWriter, Stage, Transfer};
 
 use crate::auth::penalties::BruteForceWatch;
 use crate::backend::closing::write_reset_metrics;
@@ -174,5 +175,42 @@ impl MailProxy {
             "backend",
             waiting.map(|(backend, count)| (named(backend), count)),
         );
+    }
+}
+
+impl Transfer for MailProxy {
+    type Restored = Option<Leave>;
+    const STAGES: &'static [Stage] = Stage::ALL;
+
+    fn save(&self, writer: &mut SectionWriter<'_>) {
+        let MailProxy {
+            presence,
+            // Sessions have their own frames, bans are records of the ring, and attacks go with the penalties.
+            registry: _,
+            banned: _,
+            brute_force: _,
+            // The new process finds these out itself.
+            config: _,
+            tls: _,
+            host_limits: _,
+            unreachable: _,
+            session_probes: _,
+            // Work in progress stays with this process.
+            test_logins: _,
+            backend_turns: _,
+            backend_kicks: _,
+            copies: _,
+            traces: _,
+            // Counters begin at zero.
+            counts: _,
+            waiting_logins: _,
+            routed: _,
+            traffic: _,
+        } = self;
+        writer.save(presence);
+    }
+
+    fn restore(restored: &mut Option<Leave>, section: RawSection<'_>) -> bool {
+        Maintenance::restore(restored, section)
     }
 }

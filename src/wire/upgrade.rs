@@ -3,6 +3,7 @@
 //! Both ends are Homing, of any two versions: the hello never changes, and what follows it is only
 //! read by who knows the sender's [`VERSION`]. Nothing here leaves the machine or reaches a disk.
 
+use std::fmt;
 use std::net::IpAddr;
 
 use crate::home::HomeFailure;
@@ -26,14 +27,38 @@ pub const MAX_DESCRIPTORS: usize = 250;
 
 const MAGIC: &[u8; 16] = b"HOMING TAKEOVER\n";
 
-/// A bit of the byte behind the version in a hello. Processes that do not know the byte ignore it.
-const PERMITS: u8 = 1;
-/// Another bit of that byte.
-const UPGRADE_STATE: u8 = 2;
-/// And another.
-const MAILBOXES: u8 = 4;
-/// The bit for [`knows_late_upgrade_state`].
-const LATE_UPGRADE_STATE: u8 = 8;
+/// What a program understands in addition to [`VERSION`]. Each is a bit of the byte behind the version in its hello.
+#[derive(Clone, Copy, Debug)]
+pub enum Feature {
+    /// [`Kind::Permit`].
+    Permits = 0b0001,
+    /// [`Kind::UpgradeState`] before the commit.
+    Sections = 0b0010,
+    /// [`Kind::Mailboxes`], and the three kinds behind it.
+    Mailboxes = 0b0100,
+    /// [`Kind::UpgradeState`] after the commit too, and commands with their tickets. Includes [`Feature::Sections`].
+    LateSections = 0b1010,
+}
+
+/// The features of one program. The default has none, as a hello without their byte.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Features(u8);
+
+impl Features {
+    /// The features of this program.
+    pub const ALL: Features = Features(0b1111);
+
+    /// The features that a hello announces.
+    pub fn of_hello(hello: &[u8]) -> Features {
+        let byte = hello.get(MAGIC.len() + size_of_val(&VERSION));
+        Features(byte.copied().unwrap_or(0))
+    }
+
+    /// Whether the program may be sent the frames of `feature`.
+    pub fn has(self, feature: Feature) -> bool {
+        self.0 & feature as u8 == feature as u8
+    }
+}
 
 /// What a frame is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,11 +96,11 @@ pub enum Kind {
     EndSessions,
     /// Old, before their [`Kind::Sessions`]: [`MailHome`]s of those whose auth service has said more than a name.
     Homes,
-    /// A [`Permit`], to a process whose hello [`knows_permits`]. Old: before [`Kind::End`]. New: for the sessions that are
+    /// A [`Permit`], to a process with [`Feature::Permits`]. Old: before [`Kind::End`]. New: for the sessions that are
     /// left with the old one, again and again.
     Permit,
-    /// Old, any number before [`Kind::End`], to a process whose hello [`knows_upgrade_state`]: sections of
-    /// [`upgrade_state`](crate::upgrade_state). Also between [`Kind::Go`] and [`Kind::Gone`], if it [`knows_late_upgrade_state`].
+    /// Old, any number before [`Kind::End`]: [sections](crate::upgrade_state), to a process with [`Feature::Sections`].
+    /// With [`Feature::LateSections`] also between [`Kind::Go`] and [`Kind::Gone`].
     UpgradeState,
     /// Old, after [`Follows::Moves`]: a [`MovedPortion`], with two descriptors for each session.
     Moved,
@@ -90,7 +115,7 @@ pub enum Kind {
     /// New, after [`Follows::Moves`]: an operator has kicked those of these numbers, so they get no wake-up line.
     Unwanted,
     /// Old, before their [`Kind::Sessions`]: the numbers and mailboxes of those whose mailbox does not follow from their
-    /// name. This kind and the next three go only to a process whose hello [`knows_mailboxes`].
+    /// name. This kind and the next three go only to a process with [`Feature::Mailboxes`].
     Mailboxes,
     /// Old, in place of [`Kind::Question`]: a number, and a [`MailboxQuestion`].
     MailboxQuestion,
@@ -98,6 +123,16 @@ pub enum Kind {
     MailboxAnswer,
     /// New: end those of these numbers when nothing is under way in them.
     EndGracefully,
+}
+
+/// The released name of the kind, as the log shows it.
+impl fmt::Display for Kind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Kind::UpgradeState => f.write_str("CarryOver"),
+            other => write!(f, "{other:?}"),
+        }
+    }
 }
 
 const KINDS: [Kind; 28] = [
@@ -155,7 +190,7 @@ pub enum Fault {
     )]
     Version(u32),
     /// A frame's content is not what its kind says.
-    #[error("the other process sent a damaged {0:?} frame")]
+    #[error("the other process sent a damaged {0} frame")]
     Damaged(Kind),
 }
 
@@ -190,34 +225,7 @@ impl Head {
 
 /// The payload of a hello.
 pub fn hello() -> Vec<u8> {
-    let features = PERMITS | UPGRADE_STATE | MAILBOXES | LATE_UPGRADE_STATE;
-    [&MAGIC[..], &VERSION.to_le_bytes(), &[features]].concat()
-}
-
-fn has_feature(hello: &[u8], feature: u8) -> bool {
-    let features = hello.get(MAGIC.len() + size_of_val(&VERSION));
-    features.is_some_and(|features| features & feature != 0)
-}
-
-/// Whether the sender of a hello knows [`Kind::Permit`].
-pub fn knows_permits(hello: &[u8]) -> bool {
-    has_feature(hello, PERMITS)
-}
-
-/// Whether the sender of a hello knows [`Kind::UpgradeState`].
-pub fn knows_upgrade_state(hello: &[u8]) -> bool {
-    has_feature(hello, UPGRADE_STATE)
-}
-
-/// Whether the sender of a hello takes [`Kind::UpgradeState`] after [`Kind::Go`] too: what the old process knew of the ring,
-/// and the connections of operators. It also knows the section for the commands that those wait for.
-pub fn knows_late_upgrade_state(hello: &[u8]) -> bool {
-    knows_upgrade_state(hello) && has_feature(hello, LATE_UPGRADE_STATE)
-}
-
-/// Whether the sender of a hello knows [`Kind::Mailboxes`].
-pub fn knows_mailboxes(hello: &[u8]) -> bool {
-    has_feature(hello, MAILBOXES)
+    [&MAGIC[..], &VERSION.to_le_bytes(), &[Features::ALL.0]].concat()
 }
 
 /// Until when a proxy may relay.

@@ -1,4 +1,4 @@
-//! What an upgrade carries over in addition to listeners, users and sessions (docs/protocol/upgrade.md).
+//! What an upgrade transfers in addition to listeners, users and sessions (docs/protocol/upgrade.md).
 //!
 //! The payload of [`Kind::UpgradeState`](crate::upgrade::Kind::UpgradeState) is a series of named sections. A reader skips a
 //! section that it does not know or cannot read, and ignores bytes behind a section's value. So a later version may
@@ -14,8 +14,91 @@ use serde::{Deserialize, Serialize};
 use crate::audit::AdminClient;
 use crate::identity::BackendId;
 use crate::identity::BackendService;
-use crate::upgrade::encode;
+use crate::upgrade::{Feature, Features, encode};
 use crate::wiping::{Secret, append};
+
+/// A part of the process whose state an upgrade transfers.
+///
+/// A part that consists of others names all its fields in [`Transfer::save`], in a pattern without `..`. So a new field
+/// does not compile until it is saved, or listed with the reason why the new process does without it.
+pub trait Transfer {
+    /// What the part begins with in the new process. The default stands for a start, and for an older program.
+    type Restored: Default;
+
+    /// When the part is saved.
+    const STAGES: &'static [Stage] = &[Stage::Paused];
+
+    /// Writes the part's sections in the old process. Changes nothing, since the upgrade may still fail.
+    fn save(&self, writer: &mut SectionWriter<'_>);
+
+    /// Reads a section in the new process, as soon as it arrives. False: it is another part's, or cannot be used.
+    fn restore(restored: &mut Self::Restored, section: RawSection<'_>) -> bool;
+}
+
+/// A moment of an upgrade at which sections are sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stage {
+    /// Logins still go on. For large state, whose later changes may be lost.
+    Serving,
+    /// Operators are paused, and logins are about to be. A part must not wait for another thread.
+    Paused,
+    /// The new process serves, and the old one has left the ring.
+    Committed,
+}
+
+impl Stage {
+    /// For a part that consists of others.
+    pub const ALL: &'static [Stage] = &[Stage::Serving, Stage::Paused, Stage::Committed];
+}
+
+/// Collects the sections of one [`Stage`] in the payloads of frames.
+pub struct SectionWriter<'a> {
+    /// The moment of the upgrade.
+    pub stage: Stage,
+    /// What the new process understands.
+    pub peer: Features,
+    payload: Secret,
+    send: &'a mut dyn FnMut(Secret),
+}
+
+impl SectionWriter<'_> {
+    /// Saves `part`, and gives each payload to `send`. A `peer` that reads no sections at this stage gets none.
+    pub fn run(part: &impl Transfer, stage: Stage, peer: Features, mut send: impl FnMut(Secret)) {
+        let needed = match stage {
+            Stage::Serving | Stage::Paused => Feature::Sections,
+            Stage::Committed => Feature::LateSections,
+        };
+        if peer.has(needed) {
+            let mut writer = SectionWriter {
+                stage,
+                peer,
+                payload: Secret::default(),
+                send: &mut send,
+            };
+            writer.save(part);
+            writer.end_frame();
+        }
+    }
+
+    /// Saves a part, if this is one of its stages.
+    pub fn save<T: Transfer>(&mut self, part: &T) {
+        if T::STAGES.contains(&self.stage) {
+            part.save(self);
+        }
+    }
+
+    /// Appends a section to the current frame.
+    pub fn write<T: Section + Serialize>(&mut self, value: &T) {
+        write(value, &mut self.payload);
+    }
+
+    /// Sends the sections so far, which may block. A large part stays within a frame's size by it.
+    pub fn end_frame(&mut self) {
+        if !self.payload.is_empty() {
+            (self.send)(std::mem::take(&mut self.payload));
+        }
+    }
+}
 
 /// The value of a section.
 pub trait Section {
@@ -50,6 +133,11 @@ impl<'a> RawSection<'a> {
     /// `None`: the section has another name, or its value is damaged.
     pub fn read<T: Section + Deserialize<'a>>(&self) -> Option<T> {
         (self.name == T::NAME).then(|| postcard::from_bytes(self.value).ok())?
+    }
+
+    /// Gives the value to `keep`, if [`RawSection::read`] finds one. Returns whether it did.
+    pub fn read_with<T: Section + Deserialize<'a>>(&self, keep: impl FnOnce(T)) -> bool {
+        self.read().map(keep).is_some()
     }
 }
 

@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use homing_core::UserHash;
 use homing_core::ring::{
-    Answer, Graceful, Input, Permission, Request, Ticket, TierCommand, stored_locators,
+    Answer, Graceful, Input, Permission, Request, RestoredRecords, Ticket, TierCommand,
+    stored_locators,
 };
 use homing_core::users::{Home, shard_of};
 use homing_wire::identity::BackendId;
@@ -98,7 +99,10 @@ impl World {
         let old = self.nodes[n].process.as_mut().expect("it runs");
         let commands = old.ring.waiting_commands().to_vec();
         let drains = Arc::clone(&old.ring.snapshot().drains);
-        let locators = stored_locators(old.ring.snapshot());
+        let records = RestoredRecords {
+            locators: stored_locators(old.ring.snapshot()),
+            ..RestoredRecords::default()
+        };
         let permission = old.ring.permission();
         let lease_end = old.lease_end;
         let deliveries = old.table.deliveries.take();
@@ -113,7 +117,7 @@ impl World {
         self.boot_with(n, |new| {
             new.table.deliveries = deliveries;
             new.ring.recall_drains(&drains);
-            new.ring.inherit_locators(&locators, &mut new.table);
+            new.ring.restore_records(&records, &mut new.table);
             if let Some(votes) = votes {
                 new.ring.recall_votes(votes);
             }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use crossbeam::channel::{Receiver, bounded};
 use tokio::sync::oneshot;
 
-use super::transfer::{HandedOperator, RestingAdmin, TransferRequest};
+use super::transfer::{RestingAdmin, TransferRequest, TransferredOperator};
 use super::typed_replies::ReplyForm;
 use super::user_tags::AwaitsTag;
 use super::{AdminIo, SessionWatch, Setup};
@@ -55,7 +55,7 @@ pub enum Message {
     /// Take nothing more for a while. If an upgrade is asked for by then, carry that out and end.
     PauseRequest(PauseRequest, Receiver<TransferRequest>),
     /// Serve these connections of the process before.
-    Adopt(Vec<HandedOperator>),
+    Adopt(Vec<TransferredOperator>),
     /// The process ends: close everything.
     Leave,
 }
@@ -132,7 +132,7 @@ impl AdminThread {
     }
 
     /// Serves the connections of the process before. Without an admin listener they are closed.
-    pub fn adopt(&self, operators: Vec<HandedOperator>) {
+    pub fn adopt(&self, operators: Vec<TransferredOperator>) {
         if self.thread.is_running() {
             self.mailbox.send(Message::Adopt(operators));
         }
@@ -224,7 +224,7 @@ impl AdminIo {
                     self.stand_still();
                     rest.take();
                     if let Ok(request) = requests.try_recv() {
-                        return self.hand_over(&request);
+                        return self.transfer(&request);
                     }
                     self.io.resume();
                 }

@@ -97,7 +97,7 @@ pub struct AdminIo {
     tickets: BTreeMap<Ticket, u32>,
     /// It begins with the monotonic clock, so the tickets of the process before are lower.
     last_ticket: u64,
-    inherited: transfer::InheritedAnswers,
+    transferred: transfer::TransferredAnswers,
     /// Connections that have more to do than a turn's share.
     again: VecDeque<u32>,
     jobs: Jobs,
@@ -135,7 +135,7 @@ impl AdminIo {
             last_conn: 0,
             tickets: BTreeMap::new(),
             last_ticket: now.0,
-            inherited: transfer::InheritedAnswers::below(Ticket(now.0)),
+            transferred: transfer::TransferredAnswers::below(Ticket(now.0)),
             again: VecDeque::new(),
             jobs,
             queries: BTreeMap::new(),
@@ -308,7 +308,7 @@ impl AdminIo {
         for (ticket, reply) in self.setup.replies.take() {
             let response = match reply {
                 ring::Reply::Answer(answer) if !self.tickets.contains_key(&ticket) => {
-                    self.inherited.keep(ticket, answer);
+                    self.transferred.keep(ticket, answer);
                     continue;
                 }
                 ring::Reply::Answer(answer) => match self.changes.remove(&ticket) {

@@ -22,7 +22,7 @@ const TRANSFER_LIMIT: Duration = Duration::from_secs(5);
 
 /// A connection to an admin listener, between two processes.
 #[derive(Debug)]
-pub struct HandedOperator {
+pub struct TransferredOperator {
     /// Its socket.
     pub fd: OwnedFd,
     /// Where the conversation stands.
@@ -32,10 +32,10 @@ pub struct HandedOperator {
 /// Asks the resting admin thread for its connections.
 pub struct TransferRequest {
     /// The commands that the next process goes on with.
-    carried: BTreeSet<Ticket>,
+    transferred: BTreeSet<Ticket>,
     /// The next process takes the connections, and answers those commands.
     is_attended: bool,
-    reply_to: Sender<Vec<HandedOperator>>,
+    reply_to: Sender<Vec<TransferredOperator>>,
 }
 
 /// The admin thread stands still. It goes on when this is dropped.
@@ -50,25 +50,25 @@ impl RestingAdmin {
     }
 
     /// Ends the thread, and returns its connections. The ring thread must have ended, so that no answer is lost.
-    /// `carried`: the commands that the next process goes on with.
-    pub fn hand_over(self, carried: BTreeSet<Ticket>) -> Vec<HandedOperator> {
-        self.end(carried, true)
+    /// `transferred`: the commands that the next process goes on with.
+    pub fn transfer(self, transferred: BTreeSet<Ticket>) -> Vec<TransferredOperator> {
+        self.end(transferred, true)
     }
 
-    /// As [`RestingAdmin::hand_over`], for a next process that takes no connections. They get their last replies, and
+    /// As [`RestingAdmin::transfer`], for a next process that takes no connections. They get their last replies, and
     /// are closed.
-    pub fn dismiss(self, carried: BTreeSet<Ticket>) {
-        for operator in self.end(carried, false) {
+    pub fn dismiss(self, transferred: BTreeSet<Ticket>) {
+        for operator in self.end(transferred, false) {
             // One line fits into the buffer of a client that has read its earlier replies.
             let flags = nix::libc::MSG_DONTWAIT | nix::libc::MSG_NOSIGNAL;
             let _ = SockRef::from(&operator.fd).send_with_flags(&operator.state.unsent, flags);
         }
     }
 
-    fn end(self, carried: BTreeSet<Ticket>, is_attended: bool) -> Vec<HandedOperator> {
+    fn end(self, transferred: BTreeSet<Ticket>, is_attended: bool) -> Vec<TransferredOperator> {
         let (reply_to, reply) = bounded(1);
         let request = TransferRequest {
-            carried,
+            transferred,
             is_attended,
             reply_to,
         };
@@ -80,15 +80,15 @@ impl RestingAdmin {
 }
 
 /// Answers to commands of the process before, whose connections have not come yet. The ring limits those commands.
-pub(super) struct InheritedAnswers {
+pub(super) struct TransferredAnswers {
     /// The tickets of this process are higher.
     last_ticket: Ticket,
     answers: BTreeMap<Ticket, Answer>,
 }
 
-impl InheritedAnswers {
-    pub(super) fn below(last_ticket: Ticket) -> InheritedAnswers {
-        InheritedAnswers {
+impl TransferredAnswers {
+    pub(super) fn below(last_ticket: Ticket) -> TransferredAnswers {
+        TransferredAnswers {
             last_ticket,
             answers: BTreeMap::new(),
         }
@@ -104,11 +104,11 @@ impl InheritedAnswers {
 
 impl AdminIo {
     /// The last work of the thread. Its driver stands still, and stays so.
-    pub(super) fn hand_over(&mut self, request: &TransferRequest) {
+    pub(super) fn transfer(&mut self, request: &TransferRequest) {
         self.left = true;
         self.read_replies();
         let mut awaited = BTreeMap::new();
-        for &ticket in &request.carried {
+        for &ticket in &request.transferred {
             let Some(id) = self.redeem(ticket) else {
                 continue;
             };
@@ -128,7 +128,11 @@ impl AdminIo {
     }
 
     /// `None`: the connection is closed instead.
-    fn detach(&mut self, conn: AdminConnection, awaits: Option<Ticket>) -> Option<HandedOperator> {
+    fn detach(
+        &mut self,
+        conn: AdminConnection,
+        awaits: Option<Ticket>,
+    ) -> Option<TransferredOperator> {
         let socket = self.io.detach(conn.sock)?;
         // The rest of a list of users may have hundreds of megabytes.
         if conn.list.is_some() {
@@ -145,15 +149,15 @@ impl AdminIo {
             unsent: [&socket.unsent[..], &session.unsent].concat(),
             counted: conn.watch.stored(),
         };
-        Some(HandedOperator {
+        Some(TransferredOperator {
             fd: socket.fd,
             state,
         })
     }
 
     /// Goes on with the connections of the process before.
-    pub(super) fn adopt(&mut self, operators: Vec<HandedOperator>) {
-        let mut answers = std::mem::take(&mut self.inherited.answers);
+    pub(super) fn adopt(&mut self, operators: Vec<TransferredOperator>) {
+        let mut answers = std::mem::take(&mut self.transferred.answers);
         for operator in operators {
             let awaits = operator.state.awaits.map(Ticket);
             let Some(id) = self.attach(operator) else {
@@ -170,7 +174,7 @@ impl AdminIo {
     }
 
     /// Returns the connection's id. `None`: it is closed instead.
-    fn attach(&mut self, operator: HandedOperator) -> Option<u32> {
+    fn attach(&mut self, operator: TransferredOperator) -> Option<u32> {
         let state = operator.state;
         // The upgrade may have changed the allow lists.
         let is_allowed = |ip| self.listeners.values().any(|gate| gate.lets_in(ip));

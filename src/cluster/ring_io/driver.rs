@@ -9,8 +9,8 @@ use crate::state::{SavedUsers, VoteFile};
 use homing_core::homes::{HomeVerdict, LocalHomes, NO_MAP};
 use homing_core::pairs::{Standby, Standbys};
 use homing_core::ring::{
-    ConnId, Draining, Event, Input, Limits, Now, Output, Permission, Recall, Report, Ring,
-    RingState, RingView, Table, Tls, Whereabouts,
+    ConnId, Draining, Event, Input, Limits, Now, Output, Permission, Recall, Report,
+    RestoredRecords, Ring, RingState, RingView, Table, Tls, Whereabouts,
 };
 use homing_core::snapshot::Snapshot;
 use homing_core::split::Split;
@@ -25,9 +25,9 @@ use homing_user_table::UserTable;
 use homing_wire::audit::AuditEntry;
 use homing_wire::dns_name::DnsName;
 use homing_wire::identity::BackendId;
+use homing_wire::ring::SavedVotes;
 use homing_wire::ring::{HomeQuestion, LoginNews, MemberId, QuietTest};
-use homing_wire::ring::{RecordLine, SavedVotes};
-use homing_wire::upgrade_state::{RingKnowledge, StoredBan, StoredLocator, WaitingCommand};
+use homing_wire::upgrade_state::{RingKnowledge, WaitingCommand};
 use homing_wire::words::counted;
 
 /// The configuration in the units of the ring's state machine, which cannot read [`Config`] itself.
@@ -362,32 +362,19 @@ impl Driver {
         self.vote_file.take()
     }
 
-    /// See [`Ring::inherit_commands`].
-    pub fn inherit_commands(&mut self, commands: Vec<WaitingCommand>, has_left: bool) {
+    /// Goes on from the old process of an upgrade, before the first client is accepted. Its lease ends at `lease_end`
+    /// of the boot clock. `has_left`: its proxy had left the tier.
+    pub fn restore(
+        &mut self,
+        lease_end: u64,
+        records: &RestoredRecords,
+        commands: Vec<WaitingCommand>,
+        has_left: bool,
+    ) {
+        self.ring.inherit_lease(super::permit::mono_of(lease_end));
+        let records = self.ring.restore_records(records, &mut self.table);
+        self.table.mail.banned.follow(records);
         self.ring.inherit_commands(commands, has_left);
-    }
-
-    /// See [`Ring::inherit_bans`]. They are in force before the first client is accepted.
-    pub fn inherit_bans(&mut self, stored: &[StoredBan]) {
-        self.table
-            .mail
-            .banned
-            .follow(self.ring.inherit_bans(stored));
-    }
-
-    /// See [`Ring::inherit_records`]. They are in force before the first client is accepted.
-    pub fn inherit_records(&mut self, lines: &[RecordLine]) {
-        self.ring.inherit_records(lines, &mut self.table);
-    }
-
-    /// See [`Ring::inherit_locators`]. They are in use before the first client is accepted.
-    pub fn inherit_locators(&mut self, stored: &[StoredLocator]) {
-        self.ring.inherit_locators(stored, &mut self.table);
-    }
-
-    /// This process takes over from one whose lease ends at this moment of the boot clock.
-    pub fn inherit_lease(&mut self, until: u64) {
-        self.ring.inherit_lease(super::permit::mono_of(until));
     }
 
     /// The machine, to be asked.

@@ -36,7 +36,9 @@ use homing_settings::bound_listener::{BoundListener, Service};
 use homing_user_table::notes::Notes;
 use homing_wire::audit::AuditEntry;
 use homing_wire::ring::SavedVotes;
-use homing_wire::upgrade_state::{RingKnowledge, WaitingCommand};
+use homing_wire::upgrade_state::{
+    RawSection, RingKnowledge, SectionWriter, Stage, Transfer, WaitingCommand,
+};
 
 /// Longest wait without events.
 const IDLE: Duration = Duration::from_secs(1);
@@ -75,6 +77,39 @@ pub struct RingThread {
     mailbox: Arc<Mailbox<Message>>,
     thread: RefCell<Option<JoinHandle<()>>>,
     votes: Arc<VoteKeeper>,
+    /// Set by [`RingThread::leave_for_upgrade`], unless the thread has panicked.
+    knowledge: RefCell<Option<RingKnowledge>>,
+}
+
+/// What the ring thread of the old process knew.
+#[derive(Default)]
+pub struct RestoredRing {
+    /// Comes after the commit, and not from older programs.
+    knowledge: Option<RingKnowledge>,
+    /// A named proxy's votes, which are final only after the commit.
+    pub votes: Option<SavedVotes>,
+}
+
+impl Transfer for RingThread {
+    type Restored = RestoredRing;
+    const STAGES: &'static [Stage] = &[Stage::Paused, Stage::Committed];
+
+    fn save(&self, writer: &mut SectionWriter<'_>) {
+        if writer.stage == Stage::Committed {
+            match &*self.knowledge.borrow() {
+                Some(knowledge) => writer.write(knowledge),
+                None => return,
+            }
+        }
+        if let Some(votes) = self.votes.latest() {
+            writer.write(&votes);
+        }
+    }
+
+    fn restore(restored: &mut RestoredRing, section: RawSection<'_>) -> bool {
+        section.read_with(|knowledge| restored.knowledge = Some(knowledge))
+            || section.read_with(|votes| restored.votes = Some(votes))
+    }
 }
 
 impl RingThread {
@@ -152,6 +187,7 @@ impl RingThread {
             mailbox,
             thread: RefCell::new(Some(thread)),
             votes,
+            knowledge: RefCell::default(),
         })
     }
 
@@ -184,28 +220,23 @@ impl RingThread {
         receiver.recv_timeout(SUMMARY_LIMIT).ok()
     }
 
-    /// Gives the machine what the process before this one knew. Call it before feeding [`Input::Start`].
-    pub fn inherit(&self, knowledge: RingKnowledge) {
-        self.mailbox.send(Message::Inherit(Box::new(knowledge)));
+    /// Gives the machine what the old process has sent after the commit. Call it before feeding [`Input::Start`].
+    pub fn resume_from(&self, restored: RestoredRing) {
+        if let Some(knowledge) = restored.knowledge {
+            self.mailbox.send(Message::Inherit(Box::new(knowledge)));
+        }
+        if let Some(votes) = restored.votes {
+            self.mailbox.send(Message::InheritVotes(Box::new(votes)));
+        }
     }
 
-    /// The latest votes of a named proxy, for the next process. They are final after [`RingThread::make_way`].
-    pub fn votes(&self) -> Option<SavedVotes> {
-        self.votes.latest()
-    }
-
-    /// Gives the machine the final votes of the process before. Call it before feeding [`Input::Start`].
-    pub fn inherit_votes(&self, votes: SavedVotes) {
-        self.mailbox.send(Message::InheritVotes(Box::new(votes)));
-    }
-
-    /// As [`RingThread::leave`], and returns what the next process inherits. `None`: the thread has panicked.
-    pub fn make_way(&self) -> Option<RingKnowledge> {
+    /// As [`RingThread::leave`], and keeps what the machine knew for [`Stage::Committed`].
+    pub fn leave_for_upgrade(&self) {
         let (sender, receiver) = bounded(1);
         self.mailbox.send(Message::MakeWay(sender));
         self.end_thread();
         self.votes.finish(false);
-        receiver.try_recv().ok()
+        self.knowledge.replace(receiver.try_recv().ok());
     }
 
     /// The process ends and no serving core works any more: the others are told what is left to be

@@ -79,6 +79,7 @@ pub use driver::{
 };
 pub use leases::{FencingStatus, RETRANSMIT};
 pub use locators::stored_locators;
+pub use upgrade::{CommandsToTransfer, RecordsToTransfer, RestoredRecords};
 pub use views::{Report, RingView, Whereabouts};
 
 use backends::BackendLines;

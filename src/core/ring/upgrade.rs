@@ -8,19 +8,111 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::Ring;
 use super::commands::{FlushCommand, GracePeriod, GracefulCommand};
 use super::driver::{CommandError, Request, RequestError, Table, TierCommand};
 use super::tier::questions::SingleMove;
-use crate::records::Records;
-use crate::{Mono, UserHash, bans};
+use super::{Ring, stored_locators};
+use crate::records::{RecordKind, Records};
+use crate::snapshot::Snapshot;
+use crate::{Mono, UserHash, Wall, bans};
 use homing_wire::ring::{MemberId, RecordLine};
+use homing_wire::upgrade::Feature;
 use homing_wire::upgrade_state::{
-    GracefulAction, RingKnowledge, StoredBan, StoredLocator, WaitingCommand,
+    self, GracefulAction, RawSection, RingKnowledge, SectionWriter, StoredBan, StoredLocator,
+    Transfer, WaitingCommand,
 };
 
 /// A resumed move may wait at least this long, so that a lost question can be repeated.
 const SHORTEST_WAIT: Duration = Duration::from_secs(5);
+
+/// Commands of an older process have no tickets. Theirs are above those of operators, and below those of host names.
+const FIRST_UNATTENDED_TICKET: u64 = 1 << 62;
+
+/// A copy of [`Ring::waiting_commands`], as a part of an upgrade.
+#[derive(Default)]
+pub struct CommandsToTransfer(pub Vec<WaitingCommand>);
+
+impl Transfer for CommandsToTransfer {
+    type Restored = Vec<WaitingCommand>;
+
+    fn save(&self, writer: &mut SectionWriter<'_>) {
+        // To an older program a graceful command whose time is over is an ordinary one.
+        let older_form = |command: &WaitingCommand| upgrade_state::GracefulCommand {
+            action: command.action.clone(),
+            until: command.until.unwrap_or(0),
+        };
+        match writer.peer.has(Feature::LateSections) {
+            true => writer.write(&self.0),
+            false => writer.write(&Vec::from_iter(self.0.iter().map(older_form))),
+        }
+    }
+
+    fn restore(restored: &mut Vec<WaitingCommand>, section: RawSection<'_>) -> bool {
+        let unattended = |(ticket, command): (_, upgrade_state::GracefulCommand)| WaitingCommand {
+            ticket,
+            action: command.action,
+            until: Some(command.until),
+            wait_left: Duration::ZERO,
+        };
+        section.read_with(|commands| *restored = commands)
+            || section.read_with(|older: Vec<_>| {
+                *restored = (FIRST_UNATTENDED_TICKET..)
+                    .zip(older)
+                    .map(unattended)
+                    .collect();
+            })
+    }
+}
+
+/// The records of a snapshot as a part of an upgrade. The new process may have neither a file nor a ring to ask.
+pub struct RecordsToTransfer<'a> {
+    /// The latest snapshot.
+    pub snapshot: &'a Snapshot,
+    /// Bans that have expired by then are left out.
+    pub now: Wall,
+}
+
+/// The records of the old process, for [`Ring::restore_records`].
+#[derive(Default)]
+pub struct RestoredRecords {
+    /// The bans in force.
+    pub bans: Vec<StoredBan>,
+    /// The addresses of named backends.
+    pub locators: Vec<StoredLocator>,
+    /// Other records, and their ends, that are not in the file.
+    pub unsaved: Vec<RecordLine>,
+}
+
+impl Transfer for RecordsToTransfer<'_> {
+    type Restored = RestoredRecords;
+
+    fn save(&self, writer: &mut SectionWriter<'_>) {
+        let records = &self.snapshot.records;
+        let bans = bans::list(records, self.now).into_iter();
+        writer.write(&Vec::from_iter(bans.map(|(_, ban)| ban)));
+        let locators = stored_locators(self.snapshot);
+        // An older program would log the section that it skips.
+        if !locators.is_empty() {
+            writer.write(&locators);
+        }
+        let kinds = [
+            RecordKind::Suspension,
+            RecordKind::Failover,
+            RecordKind::Promotion,
+        ];
+        let unsaved = kinds.map(|kind| records.unsaved_lines(kind));
+        let unsaved = Vec::from_iter(unsaved.into_iter().flatten());
+        if !unsaved.is_empty() {
+            writer.write(&unsaved);
+        }
+    }
+
+    fn restore(restored: &mut RestoredRecords, section: RawSection<'_>) -> bool {
+        section.read_with(|bans| restored.bans = bans)
+            || section.read_with(|locators| restored.locators = locators)
+            || section.read_with(|lines| restored.unsaved = lines)
+    }
+}
 
 fn address(proxy: MemberId) -> SocketAddr {
     proxy.released_form()
@@ -68,28 +160,29 @@ impl Ring {
         self.tier.leases.inherit(until);
     }
 
-    /// Takes the bans of the process before, which may have had neither `state_path` nor a ring. Returns all records.
-    pub fn inherit_bans(&mut self, stored: &[StoredBan]) -> &Records {
-        for line in stored.iter().filter_map(bans::carried_over) {
+    /// Takes the records of the old process, and publishes them. Call it before any input. Returns all records.
+    pub fn restore_records<T: Table>(
+        &mut self,
+        restored: &RestoredRecords,
+        table: &mut T,
+    ) -> &Records {
+        let RestoredRecords {
+            bans,
+            locators,
+            unsaved,
+        } = restored;
+        for line in bans.iter().filter_map(bans::carried_over) {
             self.records.take(&line, None, &mut self.tier);
         }
-        self.tier.builder.records()
-    }
-
-    /// Takes the records that the process before could not save, and publishes them. Before any input.
-    pub fn inherit_records<T: Table>(&mut self, lines: &[RecordLine], table: &mut T) {
-        for line in lines {
+        self.locators
+            .inherit(locators, &mut self.records, &mut self.tier, table);
+        for line in unsaved {
             self.records.take(line, None, &mut self.tier);
         }
-        if !lines.is_empty() {
+        if !unsaved.is_empty() {
             self.tier.refresh(table);
         }
-    }
-
-    /// Takes [`super::stored_locators`] of the process before, and publishes them. Before any input.
-    pub fn inherit_locators<T: Table>(&mut self, stored: &[StoredLocator], table: &mut T) {
-        self.locators
-            .inherit(stored, &mut self.records, &mut self.tier, table);
+        self.tier.builder.records()
     }
 
     /// The commands that are set aside for the next process.

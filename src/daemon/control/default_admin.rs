@@ -37,11 +37,11 @@ impl Shared {
 
 /// Makes the socket that the start could not, or that the process before an upgrade did not have. A start has logged its
 /// failure already.
-pub(super) async fn make_later(shared: Rc<Shared>, takes_over: bool) {
+pub(super) async fn make_later(shared: Rc<Shared>, is_upgrade: bool) {
     let Some(socket) = &shared.default_admin else {
         return;
     };
-    let mut is_reported = !takes_over;
+    let mut is_reported = !is_upgrade;
     while !shared.stop.get() && !shared.held.borrow().contains_key(&Which::DefaultAdmin) {
         let own = socket.clone();
         match blocking(move || own.try_again()).await {

@@ -6,7 +6,7 @@ use super::{STATUS_PAUSE, Shared};
 use crate::keeper::{KeeperError, KeeperEvent};
 use crate::start::admin::gate;
 use crate::tasks::{readable, sleep};
-use homing_dovecot::upgrade::Carried;
+use homing_dovecot::upgrade::TransferredRelay;
 use homing_settings::bound_listener::{BoundListener, Gate, Service};
 use homing_settings::{ListenAddress, ListenerKind, listener_kinds, place_text};
 
@@ -54,14 +54,14 @@ macro_rules! services {
 listener_kinds!(services);
 
 impl Shared {
-    /// Begins to accept. A FIFO that one of `carried` reads already is read by nobody else.
+    /// Begins to accept. A FIFO that one of `relays` reads already is read by nobody else.
     pub(super) fn begin_listening(
         &self,
         made: Vec<KeeperEvent>,
         handed: Vec<Handed>,
-        carried: &[Carried],
+        relays: &[TransferredRelay],
     ) {
-        let is_read = |fd: &OwnedFd| carried.iter().any(|relay| relay.is_fifo(fd));
+        let is_read = |fd: &OwnedFd| relays.iter().any(|relay| relay.is_fifo(fd));
         for event in made {
             match event {
                 KeeperEvent::Made { index, fd } if is_read(&fd) => {

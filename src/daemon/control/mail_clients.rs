@@ -30,7 +30,7 @@ impl Shared {
             Ok(true) => Duration::MAX,
             _ => ALONE,
         };
-        let Some(limit) = self.mail.retire(false, most) else {
+        let Some(limit) = self.mail.retire(most) else {
             return;
         };
         self.refuse_clients();

@@ -19,17 +19,15 @@
 //! | `mail_clients` | mail clients are let go at an orderly end |
 //! | `ready` | systemd and `/readyz` hear that logins are answered |
 //! | `state_lines` | what SIGUSR1 logs |
-//! | `upgrade`, `upgrade_state` | another process takes over; bans, keys and commands that go with it |
-//! | `late_upgrade_state` | so do the knowledge of the ring, and the connections of operators |
-//! | `make_way` | this process hands its mail clients over, and ends |
+//! | `upgrade` | the old process of an upgrade, until the commit |
+//! | `upgrade_state` | the parts that an upgrade transfers; the ring and the operators after the commit |
+//! | `upgrade_sessions` | the old process transfers its mail clients, and ends |
 
 mod certificates;
 mod default_admin;
 mod elsewhere;
-mod late_upgrade_state;
 mod listening;
 mod mail_clients;
-mod make_way;
 mod periodic;
 mod predecessor;
 mod ready;
@@ -38,6 +36,7 @@ mod renewals;
 mod shared_handles;
 mod state_lines;
 mod upgrade;
+mod upgrade_sessions;
 mod upgrade_state;
 
 use std::cell::{Cell, RefCell};
@@ -59,12 +58,12 @@ use super::tasks::{Tasks, begin, readable, sleep};
 use super::upgrade::give::is_fallback;
 use super::upgrade::listeners::ListenerChange;
 use super::upgrade::restart;
-use super::upgrade::take::{InheritedState, LeavingProcess};
+use super::upgrade::take::{LeavingProcess, ReceivedState};
 use homing_admin::DaemonHandles;
 use homing_admin::admin_io;
 use homing_admin::admin_io::Configured;
 use homing_admin::admin_io::admin_thread::AdminThread;
-use homing_admin::admin_io::transfer::HandedOperator;
+use homing_admin::admin_io::transfer::TransferredOperator;
 use homing_admin::http_io;
 use homing_admin::http_io::{HttpThread, Phase};
 use homing_api::Context;
@@ -77,12 +76,12 @@ use homing_cluster::ring_tls::Certificates;
 use homing_cluster::state::{self, SavedUsers, StateThread};
 use homing_cluster::user_map::{MapFile, UserMapLoader};
 use homing_core::host_names::HostNames;
-use homing_core::ring::Input;
+use homing_core::ring::{CommandsToTransfer, Input};
 use homing_core::snapshot::Snapshot;
 use homing_dovecot::cores::Message;
 use homing_dovecot::lookup_service::{LookupService, StartError};
 use homing_dovecot::sessions;
-use homing_dovecot::upgrade::Carried;
+use homing_dovecot::upgrade::TransferredRelay;
 use homing_os::executor;
 use homing_os::known_names::with_names;
 use homing_os::threads;
@@ -93,7 +92,6 @@ use homing_settings::ConfiguredBackend;
 use homing_settings::network::SystemNetwork;
 use homing_settings::{Config, Listener, Loaded, Problem};
 use homing_wire::health::MarkLine;
-use homing_wire::upgrade_state::WaitingCommand;
 use homing_wire::words::counted;
 use listening::{Accepted, Which};
 use periodic::{report_status, sweep, watch_kernel_limits, watch_over};
@@ -127,9 +125,9 @@ pub struct Origin {
     /// Its descriptor, if it could be made.
     pub default_admin_fd: Option<OwnedFd>,
     /// Connections that the process before this one has left with systemd.
-    pub left: Vec<Carried>,
+    pub left: Vec<TransferredRelay>,
     /// The process that this one takes over from, with everything that it had.
-    pub before: Option<InheritedState>,
+    pub before: Option<ReceivedState>,
     /// The file of `user_map`, which was read while the process before this one still served.
     pub map_file: Option<MapFile>,
     /// How another process takes over from this one; `None`: none may.
@@ -224,17 +222,16 @@ struct Shared {
     /// Where those of others are.
     places: RefCell<Vec<String>>,
     /// Those that the ring has set aside for the next process.
-    waiting_commands: RefCell<Vec<WaitingCommand>>,
+    waiting_commands: RefCell<CommandsToTransfer>,
     /// Connections to the admin listeners of the process before, until the admin thread gets them.
-    inherited_operators: RefCell<Vec<HandedOperator>>,
+    transferred_operators: RefCell<Vec<TransferredOperator>>,
 }
 
 /// Runs until told to stop; then everything is closed, and what was made is removed.
 ///
 /// # Errors
 /// The executor cannot be made.
-pub fn run(mut control: Control) -> Result<(), StartError> {
-    upgrade_state::inherit(&mut control);
+pub fn run(control: Control) -> Result<(), StartError> {
     let mut origin = control.origin;
     let handles = SharedHandles::new(&control.own, control.user_map)?;
     // Taken before the ring thread can change it.
@@ -299,7 +296,7 @@ pub fn run(mut control: Control) -> Result<(), StartError> {
         held: RefCell::default(),
         places: RefCell::default(),
         waiting_commands: RefCell::default(),
-        inherited_operators: RefCell::default(),
+        transferred_operators: RefCell::default(),
     };
     serve(shared, tasks, origin, control.reload)
 }
@@ -307,7 +304,7 @@ pub fn run(mut control: Control) -> Result<(), StartError> {
 /// Begins to accept, with all threads running, and looks after them until the end.
 fn serve(shared: Shared, tasks: Tasks, origin: Origin, reload: Reload) -> Result<(), StartError> {
     let (mut relays, leaving) = match origin.before {
-        Some(before) => shared.take_over(before)?,
+        Some(before) => shared.await_commit(before)?,
         None => (origin.left, None),
     };
     if leaving.is_some() {
@@ -323,7 +320,7 @@ fn serve(shared: Shared, tasks: Tasks, origin: Origin, reload: Reload) -> Result
     if let Some(fd) = origin.default_admin_fd {
         shared.listen_on_default_admin(fd);
     }
-    shared.take_up(relays);
+    shared.restore_relays(relays);
     let inputs = ControlInputs {
         source: origin.source,
         reload,
@@ -443,17 +440,17 @@ async fn look_after(
     leaving: Option<LeavingProcess>,
 ) -> Result<(), StartError> {
     let under_master = master.is_some();
-    let takes_over = leaving.is_some();
+    let is_upgrade = leaving.is_some();
     let shared = Rc::new(shared);
     if let Some(leaving) = leaving {
-        late_upgrade_state::await_departure(&shared, leaving).await;
+        upgrade_state::await_departure(&shared, leaving).await;
     }
     shared.ring.feed(Input::Start);
     shared.ring.feed(Input::Upgrading(false));
     // Not earlier: its news would make the ring dial while the process before is still in it.
     shared.dns.borrow_mut().watch_members(&shared.member_names);
     begin(predecessor::admit_logins(Rc::clone(&shared)));
-    begin(default_admin::make_later(Rc::clone(&shared), takes_over));
+    begin(default_admin::make_later(Rc::clone(&shared), is_upgrade));
     begin(ready::end_start(Rc::clone(&shared)));
     begin(sweep(Rc::clone(&shared)));
     if shared.own.host_limits.connection_limit() > 0 {
@@ -472,7 +469,7 @@ async fn look_after(
         begin(watch_over(Rc::clone(&shared)));
         begin(ready::tell(Rc::clone(&shared)));
     }
-    if takes_over {
+    if is_upgrade {
         let status = match is_fallback() {
             true => "upgrade given up: the new process has died, and the old program goes on",
             false => "",
@@ -496,7 +493,7 @@ async fn look_after(
         shared.end(under_master);
         return Ok(());
     };
-    let ended = shared.make_way(successor, how, &mut inputs.source);
+    let ended = shared.complete_upgrade(successor, how, &mut inputs.source);
     ended.map_err(|why| StartError::NoSuccessor(why.to_string()))
 }
 
@@ -556,27 +553,27 @@ impl Shared {
     }
 
     /// Hears from the process before this one that everything is ours now.
-    fn take_over(
+    fn await_commit(
         &self,
-        mut before: InheritedState,
-    ) -> Result<(Vec<Carried>, Option<LeavingProcess>), StartError> {
+        mut before: ReceivedState,
+    ) -> Result<(Vec<TransferredRelay>, Option<LeavingProcess>), StartError> {
         before
             .wait_for_commit()
             .map_err(|error| StartError::NotWanted(error.to_string()))?;
-        if let Some(leave) = before.carried.proxy.leave {
+        if let Some(leave) = before.restored.mail.leave {
             self.own.presence.stay_out(leave);
         }
         let keeper = before.listeners.keeper.take();
-        *self.keeper.borrow_mut() = keeper.map(Keeper::taken_over);
+        *self.keeper.borrow_mut() = keeper.map(Keeper::transferred);
         let relays = std::mem::take(&mut before.relays);
         Ok((relays, Some(before.leaving())))
     }
 
     /// Serves connections of the process before this one, each core as many.
-    fn take_up(&self, relays: Vec<Carried>) {
+    fn restore_relays(&self, relays: Vec<TransferredRelay>) {
         let cores = self.lookups.cores();
         for (at, relay) in relays.into_iter().enumerate() {
-            cores.send(at % cores.count(), Message::TakeUp(Box::new(relay)));
+            cores.send(at % cores.count(), Message::Restore(Box::new(relay)));
         }
     }
 

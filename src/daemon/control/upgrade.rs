@@ -15,13 +15,13 @@ use crate::tasks::sleep;
 use crate::upgrade::DEFAULT_ADMIN;
 use crate::upgrade::give::{ListenerOffer, NewProcess, Program, TransferError, TransferredState};
 use homing_admin::admin_io::transfer::RestingAdmin;
-use homing_core::ring::Input;
+use homing_core::ring::{CommandsToTransfer, Input};
 use homing_core::state::Head;
 use homing_dovecot::cores::Cores;
 use homing_os::clock;
 use homing_os::pause::Paused;
 use homing_settings::mail::serves_only_mail;
-use homing_wire::upgrade::{Listeners, Offer};
+use homing_wire::upgrade::{Feature, Listeners, Offer};
 use homing_wire::words::counted;
 
 /// Users that are being moved are waited for, for longer than a move takes by default: the next process
@@ -83,7 +83,7 @@ pub(super) enum UpgradeError {
 /// Another process serves now.
 pub(super) struct Successor {
     pub next: NewProcess,
-    /// It must end by [`RestingAdmin::hand_over`]: a thread that woke up would accept an operator and then die.
+    /// It must end by [`RestingAdmin::transfer`]: a thread that woke up would accept an operator and then die.
     pub admin: RestingAdmin,
     /// The state on the disk is the new process's business, so this pause lasts until the process ends.
     _state: ManuallyDrop<Option<Paused>>,
@@ -137,13 +137,19 @@ impl Shared {
             map.map_err(UpgradeError::UserMap)?;
         }
         let mut next = self.start(how, source).await?;
-        self.set_commands_aside(&next);
+        match next.features().has(Feature::Sections) {
+            // Waiting commands begin no further move or kick.
+            true => self.ring.feed(Input::Upgrading(true)),
+            false => tracing::info!(
+                "upgrade: the new program is older, and forgets bans, penalties and `homing proxy drain`"
+            ),
+        }
         self.wait_for_moves(source).await?;
         // More may follow.
         self.ring.feed(Input::Hurry);
         sleep(MOVES_PAUSE).await;
         self.wait_for_moves(source).await?;
-        self.send_penalties(&mut next)?;
+        next.send_ahead(&self.parts())?;
         // From here on this executor does nothing else: what the keeper says meanwhile is for the next.
         let (admin, state) = self.rest()?;
         let began = clock::mono();
@@ -208,7 +214,8 @@ impl Shared {
         let operators = self.admin.rest(REST_LIMIT);
         let operators = operators.ok_or(UpgradeError::AdminBusy)?;
         // When the ring has answered this, all earlier commands are carried out.
-        self.fetch_commands().ok_or(UpgradeError::RingBusy)?;
+        let commands = self.ring.waiting_commands().ok_or(UpgradeError::RingBusy)?;
+        self.waiting_commands.replace(CommandsToTransfer(commands));
         let state = match &self.keep {
             Some(keep) => Some(keep.rest().ok_or(UpgradeError::StateBusy)?),
             None => None,
@@ -266,10 +273,9 @@ impl Shared {
         let marks = self.handle.marks();
         let mut shown = TransferredState {
             cores,
-            user_table: self.lookups.user_table(),
             head,
             marks: &marks,
-            upgrade_state: self.upgrade_state(next),
+            parts: self.parts(),
             listeners: Listeners {
                 keeper: keeper.is_some(),
                 ..Listeners::default()

@@ -1,101 +1,114 @@
-//! What an upgrade carries over in addition to listeners, users and sessions (docs/protocol/upgrade.md).
+//! Which of the daemon's parts an upgrade transfers, and what it does after its commit (docs/protocol/upgrade.md).
 
-use std::mem::take;
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::time::Duration;
 
-use super::{Control, Shared};
-use crate::upgrade::give::{NewProcess, TransferError};
-use homing_core::bans;
-use homing_core::records::RecordKind;
-use homing_core::ring::{Input, stored_locators};
-use homing_mail::Secret;
+use super::Shared;
+use crate::tasks::{begin, blocking, sleep};
+use crate::upgrade::give::NewProcess;
+use crate::upgrade::take::LeavingProcess;
+use crate::upgrade::upgrade_state::Parts;
+use homing_admin::admin_io::transfer::RestingAdmin;
+use homing_core::ring::Ticket;
 use homing_os::clock;
-use homing_wire::upgrade_state::{GracefulCommand, NamedMembers, WaitingCommand, write};
+use homing_wire::upgrade::{Feature, Follows};
 
-/// The new process, before its threads start: gives the lease, the records and the waiting commands to the ring.
-pub(super) fn inherit(control: &mut Control) {
-    let Some(before) = &mut control.origin.before else {
-        return;
-    };
-    control.driver.inherit_lease(before.lease());
-    let carried = &mut before.carried;
-    control.driver.inherit_bans(&take(&mut carried.proxy.bans));
-    control
-        .driver
-        .inherit_locators(&take(&mut carried.locators));
-    control.driver.inherit_records(&take(&mut carried.records));
-    let has_left = carried.proxy.leave.is_some() && control.mail.is_some();
-    let commands = take(&mut carried.commands);
-    control.driver.inherit_commands(commands, has_left);
+/// How long inherited operators wait for a synced ring. It takes milliseconds, or 1.5 s for each proxy that is silent.
+const SYNC_LIMIT: Duration = Duration::from_secs(5);
+const SYNC_PAUSE: Duration = Duration::from_millis(10);
+
+/// The new process: waits until the old one has left the ring, since two of one name would be no ring. Logins are served
+/// meanwhile.
+pub(super) async fn await_departure(shared: &Rc<Shared>, leaving: LeavingProcess) {
+    shared.own.registry.set_misses_tasks(true);
+    let departure = blocking(move || leaving.wait()).await.unwrap_or_default();
+    match departure.sessions {
+        Some((channel, follows)) => {
+            let user_table = shared.lookups.user_table();
+            let do_move = follows == Follows::Moves;
+            shared.mail.receive_sessions(channel, do_move, user_table);
+        }
+        None => shared.own.registry.set_misses_tasks(false),
+    }
+    shared.ring.resume_from(departure.restored.ring);
+    shared
+        .transferred_operators
+        .replace(departure.restored.operators);
+    begin(adopt_when_synced(Rc::clone(shared)));
+}
+
+/// An operator in the middle of a command must not find a proxy that has not met the others yet.
+async fn adopt_when_synced(shared: Rc<Shared>) {
+    let limit = clock::mono().after(clock::nanos(SYNC_LIMIT));
+    while !shared.lookups.user_table().snapshot().synced && clock::mono() < limit {
+        sleep(SYNC_PAUSE).await;
+    }
+    shared.adopt_operators();
 }
 
 impl Shared {
-    /// Waiting commands begin no further move or kick, if the new process can take them. `Input::Upgrading(false)`
-    /// resumes them here.
-    pub(super) fn set_commands_aside(&self, next: &NewProcess) {
-        match next.takes_upgrade_state() {
-            true => self.ring.feed(Input::Upgrading(true)),
-            false => tracing::info!(
-                "upgrade: the new program is older, and forgets bans, penalties and `homing proxy drain`"
-            ),
+    /// The parts that save themselves. The pattern has no `..`, so that a new field must take its place here.
+    pub(super) fn parts(&self) -> Parts<'_> {
+        let Shared {
+            waiting_commands,
+            mail,
+            member_names,
+            ring,
+            lookups,
+            // `mail` saves it.
+            own: _,
+            // Descriptors and the marks of health have their own frames.
+            admin: _,
+            transferred_operators: _,
+            keeper: _,
+            kept: _,
+            held: _,
+            places: _,
+            default_admin: _,
+            handle: _,
+            // The new process reads the files, asks DNS and probes the backends itself.
+            keep: _,
+            user_map: _,
+            dns: _,
+            health: _,
+            // These end with the process.
+            http: _,
+            process: _,
+            stop: _,
+            put_off: _,
+            listens: _,
+            listening: _,
+        } = self;
+        Parts {
+            commands: waiting_commands.borrow(),
+            mail,
+            member_names,
+            ring,
+            user_table: lookups.user_table(),
         }
     }
 
-    /// Sends what may be large. Call it right before logins stand still: later wrong passwords are not carried over.
-    pub(super) fn send_penalties(&self, next: &mut NewProcess) -> Result<(), TransferError> {
-        next.send_ahead(self.mail.penalty_payloads())
+    /// Has the admin thread serve the connections of the process before, unless it does already.
+    pub(super) fn adopt_operators(&self) {
+        let operators = self.transferred_operators.take();
+        if !operators.is_empty() {
+            self.admin.adopt(operators);
+        }
     }
 
-    /// Fetches the commands that are set aside, after operators were paused. `None`: the ring's thread is busy.
-    pub(super) fn fetch_commands(&self) -> Option<()> {
-        *self.waiting_commands.borrow_mut() = self.ring.waiting_commands()?;
-        Some(())
-    }
-
-    /// The payload that is sent while logins stand still. It changes nothing, and needs no other thread.
-    pub(super) fn upgrade_state(&self, next: &NewProcess) -> Secret {
-        let mut payload = Secret::default();
-        let commands = self.waiting_commands.borrow();
-        match next.takes_late_upgrade_state() {
-            true => write(&*commands, &mut payload),
-            false => write(&Vec::from_iter(commands.iter().map(graceful)), &mut payload),
+    /// The old process: leaves the ring, and ends the admin thread. An older program takes no operators over, so those
+    /// whose commands go on there are told that.
+    pub(super) fn leave_ring_to(&self, next: &NewProcess, admin: RestingAdmin) {
+        self.ring.leave_for_upgrade();
+        let parts = self.parts();
+        let commands = parts.commands.0.iter();
+        let tickets = BTreeSet::from_iter(commands.map(|command| Ticket(command.ticket)));
+        if !next.features().has(Feature::LateSections) {
+            return admin.dismiss(tickets);
         }
-        self.mail.write_upgrade_state(&mut payload);
-        if let Some(members) = self.member_names.saved() {
-            write(&NamedMembers(&members), &mut payload);
+        if let Err(error) = next.send_late(&parts, &admin.transfer(tickets)) {
+            tracing::warn!("upgrade: operators must connect again: {error}");
         }
-        if let Some(votes) = self.ring.votes() {
-            write(&votes, &mut payload);
-        }
-        let snapshot = self.lookups.user_table().snapshot();
-        let bans = bans::list(&snapshot.records, clock::wall());
-        write(
-            &Vec::from_iter(bans.into_iter().map(|it| it.1)),
-            &mut payload,
-        );
-        let locators = stored_locators(&snapshot);
-        // An older program would log the section that it skips.
-        if !locators.is_empty() {
-            write(&locators, &mut payload);
-        }
-        // Bans and locators have their own sections.
-        let kinds = [
-            RecordKind::Suspension,
-            RecordKind::Failover,
-            RecordKind::Promotion,
-        ];
-        let unsaved = kinds.map(|kind| snapshot.records.unsaved_lines(kind));
-        let unsaved = Vec::from_iter(unsaved.into_iter().flatten());
-        if !unsaved.is_empty() {
-            write(&unsaved, &mut payload);
-        }
-        payload
-    }
-}
-
-/// The form that older programs read. To them a graceful command whose time is over is an ordinary one.
-fn graceful(command: &WaitingCommand) -> GracefulCommand {
-    GracefulCommand {
-        action: command.action.clone(),
-        until: command.until.unwrap_or(0),
     }
 }

@@ -175,7 +175,7 @@ impl Keeper {
     }
 
     /// The keeper of the main process before this one, which has let it go.
-    pub fn taken_over(socket: OwnedFd) -> Keeper {
+    pub fn transferred(socket: OwnedFd) -> Keeper {
         Keeper {
             socket: Some(socket),
             child: None,

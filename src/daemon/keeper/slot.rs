@@ -7,7 +7,7 @@ use nix::sys::socket::{Shutdown, shutdown};
 
 use super::messages::{DONE, encode_made, encode_problem, is_same, send};
 use super::store::{self, Stored};
-use crate::sockets::{BindClass, BindError, Bound, FIFO_GRACE, bind, take_over};
+use crate::sockets::{BindClass, BindError, Bound, FIFO_GRACE, adopt, bind};
 use crate::systemd;
 use homing_settings::Listener;
 
@@ -31,7 +31,7 @@ impl Slot {
     /// Takes its socket out of `kept`, if systemd has kept it.
     pub fn new(listener: Listener, kept: &mut Vec<Stored>) -> Self {
         let before = store::take(kept, &listener.place);
-        let bound = before.and_then(|fd| take_over(&listener, fd).ok());
+        let bound = before.and_then(|fd| adopt(&listener, fd).ok());
         Self {
             news: bound.is_some().then_some(News::Made),
             listener,

@@ -159,7 +159,7 @@ fn bind_now(listener: &Listener) -> Result<Bound, BindError> {
 ///
 /// # Errors
 /// As [`bind`].
-pub fn take_over(listener: &Listener, fd: OwnedFd) -> Result<Bound, BindError> {
+pub fn adopt(listener: &Listener, fd: OwnedFd) -> Result<Bound, BindError> {
     let node = match listener.place.path() {
         Some(path) => {
             let fail = |source| BindError::file("listen on", path, &source);

@@ -1,5 +1,6 @@
 //! From settings to a running proxy, however its process was started; and what a reload changes.
 
+use std::mem::take;
 use std::os::fd::OwnedFd;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -13,6 +14,7 @@ use super::{RunOptions, http, ring};
 use crate::control::{self, Control, Origin, Read, ReadAgain, Reload, Reloaded, SecretTargets};
 use crate::preflight::{self, Refused};
 use crate::signals::{self, ControlSource};
+use crate::upgrade::upgrade_state::RestoredParts;
 use homing_admin::http_io;
 use homing_cluster::ring_io::Driver;
 use homing_cluster::ring_tls::Certificates;
@@ -106,16 +108,14 @@ pub(super) fn direct(
     // Connections outlive a listener that an upgrade removes.
     let has_relays = origin.before.iter().any(|it| !it.relays.is_empty());
     let serves_dovecot = has_relays || all.any(|(kind, _)| kind.clients() == Clients::Dovecot);
-    let carried = origin
-        .before
-        .as_ref()
-        .and_then(|before| before.carried.members.as_deref());
-    kept.ring.members = ring::saved_members(&settings, carried);
-    kept.ring.votes = origin
-        .before
-        .as_mut()
-        .and_then(|before| before.carried.votes.take());
-    let (lookups, driver, certificates) = start_tier(&shared, serves_dovecot, kept.ring, &own)?;
+    let lease_end = origin.before.as_ref().map(|before| before.lease());
+    let restored = match &mut origin.before {
+        Some(before) => &mut before.restored,
+        None => &mut RestoredParts::default(),
+    };
+    kept.ring.members = ring::saved_members(&settings, restored.member_names.as_deref());
+    kept.ring.votes = restored.ring.votes.take();
+    let (lookups, mut driver, certificates) = start_tier(&shared, serves_dovecot, kept.ring, &own)?;
     let user_map = UserMapLoader::new(Arc::clone(lookups.user_table()), Arc::clone(&own.registry));
     user_map
         .start(origin.map_file.take())
@@ -132,9 +132,13 @@ pub(super) fn direct(
             .iter()
             .find_map(|it| port((it.kind, &it.place))),
     };
-    let before = origin.before.as_mut();
-    let inherited = before.map(|it| std::mem::take(&mut it.carried.proxy.services));
-    let mail = ServiceBuilder::inheriting(&shared, inherited.unwrap_or_default());
+    let mail = ServiceBuilder::restoring(&shared, take(&mut restored.mail.services));
+    let mail = mail.map_err(Refused::config)?;
+    if let Some(lease_end) = lease_end {
+        let has_left = restored.mail.leave.is_some() && mail.is_some();
+        let commands = take(&mut restored.commands);
+        driver.restore(lease_end, &restored.records, commands, has_left);
+    }
     let control = Control {
         origin,
         lookups,
@@ -148,7 +152,7 @@ pub(super) fn direct(
         http: Arc::clone(&http),
         health_port: health.map(|address| address.port()),
         certificates,
-        mail: mail.map_err(Refused::config)?,
+        mail,
         names: ring::names(&settings),
         reload: Reload {
             read,

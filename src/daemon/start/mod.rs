@@ -42,7 +42,7 @@ pub struct RunOptions {
     /// Overrides the setting `cores`.
     pub cores: Option<u16>,
     /// The process at standard input hands its listeners and its state to this one.
-    pub take_over: bool,
+    pub is_upgrade: bool,
 }
 
 /// Prints all problems, and how many; the status for wrong settings.

@@ -105,22 +105,22 @@ pub fn build(settings: &homing_settings::Config, before: SavedRing) -> Result<Ri
     Ok(ring)
 }
 
-/// The named proxies that the process before knew. `carried`: what it has said in an upgrade.
+/// The named proxies that the process before knew. `restored`: what it has said in an upgrade.
 pub(super) fn saved_members(
     settings: &homing_settings::Config,
-    carried: Option<&str>,
+    restored: Option<&str>,
 ) -> Vec<SavedMember> {
     let Some(me) = settings.own_member.map(id).filter(|me| me.is_named()) else {
         return Vec::new();
     };
-    let mut members = match (carried, settings.state_store()) {
+    let mut members = match (restored, settings.state_store()) {
         (Some(text), _) => SavedMember::read_all(text).unwrap_or_default(),
         (None, Some(store)) => read_saved(&store),
         (None, None) => Vec::new(),
     };
     match members.iter_mut().find(|member| member.id() == me) {
         // After a restart this proxy may be elsewhere, and waits for its name.
-        Some(own) => own.address = own.address.filter(|_| carried.is_some()),
+        Some(own) => own.address = own.address.filter(|_| restored.is_some()),
         // They are those of another ring.
         None => members.clear(),
     }

@@ -11,7 +11,7 @@ use super::direct::{
 };
 use super::faults::{self, Subject};
 use super::log::{self, Level};
-use super::upgrade::{succession, take_over};
+use super::upgrade::{run_as_successor, succession};
 use super::waiting::{self, Waited};
 use super::{RunOptions, http, refuse, state};
 use crate::control::{Handed, Origin};
@@ -47,7 +47,7 @@ pub fn run(args: &RunOptions) -> ExitCode {
     privileges::forbid_dumps();
     // Before anything is opened: these descriptors have fixed numbers.
     let adopted = systemd::adopted();
-    let old = match args.take_over.then(OldProcess::at_stdin).transpose() {
+    let old = match args.is_upgrade.then(OldProcess::at_stdin).transpose() {
         Ok(old) => old,
         Err(error) => {
             eprintln!("homing: {OPTION} is for a running proxy to start another one: {error}");
@@ -81,7 +81,7 @@ fn upgrade(args: &RunOptions, mut old: OldProcess) -> Result<(), Failure> {
     })?;
     let level = start_log(&loaded.settings)?;
     warn(&loaded.warnings);
-    Ok(take_over(args, loaded.settings, old, level)?)
+    Ok(run_as_successor(args, loaded.settings, old, level)?)
 }
 
 fn start_when_ready(args: &RunOptions, adopted: Vec<(String, OwnedFd)>) -> Result<(), Failure> {

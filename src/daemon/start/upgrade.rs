@@ -18,7 +18,7 @@ use homing_cluster::user_map::MapFile;
 use homing_settings::{Config, Listener, Sockets};
 
 /// Takes over, and directs until told to stop.
-pub(super) fn take_over(
+pub(super) fn run_as_successor(
     args: &RunOptions,
     settings: Config,
     mut old: OldProcess,
@@ -32,9 +32,9 @@ pub(super) fn take_over(
     let default_admin = DefaultAdmin::of(&settings, &args.file);
     let others = &mut all.listeners.handed;
     // Without it control makes one. Not here: logins stand still, and the old process may yet go on.
-    let inherited = others.pop_if(|(at, _)| *at == DEFAULT_ADMIN as usize);
-    let mut inherited = inherited.map(|(_, fd)| fd);
-    plan.change.needless_admin = inherited.take_if(|_| default_admin.is_none());
+    let admin_fd = others.pop_if(|(at, _)| *at == DEFAULT_ADMIN as usize);
+    let mut admin_fd = admin_fd.map(|(_, fd)| fd);
+    plan.change.needless_admin = admin_fd.take_if(|_| default_admin.is_none());
     let handed = take(&mut all.listeners.handed)
         .into_iter()
         .filter_map(|(at, fd)| {
@@ -50,7 +50,7 @@ pub(super) fn take_over(
         made: made.collect(),
         change: Some(plan.change),
         default_admin,
-        default_admin_fd: inherited,
+        default_admin_fd: admin_fd,
         left: Vec::new(),
         before: Some(all),
         map_file,

@@ -13,17 +13,20 @@ use crossbeam::channel::bounded;
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, socketpair};
 use parking_lot::Mutex;
 
+use super::upgrade_state::Parts;
+use homing_admin::admin_io::transfer::TransferredOperator;
 use homing_cluster::state::write_to;
 use homing_core::Mono;
 use homing_core::state::Head;
 use homing_dovecot::cores::{Cores, Message};
 use homing_os::clock;
 use homing_os::process_channel::{Channel, ChannelError};
-use homing_user_table::UserTable;
 use homing_wire::health::MarkLine;
 use homing_wire::upgrade::{
-    End, Follows, Kind, Listeners, MAX_PAYLOAD, Offer, Permit, SESSION_FORMAT, encode,
+    End, Feature, Features, Follows, Kind, Listeners, MAX_PAYLOAD, Offer, Permit, SESSION_FORMAT,
+    encode,
 };
+use homing_wire::upgrade_state::{SectionWriter, Stage, write};
 use homing_wire::wiping::Secret;
 
 /// How long the new process may take until it is ready to take everything: it looks up names of servers.
@@ -244,44 +247,57 @@ impl NewProcess {
         TransferError::HungUp
     }
 
-    /// Whether it knows [`Kind::UpgradeState`].
-    pub fn takes_upgrade_state(&self) -> bool {
-        self.channel.lock().knows_upgrade_state
+    /// What the new program has announced in its hello.
+    pub fn features(&self) -> Features {
+        self.channel.lock().peer
     }
 
-    /// Whether it takes [`NewProcess::send_late`], and commands with their tickets.
-    pub fn takes_late_upgrade_state(&self) -> bool {
-        self.channel.lock().knows_late_upgrade_state
+    /// Sends what `parts` save while logins go on, before [`NewProcess::show_all`].
+    pub(crate) fn send_ahead(&mut self, parts: &Parts<'_>) -> Result<(), TransferError> {
+        let sent = self.send_stage(parts, Stage::Serving, STILL_LIMIT);
+        sent.map_err(|error| self.explain(error))
     }
 
-    /// Sends a payload of [`Kind::UpgradeState`] between [`NewProcess::go`] and [`NewProcess::gone`].
-    ///
-    /// # Errors
-    /// It has ended, or does not read; or the payload exceeds a frame, and nothing was sent.
-    pub fn send_late(
+    /// Sends what is final once this process has left the ring, between [`NewProcess::go`] and [`NewProcess::gone`].
+    pub(crate) fn send_late(
         &self,
-        payload: &[u8],
-        descriptors: &[BorrowedFd<'_>],
+        parts: &Parts<'_>,
+        operators: &[TransferredOperator],
+    ) -> Result<(), ChannelError> {
+        self.send_stage(parts, Stage::Committed, WORD_LIMIT)?;
+        let mut channel = self.channel.lock();
+        for operator in operators {
+            let mut payload = Secret::default();
+            write(&operator.state, &mut payload);
+            channel.allow(WORD_LIMIT);
+            match channel.send(Kind::UpgradeState, &payload, &[operator.fd.as_fd()]) {
+                Err(ChannelError::TooLarge) => {
+                    let peer = &operator.state.peer;
+                    tracing::warn!(
+                        "admin client {peer}: too much waits for it, closing the connection"
+                    );
+                }
+                sent => sent?,
+            }
+        }
+        Ok(())
+    }
+
+    fn send_stage(
+        &self,
+        parts: &Parts<'_>,
+        stage: Stage,
+        limit: Duration,
     ) -> Result<(), ChannelError> {
         let mut channel = self.channel.lock();
-        channel.allow(WORD_LIMIT);
-        channel.send(Kind::UpgradeState, payload, descriptors)
-    }
-
-    /// Sends payloads of [`Kind::UpgradeState`] before [`NewProcess::show_all`], while logins go on.
-    ///
-    /// # Errors
-    /// It has ended, or does not read. Nothing has changed.
-    pub fn send_ahead(
-        &mut self,
-        mut payloads: impl Iterator<Item = Secret>,
-    ) -> Result<(), TransferError> {
-        if !self.takes_upgrade_state() {
-            return Ok(());
-        }
-        self.channel.lock().allow(STILL_LIMIT);
-        let sent = payloads.try_for_each(|it| send_upgrade_state(&mut self.channel.lock(), &it));
-        sent.map_err(|error| self.explain(error))
+        channel.allow(limit);
+        let mut sent = Ok(());
+        SectionWriter::run(parts, stage, channel.peer, |payload| {
+            if sent.is_ok() {
+                sent = send_sections(&mut channel, &payload);
+            }
+        });
+        sent
     }
 
     /// Shows it everything, while no core does anything. It has everything when this returns, and has to be
@@ -290,19 +306,24 @@ impl NewProcess {
     /// # Errors
     /// It has not. The cores go on.
     pub fn show_all(&mut self, shown: &TransferredState<'_>) -> Result<End, TransferError> {
+        // Before the cores stop, so that logins do not wait for it.
+        let mut payloads = Vec::new();
+        SectionWriter::run(&shown.parts, Stage::Paused, self.features(), |payload| {
+            payloads.push(payload)
+        });
         let thaw = || shown.cores.into_iter().for_each(Cores::thaw);
         if let Some(core) = shown.cores.and_then(|it| it.freeze(FREEZE_LIMIT)) {
             thaw();
             return Err(TransferError::CoreBusy(core));
         }
         self.channel.lock().allow(STILL_LIMIT);
-        self.show(shown).map_err(|error| {
+        self.show(shown, &payloads).map_err(|error| {
             thaw();
             self.explain(error)
         })
     }
 
-    fn show(&self, shown: &TransferredState<'_>) -> Result<End, ChannelError> {
+    fn show(&self, shown: &TransferredState<'_>, payloads: &[Secret]) -> Result<End, ChannelError> {
         let mut channel = self.channel.lock();
         let listeners = encode(&shown.listeners);
         channel.send(Kind::Listeners, &listeners, &shown.descriptors)?;
@@ -310,7 +331,7 @@ impl NewProcess {
         let head = shown.head.at(clock::wall());
         // A writer wraps what the channel says.
         let fault = |error: io::Error| error.downcast().unwrap_or_else(ChannelError::Io);
-        write_to(&mut pieces, &head, shown.user_table, shown.marks).map_err(fault)?;
+        write_to(&mut pieces, &head, shown.parts.user_table, shown.marks).map_err(fault)?;
         drop(channel);
         let mut all = End::default();
         let cores = shown.cores.into_iter();
@@ -325,9 +346,11 @@ impl NewProcess {
             all.parked += of_core.parked;
         }
         let mut channel = self.channel.lock();
-        send_upgrade_state(&mut channel, &shown.upgrade_state)?;
-        if channel.knows_permits {
-            let own = &shown.user_table.permit;
+        for payload in payloads {
+            send_sections(&mut channel, payload)?;
+        }
+        if channel.peer.has(Feature::Permits) {
+            let own = &shown.parts.user_table.permit;
             let (until, is_lease) = (own.until(), own.is_lease());
             let permit = Permit { until, is_lease };
             channel.send(Kind::Permit, &encode(&permit), &[])?;
@@ -377,11 +400,8 @@ impl NewProcess {
     }
 }
 
-/// A payload that the receiver does not know, or that exceeds a frame, is no reason to fail an upgrade.
-fn send_upgrade_state(channel: &mut Channel, payload: &[u8]) -> Result<(), ChannelError> {
-    if !channel.knows_upgrade_state {
-        return Ok(());
-    }
+/// A payload that exceeds a frame is no reason to fail an upgrade.
+fn send_sections(channel: &mut Channel, payload: &[u8]) -> Result<(), ChannelError> {
     // The sections before the cut are still read.
     let payload = &payload[..payload.len().min(MAX_PAYLOAD)];
     channel.send(Kind::UpgradeState, payload, &[])
@@ -399,14 +419,12 @@ impl Drop for NewProcess {
 pub struct TransferredState<'a> {
     /// The cores, with the connections. `None`: another process has had those already.
     pub cores: Option<&'a Cores>,
-    /// Backends and users.
-    pub user_table: &'a UserTable,
     /// The settings that say what users mean.
     pub head: &'a Head,
     /// Who has set which backend's state.
     pub marks: &'a [MarkLine],
-    /// A payload of [`Kind::UpgradeState`].
-    pub upgrade_state: Secret,
+    /// Backends, users, and all that is sent in sections.
+    pub(crate) parts: Parts<'a>,
     /// Listeners.
     pub listeners: Listeners,
     /// Theirs, in the same order.

@@ -8,7 +8,7 @@ use crate::keeper::messages::{decode_listeners, is_same};
 use crate::keeper::{ChangeError, Keeper, KeeperEvent, PreparedChange};
 use crate::preflight::Refused;
 use crate::sockets::default_admin;
-use homing_dovecot::upgrade::Carried;
+use homing_dovecot::upgrade::TransferredRelay;
 use homing_os::BACKLOG;
 use homing_settings::{Config, Listener, place_text};
 use homing_wire::upgrade::{Fault, Kind, Offer};
@@ -116,16 +116,16 @@ fn in_order_of(
 }
 
 impl ListenerChange {
-    /// The old process has committed. `inherited`: its descriptors, by their place in the offer. Returns what there is to
+    /// The old process has committed. `transferred`: its descriptors, by their place in the offer. Returns what there is to
     /// accept from, by the new list. A FIFO that is removed leaves `relays` too.
     pub(crate) fn commit(
         self,
         keeper: Option<&Keeper>,
-        inherited: Vec<KeeperEvent>,
-        relays: &mut Vec<Carried>,
+        transferred: Vec<KeeperEvent>,
+        relays: &mut Vec<TransferredRelay>,
     ) -> Vec<KeeperEvent> {
         let mut events = Vec::new();
-        for event in inherited {
+        for event in transferred {
             let KeeperEvent::Made { index, fd } = event else {
                 continue;
             };

@@ -5,7 +5,7 @@
 //! | [`process_channel`](homing_os::process_channel) | the socket between the two |
 //! | [`give`] | the old process: starts the new one, and shows it everything |
 //! | [`take`] | the new process: takes it in, and waits for the word |
-//! | [`upgrade_state`] | the new process: bans, penalties, keys, commands and their operators, knowledge of the ring |
+//! | `upgrade_state` | the list of the parts that save and restore themselves |
 //! | [`listeners`] | the new process: listeners that come, go or change |
 //! | [`restart`] | no process at the other end yet: systemd keeps connections until the next start |
 //!
@@ -15,13 +15,13 @@
 //!
 //! [`Cores::freeze`](homing_dovecot::cores::Cores::freeze) stops the cores between two turns.
 //! [`Relay::show`](homing_dovecot::Relay::show) writes their connections, and
-//! [`Relay::take_up`](homing_dovecot::Relay::take_up) goes on with them in the new process.
+//! [`Relay::restore_relay`](homing_dovecot::Relay::restore_relay) goes on with them in the new process.
 
 pub mod give;
 pub mod listeners;
 pub mod restart;
 pub mod take;
-pub mod upgrade_state;
+pub(crate) mod upgrade_state;
 
 /// The number of the default admin socket among the listeners that others have made. It is in no offer. A release that
 /// lacks this socket finds no listener of that number, and closes the descriptor.

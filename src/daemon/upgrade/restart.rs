@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 
 use crate::systemd;
 use homing_dovecot::cores::{Cores, Message};
-use homing_dovecot::upgrade::Carried;
+use homing_dovecot::upgrade::TransferredRelay;
 use homing_os::process_channel::{Channel, ChannelError};
 use homing_wire::upgrade::Kind;
 use homing_wire::words::counted;
@@ -74,7 +74,7 @@ pub fn is_left(name: &str) -> bool {
 }
 
 /// Takes up what the process before this one has left.
-pub fn find(left: Vec<(String, OwnedFd)>) -> Vec<Carried> {
+pub fn find(left: Vec<(String, OwnedFd)>) -> Vec<TransferredRelay> {
     let mut all = Vec::new();
     for (name, fd) in left {
         systemd::forget(&name);
@@ -90,12 +90,12 @@ pub fn find(left: Vec<(String, OwnedFd)>) -> Vec<Carried> {
     all
 }
 
-fn read(mut channel: Channel, all: &mut Vec<Carried>) -> Result<(), ChannelError> {
+fn read(mut channel: Channel, all: &mut Vec<TransferredRelay>) -> Result<(), ChannelError> {
     channel.expect_hello()?;
     loop {
         let frame = channel.receive()?;
         match (frame.kind, all.last_mut()) {
-            (Kind::Relay, _) => all.push(Carried::new(frame)?),
+            (Kind::Relay, _) => all.push(TransferredRelay::new(frame)?),
             (Kind::Parked, Some(relay)) => relay.park(frame)?,
             (kind, _) => return Err(ChannelError::OutOfTurn(kind)),
         }

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use nix::unistd::dup2_stdin;
 
-use super::upgrade_state::{CarriedLate, CarriedOver};
+use super::upgrade_state::RestoredParts;
 use homing_core::state::{Decoder, Saved};
-use homing_dovecot::upgrade::Carried;
+use homing_dovecot::upgrade::TransferredRelay;
 use homing_os::clock;
 use homing_os::process_channel::{Channel, ChannelError};
 use homing_settings::Config;
@@ -31,19 +31,19 @@ const FIRST_LEASE: Duration = Duration::from_secs(10);
 pub struct OldProcess {
     channel: Channel,
     permit: Option<Permit>,
-    carried: CarriedOver,
+    restored: RestoredParts,
 }
 
 /// Everything that it had.
 #[derive(Debug)]
-pub struct InheritedState {
+pub struct ReceivedState {
     old: OldProcess,
     /// Its sockets.
     pub listeners: Descriptors,
     /// Connections.
-    pub relays: Vec<Carried>,
+    pub relays: Vec<TransferredRelay>,
     /// Bans, penalties, keys and commands that are not done.
-    pub carried: CarriedOver,
+    pub(crate) restored: RestoredParts,
 }
 
 impl OldProcess {
@@ -64,7 +64,7 @@ impl OldProcess {
         Ok(OldProcess {
             channel,
             permit: None,
-            carried: CarriedOver::default(),
+            restored: RestoredParts::default(),
         })
     }
 
@@ -84,21 +84,21 @@ impl OldProcess {
     }
 
     /// Says that all is ready, and takes in what comes. Nothing of it may be touched before
-    /// [`InheritedState::wait_for_commit`].
+    /// [`ReceivedState::wait_for_commit`].
     ///
     /// # Errors
     /// The old process has thought better of it, or sent what cannot be used, which it was told.
-    pub fn take_all(mut self, settings: &Config) -> Result<(InheritedState, Saved), ChannelError> {
+    pub fn take_all(mut self, settings: &Config) -> Result<(ReceivedState, Saved), ChannelError> {
         let taken = self.take_in(settings);
         let (listeners, saved, relays) = taken.inspect_err(|why| self.refuse(&why.to_string()))?;
-        let carried = std::mem::take(&mut self.carried);
+        let restored = std::mem::take(&mut self.restored);
         let old = self;
         Ok((
-            InheritedState {
+            ReceivedState {
                 old,
                 listeners,
                 relays,
-                carried,
+                restored,
             },
             saved,
         ))
@@ -107,7 +107,7 @@ impl OldProcess {
     fn take_in(
         &mut self,
         settings: &Config,
-    ) -> Result<(Descriptors, Saved, Vec<Carried>), ChannelError> {
+    ) -> Result<(Descriptors, Saved, Vec<TransferredRelay>), ChannelError> {
         let unusable =
             |fault| ChannelError::Refused(format!("the state of the old process: {fault}"));
         self.channel.allow(COMMIT_TIMEOUT);
@@ -115,7 +115,7 @@ impl OldProcess {
         self.channel.send(Kind::Willing, formats.as_slice(), &[])?;
         let mut listeners = None;
         let mut state = Decoder::new(settings.user_table_limit);
-        let mut relays: Vec<Carried> = Vec::new();
+        let mut relays: Vec<TransferredRelay> = Vec::new();
         let mut seen = End::default();
         loop {
             let frame = self.channel.receive()?;
@@ -123,7 +123,7 @@ impl OldProcess {
                 Kind::Listeners => listeners = Some(Descriptors::of(frame)?),
                 Kind::State => state.feed(&frame.payload).map_err(unusable)?,
                 Kind::Relay => {
-                    relays.push(Carried::new(frame)?);
+                    relays.push(TransferredRelay::new(frame)?);
                     seen.relays += 1;
                 }
                 Kind::Parked => {
@@ -134,7 +134,7 @@ impl OldProcess {
                 Kind::Permit => {
                     self.permit = Some(decode(frame.kind, &frame.payload)?);
                 }
-                Kind::UpgradeState => self.carried.read(&frame.payload),
+                Kind::UpgradeState => self.restored.read(frame),
                 Kind::End => {
                     let end: End = decode(frame.kind, &frame.payload)?;
                     let listeners = listeners.filter(|_| end == seen);
@@ -183,7 +183,7 @@ impl Descriptors {
     }
 }
 
-impl InheritedState {
+impl ReceivedState {
     /// When the old process's lease ends, by [`clock::boot`].
     pub fn lease(&self) -> u64 {
         let lease = self.old.permit.filter(|permit| permit.is_lease);
@@ -214,8 +214,8 @@ pub struct LeavingProcess(Channel);
 /// What the old process has left behind.
 #[derive(Default)]
 pub struct Departure {
-    /// What it has carried over after the commit.
-    pub carried: CarriedLate,
+    /// What it has sent after the commit.
+    pub(crate) restored: RestoredParts,
     /// `Some`: it still has sessions of mail clients, and will tell of them.
     pub sessions: Option<(Channel, Follows)>,
 }
@@ -224,22 +224,22 @@ impl LeavingProcess {
     /// Waits until it has. If it does not say so, it is gone or hangs, and the ring will see to that.
     pub fn wait(mut self) -> Departure {
         self.0.allow(LEAVE_LIMIT);
-        let mut carried = CarriedLate::default();
-        let follows = self.read_until_gone(&mut carried).unwrap_or_else(|error| {
+        let mut restored = RestoredParts::default();
+        let follows = self.read_until_gone(&mut restored).unwrap_or_else(|error| {
             tracing::warn!(
                 "upgrade: the old process did not say that it has left the ring: {error}"
             );
             Follows::Nothing
         });
         let sessions = (follows != Follows::Nothing).then_some((self.0, follows));
-        Departure { carried, sessions }
+        Departure { restored, sessions }
     }
 
-    fn read_until_gone(&mut self, carried: &mut CarriedLate) -> Result<Follows, ChannelError> {
+    fn read_until_gone(&mut self, restored: &mut RestoredParts) -> Result<Follows, ChannelError> {
         loop {
             let frame = self.0.receive()?;
             match frame.kind {
-                Kind::UpgradeState => carried.read(frame),
+                Kind::UpgradeState => restored.read(frame),
                 Kind::Gone => return Ok(Follows::of(&frame.payload)),
                 kind => return Err(ChannelError::OutOfTurn(kind)),
             }

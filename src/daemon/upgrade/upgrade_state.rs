@@ -1,111 +1,88 @@
-//! What the new process gets in addition to listeners, users and sessions. Nothing in it can fail an upgrade.
+//! The parts whose state an upgrade transfers in addition to listeners, users and sessions. No section can fail it.
 
 use std::fmt;
-use std::time::Duration;
 
-use homing_admin::admin_io::transfer::HandedOperator;
+use homing_admin::admin_io::transfer::TransferredOperator;
+use homing_cluster::dns::MemberNames;
+use homing_cluster::ring_io::ring_thread::{RestoredRing, RingThread};
+use homing_core::ring::{CommandsToTransfer, RecordsToTransfer, RestoredRecords};
+use homing_os::clock;
 use homing_os::process_channel::Frame;
-use homing_proxy::upgrade_state::InheritedProxy;
-use homing_wire::ring::{RecordLine, SavedVotes};
+use homing_proxy::{MailThreads, RestoredProxy};
+use homing_user_table::UserTable;
 use homing_wire::upgrade_state::{
-    GracefulCommand, NamedMembers, RingKnowledge, StoredLocator, WaitingCommand, sections,
+    RawSection, SectionWriter, Stage, Transfer, WaitingCommand, sections,
 };
 
-/// Commands of an older process have no tickets. Theirs are above those of operators, and below those of host names.
-const FIRST_UNATTENDED_TICKET: u64 = 1 << 62;
+/// The parts in the old process.
+pub(crate) struct Parts<'a> {
+    pub commands: std::cell::Ref<'a, CommandsToTransfer>,
+    pub mail: &'a MailThreads,
+    pub member_names: &'a MemberNames,
+    pub ring: &'a RingThread,
+    pub user_table: &'a UserTable,
+}
 
-/// The content of the frames of the kind `UpgradeState` that come before the commit.
+/// What the new process has got for each part. One value has the frames before the commit, another those after it.
 #[derive(Default)]
-pub struct CarriedOver {
-    /// Bans, penalties, `leave`, ticket secrets, the self-signed certificate and capabilities.
-    pub proxy: InheritedProxy,
-    /// Moves, kicks and flushes that are not done.
+pub(crate) struct RestoredParts {
     pub commands: Vec<WaitingCommand>,
-    /// The addresses of named backends.
-    pub locators: Vec<StoredLocator>,
-    /// Suspensions, and their ends, that are not in the file.
-    pub records: Vec<RecordLine>,
-    /// The named proxies, in their stored form. `None` in a ring of addresses.
-    pub members: Option<String>,
-    /// A named proxy's votes so far.
-    pub votes: Option<SavedVotes>,
+    pub mail: RestoredProxy,
+    pub member_names: Option<String>,
+    pub ring: RestoredRing,
+    pub records: RestoredRecords,
+    /// Connections to the admin listeners. Like sessions they move, with their descriptors.
+    pub operators: Vec<TransferredOperator>,
     /// The last section that was skipped. Penalties come in many sections of one name.
     skipped: String,
 }
 
-/// The content of those that come after the commit, when the old process has left the ring.
-#[derive(Default)]
-pub struct CarriedLate {
-    /// `None`: the old process is of an older version, or has not said it.
-    pub ring: Option<RingKnowledge>,
-    /// A named proxy's final votes.
-    pub votes: Option<SavedVotes>,
-    /// The connections to its admin listeners.
-    pub operators: Vec<HandedOperator>,
+impl Transfer for Parts<'_> {
+    type Restored = RestoredParts;
+    const STAGES: &'static [Stage] = Stage::ALL;
+
+    fn save(&self, writer: &mut SectionWriter<'_>) {
+        writer.save(&*self.commands);
+        writer.save(self.mail);
+        writer.save(self.member_names);
+        writer.save(self.ring);
+        writer.save(&RecordsToTransfer {
+            snapshot: &self.user_table.snapshot(),
+            now: clock::wall(),
+        });
+    }
+
+    fn restore(restored: &mut RestoredParts, section: RawSection<'_>) -> bool {
+        CommandsToTransfer::restore(&mut restored.commands, section)
+            || MailThreads::restore(&mut restored.mail, section)
+            || MemberNames::restore(&mut restored.member_names, section)
+            || RingThread::restore(&mut restored.ring, section)
+            || RecordsToTransfer::restore(&mut restored.records, section)
+    }
 }
 
-impl fmt::Debug for CarriedOver {
-    /// It has keys.
+/// Shows no field, since some have keys.
+impl fmt::Debug for RestoredParts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("CarriedOver")
+        f.write_str("RestoredParts")
     }
 }
 
-impl CarriedOver {
-    /// Takes the sections of a frame, and logs those that it skips.
-    pub(super) fn read(&mut self, payload: &[u8]) {
-        for section in sections(payload) {
-            if let Some(commands) = section.read() {
-                self.commands = commands;
-            } else if let Some(votes) = section.read() {
-                self.votes = Some(votes);
-            } else if let Some(commands) = section.read::<Vec<GracefulCommand>>() {
-                let tickets = FIRST_UNATTENDED_TICKET..;
-                self.commands = std::iter::zip(tickets, commands)
-                    .map(|(ticket, command)| unattended(ticket, command))
-                    .collect();
-            } else if let Some(locators) = section.read() {
-                self.locators = locators;
-            } else if let Some(records) = section.read() {
-                self.records = records;
-            } else if let Some(NamedMembers(text)) = section.read() {
-                self.members = Some(text.to_owned());
-            } else if !self.proxy.read(section) && self.skipped != section.name {
-                section.name.clone_into(&mut self.skipped);
-                log_skipped(section.name);
-            }
-        }
-    }
-}
-
-impl CarriedLate {
+impl RestoredParts {
     /// Takes the sections of a frame, and logs those that it skips.
     pub(super) fn read(&mut self, mut frame: Frame) {
         for section in sections(&frame.payload) {
-            if let Some(knowledge) = section.read() {
-                self.ring = Some(knowledge);
-            } else if let Some(votes) = section.read() {
-                self.votes = Some(votes);
-            } else if let Some(state) = section.read()
+            let name = section.name;
+            if let Some(state) = section.read()
                 && let Some(fd) = frame.descriptors.pop_front()
             {
-                self.operators.push(HandedOperator { fd, state });
-            } else {
-                log_skipped(section.name);
+                self.operators.push(TransferredOperator { fd, state });
+            } else if !Parts::restore(self, section) && self.skipped != name {
+                name.clone_into(&mut self.skipped);
+                tracing::warn!(
+                    "upgrade: this version cannot take over {name:?}, and begins without"
+                );
             }
         }
     }
-}
-
-fn unattended(ticket: u64, command: GracefulCommand) -> WaitingCommand {
-    WaitingCommand {
-        ticket,
-        action: command.action,
-        until: Some(command.until),
-        wait_left: Duration::ZERO,
-    }
-}
-
-fn log_skipped(section: &str) {
-    tracing::warn!("upgrade: this version cannot take over {section:?}, and begins without");
 }

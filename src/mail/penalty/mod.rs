@@ -100,19 +100,19 @@ pub struct StoredPenalties {
     pub repeated: Generations<Vec<u8>>,
 }
 
-/// The tables of one shard of the process before, ready for [`Penalties::inherit`].
+/// The tables of one shard of the process before, ready for [`Penalties::restore`].
 #[derive(Debug)]
-pub struct InheritedShard {
+pub struct RestoredShard {
     failures: Generations<BTreeMap<IpAddr, Vec<Failure>>>,
     known: Generations<BTreeSet<u64>>,
     refused: Generations<BTreeSet<u64>>,
     repeated: Generations<BTreeSet<u64>>,
 }
 
-impl From<&PenaltyShardWithPasswords<'_>> for InheritedShard {
-    fn from(stored: &PenaltyShardWithPasswords<'_>) -> InheritedShard {
+impl From<&PenaltyShardWithPasswords<'_>> for RestoredShard {
+    fn from(stored: &PenaltyShardWithPasswords<'_>) -> RestoredShard {
         let failures = &stored.shard.failures;
-        InheritedShard {
+        RestoredShard {
             failures: failures.map(|lists| lists.iter().cloned().collect()),
             known: hashes_from_bytes(&stored.shard.known),
             refused: hashes_from_bytes(&stored.refused),
@@ -181,11 +181,11 @@ impl<C: AdditionCount> Penalties<C> {
     }
 
     /// Goes on with the tables of the process before, and keeps its own limits.
-    pub fn inherit(&mut self, shard: InheritedShard) {
-        self.failures.inherit(shard.failures);
-        self.known.inherit(shard.known);
-        self.refused.inherit(shard.refused);
-        self.repeated.inherit(shard.repeated);
+    pub fn restore(&mut self, shard: RestoredShard) {
+        self.failures.restore(shard.failures);
+        self.known.restore(shard.known);
+        self.refused.restore(shard.refused);
+        self.repeated.restore(shard.repeated);
     }
 
     /// Whether this [`Attempt::user`] has lately logged in.

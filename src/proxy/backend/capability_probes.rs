@@ -74,7 +74,7 @@ impl CapabilityProbes {
         let user_table = Arc::clone(user_table);
         let work = move || {
             Worker {
-                tags: TagOffers::inheriting(listeners.with_services(|it| it.offers.clone())),
+                tags: TagOffers::restoring(listeners.with_services(|it| it.offers.clone())),
                 link: listeners.link(),
                 snapshot,
                 user_table,

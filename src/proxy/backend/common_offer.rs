@@ -40,16 +40,16 @@ impl Common {
 pub(crate) struct TagOffers {
     last: BTreeMap<Group, BTreeMap<TagId, Common>>,
     /// What the process before has offered. It stands for the tags that this one has not heard yet.
-    inherited: BTreeMap<Group, Common>,
+    restored: BTreeMap<Group, Common>,
     /// The groups with a tag that is silent now.
     with_absent: BTreeSet<Group>,
 }
 
 impl TagOffers {
-    pub fn inheriting(inherited: BTreeMap<Group, Common>) -> TagOffers {
+    pub fn restoring(restored: BTreeMap<Group, Common>) -> TagOffers {
         TagOffers {
             last: BTreeMap::new(),
-            inherited,
+            restored,
             with_absent: BTreeSet::new(),
         }
     }
@@ -87,13 +87,13 @@ impl TagOffers {
         last.retain(|tag, _| absent.contains(tag));
         last.extend(heard.iter().map(|(tag, all)| (*tag, Common::of_all(all))));
         if absent.iter().all(|it| last.contains_key(it)) {
-            self.inherited.remove(group);
+            self.restored.remove(group);
         }
         match absent.is_empty() {
             true => self.with_absent.remove(group),
             false => self.with_absent.insert(group.clone()),
         };
-        let all = last.values().chain(self.inherited.get(group));
+        let all = last.values().chain(self.restored.get(group));
         Common::of_all(&Vec::from_iter(all.cloned()))
     }
 }

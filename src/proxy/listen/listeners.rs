@@ -78,7 +78,7 @@ impl Listeners {
     pub fn new(services: ServiceBuilder, mailboxes: Vec<CommandQueue>) -> Listeners {
         let state = State {
             held: services.groups_without_offer(),
-            is_lmtp_held: !services.has_inherited_utf8,
+            is_lmtp_held: !services.has_restored_utf8,
             services,
             listeners: BTreeMap::new(),
             next: 1,

@@ -10,7 +10,7 @@ use crate::worker::shutdown::Retirement;
 use homing_core::Mono;
 use homing_os::clock;
 use homing_wire::admin::{Presence, Reply};
-use homing_wire::upgrade_state::Leave;
+use homing_wire::upgrade_state::{Leave, RawSection, SectionWriter, Transfer};
 
 /// How operators reach the listeners.
 #[derive(Default)]
@@ -48,12 +48,6 @@ impl Maintenance {
         }
     }
 
-    /// What the next process must know. `None`: the proxy is in its tier.
-    pub(crate) fn leave(&self) -> Option<Leave> {
-        let until = self.until.lock().map(|it| it.0);
-        (self.is_open() == Some(false)).then_some(Leave { until })
-    }
-
     /// Goes on with the `leave` of the process before. To be called before the first listener is added.
     pub fn stay_out(&self, leave: Leave) {
         let Some(listeners) = self.listeners.get() else {
@@ -80,6 +74,22 @@ impl Maintenance {
     /// Whether clients still wait for their greeting after the start, until backends have said what they offer.
     pub fn holds_greetings(&self) -> bool {
         self.listeners.get().is_some_and(|it| it.are_held())
+    }
+}
+
+impl Transfer for Maintenance {
+    /// For [`Maintenance::stay_out`]. `None`: the proxy is in its tier.
+    type Restored = Option<Leave>;
+
+    fn save(&self, writer: &mut SectionWriter<'_>) {
+        let until = self.until.lock().map(|until| until.0);
+        if self.is_open() == Some(false) {
+            writer.write(&Leave { until });
+        }
+    }
+
+    fn restore(restored: &mut Option<Leave>, section: RawSection<'_>) -> bool {
+        section.read_with(|leave| *restored = Some(leave))
     }
 }
 

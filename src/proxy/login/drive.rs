@@ -12,7 +12,6 @@ use homing_mail::session::Action;
 use homing_os::driver::Driver;
 use homing_os::tcp;
 use homing_tls::Stream;
-use homing_wire::upgrade::MailboxAnswer;
 
 use super::handshake::{Handshake, HandshakeFailure};
 use super::password::Resumed;
@@ -86,7 +85,7 @@ impl Login {
     /// Its timer has expired. The waits that the dialogue does not know of end first, so that the log names the cause.
     pub fn tick(&mut self, context: &mut SessionContext<'_>) -> ControlFlow<LoginEnd> {
         // A failover sends no kick for a user who is not in the table yet.
-        if self.session.is_parked() && context.knows_homes && self.is_misplaced(context) {
+        if self.session.is_parked() && self.is_misplaced(context) {
             return self.follow_user(context);
         }
         let now = context.time();
@@ -100,8 +99,8 @@ impl Login {
                 "timed out in the queue for this backend: it is too slow for mail_backend_max_logins = {limit}"
             );
             self.session.fail(&why, BackendFailureKind::Other, now);
-        } else if is_overdue && self.home.is_pending(&self.session) {
-            let failure = self.home.gate(&self.session).timeout_failure();
+        } else if is_overdue && let Some(gate) = self.search.pending_gate(&self.session) {
+            let failure = gate.timeout_failure();
             self.session.refuse_home(failure, now);
         }
         self.session.tick(now);
@@ -128,11 +127,6 @@ impl Login {
             context.time(),
         );
         self.drive(context)
-    }
-
-    /// The process that has taken over has answered. The next [`Login::drive`] goes on with that.
-    pub fn set_successor_answer(&mut self, serial: u64, answer: MailboxAnswer) {
-        self.question.set_answer(serial, answer);
     }
 
     /// The lease has lapsed: nothing more may reach a backend.
@@ -294,7 +288,7 @@ impl Login {
             self.user_turn.end();
         }
         if self.undecided.is_none() {
-            self.question.forget();
+            self.search.forget_question();
         }
         if self.backend.is_none() && !self.session.is_connecting() {
             self.pending = None;

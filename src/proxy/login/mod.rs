@@ -12,22 +12,18 @@
 //! | `report` | the log, the metrics and the list of failures |
 //! | `password` | the turn at the password check, and the question to the auth service |
 //! | `handshake` | the bytes of a TLS handshake that wait for the CPU |
-//! | `home` | the search for the user's home |
 //! | `route` | the backend, port and STARTTLS that follow from the settings and the auth service |
 //! | `backend_queue` | the turn at a busy backend |
-//! | `successor` | questions to the process that has taken over |
 
 mod backend;
 mod backend_queue;
 mod client;
 mod drive;
 mod handshake;
-mod home;
 mod password;
 mod place;
 mod report;
 mod route;
 mod state;
-mod successor;
 
 pub(crate) use state::{Login, LoginEnd};

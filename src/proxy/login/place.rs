@@ -11,18 +11,17 @@ use homing_wire::home::{HomeFailure, HomeFault};
 use homing_wire::identity::BackendService;
 use homing_wire::upgrade::PlaceAnswer;
 
-use super::home::wanted;
 use super::route;
 use super::state::{Login, LoginEnd, Undecided};
 use crate::placement::confirm::{SecondLook, TableAccess};
-use crate::placement::home_gate::Closed;
+use crate::placement::search::Seeker;
 use crate::placement::{Placement, UserBackend};
 use crate::registry::login_turns::Progress;
 use crate::registry::{Extras, SessionGuard, SessionInfo, SessionProtocol};
 use crate::worker::context::SessionContext;
 
 impl Login {
-    /// Whether the user is being moved, or lives at another backend than the login's, by this process's user table.
+    /// Whether the user is being moved, or lives at another backend than the login's.
     pub fn is_misplaced(&self, context: &mut SessionContext<'_>) -> bool {
         self.pending.as_ref().is_some_and(|pending| {
             let about = &pending.live().about;
@@ -41,14 +40,9 @@ impl Login {
         }
         self.session.unpark(context.time());
         let old_backend = self.session.backend();
-        if context.knows_homes
-            && let UserBackend::At(home) = route::place(
-                &self.session,
-                &self.client.service,
-                context.placement,
-                context.now,
-            )
-        {
+        let placement = &mut *context.placement;
+        if let Some(backend) = placement.new_backend(self.session.tag(), self.session.mailbox()) {
+            let home = route::destination(&self.session, &self.client.service, placement, backend);
             self.session.relocate(home);
         }
         if self.session.backend() == old_backend {
@@ -144,71 +138,36 @@ impl Login {
         progress == Progress::Begins
     }
 
-    /// Where the user is logged in. Until the home is known, or the next process has answered, the user counts as moving.
+    /// Where the user is logged in. Until that is known, the user counts as moving.
     fn find_backend(
         &mut self,
         context: &mut SessionContext<'_>,
     ) -> Result<UserBackend, HomeFailure> {
         let service = &*self.client.service;
-        let session = &mut self.session;
-        let link = context.link;
-        // A listener's own backends relay outbound mail and open no mailbox, so no home is searched.
-        if service.pool.is_some() {
-            return Ok(route::place(
-                session,
-                service,
-                context.placement,
-                context.now,
-            ));
+        let answer = match service.pool {
+            // A listener's own backends relay outbound mail and open no mailbox, so no home is searched.
+            Some(_) => PlaceAnswer::Granted,
+            None => self
+                .search
+                .find(self.seeker(), &mut self.session, context)?,
+        };
+        let session = &self.session;
+        let placement = &mut *context.placement;
+        Ok(match answer {
+            PlaceAnswer::Granted => route::place(session, service, placement, context.now),
+            PlaceAnswer::At(backend) => {
+                UserBackend::At(route::destination(session, service, placement, backend))
+            }
+            PlaceAnswer::Refused => UserBackend::Nowhere,
+            PlaceAnswer::Moving | PlaceAnswer::Later => UserBackend::Moving,
+        })
+    }
+
+    fn seeker(&self) -> Seeker {
+        Seeker {
+            key: self.client.key(),
+            is_fixed: route::is_fixed(&self.session, &self.client.service),
         }
-        if let Some(successor) = link.successor.get() {
-            let answer = self.question.ask(
-                successor,
-                self.client.key(),
-                wanted(session, service),
-                None,
-                context,
-            );
-            let Some((tag, answer)) = answer.transpose()? else {
-                return Ok(UserBackend::Moving);
-            };
-            session.set_home(&tag);
-            match answer {
-                PlaceAnswer::Granted => {}
-                PlaceAnswer::At(backend) => {
-                    return Ok(UserBackend::At(route::destination(
-                        session,
-                        service,
-                        context.placement,
-                        backend,
-                    )));
-                }
-                PlaceAnswer::Refused => return Ok(UserBackend::Nowhere),
-                PlaceAnswer::Moving | PlaceAnswer::Later => return Ok(UserBackend::Moving),
-            }
-        } else {
-            let gate = self.home.gate(session);
-            let wake = || link.waker(self.client.token());
-            match gate.pass(
-                wanted(session, service),
-                wake,
-                context.placement,
-                context.now,
-            ) {
-                Ok(_) => {}
-                Err(Closed::Pending) => return Ok(UserBackend::Moving),
-                Err(Closed::Refused(failure)) => return Err(failure),
-            }
-            if let Some(tag) = gate.tag() {
-                session.set_home(tag);
-            }
-        }
-        Ok(route::place(
-            session,
-            service,
-            context.placement,
-            context.now,
-        ))
     }
 
     /// The dialogue has chosen a backend. The login enters the registry there before anything is sent.
@@ -217,7 +176,7 @@ impl Login {
             return self.connect(place, context);
         }
         self.pending = None;
-        self.question.forget();
+        self.search.forget_question();
         let protocol = SessionProtocol::PendingLogin(self.client.service.policy.protocol);
         if let Some(about) = self.describe(protocol, place.address, context.placement) {
             let owner = context.link.owner(self.client.token());
@@ -269,7 +228,7 @@ impl Login {
             self.entered = self.enter_session(context);
         }
         let Some(answer) = self.look_again(TableAccess::Claim, context) else {
-            // The next process knows the session by its number, so it stays in the registry.
+            // The open question names the session, so that stays in the registry.
             self.undecided = Some(Undecided::Claim);
             return;
         };
@@ -292,8 +251,7 @@ impl Login {
         self.session.claimed(claim, context.time());
     }
 
-    /// Takes the [`SecondLook`] for the pending login, or with a claim for its session. After an upgrade the next process
-    /// takes it. `None`: that has not answered yet.
+    /// Takes the [`SecondLook`] for the pending login, or with a claim for its session. `None`: no answer yet.
     fn look_again(
         &mut self,
         access: TableAccess,
@@ -306,37 +264,10 @@ impl Login {
         let Some(entered) = entered else {
             return Some(Ok(PlaceAnswer::Refused));
         };
-        let link = context.link;
-        let wanted = wanted(&self.session, &self.client.service);
-        let Some(successor) = link.successor.get() else {
-            let gate = self.home.gate(&self.session);
-            let wake = || link.waker(self.client.token());
-            let look = SecondLook { entered, access };
-            return Some(
-                match look.confirm(gate, wanted, wake, context.placement, context.now) {
-                    Ok(answer) => Ok(answer),
-                    Err(Closed::Pending) => Ok(PlaceAnswer::Later),
-                    Err(Closed::Refused(failure)) => Err(failure),
-                },
-            );
-        };
-        let answer = self.question.ask(
-            successor,
-            self.client.key(),
-            wanted,
-            self.entered.as_ref(),
-            context,
-        )?;
-        Some(answer.map(|found| match found.1 {
-            // The kick may have come before the answer, and found no session to end.
-            PlaceAnswer::Granted if entered.is_kicked() => PlaceAnswer::Moving,
-            PlaceAnswer::At(backend)
-                if access == TableAccess::Peek && backend == entered.about.backend =>
-            {
-                PlaceAnswer::Granted
-            }
-            other => other,
-        }))
+        let look = SecondLook { entered, access };
+        let claimant = self.entered.as_ref();
+        self.search
+            .confirm(self.seeker(), &self.session, look, claimant, context)
     }
 
     /// Enters the session of a login that its backend has accepted into the registry, where kicks find it.

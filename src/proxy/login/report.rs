@@ -153,7 +153,7 @@ impl Login {
 
     /// What keeps the login from its backend now; `None`: nothing that is known here.
     fn obstacle(&self, service: &Service, placement: &mut Placement) -> Option<Reason> {
-        if self.home.is_pending(&self.session) {
+        if self.search.pending_gate(&self.session).is_some() {
             return Some(Reason::TimedOut(DelayReason::Home));
         }
         let is_fixed = route::is_fixed(&self.session, service);

@@ -15,9 +15,7 @@ use homing_tls::Stream;
 
 use super::backend_queue::BackendQueue;
 use super::handshake::{Handshake, before_handshake};
-use super::home::LoginHome;
 use super::password::PasswordState;
-use super::successor::SuccessorQuestion;
 use crate::config::Service;
 use crate::connection::buffers::{Buffers, Side, Sockets, Width};
 use crate::connection::client_end::{BUSY_CHECK_INTERVAL, ClientEnd};
@@ -26,6 +24,7 @@ use crate::limits::budget::Budget;
 use crate::listen::origin::{Peer, origin, protection};
 use crate::metrics::waiting_logins::WaitingLoginGuard;
 use crate::placement::Placement;
+use crate::placement::search::PlaceSearch;
 use crate::registry::login_turns::Turn;
 use crate::registry::{LoginGuard, SessionGuard};
 use crate::relay::AcceptedLogin;
@@ -72,8 +71,7 @@ pub(crate) struct Login {
     /// Bytes that have come from the client.
     pub(super) received: usize,
     pub(super) password: PasswordState,
-    pub(super) home: LoginHome,
-    pub(super) question: SuccessorQuestion,
+    pub search: PlaceSearch,
     /// When it may ask a backend, among the logins of its user.
     pub(super) user_turn: Turn,
     pub(super) queue: BackendQueue,
@@ -118,8 +116,7 @@ impl Login {
             offered_tls: None,
             received: 0,
             password: PasswordState::default(),
-            home: LoginHome::default(),
-            question: SuccessorQuestion::default(),
+            search: PlaceSearch::default(),
             user_turn: Turn::default(),
             queue: BackendQueue::default(),
             undecided: None,
@@ -248,7 +245,7 @@ impl Login {
         self.handshakes[Side::Backend as usize] = None;
         self.undecided
             .take_if(|undecided| *undecided != Undecided::Place);
-        self.question.forget();
+        self.search.forget_question();
         self.entered = None;
         self.pending = None;
         self.queue.leave();

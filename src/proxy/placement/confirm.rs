@@ -86,6 +86,7 @@ mod tests {
             registry: Arc::default(),
             secured: Arc::default(),
             renamed_left: 0,
+            is_local: true,
         };
         let user = placement.key(b"ann");
         let UserBackend::At(place) = placement.peek(user, 143) else {

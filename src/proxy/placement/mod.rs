@@ -1,7 +1,19 @@
 //! Where a mailbox lives: the one place where the proxy meets the user table and the hash ring.
+//!
+//! After the commit of an upgrade the new process decides that. Logins and tasks call the same functions then.
+//!
+//! | module | what it does |
+//! |---|---|
+//! | `search` | a login's questions, which this process or the new one answers |
+//! | `tasks` | the place of a delivery or command |
+//! | `home_gate` | the user's home, and suspensions |
+//! | `confirm` | the second look, after the entry in the registry |
+//! | `user_hasher` | the hash of a mailbox |
 
 pub(crate) mod confirm;
 pub(crate) mod home_gate;
+pub(crate) mod search;
+pub(crate) mod tasks;
 mod user_hasher;
 
 use std::sync::Arc;
@@ -12,6 +24,7 @@ use self::user_hasher::UserHasher;
 use crate::backend::link::BackendLink;
 use crate::backend::secured::Secured;
 use crate::registry::{LiveSession, Registry, SessionInfo, moved};
+use crate::upgrade::Succession;
 use crate::worker::link::ThreadLink;
 use homing_core::failures::{Failure, Reason};
 use homing_core::kick_cause::{KickCause, KickedSession};
@@ -39,6 +52,7 @@ pub(super) struct Placement {
     secured: Arc<Secured>,
     /// How many more sessions may be found renamed in this round.
     renamed_left: usize,
+    is_local: bool,
 }
 
 /// Where a mailbox is.
@@ -101,7 +115,19 @@ impl Placement {
             registry: Arc::clone(&link.registry),
             secured: Arc::clone(&link.secured),
             renamed_left: MOST_RENAMED,
+            is_local: true,
         }
+    }
+
+    /// Leaves places to the new process, if there is one. A thread calls it between two events, when it retires.
+    pub fn follow(&mut self, succession: &Succession) {
+        self.is_local = !succession.is_committed();
+    }
+
+    /// Whether this process checks the places of its sessions. After an upgrade the new one does, and sends kicks.
+    #[inline]
+    pub fn is_local(&self) -> bool {
+        self.is_local
     }
 
     /// The user of a mailbox without a tag.
@@ -189,7 +215,22 @@ impl Placement {
     }
 
     /// Whether a user lives elsewhere than at `backend`, or is being moved. Writes nothing.
+    /// Always false after an upgrade, when only the new process can tell.
     pub fn has_left(&mut self, key: UserKey, backend: BackendId) -> bool {
+        self.is_local && self.was_seen_leaving(key, backend)
+    }
+
+    /// The backend that a user has moved to, if this process can name it at once.
+    pub fn new_backend(&mut self, tag: &[u8], mailbox: &[u8]) -> Option<BackendId> {
+        let key = self.key_with(tag, mailbox).filter(|_| self.is_local)?;
+        match self.peek(key, 0) {
+            UserBackend::At(place) => Some(place.address.id()),
+            UserBackend::Moving | UserBackend::Nowhere => None,
+        }
+    }
+
+    /// As [`Placement::has_left`], even by a table that is out of date. Only for a session that ends in any case.
+    pub fn was_seen_leaving(&mut self, key: UserKey, backend: BackendId) -> bool {
         let snapshot = self.snapshot.load();
         moved::has_left(&self.user_table, snapshot, key, backend)
     }
@@ -266,7 +307,11 @@ impl Placement {
         refresh: bool,
         now: Mono,
     ) -> PlaceCheck {
-        let (snapshot, wall) = (self.snapshot.load(), clock::wall());
+        if !self.is_local {
+            return PlaceCheck::Here;
+        }
+        let snapshot = self.snapshot.load();
+        let wall = clock::wall();
         let known = self.user_table.peek(key, wall, snapshot);
         let Some(entry) = known else {
             // Forgotten while the session lives: it is entered again, here if that is still right.

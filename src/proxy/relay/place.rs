@@ -58,10 +58,11 @@ impl Relay {
     /// Handles a kick after a stall, when the ring kicks for each move that this proxy has missed. The log says whether it
     /// was such a move.
     pub fn kick_after_stall(&mut self, context: &mut SessionContext<'_>) -> ControlFlow<RelayEnd> {
-        match self
-            .user
-            .is_some_and(|user| context.placement.has_left(user, self.entered.backend()))
-        {
+        match self.user.is_some_and(|user| {
+            context
+                .placement
+                .was_seen_leaving(user, self.entered.backend())
+        }) {
             true => self.end_superseded(MOVED_IN_STALL, context),
             false => self.kick(context),
         }

@@ -241,7 +241,7 @@ impl Relay {
         }
         self.pass_half_close(context)?;
         match self.place {
-            _ if !context.knows_homes => Continue(()),
+            _ if !context.placement.is_local() => Continue(()),
             // Its login may have begun before a reload.
             PlaceState::Settled => self.end_if_renamed(context),
             PlaceState::Open | PlaceState::Overdue => self.check_place(context),

@@ -33,7 +33,6 @@ pub(super) struct RoutedContext<'a> {
     pub closing: &'a mut ClosingBackends,
     pub timers: &'a mut TimerQueue,
     pub link: &'a ThreadLink,
-    pub knows_homes: bool,
     pub common: &'a mut RoutedResources,
     pub now: Mono,
 }
@@ -47,7 +46,6 @@ impl RoutedContext<'_> {
             timers: self.timers,
             unreachable: &self.link.proxy.unreachable,
             backend_kicks: &self.link.proxy.backend_kicks,
-            knows_homes: self.knows_homes,
             now: self.now,
         };
         self.closing.close(ended, &mut context);

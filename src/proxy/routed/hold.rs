@@ -124,7 +124,7 @@ impl Held {
     /// Whether the user still lives here. It refreshes a user who is entered.
     pub fn is_in_place(&mut self, env: &mut RoutedContext<'_>) -> bool {
         self.checked = env.now;
-        let Some(key) = self.key.filter(|_| env.knows_homes) else {
+        let Some(key) = self.key else {
             return true;
         };
         let backend = self.session.backend();

@@ -11,10 +11,8 @@ use homing_mail::dialogue::backend::StartTls;
 use homing_mail::dovecot::passdb::Found;
 use homing_mail::log::Level;
 use homing_mail::name::split_detail;
-use homing_mail::routed::{
-    Event, FailureSource, HoldId, Outcome, Place, RoutedProtocol, Target, Unplaced, Wanted,
-};
-use homing_mail::session::{Claim, Destination};
+use homing_mail::routed::{Event, FailureSource, HoldId, Outcome, Place, Target, Unplaced, Wanted};
+use homing_mail::session::Destination;
 use homing_os::clock::nanos;
 use homing_os::known_names::{name_of, with_names};
 use homing_user_table::homes::MIGRATION_WAIT;
@@ -25,12 +23,14 @@ use homing_wire::upgrade::PlaceAnswer;
 use super::client::Client;
 use super::context::RoutedContext;
 use super::hold::{Held, Hold, HoldState, TableEntry};
+use super::hold_rules::HoldRules;
 use super::link::RoutedLink;
 use super::passdb::{PassdbAnswer, PassdbQuestion};
 use crate::backend::tls_choice::with_starttls;
+use crate::placement::UserBackend;
 use crate::placement::confirm::{SecondLook, TableAccess};
 use crate::placement::home_gate::{self, Closed, HomeGate};
-use crate::placement::{Claimed, UserBackend};
+use crate::placement::tasks::{MOVED, TaskClaim};
 use crate::registry::{Extras, SessionGuard, SessionInfo};
 use crate::token::Token;
 
@@ -38,19 +38,18 @@ use crate::token::Token;
 const KEEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a hold waits for its user's home at least. A quota check has no patience of its own, and 10 s in all.
 const HOME_TIMEOUT: Duration = Duration::from_secs(8);
-const MOVED: &str = "the user was moved to another backend";
 const RELOCATED: &str = "the backend's address has changed";
 
 impl Client {
     pub fn hold(&mut self, id: HoldId, wanted: Wanted, env: &mut RoutedContext<'_>) {
         let mut state = Ok(HoldState::Waiting(env.now));
         if let Some(address) = &self.service.passdb {
-            let (user, service) = self.lookup_name(&wanted.user);
+            let user = self.lookup_name(&wanted.user);
             let question = PassdbQuestion {
                 client: self.key,
                 hold: id,
                 user: &user,
-                service,
+                service: HoldRules::of(&self.service).passdb_service,
                 origin: &self.context.origin,
             };
             let asked = env.common.passdb.ask(address, &question, env.io, env.now);
@@ -77,14 +76,11 @@ impl Client {
         }
     }
 
-    /// The name that the passdb is asked for, and the service. A quota check goes where the delivery would.
-    fn lookup_name(&self, user: &[u8]) -> (Vec<u8>, &'static str) {
-        match self.service.spec.protocol {
-            RoutedProtocol::Doveadm => (user.to_vec(), "doveadm"),
-            _ => (
-                split_detail(user, &self.service.names.detail_delimiters).0,
-                "lmtp",
-            ),
+    /// The name that the passdb is asked for.
+    fn lookup_name(&self, user: &[u8]) -> Vec<u8> {
+        match HoldRules::of(&self.service).names_recipients {
+            true => split_detail(user, &self.service.names.detail_delimiters).0,
+            false => user.to_vec(),
         }
     }
 
@@ -98,8 +94,7 @@ impl Client {
         };
         match answer.found {
             Ok(mut found) => {
-                if self.service.spec.protocol == RoutedProtocol::QuotaStatus {
-                    // Its port and its TLS are those of LMTP.
+                if !HoldRules::of(&self.service).uses_passdb_port {
                     found.route = Route {
                         backend: found.route.backend,
                         source: found.route.source,
@@ -131,14 +126,14 @@ impl Client {
         let mut gate = std::mem::take(gate);
         let hold = &self.holds[&id];
         let entered = self.enter(hold, &mut gate, env);
-        let is_delivery = self.service.spec.protocol == RoutedProtocol::Lmtp;
+        let rules = HoldRules::of(&self.service);
         let patience = match gate.is_pending() {
-            true if is_delivery && gate.waits_for_migration() => MIGRATION_WAIT,
+            true if rules.waits_for_migration && gate.waits_for_migration() => MIGRATION_WAIT,
             true => nanos(hold.wanted.patience.max(HOME_TIMEOUT)),
             false => nanos(hold.wanted.patience),
         };
         let (state, result) = match entered {
-            Err(Unplaced::Moving) if waited < patience && env.knows_homes => {
+            Err(Unplaced::Moving) if waited < env.placement.task_wait(patience) => {
                 self.holds.entry(id).and_modify(|hold| hold.gate = gate);
                 return;
             }
@@ -149,14 +144,14 @@ impl Client {
             Err(why) => (HoldState::Void(None), Err(why)),
             Ok(held) => {
                 let is_other = |name: &Vec<u8>| {
-                    !name.is_empty() && *name != self.lookup_name(&hold.wanted.user).0
+                    !name.is_empty() && *name != self.lookup_name(&hold.wanted.user)
                 };
                 let place = Place {
                     target: held.target.clone(),
                     user: Some(hold.found.user.clone()).filter(is_other),
                     forward: hold.found.forward.clone(),
                     timeout: hold.found.timeout,
-                    is_unproven: self.service.spec.protocol == RoutedProtocol::Doveadm
+                    is_unproven: !rules.names_recipients
                         && self.service.passdb.is_none()
                         && held.key.is_some_and(|key| !env.placement.has_entry(key)),
                 };
@@ -297,11 +292,11 @@ impl Client {
         let port = config.routed_backend_port(spec.protocol, spec.address);
         let address = BackendService::new(backend, route.port.or(port).unwrap_or_default());
         let is_exempt = config.mail_backends_without_tls.contains(&address.id());
-        // Only doveadm has a password to lose. A backend with TLS for IMAP need not have it for LMTP.
-        let starttls = match self.service.spec.protocol {
-            RoutedProtocol::Doveadm => env.placement.at_by(link, address).starttls,
-            _ if config.verifies_backends() && !is_exempt => StartTls::Required,
-            _ => StartTls::IfOffered,
+        // A backend with TLS for IMAP need not have it for LMTP.
+        let starttls = match HoldRules::of(&self.service).sends_password {
+            true => env.placement.at_by(link, address).starttls,
+            false if config.verifies_backends() && !is_exempt => StartTls::Required,
+            false => StartTls::IfOffered,
         };
         let Destination { starttls, .. } =
             with_starttls(Some(route), config, Destination { address, starttls });
@@ -322,29 +317,21 @@ impl Client {
             return;
         };
         let backend = held.session.backend();
-        let claimed = match held.key.filter(|_| env.knows_homes) {
-            Some(key) => env.placement.claim(key, backend, 0, env.now),
-            None => Claimed::Now(Claim::Granted),
-        };
-        // A command cannot be cancelled, so it begins only with an entry that no move has touched.
-        let is_command = self.service.spec.protocol == RoutedProtocol::Doveadm;
-        let why = match (claimed, held.entry) {
-            _ if is_command && !env.knows_homes => "another process has taken over",
-            (Claimed::Now(Claim::Moving), _) if is_command => MOVED,
-            // A move that has begun since finds the session, and ends it if it does not wait.
-            (Claimed::Now(Claim::Granted | Claim::Moving), _) => {
+        let can_be_cancelled = HoldRules::of(&self.service).can_be_cancelled;
+        let claim = env
+            .placement
+            .claim_for_task(held.key, backend, can_be_cancelled, env.now);
+        let why = match (claim, held.entry) {
+            (TaskClaim::Kept, _) => {
                 held.entry = TableEntry::Made(env.now);
                 return self.tell(Event::Kept(id), env);
             }
-            (Claimed::Now(Claim::Elsewhere(_)), _) => MOVED,
-            (Claimed::Now(_), _) => {
-                "the user table accepts no new user; see user_table_limit and new_user_rate"
-            }
-            (Claimed::Later, TableEntry::Wanted(until)) if env.now >= until => {
+            (TaskClaim::Lost(why), _) => why,
+            (TaskClaim::Later, TableEntry::Wanted(until)) if env.now >= until => {
                 "the ring is not synced"
             }
-            (Claimed::Later, TableEntry::Wanted(_)) => return,
-            (Claimed::Later, _) => {
+            (TaskClaim::Later, TableEntry::Wanted(_)) => return,
+            (TaskClaim::Later, _) => {
                 return held.entry = TableEntry::Wanted(env.now.after(nanos(KEEP_TIMEOUT)));
             }
         };
@@ -501,8 +488,7 @@ impl Client {
             ),
             None => self.log_line(level, format_args!("{}: {who}", with_names(words))),
         }
-        // For `homing why`. A quota check that fails harms nobody.
-        if level != Level::Info && protocol != RoutedProtocol::QuotaStatus {
+        if level != Level::Info && HoldRules::of(&self.service).lists_failures {
             let failure = Failure {
                 user: String::from_utf8_lossy(&hold.wanted.user).into_owned(),
                 tag: String::from_utf8_lossy(hold.tag()).into_owned(),

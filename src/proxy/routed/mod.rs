@@ -7,6 +7,7 @@
 //! | `stall` | finds a client that has stopped reading |
 //! | `context` | what it needs of its thread |
 //! | `hold`, `holds` | the place and session of one of its users; how it gets and loses them |
+//! | `hold_rules` | how the holds of the protocols differ |
 //! | `link`, `links` | one of its connections to backends; how it opens and closes them |
 //! | `backend_slots`, `pending_dials` | how many deliveries a backend gets; those that wait for a stalled one |
 //! | `spool`, `spool_files` | its message; the thread that writes and reads large ones |
@@ -23,6 +24,7 @@ mod context;
 mod counts;
 mod duplicates_file;
 mod hold;
+mod hold_rules;
 mod holds;
 mod link;
 mod links;
@@ -290,7 +292,6 @@ impl RoutedClients {
             closing: &mut thread.closing,
             timers: &mut thread.timers,
             link: &thread.link,
-            knows_homes: thread.knows_homes,
             common: &mut self.common,
             now,
         };

@@ -18,14 +18,14 @@ use homing_os::store::StoredFile;
 /// A certificate and its key.
 pub(crate) type Pem = Zeroizing<String>;
 
-/// One for `name`, and its PEM: that of `file`, else the `inherited` one, else a new one. It is left in `file`.
+/// One for `name`, and its PEM: that of `file`, else the `restored` one, else a new one. It is left in `file`.
 ///
 /// # Errors
 /// Out of random numbers.
 pub(crate) fn own_certificate(
     name: &str,
     file: Option<&StoredFile>,
-    inherited: Option<Pem>,
+    restored: Option<Pem>,
 ) -> Result<(CertificateSet, Pem), rcgen::Error> {
     // No certificate is for a host name such as `12345`.
     let is_name = matches!(ServerName::try_from(name), Ok(ServerName::DnsName(_)));
@@ -39,7 +39,7 @@ pub(crate) fn own_certificate(
         }
         _ => file,
     };
-    let pem = match inherited.filter(|pem| set_of(Path::new(""), pem).is_for(name)) {
+    let pem = match restored.filter(|pem| set_of(Path::new(""), pem).is_for(name)) {
         Some(pem) => pem,
         None => {
             let made = rcgen::generate_simple_self_signed([name.to_owned()])?;
@@ -98,8 +98,8 @@ mod tests {
     }
 
     #[test]
-    fn an_inherited_one_serves_only_for_its_name() {
-        let pem = |name, inherited| super::own_certificate(name, None, inherited).unwrap().1;
+    fn a_restored_one_serves_only_for_its_name() {
+        let pem = |name, restored| super::own_certificate(name, None, restored).unwrap().1;
         let first = pem("mail.example.org", None);
         assert!(pem("mail.example.org", Some(first.clone())) == first);
         assert!(pem("imap.example.org", Some(first.clone())) != first);

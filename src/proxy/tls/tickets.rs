@@ -20,7 +20,7 @@ use homing_settings::mail::serves_mail;
 use homing_tls::trust::read_secret;
 use homing_wire::secret_file;
 use homing_wire::tls::TlsPolicy;
-use homing_wire::upgrade_state::{self, TicketSecret};
+use homing_wire::upgrade_state::{RawSection, SectionWriter, TicketSecret, Transfer};
 use parking_lot::Mutex;
 use rustls::server::ProducesTickets;
 
@@ -129,6 +129,23 @@ impl fmt::Debug for TicketKeys {
     }
 }
 
+impl Transfer for TicketKeys {
+    /// The random secrets, by period. The new process reads the shared ones from their file.
+    type Restored = BTreeMap<u64, Secret>;
+
+    fn save(&self, writer: &mut SectionWriter<'_>) {
+        let secrets = self.secrets.load();
+        let random = secrets.random.iter();
+        let random = random.map(|(&period, secret)| TicketSecret { period, secret });
+        writer.write(&Vec::from_iter(random));
+    }
+
+    fn restore(restored: &mut Self::Restored, section: RawSection<'_>) -> bool {
+        let owned = |TicketSecret { period, secret }| (period, Secret::new(secret.to_vec()));
+        section.read_with(|secrets: Vec<_>| *restored = secrets.into_iter().map(owned).collect())
+    }
+}
+
 fn current_period() -> u64 {
     clock::wall().0 / PERIOD
 }
@@ -175,14 +192,6 @@ impl TicketKeys {
     /// Wipes the random secrets whose tickets have expired. To be called regularly, also while no client comes.
     pub(crate) fn expire(&self) {
         self.expire_at(current_period());
-    }
-
-    /// Writes the random secrets. The next process reads the file itself.
-    pub(crate) fn write_section(&self, payload: &mut Secret) {
-        let secrets = self.secrets.load();
-        let random = secrets.random.iter();
-        let random = random.map(|(&period, secret)| TicketSecret { period, secret });
-        upgrade_state::write(&random.collect::<Vec<_>>(), payload);
     }
 
     fn expire_at(&self, now: u64) {

@@ -10,17 +10,14 @@
 //! | `new_process` | knows the sessions, answers, and gives portions to its mail threads |
 //! | `answers` | where the user of a login in the old process lives |
 //! | `homes` | where the backend of a session comes from |
-//! | [`upgrade_state`], [`inherited_services`] | bans, penalties, keys and capabilities for the next process |
 
 mod answers;
 mod homes;
-pub mod inherited_services;
 mod new_process;
 mod old_process;
-pub mod upgrade_state;
 
 use std::os::fd::OwnedFd;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use homing_mail::Secret;
@@ -30,7 +27,7 @@ use homing_wire::upgrade::MailboxQuestion;
 
 use crate::config::Service;
 use crate::registry::{LiveSession, SessionGuard};
-pub(crate) use new_process::InheritedSessions;
+pub(crate) use new_process::PredecessorSessions;
 pub use old_process::SessionTransfer;
 
 /// Sessions in a portion. They stand still together, and each has two of a frame's 250 descriptors.
@@ -77,6 +74,29 @@ pub(crate) enum Outgoing {
 
 /// The way to a process that takes sessions and answers questions.
 pub(crate) type Successor = Mailbox<Outgoing>;
+
+/// Whether this is the old process of an upgrade. Set once, at the commit.
+#[derive(Default)]
+pub(crate) struct Succession(OnceLock<Option<Successor>>);
+
+impl Succession {
+    /// Returns whether there is a [`Succession::successor`] now.
+    pub fn commit(&self, takes_sessions: bool) -> bool {
+        let successor = || takes_sessions.then(Mailbox::new)?.ok();
+        self.0.get_or_init(successor).is_some()
+    }
+
+    /// Whether the new process looks after users, so that the user table of this one goes out of date.
+    pub fn is_committed(&self) -> bool {
+        self.0.get().is_some()
+    }
+
+    /// `None` before the commit, and if the new process takes no sessions.
+    #[inline]
+    pub fn successor(&self) -> Option<&Successor> {
+        self.0.get()?.as_ref()
+    }
+}
 
 /// In test builds the process dies here for the n-th time, if `HOMING_CRASH_AT` is `STEP N FILE` and this process is the
 /// one that removes the file. No other thread passes the step meanwhile.

@@ -14,8 +14,8 @@ use homing_os::known_names::with_names;
 use homing_os::process_channel::{Channel, ChannelError, Frame};
 use homing_os::sandbox::{self, Files};
 use homing_wire::upgrade::{
-    self, Fault, Kind, MailSession, MailboxAnswer, MailboxQuestion, MovedPortion, PlaceAnswer,
-    decode, encode,
+    self, Fault, Feature, Kind, MailSession, MailboxAnswer, MailboxQuestion, MovedPortion,
+    PlaceAnswer, decode, encode,
 };
 
 use super::answers::OpenQuestion;
@@ -37,7 +37,7 @@ const ROUND: u64 = Mono::SECOND;
 const RENEWAL: u64 = Mono::SECOND / 2;
 
 /// A session of the old process.
-struct InheritedSession {
+struct PredecessorSession {
     /// `None`: its user is not placed.
     key: Option<UserKey>,
     entered: SessionGuard,
@@ -49,16 +49,14 @@ struct InheritedSession {
 }
 
 /// The sessions that are still in the process before this one.
-pub(crate) struct InheritedSessions {
+pub(crate) struct PredecessorSessions {
     channel: Channel,
     placement: Placement,
     /// That of the last thread.
     link: ThreadLink,
     /// `None`: this process serves no mail, and has asked for no session.
     listeners: Option<Arc<Listeners>>,
-    /// The next process looks after users.
-    is_succeeded: Arc<AtomicBool>,
-    sessions: BTreeMap<u64, InheritedSession>,
+    sessions: BTreeMap<u64, PredecessorSession>,
     /// The logins that it has at backends, by its numbers.
     logins: BTreeMap<u64, LoginGuard>,
     /// What is known already of sessions that are still to come.
@@ -78,20 +76,18 @@ pub(crate) struct InheritedSessions {
     kicked: Vec<Vec<u8>>,
 }
 
-impl InheritedSessions {
+impl PredecessorSessions {
     pub fn new(
         channel: Channel,
         placement: Placement,
         link: ThreadLink,
         listeners: Option<Arc<Listeners>>,
-        is_succeeded: Arc<AtomicBool>,
-    ) -> InheritedSessions {
-        InheritedSessions {
+    ) -> PredecessorSessions {
+        PredecessorSessions {
             channel,
             placement,
             link,
             listeners,
-            is_succeeded,
             sessions: BTreeMap::new(),
             logins: BTreeMap::new(),
             homes: BTreeMap::new(),
@@ -141,7 +137,7 @@ impl InheritedSessions {
                 ThreadCommand::Session(SessionCommand::KickInherited {
                     number,
                     is_graceful: true,
-                }) if self.channel.knows_mailboxes => {
+                }) if self.channel.peer.has(Feature::Mailboxes) => {
                     self.log_cause(number, clock::mono());
                     self.tell(Kind::EndGracefully, &vec![number])?;
                 }
@@ -169,9 +165,9 @@ impl InheritedSessions {
         let own = self.placement.permit();
         let until = own.until();
         let is_lease = own.is_lease();
-        let renews = self.channel.knows_permits && now >= self.next_renewal;
+        let renews = self.channel.peer.has(Feature::Permits) && now >= self.next_renewal;
         let has_lapsed = renews && self.sent_until <= clock::boot();
-        if (now >= self.next_round || has_lapsed) && !self.is_succeeded.load(Ordering::Relaxed) {
+        if (now >= self.next_round || has_lapsed) && !self.link.succession.is_committed() {
             ends.extend(self.displaced(now));
             self.next_round = now.after(ROUND.max(10 * clock::mono().since(now)));
         }
@@ -316,8 +312,8 @@ impl InheritedSessions {
     fn answer_questions(&mut self) -> Result<(), ChannelError> {
         for mut open in std::mem::take(&mut self.questions) {
             let serial = open.serial;
-            let is_succeeded = self.is_succeeded.load(Ordering::Relaxed);
-            if let Some(successor) = self.link.successor.get() {
+            let is_succeeded = self.link.succession.is_committed();
+            if let Some(successor) = self.link.succession.successor() {
                 open.question.place.session = open.live.as_ref().map(|live| live.position.number);
                 let asker = Asker {
                     thread: self.link.thread,
@@ -338,7 +334,7 @@ impl InheritedSessions {
     }
 
     fn tell_answer(&mut self, serial: u64, answer: MailboxAnswer) -> Result<(), ChannelError> {
-        if self.channel.knows_mailboxes {
+        if self.channel.peer.has(Feature::Mailboxes) {
             return self.tell(Kind::MailboxAnswer, &(serial, answer));
         }
         let answer = answer.map_or(PlaceAnswer::Refused, |(_, place)| place);
@@ -348,7 +344,7 @@ impl InheritedSessions {
     /// The mailbox of a session, if it may not follow from its name. An older process does not say it. Then the hash
     /// shows which form of the name it is, or that it is another name.
     fn mailbox(&mut self, session: &MailSession) -> Option<Vec<u8>> {
-        if self.channel.knows_mailboxes || session.follows_rules {
+        if self.channel.peer.has(Feature::Mailboxes) || session.follows_rules {
             return self.mailboxes.remove(&session.number);
         }
         let naming = self.link.registry.sessions.naming();
@@ -418,7 +414,7 @@ impl InheritedSessions {
             let login = registry.enter_login(owner, about, &session.id, since);
             self.logins.insert(session.number, login);
             // Its user may have been moved before this process knew of it.
-            if !self.is_succeeded.load(Ordering::Relaxed) {
+            if !self.link.succession.is_committed() {
                 registry.kick_misplaced_logins(Some(hash));
             }
             return;
@@ -432,7 +428,7 @@ impl InheritedSessions {
             since,
         );
         entered.touch(Mono(session.active), session.bytes.0, session.bytes.1);
-        let inherited = InheritedSession {
+        let listed = PredecessorSession {
             key,
             entered,
             // Its user may be near expiry.
@@ -441,7 +437,7 @@ impl InheritedSessions {
             names_seen: u32::MAX,
             is_ending: false,
         };
-        self.sessions.insert(session.number, inherited);
+        self.sessions.insert(session.number, listed);
     }
 
     /// Sessions and logins whose users live elsewhere by now, or may.

@@ -11,7 +11,7 @@ use homing_os::process_channel::{Channel, ChannelError, Frame};
 use homing_user_table::UserTable;
 use homing_user_table::permit::Lapse;
 use homing_wire::upgrade::{
-    self, Kind, MailboxAnswer, MailboxQuestion, MovedPortion, PlaceAnswer, decode, encode,
+    self, Feature, Kind, MailboxAnswer, MailboxQuestion, MovedPortion, PlaceAnswer, decode, encode,
 };
 
 use super::homes::frames;
@@ -57,7 +57,7 @@ pub struct SessionTransfer {
 impl SessionTransfer {
     /// `link`: that of the last thread, whose number is the count of mail threads.
     pub(crate) fn new(link: &ThreadLink, user_table: &Arc<UserTable>) -> SessionTransfer {
-        let full_threads = link.successor.get().map_or(0, |_| link.thread);
+        let full_threads = link.succession.successor().map_or(0, |_| link.thread);
         SessionTransfer {
             full_threads,
             link: link.clone(),
@@ -80,7 +80,7 @@ impl SessionTransfer {
     /// It is gone.
     pub fn begin(&mut self, channel: &mut Channel) -> Result<(), ChannelError> {
         let permit = &self.user_table.permit;
-        if !channel.knows_permits && !permit.is_lease() {
+        if !channel.peer.has(Feature::Permits) && !permit.is_lease() {
             permit.set(u64::MAX, Lapse::Pause);
         }
         channel.read_while_sending();
@@ -124,13 +124,17 @@ impl SessionTransfer {
     /// # Errors
     /// The new process is gone, hangs, or knows nothing of sessions: nobody can have them ended any more.
     pub fn turn(&mut self, channel: &mut Channel) -> Result<(), ChannelError> {
-        let successor = Arc::clone(&self.link.successor);
+        let succession = Arc::clone(&self.link.succession);
         if !channel.has_more(Duration::ZERO)? {
-            channel.wait_beside(successor.get().map(AsFd::as_fd), PAUSE)?;
+            channel.wait_beside(succession.successor().map(AsFd::as_fd), PAUSE)?;
         }
         self.listen(channel)?;
-        self.waiting
-            .extend(successor.get().map(Successor::take).unwrap_or_default());
+        self.waiting.extend(
+            succession
+                .successor()
+                .map(Successor::take)
+                .unwrap_or_default(),
+        );
         while let Some(message) = self.waiting.pop_front() {
             match message {
                 Outgoing::Portion(thread, parcels) => {
@@ -243,7 +247,7 @@ impl SessionTransfer {
             let named = new.iter();
             let named = named.filter_map(|it| Some((it.position.number, it.kept_mailbox()?)));
             let mailboxes = Vec::from_iter(named);
-            if channel.knows_mailboxes && !mailboxes.is_empty() {
+            if channel.peer.has(Feature::Mailboxes) && !mailboxes.is_empty() {
                 channel.send(Kind::Mailboxes, &encode(&mailboxes), &[])?;
             }
             let (homes, new) = frames(&new);
@@ -301,7 +305,7 @@ impl SessionTransfer {
             .of(Some(UserHash(question.place.hash)));
         entered.extend(live);
         self.announce(channel, &entered)?;
-        if channel.knows_mailboxes {
+        if channel.peer.has(Feature::Mailboxes) {
             return channel.send(Kind::MailboxQuestion, &encode(&(number, question)), &[]);
         }
         // An older process has no suspensions.

@@ -22,8 +22,6 @@ pub(crate) struct ThreadResources {
     pub closing: ClosingBackends,
     pub timers: TimerQueue,
     pub link: ThreadLink,
-    /// False after an upgrade: the user table is out of date, and the new process looks after places.
-    pub knows_homes: bool,
 }
 
 impl ThreadResources {
@@ -37,7 +35,6 @@ impl ThreadResources {
             closing: &mut self.closing,
             timers: &mut self.timers,
             link: &self.link,
-            knows_homes: self.knows_homes,
             now,
         }
     }
@@ -50,7 +47,6 @@ impl ThreadResources {
             timers: &mut self.timers,
             unreachable: &self.link.proxy.unreachable,
             backend_kicks: &self.link.proxy.backend_kicks,
-            knows_homes: self.knows_homes,
             now,
         };
         (&mut self.closing, context)
@@ -67,7 +63,6 @@ pub(crate) struct SessionContext<'w> {
     pub closing: &'w mut ClosingBackends,
     pub timers: &'w mut TimerQueue,
     pub link: &'w ThreadLink,
-    pub knows_homes: bool,
     pub now: Mono,
 }
 
@@ -85,7 +80,6 @@ impl SessionContext<'_> {
             timers: self.timers,
             unreachable: &self.link.proxy.unreachable,
             backend_kicks: &self.link.proxy.backend_kicks,
-            knows_homes: self.knows_homes,
             now: self.now,
         };
         self.closing.close(ended, &mut context);

@@ -156,11 +156,11 @@ impl Worker {
     /// sessions.
     pub(super) fn retire(&mut self, how: Retirement) {
         self.listeners.stop_all(&mut *self.thread.io);
-        let has_successor = self.thread.link.successor.get().is_some();
+        let has_successor = self.thread.link.succession.successor().is_some();
         if !has_successor {
             self.dismiss_logins();
         }
-        self.thread.knows_homes &= !how.can_reconnect;
+        self.thread.placement.follow(&self.thread.link.succession);
         self.routed
             .retire(how.until, &mut self.thread, clock::mono());
         if how.can_reconnect {

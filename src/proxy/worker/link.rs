@@ -29,7 +29,7 @@ use crate::registry::login_turns::LoginTurns;
 use crate::registry::{Registry, SessionCommand, SessionOwner};
 use crate::routed::Spooled;
 use crate::token::Token;
-use crate::upgrade::{Asker, Portion, Successor};
+use crate::upgrade::{Asker, Portion, Succession};
 use crate::worker::shutdown::Retirement;
 
 /// A command for one mail thread.
@@ -90,8 +90,7 @@ pub(crate) struct ThreadLink {
     pub penalties: Arc<SharedPenalties>,
     /// How many logins wait for a backend.
     pub turns: Arc<LoginTurns>,
-    /// Set once another process has taken over that takes sessions.
-    pub successor: Arc<OnceLock<Successor>>,
+    pub succession: Arc<Succession>,
 }
 
 impl ThreadLink {

@@ -147,7 +147,6 @@ impl Worker {
                 closing: ClosingBackends::default(),
                 timers: TimerQueue::new(now),
                 link,
-                knows_homes: true,
             },
             balance: Arc::clone(balance),
             listeners: ThreadListeners::default(),
@@ -409,7 +408,7 @@ impl Worker {
         let thread = &mut self.thread;
         thread.checks.tick(&mut *thread.io, now);
         self.arrivals.tick(now, &mut *thread.io);
-        if self.thread.knows_homes {
+        if self.thread.placement.is_local() {
             if now >= self.next_round {
                 self.begin_round(now);
             }
@@ -590,7 +589,7 @@ impl Worker {
                 ThreadCommand::Answered(asker, answer) => {
                     let key = asker.key as usize;
                     if let Some(Connection::Login(login)) = self.conns.get_mut(key) {
-                        login.set_successor_answer(asker.serial, answer);
+                        login.search.set_answer(asker.serial, answer);
                         self.woken.push(Token::Client(key));
                     }
                 }

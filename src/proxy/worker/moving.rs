@@ -23,7 +23,7 @@ impl Worker {
             .filter(|departures| departures.has_work())
         {
             let context = &mut self.thread.context(now);
-            if let Some(successor) = context.link.successor.get() {
+            if let Some(successor) = context.link.succession.successor() {
                 departures.advance(&mut self.conns, successor, context);
             }
         }
@@ -68,7 +68,7 @@ impl Worker {
                     is_graceful,
                 });
             }
-            match self.thread.knows_homes {
+            match self.thread.placement.is_local() {
                 true => self.with_relay(key, now, Relay::check_for_event),
                 false => self.settle(key, now),
             }

@@ -68,7 +68,7 @@ impl Worker {
         self.kick_all();
         self.routed
             .check_places(None, &mut self.thread, clock::mono());
-        if self.thread.knows_homes {
+        if self.thread.placement.is_local() {
             self.with_each(clock::mono(), Connection::check_after_stall);
         }
         let (closing, mut context) = self.thread.closing_context(clock::mono());

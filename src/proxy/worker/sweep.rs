@@ -28,7 +28,7 @@ impl Worker {
     /// Plans the check of one session, or of all.
     pub(super) fn plan_check(&mut self, key: Option<usize>) {
         match key {
-            _ if !self.thread.knows_homes => {}
+            _ if !self.thread.placement.is_local() => {}
             Some(key) => self.sweep.add(key),
             None => self.sweep.add_all(self.keys_used),
         }
@@ -39,12 +39,12 @@ impl Worker {
     }
 
     pub(super) fn has_checks(&self) -> bool {
-        self.thread.knows_homes && (self.sweep.has_checks() || self.may_rename())
+        self.thread.placement.is_local() && (self.sweep.has_checks() || self.may_rename())
     }
 
     /// Does the next planned check. False: there is none.
     pub(super) fn check_next(&mut self, now: Mono) -> bool {
-        if !self.thread.knows_homes {
+        if !self.thread.placement.is_local() {
             return false;
         }
         match self.sweep.next_check(self.may_rename()) {

@@ -259,7 +259,7 @@ fn the_sessions_of_a_removed_backend_end_without_the_sweep() {
 }
 
 #[test]
-fn clients_wait_in_the_queue_while_another_process_may_take_over() {
+fn clients_wait_in_the_queue_during_an_upgrade() {
     let rig = Rig::start();
     read_line(&rig.connect(), "* OK");
     rig.mail.pause();

@@ -94,8 +94,7 @@ fn understood(mut bytes: &[u8]) -> Facts {
         let head = Head::decode(*head).expect("a frame");
         let (payload, rest) = rest.split_at(head.length);
         bytes = rest;
-        let recorded_name = format!("{:?}", head.kind).replace("UpgradeState", "CarryOver");
-        let mut add = |fact: String| facts.add(&recorded_name, fact);
+        let mut add = |fact: String| facts.add(&head.kind.to_string(), fact);
         match head.kind {
             Kind::Hello => {
                 check_hello(payload).expect("a version that is known");

@@ -6,6 +6,7 @@ use crossbeam::channel::{Receiver, Sender, bounded};
 use parking_lot::Mutex;
 
 use homing_wire::ring::MemberId;
+use homing_wire::upgrade_state::{NamedMembers, RawSection, SectionWriter, Transfer};
 
 /// Further requests are dropped. Their causes repeat themselves.
 const MAX_REQUESTS: usize = 256;
@@ -61,16 +62,26 @@ impl MemberNames {
         let _ = self.sender.try_send(Request::ListChanged);
     }
 
-    /// The members in their stored form. `None` in a ring of addresses.
-    pub fn saved(&self) -> Option<String> {
-        self.saved.lock().clone()
-    }
-
     pub(super) fn set_saved(&self, text: String) {
         *self.saved.lock() = Some(text);
     }
 
     pub(crate) fn requests(&self) -> Receiver<Request> {
         self.receiver.clone()
+    }
+}
+
+impl Transfer for MemberNames {
+    /// The members in their stored form. `None` in a ring of addresses.
+    type Restored = Option<String>;
+
+    fn save(&self, writer: &mut SectionWriter<'_>) {
+        if let Some(members) = &*self.saved.lock() {
+            writer.write(&NamedMembers(members));
+        }
+    }
+
+    fn restore(restored: &mut Option<String>, section: RawSection<'_>) -> bool {
+        section.read_with(|NamedMembers(text)| *restored = Some(text.to_owned()))
     }
 }

@@ -273,7 +273,7 @@ fn withdraw_addresses(records: &mut RecordKeeper, tier: &mut TierState) {
     tier.follow_locator_records();
 }
 
-/// The locators of a snapshot, for [`super::Ring::inherit_locators`] in the process after an upgrade.
+/// The locators of a snapshot, for [`super::Ring::restore_records`] in the process after an upgrade.
 pub fn stored_locators(snapshot: &Snapshot) -> Vec<StoredLocator> {
     let locators = &snapshot.locators;
     let store = |backend: BackendId, record: LocatorRecord| StoredLocator {

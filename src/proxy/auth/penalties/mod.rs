@@ -40,7 +40,7 @@ use queue::Queue;
 pub(crate) use queue::Waker;
 use shared_count::SharedCount;
 pub(crate) use turn::{PasswordTurn, TurnAnswer};
-pub(crate) use upgrade_state::InheritedPenalties;
+pub(crate) use upgrade_state::RestoredPenalties;
 
 /// Locks, so that threads seldom wait for each other.
 const SHARDS: usize = 32;

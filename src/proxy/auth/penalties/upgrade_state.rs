@@ -2,27 +2,26 @@
 
 use std::collections::BTreeMap;
 
-use homing_mail::Secret;
-use homing_mail::penalty::InheritedShard;
+use homing_mail::penalty::RestoredShard;
 use homing_wire::upgrade_state::{
-    self, Attack, Bytes, Generations, PenaltyShard, PenaltyShardWithPasswords, Section,
+    Attack, Bytes, Generations, PenaltyShard, PenaltyShardWithPasswords, RawSection, SectionWriter,
+    Stage, Transfer,
 };
-use serde::Serialize;
 
 use super::{SHARDS, SharedPenalties};
 
 /// The shards that the process before this one has sent.
 #[derive(Default)]
-pub struct InheritedPenalties {
+pub struct RestoredPenalties {
     /// `None`: it has sent none.
     key: Option<[u64; 2]>,
-    shards: BTreeMap<usize, InheritedShard>,
-    pub(crate) attacks: Vec<Attack>,
+    shards: BTreeMap<usize, RestoredShard>,
+    attacks: Vec<Attack>,
 }
 
-impl InheritedPenalties {
+impl RestoredPenalties {
     /// Builds the tables of a shard. False: the sender divides addresses in another way.
-    pub fn add(&mut self, stored: &PenaltyShardWithPasswords<'_>) -> bool {
+    fn add(&mut self, stored: &PenaltyShardWithPasswords<'_>) -> bool {
         let shard = &stored.shard;
         let fits =
             shard.shards as usize == SHARDS && *self.key.get_or_insert(shard.key) == shard.key;
@@ -35,26 +34,30 @@ impl InheritedPenalties {
 
 impl SharedPenalties {
     /// Goes on with the tables and the key of the process before. Those of addresses take no time, however large they are.
-    pub fn inheriting(mut self, mut inherited: InheritedPenalties) -> SharedPenalties {
-        self.key = inherited.key.unwrap_or(self.key);
+    pub fn restoring(mut self, mut restored: RestoredPenalties) -> SharedPenalties {
+        self.key = restored.key.unwrap_or(self.key);
         for (at, shard) in self.shards.iter_mut().enumerate() {
-            if let Some(tables) = inherited.shards.remove(&at) {
-                shard.get_mut().penalties.inherit(tables);
+            if let Some(tables) = restored.shards.remove(&at) {
+                shard.get_mut().penalties.restore(tables);
             }
         }
-        for attack in inherited.attacks {
+        for attack in restored.attacks {
             let key = self.account_key(&attack.account);
             self.lock_account(key).accounts.insert(key, attack);
         }
         self
     }
+}
 
-    /// A payload with one section for each shard, and one for the attacks.
-    pub fn payloads(&self) -> impl Iterator<Item = Secret> {
-        let attacks = std::iter::once_with(|| payload_of(&self.attacks()));
-        let shards = self.shards.iter().zip(0..).map(|(shard, number)| {
+impl Transfer for SharedPenalties {
+    type Restored = RestoredPenalties;
+    const STAGES: &'static [Stage] = &[Stage::Serving];
+
+    /// Each shard is a frame, and is locked only while it is copied.
+    fn save(&self, writer: &mut SectionWriter<'_>) {
+        for (shard, number) in self.shards.iter().zip(0..) {
             let stored = shard.lock().penalties.stored();
-            payload_of(&PenaltyShardWithPasswords {
+            writer.write(&PenaltyShardWithPasswords {
                 shard: PenaltyShard {
                     key: self.key,
                     shard: number,
@@ -64,18 +67,21 @@ impl SharedPenalties {
                 },
                 refused: borrowed(&stored.refused),
                 repeated: borrowed(&stored.repeated),
-            })
-        });
-        shards.chain(attacks)
+            });
+            writer.end_frame();
+        }
+        writer.write(&self.attacks());
+    }
+
+    fn restore(restored: &mut RestoredPenalties, section: RawSection<'_>) -> bool {
+        let of_older_version = || section.read::<PenaltyShard<'_>>().map(Into::into);
+        match section.read().or_else(of_older_version) {
+            Some(shard) => restored.add(&shard),
+            None => section.read_with(|attacks| restored.attacks = attacks),
+        }
     }
 }
 
 fn borrowed(hashes: &Generations<Vec<u8>>) -> Generations<Bytes<'_>> {
     hashes.map(|bytes| Bytes(bytes))
-}
-
-fn payload_of(section: &(impl Section + Serialize)) -> Secret {
-    let mut payload = Secret::default();
-    upgrade_state::write(section, &mut payload);
-    payload
 }

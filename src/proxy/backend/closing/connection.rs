@@ -240,7 +240,7 @@ impl ClosingConnection {
 /// Whether the user of a session may log in at another backend by now: it has moved, and no move waits for the session.
 fn is_served_elsewhere(session: &SessionGuard, context: &mut ClosingContext<'_>) -> bool {
     let user = context.placement.user_of(&session.live().about);
-    user.filter(|_| context.knows_homes).is_some_and(|user| {
+    user.is_some_and(|user| {
         context.placement.has_left(user, session.backend()) && !context.placement.is_moving(user)
     })
 }
@@ -249,8 +249,6 @@ fn is_served_elsewhere(session: &SessionGuard, context: &mut ClosingContext<'_>)
 fn is_leaving(session: &SessionGuard, context: &mut ClosingContext<'_>) -> bool {
     let live = session.live();
     let user = context.placement.user_of(&live.about);
-    let has_moved = user
-        .filter(|_| context.knows_homes)
-        .is_some_and(|user| context.placement.has_left(user, session.backend()));
+    let has_moved = user.is_some_and(|user| context.placement.has_left(user, session.backend()));
     has_moved || live.is_kicked() && !live.is_unwanted()
 }

@@ -47,8 +47,6 @@ pub(crate) struct ClosingContext<'a> {
     pub timers: &'a mut TimerQueue,
     pub unreachable: &'a Unreachable,
     pub backend_kicks: &'a BackendKicks,
-    /// False after an upgrade: this process's user table is out of date.
-    pub knows_homes: bool,
     pub now: Mono,
 }
 

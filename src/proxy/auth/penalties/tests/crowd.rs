@@ -1,9 +1,9 @@
 //! Thousands of users at one address, on a clock of the test.
 
-use homing_wire::upgrade_state::{PenaltyShard, sections, write};
+use homing_wire::upgrade::Features;
+use homing_wire::upgrade_state::{PenaltyShard, SectionWriter, Stage, Transfer, sections, write};
 
 use super::*;
-use crate::upgrade::upgrade_state::InheritedProxy;
 
 const USERS: usize = 10_000;
 const PHONES: usize = 300;
@@ -46,13 +46,21 @@ fn see_phones(shared: &Arc<SharedPenalties>) -> u64 {
     now
 }
 
+fn payloads(shared: &SharedPenalties) -> impl Iterator<Item = Secret> {
+    let mut all = Vec::new();
+    SectionWriter::run(shared, Stage::Serving, Features::ALL, |payload| {
+        all.push(payload)
+    });
+    all.into_iter()
+}
+
 /// The next process, from these payloads.
 fn upgraded(payloads: impl Iterator<Item = Secret>) -> Arc<SharedPenalties> {
-    let mut inherited = InheritedProxy::default();
+    let mut restored = RestoredPenalties::default();
     for payload in payloads {
-        assert!(sections(&payload).all(|section| inherited.read(section)));
+        assert!(sections(&payload).all(|section| SharedPenalties::restore(&mut restored, section)));
     }
-    Arc::new(SharedPenalties::default().inheriting(inherited.services.penalties))
+    Arc::new(SharedPenalties::default().restoring(restored))
 }
 
 #[test]
@@ -154,7 +162,7 @@ fn an_upgrade_keeps_all_old_passwords() {
     let now = see_phones(&before);
     // So both tables have some.
     (0..PHONES / 2).for_each(|phone| fail(&before, &format!("phone{phone}"), "old", now));
-    let after = upgraded(before.payloads());
+    let after = upgraded(payloads(&before));
     retry_phones(&after, now);
     log_in(&after, "ben", now);
 }
@@ -164,7 +172,7 @@ fn an_upgrade_from_a_version_without_the_tables_of_passwords_keeps_what_it_had()
     let before = Arc::default();
     log_in(&before, "ben", 0);
     fail(&before, "phone", "old", 0);
-    let of_older_version = before.payloads().filter_map(|payload| {
+    let of_older_version = payloads(&before).filter_map(|payload| {
         let shard: PenaltyShard<'_> = sections(&payload).next()?.read()?;
         let mut shorter = Secret::default();
         write(&shard, &mut shorter);

@@ -1,5 +1,7 @@
 //! From the configuration and the files that it names to the `Service` of each listener.
 
+mod upgrade_state;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -31,13 +33,13 @@ use crate::tls::certificates::Certificates;
 use crate::tls::client_authorities::{ClientAuthorities, CrlStatus};
 use crate::tls::own_certificate::{Pem, own_certificate};
 use crate::tls::tickets::{self, TicketKeys};
-use crate::upgrade::inherited_services::InheritedServices;
 use homing_os::clock;
 use homing_os::io::UnixAddress;
 pub use homing_settings::files::{SetupError, names};
 use homing_settings::mail::{serves_doveadm, serves_mail};
 use homing_settings::{CertificateDemand, Config, Haproxy, ListenAddress, Listener, SharedConfig};
 use homing_tls::key_exchange::ServerConfigs;
+pub use upgrade_state::RestoredServices;
 
 /// From the connect to the login, as in Dovecot.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(180);
@@ -74,7 +76,7 @@ pub struct ServiceBuilder {
     /// No backend is known to lack SMTPUTF8 in LMTP.
     pub(super) offers_utf8: bool,
     /// That is known from the process before, so LMTP clients need not wait for the first probes.
-    pub(super) has_inherited_utf8: bool,
+    pub(super) has_restored_utf8: bool,
     /// Those of listeners that have their own, by the listener's address.
     pools: BTreeMap<SocketAddr, Arc<Pool>>,
     /// What all backends in service offer.
@@ -298,16 +300,16 @@ impl ServiceBuilder {
     /// # Errors
     /// A file cannot be used: which one, and why.
     pub fn of(shared: &SharedConfig) -> Result<Option<ServiceBuilder>, SetupError> {
-        ServiceBuilder::inheriting(shared, InheritedServices::default())
+        ServiceBuilder::restoring(shared, RestoredServices::default())
     }
 
-    /// As [`ServiceBuilder::of`], with what an upgrade has carried over.
+    /// As [`ServiceBuilder::of`], with what an upgrade has transferred.
     ///
     /// # Errors
     /// A file cannot be used: which one, and why.
-    pub fn inheriting(
+    pub fn restoring(
         shared: &SharedConfig,
-        inherited: InheritedServices,
+        restored: RestoredServices,
     ) -> Result<Option<ServiceBuilder>, SetupError> {
         let settings = &shared.current();
         if !serves_mail(settings) {
@@ -325,7 +327,7 @@ impl ServiceBuilder {
         let store = settings.mail_store().filter(Store::has_folder);
         let stored = |kind| store.as_ref().map(|store| store.file(kind));
         let kept = own_certificate_file(settings).filter(|_| store.is_some());
-        let own = own_certificate(&name, kept.as_ref(), inherited.own_certificate);
+        let own = own_certificate(&name, kept.as_ref(), restored.own_certificate);
         let (certificates, own_certificate) = own.map_err(|_| SetupError::ServerTls)?;
         let default_file = stored(FileKind::DEFAULT_CERTIFICATES);
         let pairs = settings.server_certificates();
@@ -338,7 +340,7 @@ impl ServiceBuilder {
         check_spool_dir(settings);
         let limit = mail_sessions(settings);
         let secrets = tickets::read_secrets(settings)?;
-        let tickets = Arc::new(TicketKeys::new(secrets, inherited.ticket_secrets));
+        let tickets = Arc::new(TicketKeys::new(secrets, restored.ticket_secrets));
         let server = tls::server(&certificates, &tickets, &settings.tls_policy());
         let penalties = SharedPenalties::new(shared.clone(), limit.most);
         let mut services = ServiceBuilder {
@@ -354,20 +356,20 @@ impl ServiceBuilder {
             link: Arc::new(link),
             names: names_with_warnings(settings)?,
             secured: Arc::new(secured),
-            penalties: Arc::new(penalties.inheriting(inherited.penalties)),
+            penalties: Arc::new(penalties.restoring(restored.penalties)),
             limit,
             host: match settings.hostname.as_str() {
                 "" => name.into_owned(),
                 host => host.to_owned(),
             },
             offers_utf8: true,
-            has_inherited_utf8: false,
+            has_restored_utf8: false,
             time_zone: TimeZone::system(),
             pools: pools(settings),
             offers: BTreeMap::new(),
             faulty_balancers: Arc::default(),
         };
-        services.inherit_capabilities(inherited.capabilities);
+        services.restore_capabilities(restored.capabilities);
         Ok(Some(services))
     }
 

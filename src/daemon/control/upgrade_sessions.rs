@@ -1,4 +1,4 @@
-//! The old process after the commit of an upgrade: it leaves the ring, and hands its mail clients over.
+//! The old process after the commit of an upgrade: it leaves the ring, and transfers its mail clients.
 
 use std::time::Duration;
 
@@ -21,18 +21,18 @@ impl Shared {
     ///
     /// # Errors
     /// The new process has died while sessions moved, and nobody serves in its place.
-    pub(super) fn make_way(
+    pub(super) fn complete_upgrade(
         &self,
         mut successor: Successor,
         how: &Succession,
         source: &mut ControlSource,
     ) -> Result<(), UpgradeError> {
         let next = &mut successor.next;
-        let moves = next.takes_sessions() && self.mail.let_sessions_move();
+        let moves = self.mail.commit_upgrade(next.takes_sessions());
         if !moves {
             self.step_down(next);
         }
-        let clients = self.mail.retire(true, Duration::MAX);
+        let clients = self.mail.retire(Duration::MAX);
         self.ring.stop_listening();
         self.http.retire();
         self.health.leave();
@@ -123,7 +123,7 @@ impl Shared {
         if !next.takes_sessions() {
             return Err(UpgradeError::NoFallback);
         }
-        self.send_penalties(&mut next)?;
+        next.send_ahead(&self.parts())?;
         // The connections of login processes have gone with the process that died.
         self.show_all(&mut next, &how.head, None)?;
         next.go()?;
