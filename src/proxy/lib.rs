@@ -1,30 +1,39 @@
 //! The mail proxy: clients connect here, and are logged in to their backend (docs/rules/logins.md).
 //! [`homing_mail`] has the dialogues.
 //!
+//! Each module uses only those above it in this table. `tests/tidy/layers.rs` checks that.
+//!
 //! | module | what it does |
 //! |---|---|
-//! | [`config`] | from the configuration to what each listener serves |
-//! | `mail_proxy` | the parts that the threads share with the rest of the process |
-//! | `listen` | the listeners, and where their clients come from |
-//! | `worker` | one thread's loop and its timers |
-//! | `connection` | the stages of a client that logs in |
-//! | `login` | such a client until a backend has accepted it |
-//! | `relay` | its session |
-//! | `routed` | clients of LMTP, doveadm and quota-status, who name users without a login |
-//! | `placement` | which tag a mailbox has, and where it lives |
-//! | [`registry`] | the live sessions, and the way to end them |
-//! | `backend` | how backends are reached, what they offer, and how their connections are closed |
-//! | [`tls`] | certificates and session tickets for clients |
-//! | `auth` | who checks passwords, and what a wrong one costs |
-//! | `limits` | how much one client, user or backend may take |
-//! | [`capacity`] | the limits of the host, and how much of them the clients take |
-//! | `metrics` | what has become of logins |
-//! | `traffic` | logins, deliveries and bytes by backend; the heaviest users and clients |
-//! | [`trace`] | the dialogues of one user, for an operator |
-//! | `upgrade` | sessions, logins and state that go to the next process |
-//! | `token` | what each socket of a thread belongs to |
 //! | `shared_map` | a map that threads read without a lock |
 //! | `test_builds` | a guard that only test builds can switch off |
+//! | `token` | what each socket and timer of a thread belongs to |
+//! | `timers` | when a connection has something to do |
+//! | `origin` | where a client comes from, and what it may do from there |
+//! | [`registry`] | the live sessions, and the way to end them |
+//! | `limits` | how much one client, user or backend may take |
+//! | `sockets` | buffers, keepalive and the orderly close |
+//! | `spool_files` | the thread that writes and reads large messages |
+//! | [`tls`] | certificates and session tickets for clients |
+//! | `backend` | how backends are reached; kicks and copies there |
+//! | `auth` | who checks passwords, and what a wrong one costs |
+//! | [`capacity`] | the limits of the host, and how much of them the clients take |
+//! | `metrics` | what has become of logins and deliveries |
+//! | `traffic` | logins, deliveries and bytes by backend; the heaviest users and clients |
+//! | [`trace`] | the dialogues of one user, for an operator |
+//! | [`config`] | from the configuration to what each listener serves |
+//! | `messages` | commands for mail threads, and sessions between two processes |
+//! | `listen` | the listeners |
+//! | `mail_proxy` | the parts that all threads share with the rest of the process |
+//! | `thread_link` | one thread's way to those parts, and to the other threads |
+//! | `placement` | which tag a mailbox has, and where it lives |
+//! | `thread` | what the connections of one thread share |
+//! | `relay` | the session of a client that has logged in |
+//! | `login` | a client until a backend has accepted it |
+//! | `routed` | clients of LMTP, doveadm and quota-status, who name users without a login |
+//! | `probes` | the thread that asks backends what they offer |
+//! | `upgrade` | the transfer of sessions, in the old process and in the new one |
+//! | `worker` | one thread's loop |
 //!
 //! Each serving core has one thread with a driver ([`homing_os::driver`]). All accept from the same listeners. A
 //! thread that has more connections than another one gives it new ones.
@@ -33,18 +42,27 @@ mod auth;
 mod backend;
 pub mod capacity;
 pub mod config;
-mod connection;
 mod limits;
 mod listen;
 mod login;
 mod mail_proxy;
+mod messages;
 mod metrics;
+mod origin;
 mod placement;
+mod probes;
 pub mod registry;
 mod relay;
 mod routed;
 mod shared_map;
+mod sockets;
+mod spool_files;
 mod test_builds;
+#[cfg(test)]
+mod tests;
+mod thread;
+mod thread_link;
+mod timers;
 pub mod tls;
 mod token;
 pub mod trace;
@@ -78,7 +96,6 @@ use socket2::SockRef;
 
 use crate::limits::session_limit::SessionLimit;
 use crate::tls::certificate_files::Content;
-use backend::capability_probes::CapabilityProbes;
 use backend::kicks::DoveadmAccess;
 use config::{ProxyFiles, RestoredServices, ServiceBuilder, SetupError};
 use homing_core::Mono;
@@ -93,15 +110,17 @@ use homing_settings::{Certificate, Config, ListenerKind, SharedConfig};
 use homing_user_table::UserTable;
 use homing_wire::upgrade_state::{Leave, RawSection, SectionWriter, Stage, Transfer};
 use listen::listeners::Listeners;
+use messages::Retirement;
+use messages::{CommandQueue, ThreadCommand};
 use metrics::counts::ThreadLoad;
 use placement::Placement;
+use probes::capabilities::CapabilityProbes;
 use registry::{CommandSender, Registry};
+use thread::balance::Balance;
+use thread_link::ThreadLink;
 use tls::certificates::Certificates;
 use upgrade::PredecessorSessions;
 use worker::Worker;
-use worker::balance::Balance;
-use worker::link::{CommandQueue, ThreadCommand, ThreadLink};
-use worker::shutdown::Retirement;
 
 /// Starts the mail thread of a core, pinned to that core's CPU.
 pub type SpawnMail = fn(usize, Box<dyn FnOnce() + Send>) -> io::Result<JoinHandle<()>>;
@@ -199,7 +218,9 @@ impl MailThreads {
         let limit = services.as_ref().map(|it| it.limit);
         let (mailboxes, threads) = start_workers(&link, limit, user_table, spawn)?;
         let access = match &services {
-            Some(services) => DoveadmAccess::of_services(services),
+            Some(services) => {
+                DoveadmAccess::new(&services.link, &services.doveadm, &services.secured)
+            }
             None => DoveadmAccess::read(&user_table.config().current()),
         };
         proxy.backend_kicks.configure(access, registry);
@@ -257,8 +278,8 @@ impl MailThreads {
     /// Connections have what their listener has: that saves these calls for each.
     fn prepare(&self, fd: &OwnedFd) -> io::Result<&Listeners> {
         if !SockRef::from(fd).local_addr()?.is_unix() {
-            connection::keepalive::keep_alive(fd.as_fd());
-            tcp::set_send_limit(fd.as_fd(), connection::keepalive::SEND_LIMIT);
+            sockets::keepalive::keep_alive(fd.as_fd());
+            tcp::set_send_limit(fd.as_fd(), sockets::keepalive::SEND_LIMIT);
             tcp::bound_unsent(fd.as_fd());
             SockRef::from(fd).set_tcp_nodelay(true)?;
         }

@@ -136,12 +136,7 @@ async fn left_of<C: Conversation>(before: u64, proxy: &mut C) -> Result<Option<u
         }
         proxy.pause(pause).await;
         pause = (pause * 2).clamp(FIRST_PAUSE, LONGEST_PAUSE);
-        let Some(now) = count(
-            proxy,
-            &Command::SessionsLeft { astray: false },
-            MAX_COUNTS,
-        )
-        .await?
+        let Some(now) = count(proxy, &Command::SessionsLeft { astray: false }, MAX_COUNTS).await?
         else {
             return Ok(None);
         };
@@ -160,12 +155,8 @@ async fn misplaced<C: Conversation>(proxy: &mut C) -> Result<Option<Misplaced>, 
     let mut found = None;
     for pause in [Duration::ZERO, RECOUNT_DELAY] {
         proxy.pause(pause).await;
-        found = match ask_with_retries(
-            proxy,
-            &Command::SessionsLeft { astray: true },
-            MAX_COUNTS,
-        )
-        .await?
+        found = match ask_with_retries(proxy, &Command::SessionsLeft { astray: true }, MAX_COUNTS)
+            .await?
         {
             Response::Misplaced(misplaced) => Some(misplaced),
             _ => None,

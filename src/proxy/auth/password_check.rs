@@ -8,9 +8,9 @@ use homing_mail::{Secret, nginx};
 use rustls::ClientConfig;
 
 use crate::backend::link::{BackendLink, public};
-use crate::config::SetupError;
 use homing_os::io::UnixAddress;
 use homing_settings::Config;
+use homing_settings::files::SetupError;
 use homing_settings::mail_auth::{AuthServer, AuthServerAddress, MailAuth};
 use homing_tls::trust::read_secret;
 use homing_tls::{Tls, TlsError};

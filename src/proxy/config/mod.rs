@@ -1,5 +1,11 @@
 //! From the configuration and the files that it names to the `Service` of each listener.
+//!
+//! | module | what it does |
+//! |---|---|
+//! | `upgrade_state` | what an upgrade transfers of the services |
+//! | `routed_service` | what a listener for LMTP, doveadm or quota-status serves |
 
+pub(crate) mod routed_service;
 mod upgrade_state;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,16 +24,17 @@ use homing_os::store::{FileKind, Store, StoredFile};
 use jiff::tz::TimeZone;
 use parking_lot::Mutex;
 
-use crate::auth::doveadm_passwords::{doveadm_passwords, doveadm_warning};
+use self::routed_service::RoutedService;
 use crate::auth::password_check::PasswordCheck;
 use crate::auth::penalties::SharedPenalties;
 use crate::backend::copies::migration_login_warning;
+use crate::backend::doveadm_passwords::{doveadm_passwords, doveadm_warning};
 use crate::backend::link::BackendLink;
 use crate::backend::pool::{Group, ListenerSpec, Pool, group_of};
 use crate::backend::secured::Secured;
 use crate::limits::session_limit::{SessionLimit, mail_sessions};
-use crate::listen::origin::is_in;
-use crate::routed::{RoutedService, check_spool_dir};
+use crate::origin::is_in;
+use crate::spool_files::check_spool_dir;
 use crate::tls;
 use crate::tls::certificates::Certificates;
 use crate::tls::client_authorities::{ClientAuthorities, CrlStatus};
@@ -37,7 +44,9 @@ use homing_os::clock;
 use homing_os::io::UnixAddress;
 pub use homing_settings::files::{SetupError, names};
 use homing_settings::mail::{serves_doveadm, serves_mail};
-use homing_settings::{CertificateDemand, Config, Haproxy, ListenAddress, Listener, SharedConfig};
+use homing_settings::{
+    CertificateDemand, Config, Haproxy, ListenAddress, Listener, SharedConfig, SslOptions,
+};
 use homing_tls::key_exchange::ServerConfigs;
 pub use upgrade_state::RestoredServices;
 
@@ -405,6 +414,20 @@ impl ServiceBuilder {
     pub(super) fn client_certificate(&self, listener: Option<SocketAddr>) -> CertificateDemand {
         let listener = listener.and_then(|address| self.listener(address));
         listener.map_or(CertificateDemand::No, |it| it.client_certificate)
+    }
+
+    /// The `ssl_options` of the listener with this address. `None`: it has none of its own.
+    pub(super) fn ssl_options(&self, listener: Option<SocketAddr>) -> Option<SslOptions> {
+        self.listener(listener?)?.ssl_options
+    }
+
+    /// TLS that asks for no certificate, for a listener with these options of its own and these ALPN names.
+    pub(super) fn server_with(&self, options: Option<SslOptions>, names: &[&str]) -> ServerConfigs {
+        let server = self.server.with_alpn(names);
+        match options.unwrap_or(self.config.ssl_options) {
+            SslOptions::None => server,
+            SslOptions::NoTicket => server.without_tickets(),
+        }
     }
 
     fn server_of(&self, spec: &ListenerSpec) -> ServerConfigs {

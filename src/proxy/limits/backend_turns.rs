@@ -11,8 +11,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use homing_core::Mono;
 use parking_lot::{Mutex, MutexGuard};
 
+use super::Waker;
 use super::outage::Outage;
-use crate::auth::penalties::Waker;
 use crate::shared_map::SharedMap;
 use homing_wire::identity::BackendId;
 use homing_wire::identity::BackendService;

@@ -7,9 +7,14 @@
 //! | `backend_turns` | how many logins are in progress at one backend |
 //! | `outage` | how logins probe a backend that restarts, and return to it |
 //! | `banned` | the ring's bans |
+//! | `backend_slots` | how many deliveries a backend gets |
 
+pub(crate) mod backend_slots;
 pub(crate) mod backend_turns;
 pub mod banned;
 pub(crate) mod budget;
 mod outage;
 pub mod session_limit;
+
+/// Tells a login's thread to ask for its turn again.
+pub(crate) type Waker = Box<dyn Fn() + Send>;

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 
 use crate::listen::listeners::Listeners;
-use crate::worker::shutdown::Retirement;
+use crate::messages::Retirement;
 use homing_core::Mono;
 use homing_os::clock;
 use homing_wire::admin::{Presence, Reply};

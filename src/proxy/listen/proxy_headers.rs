@@ -13,7 +13,7 @@ use nix::sys::socket::{MsgFlags, recv};
 use slab::Slab;
 
 use crate::config::Service;
-use crate::listen::origin::Peer;
+use crate::origin::Peer;
 use crate::token::Token;
 use homing_core::Mono;
 use homing_os::driver::{Driver, Sock};

@@ -18,10 +18,10 @@ use super::route;
 use super::state::{Login, LoginEnd};
 use crate::backend::link::Caller;
 use crate::backend::unreachable::is_silence;
-use crate::connection::buffers::{Side, Width};
 use crate::limits::backend_turns::Contact;
+use crate::sockets::buffers::{Side, Width};
+use crate::thread::context::SessionContext;
 use crate::token::Token;
-use crate::worker::context::SessionContext;
 
 impl Login {
     /// The backend has accepted the connection.

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use homing_mail::session::{Destination, Session};
 
 use crate::limits::backend_turns::{BackendTurn, Contact, TurnState};
+use crate::messages::ThreadCommand;
+use crate::thread::context::SessionContext;
 use crate::token::Token;
-use crate::worker::context::SessionContext;
-use crate::worker::link::ThreadCommand;
 
 /// Whether a login may connect to its backend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -11,9 +11,9 @@ use rustls::ServerConnection;
 
 use super::handshake::{Handshake, HandshakeFailure, choose_records};
 use super::state::{Login, LoginEnd};
-use crate::connection::buffers::Side;
+use crate::sockets::buffers::Side;
+use crate::thread::context::SessionContext;
 use crate::tls::for_hello;
-use crate::worker::context::SessionContext;
 
 impl Login {
     /// Keeps the bytes that have come for the handshake with `side`, and queues the connection for the CPU.

@@ -16,11 +16,11 @@ use homing_tls::Stream;
 use super::handshake::{Handshake, HandshakeFailure};
 use super::password::Resumed;
 use super::state::{Login, LoginEnd};
-use crate::auth::checks::Ticket;
-use crate::connection::buffers::Side;
 use crate::metrics::counts::TurnedAway;
 use crate::relay::AcceptedLogin;
-use crate::worker::context::SessionContext;
+use crate::sockets::buffers::Side;
+use crate::thread::auth_checks::Ticket;
+use crate::thread::context::SessionContext;
 
 impl Login {
     /// Does all that is possible now. Every handler ends with it, and a wake-up needs nothing else.

@@ -9,13 +9,13 @@ use homing_mail::penalty::Penalties;
 use homing_mail::session::{Session, may_be_guess};
 use jiff::Timestamp;
 
-use crate::auth::checks::Ticket;
 use crate::auth::penalties::{PasswordTurn, TurnAnswer};
 use crate::config::Service;
-use crate::connection::client_end::ClientEnd;
+use crate::messages::ThreadCommand;
+use crate::thread::auth_checks::Ticket;
+use crate::thread::client_end::ClientEnd;
+use crate::thread::context::SessionContext;
 use crate::token::Token;
-use crate::worker::context::SessionContext;
-use crate::worker::link::ThreadCommand;
 
 /// What goes on now that the turn has come.
 pub(super) enum Resumed {

@@ -18,7 +18,7 @@ use crate::placement::search::Seeker;
 use crate::placement::{Placement, UserBackend};
 use crate::registry::login_turns::Progress;
 use crate::registry::{Extras, SessionGuard, SessionInfo, SessionProtocol};
-use crate::worker::context::SessionContext;
+use crate::thread::context::SessionContext;
 
 impl Login {
     /// Whether the user is being moved, or lives at another backend than the login's.
@@ -149,7 +149,7 @@ impl Login {
             Some(_) => PlaceAnswer::Granted,
             None => self
                 .search
-                .find(self.seeker(), &mut self.session, context)?,
+                .find(self.seeker(context), &mut self.session, context.placement)?,
         };
         let session = &self.session;
         let placement = &mut *context.placement;
@@ -163,8 +163,10 @@ impl Login {
         })
     }
 
-    fn seeker(&self) -> Seeker {
+    fn seeker<'w>(&self, context: &SessionContext<'w>) -> Seeker<'w> {
         Seeker {
+            link: context.link,
+            now: context.now,
             key: self.client.key(),
             is_fixed: route::is_fixed(&self.session, &self.client.service),
         }
@@ -266,8 +268,13 @@ impl Login {
         };
         let look = SecondLook { entered, access };
         let claimant = self.entered.as_ref();
-        self.search
-            .confirm(self.seeker(), &self.session, look, claimant, context)
+        self.search.confirm(
+            self.seeker(context),
+            &self.session,
+            look,
+            claimant,
+            context.placement,
+        )
     }
 
     /// Enters the session of a login that its backend has accepted into the registry, where kicks find it.

@@ -12,9 +12,9 @@ use super::route;
 use super::state::Login;
 use crate::config::Service;
 use crate::placement::Placement;
+use crate::thread::context::SessionContext;
 use crate::trace::{LoginTrace, TracedConnection};
 use crate::traffic::Party;
-use crate::worker::context::SessionContext;
 
 impl Login {
     /// Logs and counts what has happened in the dialogue since the last call.

@@ -17,20 +17,20 @@ use super::backend_queue::BackendQueue;
 use super::handshake::{Handshake, before_handshake};
 use super::password::PasswordState;
 use crate::config::Service;
-use crate::connection::buffers::{Buffers, Side, Sockets, Width};
-use crate::connection::client_end::{BUSY_CHECK_INTERVAL, ClientEnd};
-use crate::connection::lingering::close_at_once;
 use crate::limits::budget::Budget;
-use crate::listen::origin::{Peer, origin, protection};
 use crate::metrics::waiting_logins::WaitingLoginGuard;
+use crate::origin::{Peer, origin, protection};
 use crate::placement::Placement;
 use crate::placement::search::PlaceSearch;
 use crate::registry::login_turns::Turn;
 use crate::registry::{LoginGuard, SessionGuard};
 use crate::relay::AcceptedLogin;
+use crate::sockets::buffers::{Buffers, Side, Sockets, Width};
+use crate::sockets::lingering::close_at_once;
+use crate::thread::client_end::{BUSY_CHECK_INTERVAL, ClientEnd};
+use crate::thread::context::SessionContext;
 use crate::token::Token;
 use crate::trace::LoginTrace;
-use crate::worker::context::SessionContext;
 
 /// While this many bytes wait for the client, nothing more is read from it. Answers before the login are short.
 const MAX_WAITING: usize = 4 * 1024;

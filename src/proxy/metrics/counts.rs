@@ -11,11 +11,11 @@ use homing_mail::log::{BackendFailureKind, Cause, Event};
 use homing_os::known_names::named;
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::connection::buffers::Side;
 use crate::metrics::login_times::LoginTimer;
 use crate::metrics::recent_times::RecentTimes;
 use crate::registry::SessionIndex;
 use crate::shared_map::SharedMap;
+use crate::sockets::buffers::Side;
 use homing_core::times::Took;
 use homing_wire::admin::TrustRow;
 use homing_wire::identity::BackendId;

@@ -2,27 +2,31 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use homing_core::Mono;
 use homing_mail::session::Session;
 use homing_wire::home::HomeFailure;
 use homing_wire::upgrade::{MailboxAnswer, MailboxQuestion, PlaceAnswer, PlaceQuestion};
 
+use super::Placement;
 use super::confirm::{SecondLook, TableAccess};
 use super::home_gate::{Closed, HomeGate, Wanted};
+use crate::messages::upgrade::{Asker, Outgoing, Successor};
 use crate::registry::SessionGuard;
+use crate::thread_link::ThreadLink;
 use crate::token::Token;
-use crate::upgrade::{Asker, Outgoing, Successor};
-use crate::worker::context::SessionContext;
 
 /// The login that asks.
 #[derive(Clone, Copy)]
-pub(crate) struct Seeker {
+pub(crate) struct Seeker<'a> {
+    pub link: &'a ThreadLink,
+    pub now: Mono,
     /// The key of its connection, which is woken when an answer has come.
     pub key: usize,
     /// As [`Wanted::is_fixed`].
     pub is_fixed: bool,
 }
 
-impl Seeker {
+impl Seeker<'_> {
     fn wanted(self, session: &Session) -> Wanted<'_> {
         Wanted {
             mailbox: session.mailbox(),
@@ -54,14 +58,14 @@ impl PlaceSearch {
     #[inline]
     pub fn find(
         &mut self,
-        seeker: Seeker,
+        seeker: Seeker<'_>,
         session: &mut Session,
-        context: &mut SessionContext<'_>,
+        placement: &mut Placement,
     ) -> Result<PlaceAnswer, HomeFailure> {
-        let link = context.link;
+        let link = seeker.link;
         let wanted = seeker.wanted(session);
         if let Some(successor) = link.succession.successor() {
-            let answer = self.ask(successor, seeker.key, wanted, None, context);
+            let answer = self.ask(successor, seeker, wanted, None, placement);
             let Some((tag, answer)) = answer.transpose()? else {
                 return Ok(PlaceAnswer::Later);
             };
@@ -70,7 +74,7 @@ impl PlaceSearch {
         }
         let gate = self.gate(session);
         let wake = || link.waker(Token::Client(seeker.key));
-        if let Err(closed) = gate.pass(wanted, wake, context.placement, context.now) {
+        if let Err(closed) = gate.pass(wanted, wake, placement, seeker.now) {
             return answer_of(closed);
         }
         if let Some(tag) = gate.tag() {
@@ -84,21 +88,21 @@ impl PlaceSearch {
     #[inline]
     pub fn confirm(
         &mut self,
-        seeker: Seeker,
+        seeker: Seeker<'_>,
         session: &Session,
         look: SecondLook<'_>,
         claimant: Option<&SessionGuard>,
-        context: &mut SessionContext<'_>,
+        placement: &mut Placement,
     ) -> Option<Result<PlaceAnswer, HomeFailure>> {
-        let link = context.link;
+        let link = seeker.link;
         let wanted = seeker.wanted(session);
         let Some(successor) = link.succession.successor() else {
             let gate = self.gate(session);
             let wake = || link.waker(Token::Client(seeker.key));
-            let answer = look.confirm(gate, wanted, wake, context.placement, context.now);
+            let answer = look.confirm(gate, wanted, wake, placement, seeker.now);
             return Some(answer.or_else(answer_of));
         };
-        let answer = self.ask(successor, seeker.key, wanted, claimant, context)?;
+        let answer = self.ask(successor, seeker, wanted, claimant, placement)?;
         Some(answer.map(|(_, place)| match place {
             // The kick may have come before the answer, and found no session to end.
             PlaceAnswer::Granted if look.entered.is_kicked() => PlaceAnswer::Moving,
@@ -138,22 +142,22 @@ impl PlaceSearch {
         &mut self.gate
     }
 
-    /// Asks where the user of connection `key` lives, unless this question is open. With a session that is `entered`, the
+    /// Asks where the user lives, unless this question is open. With a session that is `entered`, the
     /// new process claims the place for it. Each answer is returned once.
     #[cold]
     fn ask(
         &mut self,
         successor: &Successor,
-        key: usize,
+        seeker: Seeker<'_>,
         wanted: Wanted<'_>,
         entered: Option<&SessionGuard>,
-        context: &mut SessionContext<'_>,
+        placement: &mut Placement,
     ) -> Option<MailboxAnswer> {
         static SERIAL: AtomicU64 = AtomicU64::new(0);
         let question = MailboxQuestion {
             place: PlaceQuestion {
                 tag: wanted.tag.to_vec(),
-                hash: context.placement.key(wanted.mailbox).hash.0,
+                hash: placement.key(wanted.mailbox).hash.0,
                 session: entered.map(SessionGuard::number),
             },
             mailbox: wanted.mailbox.to_vec(),
@@ -168,8 +172,8 @@ impl PlaceSearch {
         }
         let serial = SERIAL.fetch_add(1, Ordering::Relaxed);
         let asker = Asker {
-            thread: context.link.thread,
-            key: key as u64,
+            thread: seeker.link.thread,
+            key: seeker.key as u64,
             serial,
         };
         let live = entered.map(SessionGuard::share);

@@ -6,10 +6,10 @@ use homing_os::clock::nanos;
 use homing_os::tcp;
 use homing_tls::Stream;
 
-use crate::connection::keepalive::{SEND_LIMIT, keep_alive, probe_window};
-use crate::connection::lingering::untaken;
 use crate::registry::LiveSession;
-use crate::worker::context::SessionContext;
+use crate::sockets::keepalive::{SEND_LIMIT, keep_alive, probe_window};
+use crate::sockets::lingering::untaken;
+use crate::thread::context::SessionContext;
 
 /// From this age on the kernel looks whether a session's backend is still there. Short sessions are spared the calls.
 pub(super) const LASTING: Duration = Duration::from_secs(10);

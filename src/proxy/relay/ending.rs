@@ -16,12 +16,13 @@ use homing_os::tcp;
 use homing_tls::Stream;
 
 use super::session::{BackendClose, ClientFlow, Relay, RelayEnd};
-use crate::backend::closing::{EndedConnection, ResetReason, reset};
+use crate::backend::resets::{ResetReason, reset};
 use crate::backend::unreachable::is_silence;
-use crate::connection::buffers::Side;
-use crate::connection::client_end::ClientEnd;
-use crate::connection::lingering::{LINGER_TIMEOUT, close_at_once, untaken};
-use crate::worker::context::SessionContext;
+use crate::sockets::buffers::Side;
+use crate::sockets::lingering::{LINGER_TIMEOUT, close_at_once, untaken};
+use crate::thread::client_end::ClientEnd;
+use crate::thread::closing::EndedConnection;
+use crate::thread::context::SessionContext;
 
 const BY_CLIENT: &str = "Disconnected by client";
 const CLIENT_TIMEOUT: &str = "Disconnected by proxy: Connection to the client timed out";

@@ -11,8 +11,8 @@ use homing_mail::Secret;
 
 use super::graceful_step::GracefulStep;
 use super::session::{Relay, RelayEnd};
-use crate::connection::lingering::untaken;
-use crate::worker::context::SessionContext;
+use crate::sockets::lingering::untaken;
+use crate::thread::context::SessionContext;
 
 /// How long new commands wait if the hold is not extended, as after `homing join`.
 const HOLD: Duration = Duration::from_secs(3);

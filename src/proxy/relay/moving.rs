@@ -17,11 +17,11 @@ use serde::{Deserialize, Serialize};
 use super::delivery::DeliveryWatch;
 use super::session::{BackendClose, ClientFlow, PlaceState, Relay, RelayExtras};
 use crate::config::Service;
-use crate::connection::buffers::{Buffers, Width};
-use crate::connection::client_end::ClientEnd;
+use crate::messages::upgrade::Parcel;
+use crate::sockets::buffers::{Buffers, Width};
+use crate::thread::client_end::ClientEnd;
+use crate::thread::context::SessionContext;
 use crate::token::Token;
-use crate::upgrade::Parcel;
-use crate::worker::context::SessionContext;
 
 /// [`homing_wire::upgrade::SESSION_FORMAT`] goes up with any change of this, of [`Scanner`] or of [`Stream::export`].
 #[derive(Serialize, Deserialize)]

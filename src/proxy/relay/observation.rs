@@ -7,10 +7,10 @@ use homing_mail::scanner::Scanner;
 use homing_wire::traffic::TrafficCounts;
 
 use super::session::{Relay, RelayEnd};
-use crate::connection::buffers::Side;
+use crate::sockets::buffers::Side;
+use crate::thread::context::SessionContext;
 use crate::trace::SessionTrace;
 use crate::traffic::Party;
-use crate::worker::context::SessionContext;
 
 impl Relay {
     /// The bytes sent to the backend and to the client, modulo 2^32. Far fewer pass between two counts.

@@ -10,8 +10,8 @@ use homing_os::metrics::Counter;
 use super::session::{PlaceState, Relay, RelayEnd};
 use crate::placement::PlaceCheck;
 use crate::test_builds::keeps_moved_sessions;
-use crate::worker::context::SessionContext;
-use crate::worker::timers::Timer;
+use crate::thread::context::SessionContext;
+use crate::timers::Timer;
 
 const MOVED_IN_STALL: &str = "Disconnected by proxy: User was moved while this proxy was stalled; \
                               check this host for pauses, swapping and overload";

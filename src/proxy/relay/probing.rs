@@ -8,8 +8,8 @@ use homing_wire::identity::BackendId;
 
 use super::observation::trace_bytes;
 use super::session::{ClientFlow, Relay, RelayEnd};
-use crate::connection::buffers::Side;
-use crate::worker::context::SessionContext;
+use crate::sockets::buffers::Side;
+use crate::thread::context::SessionContext;
 
 impl Relay {
     /// The probe that is under way.

@@ -16,13 +16,13 @@ use homing_os::known_names::name_of;
 use homing_tls::Stream;
 
 use super::delivery::{DeliveryWatch, LASTING};
-use crate::connection::buffers::Sockets;
-use crate::connection::client_end::{BUSY_CHECK_INTERVAL, ClientEnd};
-use crate::connection::keepalive::SEND_LIMIT;
 use crate::limits::budget::Budget;
 use crate::registry::SessionGuard;
+use crate::sockets::buffers::Sockets;
+use crate::sockets::keepalive::SEND_LIMIT;
+use crate::thread::client_end::{BUSY_CHECK_INTERVAL, ClientEnd};
+use crate::thread::context::SessionContext;
 use crate::trace::SessionTrace;
-use crate::worker::context::SessionContext;
 
 /// How long the rest of a TLS record may take. A phone in a tunnel has the same time to acknowledge what it is sent.
 const PARTIAL_RECORD_LIMIT: Duration = SEND_LIMIT;

@@ -9,9 +9,9 @@ use homing_os::driver::Driver;
 
 use super::observation::trace_bytes;
 use super::session::{ClientFlow, Relay, RelayEnd};
-use crate::connection::buffers::{Side, Width};
 use crate::limits::budget::Budget;
-use crate::worker::context::SessionContext;
+use crate::sockets::buffers::{Side, Width};
+use crate::thread::context::SessionContext;
 
 /// While this many bytes wait for one side, nothing more is read from the other.
 const MAX_WAITING: usize = 64 * 1024;

@@ -23,15 +23,15 @@ use super::hold::Hold;
 use super::link::RoutedLink;
 use super::own_sessions::PAGES_A_TURN;
 use super::pending_dials::PendingDial;
-use super::service::RoutedService;
 use super::spool::Message;
 use super::stall::{STALL_SECONDS, Stall};
-use crate::connection::lingering::{Lingering, untaken};
+use crate::config::routed_service::RoutedService;
 use crate::limits::budget::{Charge, NARROW_COST};
-use crate::listen::origin::{self, origin};
+use crate::origin::{self, origin};
 use crate::registry::ListPosition;
+use crate::sockets::lingering::{Lingering, untaken};
+use crate::timers::{Timer, since};
 use crate::token::Token;
-use crate::worker::timers::{Timer, since};
 
 /// While this many bytes wait for a peer, nothing more is read for it.
 pub(super) const MAX_WAITING: usize = 48 * 1024;

@@ -8,13 +8,13 @@ use homing_os::driver::Driver;
 use slab::Slab;
 
 use super::passdb::Passdb;
-use super::spool_files::SpoolFiles;
-use crate::backend::closing::{ClosingBackends, ClosingContext, EndedConnection};
 use crate::limits::budget::Budget;
 use crate::placement::Placement;
-use crate::worker::balance::Balance;
-use crate::worker::link::ThreadLink;
-use crate::worker::timers::TimerQueue;
+use crate::spool_files::SpoolFiles;
+use crate::thread::balance::Balance;
+use crate::thread::closing::{ClosingBackends, ClosingContext, EndedConnection};
+use crate::thread_link::ThreadLink;
+use crate::timers::TimerQueue;
 
 /// What the routed clients of one thread have in common.
 pub(super) struct RoutedResources {

@@ -2,7 +2,7 @@
 
 use homing_mail::routed::RoutedProtocol;
 
-use super::service::RoutedService;
+use crate::config::routed_service::RoutedService;
 
 /// The rules for the holds of one protocol.
 pub(super) struct HoldRules {

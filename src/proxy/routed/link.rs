@@ -10,7 +10,7 @@ use homing_os::driver::{Driver, Sock};
 use homing_wire::identity::BackendService;
 use homing_wire::traffic::TrafficCounts;
 
-use super::backend_slots::BackendSlot;
+use crate::limits::backend_slots::BackendSlot;
 
 /// How long a backend may take to close after its goodbye.
 const PARTING: Duration = Duration::from_secs(5);

@@ -18,11 +18,11 @@ use super::client::Client;
 use super::context::RoutedContext;
 use super::hold::Hold;
 use super::link::RoutedLink;
-use crate::backend::closing::EndedConnection;
 use crate::backend::link::Caller;
 use crate::backend::unreachable::is_silence;
-use crate::connection::keepalive::keep_alive;
-use crate::connection::lingering::close_at_once;
+use crate::sockets::keepalive::keep_alive;
+use crate::sockets::lingering::close_at_once;
+use crate::thread::closing::EndedConnection;
 use crate::token::Token;
 
 /// Sets the socket options for a doveadm command, which may be silent for hours. Other requests have timeouts.

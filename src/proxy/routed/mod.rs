@@ -2,26 +2,21 @@
 //!
 //! | module | what it does |
 //! |---|---|
-//! | `service` | what a listener serves, and which dialogue a client gets |
 //! | `client` | one client: its socket, and the actions of its dialogue |
 //! | `stall` | finds a client that has stopped reading |
 //! | `context` | what it needs of its thread |
 //! | `hold`, `holds` | the place and session of one of its users; how it gets and loses them |
 //! | `hold_rules` | how the holds of the protocols differ |
 //! | `link`, `links` | one of its connections to backends; how it opens and closes them |
-//! | `backend_slots`, `pending_dials` | how many deliveries a backend gets; those that wait for a stalled one |
-//! | `spool`, `spool_files` | its message; the thread that writes and reads large ones |
+//! | `pending_dials` | deliveries that wait for a stalled backend |
+//! | `spool` | its message |
 //! | `passdb` | lookups at Dovecot's auth |
 //! | `own_sessions` | doveadm's `proxy list` and `proxy kick` |
-//! | `counts` | what all threads share: limits and metrics |
 //! | `observation` | traffic, the last deliveries, and traces |
 //! | `duplicates_file` | the possible duplicates of a process that has ended |
-//! | `offers` | whether the backends have SMTPUTF8 |
 
-mod backend_slots;
 mod client;
 mod context;
-mod counts;
 mod duplicates_file;
 mod hold;
 mod hold_rules;
@@ -29,13 +24,10 @@ mod holds;
 mod link;
 mod links;
 mod observation;
-mod offers;
 mod own_sessions;
 mod passdb;
 mod pending_dials;
-mod service;
 mod spool;
-mod spool_files;
 mod stall;
 
 use std::collections::VecDeque;
@@ -48,20 +40,17 @@ use homing_os::driver;
 use homing_wire::identity::BackendId;
 use slab::Slab;
 
-use crate::listen::origin::Peer;
+use crate::config::routed_service::RoutedService;
+use crate::origin::Peer;
+use crate::spool_files::{SpoolFiles, Spooled};
+use crate::thread::balance::Balance;
+use crate::thread::context::ThreadResources;
+use crate::timers::Timer;
 use crate::token::Token;
-use crate::worker::balance::Balance;
-use crate::worker::context::ThreadResources;
-use crate::worker::timers::Timer;
 use client::Client;
 use context::{RoutedContext, RoutedResources};
-pub(crate) use counts::RoutedCounts;
 pub(crate) use duplicates_file::{save_duplicates, take_saved_duplicates};
-pub(crate) use offers::Utf8Offers;
 use passdb::Passdb;
-pub(crate) use service::{RoutedService, RoutedSpec};
-use spool_files::SpoolFiles;
-pub(crate) use spool_files::{Spooled, check_spool_dir};
 
 /// How long deliveries may keep the old process of an upgrade beyond `shutdown_timeout`. Their own timeouts end them
 /// sooner, unless a backend goes on answering: this is the highest `lmtp_backend_timeout`.

@@ -8,8 +8,8 @@ use homing_wire::traffic::{DeliveryRow, TrafficCounts};
 
 use super::client::Client;
 use super::context::RoutedContext;
-use super::counts::RESULTS;
 use super::hold::Hold;
+use crate::metrics::routed_counts::RESULTS;
 use crate::registry::SessionGuard;
 use crate::trace::TracedConnection;
 use crate::traffic::Party;

@@ -2,9 +2,9 @@
 
 use homing_mail::routed::{Event, HoldId, RoutedProtocol, UpstreamFailure, UpstreamId};
 
-use super::backend_slots::{Admission, BackendSlot};
 use super::client::Client;
 use super::context::RoutedContext;
+use crate::limits::backend_slots::{Admission, BackendSlot};
 
 /// A delivery that has its slot, and no connection yet. It needs no cancelling: it ends when its hold has no place.
 pub(super) struct PendingDial {

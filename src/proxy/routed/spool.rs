@@ -8,9 +8,9 @@ use homing_os::tcp;
 
 use super::client::{Client, MAX_WAITING};
 use super::context::RoutedContext;
-use super::counts::SpoolShare;
-use super::spool_files::{Done, Job, Spooled};
 use crate::limits::budget::WIDE_COST;
+use crate::metrics::routed_counts::SpoolShare;
+use crate::spool_files::{Done, Job, Spooled};
 
 /// One message may have this part of `lmtp_spool_memory`.
 const MEMORY_PARTS: u64 = 8;
@@ -127,7 +127,7 @@ impl Client {
         if let Err(error) = env
             .common
             .files
-            .begin((self.key, message.number), job, env.link)
+            .begin((self.key, message.number), job, || env.link.spool_results())
         {
             message.fail(error, env);
         }
@@ -197,7 +197,7 @@ impl Client {
                 let begun = env
                     .common
                     .files
-                    .begin((self.key, message.number), job, env.link);
+                    .begin((self.key, message.number), job, || env.link.spool_results());
                 event = begun.err().map(|error| Event::Replayed(id, Err(error)));
             } else if !message.has_file && has_room(MAX_WAITING) {
                 let piece = &mut message.pieces[replay.next as usize];

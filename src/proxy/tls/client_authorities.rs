@@ -4,11 +4,8 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use arc_swap::ArcSwap;
 use homing_core::Wall;
 use homing_core::availability::{CertificateDefect, CertificateWarning};
-use homing_os::clock;
-use homing_os::sandbox::run_unconfined;
 use homing_settings::{CertificateDemand, Config};
 use homing_tls::client_chain::{ClientTrust, Crl};
 use homing_tls::key_exchange::ServerConfigs;
@@ -21,12 +18,11 @@ use rustls::pki_types::CertificateRevocationListDer;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::server::NoServerSessionStorage;
 
-use crate::config::SetupError;
-use crate::listen::listeners::Listeners;
 use crate::tls::POLICY_IS_VALID;
 use crate::tls::certificate_set::date;
 use crate::tls::certificates::Certificates;
 use homing_os::files::{Mark, mark};
+use homing_settings::files::SetupError;
 
 const CA_FILE: &str = "ssl_server_ca_file";
 const CRL_FILE: &str = "ssl_server_crl_file";
@@ -154,6 +150,11 @@ impl ClientAuthorities {
         })))
     }
 
+    /// The present marks of the files. `None`: they have not changed since they were read.
+    pub fn changed_marks(&self, config: &Config) -> Option<Vec<Mark>> {
+        Some(marks(config)).filter(|marks| *marks != self.marks)
+    }
+
     /// TLS that asks for a certificate. It resumes no session, so each connection meets the CRLs of the moment.
     pub fn server(
         &self,
@@ -172,47 +173,5 @@ impl ClientAuthorities {
             Ok(config)
         };
         ServerConfigs::with_policy(policy, configure).expect(POLICY_IS_VALID)
-    }
-}
-
-/// Brings `shown` up to date, and logs new warnings.
-pub(crate) fn check_crls(listeners: &Listeners, shown: &ArcSwap<CrlStatus>) {
-    let authorities = listeners.with_services(|it| it.client_authorities.clone());
-    let status = Arc::new(CrlStatus::of(authorities.as_deref(), clock::wall()));
-    let before = shown.swap(Arc::clone(&status));
-    for warning in status.warnings.difference(&before.warnings) {
-        tracing::warn!("{warning}");
-    }
-}
-
-/// Reads the files again if they have changed. `refused`: the marks of the last files that could not be used.
-pub(crate) fn renew(listeners: &Listeners, refused: &mut Vec<Mark>) {
-    let (config, old) =
-        listeners.with_services(|it| (Arc::clone(&it.config), it.client_authorities.clone()));
-    let Some(old) = old else {
-        return;
-    };
-    let marks = marks(&config);
-    if marks == old.marks || marks == *refused {
-        return;
-    }
-    let own = Arc::clone(&config);
-    let read = run_unconfined(move || ClientAuthorities::of(&own));
-    match read.map_err(SetupError::NoThread).flatten() {
-        Ok(new) => {
-            listeners.change(|services| {
-                // A reload may have been faster.
-                let is_current = Arc::ptr_eq(&services.config, &config);
-                if is_current {
-                    services.client_authorities = new;
-                }
-                is_current
-            });
-            tracing::info!("the CAs and CRLs for clients were reloaded");
-        }
-        Err(error) => {
-            tracing::error!("the CAs and CRLs for clients were not reloaded: {error}");
-            *refused = marks;
-        }
     }
 }

@@ -18,19 +18,18 @@ pub(crate) mod own_certificate;
 pub(crate) mod status;
 pub(crate) mod tickets;
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use homing_mail::hello::{groups, is_of_wolfssl};
-use homing_settings::{Config, SslOptions};
+use homing_settings::Config;
 use homing_tls::key_exchange::{ServerConfigs, allowed_by};
 use homing_wire::tls::TlsPolicy;
 use rustls::{ServerConfig, SignatureAlgorithm};
 
-use crate::config::{ServiceBuilder, SetupError};
 use crate::tls::certificate_set::CertificateSet;
 use crate::tls::certificates::Certificates;
 use crate::tls::tickets::{TicketKeys, Ticketer};
+use homing_settings::files::SetupError;
 
 /// Why a provider can be used.
 pub(super) const POLICY_IS_VALID: &str = "the settings leave a suite and a group";
@@ -52,22 +51,6 @@ pub(super) fn server(
         Ok(config)
     };
     ServerConfigs::with_policy(policy, configure).expect(POLICY_IS_VALID)
-}
-
-impl ServiceBuilder {
-    /// The `ssl_options` of the listener with this address. `None`: it has none of its own.
-    pub(super) fn ssl_options(&self, listener: Option<SocketAddr>) -> Option<SslOptions> {
-        self.listener(listener?)?.ssl_options
-    }
-
-    /// TLS that asks for no certificate, for a listener with these options of its own and these ALPN names.
-    pub(super) fn server_with(&self, options: Option<SslOptions>, names: &[&str]) -> ServerConfigs {
-        let server = self.server.with_alpn(names);
-        match options.unwrap_or(self.config.ssl_options) {
-            SslOptions::None => server,
-            SslOptions::NoTicket => server.without_tickets(),
-        }
-    }
 }
 
 /// The configuration for the client that has sent this ClientHello.

@@ -24,7 +24,7 @@ use homing_wire::upgrade_state::{RawSection, SectionWriter, TicketSecret, Transf
 use parking_lot::Mutex;
 use rustls::server::ProducesTickets;
 
-use crate::config::SetupError;
+use homing_settings::files::SetupError;
 
 /// Seconds in which one key seals. Random nonces are safe for 2^32 tickets of a key: a million a second.
 const PERIOD: u64 = 3600;

@@ -9,7 +9,7 @@ use homing_os::clock;
 use homing_wire::trace::TraceStep;
 
 use super::traces::{TracedConnection, Traces};
-use crate::worker::timers::since;
+use crate::timers::since;
 
 /// Steps that wait for a name. A client has a handful before it logs in.
 const MAX_WAITING: usize = 32;

@@ -9,9 +9,9 @@ use homing_os::clock;
 use homing_wire::trace::{TraceSource, TraceStep};
 
 use super::traces::{TracedConnection, Traces};
-use crate::connection::buffers::Side;
 use crate::registry::{LiveSession, Registry, SessionProtocol};
-use crate::worker::timers::since;
+use crate::sockets::buffers::Side;
+use crate::timers::since;
 
 /// Belongs to a session whose user is traced.
 #[derive(Debug)]

@@ -9,7 +9,7 @@ use crate::placement::Placement;
 use crate::placement::confirm::{SecondLook, TableAccess};
 use crate::placement::home_gate::{Closed, HomeGate, Wanted};
 use crate::registry::LiveSession;
-use crate::worker::link::ThreadLink;
+use crate::thread_link::ThreadLink;
 
 /// How long the search for a home may last. The login has given up by then, unless its timeout was raised.
 const SEARCH_TIMEOUT: u64 = 30 * Mono::SECOND;

@@ -21,15 +21,17 @@ use homing_wire::upgrade::{
 use super::answers::OpenQuestion;
 use super::homes::{BackendSource, learn};
 use super::old_process::AT_ONCE;
-use super::{Asker, LIMIT, Outgoing, PAUSE, Parcel, Portion, crash_point};
+use super::{LIMIT, PAUSE, crash_point};
 use crate::config::Service;
 use crate::listen::listeners::Listeners;
+use crate::messages::ThreadCommand;
+use crate::messages::upgrade::{Asker, Outgoing, Parcel, Portion};
 use crate::placement::{PlaceCheck, Placement, UserBackend};
 use crate::registry::{
     Extras, LoginGuard, PENDING_LOGIN, Registry, SessionCommand, SessionGuard, SessionInfo,
     SessionOwner, SessionProtocol,
 };
-use crate::worker::link::{ThreadCommand, ThreadLink};
+use crate::thread_link::ThreadLink;
 
 /// How often it is looked whether users have moved. With many sessions that takes at most a tenth of the time.
 const ROUND: u64 = Mono::SECOND;

@@ -15,9 +15,11 @@ use homing_wire::upgrade::{
 };
 
 use super::homes::frames;
-use super::{Asker, LIMIT, Outgoing, PAUSE, Parcel, Successor};
+use super::{LIMIT, PAUSE};
+use crate::messages::ThreadCommand;
+use crate::messages::upgrade::{Asker, Outgoing, Parcel, Successor};
 use crate::registry::{LiveSession, Registry};
-use crate::worker::link::{ThreadCommand, ThreadLink};
+use crate::thread_link::ThreadLink;
 
 /// How often it looks which sessions have begun or ended. With many of them it looks more rarely, and spends at most a
 /// tenth of its time on that.

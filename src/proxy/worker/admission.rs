@@ -17,18 +17,18 @@ use homing_os::{clock, refusal, tcp};
 use socket2::SockRef;
 
 use super::Worker;
+use super::connection::Connection;
 use super::newcomers::{ClientClass, Newcomer};
-use super::timers::since;
 use crate::config::Served;
-use crate::connection::Connection;
-use crate::connection::buffers::Width;
+use crate::config::routed_service::RoutedService;
 use crate::limits::session_limit::SessionLimit;
-use crate::listen::origin::{Peer, is_in};
 use crate::listen::proxy_headers::Known;
 use crate::login::Login;
+use crate::messages::ThreadCommand;
 use crate::metrics::counts::TurnedAway;
-use crate::routed::RoutedService;
-use crate::worker::link::ThreadCommand;
+use crate::origin::{Peer, is_in};
+use crate::sockets::buffers::Width;
+use crate::timers::since;
 
 /// Connections of one thread before their login. More would only wait longer at the backends.
 const MAX_PREAUTH_CONNECTIONS: usize = 4096;
@@ -189,7 +189,7 @@ impl Worker {
             return;
         }
         let is_unlimited =
-            link.penalties.is_unlimited(ip) || crate::listen::origin::may_name(&service.config, ip);
+            link.penalties.is_unlimited(ip) || crate::origin::may_name(&service.config, ip);
         let is_narrow = self.thread.budget.starts_narrow();
         if is_narrow {
             tcp::narrow(fd.as_fd());

@@ -6,8 +6,8 @@ use homing_os::clock::{self, nanos};
 use homing_user_table::permit::Lapse;
 
 use super::Worker;
+use crate::timers::TICK;
 use crate::token::Token;
-use crate::worker::timers::TICK;
 
 /// How long a thread that ends waits for its backends to close. A container is killed ten seconds after SIGTERM, of
 /// which the sessions have had five, and the state is still to be saved.

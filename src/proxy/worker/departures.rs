@@ -5,10 +5,11 @@ use std::ops::Range;
 
 use slab::Slab;
 
-use crate::connection::Connection;
+use super::connection::Connection;
+use crate::messages::upgrade::{Outgoing, Successor};
 use crate::relay::{Departing, Relay};
-use crate::upgrade::{Outgoing, PORTION, Successor, crash_point};
-use crate::worker::context::SessionContext;
+use crate::thread::context::SessionContext;
+use crate::upgrade::{PORTION, crash_point};
 
 /// A portion is complete when the driver holds this many bytes for it.
 const PORTION_BYTES: usize = 4 << 20;

@@ -9,15 +9,16 @@ use homing_core::ring::GracePeriod;
 use homing_os::clock;
 
 use super::Worker;
-use super::context::SessionContext;
+use super::connection::Connection;
 use super::departures::Departures;
 use super::service_state::{DrainCause, ServiceState};
-use super::shutdown::{GracefulKick, Retirement, Retiring};
-use crate::connection::Connection;
-use crate::listen::accept_pause::AcceptPause;
+use super::shutdown::{GracefulKick, Retiring};
 use crate::login::{Login, LoginEnd};
+use crate::messages::Retirement;
 use crate::registry::KickCommand;
 use crate::relay::{GracefulStep, Relay, RelayEnd};
+use crate::sockets::accept_pause::AcceptPause;
+use crate::thread::context::SessionContext;
 use crate::token::Token;
 
 /// Ends a session, and says why in the log.

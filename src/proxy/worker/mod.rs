@@ -11,20 +11,15 @@
 //! | `moving`, `departures` | sessions that go to the next process, or come from the last |
 //! | `permit` | pauses and fencing |
 //! | `sweep`, `sweep_plan` | sessions that are not where their user lives |
-//! | `link` | the seam: what goes into a mail thread, and what comes out |
-//! | `context` | what a connection needs of its thread |
-//! | `timers` | when the owner of a socket has something to do |
-//! | `balance` | how threads give each other connections |
 //! | `shutdown` | the pace at which sessions end with their process |
+//! | `connection` | the stages of a client that logs in, and the changes between them |
 
 mod accepting;
 mod admission;
-pub(crate) mod balance;
 mod closing;
-pub(crate) mod context;
+mod connection;
 mod departures;
 mod ending;
-pub(crate) mod link;
 mod moving;
 mod newcomers;
 mod permit;
@@ -32,9 +27,6 @@ mod service_state;
 pub(crate) mod shutdown;
 mod sweep;
 mod sweep_plan;
-#[cfg(test)]
-mod tests;
-pub(crate) mod timers;
 
 use std::collections::VecDeque;
 use std::io;
@@ -53,30 +45,31 @@ use homing_os::wiping_allocator::{keep_spare_blocks, wipe_freed_memory};
 use slab::Slab;
 
 use self::accepting::ThreadListeners;
-use self::balance::Balance;
-use self::context::{HandshakeQueue, SessionContext, ThreadResources};
-use self::link::{ThreadCommand, ThreadLink};
+use self::connection::Connection;
 use self::newcomers::Newcomers;
 use self::service_state::{DrainCause, ServiceState};
 use self::shutdown::GracefulKick;
 use self::sweep_plan::SweepPlan;
-use self::timers::{Timer, TimerQueue, since};
-use crate::auth::checks::Checks;
-use crate::backend::closing::ClosingBackends;
 use crate::config::Served;
-use crate::connection::Connection;
-use crate::connection::buffers::Side;
-use crate::connection::keepalive::FENCED_IDLE_LIMIT;
 use crate::limits::budget::Budget;
 use crate::listen::proxy_headers::Arrivals;
 use crate::login::{Login, LoginEnd};
+use crate::messages::ThreadCommand;
+use crate::messages::upgrade::Portion;
 use crate::metrics::counts::ThreadLoad;
 use crate::placement::{MOST_RENAMED, Placement};
 use crate::registry::{KickCommand, SessionCommand};
 use crate::relay::{Relay, RelayEnd};
 use crate::routed::RoutedClients;
+use crate::sockets::buffers::Side;
+use crate::sockets::keepalive::FENCED_IDLE_LIMIT;
+use crate::thread::auth_checks::Checks;
+use crate::thread::balance::Balance;
+use crate::thread::closing::ClosingBackends;
+use crate::thread::context::{HandshakeQueue, SessionContext, ThreadResources};
+use crate::thread_link::ThreadLink;
+use crate::timers::{Timer, TimerQueue, since};
 use crate::token::Token;
-use crate::upgrade::Portion;
 
 /// How often the thread publishes its load, and sees to its connection to the auth service.
 const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(1);

@@ -6,13 +6,14 @@ use homing_core::Mono;
 use homing_os::wiping_allocator::make_slot;
 
 use super::Worker;
-use super::link::ThreadCommand;
-use crate::backend::closing::{ResetReason, reset};
-use crate::connection::Connection;
+use super::connection::Connection;
+use crate::backend::resets::{ResetReason, reset};
+use crate::messages::ThreadCommand;
+use crate::messages::upgrade::{Parcel, Portion};
 use crate::registry::KickCommand;
 use crate::relay::Relay;
 use crate::token::Token;
-use crate::upgrade::{Parcel, Portion, crash_point};
+use crate::upgrade::crash_point;
 
 impl Worker {
     /// Once a turn: brings the next portion on its way.

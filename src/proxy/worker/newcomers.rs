@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use homing_core::Mono;
 
-use super::timers::since;
 use crate::listen::proxy_headers::Known;
+use crate::timers::since;
 
 pub(super) struct Newcomer {
     pub client: Known,

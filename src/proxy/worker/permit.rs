@@ -7,7 +7,7 @@ use homing_user_table::permit::Lapse;
 use nix::poll::PollFlags;
 
 use super::Worker;
-use crate::connection::Connection;
+use super::connection::Connection;
 use crate::relay::Relay;
 
 /// How often a paused thread looks at the permit, in milliseconds.

@@ -6,6 +6,7 @@ use std::ops::Range;
 use homing_core::Mono;
 use homing_core::ring::GracePeriod;
 
+use crate::messages::Retirement;
 use crate::relay::GracefulStep;
 
 /// A kicked session that ends when its user's action is complete.
@@ -15,17 +16,6 @@ pub(crate) struct GracefulKick {
     /// Its number in the registry, since the key may be another connection's by now.
     pub number: u64,
     pub grace: GracePeriod,
-}
-
-/// How threads end their sessions when the process is about to end.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Retirement {
-    /// Now.
-    pub since: Mono,
-    /// Then the last sessions end.
-    pub until: Mono,
-    /// Another process has taken over: clients can come back at once, and it looks after their users' places.
-    pub can_reconnect: bool,
 }
 
 /// A thread that ends with its last session.

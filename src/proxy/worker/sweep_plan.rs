@@ -9,8 +9,8 @@ use homing_core::snapshot::Snapshot;
 use homing_os::clock;
 use homing_wire::identity::BackendId;
 
-use super::timers::TICK;
 use crate::registry::ListPosition;
+use crate::timers::TICK;
 
 /// Sessions that the sweep visits in a second. That takes about a quarter of a percent of a core.
 const RATE: u64 = 5000;

@@ -37,7 +37,6 @@ use accounts::AccountShard;
 pub use news::BruteForceWatch;
 use news::NewsOutbox;
 use queue::Queue;
-pub(crate) use queue::Waker;
 use shared_count::SharedCount;
 pub(crate) use turn::{PasswordTurn, TurnAnswer};
 pub(crate) use upgrade_state::RestoredPenalties;
@@ -129,7 +128,7 @@ impl SharedPenalties {
 
     /// Whether limits for single addresses do not hold there.
     pub fn is_unlimited(&self, client: IpAddr) -> bool {
-        crate::listen::origin::is_in(&self.config.load().mail_unlimited_networks, client)
+        crate::origin::is_in(&self.config.load().mail_unlimited_networks, client)
     }
 
     /// Forgets old failures, logins and attacks.

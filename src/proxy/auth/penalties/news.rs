@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 
 use super::SharedPenalties;
 use super::accounts::{ATTACKS, SLOWED};
-use crate::worker::timers::since;
+use crate::timers::since;
 
 /// Lines of each kind that a proxy sends in a second. A flood of one kind leaves room for the others.
 const PER_SECOND: u32 = 500;

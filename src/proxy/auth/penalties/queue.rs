@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// Tells a login's thread to ask for its turn again.
-pub(crate) type Waker = Box<dyn Fn() + Send>;
+use crate::limits::Waker;
 
 /// A place in the queue. Answers to a challenge come first: their logins are open at a backend already.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

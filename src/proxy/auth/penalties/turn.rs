@@ -14,8 +14,9 @@ use homing_wire::ring::{MAX_ACCOUNT, NewsKind, WrongPassword};
 use parking_lot::MutexGuard;
 
 use super::accounts::SLOWED;
-use super::queue::{Position, Queue, Waker};
+use super::queue::{Position, Queue};
 use super::{Shard, SharedPenalties, hash};
+use crate::limits::Waker;
 
 /// A client that leaves a challenge unanswered for this long gives way, if its address has no room for more logins.
 pub(super) const CHALLENGE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -12,11 +12,10 @@ use homing_mail::session::Destination;
 use homing_settings::Config;
 use homing_settings::mail::administers_backends;
 
-use crate::auth::doveadm_passwords::doveadm_passwords;
+use crate::backend::doveadm_passwords::doveadm_passwords;
 use crate::backend::link::{BackendLink, Caller};
 use crate::backend::secured::Secured;
 use crate::backend::tls_choice::{logins_need_tls, with_starttls};
-use crate::config::ServiceBuilder;
 use homing_core::snapshot::Snapshot;
 use homing_dial::backend::{DialPlan, Dialer, TlsPlan, UpstreamTls};
 use homing_wire::identity::BackendId;
@@ -50,11 +49,6 @@ impl DoveadmAccess {
             passwords: Arc::clone(passwords),
             secured: Arc::clone(secured),
         })
-    }
-
-    /// For a mail proxy, which has read the files already.
-    pub fn of_services(services: &ServiceBuilder) -> Option<DoveadmAccess> {
-        DoveadmAccess::new(&services.link, &services.doveadm, &services.secured)
     }
 
     /// For a proxy without mail listeners. A file that cannot be used is logged.

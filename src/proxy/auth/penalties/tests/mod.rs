@@ -6,6 +6,7 @@ use homing_mail::sasl::{Credentials, Mechanism, Proof};
 
 use super::turn::CHALLENGE_TIMEOUT;
 use super::*;
+use crate::limits::Waker;
 
 mod crowd;
 mod tier;

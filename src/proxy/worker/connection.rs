@@ -1,4 +1,4 @@
-//! The stages of a client's connection, and the changes between them.
+//! The stages of a client's connection. Each is a type, which is consumed to make the next.
 
 use std::io;
 use std::mem::replace;
@@ -10,13 +10,13 @@ use homing_os::clock::nanos;
 use homing_os::driver::{Driver, Event};
 use homing_tls::Stream;
 
-use super::buffers::{Side, Sockets};
-use super::client_end::{BUSY_CHECK_INTERVAL, ClientEnd};
-use super::lingering::Lingering;
 use crate::limits::budget::Budget;
 use crate::login::{Login, LoginEnd};
 use crate::relay::{Relay, RelayEnd};
-use crate::worker::context::SessionContext;
+use crate::sockets::buffers::{Side, Sockets};
+use crate::sockets::lingering::Lingering;
+use crate::thread::client_end::{BUSY_CHECK_INTERVAL, ClientEnd};
+use crate::thread::context::SessionContext;
 
 /// A client in its thread's table. A million sessions may wait, so what only the other stages need is boxed.
 #[expect(

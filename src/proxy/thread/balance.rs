@@ -10,7 +10,7 @@ use crossbeam::utils::CachePadded;
 
 use crate::config::Served;
 use crate::limits::session_limit::SessionLimit;
-use crate::worker::link::CommandQueue;
+use crate::messages::CommandQueue;
 use homing_core::Mono;
 use homing_os::mailbox::Mailbox;
 use homing_os::spread::{Load, place};

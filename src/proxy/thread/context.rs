@@ -3,12 +3,12 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::auth::checks::Checks;
-use crate::backend::closing::{ClosingBackends, ClosingContext, EndedConnection};
+use super::auth_checks::Checks;
+use super::closing::{ClosingBackends, ClosingContext, EndedConnection};
 use crate::limits::budget::Budget;
 use crate::placement::Placement;
-use crate::worker::link::ThreadLink;
-use crate::worker::timers::{TimerQueue, since};
+use crate::thread_link::ThreadLink;
+use crate::timers::{TimerQueue, since};
 use homing_core::Mono;
 use homing_os::driver::{self, Driver};
 

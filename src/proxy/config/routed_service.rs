@@ -16,7 +16,7 @@ use ipnet::IpNet;
 
 use crate::backend::link::BackendLink;
 use crate::config::ServiceBuilder;
-use crate::listen::origin::may_name;
+use crate::origin::may_name;
 
 /// Properties of a listener that a reload does not change.
 #[derive(Clone, Debug)]
@@ -89,12 +89,12 @@ impl RoutedService {
     }
 
     /// Whether the clients of this service have logged in with passwords that `newer` no longer has.
-    pub(super) fn is_outdated_by(&self, newer: &RoutedService) -> bool {
+    pub(crate) fn is_outdated_by(&self, newer: &RoutedService) -> bool {
         self.spec.protocol == RoutedProtocol::Doveadm && self.doveadm.differ_from(&newer.doveadm)
     }
 
     /// The dialogue with a client at this address.
-    pub(super) fn dialogue(&self, client: IpAddr) -> Box<dyn Dialogue> {
+    pub(crate) fn dialogue(&self, client: IpAddr) -> Box<dyn Dialogue> {
         match self.spec.protocol {
             RoutedProtocol::Lmtp => {
                 let is_trusted = may_name(&self.config, client);

@@ -7,11 +7,9 @@
 //! | module | what it does |
 //! |---|---|
 //! | `connection` | the steps in which one connection is closed |
-//! | `resets` | why a connection is reset instead, for the log and the metrics |
 //! | `unresponsive` | failed backends that close nothing, for which a failover does not wait long |
 
 mod connection;
-mod resets;
 mod unresponsive;
 
 use std::time::Duration;
@@ -25,13 +23,13 @@ use slab::Slab;
 
 pub(crate) use self::connection::EndedConnection;
 use self::connection::{ClosingConnection, Progress};
-pub(crate) use self::resets::{ResetReason, reset, write_reset_metrics};
 use self::unresponsive::UnresponsiveBackends;
-use super::kicks::BackendKicks;
-use super::unreachable::Unreachable;
+use crate::backend::kicks::BackendKicks;
+use crate::backend::resets::ResetReason;
+use crate::backend::unreachable::Unreachable;
 use crate::placement::Placement;
+use crate::timers::{Timer, TimerQueue};
 use crate::token::Token;
-use crate::worker::timers::{Timer, TimerQueue};
 
 /// How long a backend may take to accept the last bytes and close. Slow storage can pause its process for seconds. With
 /// the time for a last command and for a kick by doveadm, a move still ends within the default of `move_timeout`.

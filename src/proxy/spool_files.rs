@@ -20,13 +20,11 @@ use homing_mail::routed::{RoutedProtocol, SpoolError, UpstreamId};
 use homing_os::sandbox::{self, Files};
 use homing_settings::Config;
 
-use crate::worker::link::{CommandQueue, ThreadCommand, ThreadLink};
-
 /// Bytes of discarded messages that may wait for one thread. Only a disk that hangs reaches this limit.
 const MAX_ABANDONED: usize = 16 << 20;
 
 /// Work on the file of a message.
-pub(super) enum Job {
+pub(crate) enum Job {
     /// Append these pieces. The first job makes the file, in the directory of this configuration.
     Write(Arc<Config>, Vec<Vec<u8>>),
     /// For this upstream: read from this offset this many bytes.
@@ -35,7 +33,7 @@ pub(super) enum Job {
     Close(usize),
 }
 
-pub(super) enum Done {
+pub(crate) enum Done {
     /// This many bytes.
     Written(Result<usize, SpoolError>),
     Read(UpstreamId, Result<Vec<u8>, SpoolError>),
@@ -43,17 +41,20 @@ pub(super) enum Done {
 
 /// The result of a job.
 pub(crate) struct Spooled {
-    pub(super) client: usize,
-    pub(super) message: u64,
-    pub(super) done: Done,
+    pub(crate) client: usize,
+    pub(crate) message: u64,
+    pub(crate) done: Done,
 }
+
+/// Gives a result to the mail thread, without waiting.
+pub(crate) type ResultSender = Box<dyn Fn(Spooled) + Send>;
 
 /// The key of a client, and the number of its message.
 type Owner = (usize, u64);
 
 /// A mail thread's end. The thread starts with the first large message, and ends with this.
 #[derive(Default)]
-pub(super) struct SpoolFiles {
+pub(crate) struct SpoolFiles {
     /// Each message bounds its own jobs.
     jobs: Option<Sender<(Owner, Job)>>,
     /// Bytes in the queue whose message is gone, and bounds them no longer.
@@ -67,8 +68,13 @@ impl SpoolFiles {
         self.last_number
     }
 
-    /// The result comes as [`ThreadCommand::Spooled`].
-    pub fn begin(&mut self, owner: Owner, job: Job, link: &ThreadLink) -> Result<(), SpoolError> {
+    /// Queues a job. If that starts the thread, `results` says where all results go.
+    pub fn begin(
+        &mut self,
+        owner: Owner,
+        job: Job,
+        results: impl FnOnce() -> ResultSender,
+    ) -> Result<(), SpoolError> {
         let failed = |why: &dyn std::fmt::Display| {
             SpoolError::File(format!("the spool has no thread: {why}"))
         };
@@ -79,10 +85,10 @@ impl SpoolFiles {
         let jobs = match &mut self.jobs {
             Some(jobs) => jobs,
             none => {
-                let ((jobs, queue), results) = (unbounded(), Arc::clone(&link.commands));
+                let (jobs, queue) = unbounded();
                 let spooler = Spooler {
                     queue,
-                    results,
+                    results: results(),
                     abandoned: Arc::clone(&self.abandoned),
                     files: HashMap::new(),
                 };
@@ -120,7 +126,7 @@ pub(crate) fn check_spool_dir(config: &Config) {
 /// What a spool thread leaves to the next one.
 struct Spooler {
     queue: Receiver<(Owner, Job)>,
-    results: CommandQueue,
+    results: ResultSender,
     abandoned: Arc<AtomicUsize>,
     files: HashMap<u64, File>,
 }
@@ -201,11 +207,11 @@ impl Spooler {
                 return;
             }
         };
-        self.results.send(ThreadCommand::Spooled(Spooled {
+        (self.results)(Spooled {
             client,
             message,
             done,
-        }));
+        });
     }
 }
 

@@ -8,9 +8,9 @@ use std::time::Duration;
 use homing_mail::dovecot::Client;
 use homing_mail::sasl::Mechanism;
 
-use crate::auth::checks::number;
 use crate::auth::password_check::PasswordCheck;
 use crate::listen::listeners::Listeners;
+use crate::thread::auth_checks::number;
 use homing_core::Mono;
 use homing_os::clock;
 use homing_os::io::{UnixAddress, read_until};

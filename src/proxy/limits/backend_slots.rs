@@ -26,7 +26,7 @@ const HUNG_AFTER: u64 = 20 * Mono::SECOND;
 
 /// Whether a delivery may connect to its backend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Admission {
+pub(crate) enum Admission {
     /// It may.
     Granted,
     /// The backend is stalled. The delivery asks again.
@@ -74,7 +74,7 @@ impl BackendLoad {
 
 /// The deliveries of all mail threads, by backend.
 #[derive(Debug, Default)]
-pub(super) struct BackendSlots {
+pub(crate) struct BackendSlots {
     loads: Mutex<BTreeMap<BackendId, BackendLoad>>,
     /// Deliveries that have got no slot, or no admission.
     deferred: AtomicU64,
@@ -125,7 +125,7 @@ impl BackendSlots {
 }
 
 /// One delivery's share of `lmtp_backend_max_connections`.
-pub(super) struct BackendSlot {
+pub(crate) struct BackendSlot {
     slots: Arc<BackendSlots>,
     backend: BackendId,
     /// The configured limit applies whether or not the backend answers.

@@ -18,16 +18,18 @@ use homing_wire::identity::BackendId;
 use homing_wire::identity::BackendService;
 use homing_wire::words::counted;
 
-use crate::MailProxy;
-use crate::auth::offers::Offers;
+use super::auth_offers::Offers;
+use super::client_authorities;
+use super::common_offer::TagOffers;
+use super::utf8_offers::Utf8Offers;
 use crate::auth::password_check::PasswordCheck;
-use crate::backend::common_offer::TagOffers;
 use crate::backend::link::{BackendLink, Caller};
 use crate::backend::pool::Group;
 use crate::backend::secured::Secured;
 use crate::config::{Common, ServiceBuilder};
 use crate::listen::listeners::Listeners;
-use crate::routed::{Utf8Offers, take_saved_duplicates};
+use crate::mail_proxy::MailProxy;
+use crate::routed::take_saved_duplicates;
 use crate::tls::certificate_files::Mark;
 use homing_core::Mono;
 use homing_core::snapshot::BackendView;
@@ -133,8 +135,8 @@ impl Worker {
         let mut refused_for_clients = Vec::new();
         loop {
             self.renew_authorities();
-            crate::tls::client_authorities::renew(&self.listeners, &mut refused_for_clients);
-            crate::tls::client_authorities::check_crls(&self.listeners, &self.proxy.tls.crls);
+            client_authorities::renew(&self.listeners, &mut refused_for_clients);
+            client_authorities::check_crls(&self.listeners, &self.proxy.tls.crls);
             self.listeners.with_services(|it| it.tickets.expire());
             self.offers.look(&self.listeners, PROBE_TIMEOUT);
             self.proxy

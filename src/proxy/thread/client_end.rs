@@ -7,12 +7,12 @@ use std::time::Duration;
 use homing_os::driver::Driver;
 use homing_tls::Stream;
 
-use super::buffers::Buffers;
+use super::context::SessionContext;
 use crate::backend::unreachable::is_silence;
 use crate::config::Service;
+use crate::sockets::buffers::Buffers;
+use crate::timers::Timer;
 use crate::token::Token;
-use crate::worker::context::SessionContext;
-use crate::worker::timers::Timer;
 
 /// How often a connection with something under way is looked after.
 pub(crate) const BUSY_CHECK_INTERVAL: Duration = Duration::from_secs(1);

@@ -7,10 +7,10 @@ use std::sync::atomic::Ordering::Relaxed;
 use homing_mail::routed::{Outcome, RoutedProtocol};
 use homing_wire::metrics::{Exposition, Kind};
 
-use super::backend_slots::BackendSlots;
+use crate::limits::backend_slots::BackendSlots;
 
 /// `result` in metrics, in the order of [`Outcome`].
-pub(super) const RESULTS: [&str; 5] = ["ok", "refused", "failed", "in_doubt", "cancelled"];
+pub(crate) const RESULTS: [&str; 5] = ["ok", "refused", "failed", "in_doubt", "cancelled"];
 
 /// The limits and counters of LMTP, doveadm and quota-status that all mail threads share.
 #[derive(Debug, Default)]
@@ -21,11 +21,11 @@ pub(crate) struct RoutedCounts {
     /// Bytes of all messages, and of those in memory.
     spooled: AtomicU64,
     in_memory: AtomicU64,
-    pub(super) backend_slots: Arc<BackendSlots>,
+    pub(crate) backend_slots: Arc<BackendSlots>,
 }
 
 impl RoutedCounts {
-    pub(super) fn count(&self, protocol: RoutedProtocol, outcome: Outcome) {
+    pub(crate) fn count(&self, protocol: RoutedProtocol, outcome: Outcome) {
         self.requests[protocol as usize][outcome as usize].fetch_add(1, Relaxed);
     }
 
@@ -39,7 +39,7 @@ impl RoutedCounts {
         self.duplicates.load(Relaxed)
     }
 
-    pub(super) fn count_spool_failure(&self) {
+    pub(crate) fn count_spool_failure(&self) {
         self.spool_failures.fetch_add(1, Relaxed);
     }
 
@@ -77,7 +77,7 @@ impl RoutedCounts {
 }
 
 /// One message's share of `lmtp_spool_limit` and `lmtp_spool_memory`.
-pub(super) struct SpoolShare {
+pub(crate) struct SpoolShare {
     counts: Arc<RoutedCounts>,
     bytes: u64,
     is_in_memory: bool,

@@ -17,10 +17,10 @@ use homing_tls::Stream;
 use homing_wire::identity::BackendService;
 
 use super::ClosingContext;
-use super::resets::{ResetReason, reset};
+use crate::backend::resets::{ResetReason, reset};
 use crate::backend::unreachable::is_silence;
-use crate::connection::lingering::untaken;
 use crate::registry::SessionGuard;
+use crate::sockets::lingering::untaken;
 
 /// A backend that has sent this many bytes more is in a long response. Its next write fails, and ends its process.
 const MAX_AWAITED_BYTES: usize = 1 << 20;

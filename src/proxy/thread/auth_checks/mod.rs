@@ -23,8 +23,8 @@ use homing_os::random::seed;
 mod call;
 mod link;
 
-use call::Call;
-use link::AuthConnection;
+use self::call::Call;
+use self::link::AuthConnection;
 
 /// Numbers of processes are below.
 const LEAST_NUMBER: u32 = 1 << 30;
