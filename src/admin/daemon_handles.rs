@@ -6,6 +6,7 @@ use std::time::Duration;
 use crossbeam::channel::bounded;
 
 use crate::ProcessRecord;
+use homing_api::features::Features;
 use homing_cluster::messages::health::HealthHandle;
 use homing_cluster::messages::ring::Message;
 use homing_cluster::ring_history::RingHistory;
@@ -19,6 +20,7 @@ use homing_dovecot::cores::Cores;
 use homing_os::clock;
 use homing_os::mailbox::Mailbox;
 use homing_proxy::MailProxy;
+use homing_settings::mail::serves_only_mail;
 use homing_user_table::UserTable;
 
 /// How long the ring thread may take to answer: it works for milliseconds at a time.
@@ -47,6 +49,20 @@ pub struct DaemonHandles {
 }
 
 impl DaemonHandles {
+    /// What this daemon may be asked now.
+    pub(crate) fn features(&self) -> Features {
+        Features {
+            is_homing: true,
+            knows_logins: true,
+            confirms: true,
+            reads_requests: true,
+            runs_operations: true,
+            is_mail_only: serves_only_mail(&self.user_table.config().load()),
+            has_homes: !self.user_table.homes.is_idle(&self.user_table.snapshot()),
+            attacks: self.mail.brute_force.count_attacks().unwrap_or(0),
+        }
+    }
+
     /// Whether everybody can log in, and the facts behind that. Waits for the ring thread, two seconds at most.
     pub fn login_status(&self) -> (Facts, Availability) {
         self.login_status_by(self.ring_view())

@@ -19,10 +19,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::documents::state;
-use super::operator::backends::{NewBackend, NewWeight};
 use homing_core::health::weights::is_step;
 use homing_core::ip_text::{ip_text, parse_lenient};
-use homing_wire::admin::{Command, HealthRow, Host, RemovedHost};
+use homing_wire::admin::{Command, HealthRow, Host, RemovedHost, Weight};
 use homing_wire::dns_name::DnsName;
 use homing_wire::identity::BackendId;
 use homing_wire::name_text::{prefixed_name, with_prefix};
@@ -309,7 +308,7 @@ pub fn independent(steps: &[Step], most: usize) -> usize {
     let new = steps
         .iter()
         .take(most)
-        .take_while(|it| seen.insert(it.ip()));
+        .take_while(|step| seen.insert(step.backend()));
     new.count()
 }
 
@@ -355,7 +354,7 @@ pub enum Step {
 
 impl Step {
     /// Which backend.
-    pub fn ip(&self) -> BackendId {
+    pub fn backend(&self) -> BackendId {
         match self {
             Step::Add { backend, .. }
             | Step::Weight { backend, .. }
@@ -372,11 +371,18 @@ impl Step {
                 name,
                 tag,
                 weight,
-            } => {
-                let (tag, weight) = (Some(tag.clone()), Some(*weight));
-                NewBackend { weight, tag }.command(*backend, name.clone())
-            }
-            Step::Weight { backend, to, .. } => NewWeight { weight: *to }.command(*backend),
+            } => Command::HostSet(Weight {
+                backend: *backend,
+                name: name.clone(),
+                tag: (!tag.is_empty()).then(|| tag.into()),
+                weight: Some(*weight),
+            }),
+            Step::Weight { backend, to, .. } => Command::HostUpdate(Weight {
+                backend: *backend,
+                name: None,
+                tag: None,
+                weight: Some(*to),
+            }),
             Step::Up(backend) => Command::HostUp(*backend),
             Step::Down(backend) => Command::HostDown(*backend),
             Step::Remove(backend) => Command::HostRemove(*backend),
@@ -388,7 +394,7 @@ impl Step {
 /// As programs read it. `{:#}` has the words that people read elsewhere.
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let ip = ip_text(self.ip());
+        let ip = ip_text(self.backend());
         let change = |from: Option<&u32>, to: &u32| {
             let from = from.map_or_else(String::new, |from| format!("{from} to "));
             match f.alternate() {
@@ -548,7 +554,7 @@ mod tests {
     /// What a proxy does with the steps.
     fn carry_out(steps: &[Step], mut backends: Vec<Host>) -> Vec<Host> {
         for step in steps {
-            let backend = step.ip();
+            let backend = step.backend();
             let at = backends.iter().position(|row| row.id == backend);
             match step {
                 Step::Add { tag, weight, .. } => {

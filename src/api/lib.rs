@@ -6,7 +6,8 @@
 //! | module | what it is about |
 //! |---|---|
 //! | [`session`] | one client: its lines in order, one command at a time |
-//! | [`requests`] | the typed requests, each with its reply and its route |
+//! | [`features`] | what a daemon can do |
+//! | [`requests`] | the table of typed requests, each with its reply and its route |
 //! | [`outcome`] | what their handlers return: a reply, or work for the ring |
 //! | [`released`] | the admin lines that some of these requests had before |
 //! | [`json_command`] | any released command, and its response, as JSON |
@@ -30,7 +31,7 @@
 //! | [`in_service`] | which tags have a backend for new users |
 //! | [`shares`] | whether the users of a tag are spread by weight |
 //! | [`user_tag`] | which tag `user_map` gives a user |
-//! | [`operator`] | commands and questions from end to end, for the command line and for HTTP |
+//! | [`operator`] | operations: the requests that take several steps |
 //! | [`documents`] | what is told about backends, users and proxies in JSON |
 //! | [`http`] | routes, tokens, metrics and the page |
 //!
@@ -43,6 +44,7 @@ pub mod command_line;
 pub mod context;
 pub mod documents;
 pub mod dump;
+pub mod features;
 pub mod home_records;
 pub mod homes;
 pub mod http;

@@ -1,7 +1,7 @@
 //! The names of named backends and proxies. Replies on the admin socket have their ids, which a client replaces by them.
 
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 use homing_wire::dns_name::DnsName;
 
@@ -16,4 +16,14 @@ pub struct Names {
     /// All that the proxy has seen since its start, also of those that were removed. In no particular order.
     #[schemars(with = "Vec<String>")]
     pub names: Vec<DnsName>,
+}
+
+/// A name as an operator has written it. Its JSON keeps a final dot, which turns the search domains off.
+#[derive(Clone, Debug, Deserialize)]
+pub struct WrittenName(pub DnsName);
+
+impl Serialize for WrittenName {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&self.0.written())
+    }
 }

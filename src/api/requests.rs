@@ -1,7 +1,8 @@
 //! The typed requests of operators, each with its reply and its HTTP route.
 //!
 //! A request is declared here and nowhere else. The table makes its route, its OpenAPI operation and its form on the
-//! admin socket (`HOMING-REQUEST`). The daemon does not compile until it implements [`Handle`] for the request.
+//! admin socket (`HOMING-REQUEST`). A request of one step needs a [`Handle`] in the daemon. A request of several steps
+//! implements [`Operation`].
 
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
@@ -9,10 +10,25 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::attacks::{Attacks, ListAttacks};
+use crate::dump::Dump;
 use crate::home_records::{ChangeHomes, HomeList, InitHomes, ListHomes};
 use crate::homes::{ChangeSuspension, HomesReport, ListSuspensions, RingHomes, Suspensions};
-use crate::http::routes::{CURSOR, LIMIT, Method, Route};
+use crate::http::documents::{UserPlaces, Whys};
+use crate::http::routes::{Answers, CURSOR, LIMIT, Method, Route, TAG, schema};
+use crate::http::{Arguments, Document, Problem};
 use crate::names::{ListNames, Names};
+use crate::operator::backends::{BackendChange, ChangeBackend, Done, NewBackend, NewWeight};
+use crate::operator::drain::DrainBody;
+use crate::operator::flush::{FlushOptions, FlushUsers, Flushed};
+use crate::operator::places::LocateUser;
+use crate::operator::restore::DumpBackends;
+use crate::operator::ring::{ChangeProxy, ChangedProxy};
+use crate::operator::suspensions::{ResumeUser, SuspendRequest, SuspendUser, SuspensionChanged};
+use crate::operator::table::operations;
+use crate::operator::user_summary::{ShowUser, UserSummary};
+use crate::operator::users::{KickBody, KickUser, Kicked, MoveBody, MoveUser, Moved};
+use crate::operator::why::ExplainUser;
+use crate::operator::{Conversation, Operation};
 use crate::outcome::Outcome;
 use crate::process::{ProcessStatus, Reload, ShowProcess, Upgrade};
 use crate::ring_report::RingReport;
@@ -92,6 +108,7 @@ macro_rules! requests {
     };
 }
 
+// Requests of one step.
 requests! {
     ListBans -> Bans: Get "/api/v1/bans" ? [LIMIT, CURSOR],
         "The networks that are banned in this ring.";
@@ -167,6 +184,99 @@ requests! {
         "Lets the installed program take over from this process. It does not wait: ask for the process.";
 }
 
+/// Makes an operation of an HTTP request.
+pub type ReadOperation = fn(&Arguments) -> Result<AnyOperation, Problem>;
+
+// Requests of several steps.
+operations! {
+    ChangeBackend -> Done {
+        BackendAdd: Put "/api/v1/backends/{address}", ChangeBackend::read_add,
+            "Adds a backend, or changes its weight. Responds when all proxies know.",
+            .body(schema::<NewBackend>);
+        BackendUpdate: Patch "/api/v1/backends/{address}", ChangeBackend::read_weight,
+            "Changes the weight of a known backend.",
+            .body(schema::<NewWeight>);
+        BackendRemove: Delete "/api/v1/backends/{address}", |args| ChangeBackend::read(args, BackendChange::Remove),
+            "Removes a backend.";
+        BackendUp: Post "/api/v1/backends/{address}/up",
+            |args| ChangeBackend::read(args, BackendChange::Up { release: false }),
+            "The backend gets new users again.";
+        BackendDown: Post "/api/v1/backends/{address}/down", |args| ChangeBackend::read(args, BackendChange::Down),
+            "The backend gets no new users; those that it has stay.";
+        BackendHold: Post "/api/v1/backends/{address}/hold", |args| ChangeBackend::read(args, BackendChange::Hold),
+            "The backend stays as it is, up or down, whatever its health. `up` and `down` do so as well.";
+        BackendRelease: Post "/api/v1/backends/{address}/release",
+            |args| ChangeBackend::read(args, BackendChange::Release),
+            "The backend is left to health again. One that is down comes back when it is good.";
+        DrainBegin: Put "/api/v1/backends/{address}/drain", ChangeBackend::read_drain,
+            "Starts draining the backend, or changes the rate.",
+            .body(schema::<DrainBody>);
+        DrainCancel: Delete "/api/v1/backends/{address}/drain",
+            |args| ChangeBackend::read(args, BackendChange::CancelDrain),
+            "Cancels the drain, and restores the backend's weight.";
+    }
+    FlushUsers -> Flushed {
+        BackendFlush: Post "/api/v1/backends/{address}/flush",
+            |args: &Arguments| FlushUsers::read(args, Some(args.backend()?)),
+            "Moves the backend's users to where they belong and ends their sessions. Responds with 202 while that \
+             takes long; it goes on.",
+            .query(&[COUNT]).body(schema::<FlushOptions>);
+        FlushAll: Post "/api/v1/flush", |args| FlushUsers::read(args, None),
+            "The same for all backends.",
+            .query(&[COUNT]).body(schema::<FlushOptions>);
+    }
+    DumpBackends -> Dump {
+        Dump: Get "/api/v1/dump", |_| Ok(DumpBackends {}),
+            "The backends as a document for restore.";
+    }
+    LocateUser -> UserPlaces {
+        User: Get "/api/v1/users/{user}", LocateUser::read,
+            "Where a user is and would go.",
+            .query(&[TAG]);
+    }
+    ExplainUser -> Whys {
+        UserWhy: Get "/api/v1/users/{user}/why", ExplainUser::read,
+            "Why a user is where it is.",
+            .query(&[TAG]);
+    }
+    ShowUser -> UserSummary {
+        UserSummary: Get "/api/v1/users/{user}/summary", ShowUser::read,
+            "Whether a user can log in, with the user's sessions, failed logins and deliveries at all proxies.",
+            .query(&[LOCAL]);
+    }
+    MoveUser -> Moved {
+        UserMove: Post "/api/v1/users/{user}/move", MoveUser::read,
+            "Moves a user, and ends its sessions elsewhere.",
+            .query(&[COUNT]).body(schema::<MoveBody>);
+    }
+    KickUser -> Kicked {
+        UserKick: Post "/api/v1/users/{user}/kick", KickUser::read,
+            "Ends a user's sessions everywhere.",
+            .query(&[COUNT]).body(schema::<KickBody>);
+    }
+    SuspendUser -> SuspensionChanged {
+        Suspend: Put "/api/v1/suspensions/{user}", SuspendUser::read,
+            "Suspends a user. 200: all proxies have it on disk, and no session is left. 202: some have not confirmed.",
+            .body(schema::<SuspendRequest>);
+    }
+    ResumeUser -> SuspensionChanged {
+        Resume: Delete "/api/v1/suspensions/{user}", ResumeUser::read,
+            "Lifts a suspension. 202: some proxies have not confirmed.";
+    }
+    ChangeProxy -> ChangedProxy {
+        RingAdd: Put "/api/v1/ring/{address}", |args| ChangeProxy::read(args, true),
+            "Adds a proxy to the ring, by its address or as name:HOST.",
+            .query(&[("port", "Its port; without: the same as ours.")]);
+        RingRemove: Delete "/api/v1/ring/{address}", |args| ChangeProxy::read(args, false),
+            "Removes a proxy from the ring, by its address or as name:HOST.",
+            .query(&[("port", "Its port; without: the first with that address.")]);
+    }
+}
+
+const COUNT: (&str, &str) = (
+    "count",
+    "false: do not count the sessions that end, which takes Dovecot a list of all sessions.",
+);
 const USER: (&str, &str) = (
     "user",
     "Only those of this user, however the name was typed.",

@@ -14,6 +14,7 @@ use super::user_tags::AwaitsTag;
 use super::{AdminIo, SessionWatch, Setup};
 use crate::lazy_thread::LazyThread;
 use homing_api::http::tokens::Role;
+use homing_api::operator::progress::Progress;
 use homing_api::requests::ApiRequest;
 use homing_api::user_tag::UserTag;
 use homing_api::{Response, SessionCount, Uncounted, UserList, Whose, rows};
@@ -38,6 +39,8 @@ pub enum Message {
     Unlisten(usize),
     /// Carry out a command of HTTP.
     Call(LocalRequest, Box<LocalCall>),
+    /// The operation of this connection wants to take a step, or has a line for its client.
+    Progress(u32, Progress),
     /// A list of users, which was expected to have this many.
     Users(Ticket, UserList, usize),
     /// Whose sessions were asked for, and those that are there; or why that is not known.
@@ -197,6 +200,7 @@ impl AdminIo {
                 Message::Listen(number, fd, gate) => self.listen(number, fd, gate),
                 Message::Unlisten(number) => self.unlisten(number),
                 Message::Call(request, call) => self.call(request, *call),
+                Message::Progress(id, progress) => self.advance_operation(id, progress),
                 Message::Users(ticket, list, about) => {
                     self.jobs.list_is_made(about, list.len());
                     self.users(ticket, list);

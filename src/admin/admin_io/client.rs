@@ -6,6 +6,7 @@ use homing_mail::Secret;
 use homing_wire::audit::AdminClient;
 
 use super::SessionWatch;
+use super::operations::RunningOperation;
 use homing_api::{Session, UserList};
 use homing_core::Mono;
 use homing_os::driver::{Driver, Sock};
@@ -21,7 +22,9 @@ pub(super) struct AdminConnection {
     /// What came when the session had no room for it.
     pub(super) early: Vec<u8>,
     /// The client says nothing more.
-    ended: bool,
+    pub(super) ended: bool,
+    /// The operation that takes steps in the name of this client.
+    pub(super) operation: Option<RunningOperation>,
     /// A list that is being written.
     pub(super) list: Option<UserList>,
     pub(super) watch: SessionWatch,
@@ -44,6 +47,7 @@ impl AdminConnection {
             session: Session::default(),
             early: Vec::new(),
             ended: false,
+            operation: None,
             list: None,
             watch: SessionWatch::default(),
             active: now,

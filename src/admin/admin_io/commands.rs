@@ -12,7 +12,6 @@ use homing_core::UserHash;
 use homing_core::log_limit::AUDIT;
 use homing_core::ring::{Request, Ticket, Whereabouts};
 use homing_os::{clock, known_names, resolver};
-use homing_settings::mail::serves_only_mail;
 use homing_wire::admin::{ATTACKS, Command, Fact, HOMES, MAIL_ONLY, Reply, Weight};
 use homing_wire::audit::{AdminClient, AuditEntry, Endpoint, LoggedCommand};
 use homing_wire::identity::BackendId;
@@ -222,19 +221,18 @@ impl AdminIo {
         self.look_up(hash, tag, facts)
     }
 
-    /// Facts about this proxy. No user has the hash 0, so a lookup of that hash asks for them.
+    /// The features as released command lines ask for them: by a lookup of hash 0, which no user has.
     fn proxy_facts(&self) -> Vec<Fact> {
-        let daemon = &self.setup.daemon;
-        let user_table = &daemon.user_table;
+        let features = self.setup.daemon.features();
         let mut facts = Vec::new();
-        if serves_only_mail(&user_table.config().load()) {
+        if features.is_mail_only {
             facts.push((MAIL_ONLY.to_owned(), "yes".to_owned()));
         }
-        if !user_table.homes.is_idle(&user_table.snapshot()) {
+        if features.has_homes {
             facts.push((HOMES.to_owned(), "yes".to_owned()));
         }
-        if let Some(attacks @ 1..) = daemon.mail.brute_force.count_attacks() {
-            facts.push((ATTACKS.to_owned(), attacks.to_string()));
+        if features.attacks > 0 {
+            facts.push((ATTACKS.to_owned(), features.attacks.to_string()));
         }
         facts
     }

@@ -9,6 +9,7 @@
 //! | `commands` | the handler of each released command |
 //! | `handlers` | the handler of each typed request |
 //! | `typed_requests`, `typed_replies` | carries out what such a handler returns, and makes the response |
+//! | `operations` | typed requests of several steps, from the admin socket |
 //! | `ring_queries` | requests that go to all proxies |
 //! | `query_answers`, `homes_query`, `proxy_report` | this proxy's answers to them |
 //! | `sessions` | how many sessions somebody has |
@@ -27,6 +28,7 @@ mod commands;
 mod handlers;
 mod homes_query;
 mod jobs;
+mod operations;
 mod proxy_report;
 mod query_answers;
 mod ring_queries;
@@ -223,9 +225,15 @@ impl AdminIo {
                 self.write_list(id);
                 continue;
             }
-            let Some(command) = conn.session.next_command() else {
+            let command = conn.session.next_command();
+            conn.session.announce(|| self.setup.daemon.features());
+            let Some(command) = command else {
                 return self.rest(id);
             };
+            if let Some(operation) = operations::carried_by(&command) {
+                self.begin_operation(id, operation);
+                continue;
+            }
             let logged = conn.session.logged(command.clone());
             self.begin(id, command, &logged);
         }
@@ -264,10 +272,13 @@ impl AdminIo {
         }
     }
 
-    /// Ends the command that is under way. A connection gets lines, and HTTP gets the value.
+    /// Ends the command that is under way. A connection gets lines, and an operation or HTTP gets the value.
     fn respond(&mut self, id: u32, response: Response) {
         if let Some(conn) = self.conns.get_mut(&id) {
-            conn.session.respond(&response);
+            match &mut conn.operation {
+                Some(operation) => operation.respond(response),
+                None => conn.session.respond(&response),
+            }
         } else if let Some(call) = self.calls.remove(&id) {
             // The HTTP client may have stopped waiting.
             let _ = call.respond_to.send((response, call.watch));
@@ -364,7 +375,9 @@ impl AdminIo {
         let Some(id) = self.redeem(ticket) else {
             return self.jobs.list_is_over(list.len());
         };
-        if let Some(conn) = self.conns.get_mut(&id) {
+        if let Some(conn) = self.conns.get_mut(&id)
+            && conn.operation.is_none()
+        {
             conn.list = Some(list);
             return self.work(id);
         }
@@ -374,9 +387,14 @@ impl AdminIo {
 
     fn close(&mut self, id: u32) {
         self.calls.remove(&id);
-        let Some(conn) = self.conns.remove(&id) else {
+        let Some(mut conn) = self.conns.remove(&id) else {
             return;
         };
+        // The change of an operation may be made, and the client can do without the questions that follow.
+        if conn.operation.is_some() {
+            conn.return_operation();
+            conn.flush(&mut *self.io);
+        }
         self.io.close(conn.sock);
         if let Some(list) = conn.list {
             self.jobs.list_is_over(list.len());

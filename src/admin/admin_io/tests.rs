@@ -1,6 +1,6 @@
 //! Sockets with a ring that does what a test says.
 
-use std::io::{Read as _, Write as _};
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::{UnixListener, UnixStream};
@@ -13,6 +13,7 @@ use super::accept::{CONNS_MAX, CONNS_OF_PEER};
 use super::admin_thread::AdminThread;
 use super::*;
 use crate::DaemonHandles;
+use homing_api::features::{CLIENT_GREETING, Features};
 use homing_api::{Context, Uncounted};
 use homing_cluster::messages::ring::{self, Replies};
 use homing_core::ring::{Answer, Request, TierCommand};
@@ -213,6 +214,38 @@ fn lists_lookups_and_requests_are_answered_in_their_order() {
         "{said}"
     );
     assert!(said.ends_with("\n\n"), "{said}");
+}
+
+const DOWN: &str = r#"{"ChangeBackend":{"backend":"10.0.0.1","change":"down"}}"#;
+
+#[test]
+fn an_operation_runs_in_the_daemon_before_the_next_command() {
+    let stage = Stage::new();
+    let mut client = stage.connect();
+    client.write_all(CLIENT_GREETING).unwrap();
+    write!(client, "\nHOMING-REQUEST\t{DOWN}\nHOMING-SESSIONS-LEFT\n").unwrap();
+    let (ticket, request) = stage.request();
+    assert_eq!(request, Request::Command(TierCommand::Down(ip(1))));
+    stage.answer(ticket);
+    let lines = Vec::from_iter(BufReader::new(client).lines().take(7).map(Result::unwrap));
+    assert!(Features::read(lines[1].as_bytes()).unwrap().runs_operations);
+    assert_eq!(lines[3], r#"{"Step":{"HOST-DOWN":"10.0.0.1"}}"#);
+    assert!(lines[5].contains(r#""state":"done""#), "{lines:?}");
+    assert_eq!(lines[6], "NOTFOUND");
+}
+
+#[test]
+fn an_operation_begins_no_step_after_its_client_has_hung_up() {
+    let stage = Stage::new();
+    let mut client = stage.client();
+    // The first command holds the operation back until another client has seen the thread take a turn.
+    write!(client, "HOST-UP\t10.0.0.2\nHOMING-REQUEST\t{DOWN}\n").unwrap();
+    client.shutdown(Shutdown::Write).unwrap();
+    let (ticket, _) = stage.request();
+    drop(stage.client());
+    stage.answer(ticket);
+    assert_eq!(rest(client), "OK\n{\"Returned\":[]}\n");
+    assert!(stage.asked.take().is_empty());
 }
 
 #[test]

@@ -2,6 +2,7 @@
 //!
 //! A command that the ring carries over keeps its ticket, and the new process answers it. Any other command that is not
 //! answered has changed nothing yet, so the new process reads its line again. The client notices only a pause.
+//! An operation returns to its client first, and leaves at most such a command behind.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::fd::OwnedFd;
@@ -106,6 +107,9 @@ impl AdminIo {
     /// The last work of the thread. Its driver stands still, and stays so.
     pub(super) fn transfer(&mut self, request: &TransferRequest) {
         self.left = true;
+        self.conns
+            .values_mut()
+            .for_each(AdminConnection::return_operation);
         self.read_replies();
         let mut awaited = BTreeMap::new();
         for &ticket in &request.transferred {

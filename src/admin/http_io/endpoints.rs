@@ -1,64 +1,74 @@
-//! The table of routes, each with the function that serves it. Typed requests bring their own routes.
+//! All routes. Typed requests bring their own; the table here has the dashboard, the probes and the pages of lists.
 
 use std::pin::Pin;
 
-use super::call::{Answer, Call, json};
+use super::call::{Answer, Call, json, respond};
 use super::{backends, mail, overview, readiness, ring, users};
 use homing_api::documents::{Backend, Drain};
 use homing_api::dump::Dump;
-use homing_api::http::routes::Answers::{self, Json, Other};
-use homing_api::http::routes::{CURSOR, LIMIT, Method, Route, schema};
+use homing_api::http::routes::Answers::{Json, Other};
+use homing_api::http::routes::{CURSOR, LIMIT, Method, Route, TAG, schema};
 use homing_api::http::{documents as doc, page};
-use homing_api::operator::backends::{Done, NewBackend, NewWeight};
-use homing_api::operator::drain::DrainRequest;
-use homing_api::operator::flush::{FlushRequest, Flushed};
-use homing_api::operator::suspensions::{SuspendRequest, SuspensionChanged};
-use homing_api::operator::user_summary::UserSummary;
-use homing_api::operator::users::{KickRequest, Kicked, MoveRequest, Moved};
-use homing_api::operator::{plan::PlannedChange, restore::Restored, ring::ChangedProxy};
-use homing_api::requests::REQUEST_ROUTES;
-use homing_wire::admin::Command;
+use homing_api::operator::{plan::PlannedChange, restore::Restored};
+use homing_api::requests::{OPERATION_ROUTES, REQUEST_ROUTES, ReadOperation};
 
 /// Longest dump: 16,384 backends with long tags.
 const DUMP_MAX: usize = 4 * 1024 * 1024;
-const DONE: Answers = Json(schema::<Done>);
-const TAG: (&str, &str) = ("tag", "Only under this tag; without: under all.");
-const COUNT: (&str, &str) = (
-    "count",
-    "false: do not count the sessions that end, which takes Dovecot a list of all sessions.",
-);
 
-pub(super) type Serve = fn(Call) -> Pin<Box<dyn Future<Output = Answer> + Send>>;
+/// What serves a route.
+#[derive(Clone, Copy)]
+pub(super) enum Endpoint {
+    /// The handler of the typed request that has the route's name.
+    Request,
+    /// The operation that this function makes.
+    Operation(ReadOperation),
+    /// A function of this thread.
+    View(fn(Call) -> Pin<Box<dyn Future<Output = Answer> + Send>>),
+}
 
-/// Every route, with its function.
-pub(super) fn all() -> impl Iterator<Item = (&'static Route, Serve)> {
-    let serve_typed: Serve = |call| Box::pin(typed_request(call));
-    let typed = REQUEST_ROUTES.iter().map(move |route| (route, serve_typed));
-    ENDPOINTS
+impl Endpoint {
+    pub(super) async fn serve(self, call: Call) -> Answer {
+        match self {
+            Endpoint::Request => {
+                let request = call.args.typed_request()?;
+                json(&call.proxy().await?.request(request).await?)
+            }
+            Endpoint::Operation(read) => {
+                let operation = read(&call.args)?;
+                let mut proxy = call.proxy().await?;
+                respond(operation.document(&mut proxy, &call.args).await?)
+            }
+            Endpoint::View(view) => view(call).await,
+        }
+    }
+}
+
+/// Every route, with what serves it.
+pub(super) fn all() -> impl Iterator<Item = (&'static Route, Endpoint)> {
+    let views = VIEWS.iter().map(|(route, view)| (route, *view));
+    let operations = OPERATION_ROUTES
         .iter()
-        .map(|(route, serve)| (route, *serve))
-        .chain(typed)
+        .map(|(route, read)| (route, Endpoint::Operation(*read)));
+    let requests = REQUEST_ROUTES
+        .iter()
+        .map(|route| (route, Endpoint::Request));
+    views.chain(operations).chain(requests)
 }
 
 pub(super) fn routes() -> impl Iterator<Item = &'static Route> {
     all().map(|(route, _)| route)
 }
 
-async fn typed_request(call: Call) -> Answer {
-    let request = call.typed_request()?;
-    json(&call.proxy().await?.request(request).await?)
-}
-
-macro_rules! endpoints {
+macro_rules! views {
     ($($name:ident: $method:ident $path:literal -> $answers:expr, $serve:expr, $about:literal $(, $(.$with:ident $args:tt)+)?;)*) => {
-        static ENDPOINTS: &[(Route, Serve)] = &[$((
+        static VIEWS: &[(Route, Endpoint)] = &[$((
             Route::new(stringify!($name), Method::$method, $path, $about, $answers)$($(.$with $args)+)?,
-            |call| Box::pin($serve(call)),
+            Endpoint::View(|call| Box::pin($serve(call))),
         ),)*];
     };
 }
 
-endpoints! {
+views! {
     Page: Get "/" -> Other("text/html"), overview::page,
         "The dashboard.",
         .open();
@@ -90,48 +100,17 @@ endpoints! {
         .query(&[LIMIT, CURSOR]);
     Backend: Get "/api/v1/backends/{address}" -> Json(schema::<Backend>), backends::show,
         "One backend.";
-    BackendAdd: Put "/api/v1/backends/{address}" -> DONE, backends::add,
-        "Adds a backend, or changes its weight. Responds when all proxies know.",
-        .body(schema::<NewBackend>);
-    BackendUpdate: Patch "/api/v1/backends/{address}" -> DONE, backends::update,
-        "Changes the weight of a known backend.",
-        .body(schema::<NewWeight>);
-    BackendRemove: Delete "/api/v1/backends/{address}" -> DONE, |call| backends::command(call, Command::HostRemove),
-        "Removes a backend.";
-    BackendUp: Post "/api/v1/backends/{address}/up" -> DONE, backends::up,
-        "The backend gets new users again.";
-    BackendDown: Post "/api/v1/backends/{address}/down" -> DONE, |call| backends::command(call, Command::HostDown),
-        "The backend gets no new users; those that it has stay.";
-    BackendFlush: Post "/api/v1/backends/{address}/flush" -> Json(schema::<Flushed>),
-        |call| backends::flush(call, false),
-        "Moves the backend's users to where they belong and ends their sessions. Responds with 202 while that takes \
-         long; it goes on.",
-        .query(&[COUNT]).body(schema::<FlushRequest>);
-    FlushAll: Post "/api/v1/flush" -> Json(schema::<Flushed>), |call| backends::flush(call, true),
-        "The same for all backends.",
-        .query(&[COUNT]).body(schema::<FlushRequest>);
     Health: Get "/api/v1/health" -> Json(schema::<doc::HealthRows>), backends::health,
         "What each check says of each backend, and what was decided.",
         .query(&[LIMIT, CURSOR]);
     BackendHealth: Get "/api/v1/backends/{address}/health" -> Json(schema::<doc::HealthRows>),
         backends::health_of_one,
         "The checks of one backend; empty where none concerns it.";
-    BackendHold: Post "/api/v1/backends/{address}/hold" -> DONE, |call| backends::command(call, Command::HealthHold),
-        "The backend stays as it is, up or down, whatever its health. `up` and `down` do so as well.";
-    BackendRelease: Post "/api/v1/backends/{address}/release" -> DONE,
-        |call| backends::command(call, Command::HealthRelease),
-        "The backend is left to health again. One that is down comes back when it is good.";
     Drains: Get "/api/v1/drains" -> Json(schema::<doc::Drains>), backends::drains,
         "Backends that are being drained.",
         .query(&[LIMIT, CURSOR]);
     DrainShow: Get "/api/v1/backends/{address}/drain" -> Json(schema::<Drain>), backends::drain,
         "One drain.";
-    DrainBegin: Put "/api/v1/backends/{address}/drain" -> DONE, backends::drain_begin,
-        "Starts draining the backend, or changes the rate.",
-        .body(schema::<DrainRequest>);
-    DrainCancel: Delete "/api/v1/backends/{address}/drain" -> DONE,
-        |call| backends::command(call, Command::DrainCancel),
-        "Cancels the drain, and restores the backend's weight.";
     Users: Get "/api/v1/users" -> Json(schema::<doc::Users>), users::list,
         "The user table, by hashes.",
         .query(&[
@@ -140,21 +119,6 @@ endpoints! {
             LIMIT,
             CURSOR,
         ]);
-    User: Get "/api/v1/users/{user}" -> Json(schema::<doc::UserPlaces>), users::places,
-        "Where a user is and would go.",
-        .query(&[TAG]);
-    UserWhy: Get "/api/v1/users/{user}/why" -> Json(schema::<doc::Whys>), users::why,
-        "Why a user is where it is.",
-        .query(&[TAG]);
-    UserSummary: Get "/api/v1/users/{user}/summary" -> Json(schema::<UserSummary>), users::summary,
-        "Whether a user can log in, with the user's sessions, failed logins and deliveries at all proxies.",
-        .query(&[("local", "true: ask only this proxy.")]);
-    UserMove: Post "/api/v1/users/{user}/move" -> Json(schema::<Moved>), users::move_user,
-        "Moves a user, and ends its sessions elsewhere.",
-        .query(&[COUNT]).body(schema::<MoveRequest>);
-    UserKick: Post "/api/v1/users/{user}/kick" -> Json(schema::<Kicked>), users::kick,
-        "Ends a user's sessions everywhere.",
-        .query(&[COUNT]).body(schema::<KickRequest>);
     Hash: Get "/api/v1/hashes/{hash}" -> Json(schema::<doc::Hash>), users::hash,
         "Where the user with a hash is and would go, and the login names with this hash, of those that auth lists.",
         .query(&[TAG, ("names", "false: no names, which spares auth a list of all its users."), LIMIT, CURSOR]);
@@ -169,17 +133,6 @@ endpoints! {
     Ring: Get "/api/v1/ring" -> Json(schema::<doc::Directors>), ring::list,
         "The proxies of the ring.",
         .query(&[LIMIT, CURSOR]);
-    RingAdd: Put "/api/v1/ring/{address}" -> Json(schema::<ChangedProxy>), |call| ring::change(call, true),
-        "Adds a proxy to the ring, by its address or as name:HOST.",
-        .query(&[("port", "Its port; without: the same as ours.")]);
-    RingRemove: Delete "/api/v1/ring/{address}" -> Json(schema::<ChangedProxy>), |call| ring::change(call, false),
-        "Removes a proxy from the ring, by its address or as name:HOST.",
-        .query(&[("port", "Its port; without: the first with that address.")]);
-    Suspend: Put "/api/v1/suspensions/{user}" -> Json(schema::<SuspensionChanged>), users::suspend,
-        "Suspends a user. 200: all proxies have it on disk, and no session is left. 202: some have not confirmed.",
-        .body(schema::<SuspendRequest>);
-    Resume: Delete "/api/v1/suspensions/{user}" -> Json(schema::<SuspensionChanged>), users::resume,
-        "Lifts a suspension. 202: some proxies have not confirmed.";
     Plan: Get "/api/v1/plan" -> Json(schema::<PlannedChange>), backends::plan,
         "What a change of backends would move. Changes nothing.",
         .query(&[
@@ -188,8 +141,6 @@ endpoints! {
             ("vhosts", "Its weight, for add and update."),
             ("tag", "Its tag, for add."),
         ]);
-    Dump: Get "/api/v1/dump" -> Json(schema::<Dump>), backends::dump,
-        "The backends as a document for restore.";
     Restore: Post "/api/v1/restore" -> Json(schema::<Restored>), backends::restore,
         "Makes the backends those of a dump.",
         .query(&[

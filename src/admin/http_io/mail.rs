@@ -25,11 +25,14 @@ fn position(cursor: &str) -> Result<ListPosition, Problem> {
 
 /// One page, in the order in which the sessions began.
 pub(super) async fn sessions(call: Call) -> Answer {
-    let limit = call.limit()?;
-    let after = call.query("cursor").map(position).transpose()?;
-    let backend = call.query("backend").map(|it| call.known_backend(it));
+    let limit = call.args.limit()?;
+    let after = call.args.query("cursor").map(position).transpose()?;
+    let backend = call
+        .args
+        .query("backend")
+        .map(|it| call.args.known_backend(it));
     // An empty name means all users, as on the admin socket.
-    let user = call.query("user").map(TextArg::from);
+    let user = call.args.query("user").map(TextArg::from);
     let user = user.as_deref().filter(|name| !name.is_empty());
     let backend = backend.transpose()?;
     let sessions = &call.app.daemon.mail.registry.sessions;

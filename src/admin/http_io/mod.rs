@@ -6,10 +6,10 @@
 //! | `write_timeout` | a connection whose client must take what it is sent |
 //! | `credentials` | tokens and the certificate |
 //! | `router` | from a request to its answer: rate, token, body |
-//! | `endpoints` | the table of routes, each with its function |
+//! | `endpoints` | all routes, each with what serves it |
 //! | `call` | what an endpoint is given, and what it gives back |
 //! | `proxy` | commands for the admin thread, and their responses |
-//! | `backends`, `users`, `mail`, `ring`, `overview` | the endpoints |
+//! | `backends`, `users`, `mail`, `ring`, `overview` | the views: lists in pages, and the dashboard |
 //! | `readiness` | `/healthz` and `/readyz` |
 //! | `user_names` | names of users, which auth lists |
 //! | `scrape`, `process` | a scrape of all metrics; those that the kernel gives |
@@ -123,9 +123,9 @@ impl HttpThread {
         let phase = Arc::default();
         let app = Arc::new(App {
             phase: Arc::clone(&phase),
+            admin: AdminLink::new(admin, Arc::clone(&daemon)),
             daemon,
             credentials,
-            admin: AdminLink::new(admin),
             started: clock::wall(),
             history: Mutex::default(),
             rates: Mutex::default(),

@@ -67,8 +67,8 @@ pub(super) async fn status(call: Call) -> Answer {
 
 pub(super) async fn histograms(call: Call) -> Answer {
     let counted = scrape::counted(&call.app).await?;
-    let counts = call.flag("counts")?;
-    let core = call.number::<usize>("core")?;
+    let counts = call.args.flag("counts")?;
+    let core = call.args.number::<usize>("core")?;
     let sum = match core {
         None => counted.sum,
         Some(core) => {
@@ -96,13 +96,13 @@ pub(super) async fn settings(call: Call) -> Answer {
 }
 
 pub(super) async fn events(call: Call) -> Answer {
-    let after = call.number("after")?.unwrap_or(0);
+    let after = call.args.number("after")?.unwrap_or(0);
     let (items, last) = call.app.daemon.ring_history.lock().events(after);
     json(&doc::Happened { items, last })
 }
 
 pub(super) async fn live(call: Call) -> Answer {
-    let after = call.number("after")?.unwrap_or(0);
+    let after = call.args.number("after")?.unwrap_or(0);
     json(&doc::Live {
         step: history::STEP,
         bands_us: history::bands(serves_mail(&call.app.daemon.user_table.config().load())).to_vec(),

@@ -4,16 +4,18 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::http::StatusCode;
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::{sleep, timeout};
 
 use super::call::Caller;
+use crate::DaemonHandles;
 use crate::admin_io::SessionWatch;
 use crate::admin_io::admin_thread::{AdminHandle, LocalCall, LocalRequest, Message};
+use homing_api::features::Features;
 use homing_api::http::problem::{Fault, Problem};
 use homing_api::http::tokens::Role;
-use homing_api::operator::Conversation;
+use homing_api::operator::conversation::{Conversation, graceful_wait};
+use homing_api::operator::restore::Concurrent;
 use homing_api::requests::ApiRequest;
 use homing_api::{Response, released};
 use homing_wire::admin::{Command, MAX_LINE};
@@ -33,6 +35,7 @@ const LONG_LIMIT: Duration = Duration::from_secs(10);
 /// The admin thread, and the limit on conversations with it.
 pub(super) struct AdminLink {
     admin: AdminHandle,
+    daemon: Arc<DaemonHandles>,
     places: Arc<Semaphore>,
     /// A `read` token needs one of these first.
     read_places: Arc<Semaphore>,
@@ -41,6 +44,7 @@ pub(super) struct AdminLink {
 /// The commands of one HTTP request, one at a time.
 pub(super) struct AdminCalls {
     admin: AdminHandle,
+    daemon: Arc<DaemonHandles>,
     caller: Caller,
     watch: SessionWatch,
     pending: Option<oneshot::Receiver<(Response, SessionWatch)>>,
@@ -48,9 +52,10 @@ pub(super) struct AdminCalls {
 }
 
 impl AdminLink {
-    pub(super) fn new(admin: AdminHandle) -> AdminLink {
+    pub(super) fn new(admin: AdminHandle, daemon: Arc<DaemonHandles>) -> AdminLink {
         AdminLink {
             admin,
+            daemon,
             places: Arc::new(Semaphore::new(SESSIONS_MAX)),
             read_places: Arc::new(Semaphore::new(READ_SESSIONS_MAX)),
         }
@@ -64,6 +69,7 @@ impl AdminLink {
         };
         Ok(AdminCalls {
             admin: self.admin.clone(),
+            daemon: Arc::clone(&self.daemon),
             caller: caller.clone(),
             watch: SessionWatch::default(),
             pending: None,
@@ -85,41 +91,26 @@ impl Conversation for AdminCalls {
     type Fault = Problem;
     /// Clients hang up after some seconds, and a command that was not sent by then never is.
     const COUNTS_BEFORE: u32 = 1;
-    /// A quarter of all that there may be.
-    const RESTORES_BY: usize = SESSIONS_MAX / 4;
 
-    async fn say(&mut self, command: &Command) -> Result<(), Problem> {
-        self.send(LocalRequest::Command(command.clone()), command)
-    }
-
-    async fn reply(&mut self, command: &Command) -> Result<Response, Problem> {
-        self.response_within(REPLY_LIMIT).await?.ok_or_else(|| {
-            let what = format!("{} got no response in time", command.word());
-            Problem::new(504, Fault::Director, what)
-        })
-    }
-
-    async fn long_command(
-        &mut self,
-        command: Command,
-        graceful: Option<u32>,
-    ) -> Result<Response, Problem> {
+    async fn ask(&mut self, command: &Command) -> Result<Response, Problem> {
+        self.say(command)?;
         let is_flush = matches!(
             command,
             Command::HostFlush(_) | Command::HostResetUsers { .. }
         );
-        let command = command.gracefully(graceful);
-        self.say(&command).await?;
-        let response = match is_flush || graceful.is_some() {
-            true => self.response_within(LONG_LIMIT).await?,
-            false => Some(self.reply(&command).await?),
+        let response = match command {
+            Command::Request(_) => return self.reply(command).await,
+            _ if is_flush || graceful_wait(command).is_some() => {
+                self.response_within(LONG_LIMIT).await?
+            }
+            _ => Some(self.reply(command).await?),
         };
-        let response = response.filter(|it| !it.is_under_way());
+        let response = response.filter(|response| !response.is_under_way());
         Ok(response.unwrap_or(Response::UnderWay))
     }
 
-    async fn is_homing(&mut self) -> Result<bool, Problem> {
-        Ok(true)
+    fn features(&mut self) -> Result<Features, Problem> {
+        Ok(self.daemon.features())
     }
 
     async fn pause(&mut self, time: Duration) {
@@ -128,6 +119,22 @@ impl Conversation for AdminCalls {
 
     fn unexpected(&self, what: &dyn Display) -> Problem {
         Problem::proxy(what.to_string())
+    }
+}
+
+impl Concurrent for AdminCalls {
+    /// A quarter of all that there may be.
+    const RESTORES_BY: usize = SESSIONS_MAX / 4;
+
+    fn say(&mut self, command: &Command) -> Result<(), Problem> {
+        self.send(LocalRequest::Command(command.clone()), command)
+    }
+
+    async fn reply(&mut self, command: &Command) -> Result<Response, Problem> {
+        self.response_within(REPLY_LIMIT).await?.ok_or_else(|| {
+            let what = format!("{} got no response in time", command.word());
+            Problem::new(504, Fault::Director, what)
+        })
     }
 }
 
@@ -179,19 +186,5 @@ impl AdminCalls {
         let (response, watch) = received.map_err(|_| Problem::new(503, Fault::Director, ended))?;
         self.watch = watch;
         Ok(Some(response))
-    }
-}
-
-/// Whether the proxy did what it was told, or does it. `what`: what the command was about.
-pub(super) fn judge(reply: &Response, what: &str) -> Result<StatusCode, Problem> {
-    match *reply {
-        Response::OK => Ok(StatusCode::OK),
-        Response::UnderWay => Ok(StatusCode::ACCEPTED),
-        Response::Status(reply) => Err(Problem::of_reply(reply, what)),
-        _ => Err(Problem::new(
-            409,
-            Fault::State,
-            format!("{what}: {}", reply.text()),
-        )),
     }
 }

@@ -17,6 +17,7 @@ use tokio::time::timeout;
 use super::accept::Peer;
 use super::call::{Call, Caller, problem};
 use super::{App, endpoints};
+use homing_api::http::Arguments;
 use homing_api::http::problem::{Fault, Problem};
 use homing_api::http::routes::{Method, Route};
 use homing_api::http::tokens::{Role, bearer};
@@ -44,11 +45,12 @@ pub(super) fn router(app: Arc<App>) -> Router {
     UNAUTHORIZED.publish();
     OVER_RATE.publish();
     let mut router = Router::new();
-    for (route, serve) in endpoints::all() {
+    for (route, endpoint) in endpoints::all() {
         let answer = move |State(app): State<Arc<App>>,
                            parts: Result<RawPathParams, RawPathParamsRejection>,
                            request: Request| async move {
-            let answer = async { serve(read_call(&app, route, parts, request).await?).await };
+            let call = read_call(&app, route, parts, request);
+            let answer = async { endpoint.serve(call.await?).await };
             let counted = answer.await.inspect(|it| app.count(it.status()));
             counted.unwrap_or_else(|problem| app.refuse(&problem))
         };
@@ -98,13 +100,18 @@ async fn read_call(
     let accept = request.headers().get(ACCEPT);
     let accept = accept.and_then(|it| it.to_str().ok()).unwrap_or_default();
     Ok(Call {
-        route,
         app: Arc::clone(app),
         caller,
-        path,
-        query,
         accept: accept.to_owned(),
-        body: body(route, request.into_body()).await?,
+        args: Arguments {
+            route,
+            path,
+            query,
+            body: body(route, request.into_body()).await?.into(),
+            snapshot: app.daemon.user_table.snapshot(),
+            names: app.daemon.mail.registry.names(),
+            now: clock::wall(),
+        },
     })
 }
 

@@ -1,38 +1,22 @@
-//! Users: the map, where one is and why, moves, kicks.
+//! Users: the user table, the names behind a hash, failed logins.
 
 use std::collections::{BinaryHeap, HashSet};
 use std::sync::Arc;
-use std::time::Duration;
 
-use axum::http::StatusCode;
-
-use super::call::{Answer, Call, blocking, json, json_with};
-use super::proxy::AdminCalls;
-use super::proxy::judge;
+use super::call::{Answer, Call, blocking, json};
 use super::user_names::{self, Span};
-use homing_api::Response;
-use homing_api::documents::Why;
-use homing_api::documents::{Mapped, UserLocation};
-use homing_api::http::documents as doc;
-use homing_api::http::problem::{Fault, Problem};
-use homing_api::operator::suspensions::{self, SuspensionChanged};
-use homing_api::operator::user_summary::UserSummary;
-use homing_api::operator::users::{self, KickRequest, MoveRequest};
-use homing_api::operator::{Conversation, why};
-use homing_api::requests::RingWhy;
-use homing_core::UserHash;
-use homing_core::user_hash::cut_master_user;
+use homing_api::documents::Mapped;
+use homing_api::http::{Problem, documents as doc};
+use homing_api::operator::places::LocateUser;
+use homing_api::operator::{Conversation, Operation};
 use homing_core::users::Entry;
-use homing_mail::name::hashed;
 use homing_os::clock;
 use homing_user_table::UserTable;
-use homing_wire::admin::{Reply, User, UserRow};
+use homing_wire::admin::{Command, User, UserRow};
 use homing_wire::identity::BackendId;
 
 /// Names of one hash that the map tells; more than one is rare, many are an accident.
 const NAMES_IN_MAP: usize = 10;
-/// How long the confirmation of a suspension may take until the answer is 202, as for a flush.
-const CONFIRMATION_LIMIT: Duration = Duration::from_secs(10);
 
 /// Where a part of the user table begins: behind this tag and hash.
 type Cursor = (u16, u32);
@@ -45,32 +29,14 @@ fn cursor(text: &str) -> Result<Cursor, Problem> {
     read().ok_or_else(|| Problem::bad("invalid cursor"))
 }
 
-pub(super) async fn suspend(call: Call) -> Answer {
-    let (user, request) = (call.user()?, call.document()?);
-    let proxy = &mut call.proxy().await?;
-    confirmation(&suspensions::suspend(proxy, user, &request, CONFIRMATION_LIMIT).await??)
-}
-
-pub(super) async fn resume(call: Call) -> Answer {
-    let proxy = &mut call.proxy().await?;
-    confirmation(&suspensions::resume(proxy, call.user()?, CONFIRMATION_LIMIT).await??)
-}
-
-fn confirmation(changed: &SuspensionChanged) -> Answer {
-    match changed.unconfirmed.is_empty() {
-        true => json(changed),
-        false => json_with(StatusCode::ACCEPTED, changed),
-    }
-}
-
 pub(super) async fn list(call: Call) -> Answer {
-    let limit = call.limit()?;
-    let after = call.query("cursor").map(cursor).transpose()?;
-    let backend = call.query("backend");
-    let backend = backend.map(|it| call.known_backend(it)).transpose()?;
+    let limit = call.args.limit()?;
+    let after = call.args.query("cursor").map(cursor).transpose()?;
+    let backend = call.args.query("backend");
+    let backend = backend.map(|it| call.args.known_backend(it)).transpose()?;
     let user_table = Arc::clone(&call.app.daemon.user_table);
     let mut found = blocking(move || part(&user_table, backend, after, limit)).await?;
-    if call.flag("names")? {
+    if call.args.flag("names")? {
         let wanted = found.items.iter().map(|it| it.hash).collect();
         let span = Span {
             behind: 0,
@@ -94,13 +60,18 @@ pub(super) async fn list(call: Call) -> Answer {
 
 /// Where the user with a hash is, and the names with it.
 pub(super) async fn hash(call: Call) -> Answer {
-    let text = call.part("hash");
+    let text = call.args.part("hash");
     let hash = text.parse();
     let hash = hash.map_err(|_| Problem::bad("a user hash is a number of 32 bits"))?;
-    let limit = call.limit()?;
-    let behind = call.number("cursor")?.unwrap_or(0);
-    let places = places_of(&call, (text, false), UserHash(hash)).await?;
-    let names = match call.said("names")?.unwrap_or(true) {
+    let limit = call.args.limit()?;
+    let behind = call.args.number("cursor")?.unwrap_or(0);
+    let locate = LocateUser {
+        user: User::Hash(hash),
+        name: None,
+        tag: call.args.query("tag").map(str::to_owned),
+    };
+    let places = locate.run(&mut call.proxy().await?).await?.rows(text);
+    let names = match call.args.said("names")?.unwrap_or(true) {
         false => None,
         true => {
             // One more than is wanted tells whether there are more.
@@ -171,127 +142,17 @@ fn part(
     }
 }
 
-/// The hash of a login name: that of its mailbox where mail clients are served, or else as lookups compute it.
-fn hash_of(call: &Call, user: &str) -> UserHash {
-    let snapshot = call.app.daemon.user_table.snapshot();
-    let name = cut_master_user(user.as_bytes(), snapshot.master_user_separator);
-    let rules = call.app.daemon.mail.registry.names();
-    let name = hashed(rules.as_ref(), name);
-    snapshot.username_hash.hash(&name, &mut Vec::new())
-}
-
-/// Where a user is, under each tag that is asked for. `name`: what it was asked for by. Only a login name has a home.
-async fn places_of(
-    call: &Call,
-    (name, is_login): (&str, bool),
-    hash: UserHash,
-) -> Result<Vec<UserLocation>, Problem> {
-    let mut proxy = call.proxy().await?;
-    let backends = proxy.hosts().await?;
-    let home = match is_login {
-        true => users::home(&mut proxy, name).await?,
-        false => None,
-    };
-    let whom = (&User::Hash(hash.0), home.as_ref());
-    let found =
-        users::places_at_home(&mut proxy, whom, (call.query("tag"), &backends), false).await?;
-    let place = |(tag, row, _): &users::Found| UserLocation::of(name, tag, row);
-    Ok(found.iter().map(place).collect())
-}
-
-pub(super) async fn places(call: Call) -> Answer {
-    let user = call.user()?;
-    let hash = hash_of(&call, user);
-    json(&doc::UserPlaces {
-        user: user.to_owned(),
-        hash: hash.0,
-        places: places_of(&call, (user, true), hash).await?,
-    })
-}
-
-pub(super) async fn why(call: Call) -> Answer {
-    let items = explain(&call, &mut call.proxy().await?).await?;
-    json(&doc::Whys { items })
-}
-
-pub(super) async fn summary(call: Call) -> Answer {
-    let user = call.user()?;
-    let mut proxy = call.proxy().await?;
-    let places = explain(&call, &mut proxy).await?;
-    let request = RingWhy {
-        user: Some(user.to_owned()),
-        local: call.flag("local")?,
-    };
-    let report =
-        serde_json::from_value(proxy.request(request.into()).await?).map_err(Problem::proxy)?;
-    json(&UserSummary::new(
-        user,
-        places,
-        report,
-        homing_os::clock::wall(),
-    ))
-}
-
-async fn explain(call: &Call, proxy: &mut AdminCalls) -> Result<Vec<Why>, Problem> {
-    let user = call.user()?;
-    let whom = (user, hash_of(call, user).0);
-    let stay = call
-        .app
-        .daemon
-        .user_table
-        .config()
-        .load()
-        .director_user_expire
-        .into();
-    let items = why::why(proxy, whom, call.query("tag"), Some(stay)).await?;
-    items.map_err(|what| Problem::new(422, Fault::State, what))
-}
-
 pub(super) async fn failures(call: Call) -> Answer {
-    let whose = call.query("user").map(|user| hash_of(&call, user).0);
-    let items = why::failures(&mut call.proxy().await?, whose).await?;
+    let hash = call.args.query("user").map(|user| call.args.hash_of(user));
+    let question = Command::Failures(hash.map(User::Hash));
+    let items = call.proxy().await?.rows(&question).await?;
     json(&doc::Failures { items })
-}
-
-pub(super) async fn move_user(call: Call) -> Answer {
-    let name = call.user()?;
-    let request: MoveRequest = call.document()?;
-    let backend = call.known_backend(&request.backend)?;
-    let counts = call.counts()?;
-    let mut proxy = call.proxy().await?;
-    let whom = (name, hash_of(&call, name).0);
-    let moved = users::move_user(&mut proxy, whom, backend, &request, counts).await?;
-    let what = match moved.ended.reply {
-        Response::Status(Reply::NotFound) => super::backends::name(backend),
-        _ => format!("the user, or backend {}", moved.to),
-    };
-    json_with(judge(&moved.ended.reply, &what)?, &moved)
-}
-
-pub(super) async fn kick(call: Call) -> Answer {
-    let user = call.user()?;
-    let request: KickRequest = call.document()?;
-    let field = request.passdb_field.as_deref();
-    for (name, is_said) in [
-        ("gentle", request.graceful.is_some()),
-        ("count", call.said("count")? == Some(true)),
-    ] {
-        if is_said && field.is_some() {
-            let what = format!("{name}: sessions cannot be counted by a passdb field");
-            return Err(Problem::bad(what));
-        }
-    }
-    let counts = call.counts()?;
-    let mut proxy = call.proxy().await?;
-    let kicked = users::kick(&mut proxy, user, &request, counts).await?;
-    let what = field.map_or("the user", |_| "the users");
-    json_with(judge(&kicked.ended.reply, what)?, &kicked)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use homing_core::{TagId, UserKey};
+    use homing_core::{TagId, UserHash, UserKey};
 
     #[test]
     fn the_parts_of_the_table_are_the_table() {

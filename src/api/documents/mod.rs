@@ -2,7 +2,7 @@
 //! HTTP. Times are seconds since 1970; what is not known is null.
 
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::plan::Rings;
 use super::shares::Shares;
@@ -243,7 +243,7 @@ impl Drain {
 }
 
 /// Why a user is where it is, under one tag.
-#[derive(Clone, Debug, Default, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Why {
     /// The login name, as it was asked for.
     pub user: String,
@@ -254,7 +254,7 @@ pub struct Why {
     /// Where it is.
     pub current: Option<String>,
     /// That backend's state, `up` or `down`; null: it is no longer in the list.
-    pub current_state: Option<&'static str>,
+    pub current_state: Option<String>,
     /// That backend's weight.
     #[serde(rename = "current_vhosts")]
     pub current_weight: Option<u32>,
@@ -267,7 +267,7 @@ pub struct Why {
     /// Where the hash ring of the settings would send it.
     pub initial_config: Option<String>,
     /// A sentence.
-    pub reason: &'static str,
+    pub reason: String,
     /// Pairs of name and value that only a Homing tells; empty from Dovecot.
     pub extra: Vec<(String, String)>,
     /// Its last logins that have failed at this proxy, under whatever tag.
@@ -326,13 +326,13 @@ impl Why {
             hash: whom.hash,
             tag: lossy(whom.tag),
             current: row.current.map(|it| ip_text(it.0)),
-            current_state: backend.map(|backend| state(backend.down)),
+            current_state: backend.map(|backend| state(backend.down).to_owned()),
             current_weight: backend.map(|backend| backend.weight),
             expires: row.current.map(|it| it.1),
             last_refresh: refreshed.or_else(computed),
             hashed: row.hashed.map(ip_text),
             initial_config: row.initial.map(ip_text),
-            reason: reason(row, rings.place(whom.tag, whom.hash), backends),
+            reason: reason(row, rings.place(whom.tag, whom.hash), backends).to_owned(),
             extra: facts,
             failures: Vec::new(),
             tag_from: match (whom.tag, row.current) {
@@ -358,14 +358,18 @@ impl Why {
             self.tag_from = TagSource::Asked;
         }
         if home.suspended_since.is_some() {
-            self.reason = "suspended: logins fail temporarily and deliveries are deferred until `homing user resume`";
+            self.reason = "suspended: logins fail temporarily and deliveries are deferred until `homing user resume`"
+                .to_owned();
         } else if has_no_tag && home.map_error.is_some() {
             self.reason =
-                "user_map does not respond: logins fail temporarily and deliveries are deferred";
+                "user_map does not respond: logins fail temporarily and deliveries are deferred"
+                    .to_owned();
         } else if has_no_tag {
-            self.reason = "user_map has no home for it: logins fail like a wrong password and deliveries are deferred";
+            self.reason = "user_map has no home for it: logins fail like a wrong password and deliveries are deferred"
+                .to_owned();
         } else if is_at_home && self.current.is_none() && self.hashed.is_some() {
-            self.reason = "unknown: the next login goes where the hash ring of its home says";
+            self.reason =
+                "unknown: the next login goes where the hash ring of its home says".to_owned();
         }
         self.home = Some(home.clone());
         self
@@ -481,7 +485,7 @@ mod tests {
             Some(5),
         );
         assert_eq!(
-            (why.current_state, why.current_weight),
+            (why.current_state.as_deref(), why.current_weight),
             (Some("down"), Some(100))
         );
         assert_eq!((why.expires, why.last_refresh), (Some(9), Some(4)));

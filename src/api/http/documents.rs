@@ -7,11 +7,46 @@ use serde::Serialize;
 use super::events::Event;
 use super::history::Sample;
 use super::logins::Logins;
+use super::problem::Problem;
+use crate::Response;
 use crate::documents::{Backend, Drain, MailSession, Mapped, UserLocation, Why};
 use homing_core::DelayReason;
 use homing_core::lookup::Socket;
 use homing_core::stats::{LoginTimes, Stats};
 use homing_wire::admin::{FailureRow, HealthRow, Peer};
+
+/// The body of a successful response.
+pub struct Document {
+    /// JSON text, since a `Value` would sort the fields.
+    pub json: String,
+    /// The change goes on after the response, whose status is 202.
+    pub is_under_way: bool,
+}
+
+impl Document {
+    /// A document with the status 200.
+    pub fn new(content: &impl Serialize) -> Result<Document, Problem> {
+        let json = serde_json::to_string(content)
+            .map_err(|error| Problem::proxy(format!("a document cannot be written: {error}")))?;
+        Ok(Document {
+            json,
+            is_under_way: false,
+        })
+    }
+
+    /// The document of a change, or the problem if `reply` rejects it. `subject`: what was to be changed.
+    pub(crate) fn of_change(
+        content: &impl Serialize,
+        reply: &Response,
+        subject: &str,
+    ) -> Result<Document, Problem> {
+        Problem::check(reply, subject)?;
+        Ok(Document {
+            is_under_way: *reply == Response::UnderWay,
+            ..Document::new(content)?
+        })
+    }
+}
 
 /// How this proxy and its ring are.
 #[derive(Clone, Debug, Serialize, JsonSchema)]

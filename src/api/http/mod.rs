@@ -7,6 +7,7 @@
 //! | [`routes`] | how a route is described |
 //! | [`openapi`] | the description of the JSON interface |
 //! | [`problem`] | what is answered instead of a document |
+//! | `arguments` | the path, query and body of a request |
 //! | [`addresses`] | backends and proxies that a request names |
 //! | [`paging`] | lists that come in parts |
 //! | [`documents`] | the documents that only this interface has |
@@ -22,6 +23,7 @@
 //! in `homing_admin::http_io`.
 
 pub mod addresses;
+mod arguments;
 pub mod backend_events;
 pub mod documents;
 pub mod events;
@@ -36,3 +38,7 @@ pub mod rate;
 pub mod ring_record;
 pub mod routes;
 pub mod tokens;
+
+pub use arguments::Arguments;
+pub use documents::Document;
+pub use problem::Problem;

@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use crate::Response;
 use crate::requests::ApiError;
 use homing_wire::admin::Reply;
 
@@ -64,6 +65,19 @@ impl Problem {
     /// This proxy cannot do it.
     pub fn proxy(detail: impl ToString) -> Problem {
         Problem::new(500, Fault::Director, detail)
+    }
+
+    /// Fails unless the command about `subject` is carried out, or under way.
+    pub fn check(reply: &Response, subject: &str) -> Result<(), Problem> {
+        match *reply {
+            Response::OK | Response::UnderWay => Ok(()),
+            Response::Status(reply) => Err(Problem::of_reply(reply, subject)),
+            _ => Err(Problem::new(
+                409,
+                Fault::State,
+                format!("{subject}: {}", reply.text()),
+            )),
+        }
     }
 
     /// From a reply that is not OK. `what`: what the command is about.

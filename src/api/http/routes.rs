@@ -151,3 +151,5 @@ impl Route {
 pub const LIMIT: (&str, &str) = ("limit", "Most items, 1 to 1000; without: 100.");
 /// The start of a part of a list.
 pub const CURSOR: (&str, &str) = ("cursor", "`next` of the previous response.");
+/// Narrows a question about a user to one tag.
+pub const TAG: (&str, &str) = ("tag", "Only under this tag; without: under all.");

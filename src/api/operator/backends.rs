@@ -1,17 +1,72 @@
 //! Changes of one backend.
 
+use std::num::NonZeroU32;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::Operation;
 use super::conversation::Conversation;
+use super::drain::{DrainBody, Pace};
 use super::sessions::Ended;
 use crate::Response;
 use crate::documents::lossy;
+use crate::http::addresses::{explicit_name, listed_name};
+use crate::http::{Arguments, Document, Problem};
 use crate::in_service::{left_without, tags_in_service};
+use crate::names::WrittenName;
 use homing_core::ip_text::ip_text;
-use homing_wire::admin::{Command, DrainRow, Reply, Weight};
-use homing_wire::dns_name::DnsName;
+use homing_wire::admin::{Command, DrainRow, MAX_WEIGHT, Reply, Weight};
 use homing_wire::identity::BackendId;
+
+/// Changes one backend, and names the tags that this leaves without a backend for new users.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ChangeBackend {
+    /// The backend's address, or the id of its name.
+    pub backend: BackendId,
+    /// What happens to the backend.
+    pub change: BackendChange,
+}
+
+/// What an operator can do to a backend.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+pub enum BackendChange {
+    /// Adds the backend, or changes the weight of a known one.
+    Add {
+        /// The name of a named backend.
+        name: Option<WrittenName>,
+        /// An empty tag is none.
+        tag: Option<String>,
+        /// `None`: the present weight, or 100.
+        weight: Option<u32>,
+    },
+    /// Changes the weight of a known backend.
+    Weight(u32),
+    /// Gives the backend new users again, and cancels its drain.
+    Up {
+        /// Leaves the backend to its health checks afterwards.
+        release: bool,
+    },
+    /// Gives the backend no new users.
+    Down,
+    /// Removes the backend, and forgets its users.
+    Remove,
+    /// Keeps the backend as it is, whatever its health.
+    Hold,
+    /// Leaves the backend to its health checks.
+    Release,
+    /// Begins a drain, or changes its pace.
+    Drain {
+        /// How fast the users leave.
+        pace: Pace,
+        /// Waits until each user's sessions are idle, this many seconds at most.
+        graceful: Option<NonZeroU32>,
+    },
+    /// Ends a drain, and restores the backend's weight.
+    CancelDrain,
+}
 
 /// A backend's weight and tag.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
@@ -33,35 +88,8 @@ pub struct NewWeight {
     pub weight: u32,
 }
 
-impl NewBackend {
-    /// Its command for one backend. An empty tag is none. `name`: that of a named backend.
-    pub fn command(&self, backend: BackendId, name: Option<DnsName>) -> Command {
-        let tag = self.tag.as_ref().filter(|tag| !tag.is_empty());
-        let (tag, weight) = (tag.map(Into::into), self.weight);
-        Command::HostSet(Weight {
-            backend,
-            name,
-            tag,
-            weight,
-        })
-    }
-}
-
-impl NewWeight {
-    /// Its command for one backend.
-    pub fn command(&self, backend: BackendId) -> Command {
-        let (tag, weight) = (None, Some(self.weight));
-        Command::HostUpdate(Weight {
-            backend,
-            name: None,
-            tag,
-            weight,
-        })
-    }
-}
-
 /// What came of a command about a backend.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Done {
     /// Its address.
     pub address: String,
@@ -72,14 +100,104 @@ pub struct Done {
     pub tags_without_backend: Vec<String>,
 }
 
+impl Operation for ChangeBackend {
+    type Reply = Done;
+
+    async fn run<C: Conversation>(&self, proxy: &mut C) -> Result<Self::Reply, C::Fault> {
+        let backend = self.backend;
+        let command = match self.change.clone() {
+            BackendChange::Add { name, tag, weight } => {
+                let tag = tag.as_ref().filter(|tag| !tag.is_empty()).map(Into::into);
+                Command::HostSet(Weight {
+                    backend,
+                    name: name.map(|name| name.0),
+                    tag,
+                    weight,
+                })
+            }
+            BackendChange::Weight(weight) => Command::HostUpdate(Weight {
+                backend,
+                name: None,
+                tag: None,
+                weight: Some(weight),
+            }),
+            BackendChange::Up { release } => return up(proxy, backend, release).await,
+            BackendChange::Down => Command::HostDown(backend),
+            BackendChange::Remove => Command::HostRemove(backend),
+            BackendChange::Hold => Command::HealthHold(backend),
+            BackendChange::Release => Command::HealthRelease(backend),
+            BackendChange::Drain { pace, graceful } => {
+                let rate = pace.rate(proxy, backend).await?;
+                Command::DrainBegin { backend, rate }.gracefully(graceful.map(u32::from))
+            }
+            BackendChange::CancelDrain => Command::DrainCancel(backend),
+        };
+        change(proxy, backend, command).await
+    }
+
+    fn document(&self, done: Done, _: &Arguments) -> Result<Document, Problem> {
+        Document::of_change(&done, &done.ended.reply, &subject(self.backend))
+    }
+}
+
+impl ChangeBackend {
+    pub(crate) fn read(args: &Arguments, change: BackendChange) -> Result<Self, Problem> {
+        let backend = args.backend()?;
+        Ok(ChangeBackend { backend, change })
+    }
+
+    pub(crate) fn read_add(args: &Arguments) -> Result<Self, Problem> {
+        let text = args.part("address");
+        let name = explicit_name(text)?.or(listed_name(&args.snapshot.backends, text));
+        let backend = match &name {
+            Some(name) => BackendId::of_name(name),
+            None => BackendId::new(args.address()?),
+        };
+        let NewBackend { weight, tag } = args.document()?;
+        if tag.iter().any(|tag| tag.contains(['@', '\n', '\r', '\0'])) {
+            return Err(Problem::bad("a tag has neither '@' nor line breaks"));
+        }
+        let weight = weight.map(valid_weight).transpose()?;
+        let name = name.map(WrittenName);
+        let change = BackendChange::Add { name, tag, weight };
+        Ok(ChangeBackend { backend, change })
+    }
+
+    pub(crate) fn read_weight(args: &Arguments) -> Result<Self, Problem> {
+        let backend = args.backend()?;
+        let NewWeight { weight } = args.document()?;
+        let change = BackendChange::Weight(valid_weight(weight)?);
+        Ok(ChangeBackend { backend, change })
+    }
+
+    pub(crate) fn read_drain(args: &Arguments) -> Result<Self, Problem> {
+        let backend = args.backend()?;
+        let change = args.document::<DrainBody>()?.change()?;
+        Ok(ChangeBackend { backend, change })
+    }
+}
+
+/// How a [`Problem`] names a backend.
+pub fn subject(backend: BackendId) -> String {
+    format!("backend {}", ip_text(backend))
+}
+
+/// Rejects a weight above [`MAX_WEIGHT`].
+pub fn valid_weight(weight: u32) -> Result<u32, Problem> {
+    match weight <= MAX_WEIGHT {
+        true => Ok(weight),
+        false => Err(Problem::of_reply(Reply::WeightTooHigh, "vhosts")),
+    }
+}
+
 /// Sends a command about a backend, and names the tags that it leaves without one for new users.
-pub async fn change<C: Conversation>(
+async fn change<C: Conversation>(
     proxy: &mut C,
     backend: BackendId,
     command: Command,
 ) -> Result<Done, C::Fault> {
     let before = tags_in_service(&proxy.hosts().await?);
-    let ended = Ended::of(proxy.long_command(command, None).await?);
+    let ended = Ended::of(proxy.ask(&command).await?);
     // The change is made, whatever comes of this question.
     let left = match proxy.hosts().await {
         Ok(after) => left_without(&before, &after),
@@ -92,10 +210,13 @@ pub async fn change<C: Conversation>(
     })
 }
 
-/// Gives a backend new users again. A drain of it ends, which gives it its weight back.
-pub async fn up<C: Conversation>(proxy: &mut C, backend: BackendId) -> Result<Done, C::Fault> {
-    // Not the proxy's own doing: poolmon, which knows of no drains, says the same when a backend answers again.
-    let drains = match proxy.is_homing().await? {
+async fn up<C: Conversation>(
+    proxy: &mut C,
+    backend: BackendId,
+    release: bool,
+) -> Result<Done, C::Fault> {
+    // HOST-UP leaves a drain alone: poolmon, which knows of no drains, sends it when a backend answers again.
+    let drains = match proxy.features()?.is_homing {
         true => proxy.rows::<DrainRow>(&Command::DrainList).await?,
         false => Vec::new(),
     };
@@ -109,5 +230,9 @@ pub async fn up<C: Conversation>(proxy: &mut C, backend: BackendId) -> Result<Do
             return Ok(done);
         }
     }
-    change(proxy, backend, Command::HostUp(backend)).await
+    let mut done = change(proxy, backend, Command::HostUp(backend)).await?;
+    if release && done.ended.reply == Response::OK {
+        done.ended = Ended::of(proxy.ask(&Command::HealthRelease(backend)).await?);
+    }
+    Ok(done)
 }

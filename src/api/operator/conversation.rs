@@ -1,61 +1,40 @@
-//! A conversation with a proxy (docs/protocol/admin.md).
+//! How the steps of an operation reach their handlers.
 
 use std::fmt::Display;
+use std::pin::pin;
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use crate::features::Features;
 use crate::released;
 use crate::requests::{ApiError, TypedRequest};
 use crate::response::{Response, Row};
-use homing_wire::admin::{Command, Fact, Host, TextArg, User};
+use homing_wire::admin::{Command, Host};
 
-/// A connection to a proxy that has greeted. It may wait by blocking: its futures are ready at once then.
+/// The way to a proxy's handlers, from inside its process or over a socket. An implementation may wait by blocking.
 pub trait Conversation: Send {
     /// Why the proxy cannot be asked, or does not answer.
-    type Fault;
+    type Fault: Send;
     /// How often sessions are counted before a command, while others count too. The command waits for that.
-    const COUNTS_BEFORE: u32;
-    /// Most connections by which a restore sends commands at a time.
-    const RESTORES_BY: usize;
-
-    /// Sends a command. Its reply must be read before the next one is said.
-    fn say(&mut self, command: &Command) -> impl Future<Output = Result<(), Self::Fault>> + Send;
-
-    /// The response to the command that was sent last.
-    fn reply(
-        &mut self,
-        command: &Command,
-    ) -> impl Future<Output = Result<Response, Self::Fault>> + Send;
-
-    /// A command that may take long. `graceful`: it ends each session when nothing is under way in it, and all after this
-    /// many seconds.
-    fn long_command(
-        &mut self,
-        command: Command,
-        graceful: Option<u32>,
-    ) -> impl Future<Output = Result<Response, Self::Fault>> + Send;
-
-    /// Whether the proxy is a Homing.
-    fn is_homing(&mut self) -> impl Future<Output = Result<bool, Self::Fault>> + Send;
-
-    /// Lets time pass.
-    fn pause(&mut self, time: Duration) -> impl Future<Output = ()> + Send;
-
-    /// The proxy said something that no proxy should.
-    fn unexpected(&self, what: &dyn Display) -> Self::Fault;
-
-    /// Something that people may want to know; the command goes on.
-    fn remark(&mut self, _text: &str) {}
+    const COUNTS_BEFORE: u32 = 12;
 
     /// Sends a command and waits for its response.
     fn ask(
         &mut self,
         command: &Command,
-    ) -> impl Future<Output = Result<Response, Self::Fault>> + Send {
-        async {
-            self.say(command).await?;
-            self.reply(command).await
-        }
-    }
+    ) -> impl Future<Output = Result<Response, Self::Fault>> + Send;
+
+    /// What the proxy may be asked. A proxy hangs up on a command that it does not know.
+    fn features(&mut self) -> Result<Features, Self::Fault>;
+
+    /// Lets time pass.
+    fn pause(&mut self, time: Duration) -> impl Future<Output = ()> + Send;
+
+    /// The fault for a response that no proxy should give.
+    fn unexpected(&self, what: &dyn Display) -> Self::Fault;
+
+    /// Tells the operator something that does not end the operation.
+    fn remark(&mut self, _text: &str) {}
 
     /// A typed request, to a proxy that is known to read them. The inner error is the handler's.
     fn typed<R: TypedRequest>(
@@ -81,20 +60,31 @@ pub trait Conversation: Send {
         async { T::list_of(self.ask(command).await?).map_err(|error| self.unexpected(&error)) }
     }
 
-    /// What Homing adds to the lookup of a user; Dovecot adds nothing. Those of user hash 0 name the commands that
-    /// the proxy knows (docs/protocol/admin.md, questions to homing only).
-    fn facts(&mut self, user: User) -> impl Future<Output = Result<Vec<Fact>, Self::Fault>> + Send {
-        async {
-            let (tag, why) = (TextArg::default(), true);
-            match self.ask(&Command::UserLookup { user, tag, why }).await? {
-                Response::Lookup(_, facts) => Ok(facts),
-                _ => Ok(Vec::new()),
-            }
-        }
-    }
-
     /// The backends.
     fn hosts(&mut self) -> impl Future<Output = Result<Vec<Host>, Self::Fault>> + Send {
         self.rows(&Command::HostList)
+    }
+}
+
+/// The result of steps whose [`Conversation`] waits by blocking.
+///
+/// # Panics
+/// The conversation needs an executor.
+pub fn block_on<T>(steps: impl Future<Output = T>) -> T {
+    match pin!(steps).poll(&mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(result) => result,
+        Poll::Pending => unreachable!("a blocking conversation is never pending"),
+    }
+}
+
+/// For how many seconds the response to a command may wait for idle sessions. A drain is answered when it has begun.
+pub fn graceful_wait(command: &Command) -> Option<u32> {
+    match command {
+        Command::Graceful { seconds, command }
+            if !matches!(**command, Command::DrainBegin { .. }) =>
+        {
+            Some(*seconds)
+        }
+        _ => None,
     }
 }

@@ -3,19 +3,20 @@
 use std::num::NonZeroU32;
 
 use schemars::JsonSchema;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
-use super::backends::{Done, change};
+use super::backends::BackendChange;
 use super::conversation::Conversation;
+use crate::http::Problem;
 use homing_core::ring::MAX_RATE;
-use homing_wire::admin::{Command, Host};
+use homing_wire::admin::Host;
 use homing_wire::identity::BackendId;
 
 /// How fast users leave.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[schemars(rename = "DrainOrder")]
-pub struct DrainRequest {
+pub struct DrainBody {
     /// Users a second; without: the rate at which all could leave in half of the time of `gentle`.
     pub rate: Option<NonZeroU32>,
     /// Graceful: wait until each user's sessions are idle, this many seconds at most.
@@ -24,7 +25,8 @@ pub struct DrainRequest {
 }
 
 /// How fast the users of a backend leave.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Pace {
     /// Users a second.
     Rate(NonZeroU32),
@@ -32,34 +34,43 @@ pub enum Pace {
     Within(u64),
 }
 
-impl DrainRequest {
-    /// `None`: the request does not say how fast users leave.
-    pub fn pace(&self) -> Option<Pace> {
-        // The other half of the time is for users whose sessions are busy when their turn comes.
-        let graceful = self
-            .graceful
-            .map(|it| Pace::Within(u64::from(it.get() / 2)));
-        self.rate.map(Pace::Rate).or(graceful)
+impl DrainBody {
+    pub(super) fn change(self) -> Result<BackendChange, Problem> {
+        let DrainBody { rate, graceful } = self;
+        if rate.is_some_and(|rate| rate.get() > MAX_RATE) {
+            return Err(Problem::bad(format!(
+                "rate: 1 to {MAX_RATE} users a second"
+            )));
+        }
+        let needed = || Problem::bad("`rate` or `gentle` is needed: how fast users leave");
+        let pace = Pace::of(rate, graceful).ok_or_else(needed)?;
+        Ok(BackendChange::Drain { pace, graceful })
     }
 }
 
-/// Begins a drain, or changes its pace. `graceful`: as in [`Conversation::long_command`], for each user.
-pub async fn begin<C: Conversation>(
-    proxy: &mut C,
-    backend: BackendId,
-    pace: Pace,
-    graceful: Option<NonZeroU32>,
-) -> Result<Done, C::Fault> {
-    let rate = match pace {
-        Pace::Rate(rate) => rate,
-        Pace::Within(seconds) => {
-            let backends = proxy.hosts().await?;
-            rate_for(users_of(&backends, backend).unwrap_or(0), seconds)
-        }
-    };
-    let rate = rate.min(NonZeroU32::new(MAX_RATE).unwrap_or(NonZeroU32::MAX));
-    let command = Command::DrainBegin { backend, rate }.gracefully(graceful.map(Into::into));
-    change(proxy, backend, command).await
+impl Pace {
+    /// The given rate, or else the pace for a graceful drain of this many seconds.
+    pub fn of(rate: Option<NonZeroU32>, graceful: Option<NonZeroU32>) -> Option<Pace> {
+        // The other half of the time is for users whose sessions are busy when their turn comes.
+        let within = graceful.map(|seconds| Pace::Within(u64::from(seconds.get() / 2)));
+        rate.map(Pace::Rate).or(within)
+    }
+
+    /// Users a second, for those that the backend has now.
+    pub(super) async fn rate<C: Conversation>(
+        self,
+        proxy: &mut C,
+        backend: BackendId,
+    ) -> Result<NonZeroU32, C::Fault> {
+        let rate = match self {
+            Pace::Rate(rate) => rate,
+            Pace::Within(seconds) => {
+                let backends = proxy.hosts().await?;
+                rate_for(users_of(&backends, backend).unwrap_or(0), seconds)
+            }
+        };
+        Ok(rate.min(NonZeroU32::new(MAX_RATE).unwrap_or(NonZeroU32::MAX)))
+    }
 }
 
 /// How many users a backend has; `None`: it is not in the list.
@@ -67,7 +78,7 @@ pub fn users_of(backends: &[Host], backend: BackendId) -> Option<u64> {
     backends
         .iter()
         .find(|row| row.id == backend)
-        .map(|it| it.users)
+        .map(|row| row.users)
 }
 
 /// The rate, in users a second, at which all of them have left after `seconds`.

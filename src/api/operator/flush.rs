@@ -5,17 +5,34 @@ use std::num::NonZeroU32;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::Operation;
+use super::backends::subject;
 use super::conversation::Conversation;
+use super::drain::users_of;
 use super::sessions::{Ended, end_sessions};
+use crate::Response;
+use crate::http::{Arguments, Document, Problem};
 use homing_core::ip_text::ip_text;
 use homing_wire::admin::{Command, Host, Whose};
 use homing_wire::identity::BackendId;
 
+/// Moves users to the backends that the hash ring gives them.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct FlushUsers {
+    /// Only the users of this backend.
+    pub backend: Option<BackendId>,
+    /// How the users leave.
+    pub options: FlushOptions,
+    /// Counts the sessions that end, which takes Dovecot a list of all.
+    pub counts: bool,
+}
+
 /// How users leave a backend.
-#[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[schemars(rename = "FlushOrder")]
-pub struct FlushRequest {
+pub struct FlushOptions {
     /// Forget the users at once instead of moving them. Their sessions stay, so that the same users may
     /// get sessions on two backends.
     #[serde(default)]
@@ -27,12 +44,12 @@ pub struct FlushRequest {
     pub graceful: Option<NonZeroU32>,
 }
 
-/// What came of it.
-#[derive(Clone, Debug)]
+/// The reply to [`FlushUsers`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Flush {
     /// The backends before.
     pub before: Vec<Host>,
-    /// The backends afterwards; empty while the flush is under way.
+    /// The backends afterwards; empty if an upgrade has ended the conversation.
     pub after: Vec<Host>,
     /// What the proxy said, and what has become of sessions.
     pub ended: Ended,
@@ -54,66 +71,86 @@ pub struct Flushed {
     pub ended: Ended,
 }
 
-/// Flushes one backend or all. `counts`: as in [`super::users::kick`].
-pub async fn flush<C: Conversation>(
-    proxy: &mut C,
-    backend: Option<BackendId>,
-    request: &FlushRequest,
-    counts: bool,
-) -> Result<Flush, C::Fault> {
-    let FlushRequest {
-        force,
-        max_parallel,
-        graceful,
-    } = *request;
-    let command = match force {
-        true => Command::HostFlush(backend),
-        false => Command::HostResetUsers {
+impl Operation for FlushUsers {
+    type Reply = Flush;
+
+    async fn run<C: Conversation>(&self, proxy: &mut C) -> Result<Self::Reply, C::Fault> {
+        let backend = self.backend;
+        let command = match self.options.force {
+            true => Command::HostFlush(backend),
+            false => Command::HostResetUsers {
+                backend,
+                max_parallel: self.options.max_parallel,
+            },
+        };
+        let before = proxy.hosts().await?;
+        let whose = (self.counts && !self.options.force).then_some(Whose::Backend(backend));
+        let ended = end_sessions(proxy, command, self.options.graceful, whose).await?;
+        let after = match ended.reply {
+            // The last words of a process that is being upgraded.
+            Response::Text(_) if ended.reply.is_under_way() => Vec::new(),
+            _ => proxy.hosts().await?,
+        };
+        Ok(Flush {
+            before,
+            after,
+            ended,
+        })
+    }
+
+    fn document(&self, flush: Flush, _: &Arguments) -> Result<Document, Problem> {
+        let mut flushed = flush.of(self.backend);
+        flushed.ended.misplaced = None;
+        // A backend that is removed meanwhile has no users.
+        flushed.users_before.get_or_insert_default();
+        flushed.users_after.get_or_insert_default();
+        let subject = self.backend.map_or("the backends".to_owned(), subject);
+        Document::of_change(&flushed, &flushed.ended.reply, &subject)
+    }
+}
+
+impl FlushUsers {
+    pub(crate) fn read(args: &Arguments, backend: Option<BackendId>) -> Result<Self, Problem> {
+        let options: FlushOptions = args.document()?;
+        if options.force && options.max_parallel.is_some() {
+            let what = "max_parallel has no meaning with force: nobody is moved";
+            return Err(Problem::bad(what));
+        }
+        if options.force && options.graceful.is_some() {
+            let what = "`gentle` has no meaning with `force`: no session ends";
+            return Err(Problem::bad(what));
+        }
+        Ok(FlushUsers {
             backend,
-            max_parallel,
-        },
-    };
-    let before = proxy.hosts().await?;
-    let whose = (counts && !force).then_some(Whose::Backend(backend));
-    let ended = end_sessions(proxy, command, graceful, whose).await?;
-    let after = match ended.reply.is_under_way() {
-        // This conversation waits for the flush, or its process is being upgraded.
-        true => Vec::new(),
-        false => proxy.hosts().await?,
-    };
-    Ok(Flush {
-        before,
-        after,
-        ended,
-    })
+            options,
+            counts: args.counts()?,
+        })
+    }
 }
 
 impl Flush {
-    /// What it did to one backend, or to all.
-    pub fn of(&self, row: Option<BackendId>) -> Flushed {
-        let users = |backends: &[Host]| {
-            let meant = backends
-                .iter()
-                .filter(|it| row.is_none_or(|backend| backend == it.id));
-            let sum = meant.map(|it| it.users).reduce(|sum, users| sum + users);
-            sum.or(row.is_none().then_some(0))
+    /// The effect on one backend, or on all together.
+    fn of(&self, backend: Option<BackendId>) -> Flushed {
+        let users = |rows: &[Host]| match backend {
+            Some(backend) => users_of(rows, backend),
+            None => Some(rows.iter().map(|row| row.users).sum()),
         };
         Flushed {
-            address: row.map(ip_text),
+            address: backend.map(ip_text),
             users_before: users(&self.before),
             users_after: users(&self.after),
             ended: self.ended.clone(),
         }
     }
 
-    /// What it did to each backend that it was about. Sessions of all are counted together.
+    /// The effect on each flushed backend. Sessions of all are counted together.
     pub fn of_each(&self, backend: Option<BackendId>) -> Vec<Flushed> {
-        let of = |it: &Host| Flushed {
+        let of = |row: &Host| Flushed {
             ended: Ended {
                 unconfirmed_proxies: self.ended.unconfirmed_proxies.clone(),
                 ..Ended::of(self.ended.reply.clone())
             },
-            ..self.of(Some(it.id))
+            ..self.of(Some(row.id))
         };
         match backend {
             Some(_) => vec![self.of(backend)],

@@ -1,11 +1,17 @@
-//! What surrounds a command or a question of an operator, for the command line and for HTTP: where the user is, how many
-//! sessions end, how many users leave.
+//! Operations: the typed requests that take several steps, such as a move with its count of sessions.
+//!
+//! The daemon runs them, for the command line and for HTTP. The command line runs the same code only where the daemon
+//! cannot: at Dovecot's director, at an older Homing, and from an upgrade on. Each step is a command or a request of
+//! one step, with its own line in the log.
 //!
 //! | module | what it is about |
 //! |---|---|
-//! | [`conversation`] | what is asked of the connection to a proxy |
+//! | [`conversation`] | how the steps reach their handlers |
+//! | [`progress`] | what a client of the admin socket reads while its operation runs |
+//! | `table` | the macro that declares operations and their routes |
 //! | [`sessions`] | sessions that a command ends |
 //! | [`backends`] | changes of one backend |
+//! | [`places`] | where a user is |
 //! | [`users`] | moves and kicks |
 //! | [`suspensions`] | a user is suspended or resumed |
 //! | [`flush`] | users leave a backend |
@@ -20,11 +26,14 @@ pub mod backends;
 pub mod conversation;
 pub mod drain;
 pub mod flush;
+pub mod places;
 pub mod plan;
+pub mod progress;
 pub mod restore;
 pub mod ring;
 pub mod sessions;
 pub mod suspensions;
+pub(crate) mod table;
 #[cfg(test)]
 mod tests;
 pub mod user_summary;
@@ -33,3 +42,26 @@ pub mod why;
 
 pub use conversation::Conversation;
 pub use sessions::Ended;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::http::{Arguments, Document, Problem};
+use crate::requests::AnyOperation;
+
+/// A typed request of several steps. Its routes stand in [`crate::requests`].
+pub trait Operation: Clone + Into<AnyOperation> {
+    /// The result, also of a change that the proxy has rejected.
+    type Reply: Serialize + DeserializeOwned;
+
+    /// Takes the steps. The same responses must lead to the same steps, so that [`progress::Resumed`] can go on.
+    fn run<C: Conversation>(
+        &self,
+        proxy: &mut C,
+    ) -> impl Future<Output = Result<Self::Reply, C::Fault>> + Send;
+
+    /// The reply as HTTP shows it.
+    fn document(&self, reply: Self::Reply, _: &Arguments) -> Result<Document, Problem> {
+        Document::new(&reply)
+    }
+}

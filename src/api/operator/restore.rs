@@ -1,11 +1,16 @@
 //! The backends as a dump, and back.
+//!
+//! A restore is no operation: a dump does not fit into a line of the admin socket.
 
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
+use super::Operation;
 use super::conversation::Conversation;
 use crate::Response;
-use crate::dump::{Dump, DumpError, Step, independent, with_operators_weights};
+use crate::dump::{Dump, Step, independent, with_operators_weights};
+use crate::http::{Arguments, Document, Problem};
+use crate::requests::ApiError;
 use homing_core::ip_text::ip_text;
 use homing_wire::admin::{Command, HealthRow, Host, RemovedHost, Reply};
 
@@ -33,23 +38,50 @@ pub struct Restored {
 async fn hosts<C: Conversation>(proxy: &mut C) -> Result<Vec<Host>, C::Fault> {
     let backends = proxy.hosts().await?;
     // Dovecot's director gives no weight by itself, and does not know the question.
-    if !proxy.is_homing().await? {
+    if !proxy.features()?.is_homing {
         return Ok(backends);
     }
     let health = proxy.rows::<HealthRow>(&Command::HealthList).await?;
     Ok(with_operators_weights(backends, &health))
 }
 
-/// The backends as a dump. The inner error: a tag is no text.
-pub async fn dump<C: Conversation>(proxy: &mut C) -> Result<Result<Dump, DumpError>, C::Fault> {
-    let backends = hosts(proxy).await?;
-    let removed = proxy.rows::<RemovedHost>(&Command::HostListRemoved).await?;
-    Ok(Dump::of(&backends, &removed))
+/// Lists the backends in the form that [`restore`] takes. A tag that is no text is rejected.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct DumpBackends {}
+
+impl Operation for DumpBackends {
+    type Reply = Result<Dump, ApiError>;
+
+    async fn run<C: Conversation>(&self, proxy: &mut C) -> Result<Self::Reply, C::Fault> {
+        let backends = hosts(proxy).await?;
+        let removed = proxy.rows::<RemovedHost>(&Command::HostListRemoved).await?;
+        Ok(Dump::of(&backends, &removed).map_err(|error| ApiError::Refused(error.to_string())))
+    }
+
+    fn document(&self, dump: Self::Reply, _: &Arguments) -> Result<Document, Problem> {
+        Document::new(&dump.map_err(Problem::proxy)?)
+    }
+}
+
+/// A conversation that can send a command without waiting, so that several have one under way.
+pub trait Concurrent: Conversation {
+    /// Most conversations by which a restore sends commands at a time.
+    const RESTORES_BY: usize;
+
+    /// Sends a command. Its reply must be read before the next one is sent.
+    fn say(&mut self, command: &Command) -> Result<(), Self::Fault>;
+
+    /// The response to the command that was sent last.
+    fn reply(
+        &mut self,
+        command: &Command,
+    ) -> impl Future<Output = Result<Response, Self::Fault>> + Send;
 }
 
 /// Makes a proxy's backends those of a dump. `dry_run`: only finds the differences. `tell` gets each step with the
 /// proxy's reply, and returns the reply as text. `None`: nothing was sent.
-pub async fn restore<C: Conversation, F: Future<Output = Result<C, C::Fault>>>(
+pub async fn restore<C: Concurrent, F: Future<Output = Result<C, C::Fault>>>(
     connect: impl Fn() -> F,
     dump: &Dump,
     remove_others: bool,
@@ -60,7 +92,7 @@ pub async fn restore<C: Conversation, F: Future<Output = Result<C, C::Fault>>>(
     let now = hosts(&mut proxy).await?;
     let (all, others) = (dump.steps(&now, remove_others), dump.others(&now));
     // Dovecot's director takes one command at a time.
-    let most = match dry_run || !proxy.is_homing().await? {
+    let most = match dry_run || !proxy.features()?.is_homing {
         true => 1,
         false => C::RESTORES_BY.min(all.len()),
     };
@@ -83,7 +115,7 @@ pub async fn restore<C: Conversation, F: Future<Output = Result<C, C::Fault>>>(
         let commands: Vec<_> = commands.collect();
         for (command, proxy) in commands.iter().zip(&mut proxies) {
             if let Some(command) = command {
-                proxy.say(command).await?;
+                proxy.say(command)?;
             }
         }
         for ((step, command), proxy) in next.iter().zip(&commands).zip(&mut proxies) {
@@ -97,7 +129,7 @@ pub async fn restore<C: Conversation, F: Future<Output = Result<C, C::Fault>>>(
                 (_, reply) => reply,
             };
             restored.steps.push(Difference {
-                address: ip_text(step.ip()),
+                address: ip_text(step.backend()),
                 step: step.to_string(),
                 reply: tell(step, reply)?,
             });

@@ -3,17 +3,43 @@
 use std::net::IpAddr;
 
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
+use super::Operation;
 use super::conversation::Conversation;
 use super::sessions::Ended;
+use crate::http::{Arguments, Document, Problem};
+use crate::names::WrittenName;
 use crate::requests::NameDirector;
 use homing_core::ip_text::ip_text;
 use homing_wire::admin::Command;
+use homing_wire::identity::MemberId;
 use homing_wire::named_member::NamedMember;
 
+/// Adds a proxy to the ring, or removes it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ChangeProxy {
+    /// The proxy that joins or goes.
+    pub proxy: ProxyAddress,
+    /// The ring port. `None`: for a new proxy that of the one that is asked, and otherwise any.
+    pub port: Option<u16>,
+    /// Adds the proxy.
+    pub is_new: bool,
+}
+
+/// How an operator names a proxy.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ProxyAddress {
+    /// In a ring of addresses.
+    Ip(IpAddr),
+    /// In a ring of named proxies.
+    Name(WrittenName),
+}
+
 /// What came of a command about a proxy of the ring.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ChangedProxy {
     /// Its address, or its name.
     pub address: String,
@@ -26,41 +52,64 @@ pub struct ChangedProxy {
     pub tags_without_backend: Vec<String>,
 }
 
-/// Adds a proxy to the ring, or removes it. `port`: without one, that of the proxy that is asked for a new one,
-/// and any for one that goes.
-pub async fn change<C: Conversation>(
-    proxy: &mut C,
-    ip: IpAddr,
-    port: Option<u16>,
-    is_new: bool,
-) -> Result<ChangedProxy, C::Fault> {
-    let command = match is_new {
-        true => Command::DirectorAdd { ip, port },
-        false => Command::DirectorRemove { ip, port },
-    };
-    Ok(ChangedProxy {
-        address: ip_text(ip),
-        port,
-        ended: Ended::of(proxy.long_command(command, None).await?),
-        tags_without_backend: Vec::new(),
-    })
+impl Operation for ChangeProxy {
+    type Reply = ChangedProxy;
+
+    async fn run<C: Conversation>(&self, proxy: &mut C) -> Result<Self::Reply, C::Fault> {
+        // The released commands have only the id of a name, so the ring is told the name first.
+        if let ProxyAddress::Name(WrittenName(name)) = &self.proxy
+            && self.is_new
+            && let name = name.written()
+            && let Err(error) = proxy.typed(NameDirector { name }).await?
+        {
+            let what = format!("it knows no named proxies, so upgrade it first: {error}");
+            return Err(proxy.unexpected(&what));
+        }
+        let (ip, address) = match &self.proxy {
+            ProxyAddress::Ip(ip) => (*ip, ip_text(*ip)),
+            ProxyAddress::Name(WrittenName(name)) => (
+                MemberId::of_name(name, 0).released_form().ip(),
+                name.to_string(),
+            ),
+        };
+        let port = self.port;
+        let command = match self.is_new {
+            true => Command::DirectorAdd { ip, port },
+            false => Command::DirectorRemove { ip, port },
+        };
+        Ok(ChangedProxy {
+            address,
+            port,
+            ended: Ended::of(proxy.ask(&command).await?),
+            tags_without_backend: Vec::new(),
+        })
+    }
+
+    fn document(&self, changed: ChangedProxy, _: &Arguments) -> Result<Document, Problem> {
+        Problem::check(&changed.ended.reply, &format!("proxy {}", changed.address))?;
+        Document::new(&changed)
+    }
 }
 
-/// As [`change`], for a proxy that is known by name. The released commands have only its id, so the ring is told the
-/// name first. A proxy that knows no names fails at that step.
-pub async fn change_named<C: Conversation>(
-    proxy: &mut C,
-    member: &NamedMember,
-    is_new: bool,
-) -> Result<ChangedProxy, C::Fault> {
-    let name = member.name.written();
-    if is_new && let Err(error) = proxy.typed(NameDirector { name }).await? {
-        let what = format!("it knows no named proxies, so upgrade it first: {error}");
-        return Err(proxy.unexpected(&what));
+impl ChangeProxy {
+    pub(crate) fn read(args: &Arguments, is_new: bool) -> Result<Self, Problem> {
+        let mut port = args.number("port")?;
+        if port == Some(0) {
+            return Err(Problem::bad("port: 1 to 65535 is needed"));
+        }
+        let text = args.part("address");
+        let proxy = if NamedMember::is_meant_by(text) {
+            let member = text.parse::<NamedMember>();
+            let member = member.map_err(|cause| Problem::bad(format!("address: {cause}")))?;
+            port = port.or(member.port);
+            ProxyAddress::Name(WrittenName(member.name))
+        } else {
+            ProxyAddress::Ip(args.address()?)
+        };
+        Ok(ChangeProxy {
+            proxy,
+            port,
+            is_new,
+        })
     }
-    let id = member.id(0).released_form().ip();
-    Ok(ChangedProxy {
-        address: member.name.to_string(),
-        ..change(proxy, id, member.port, is_new).await?
-    })
 }

@@ -5,11 +5,11 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use schemars::JsonSchema;
-use serde::{Serialize, Serializer};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::conversation::Conversation;
 use crate::Response;
-use homing_wire::admin::{CONFIRMS, Command, Misplaced, Reply, User, Whose};
+use homing_wire::admin::{Command, Misplaced, Reply, Whose};
 use homing_wire::identity::BackendId;
 
 /// Between two counts, at first; each takes Dovecot a list of all sessions, so it doubles up to the longest.
@@ -24,12 +24,12 @@ const RECOUNT_DELAY: Duration = Duration::from_secs(4);
 const MAX_COUNTS: u32 = 12;
 
 /// What came of a command that ends sessions.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Ended {
     /// `done`; `under way`: it goes on, and nothing more will be said of it; or `refused`.
-    pub state: &'static str,
+    pub state: String,
     /// The proxy's words; null while the command is under way.
-    #[serde(serialize_with = "reply_json")]
+    #[serde(serialize_with = "reply_json", deserialize_with = "reply_of_json")]
     #[schemars(with = "Option<String>")]
     pub reply: Response,
     /// Sessions that were there before and no longer are; null where nobody can tell.
@@ -44,8 +44,10 @@ pub struct Ended {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[serde(rename = "unconfirmed_directors")]
     pub unconfirmed_proxies: Option<Vec<String>>,
-    /// [`Ended::sessions_astray`] with the reason; `None`: nobody has looked for any.
-    #[serde(skip)]
+    /// [`Ended::sessions_misplaced`] with the reason; `None`: nobody has looked for any. Released documents lack this
+    /// field, so a view takes it out.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(skip)]
     pub misplaced: Option<Misplaced>,
 }
 
@@ -53,6 +55,13 @@ fn reply_json<S: Serializer>(reply: &Response, serializer: S) -> Result<S::Ok, S
     (*reply != Response::UnderWay)
         .then(|| reply.text())
         .serialize(serializer)
+}
+
+fn reply_of_json<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Response, D::Error> {
+    Ok(match Option::<String>::deserialize(deserializer)? {
+        Some(text) => Reply::read(text.as_bytes()).map_or(Response::Text(text), Response::Status),
+        None => Response::UnderWay,
+    })
 }
 
 impl Ended {
@@ -63,7 +72,8 @@ impl Ended {
                 Response::OK => "done",
                 Response::UnderWay => "under way",
                 _ => "refused",
-            },
+            }
+            .to_owned(),
             reply,
             sessions_ended: None,
             sessions_survived: None,
@@ -74,15 +84,15 @@ impl Ended {
     }
 }
 
-/// Sends a command, and says what has become of somebody's sessions. `graceful`: as in [`Conversation::long_command`].
+/// Sends a command, and says what has become of somebody's sessions. `graceful`: as in [`Command::gracefully`].
 /// `whose`: `None` if nobody counts them, or knows which end.
-pub async fn end_sessions<C: Conversation>(
+pub(super) async fn end_sessions<C: Conversation>(
     proxy: &mut C,
     command: Command,
     graceful: Option<NonZeroU32>,
     whose: Option<Whose>,
 ) -> Result<Ended, C::Fault> {
-    let is_watching = whose.is_some() && proxy.is_homing().await?;
+    let is_watching = whose.is_some() && proxy.features()?.is_homing;
     // The command is sent all the same if they cannot be counted.
     let before = match whose {
         Some(whose) if is_watching => {
@@ -90,8 +100,8 @@ pub async fn end_sessions<C: Conversation>(
         }
         _ => None,
     };
-    let graceful = graceful.map(u32::from);
-    let mut ended = Ended::of(proxy.long_command(command, graceful).await?);
+    let command = command.gracefully(graceful.map(u32::from));
+    let mut ended = Ended::of(proxy.ask(&command).await?);
     if !is_watching || ended.reply != Response::OK {
         return Ok(ended);
     }
@@ -116,8 +126,7 @@ pub async fn end_sessions<C: Conversation>(
 /// Waits until every proxy that can be reached has ended the sessions of the commands before, or for `move_timeout`.
 /// Returns the others. `None`: this proxy cannot be asked.
 pub async fn unconfirmed<C: Conversation>(proxy: &mut C) -> Result<Option<Vec<String>>, C::Fault> {
-    let facts = proxy.facts(User::Hash(0)).await?;
-    if !facts.iter().any(|fact| fact.0 == CONFIRMS) {
+    if !proxy.features()?.confirms {
         return Ok(None);
     }
     Ok(match proxy.ask(&Command::Confirmations).await? {
@@ -200,7 +209,7 @@ async fn ask_with_retries<C: Conversation>(
 
 /// How many sessions somebody has, or has left; a Homing remembers them. It is asked `most` times while others count
 /// too. `None`: it cannot tell, and people are told why unless nobody wants a count.
-pub async fn count<C: Conversation>(
+pub(super) async fn count<C: Conversation>(
     proxy: &mut C,
     question: &Command,
     most: u32,

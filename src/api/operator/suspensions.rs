@@ -5,8 +5,10 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::Operation;
 use super::conversation::Conversation;
 use crate::homes::{ChangeSuspension, HomesReport, RingHomes};
+use crate::http::{Arguments, Document, Problem};
 use crate::requests::ApiError;
 
 /// The first pause between two questions to the ring: about the time of a write to disk.
@@ -15,6 +17,30 @@ const FIRST_PAUSE: Duration = Duration::from_millis(20);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 /// The reason of a suspension without one. An empty reason stands for no suspension.
 const NO_REASON: &str = "no reason given";
+/// How many seconds HTTP waits for the confirmation until it responds with 202, as for a flush.
+const HTTP_TIMEOUT: u32 = 10;
+
+/// Suspends a user, and waits until the sessions have ended and all proxies have saved the suspension.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SuspendUser {
+    /// The login name.
+    pub user: String,
+    /// The reason, for people who read the list later.
+    pub why: String,
+    /// About how many seconds to wait. The user stays suspended after that.
+    pub timeout: u32,
+}
+
+/// Lifts a suspension, whatever proxies are missing, and waits until the others have saved that.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ResumeUser {
+    /// The login name.
+    pub user: String,
+    /// About how many seconds to wait.
+    pub timeout: u32,
+}
 
 /// The body of a request for a suspension.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
@@ -26,7 +52,7 @@ pub struct SuspendRequest {
 }
 
 /// A suspension was made or lifted at the proxy that was asked.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct SuspensionChanged {
     /// The mailbox.
     pub user: String,
@@ -35,7 +61,7 @@ pub struct SuspensionChanged {
 }
 
 /// A proxy that has not confirmed. It gets the change when it is reachable.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct UnconfirmedChange {
     /// Its ring address and port.
     #[serde(rename = "director")]
@@ -44,43 +70,69 @@ pub struct UnconfirmedChange {
     pub reason: String,
 }
 
-type Changed<C> = Result<Result<SuspensionChanged, ApiError>, <C as Conversation>::Fault>;
+impl Operation for SuspendUser {
+    type Reply = Result<SuspensionChanged, ApiError>;
 
-/// Suspends a user, and waits about `limit` for the sessions and the disks.
-pub async fn suspend<C: Conversation>(
-    proxy: &mut C,
-    user: &str,
-    request: &SuspendRequest,
-    limit: Duration,
-) -> Changed<C> {
-    match proxy.typed(RingHomes::default()).await? {
-        Err(error) => return Ok(Err(error)),
-        Ok(report) => {
-            if let Some(obstacle) = report.unsupported() {
-                return Ok(Err(ApiError::Refused(obstacle.to_string())));
+    async fn run<C: Conversation>(&self, proxy: &mut C) -> Result<Self::Reply, C::Fault> {
+        match proxy.typed(RingHomes::default()).await? {
+            Err(error) => return Ok(Err(error)),
+            Ok(report) => {
+                if let Some(obstacle) = report.unsupported() {
+                    return Ok(Err(ApiError::Refused(obstacle.to_string())));
+                }
             }
         }
+        // As the ring stores it, since proxies confirm the reason.
+        let why = self.why.replace(char::is_control, " ");
+        let why = match why.trim() {
+            "" => NO_REASON,
+            why => why,
+        };
+        change(proxy, &self.user, Some(why), self.timeout).await
     }
-    // As the ring stores it, since proxies confirm the reason.
-    let why = request.why.replace(char::is_control, " ");
-    let why = match why.trim() {
-        "" => NO_REASON,
-        why => why,
-    };
-    change(proxy, user, Some(why), limit).await
+
+    fn document(&self, changed: Self::Reply, _: &Arguments) -> Result<Document, Problem> {
+        changed?.document()
+    }
 }
 
-/// Lifts a suspension, whatever proxies are missing.
-pub async fn resume<C: Conversation>(proxy: &mut C, user: &str, limit: Duration) -> Changed<C> {
-    change(proxy, user, None, limit).await
+impl SuspendUser {
+    pub(crate) fn read(args: &Arguments) -> Result<Self, Problem> {
+        Ok(SuspendUser {
+            user: args.user()?.to_owned(),
+            why: args.document::<SuspendRequest>()?.why,
+            timeout: HTTP_TIMEOUT,
+        })
+    }
+}
+
+impl Operation for ResumeUser {
+    type Reply = Result<SuspensionChanged, ApiError>;
+
+    async fn run<C: Conversation>(&self, proxy: &mut C) -> Result<Self::Reply, C::Fault> {
+        change(proxy, &self.user, None, self.timeout).await
+    }
+
+    fn document(&self, changed: Self::Reply, _: &Arguments) -> Result<Document, Problem> {
+        changed?.document()
+    }
+}
+
+impl ResumeUser {
+    pub(crate) fn read(args: &Arguments) -> Result<Self, Problem> {
+        Ok(ResumeUser {
+            user: args.user()?.to_owned(),
+            timeout: HTTP_TIMEOUT,
+        })
+    }
 }
 
 async fn change<C: Conversation>(
     proxy: &mut C,
     user: &str,
     why: Option<&str>,
-    limit: Duration,
-) -> Changed<C> {
+    timeout: u32,
+) -> Result<Result<SuspensionChanged, ApiError>, C::Fault> {
     let change = ChangeSuspension {
         user: user.to_owned(),
         why: why.map(str::to_owned),
@@ -93,7 +145,9 @@ async fn change<C: Conversation>(
         users: vec![user.to_owned()],
         ..RingHomes::default()
     };
-    let (mut pause, mut waited) = (FIRST_PAUSE, Duration::ZERO);
+    let limit = Duration::from_secs(timeout.into());
+    let mut pause = FIRST_PAUSE;
+    let mut waited = Duration::ZERO;
     // A proxy that is being upgraded misses one question.
     let mut was_silent = false;
     loop {
@@ -120,12 +174,19 @@ async fn change<C: Conversation>(
 }
 
 impl SuspensionChanged {
+    fn document(&self) -> Result<Document, Problem> {
+        Ok(Document {
+            is_under_way: !self.unconfirmed.is_empty(),
+            ..Document::new(self)?
+        })
+    }
+
     fn of(typed: &str, why: Option<&str>, report: &HomesReport) -> SuspensionChanged {
-        let user = report.user(0).next().map_or(typed, |it| &it.1.user);
+        let user = report.user(0).next().map_or(typed, |(_, home)| &home.user);
         let obstacles = report.unconfirmed(0, why);
-        let unconfirmed = obstacles.iter().map(|it| UnconfirmedChange {
-            proxy: it.proxy().to_owned(),
-            reason: it.to_string(),
+        let unconfirmed = obstacles.iter().map(|obstacle| UnconfirmedChange {
+            proxy: obstacle.proxy().to_owned(),
+            reason: obstacle.to_string(),
         });
         SuspensionChanged {
             user: user.to_owned(),

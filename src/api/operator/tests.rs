@@ -4,14 +4,19 @@ use std::collections::VecDeque;
 use std::fmt::Display;
 use std::future::ready;
 use std::net::IpAddr;
-use std::pin::pin;
-use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use super::conversation::Conversation;
-use super::drain::{self, DrainRequest, Pace};
-use super::{backends, restore, ring};
+use super::Operation;
+use super::backends::{BackendChange, ChangeBackend};
+use super::conversation::{Conversation, block_on};
+use super::drain::Pace;
+use super::progress::Resumed;
+use super::restore::{self, Concurrent};
+use super::ring::{ChangeProxy, ProxyAddress};
+use super::users::{KickUser, Kicked};
 use crate::dump::Dump;
+use crate::features::Features;
+use crate::names::WrittenName;
 use crate::response::{ReadError, Response};
 use homing_wire::admin::Command;
 use homing_wire::identity::BackendId;
@@ -35,6 +40,7 @@ struct Scripted<S> {
     said: Vec<String>,
     /// The same with their arguments.
     sent: Vec<u8>,
+    steps: Vec<(Command, Response)>,
     lines: VecDeque<&'static str>,
 }
 
@@ -44,17 +50,16 @@ impl<S> Scripted<S> {
             script,
             said: Vec::new(),
             sent: Vec::new(),
+            steps: Vec::new(),
             lines: VecDeque::new(),
         }
     }
 }
 
-impl<S: Fn(&[String]) -> Option<&'static str> + Send> Conversation for Scripted<S> {
-    type Fault = ScriptError;
-    const COUNTS_BEFORE: u32 = 1;
+impl<S: Fn(&[String]) -> Option<&'static str> + Send> Concurrent for Scripted<S> {
     const RESTORES_BY: usize = 2;
 
-    async fn say(&mut self, command: &Command) -> Result<(), ScriptError> {
+    fn say(&mut self, command: &Command) -> Result<(), ScriptError> {
         self.said.push(command.word().to_owned());
         self.sent.extend(command.line());
         self.sent.push(b'\n');
@@ -71,17 +76,23 @@ impl<S: Fn(&[String]) -> Option<&'static str> + Send> Conversation for Scripted<
             other => panic!("{other:?}"),
         })
     }
+}
 
-    async fn long_command(
-        &mut self,
-        command: Command,
-        _: Option<u32>,
-    ) -> Result<Response, ScriptError> {
-        self.ask(&command).await
+impl<S: Fn(&[String]) -> Option<&'static str> + Send> Conversation for Scripted<S> {
+    type Fault = ScriptError;
+
+    async fn ask(&mut self, command: &Command) -> Result<Response, ScriptError> {
+        self.say(command)?;
+        let response = self.reply(command).await?;
+        self.steps.push((command.clone(), response.clone()));
+        Ok(response)
     }
 
-    async fn is_homing(&mut self) -> Result<bool, ScriptError> {
-        Ok(true)
+    fn features(&mut self) -> Result<Features, ScriptError> {
+        Ok(Features {
+            is_homing: true,
+            ..Features::default()
+        })
     }
 
     async fn pause(&mut self, _: Duration) {}
@@ -91,11 +102,59 @@ impl<S: Fn(&[String]) -> Option<&'static str> + Send> Conversation for Scripted<
     }
 }
 
-fn now<T>(conversation: impl Future<Output = T>) -> T {
-    match pin!(conversation).poll(&mut Context::from_waker(Waker::noop())) {
-        Poll::Ready(done) => done,
-        Poll::Pending => panic!("a script waits for nothing"),
+fn change(change: BackendChange) -> ChangeBackend {
+    ChangeBackend {
+        backend: BACKEND,
+        change,
     }
+}
+
+#[test]
+fn an_operation_that_returns_after_any_step_takes_each_step_once_and_has_the_same_reply() {
+    // Of three sessions one survives.
+    let script = |said: &[String]| match said.last()?.as_str() {
+        "HOMING-SESSIONS" => Some("OK\t3"),
+        "HOMING-SESSIONS-LEFT" => Some("OK\t1"),
+        _ => Some("OK"),
+    };
+    let kick = KickUser {
+        user: "ann".to_owned(),
+        passdb_field: None,
+        graceful: None,
+        counts: true,
+    };
+    let mut daemon = Scripted::new(script);
+    let whole = serde_json::json!(block_on(kick.run(&mut daemon)).expect("a reply"));
+    let whole: Kicked = serde_json::from_value(whole).expect("the same reply");
+    assert_eq!(whole.ended.sessions_ended, Some(2));
+    for count in 0..=daemon.steps.len() {
+        let (taken, rest) = daemon.steps.split_at(count);
+        let taken = taken
+            .iter()
+            .cloned()
+            .map(|(command, response)| (command, Ok(response)));
+        let mut client = Scripted::new(script);
+        let kicked = block_on(kick.run(&mut Resumed::new(&mut client, taken.collect(), 0)));
+        assert_eq!(client.steps, rest);
+        assert_eq!(
+            format!("{:?}", kicked.expect("a reply")),
+            format!("{whole:?}")
+        );
+    }
+}
+
+#[test]
+fn the_final_dot_of_a_name_reaches_the_daemon() {
+    let name = Some(WrittenName("mail.example.".parse().expect("a name")));
+    let add = change(BackendChange::Add {
+        name,
+        tag: None,
+        weight: None,
+    });
+    let add: ChangeBackend = serde_json::from_value(serde_json::json!(add)).expect("the request");
+    let mut proxy = Scripted::new(|_: &[String]| Some(""));
+    block_on(add.run(&mut proxy)).expect("a reply");
+    assert_eq!(proxy.steps[1].0.line(), b"HOST-SET\tname:mail.example.");
 }
 
 #[test]
@@ -112,7 +171,8 @@ fn a_backend_comes_up_unless_its_drain_goes_on() {
             "HOMING-DRAIN-CANCEL" => Some(cancelled),
             _ => Some("OK"),
         });
-        let done = now(backends::up(&mut proxy, BACKEND)).expect("a reply");
+        let done = block_on(change(BackendChange::Up { release: false }).run(&mut proxy))
+            .expect("a reply");
         assert_eq!(done.ended.reply.text(), reply);
         let mut commands = proxy.said.iter().filter(|it| !it.ends_with("-LIST"));
         assert_eq!(commands.next_back().map(String::as_str), Some(last));
@@ -128,12 +188,7 @@ fn a_drain_has_the_rate_that_its_time_needs() {
         (rate(7), None, "HOMING-DRAIN\t10.0.0.1\t7"),
         (Pace::Within(1), None, "HOMING-DRAIN\t10.0.0.1\t3"),
         (
-            DrainRequest {
-                rate: None,
-                graceful: four,
-            }
-            .pace()
-            .expect("a pace"),
+            Pace::of(None, four).expect("a pace"),
             four,
             "HOMING-GENTLY\t4\tHOMING-DRAIN\t10.0.0.1\t2",
         ),
@@ -143,7 +198,7 @@ fn a_drain_has_the_rate_that_its_time_needs() {
             "HOST-LIST" => Some(UP),
             _ => Some("OK"),
         });
-        let done = now(drain::begin(&mut proxy, BACKEND, pace, graceful));
+        let done = block_on(change(BackendChange::Drain { pace, graceful }).run(&mut proxy));
         assert_eq!(done.expect("a reply").ended.reply, Response::OK);
         let sent = String::from_utf8_lossy(&proxy.sent);
         let commands: Vec<&str> = sent.lines().filter(|it| *it != "HOST-LIST").collect();
@@ -152,20 +207,20 @@ fn a_drain_has_the_rate_that_its_time_needs() {
 }
 
 #[test]
-fn an_order_about_a_proxy_tells_its_port() {
+fn a_command_about_a_proxy_tells_its_port() {
     for (is_new, port, command) in [
         (true, Some(9090), "DIRECTOR-ADD\t10.0.0.1\t9090\n"),
         (false, None, "DIRECTOR-REMOVE\t10.0.0.1\n"),
     ] {
         let mut proxy = Scripted::new(|_: &[String]| Some("OK"));
-        let changed = now(ring::change(
-            &mut proxy,
-            BACKEND.released_form(),
+        let change = ChangeProxy {
+            proxy: ProxyAddress::Ip(BACKEND.released_form()),
             port,
             is_new,
-        ));
+        };
+        let changed = block_on(change.run(&mut proxy));
         let changed = changed.expect("a reply");
-        assert_eq!((changed.port, changed.ended.state), (port, "done"));
+        assert_eq!((changed.port, &*changed.ended.state), (port, "done"));
         assert_eq!(String::from_utf8_lossy(&proxy.sent), command);
     }
 }
@@ -178,11 +233,7 @@ fn a_change_names_the_tags_that_it_leaves_alone_if_it_can() {
             2 => Some("OK"),
             _ => after,
         });
-        let done = now(backends::change(
-            &mut proxy,
-            BACKEND,
-            Command::HostDown(BACKEND),
-        ));
+        let done = block_on(change(BackendChange::Down).run(&mut proxy));
         let done = done.expect("a reply");
         assert_eq!(done.ended.state, "done");
         assert_eq!(done.tags_without_backend, tags);
@@ -200,7 +251,7 @@ fn a_restore_is_content_if_another_has_removed_a_backend() {
     };
     for (dry_run, expected) in [(false, Some(Response::OK)), (true, None)] {
         let mut replies = Vec::new();
-        let restored = now(restore::restore(
+        let restored = block_on(restore::restore(
             || ready(Ok(Scripted::new(script))),
             &dump,
             false,

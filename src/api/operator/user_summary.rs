@@ -1,14 +1,66 @@
 //! Whether a user can log in, and all that the tier knows of the user: `homing user show`.
 
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
+use super::why::ExplainUser;
+use super::{Conversation, Operation};
 use crate::documents::Why;
+use crate::http::{Arguments, Document, Problem};
+use crate::plan::ListTooLarge;
+use crate::requests::{ApiError, RingWhy};
 use crate::ring_report::{RingFailure, RingReport};
 use homing_core::Wall;
 use homing_core::ip_text::ip_text;
 use homing_core::words::{counted, rough_duration};
 use homing_mail::routed::RoutedProtocol;
+
+/// Gathers all that a [`UserSummary`] rests on.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ShowUser {
+    /// The user, and the tags to explain.
+    pub explain: ExplainUser,
+    /// Asks only this proxy.
+    pub local: bool,
+}
+
+/// The reply to [`ShowUser`].
+#[derive(Debug, Serialize, Deserialize)]
+pub struct UserFindings {
+    /// Where the user is and why, under each tag.
+    pub places: Result<Vec<Why>, ListTooLarge>,
+    /// The user's sessions, failures and deliveries.
+    pub report: Result<RingReport, ApiError>,
+}
+
+impl Operation for ShowUser {
+    type Reply = UserFindings;
+
+    async fn run<C: Conversation>(&self, proxy: &mut C) -> Result<Self::Reply, C::Fault> {
+        let places = self.explain.run(proxy).await?;
+        let question = RingWhy {
+            user: Some(self.explain.user.clone()),
+            local: self.local,
+        };
+        let report = proxy.typed(question).await?;
+        Ok(UserFindings { places, report })
+    }
+
+    fn document(&self, found: UserFindings, args: &Arguments) -> Result<Document, Problem> {
+        let summary = UserSummary::new(&self.explain.user, found.places?, found.report?, args.now);
+        Document::new(&summary)
+    }
+}
+
+impl ShowUser {
+    pub(crate) fn read(args: &Arguments) -> Result<Self, Problem> {
+        Ok(ShowUser {
+            explain: ExplainUser::read(args)?,
+            local: args.flag("local")?,
+        })
+    }
+}
 
 /// A user in the tier.
 #[derive(Clone, Debug, Serialize, JsonSchema)]

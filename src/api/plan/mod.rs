@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
-use serde::{Serialize, Serializer};
+use serde::{Deserialize, Serialize, Serializer};
 
 use crate::documents::lossy;
 use homing_core::backends::MAX_POINTS;
@@ -80,7 +80,7 @@ pub enum PlanError {
 }
 
 /// A list has more backends or more weight than a proxy takes.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error(
     "{backends} backends whose weights add up to {points} are too many to compute with (65535, {MAX_POINTS})"
 )]

@@ -8,6 +8,7 @@ use memchr::memchr;
 
 use super::json_command::JsonReply;
 use super::{Response, UserList};
+use crate::features::{CLIENT_GREETING, Features};
 use homing_wire::admin::{AdminError, Command, END_OF_LIST, GREETING, MAX_LINE, handshake, parse};
 use homing_wire::audit::LoggedCommand;
 use homing_wire::line::{TooLong, strip_cr};
@@ -37,6 +38,8 @@ pub struct Session {
     at: usize,
     /// The client has said which protocol it speaks.
     greeted: bool,
+    /// The greeting has asked for the features, and they are not sent yet.
+    wants_features: bool,
     /// The line that was last worked on.
     line: Vec<u8>,
     /// Something is under way.
@@ -56,6 +59,7 @@ impl Default for Session {
             input: Vec::new(),
             at: 0,
             greeted: false,
+            wants_features: false,
             line: Vec::new(),
             busy: false,
             json_reply: None,
@@ -127,6 +131,7 @@ impl Session {
             if !self.greeted {
                 handshake(line)?;
                 self.greeted = true;
+                self.wants_features = line == CLIENT_GREETING;
                 continue;
             }
             self.line.clear();
@@ -135,6 +140,28 @@ impl Session {
             self.busy = true;
             return Ok(Some(command));
         }
+    }
+
+    /// Sends the features once, if the greeting has asked for them. Call this after [`Session::next_command`], so that
+    /// they precede the first reply.
+    pub fn announce(&mut self, features: impl FnOnce() -> Features) {
+        if std::mem::take(&mut self.wants_features) {
+            features().write(&mut self.out);
+        }
+    }
+
+    /// Makes a step of the client's operation the command under way, as if the client had sent its line. So the parser
+    /// checks the step, and the log and an upgrade see a plain command. `None`: the client is sent away.
+    pub fn begin_step(&mut self, line: Vec<u8>) -> Option<Command> {
+        self.line = line;
+        parse(&self.line)
+            .map_err(|error| self.refuse(error.into()))
+            .ok()
+    }
+
+    /// Ends an operation whose last line is in [`Session::out`].
+    pub fn end_operation(&mut self) {
+        self.busy = false;
     }
 
     /// The command under way is answered in JSON. The next one is answered in lines again.

@@ -3,7 +3,7 @@
 //! | module | what |
 //! |---|---|
 //! | `grouped` | `homing backend`, `user` and `proxy`: their command lines, and what each calls |
-//! | `options` | the command lines of the older spellings, which most implementations take |
+//! | `options` | the command lines of the older spellings |
 //! | `tier` | what all proxies say: `top`, `events`, and the lists |
 //! | `connection` | where the proxy is, and one connection to it |
 //! | `display` | tables, JSON, and what several commands print |
@@ -39,28 +39,61 @@ pub(super) use proxy::trust::remarks as trust_remarks;
 pub(super) use tier::call;
 pub(super) use tier::settings::ConfigShowArgs;
 
-use backends::{drain, health, hosts, plan_command, restore, up};
+use backends::up::{self, Afterwards};
+use backends::{changes, drain, flush, health, plan_command, restore};
 use connection::source::{AdminOptions, Source};
 use failure::Outcome;
 use proxy::{histogram, mail, requests};
 use ring::members;
 use users::{migrate, placement, suspensions, user_map, why};
 
+use homing_api::operator::backends::BackendChange;
+use homing_api::operator::flush::FlushOptions;
+use homing_api::operator::users::KickUser;
 use homing_settings::Config;
-use homing_wire::admin::Command;
 
 /// Runs one command; its exit status.
 pub(super) fn run(command: &OperatorCommand) -> ExitCode {
     exit(match command {
         OperatorCommand::Map(args) => placement::map(args),
-        OperatorCommand::Add(args) => hosts::add(args),
-        OperatorCommand::Update(args) => hosts::update(args),
-        OperatorCommand::Up(args) => up::up(args),
-        OperatorCommand::Down(args) => hosts::change(args, "down", Command::HostDown),
-        OperatorCommand::Remove(args) => hosts::change(args, "removed", Command::HostRemove),
-        OperatorCommand::Flush(args) => hosts::flush(args),
-        OperatorCommand::Move(args) => placement::move_user(args),
-        OperatorCommand::Kick(args) => placement::kick(args),
+        OperatorCommand::Add(args) => changes::add(args),
+        OperatorCommand::Update(args) => {
+            changes::change(&args.common, &args.host, BackendChange::Weight(args.weight))
+        }
+        OperatorCommand::Up(args) if args.release => {
+            up::up(&args.common, &args.host, Afterwards::Release)
+        }
+        OperatorCommand::Up(args) => up::up(&args.common, &args.host, Afterwards::Hold),
+        OperatorCommand::Down(args) => {
+            changes::change(&args.common, &args.host, BackendChange::Down)
+        }
+        OperatorCommand::Remove(args) => {
+            changes::change(&args.common, &args.host, BackendChange::Remove)
+        }
+        OperatorCommand::Flush(args) => {
+            let options = FlushOptions {
+                force: args.force_flush,
+                max_parallel: args.max_parallel,
+                graceful: args.graceful,
+            };
+            flush::run(&args.common, &args.host, &options)
+        }
+        OperatorCommand::Move(args) => placement::move_user(
+            &args.common,
+            &args.hash,
+            &args.user,
+            &args.host,
+            args.graceful,
+        ),
+        OperatorCommand::Kick(args) => {
+            let kick = KickUser {
+                user: args.user.clone(),
+                passdb_field: args.passdb_field.clone(),
+                graceful: args.graceful,
+                counts: true,
+            };
+            placement::kick(&args.common, &kick)
+        }
         OperatorCommand::Suspend(args) => suspensions::suspend(args),
         OperatorCommand::Resume(args) => suspensions::resume(args),
         OperatorCommand::Migrate(args) => migrate::run(args),

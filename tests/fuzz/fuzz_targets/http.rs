@@ -11,10 +11,10 @@ use homing::api::dump::Dump;
 use homing::api::http::rate::Rates;
 use homing::api::http::tokens::{Tokens, bearer};
 use homing::api::operator::backends::{NewBackend, NewWeight};
-use homing::api::operator::drain::DrainRequest;
-use homing::api::operator::flush::FlushRequest;
-use homing::api::operator::users::{KickRequest, MoveRequest};
-use homing::api::requests::ApiRequest;
+use homing::api::operator::drain::DrainBody;
+use homing::api::operator::flush::FlushOptions;
+use homing::api::operator::users::{KickBody, MoveBody};
+use homing::api::requests::{AnyOperation, ApiRequest};
 use homing::core::Mono;
 use homing::wire::admin::Host;
 use homing::wire::metrics::{Exposition, Format, Kind};
@@ -61,10 +61,11 @@ fn documents(data: &[u8]) {
     read::<NewBackend>(data);
     read::<NewWeight>(data);
     read::<ApiRequest>(data);
-    read::<FlushRequest>(data);
-    read::<DrainRequest>(data);
-    read::<MoveRequest>(data);
-    read::<KickRequest>(data);
+    read::<AnyOperation>(data);
+    read::<FlushOptions>(data);
+    read::<DrainBody>(data);
+    read::<MoveBody>(data);
+    read::<KickBody>(data);
 }
 
 fn read<T: DeserializeOwned>(data: &[u8]) {

@@ -1,4 +1,4 @@
-//! Drains: users leave a backend gradually. The proxy does it; here it is ordered and looked at.
+//! Drains: users leave a backend gradually. The proxy does it; the command line begins and watches it.
 
 use std::io::IsTerminal;
 use std::thread;
@@ -7,16 +7,19 @@ use std::time::Duration;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
 
-use super::hosts::Changes;
+use super::changes::Changes;
 use crate::operator::connection::backends::backend_ids;
-use crate::operator::connection::client::{Client, now};
+use crate::operator::connection::client::Client;
+use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{self, Table, cell};
 use crate::operator::display::sessions;
 use crate::operator::failure::{Code, Failure, Outcome};
 use crate::operator::options::args::DrainArgs;
 use crate::operator::{Done, connect};
 use homing_api::documents::Drain;
-use homing_api::operator::drain::{self, DrainRequest, Pace, users_of};
+use homing_api::operator::backends::BackendChange;
+use homing_api::operator::conversation::block_on;
+use homing_api::operator::drain::{Pace, users_of};
 use homing_api::operator::sessions::{misplaced_at, unconfirmed};
 use homing_core::ip_text::ip_text;
 use homing_core::words::counted;
@@ -26,8 +29,6 @@ use homing_wire::identity::BackendId;
 
 /// How often a drain is looked at: often enough for a bar, and nothing to a proxy.
 const LOOK_PAUSE: Duration = Duration::from_millis(300);
-/// There is nothing to be cancelled.
-const NO_DRAIN: &str = "it is not being drained: `homing backend list` shows the drains";
 /// What the proxy says when no user is left (docs/protocol/admin.md, drains).
 const DONE: &str = "done";
 
@@ -42,50 +43,65 @@ struct Shown<'a> {
     unconfirmed_proxies: Option<&'a [String]>,
 }
 
-/// Begins, ends, shows or waits for drains.
+/// `homing drain`: begins, ends, shows or waits for drains.
 pub(crate) fn run(args: &DrainArgs) -> Done {
-    let ids = |host| backend_ids(host, || connect(&args.common)?.hosts());
-    let targets = args.host.as_deref().map(ids).transpose()?;
-    let (rate, graceful) = (args.rate, args.graceful);
-    let pace = DrainRequest { rate, graceful }.pace();
-    let pace = pace.or(args.by.map(Pace::Within));
-    if pace.is_none() && !args.wait && !args.cancel && !args.status {
-        return Err(Failure::usage(
-            "say how fast: --rate N users a second, --by HH:MM or --gentle TIME; or --wait, --cancel or --status",
-        ));
+    let common = &args.common;
+    let targets = args
+        .host
+        .as_deref()
+        .map(|host| targets(common, host))
+        .transpose()?;
+    if args.status {
+        let (drains, backends) = look(&mut connect_to_homing(common)?)?;
+        show(common, targets.as_deref(), &drains, &backends, None)?;
+        return Ok(Outcome::default());
     }
-    let mut client = connect(&args.common)?;
+    let targets = targets.unwrap_or_default();
+    let graceful = args.graceful;
+    match Pace::of(args.rate, graceful).or(args.by.map(Pace::Within)) {
+        Some(pace) => change(
+            common,
+            &targets,
+            BackendChange::Drain { pace, graceful },
+            args.wait,
+        ),
+        None if args.cancel => change(common, &targets, BackendChange::CancelDrain, false),
+        None if args.wait => wait(connect_to_homing(common)?, common, &targets),
+        None => Err(Failure::usage(
+            "say how fast: --rate N users a second, --by HH:MM or --gentle TIME; or --wait, --cancel or --status",
+        )),
+    }
+}
+
+/// The backends that `host` stands for. Only a name needs the proxy.
+pub(crate) fn targets(common: &AdminOptions, host: &str) -> Result<Vec<BackendId>, Failure> {
+    backend_ids(host, || connect(common)?.hosts())
+}
+
+/// Begins or cancels drains. `waits`: until no user is left.
+pub(crate) fn change(
+    common: &AdminOptions,
+    targets: &[BackendId],
+    change: BackendChange,
+    waits: bool,
+) -> Done {
+    let mut client = connect_to_homing(common)?;
+    let changes = Changes::make(&mut client, targets, change)?;
+    match changes.outcome.status() {
+        _ if !waits => changes.print(common),
+        0 => wait(client, common, targets),
+        _ => Ok(changes.outcome),
+    }
+}
+
+fn connect_to_homing(common: &AdminOptions) -> Result<Client, Failure> {
+    let mut client = connect(common)?;
     client.must_be_homing(
         "can drain",
         "; `homing backend weight HOST 0` and `homing backend rebalance --now --max-parallel N HOST` do the same, but \
          not gracefully",
     )?;
-    if args.status {
-        let (drains, backends) = look(&mut client)?;
-        return show(args, targets.as_deref(), &drains, &backends, None)
-            .map(|()| Outcome::default());
-    }
-    let targets = targets.unwrap_or_default();
-    if args.cancel {
-        let changes = Changes::new(client, "no longer draining").of_what_may_be_missing(NO_DRAIN);
-        return changes.make_all(&targets, Command::DrainCancel, Code::NotFound, &args.common);
-    }
-    let Some(pace) = pace else {
-        return wait(client, args, &targets);
-    };
-    let mut changes = Changes::new(client, "draining");
-    for &backend in &targets {
-        let done = now(drain::begin(changes.client(), backend, pace, args.graceful))?;
-        changes.note(backend, done, Code::NotFound);
-    }
-    if !args.wait {
-        return changes.end(&args.common);
-    }
-    let (client, outcome) = changes.leave();
-    match outcome.status() {
-        0 => wait(client, args, &targets),
-        _ => Ok(outcome),
-    }
+    Ok(client)
 }
 
 fn look(client: &mut Client) -> Result<(Vec<DrainRow>, Vec<Host>), Failure> {
@@ -94,7 +110,7 @@ fn look(client: &mut Client) -> Result<(Vec<DrainRow>, Vec<Host>), Failure> {
 }
 
 /// Waits until no user is left, or a drain has ended otherwise.
-fn wait(mut client: Client, args: &DrainArgs, targets: &[BackendId]) -> Done {
+fn wait(mut client: Client, common: &AdminOptions, targets: &[BackendId]) -> Done {
     let bar = bar();
     loop {
         let (drains, backends) = look(&mut client)?;
@@ -128,15 +144,21 @@ fn wait(mut client: Client, args: &DrainArgs, targets: &[BackendId]) -> Done {
             );
             outcome.failed(Code::Temporary);
         }
-        let proxies = now(unconfirmed(&mut client))?;
+        let proxies = block_on(unconfirmed(&mut client))?;
         sessions::name_unconfirmed(proxies.as_deref());
         for backend in targets {
-            let misplaced = now(misplaced_at(&mut client, *backend))?;
-            if let Some(failure) = sessions::failure(misplaced.as_ref()) {
+            let misplaced = block_on(misplaced_at(&mut client, *backend))?;
+            if let Some(failure) = sessions::failure(misplaced) {
                 outcome.report(&failure);
             }
         }
-        show(args, Some(targets), &drains, &backends, proxies.as_deref())?;
+        show(
+            common,
+            Some(targets),
+            &drains,
+            &backends,
+            proxies.as_deref(),
+        )?;
         return Ok(outcome);
     }
 }
@@ -156,7 +178,7 @@ fn bar() -> Option<ProgressBar> {
 
 /// The drains of these backends, those that are none included; without, all that there are.
 fn show(
-    args: &DrainArgs,
+    common: &AdminOptions,
     targets: Option<&[BackendId]>,
     drains: &[DrainRow],
     backends: &[Host],
@@ -170,7 +192,7 @@ fn show(
         unconfirmed_proxies,
     };
     let shown: Vec<_> = rows.iter().map(shown).collect();
-    output::list(args.common.json, &shown, || table(&rows, args.common.wide))
+    output::list(common.json, &shown, || table(&rows, common.wide))
 }
 
 fn table(rows: &[Drain], is_wide: bool) -> Table {

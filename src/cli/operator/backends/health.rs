@@ -2,33 +2,32 @@
 
 use std::collections::BTreeSet;
 
-use super::hosts::Changes;
+use super::changes::change;
 use crate::operator::connection::backends::backend_ids;
 use crate::operator::connection::client::Client;
 use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{self, Table};
-use crate::operator::failure::{Code, Failure, Outcome};
+use crate::operator::failure::{Failure, Outcome};
 use crate::operator::options::args::{BackendArgs, HealthArgs, HealthCommand};
 use crate::operator::{Done, connect};
+use homing_api::operator::backends::BackendChange;
 use homing_api::requests::OverruleFence;
 use homing_core::ip_text::ip_text;
 use homing_wire::admin::{Command, HealthRow};
-use homing_wire::identity::BackendId;
 
 /// Shows health, or says who decides about a backend.
 pub(crate) fn run(args: &HealthArgs) -> Done {
-    let (args, done, command): (_, _, fn(BackendId) -> Command) = match &args.command {
-        Some(HealthCommand::Hold(args)) => (args, "held", Command::HealthHold),
-        Some(HealthCommand::Release(args)) => (args, "released", Command::HealthRelease),
-        Some(HealthCommand::Overrule(args)) => return overrule(args),
+    match &args.command {
+        Some(HealthCommand::Hold(args)) => change(&args.common, &args.host, BackendChange::Hold),
+        Some(HealthCommand::Release(args)) => {
+            change(&args.common, &args.host, BackendChange::Release)
+        }
+        Some(HealthCommand::Overrule(args)) => overrule(args),
         None => {
             let rows = connect_to_homing(&args.common)?.rows(&Command::HealthList)?;
-            return show(&args.common, &rows).map(|()| Outcome::default());
+            show(&args.common, &rows).map(|()| Outcome::default())
         }
-    };
-    let mut client = connect_to_homing(&args.common)?;
-    let backends = backend_ids(&args.host, || client.hosts())?;
-    Changes::new(client, done).make_all(&backends, command, Code::NotFound, &args.common)
+    }
 }
 
 /// Has failed backends count as fenced.

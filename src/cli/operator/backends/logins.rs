@@ -34,7 +34,7 @@ pub(crate) fn warn_of_hidden_faults(client: &mut Client) {
 }
 
 pub(crate) fn ask(client: &mut Client) -> Result<Vec<LoginsRow>, Failure> {
-    match client.knows_logins()? {
+    match client.features()?.knows_logins {
         true => client.rows::<LoginsRow>(&Command::Logins),
         false => Ok(Vec::new()),
     }

@@ -2,7 +2,9 @@
 //!
 //! | module | what |
 //! |---|---|
-//! | `hosts` | `status`, `add`, `update`, `down`, `remove`, `flush` |
+//! | `status` | the table of backends |
+//! | `changes` | a backend is added, changed or removed |
+//! | `flush` | users move to where they belong |
 //! | `up` | a backend comes back |
 //! | `drain` | a backend is emptied gradually |
 //! | `health` | what checks of backends say |
@@ -10,10 +12,12 @@
 //! | `restore` | `dump` and `restore` |
 //! | `plan_command` | what a change would move |
 
+pub(super) mod changes;
 pub(super) mod drain;
+pub(super) mod flush;
 pub(super) mod health;
-pub(super) mod hosts;
 pub(super) mod logins;
 pub(super) mod plan_command;
 pub(super) mod restore;
+pub(super) mod status;
 pub(super) mod up;

@@ -1,13 +1,13 @@
 //! The command `plan`: asks the proxy for its lists, and says what would move.
 
 use crate::operator::connection::backends::{UNKNOWN, backend_ids, ids_of, name_to_add};
-use crate::operator::connection::client::now;
 use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{self, Table, lossy};
 use crate::operator::failure::{Failure, Outcome};
-use crate::operator::options::args::PlanCommand;
+use crate::operator::options::args::{AddArgs, PlanCommand};
 use crate::operator::{Done, connect};
 use homing_api::operator;
+use homing_api::operator::conversation::block_on;
 use homing_api::plan::{Change, Flow, Plan, PlanError};
 use homing_core::ip_text::ip_text;
 use homing_core::words::counted;
@@ -17,24 +17,26 @@ use homing_wire::identity::BackendId;
 /// Plans one of the changes.
 pub(crate) fn run(command: &PlanCommand) -> Done {
     match command {
-        PlanCommand::Add(args) => {
-            let tag = args.tag.as_deref().filter(|tag| !tag.is_empty());
-            let change = Change::Add {
-                tag: tag.map(|tag| tag.as_bytes().to_vec()),
-                weight: args.vhost_count,
-            };
-            show(&args.common, &args.host, &change)
-        }
-        PlanCommand::Update(args) => {
-            show(&args.common, &args.host, &Change::Update(args.vhost_count))
-        }
+        PlanCommand::Add(args) => show_add(args),
+        PlanCommand::Update(args) => show(&args.common, &args.host, &Change::Update(args.weight)),
         PlanCommand::Up(args) => show(&args.common, &args.host, &Change::Up),
         PlanCommand::Down(args) => show(&args.common, &args.host, &Change::Down),
         PlanCommand::Remove(args) => show(&args.common, &args.host, &Change::Remove),
     }
 }
 
-fn show(common: &AdminOptions, host: &str, change: &Change) -> Done {
+/// Says what a new backend would move.
+pub(crate) fn show_add(args: &AddArgs) -> Done {
+    let tag = args.tag.as_deref().filter(|tag| !tag.is_empty());
+    let change = Change::Add {
+        tag: tag.map(Vec::from),
+        weight: args.weight,
+    };
+    show(&args.common, &args.host, &change)
+}
+
+/// Says what a change of `host` would move, at once and later.
+pub(crate) fn show(common: &AdminOptions, host: &str, change: &Change) -> Done {
     if let Some(weight) = change.weight().filter(|weight| *weight > MAX_WEIGHT) {
         let what = format!("weight {weight} is too large: proxies accept at most {MAX_WEIGHT}");
         return Err(Failure::temporary(what));
@@ -44,7 +46,7 @@ fn show(common: &AdminOptions, host: &str, change: &Change) -> Done {
         Change::Add { .. } => ids_of(host, name_to_add(host, &mut client)?.as_ref())?,
         _ => backend_ids(host, || client.hosts())?,
     };
-    let lists = now(operator::plan::lists(&mut client))?;
+    let lists = block_on(operator::plan::lists(&mut client))?;
     let document = lists.plan(&backends, change).map_err(|error| match error {
         PlanError::UnknownBackend(_) => Failure::not_found(error),
         PlanError::OtherTag(..) | PlanError::TooLarge(_) => Failure::temporary(error),
@@ -89,7 +91,7 @@ pub(crate) fn show_moves(
         .as_deref()
         .filter(|_| change.is_some())
         .unwrap_or_default();
-    let lists = now(operator::plan::lists(&mut client))?;
+    let lists = block_on(operator::plan::lists(&mut client))?;
     let plan = lists
         .plan(changed, &change.unwrap_or(Change::Up))
         .map_err(Failure::temporary)?

@@ -3,8 +3,7 @@
 use std::future::ready;
 use std::path::Path;
 
-use super::hosts::judge;
-use crate::operator::connection::client::now;
+use super::changes::judge;
 use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output;
 use crate::operator::failure::{Code, Failure, Outcome};
@@ -12,7 +11,8 @@ use crate::operator::options::args::RestoreArgs;
 use crate::operator::{Done, connect};
 use homing_api::Response;
 use homing_api::dump::{Dump, Step};
-use homing_api::operator::restore::{self, Restored};
+use homing_api::operator::conversation::block_on;
+use homing_api::operator::restore::{self, DumpBackends, Restored};
 use homing_core::words::counted;
 use homing_os::known_names;
 use homing_settings::text_file::{self, TextFault};
@@ -22,8 +22,9 @@ const MAX_FILE: u64 = 32 << 20;
 
 /// Prints the backends.
 pub(crate) fn dump(common: &AdminOptions) -> Done {
-    let mut client = connect(common)?;
-    let dump = now(restore::dump(&mut client))?.map_err(Failure::temporary)?;
+    let dump = connect(common)?
+        .run(&DumpBackends {})?
+        .map_err(Failure::temporary)?;
     match common.json {
         true => output::json(&dump)?,
         false => output::print(&dump.text())?,
@@ -37,7 +38,7 @@ pub(crate) fn restore(args: &RestoreArgs) -> Done {
     let dump = parse(&text, &args.file)?;
     dump.names().for_each(|name| known_names::learn(&name));
     let mut outcome = Outcome::default();
-    let restored = now(restore::restore(
+    let restored = block_on(restore::restore(
         || ready(connect(&args.common)),
         &dump,
         args.remove_others,
@@ -75,7 +76,7 @@ fn tell(
     }
     let mut before = if args.dry_run { "would " } else { "" };
     if let Some(answer) = &answer
-        && let Err(failure) = judge(step.ip(), answer, Code::Temporary)
+        && let Err(failure) = judge(step.backend(), answer, Code::Temporary)
     {
         outcome.report(&failure);
         before = "failed: ";

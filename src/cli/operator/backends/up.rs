@@ -1,41 +1,42 @@
 //! A backend comes back.
 
-use super::hosts::{Changes, judge};
+use super::changes::Changes;
 use crate::operator::connection::backends::backend_ids;
-use crate::operator::connection::client::{Client, now};
-use crate::operator::failure::{Code, Failure};
-use crate::operator::options::args::UpArgs;
+use crate::operator::connection::client::Client;
+use crate::operator::connection::source::AdminOptions;
+use crate::operator::failure::Failure;
 use crate::operator::{Done, connect};
-use homing_api::operator::backends;
+use homing_api::operator::backends::BackendChange;
 use homing_core::ip_text::ip_text;
 use homing_wire::admin::{Command, HealthRow};
 use homing_wire::identity::BackendId;
 
+/// Who decides about a backend after it has come up.
+#[derive(Clone, Copy)]
+pub(crate) enum Afterwards {
+    /// The operator: health checks change nothing.
+    Hold,
+    /// The health checks. The command fails at Dovecot's director, which has none.
+    Release,
+    /// The health checks, if the daemon has any.
+    ReleaseIfChecked,
+}
+
 /// Puts backends into service, and says what still keeps users away or health out.
-pub(crate) fn up(args: &UpArgs) -> Done {
-    let mut client = connect(&args.common)?;
-    if args.release {
+pub(crate) fn up(common: &AdminOptions, host: &str, afterwards: Afterwards) -> Done {
+    let mut client = connect(common)?;
+    if matches!(afterwards, Afterwards::Release) {
         client.must_be_homing("checks backends", ": leave --release out")?;
     }
-    let mut changes = Changes::new(client, "up");
-    let mut done = Vec::new();
-    for backend in backend_ids(&args.host, || changes.client().hosts())? {
-        let answer = now(backends::up(changes.client(), backend))?;
-        if changes.note(backend, answer, Code::NotFound) {
-            done.push(backend);
-        }
-    }
-    if args.release {
-        for &backend in &done {
-            let answer = changes.client().request(&Command::HealthRelease(backend))?;
-            judge(backend, &answer, Code::NotFound)?;
-        }
-    }
-    if changes.client().is_homing()? {
-        let lines = remarks(changes.client(), &done, args.release)?;
+    let is_homing = client.features()?.is_homing;
+    let release = is_homing && !matches!(afterwards, Afterwards::Hold);
+    let backends = backend_ids(host, || client.hosts())?;
+    let changes = Changes::make(&mut client, &backends, BackendChange::Up { release })?;
+    if is_homing {
+        let lines = remarks(&mut client, &changes.changed, release)?;
         lines.iter().for_each(|line| eprintln!("{line}"));
     }
-    changes.end(&args.common)
+    changes.print(common)
 }
 
 fn remarks(

@@ -5,25 +5,26 @@ use std::fmt::Display;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::os::unix::net::UnixStream;
-use std::pin::pin;
-use std::task::{Context, Poll, Waker};
 use std::thread;
 use std::time::Duration;
 
 use socket2::Socket;
 
+use super::legacy;
 use super::place::Place;
 use crate::operator::display::output;
 use crate::operator::failure::Failure;
+use homing_api::features::{CLIENT_GREETING, Features};
 use homing_api::names::ListNames;
-use homing_api::operator::Conversation;
+use homing_api::operator::conversation::{block_on, graceful_wait};
+use homing_api::operator::progress::{Progress, Resumed};
+use homing_api::operator::restore::Concurrent;
+use homing_api::operator::{Conversation, Operation};
 use homing_api::released;
 use homing_api::requests::{ApiError, TypedRequest};
 use homing_api::response::{ReadError, Response, Row};
 use homing_os::{clock, known_names};
-use homing_wire::admin::{
-    Command, FAILED, GREETING, Host, MAX_LINE, Peer, REQUESTS, User, handshake, waiting_causes,
-};
+use homing_wire::admin::{Command, Host, MAX_LINE, handshake, waiting_causes};
 use homing_wire::name_text::may_have_id;
 
 /// A proxy greets at once; one that is just being started by Dovecot's master, soon.
@@ -40,6 +41,15 @@ pub(crate) struct Client {
     stream: BufReader<Socket>,
     place: Place,
     names: NamesState,
+    features: FeaturesState,
+}
+
+/// A current daemon announces its features before its first reply. Only that reply shows that a daemon does not.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum FeaturesState {
+    AwaitingReply,
+    Unannounced,
+    Known(Features),
 }
 
 /// Whether the proxy was asked for the names behind ids. One that sends no id is never asked.
@@ -58,9 +68,10 @@ impl Client {
             stream: BufReader::with_capacity(1 << 16, stream),
             place,
             names: NamesState::Unneeded,
+            features: FeaturesState::AwaitingReply,
         };
         client.limit(Some(GREETING_LIMIT))?;
-        client.send(GREETING)?;
+        client.send(&[CLIENT_GREETING, b"\n"].concat())?;
         let Some(line) = client.line(MAX_ROW)? else {
             let what = "disconnected before its greeting: see its log";
             return Err(Failure::temporary(format!("{} {what}", client.place)));
@@ -79,7 +90,6 @@ impl Client {
                 line[..line.len().min(64)].escape_ascii()
             )));
         }
-        client.limit(Some(REPLY_LIMIT))?;
         Ok(client)
     }
 
@@ -88,42 +98,53 @@ impl Client {
         &self.place
     }
 
-    /// One command that has a reply of one line.
-    pub(crate) fn request(&mut self, command: &Command) -> Result<Response, Failure> {
-        // A flush ends when every user of its backends has been looked at, and at most this many move at
-        // a time: hours in a large installation. And a graceful command waits for people.
-        let endless = matches!(
-            command,
-            Command::HostResetUsers { .. } | Command::Graceful { .. }
-        );
-        if endless {
-            self.limit(None)?;
+    /// Has the daemon run an operation. Where the daemon cannot, the steps are sent from here.
+    pub(crate) fn run<O: Operation>(&mut self, operation: &O) -> Result<O::Reply, Failure> {
+        let json = serde_json::json!(operation.clone().into()).to_string();
+        let request = Command::Request((&json).into());
+        let features = self.known_features()?.unwrap_or_default();
+        if !features.runs_operations || request.line().len() >= MAX_LINE {
+            return block_on(operation.run(self));
         }
-        let response = now(self.ask(command))?;
-        if endless {
-            self.limit(Some(REPLY_LIMIT))?;
-        }
-        Ok(response)
+        self.say(&request)?;
+        let mut steps = Vec::new();
+        let mut remarks = 0;
+        let responses = loop {
+            let line = self.reply_line(steps.last().unwrap_or(&request), MAX_JSON)?;
+            match serde_json::from_slice(&line).map_err(|error| self.unexpected(&error))? {
+                Progress::Step(step) => {
+                    self.prepare_for(&step)?;
+                    steps.push(step);
+                }
+                Progress::Remark(text) => {
+                    self.remark(&text);
+                    remarks += 1;
+                }
+                Progress::Ok(reply) => {
+                    self.learn_names();
+                    return serde_json::from_value(reply).map_err(|error| self.unexpected(&error));
+                }
+                Progress::Failed(what) => return Err(self.unexpected(&what)),
+                Progress::Err(_) => break Vec::new(),
+                Progress::Returned(responses) => break responses,
+            }
+        };
+        let last = steps
+            .get(responses.len())
+            .map(|step| block_on(self.reply(step)));
+        self.learn_names();
+        let responses = responses.into_iter().map(Ok).chain(last);
+        let taken = steps.into_iter().zip(responses).collect();
+        block_on(operation.run(&mut Resumed::new(self, taken, remarks)))
     }
 
-    /// Sends a typed request. A daemon that lacks the generic line gets the released one. The inner error is the
-    /// handler's.
+    /// Sends a typed request of one step. The inner error is the handler's.
     pub(crate) fn call<R: TypedRequest>(
         &mut self,
         request: R,
     ) -> Result<Result<R::Reply, ApiError>, Failure> {
-        let request = request.into();
-        let knows_generic = self.knows(REQUESTS)?;
-        let command = match request.generic_command() {
-            // JSON is longer, so a request may fit only in its released line.
-            generic if knows_generic && generic.line().len() < MAX_LINE => generic,
-            _ => request.oldest_command(),
-        };
-        if !knows_generic && matches!(command, Command::Request(_)) {
-            let what = "only a Homing of this version or later knows this command";
-            return Err(Failure::temporary(format!("{}: {what}", self.place)));
-        }
-        match released::result(now(self.ask(&command))?) {
+        let command = legacy::command_for(self, &request.into())?;
+        match released::result(self.request(&command)?) {
             Ok(reply) => serde_json::from_value(reply)
                 .map(Ok)
                 .map_err(|error| self.unexpected(&error)),
@@ -131,23 +152,14 @@ impl Client {
         }
     }
 
-    /// One command that has a list of rows.
-    pub(crate) fn rows<T: Row>(&mut self, command: &Command) -> Result<Vec<T>, Failure> {
-        now(Conversation::rows(self, command))
+    /// Sends a plain command, and waits for its response.
+    pub(super) fn request(&mut self, command: &Command) -> Result<Response, Failure> {
+        block_on(self.ask(command))
     }
 
-    /// The proxies. Only the JSON form of the command says who has left, so that is tried first.
-    pub(crate) fn proxies(&mut self) -> Result<Vec<Peer>, Failure> {
-        let command = Command::DirectorList { tls: true };
-        if self.knows(REQUESTS)? {
-            let json = serde_json::json!({ "Command": command }).to_string();
-            let reply = now(self.ask(&Command::Request((&json).into())))?;
-            let reply = released::result(reply).map(serde_json::from_value);
-            if let Ok(Ok(Response::Directors(peers))) = reply {
-                return Ok(peers);
-            }
-        }
-        self.rows(&command)
+    /// One command that has a list of rows.
+    pub(crate) fn rows<T: Row>(&mut self, command: &Command) -> Result<Vec<T>, Failure> {
+        block_on(Conversation::rows(self, command))
     }
 
     /// The backends.
@@ -155,33 +167,63 @@ impl Client {
         self.rows(&Command::HostList)
     }
 
-    /// Whether it is a Homing. Any proxy is asked in words that it understands
-    /// (docs/protocol/admin.md, questions to homing only).
-    pub(crate) fn is_homing(&mut self) -> Result<bool, Failure> {
-        Ok(!now(self.facts(User::Hash(0)))?.is_empty())
-    }
-
-    /// Refuses another proxy. `does`: what only a Homing does. `instead`: the end of the sentence, which says what would be right.
-    pub(crate) fn must_be_homing(&mut self, does: &str, instead: &str) -> Result<(), Failure> {
-        match self.is_homing()? {
-            true => Ok(()),
-            false => Err(Failure::temporary(format!(
-                "{}: only a Homing {does}, and this director is not one{instead}",
-                self.place
-            ))),
+    /// What the daemon may be asked, as of the start of the connection.
+    pub(crate) fn features(&mut self) -> Result<Features, Failure> {
+        if let Some(features) = self.known_features()? {
+            return Ok(features);
         }
+        let features = legacy::features(self)?;
+        self.features = FeaturesState::Known(features);
+        Ok(features)
     }
 
-    /// Whether it can be asked about logins: a Homing of before would hang up.
-    pub(crate) fn knows_logins(&mut self) -> Result<bool, Failure> {
-        self.knows(FAILED)
+    /// `None`: the daemon announces no features, and has not been asked for them.
+    fn known_features(&mut self) -> Result<Option<Features>, Failure> {
+        if self.features == FeaturesState::AwaitingReply {
+            self.hosts()?;
+        }
+        Ok(match self.features {
+            FeaturesState::Known(features) => Some(features),
+            _ => None,
+        })
     }
 
-    /// Whether the proxy announces this fact, and with it some commands.
-    pub(crate) fn knows(&mut self, fact: &str) -> Result<bool, Failure> {
-        Ok(now(self.facts(User::Hash(0)))?
-            .iter()
-            .any(|it| it.0 == fact))
+    /// Sets the timeout for the reply to a command, and tells the operator if that waits for sessions.
+    fn prepare_for(&mut self, command: &Command) -> Result<(), Failure> {
+        if let Some(seconds) = graceful_wait(command) {
+            self.must_be_homing(
+                "sees whether sessions are quiet",
+                ": leave --gentle out, or give --now",
+            )?;
+            eprintln!(
+                "waiting until the sessions are idle, until {} at most; the command goes on if this is interrupted",
+                output::time(clock::wall().0 + u64::from(seconds))
+            );
+        }
+        self.limit(match command {
+            // A flush takes hours in a large installation, and a graceful command waits for people.
+            Command::HostResetUsers { .. } | Command::Graceful { .. } => None,
+            _ => Some(REPLY_LIMIT),
+        })
+    }
+
+    /// The next line of the reply to `command`, of at most `most` bytes.
+    fn reply_line(&mut self, command: &Command, most: u64) -> Result<Vec<u8>, Failure> {
+        let mut line = self.line(most)?;
+        if self.features == FeaturesState::AwaitingReply {
+            self.features = FeaturesState::Unannounced;
+            if let Some(features) = line.as_deref().and_then(Features::read) {
+                self.features = FeaturesState::Known(features);
+                line = self.line(most)?;
+            }
+        }
+        line.ok_or_else(|| {
+            Failure::temporary(format!(
+                "{} hung up on {}: the proxy has stopped, or rejects the arguments; its log says why",
+                self.place,
+                command.word()
+            ))
+        })
     }
 
     /// Lets the output show names in the place of the ids that a reply had. If that fails, the reply still counts.
@@ -235,20 +277,11 @@ impl Client {
     }
 }
 
-/// What comes of a conversation that blocks where it has to wait.
-pub(crate) fn now<T>(conversation: impl Future<Output = T>) -> T {
-    match pin!(conversation).poll(&mut Context::from_waker(Waker::noop())) {
-        Poll::Ready(done) => done,
-        Poll::Pending => unreachable!("a client waits for nothing but its calls"),
-    }
-}
-
-impl Conversation for Client {
-    type Fault = Failure;
-    const COUNTS_BEFORE: u32 = 12;
+impl Concurrent for Client {
     const RESTORES_BY: usize = 32;
 
-    async fn say(&mut self, command: &Command) -> Result<(), Failure> {
+    fn say(&mut self, command: &Command) -> Result<(), Failure> {
+        self.prepare_for(command)?;
         let mut line = command.line();
         line.push(b'\n');
         if line.len() > MAX_LINE {
@@ -266,15 +299,7 @@ impl Conversation for Client {
             Command::Request(_) => MAX_JSON,
             _ => MAX_ROW,
         };
-        let next_line = || {
-            self.line(most)?.ok_or_else(|| {
-                Failure::temporary(format!(
-                    "{} hung up on {}: the proxy has stopped, or rejects the arguments; its log says why",
-                    self.place,
-                    command.word()
-                ))
-            })
-        };
+        let next_line = || self.reply_line(command, most);
         let response = Response::read(command, next_line).map_err(|error| match error {
             ReadError::Connection(failure) => failure,
             other => self.unexpected(&other),
@@ -282,28 +307,23 @@ impl Conversation for Client {
         self.learn_names();
         Ok(response)
     }
+}
 
-    async fn long_command(
-        &mut self,
-        command: Command,
-        graceful: Option<u32>,
-    ) -> Result<Response, Failure> {
-        let Some(seconds) = graceful else {
-            return self.request(&command);
-        };
-        self.must_be_homing(
-            "sees whether sessions are quiet",
-            ": leave --gentle out, or give --now",
-        )?;
-        eprintln!(
-            "waiting until the sessions are idle, until {} at most; the command goes on if this is interrupted",
-            output::time(clock::wall().0 + u64::from(seconds))
-        );
-        self.request(&command.gracefully(graceful))
+impl Conversation for Client {
+    type Fault = Failure;
+
+    async fn ask(&mut self, command: &Command) -> Result<Response, Failure> {
+        // A daemon without typed requests would log an error, and hang up.
+        if matches!(command, Command::Request(_)) && !self.features()?.reads_requests {
+            let what = "only a Homing of this version or later knows this command";
+            return Err(Failure::temporary(format!("{}: {what}", self.place)));
+        }
+        self.say(command)?;
+        self.reply(command).await
     }
 
-    async fn is_homing(&mut self) -> Result<bool, Failure> {
-        self.is_homing()
+    fn features(&mut self) -> Result<Features, Failure> {
+        self.features()
     }
 
     async fn pause(&mut self, time: Duration) {

@@ -6,8 +6,10 @@
 //! | `place` | where proxies and backends are that an operator names |
 //! | `backends` | which backends an argument means |
 //! | `client` | one connection |
+//! | `legacy` | Dovecot's director and older releases; frozen |
 
 pub(super) mod backends;
 pub(super) mod client;
+mod legacy;
 pub(super) mod place;
 pub(super) mod source;

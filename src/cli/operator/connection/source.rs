@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use homing_mail::name::{Rules, hashed};
 
-use super::client::{Client, now};
+use super::client::Client;
+use super::legacy;
 use super::place::Place;
 use crate::operator::failure::{Code, Failure};
-use homing_api::operator::Conversation;
 use homing_core::user_hash::Template;
 use homing_daemon::sockets::default_admin;
 use homing_proxy as proxy;
@@ -172,6 +172,18 @@ impl<'a> Source<'a> {
         Some(place.and_then(Client::connect))
     }
 
+    /// Connects to the proxy, and finds the hash of a user. A wrong template fails before the connection is made.
+    pub(crate) fn connect_for(
+        &self,
+        args: &HashArgs,
+        user: &str,
+    ) -> Result<(Client, u32), Failure> {
+        let template = self.template(args)?;
+        let mut client = self.connect()?;
+        let hash = self.hash(&mut client, (args, &template), user)?;
+        Ok((client, hash))
+    }
+
     /// The hash of a user by name. A Homing says it itself: it knows which names are one mailbox. `template`: that of
     /// [`Source::template`].
     pub(crate) fn hash(
@@ -182,7 +194,7 @@ impl<'a> Source<'a> {
     ) -> Result<u32, Failure> {
         // It would take digits for a hash.
         if args.username_hash.is_none() && name.parse::<u32>().is_err() {
-            let facts = now(client.facts(User::Name(name.as_bytes().into())))?;
+            let facts = legacy::facts(client, User::Name(name.into()))?;
             let mut facts = facts.iter().filter(|fact| fact.0 == "hash");
             if let Some(hash) = facts.next().and_then(|fact| fact.1.parse().ok()) {
                 return Ok(hash);

@@ -9,7 +9,7 @@ use homing_wire::admin::{Command, Misplaced, Peer};
 
 /// Sessions that go on although they should have ended, if there are any. That is no success, whatever else the command
 /// has done.
-pub(crate) fn failure(misplaced: Option<&Misplaced>) -> Option<Failure> {
+pub(crate) fn failure(misplaced: Option<Misplaced>) -> Option<Failure> {
     let Misplaced { count, why } = misplaced?;
     let what = match count {
         Some(0) => return None,

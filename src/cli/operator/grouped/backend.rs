@@ -5,19 +5,17 @@ use std::num::NonZeroU32;
 use clap::{Args, Subcommand};
 
 use super::pace::PaceArgs;
-use crate::operator::backends::{drain, health, hosts, plan_command, up};
-use crate::operator::connection::backends::backend_ids;
+use crate::operator::Done;
+use crate::operator::backends::up::{self, Afterwards};
+use crate::operator::backends::{changes, drain, flush, health, plan_command};
 use crate::operator::connection::source::AdminOptions;
-use crate::operator::failure::{Code, Failure};
-use crate::operator::options::args::{
-    AddArgs, BackendArgs, DrainArgs, FlushArgs, HealthArgs, PlanCommand, UpArgs, UpdateArgs,
-};
+use crate::operator::options::args::{AddArgs, BackendArgs, HealthArgs, UpdateArgs};
 use crate::operator::options::values;
 use crate::operator::tier::backends::{self, BackendListArgs};
-use crate::operator::{Done, connect};
+use homing_api::operator::backends::BackendChange;
+use homing_api::operator::drain::Pace;
+use homing_api::operator::flush::FlushOptions;
 use homing_api::plan::Change;
-use homing_core::ring::MAX_RATE;
-use homing_wire::admin::{Command, DrainRow};
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum BackendCommand {
@@ -103,20 +101,18 @@ impl BackendCommand {
     pub(super) fn run(self) -> Done {
         match self {
             BackendCommand::List(args) => backends::list(&args),
-            BackendCommand::Add(add) if add.dry_run => {
-                plan_command::run(&PlanCommand::Add(add.args))
-            }
-            BackendCommand::Add(add) => hosts::add(&add.args),
-            BackendCommand::Remove(remove) if remove.dry_run => {
-                plan_command::run(&PlanCommand::Remove(remove.args))
-            }
-            BackendCommand::Remove(remove) => {
-                hosts::change(&remove.args, "removed", Command::HostRemove)
-            }
-            BackendCommand::Weight(weight) if weight.dry_run => {
-                plan_command::run(&PlanCommand::Update(weight.args))
-            }
-            BackendCommand::Weight(weight) => hosts::update(&weight.args),
+            BackendCommand::Add(add) if add.dry_run => plan_command::show_add(&add.args),
+            BackendCommand::Add(add) => changes::add(&add.args),
+            BackendCommand::Remove(Planned { args, dry_run }) => match dry_run {
+                true => plan_command::show(&args.common, &args.host, &Change::Remove),
+                false => changes::change(&args.common, &args.host, BackendChange::Remove),
+            },
+            BackendCommand::Weight(Planned { args, dry_run }) => match dry_run {
+                true => plan_command::show(&args.common, &args.host, &Change::Update(args.weight)),
+                false => {
+                    changes::change(&args.common, &args.host, BackendChange::Weight(args.weight))
+                }
+            },
             BackendCommand::Drain(args) => begin_drain(args),
             BackendCommand::Disable(args) => disable(args),
             BackendCommand::Enable(args) => enable(args),
@@ -132,49 +128,30 @@ fn begin_drain(args: BackendDrainArgs) -> Done {
         return plan_command::show_moves(&common, Some(&host), Some(Change::Update(0)));
     }
     let graceful = args.pace.within();
-    drain::run(&DrainArgs {
-        common,
-        rate: args
-            .rate
-            .or(NonZeroU32::new(MAX_RATE).filter(|_| graceful.is_none())),
-        by: None,
-        graceful,
-        wait: args.wait,
-        cancel: args.cancel,
-        status: false,
-        host: Some(host),
-    })
+    let pace = Pace::of(args.rate, graceful).unwrap_or(Pace::Rate(NonZeroU32::MAX));
+    let change = match args.cancel {
+        true => BackendChange::CancelDrain,
+        false => BackendChange::Drain { pace, graceful },
+    };
+    drain::change(&common, &drain::targets(&common, &host)?, change, args.wait)
 }
 
 fn disable(args: DisableArgs) -> Done {
-    let Planned {
-        args: target,
-        dry_run,
-    } = args.planned;
-    match (dry_run, args.keep_users) {
-        (true, true) => plan_command::run(&PlanCommand::Down(target)),
-        (true, false) => {
-            plan_command::show_moves(&target.common, Some(&target.host), Some(Change::Down))
-        }
-        (false, true) => hosts::change(&target, "down", Command::HostDown),
+    let BackendArgs { common, host } = args.planned.args;
+    match (args.planned.dry_run, args.keep_users) {
+        (true, true) => plan_command::show(&common, &host, &Change::Down),
+        (true, false) => plan_command::show_moves(&common, Some(&host), Some(Change::Down)),
+        (false, true) => changes::change(&common, &host, BackendChange::Down),
         (false, false) => {
             // Only the moves are printed, so that --json gives one document.
-            let quiet = BackendArgs {
-                common: AdminOptions {
-                    json: false,
-                    ..target.common.clone()
-                },
-                host: target.host,
+            let quiet = AdminOptions {
+                json: false,
+                ..common.clone()
             };
-            match hosts::change(&quiet, "down", Command::HostDown)? {
+            // All addresses of the host go down first, so that no user moves from one to another.
+            match changes::change(&quiet, &host, BackendChange::Down)? {
                 outcome if outcome.status() != 0 => Ok(outcome),
-                _ => hosts::flush(&FlushArgs {
-                    common: target.common,
-                    force_flush: false,
-                    max_parallel: None,
-                    graceful: None,
-                    host: quiet.host,
-                }),
+                _ => flush::run(&common, &host, &FlushOptions::default()),
             }
         }
     }
@@ -182,36 +159,11 @@ fn disable(args: DisableArgs) -> Done {
 
 fn enable(args: EnableArgs) -> Done {
     let BackendArgs { common, host } = args.planned.args;
-    let mut up_args = UpArgs {
-        common,
-        release: false,
-        host,
-    };
-    if args.planned.dry_run {
-        return plan_command::run(&PlanCommand::Up(up_args));
+    match (args.planned.dry_run, args.hold) {
+        (true, _) => plan_command::show(&common, &host, &Change::Up),
+        (false, true) => up::up(&common, &host, Afterwards::Hold),
+        (false, false) => up::up(&common, &host, Afterwards::ReleaseIfChecked),
     }
-    let is_homing = cancel_drains(&up_args)?;
-    up_args.release = is_homing && !args.hold;
-    up::up(&up_args)
-}
-
-/// Gives a drained backend its weight back. Returns false at Dovecot's director, which has no drains and no checks.
-fn cancel_drains(args: &UpArgs) -> Result<bool, Failure> {
-    let mut client = connect(&args.common)?;
-    if !client.is_homing()? {
-        return Ok(false);
-    }
-    let drains = client.rows::<DrainRow>(&Command::DrainList)?;
-    for backend in backend_ids(&args.host, || client.hosts())? {
-        if drains.iter().any(|drain| drain.backend == backend) {
-            hosts::judge(
-                backend,
-                &client.request(&Command::DrainCancel(backend))?,
-                Code::NotFound,
-            )?;
-        }
-    }
-    Ok(true)
 }
 
 fn rebalance(args: RebalanceArgs) -> Done {
@@ -219,11 +171,10 @@ fn rebalance(args: RebalanceArgs) -> Done {
     if args.pace.dry_run {
         return plan_command::show_moves(&args.common, host.as_deref(), None);
     }
-    hosts::flush(&FlushArgs {
-        common: args.common,
-        force_flush: false,
+    let options = FlushOptions {
+        force: false,
         max_parallel: args.max_parallel,
         graceful: args.pace.within(),
-        host: host.unwrap_or("all".to_owned()),
-    })
+    };
+    flush::run(&args.common, host.as_deref().unwrap_or("all"), &options)
 }

@@ -1,4 +1,4 @@
-//! The commands on the first page of help. One that has an older spelling calls the implementation of that.
+//! The commands on the first page of help. One that has an older spelling makes the same request.
 //!
 //! | module | what |
 //! |---|---|
@@ -13,7 +13,7 @@ mod user;
 use clap::Subcommand;
 
 use super::Done;
-use super::backends::hosts;
+use super::backends::status;
 use super::connection::source::AdminOptions;
 use super::options::args::StatusArgs;
 use super::proxy::{process, sandbox};
@@ -43,7 +43,7 @@ impl TierCommand {
             TierCommand::Upgrade(common) => process::upgrade(common),
             TierCommand::Status(args) if args.sandbox => sandbox::status(&args.common),
             TierCommand::Status(args) => match args.user()? {
-                None => hosts::status(args, None),
+                None => status::run(args, None),
                 Some((user, tag)) => placement::status(args, user, tag),
             },
             TierCommand::Top(args) => top::run(args),

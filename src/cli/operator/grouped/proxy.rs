@@ -8,7 +8,7 @@ use super::pace::PaceArgs;
 use crate::operator::Done;
 use crate::operator::connection::source::AdminOptions;
 use crate::operator::failure::Outcome;
-use crate::operator::options::args::{CertificatesArgs, ProxyArgs};
+use crate::operator::options::args::ProxyArgs;
 use crate::operator::proxy::maintenance::{self, ProxyDrain};
 use crate::operator::proxy::requests;
 use crate::operator::ring::{certificates, members};
@@ -88,11 +88,7 @@ impl ProxyCommand {
             ProxyCommand::Add(args) => members::change(&args, true),
             ProxyCommand::Remove(args) => members::change(&args, false),
             ProxyCommand::Certificates(args) => match args.dir {
-                Some(dir) => certificates::run(&CertificatesArgs {
-                    days: args.days,
-                    dir,
-                    addresses: args.addresses,
-                }),
+                Some(dir) => certificates::run(&dir, &args.addresses, args.days),
                 None => proxies::certificates(&args.options),
             },
         }

@@ -7,7 +7,6 @@ use clap::{Args, Subcommand};
 use super::pace::PaceArgs;
 use crate::operator::Done;
 use crate::operator::connection::source::{AdminOptions, HashArgs};
-use crate::operator::options::args::{KickArgs, MoveArgs, SessionsArgs};
 use crate::operator::options::values;
 use crate::operator::proxy::mail;
 use crate::operator::tier::TierOptions;
@@ -16,6 +15,8 @@ use crate::operator::users::migrate::{self, MigrateArgs};
 use crate::operator::users::suspensions::{self, ResumeArgs, SuspendArgs};
 use crate::operator::users::trace::{self, TraceArgs};
 use crate::operator::users::{placement, show};
+use homing_api::operator::users::KickUser;
+use homing_api::requests::RingSessions;
 use homing_wire::identity::BackendId;
 
 #[derive(Subcommand, Debug)]
@@ -88,23 +89,17 @@ impl UserCommand {
     pub(super) fn run(self) -> Done {
         match self {
             UserCommand::Show(args) => show::run(&args.options, &args.user),
-            UserCommand::Sessions(UserSessionsArgs {
-                options,
-                backend,
-                user,
-            }) => mail::run(&SessionsArgs::of(
-                &options.common,
-                user,
-                backend,
-                !options.local,
-            )),
+            UserCommand::Sessions(args) => sessions(args),
             UserCommand::Trace(args) => trace::run(&args),
-            UserCommand::Kick(args) => placement::kick(&KickArgs {
-                common: args.common,
-                passdb_field: None,
-                graceful: args.within,
-                user: args.user,
-            }),
+            UserCommand::Kick(args) => {
+                let kick = KickUser {
+                    user: args.user,
+                    passdb_field: None,
+                    graceful: args.within,
+                    counts: true,
+                };
+                placement::kick(&args.common, &kick)
+            }
             UserCommand::Move(args) => move_user(args),
             UserCommand::Suspend(args) => suspensions::suspend(&args),
             UserCommand::Resume(args) => suspensions::resume(&args),
@@ -114,16 +109,29 @@ impl UserCommand {
     }
 }
 
-fn move_user(args: UserMoveArgs) -> Done {
-    let move_args = MoveArgs {
-        common: args.common,
-        hash: HashArgs::default(),
-        graceful: args.pace.within(),
+fn sessions(args: UserSessionsArgs) -> Done {
+    let TierOptions { common, local } = args.options;
+    let request = RingSessions {
         user: args.user,
-        host: args.host,
+        backend: args.backend,
+        limit: None,
     };
+    match local {
+        true => mail::of_proxies(&common, &[], &request),
+        false => mail::of_ring(&common, request),
+    }
+}
+
+fn move_user(args: UserMoveArgs) -> Done {
+    let hash = HashArgs::default();
     match args.pace.dry_run {
-        true => placement::plan_move(&move_args),
-        false => placement::move_user(&move_args),
+        true => placement::plan_move(&args.common, &args.user, &args.host),
+        false => placement::move_user(
+            &args.common,
+            &hash,
+            &args.user,
+            &args.host,
+            args.pace.within(),
+        ),
     }
 }

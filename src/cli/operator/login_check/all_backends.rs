@@ -8,12 +8,12 @@ use std::time::Duration;
 use super::listeners::MailListener;
 use super::logins::Logins;
 use super::verdict::Verdict;
-use crate::operator::connection::client::{Client, now};
+use crate::operator::connection::client::Client;
 use crate::operator::connection::source::{HashArgs, Source};
 use crate::operator::display::output;
 use crate::operator::failure::Failure;
 use homing_api::Response;
-use homing_api::operator::users::{self, MoveRequest};
+use homing_api::operator::users::MoveUser;
 use homing_api::requests::RingSessions;
 use homing_core::ip_text::ip_text;
 use homing_wire::admin::{Host, PairRole, Reply};
@@ -134,22 +134,26 @@ fn obstacle(backend: &Host, own: &Host) -> Option<&'static str> {
 
 /// Returns whether the user is at `backend` now. Otherwise the output says why not.
 fn move_user(logins: &mut Logins<'_>, hash: u32, backend: BackendId) -> Result<bool, Failure> {
-    let request = MoveRequest {
-        backend: ip_text(backend),
+    let request = MoveUser {
+        user: logins.user.to_owned(),
+        hash,
+        backend,
         graceful: None,
+        counts: false,
+        dry_run: false,
     };
     let mut reply = Response::Status(Reply::TryAgain);
     for _ in 0..MOVE_ATTEMPTS {
-        let whom = (logins.user, hash);
-        let moved = users::move_user(&mut logins.admin, whom, backend, &request, false);
-        reply = now(moved)?.ended.reply;
+        reply = logins.admin.run(&request)?.ended.reply;
         match reply {
             Response::OK => return Ok(true),
             Response::Status(Reply::TryAgain) => sleep(MOVE_PAUSE),
             _ => break,
         }
     }
-    let (user, to, why) = (logins.user, request.backend, reply.text());
+    let user = logins.user;
+    let to = ip_text(backend);
+    let why = reply.text();
     let text = format!("{user} cannot be moved to backend {to}: {why}");
     logins.report(Verdict::Unknown, &text).map(|()| false)
 }

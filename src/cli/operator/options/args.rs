@@ -173,7 +173,7 @@ pub(crate) struct AddArgs {
     pub(crate) host: String,
     /// Its weight [default: 100 for a new one, unchanged for a known one].
     #[arg(value_name = "WEIGHT", value_parser = clap::value_parser!(u32).range(0..=MAX_SAID))]
-    pub(crate) vhost_count: Option<u32>,
+    pub(crate) weight: Option<u32>,
 }
 
 #[derive(Args, Debug)]
@@ -184,7 +184,7 @@ pub(crate) struct UpdateArgs {
     pub(crate) host: String,
     /// Its new weight.
     #[arg(value_name = "WEIGHT", value_parser = clap::value_parser!(u32).range(0..=MAX_SAID))]
-    pub(crate) vhost_count: u32,
+    pub(crate) weight: u32,
 }
 
 #[derive(Args, Debug)]
@@ -329,32 +329,15 @@ pub(crate) struct SessionsArgs {
 }
 
 impl SessionsArgs {
-    /// For the one proxy of `common`.
-    pub(crate) fn of(
-        common: &AdminOptions,
-        user: Option<String>,
-        backend: Option<BackendId>,
-        ring: bool,
-    ) -> SessionsArgs {
-        SessionsArgs {
-            sockets: Vec::from_iter(common.socket_path.clone()),
-            config: common.config.clone(),
-            json: common.json,
-            wide: common.wide,
-            user,
-            backend,
-            ring,
-        }
-    }
-
-    /// For each proxy.
-    pub(crate) fn commons(&self) -> Vec<AdminOptions> {
-        let common =
-            |socket: Option<&String>| AdminOptions::at(socket.cloned(), self.config.clone());
-        match self.sockets.as_slice() {
-            [] => vec![common(None)],
-            sockets => sockets.iter().map(Some).map(common).collect(),
-        }
+    /// The options for the first proxy, and those for each further `-a`.
+    pub(crate) fn proxies(&self) -> (AdminOptions, Vec<AdminOptions>) {
+        let options = |socket: Option<&String>| AdminOptions {
+            json: self.json,
+            wide: self.wide,
+            ..AdminOptions::at(socket.cloned(), self.config.clone())
+        };
+        let others = self.sockets.iter().skip(1).map(Some).map(options);
+        (options(self.sockets.first()), others.collect())
     }
 }
 

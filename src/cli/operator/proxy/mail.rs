@@ -13,17 +13,34 @@ use homing_api::ring_report::RingSession;
 use homing_core::ip_text::ip_text;
 use homing_wire::admin::{Command, MailSessionRow};
 
-/// Lists them, of one proxy after the other. One that does not answer hides no other.
+/// `homing sessions`.
 pub(crate) fn run(args: &SessionsArgs) -> Done {
-    if args.ring {
-        return of_ring(args);
+    let (first, others) = args.proxies();
+    let request = RingSessions {
+        user: args.user.clone(),
+        backend: args.backend,
+        limit: None,
+    };
+    match args.ring {
+        false => of_proxies(&first, &others, &request),
+        true if others.is_empty() => of_ring(&first, request),
+        true => Err(Failure::usage(
+            "--ring asks all proxies through one: give -a only once",
+        )),
     }
+}
+
+/// Lists the sessions of one proxy after the other. One that does not answer hides no other.
+pub(crate) fn of_proxies(
+    first: &AdminOptions,
+    others: &[AdminOptions],
+    request: &RingSessions,
+) -> Done {
     let mut all = Vec::new();
     let mut outcome = Outcome::default();
-    let commons = args.commons();
-    let has_several = commons.len() > 1;
-    for common in commons {
-        match list(args, &common, has_several) {
+    let has_several = !others.is_empty();
+    for common in std::iter::once(first).chain(others) {
+        match list(request, common, has_several) {
             Ok(some) => all.extend(some),
             Err(failure) if has_several => {
                 outcome.report(&failure);
@@ -31,28 +48,19 @@ pub(crate) fn run(args: &SessionsArgs) -> Done {
             Err(failure) => return Err(failure),
         }
     }
-    output::list(args.json, &all, || table(&all, has_several).wide(args.wide))?;
+    output::list(first.json, &all, || {
+        table(&all, has_several).wide(first.wide)
+    })?;
     Ok(outcome)
 }
 
-/// Those of all proxies, which one of them asks.
-fn of_ring(args: &SessionsArgs) -> Done {
-    let commons = args.commons();
-    let [common] = commons.as_slice() else {
-        return Err(Failure::usage(
-            "--ring asks all proxies through one: give -a only once",
-        ));
-    };
-    let request = RingSessions {
-        user: args.user.clone(),
-        backend: args.backend,
-        limit: None,
-    };
+/// Lists the sessions of all proxies, which one of them asks.
+pub(crate) fn of_ring(common: &AdminOptions, request: RingSessions) -> Done {
     let mut outcome = Outcome::default();
     let report = ring_report::ask(&mut connect(common)?, request, &mut outcome)?;
-    match args.json {
+    match common.json {
         true => output::json(&report)?,
-        false => print_of_ring(&report.sessions, args.wide)?,
+        false => print_of_ring(&report.sessions, common.wide)?,
     }
     Ok(outcome)
 }
@@ -64,9 +72,9 @@ pub(crate) fn print_of_ring(sessions: &[RingSession], wide: bool) -> Result<(), 
     output::list(false, &all, || table(&all, true).wide(wide))
 }
 
-/// Those of one proxy.
+/// The sessions of one proxy.
 fn list(
-    args: &SessionsArgs,
+    request: &RingSessions,
     common: &AdminOptions,
     has_several: bool,
 ) -> Result<Vec<MailSession>, Failure> {
@@ -74,12 +82,12 @@ fn list(
     let place = client.place().to_string();
     client.must_be_homing("has sessions of mail clients", "")?;
     let command = Command::MailSessions {
-        user: args.user.as_deref().map(|user| user.as_bytes().into()),
-        backend: args.backend,
+        user: request.user.as_deref().map(Into::into),
+        backend: request.backend,
     };
     let rows = client.rows::<MailSessionRow>(&command)?;
     if !has_several
-        && !args.json
+        && !common.json
         && let Some(count) = sessions::proxies(&mut client)
     {
         eprintln!(

@@ -115,7 +115,7 @@ impl From<ApiError> for Failure {
 /// The proxy that the operator means, if it has a mail proxy that takes commands. `does`: what others do not do.
 fn connect_to_proxy(common: &AdminOptions, does: &str) -> Result<Client, Failure> {
     let mut client = connect(common)?;
-    match client.knows_logins()? {
+    match client.features()?.knows_logins {
         true => Ok(client),
         false => Err(Failure::temporary(format!(
             "{}: only a Homing of this version or later {does}",

@@ -15,7 +15,6 @@ use zeroize::Zeroizing;
 use crate::operator::Done;
 use crate::operator::display::output::{self, Table, time};
 use crate::operator::failure::{Failure, Outcome};
-use crate::operator::options::args::CertificatesArgs;
 use homing_cluster::ring_tls::{Certificates, Subject};
 use homing_core::Wall;
 use homing_os::clock;
@@ -34,21 +33,21 @@ const AUTHORITY_DAYS: u64 = 20 * 365;
 const RENEWED: u64 = 30 * DAY;
 
 /// Makes what is missing, and what was named.
-pub(crate) fn run(args: &CertificatesArgs) -> Done {
+pub(crate) fn run(dir: &Path, addresses: &[Subject], days: u32) -> Done {
     let now = clock::real();
-    let proxies = match args.addresses.is_empty() {
-        false => args.addresses.clone(),
-        true => known(&args.dir)?,
+    let proxies = match addresses.is_empty() {
+        false => addresses.to_vec(),
+        true => known(dir)?,
     };
-    let authority = Authority::open(&args.dir, now)?;
+    let authority = Authority::open(dir, now)?;
     let mut table = Table::new(&["director", "certificate@", "key@", "until@", "new"]);
     for proxy in &proxies {
         let files = authority.files(proxy);
         let ends = authority.end(&files, proxy, now);
         let lasts = ends.is_some_and(|ends| ends.0 > now.0 + RENEWED);
-        let is_new = !lasts || !args.addresses.is_empty();
+        let is_new = !lasts || !addresses.is_empty();
         if is_new {
-            authority.give(&files, proxy, u64::from(args.days), now)?;
+            authority.give(&files, proxy, u64::from(days), now)?;
         }
         let ends = authority.end(&files, proxy, now).ok_or_else(|| {
             let (ca, key) = (files.ca.display(), authority.key_file.display());

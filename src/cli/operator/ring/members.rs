@@ -2,15 +2,15 @@
 
 use std::fmt::Display;
 
-use crate::operator::backends::hosts::UNSYNCED;
-use crate::operator::connection::client::now;
+use crate::operator::backends::changes::UNSYNCED;
 use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{self, Table, cell, time};
 use crate::operator::failure::{Failure, Outcome};
 use crate::operator::options::args::{ProxyArgs, RingCommand};
 use crate::operator::{Done, connect};
 use homing_api::Response;
-use homing_api::operator::ring;
+use homing_api::names::WrittenName;
+use homing_api::operator::ring::{ChangeProxy, ProxyAddress};
 use homing_core::ip_text::{ip_text, parse_lenient};
 use homing_wire::admin::{Peer, Reply, RingStatus};
 use homing_wire::named_member::NamedMember;
@@ -24,7 +24,9 @@ pub(crate) fn run(command: &RingCommand) -> Done {
         RingCommand::Status(args) => status(args),
         RingCommand::Add(args) => change(args, true),
         RingCommand::Remove(args) => change(args, false),
-        RingCommand::Certificates(args) => super::certificates::run(args),
+        RingCommand::Certificates(args) => {
+            super::certificates::run(&args.dir, &args.addresses, args.days)
+        }
     }
 }
 
@@ -106,30 +108,27 @@ fn table(peers: &[Peer]) -> Table {
 /// Adds a proxy, or removes it.
 pub(crate) fn change(args: &ProxyArgs, add: bool) -> Done {
     let wrong = |what: &dyn Display| Failure::usage(format!("'{}': {what}", args.ip));
-    let changed = if NamedMember::is_meant_by(&args.ip) {
-        let mut member: NamedMember = args.ip.parse().map_err(|cause| wrong(&cause))?;
+    let mut port = args.port;
+    let proxy = if NamedMember::is_meant_by(&args.ip) {
+        let member: NamedMember = args.ip.parse().map_err(|cause| wrong(&cause))?;
         if member.port.is_some() && args.port.is_some() {
             return Err(wrong(&"the port is given twice"));
         }
-        member.port = member.port.or(args.port);
-        now(ring::change_named(
-            &mut connect(&args.common)?,
-            &member,
-            add,
-        ))?
+        port = port.or(member.port);
+        ProxyAddress::Name(WrittenName(member.name))
     } else {
         let ip = parse_lenient(&args.ip)
             .filter(|_| !args.ip.bytes().all(|byte| byte.is_ascii_digit()))
             .ok_or_else(|| {
                 wrong(&"the address of a proxy is needed, not a name, or else name:HOST")
             })?;
-        now(ring::change(
-            &mut connect(&args.common)?,
-            ip,
-            args.port,
-            add,
-        ))?
+        ProxyAddress::Ip(ip)
     };
+    let changed = connect(&args.common)?.run(&ChangeProxy {
+        proxy,
+        port,
+        is_new: add,
+    })?;
     if args.common.json {
         output::json(&changed)?;
     }

@@ -13,6 +13,12 @@ pub(crate) fn ask(
     outcome: &mut Outcome,
 ) -> Result<RingReport, Failure> {
     let report = client.call(request)??;
+    name_gaps(&report, outcome);
+    Ok(report)
+}
+
+/// Names the proxies whose answers are truncated or missing, on standard error.
+pub(crate) fn name_gaps(report: &RingReport, outcome: &mut Outcome) {
     for proxy in &report.truncated {
         eprintln!(
             "the response of {} is truncated: narrow the question, or ask that proxy without --ring",
@@ -20,7 +26,6 @@ pub(crate) fn ask(
         );
     }
     name_unanswered(&report.unanswered, outcome);
-    Ok(report)
 }
 
 /// Names the proxies without an answer on standard error. Each makes the outcome a temporary failure.

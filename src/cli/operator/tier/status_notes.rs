@@ -9,13 +9,13 @@ use crate::operator::connection::client::Client;
 use crate::operator::display::output::{self, safe};
 use crate::operator::failure::Failure;
 use homing_api::tier::{ShowTier, TierReport};
+use homing_wire::admin::Host;
 use homing_wire::admin::topic::Topic;
-use homing_wire::admin::{Host, REQUESTS};
 
 /// In a pipe, and on a terminal without a size, the table stands alone and the notes go to standard error. If that is no
 /// terminal either, it gets only the warnings. Dovecot's director and older releases have no notes.
 pub(crate) fn tell(client: &mut Client, backends: &[Host]) -> Result<(), Failure> {
-    if !client.knows(REQUESTS)? {
+    if !client.features()?.reads_requests {
         return Ok(());
     }
     let Ok(mut tier) = client.call(ShowTier::default())? else {

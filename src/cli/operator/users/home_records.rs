@@ -7,7 +7,7 @@ use clap::{ArgGroup, Args};
 
 use super::suspensions::refusal;
 use super::{NAME_BYTES, question_bytes};
-use crate::operator::connection::client::{Client, now};
+use crate::operator::connection::client::Client;
 use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{self, lossy, safe};
 use crate::operator::failure::{Failure, Outcome};
@@ -15,7 +15,7 @@ use crate::operator::options::values;
 use crate::operator::{Done, connect};
 use homing_api::home_records::{ChangeHomes, InitHomes, ListHomes, RecordedHome};
 use homing_api::homes::{HomesReport, Obstacle, RingHomes};
-use homing_api::operator::suspensions::{self, SuspendRequest};
+use homing_api::operator::suspensions::{ResumeUser, SuspendUser};
 use homing_api::requests::ApiError;
 use homing_api::user_tag::FindTag;
 use homing_core::Mono;
@@ -188,12 +188,13 @@ fn change(client: &mut Client, user: &str, args: &HomeArgs) -> Result<(), Failur
         ))));
     }
     // An operator's suspension stays.
-    let request = SuspendRequest {
+    let request = SuspendUser {
+        user: user.to_owned(),
         why: reason.unwrap_or(CHANGE_OF_HOME.to_owned()),
+        timeout: args.timeout.get(),
     };
-    let limit = Duration::from_secs(args.timeout.get().into());
     if before.user(0).all(|(_, home)| home.suspension.is_none()) {
-        now(suspensions::suspend(client, user, &request, limit))?.map_err(refusal)?;
+        client.run(&request)?.map_err(refusal)?;
     }
     let set = |client: &mut Client| {
         wait_for(client, &users, args.timeout, |report| {
@@ -218,7 +219,10 @@ fn change(client: &mut Client, user: &str, args: &HomeArgs) -> Result<(), Failur
         Failure::new(failure.code, text)
     })?;
     if request.why == CHANGE_OF_HOME {
-        now(suspensions::resume(client, user, limit))?.map_err(refusal)?;
+        let SuspendUser { user, timeout, .. } = request;
+        client
+            .run(&ResumeUser { user, timeout })?
+            .map_err(refusal)?;
     }
     if tag.is_some() && !ring.requires_records() {
         eprintln!("homing: {}", advice(&ring));

@@ -1,26 +1,28 @@
 //! Users: status, map, move, kick.
 
 use std::collections::{HashMap, HashSet};
+use std::num::NonZeroU32;
 
 use super::user_names;
-use crate::operator::backends::hosts;
-use crate::operator::backends::hosts::judge;
+use crate::operator::backends::changes::judge;
+use crate::operator::backends::status;
 use crate::operator::connection::backends::{UNKNOWN, backend_ids};
-use crate::operator::connection::client::{Client, now};
-use crate::operator::connection::source::{HashArgs, Source};
+use crate::operator::connection::client::Client;
+use crate::operator::connection::source::{AdminOptions, HashArgs, Source};
 use crate::operator::display::output::{self, Table, lossy};
 use crate::operator::display::sessions;
 use crate::operator::failure::{Code, Failure, Outcome};
-use crate::operator::options::args::{KickArgs, MapArgs, MoveArgs, StatusArgs};
+use crate::operator::options::args::{MapArgs, StatusArgs};
 use crate::operator::{Done, connect};
 use homing_api::Response;
-use homing_api::documents::{Mapped, UserLocation};
-use homing_api::operator::users::{self, KickRequest, MoveRequest, Moved};
+use homing_api::documents::Mapped;
+use homing_api::operator::places::LocateUser;
+use homing_api::operator::users::{KickUser, MoveUser, Moved};
 use homing_api::user_tag::UserTag;
 use homing_core::ip_text::ip_text;
 use homing_core::user_hash::Template;
 use homing_mail::name::{Rules, hashed};
-use homing_wire::admin::{Command, MAIL_ONLY, Reply, User, UserRow};
+use homing_wire::admin::{Command, Reply, User, UserRow};
 use homing_wire::identity::BackendId;
 use homing_wire::name_text::prefixed_name;
 
@@ -29,7 +31,7 @@ fn meant(
     source: &Source<'_>,
     client: &mut Client,
     user: &str,
-    tags: &[Vec<u8>],
+    tag: Option<&str>,
 ) -> Result<User, Failure> {
     let Ok(number) = user.parse() else {
         return Ok(User::Name(user.into()));
@@ -39,13 +41,12 @@ fn meant(
     let template = source.template(&args)?;
     let name = source.hash(client, (&args, &template), user)?;
     for (hash, is_name) in [(name, true), (number, false)] {
-        let found = now(users::places(
-            client,
-            &User::Hash(hash),
-            tags.to_vec(),
-            false,
-        ))?;
-        if found.iter().any(|(_, row, _)| row.current.is_some()) {
+        let found = client.run(&LocateUser {
+            user: User::Hash(hash),
+            name: None,
+            tag: tag.map(str::to_owned),
+        })?;
+        if found.places.iter().any(|(_, row, _)| row.current.is_some()) {
             if !is_name {
                 eprintln!("no user {user} is known: this is the user with the hash {user}");
             }
@@ -70,7 +71,7 @@ pub(crate) fn status(args: &StatusArgs, user: &str, tag: Option<&str>) -> Done {
     let mut client = source.connect()?;
     if let Ok(backend) = user.parse::<BackendId>() {
         if client.hosts()?.iter().any(|host| host.id == backend) {
-            return hosts::status(args, Some(backend));
+            return status::run(args, Some(backend));
         }
         eprintln!("no backend has the address {user}: this is the user of that name");
     }
@@ -80,33 +81,24 @@ pub(crate) fn status(args: &StatusArgs, user: &str, tag: Option<&str>) -> Done {
             .iter()
             .any(|host| host.name.as_ref() == Some(&name))
     {
-        return hosts::status(args, Some(BackendId::of_name(&name)));
+        return status::run(args, Some(BackendId::of_name(&name)));
     }
-    let whom = meant(
-        &source,
-        &mut client,
-        user,
-        &users::wanted_tags(tag, &backends),
-    )?;
-    // A hash has no home.
-    let is_name = |it: &UserTag| !matches!(whom, User::Hash(hash) if hash != it.hash);
-    let home = now(users::home(&mut client, user))?.filter(is_name);
-    if let Some(home) = &home {
+    let request = LocateUser {
+        user: meant(&source, &mut client, user, tag)?,
+        name: Some(user.to_owned()),
+        tag: tag.map(str::to_owned),
+    };
+    let found = client.run(&request)?;
+    if let Some(home) = &found.home {
         name_obstacles(home);
     }
-    let whom = home.as_ref().map_or(whom, |it| User::Hash(it.hash));
-    let (whom, tags) = ((&whom, home.as_ref()), (tag, &backends[..]));
-    let found = now(users::places_at_home(&mut client, whom, tags, false))?;
     let text = |backend: Option<BackendId>| backend.map(ip_text);
-    let rows: Vec<_> = found
-        .iter()
-        .map(|(tag, row, _)| UserLocation::of(user, tag, row))
-        .collect();
+    let rows = found.rows(user);
     output::list(args.common.json, &rows, || {
         let titles = ["tag", "current@", "expires@", "hashed@", "initial config@"];
         let leaving = &["initial config", "expires"];
         let mut table = Table::new(&titles).leaving(leaving).wide(args.common.wide);
-        for (tag, row, _) in &found {
+        for (tag, row, _) in &found.places {
             let expires = row.current.map(|it| output::time(it.1));
             table.row([
                 lossy(tag),
@@ -155,10 +147,7 @@ pub(crate) fn map(args: &MapArgs) -> Done {
             }
         }
         // A proxy without Dovecot has no auth to ask.
-        Err(_)
-            if client
-                .as_mut()
-                .is_some_and(|it| it.knows(MAIL_ONLY) == Ok(true)) => {}
+        Err(_) if client.as_mut().is_some_and(is_mail_only) => {}
         Err(failure) => {
             eprintln!("{failure}; users are shown by their hashes, -f FILE gives names");
             outcome.failed(failure.code);
@@ -189,6 +178,12 @@ pub(crate) fn map(args: &MapArgs) -> Done {
         &by_hash,
     )?;
     Ok(outcome)
+}
+
+fn is_mail_only(client: &mut Client) -> bool {
+    client
+        .features()
+        .is_ok_and(|features| features.is_mail_only)
 }
 
 /// The hash of a user as the proxy of `-a` has it. `None`: there is no `-a`, or a failure has been printed.
@@ -267,87 +262,84 @@ fn list(
     })
 }
 
-/// Moves one user.
-pub(crate) fn move_user(args: &MoveArgs) -> Done {
-    let source = Source::new(&args.common);
-    let template = source.template(&args.hash)?;
-    let mut client = source.connect()?;
-    let hash = source.hash(&mut client, (&args.hash, &template), &args.user)?;
-    let all = backend_ids(&args.host, || client.hosts())?;
-    let Some(&row) = all.first() else {
-        return Err(Failure::temporary(format!("{}: no address", args.host)));
+/// Moves one user to the first address of `host`.
+pub(crate) fn move_user(
+    common: &AdminOptions,
+    hashing: &HashArgs,
+    user: &str,
+    host: &str,
+    graceful: Option<NonZeroU32>,
+) -> Done {
+    let (mut client, hash) = Source::new(common).connect_for(hashing, user)?;
+    let all = backend_ids(host, || client.hosts())?;
+    let Some(&backend) = all.first() else {
+        return Err(Failure::temporary(format!("{host}: no address")));
     };
-    let to = ip_text(row);
+    let to = ip_text(backend);
     if all.len() > 1 {
-        eprintln!(
-            "{} has {} addresses; the first is {to}",
-            args.host,
-            all.len()
-        );
+        eprintln!("{host} has {} addresses; the first is {to}", all.len());
     }
-    let (backend, graceful) = (to.clone(), args.graceful);
-    let (whom, request) = ((&*args.user, hash), MoveRequest { backend, graceful });
-    let moved = now(users::move_user(&mut client, whom, row, &request, true))?;
-    let (from, reply) = (&moved.from, &moved.ended.reply);
-    if args.common.json {
+    let mut moved = client.run(&MoveUser {
+        user: user.to_owned(),
+        hash,
+        backend,
+        graceful,
+        counts: true,
+        dry_run: false,
+    })?;
+    let misplaced = sessions::failure(moved.ended.misplaced.take());
+    if common.json {
         output::json(&moved)?;
     }
     name_fixed(&moved);
     sessions::name_unconfirmed(moved.ended.unconfirmed_proxies.as_deref());
-    if *reply == Response::Status(Reply::TryAgain) {
+    let user = format!("{user} (hash {hash})");
+    if moved.ended.reply == Response::Status(Reply::TryAgain) {
         return Err(Failure::temporary(format!(
-            "{} (hash {hash}) is already being moved: wait a while for that to be finished",
-            args.user
+            "{user} is already being moved: wait a while for that to be finished"
         )));
     }
-    judge(row, reply, Code::NotFound)?;
-    if !args.common.json {
-        let user = format!("{} (hash {hash})", args.user);
+    judge(backend, &moved.ended.reply, Code::NotFound)?;
+    if !common.json {
+        let Moved { from, to, .. } = &moved;
         let fate = sessions::text(&moved.ended);
         output::print(&match from {
             None => format!("{user}: was nowhere, now on {to}{fate}\n"),
-            Some(from) if *from == to => format!("{user}: is on {to} already\n"),
+            Some(from) if from == to => format!("{user}: is on {to} already\n"),
             Some(from) => format!("{user}: moves from {from} to {to}{fate}\n"),
         })?;
         sessions::name_counted(&mut client, &moved.ended);
     }
-    sessions::failure(moved.ended.misplaced.as_ref()).map_or(Ok(Outcome::default()), Err)
+    misplaced.map_or(Ok(Outcome::default()), Err)
 }
 
 /// Says what [`move_user`] would do.
-pub(crate) fn plan_move(args: &MoveArgs) -> Done {
-    let source = Source::new(&args.common);
-    let template = source.template(&args.hash)?;
-    let mut client = source.connect()?;
-    let user = User::Hash(source.hash(&mut client, (&args.hash, &template), &args.user)?);
-    let backends = client.hosts()?;
-    let ids = backend_ids(&args.host, || Ok(backends.clone()))?;
-    let Some(host) = backends.iter().find(|host| ids.first() == Some(&host.id)) else {
-        return Err(Failure::not_found(format!("{}: {UNKNOWN}", args.host)));
-    };
-    let place = now(users::places(
-        &mut client,
-        &user,
-        vec![host.tag.clone()],
-        false,
-    ))?
-    .pop();
-    let from = place
-        .and_then(|(_, row, _)| row.current)
-        .map(|(backend, _)| ip_text(backend));
-    let home = now(users::home(&mut client, &args.user))?;
-    if let Some(refusal) = home.and_then(|home| home.refuses_move(&host.tag, from.is_some())) {
-        return Err(Failure::temporary(output::safe(&refusal)));
+pub(crate) fn plan_move(common: &AdminOptions, user: &str, host: &str) -> Done {
+    let (mut client, hash) = Source::new(common).connect_for(&HashArgs::default(), user)?;
+    let unknown = || Failure::not_found(format!("{host}: {UNKNOWN}"));
+    let all = backend_ids(host, || client.hosts())?;
+    let moved = client.run(&MoveUser {
+        user: user.to_owned(),
+        hash,
+        backend: *all.first().ok_or_else(unknown)?,
+        graceful: None,
+        counts: false,
+        dry_run: true,
+    })?;
+    match moved.ended.reply {
+        Response::OK => {}
+        Response::Text(refusal) => return Err(Failure::temporary(output::safe(&refusal))),
+        _ => return Err(unknown()),
     }
-    let (name, to) = (&args.user, ip_text(host.id));
-    match from {
-        from if args.common.json => {
-            output::json(&serde_json::json!({ "user": name, "from": from, "to": to }))
+    let to = moved.to;
+    match moved.from {
+        from if common.json => {
+            output::json(&serde_json::json!({ "user": user, "from": from, "to": to }))
         }
-        Some(from) if from == to => output::print(&format!("{name} is on {to} already\n")),
-        Some(from) => output::print(&format!("{name} would move from {from} to {to}\n")),
+        Some(from) if from == to => output::print(&format!("{user} is on {to} already\n")),
+        Some(from) => output::print(&format!("{user} would move from {from} to {to}\n")),
         None => output::print(&format!(
-            "{name} is on no backend, and would be placed on {to}\n"
+            "{user} is on no backend, and would be placed on {to}\n"
         )),
     }?;
     Ok(Outcome::default())
@@ -371,37 +363,34 @@ fn name_fixed(moved: &Moved) {
 }
 
 /// Ends a user's sessions.
-pub(crate) fn kick(args: &KickArgs) -> Done {
-    if args.user.is_empty() {
+pub(crate) fn kick(common: &AdminOptions, request: &KickUser) -> Done {
+    let user = &request.user;
+    if user.is_empty() {
         return Err(Failure::usage("the user's name is empty"));
     }
-    let mut client = connect(&args.common)?;
-    let request = KickRequest {
-        passdb_field: args.passdb_field.clone(),
-        graceful: args.graceful,
-    };
-    let kicked = now(users::kick(&mut client, &args.user, &request, true))?;
+    let mut client = connect(common)?;
+    let mut kicked = client.run(request)?;
+    let misplaced = sessions::failure(kicked.ended.misplaced.take());
     let ended = &kicked.ended;
-    if args.common.json {
+    if common.json {
         output::json(&kicked)?;
     }
     sessions::name_unconfirmed(ended.unconfirmed_proxies.as_deref());
     if ended.reply != Response::OK {
-        let (user, text) = (&args.user, ended.reply.text());
+        let text = ended.reply.text();
         return Err(Failure::temporary(format!("{user}: {text}")));
     }
     if let Some(count @ 1..) = kicked.sessions_of_other_names {
         eprintln!(
-            "{}: no session has exactly this name, but {count} of the same user hash go on: write the name as \
-             the login processes know it, usually in small letters",
-            args.user
+            "{user}: no session has exactly this name, but {count} of the same user hash go on: write the name as \
+             the login processes know it, usually in small letters"
         );
     }
-    if !args.common.json && ended.sessions_ended.is_some() {
-        output::print(&format!("{}: kicked{}\n", args.user, sessions::text(ended)))?;
+    if !common.json && ended.sessions_ended.is_some() {
+        output::print(&format!("{user}: kicked{}\n", sessions::text(ended)))?;
         sessions::name_counted(&mut client, ended);
-    } else if args.common.verbose {
-        eprintln!("{}: kicked", args.user);
+    } else if common.verbose {
+        eprintln!("{user}: kicked");
     }
-    sessions::failure(ended.misplaced.as_ref()).map_or(Ok(Outcome::default()), Err)
+    misplaced.map_or(Ok(Outcome::default()), Err)
 }

@@ -4,28 +4,20 @@ use super::why;
 use crate::operator::Done;
 use crate::operator::connection::source::HashArgs;
 use crate::operator::display::output::{self, Table, safe};
-use crate::operator::failure::{Failure, Outcome};
+use crate::operator::failure::Failure;
 use crate::operator::proxy::mail;
-use crate::operator::ring::ring_report;
 use crate::operator::tier::TierOptions;
-use homing_api::operator::user_summary::UserSummary;
-use homing_api::requests::RingWhy;
+use homing_api::operator::user_summary::{ShowUser, UserSummary};
 use homing_api::ring_report::RingDelivery;
 use homing_core::ip_text::ip_text;
-use homing_os::clock;
 
 pub(crate) fn run(options: &TierOptions, user: &str) -> Done {
     if user.trim().is_empty() {
         return Err(Failure::usage("the user's name is empty"));
     }
-    let (mut client, places) = why::explain(&options.common, &HashArgs::default(), user, None)?;
-    let mut outcome = Outcome::default();
-    let request = RingWhy {
-        user: Some(user.to_owned()),
-        local: options.local,
-    };
-    let report = ring_report::ask(&mut client, request, &mut outcome)?;
-    let summary = UserSummary::new(user, places, report, clock::wall());
+    let (mut client, explain) = why::prepare(&options.common, &HashArgs::default(), user, None)?;
+    let local = options.local;
+    let (summary, outcome) = why::summarize(&mut client, &ShowUser { explain, local })?;
     match options.common.json {
         true => output::json(&summary)?,
         false => print(&summary, options.common.wide)?,

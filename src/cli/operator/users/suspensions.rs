@@ -1,23 +1,22 @@
 //! `suspend` and `resume`.
 
 use std::num::NonZeroU32;
-use std::time::Duration;
 
 use clap::Args;
 
 use super::migrate;
-use crate::operator::connection::client::{Client, now};
+use crate::operator::connection::client::Client;
 use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{self, Table, safe};
 use crate::operator::failure::{Failure, Outcome};
 use crate::operator::options::values;
 use crate::operator::{Done, connect};
 use homing_api::homes::{ListSuspensions, Suspension};
-use homing_api::operator::suspensions::{self, SuspendRequest, SuspensionChanged};
+use homing_api::operator::suspensions::{ResumeUser, SuspendUser, SuspensionChanged};
 use homing_api::requests::ApiError;
 
-/// How long the end of a suspension may take to reach all disks.
-const RESUME_LIMIT: Duration = Duration::from_secs(10);
+/// How many seconds the end of a suspension may take to reach all disks.
+const RESUME_TIMEOUT: u32 = 10;
 
 #[derive(Args, Debug)]
 pub(crate) struct SuspendArgs {
@@ -66,11 +65,11 @@ pub(crate) fn suspend(args: &SuspendArgs) -> Done {
         })?;
         return Ok(Outcome::default());
     };
-    let request = SuspendRequest {
+    let changed = client.run(&SuspendUser {
+        user: user.clone(),
         why: args.why.clone().unwrap_or_default(),
-    };
-    let limit = Duration::from_secs(args.timeout.get().into());
-    let changed = now(suspensions::suspend(&mut client, user, &request, limit))?;
+        timeout: args.timeout.get(),
+    })?;
     let changed = changed.map_err(refusal)?;
     tell(&args.common, &changed, "suspended")?;
     match changed.unconfirmed.is_empty() {
@@ -91,7 +90,10 @@ pub(crate) fn resume(args: &ResumeArgs) -> Done {
             safe(&args.user)
         )));
     }
-    let changed = now(suspensions::resume(&mut client, &args.user, RESUME_LIMIT))?;
+    let changed = client.run(&ResumeUser {
+        user: args.user.clone(),
+        timeout: RESUME_TIMEOUT,
+    })?;
     tell(&args.common, &changed.map_err(refusal)?, "resumed")?;
     Ok(Outcome::default())
 }

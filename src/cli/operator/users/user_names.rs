@@ -59,7 +59,7 @@ pub(crate) fn of_sessions(
     outcome: &mut Outcome,
 ) -> Result<Vec<Vec<u8>>, Failure> {
     let mut rows: Vec<MailSessionRow> = Vec::new();
-    if client.knows_logins()? {
+    if client.features()?.knows_logins {
         rows = client.rows(&Command::MailSessions {
             user: None,
             backend,

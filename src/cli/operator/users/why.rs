@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use serde::Serialize;
 
-use crate::operator::connection::client::{Client, now};
+use crate::operator::connection::client::Client;
 use crate::operator::connection::source::{AdminOptions, HashArgs, Source};
 use crate::operator::display::output::{self, Table};
 use crate::operator::failure::{Failure, Outcome};
@@ -14,13 +14,16 @@ use crate::operator::ring::ring_report;
 use crate::operator::{Done, connect};
 use homing_api::attacks::AttackRow;
 use homing_api::documents::Why;
-use homing_api::operator::why;
+use homing_api::operator::conversation::block_on;
+use homing_api::operator::user_summary::{ShowUser, UserSummary};
+use homing_api::operator::why::{self, ExplainUser};
 use homing_api::requests::RingWhy;
 use homing_api::ring_report::RingReport;
 use homing_api::user_tag::TagSource;
 use homing_core::ip_text::ip_text;
 use homing_core::words::counted;
-use homing_wire::admin::{FAILED, FailureRow};
+use homing_os::clock;
+use homing_wire::admin::{Command, FAILED, FailureRow};
 use homing_wire::identity::BackendId;
 
 /// Tells it.
@@ -36,17 +39,17 @@ pub(crate) fn run(args: &WhyArgs) -> Done {
 /// The last logins that have failed.
 fn failures(args: &WhyArgs) -> Done {
     let mut client = connect(&args.common)?;
-    if !client.knows_logins()? {
+    if !client.features()?.knows_logins {
         return Err(Failure::temporary(format!(
             "{}: this proxy does not keep failed logins: only a Homing does, of this version or later",
             client.place()
         )));
     }
-    let all = now(why::failures(&mut client, None))?;
+    let all = client.rows::<FailureRow>(&Command::Failures(None))?;
     output::list(args.common.json, &all, || {
         failure_table(all.iter().map(|it| (it, "")))
     })?;
-    let attacked = now(why::count_attacks(&mut client))?;
+    let attacked = client.features()?.attacks;
     if attacked > 0 && !args.common.json {
         let accounts = counted(attacked, "account");
         eprintln!("{accounts} under a brute force attack: see `homing why --attacks`");
@@ -56,7 +59,7 @@ fn failures(args: &WhyArgs) -> Done {
 
 /// The accounts under attack.
 fn attacks(args: &WhyArgs) -> Done {
-    let all = now(why::attacks(&mut connect(&args.common)?))?;
+    let all = block_on(why::attacks(&mut connect(&args.common)?, None))?;
     output::list(args.common.json, &all, || {
         let mut table = Table::new(&["user", "since", "guesses#", "last", "client", "slowed"]);
         for it in &all {
@@ -158,32 +161,49 @@ fn print_with_ring(args: &WhyArgs, places: &[Why], report: &RingReport) -> Resul
     Ok(())
 }
 
-/// Where a user is and why, under `tag` or under all tags; and the connection that has told it.
-pub(super) fn explain(
+/// Connects, and makes the request that explains a user under `tag` or under all tags.
+pub(super) fn prepare(
     common: &AdminOptions,
     hash: &HashArgs,
     name: &str,
     tag: Option<&str>,
-) -> Result<(Client, Vec<Why>), Failure> {
+) -> Result<(Client, ExplainUser), Failure> {
     let source = Source::new(common);
-    let template = source.template(hash)?;
     // Only the settings of this proxy say how long its users stay.
     let stay = source
         .settings()?
-        .map(|it| u64::from(it.director_user_expire));
-    let mut client = source.connect()?;
-    let hash = source.hash(&mut client, (hash, &template), name)?;
-    let found = now(why::why(&mut client, (name, hash), tag, stay))?;
-    Ok((client, found.map_err(Failure::temporary)?))
+        .map(|settings| u64::from(settings.director_user_expire));
+    let (client, hash) = source.connect_for(hash, name)?;
+    let request = ExplainUser {
+        user: name.to_owned(),
+        hash,
+        tag: tag.map(str::to_owned),
+        stay,
+    };
+    Ok((client, request))
+}
+
+/// Asks for all that is known of a user, and names the proxies that have not answered.
+pub(super) fn summarize(
+    client: &mut Client,
+    request: &ShowUser,
+) -> Result<(UserSummary, Outcome), Failure> {
+    let found = client.run(request)?;
+    let places = found.places.map_err(Failure::temporary)?;
+    let summary = UserSummary::new(&request.explain.user, places, found.report?, clock::wall());
+    let mut outcome = Outcome::default();
+    ring_report::name_gaps(&summary.report, &mut outcome);
+    Ok((summary, outcome))
 }
 
 fn of_user(args: &WhyArgs, name: &str) -> Done {
-    let (mut client, found) = explain(&args.common, &args.hash, name, args.tag.as_deref())?;
+    let (mut client, explain) = prepare(&args.common, &args.hash, name, args.tag.as_deref())?;
     if args.ring {
-        let (mut outcome, user) = (Outcome::default(), Some(name.to_owned()));
-        let report = ring_report::ask(&mut client, RingWhy { user, local: false }, &mut outcome)?;
-        return print_with_ring(args, &found, &report).map(|()| outcome);
+        let local = false;
+        let (summary, outcome) = summarize(&mut client, &ShowUser { explain, local })?;
+        return print_with_ring(args, &summary.places, &summary.report).map(|()| outcome);
     }
+    let found = client.run(&explain)?.map_err(Failure::temporary)?;
     match args.common.json {
         true => output::json(&found)?,
         false => {
@@ -249,7 +269,10 @@ fn home_lines(why: &Why) -> Vec<(&'static str, String)> {
 
 /// Lines of name and value. `room`: columns of the terminal; `None` when it is none.
 pub(super) fn text(why: &Why, room: Option<usize>) -> String {
-    let state = why.current_state.unwrap_or("no longer in the list");
+    let state = why
+        .current_state
+        .as_deref()
+        .unwrap_or("no longer in the list");
     let weight = why.current_weight.map(|it| match room {
         Some(_) => format!(", weight {it}"),
         None => format!(", {it} vhosts"),
@@ -290,7 +313,7 @@ pub(super) fn text(why: &Why, room: Option<usize>) -> String {
         .iter()
         .map(|(name, value)| (name.as_str(), value.clone()));
     pairs.extend(extra);
-    pairs.push(("why", why.reason.to_owned()));
+    pairs.push(("why", why.reason.clone()));
     let width = pairs.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
     let line = |(name, value): (&str, String)| {
         let name = output::safe(&format!("{name}:"));
@@ -310,9 +333,9 @@ mod tests {
             user: "alice".to_owned(),
             hash: 7,
             current: Some("10.0.0.1".to_owned()),
-            current_state: Some("down"),
+            current_state: Some("down".to_owned()),
             current_weight: Some(100),
-            reason: "so",
+            reason: "so".to_owned(),
             ..Why::default()
         };
         assert_eq!(
@@ -327,7 +350,7 @@ mod tests {
         );
         why.extra = vec![("state".to_owned(), "mo\u{1b}ves".to_owned())];
         assert!(text(&why, None).contains("state:          mo\u{fffd}ves\n"));
-        why.reason = "elsewhere than the hash ring says";
+        why.reason = "elsewhere than the hash ring says".to_owned();
         let narrow = text(&why, Some(43));
         assert!(narrow.contains("10.0.0.1 (down, weight 100)\n"), "{narrow}");
         assert!(

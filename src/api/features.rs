@@ -1,0 +1,43 @@
+//! What a daemon can do, and how the command line learns that (docs/protocol/admin.md, features).
+
+use serde::{Deserialize, Serialize};
+
+/// The greeting of a client that wants the [`Features`]. Other daemons ignore its minor version.
+pub const CLIENT_GREETING: &[u8] = b"VERSION\tdirector-doveadm\t1\t1000";
+const PREFIX: &[u8] = b"HOMING-FEATURES\t";
+
+/// The questions that a daemon understands, and those that are worth asking now. The default is Dovecot's director.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Features {
+    /// The daemon knows drains, health checks and counts of sessions.
+    pub is_homing: bool,
+    /// The daemon knows failed logins, bans and `HOMING-LEAVE`.
+    pub knows_logins: bool,
+    /// The daemon knows `HOMING-CONFIRMED`.
+    pub confirms: bool,
+    /// The daemon knows `HOMING-REQUEST`.
+    pub reads_requests: bool,
+    /// `HOMING-REQUEST` may carry an [operation](crate::operator::Operation).
+    pub runs_operations: bool,
+    /// The daemon serves mail clients, and has no listener for Dovecot's processes.
+    pub is_mail_only: bool,
+    /// The daemon has a `user_map` or a suspension.
+    pub has_homes: bool,
+    /// How many accounts are under a brute force attack.
+    pub attacks: usize,
+}
+
+impl Features {
+    /// Appends the line that answers [`CLIENT_GREETING`].
+    pub(crate) fn write(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(PREFIX);
+        out.extend_from_slice(serde_json::json!(self).to_string().as_bytes());
+        out.push(b'\n');
+    }
+
+    /// Reads the line behind a daemon's greeting. `None`: the daemon announces nothing, and the line is a reply.
+    pub fn read(line: &[u8]) -> Option<Features> {
+        serde_json::from_slice(line.strip_prefix(PREFIX)?).ok()
+    }
+}

@@ -1,0 +1,153 @@
+//! Changes of backends, and their output.
+
+use std::collections::BTreeSet;
+
+use crate::operator::connection::backends::{UNKNOWN, backend_ids, ids_of, name_to_add};
+use crate::operator::connection::client::Client;
+use crate::operator::connection::source::AdminOptions;
+use crate::operator::display::output;
+use crate::operator::failure::{Code, Failure, Outcome};
+use crate::operator::options::args::AddArgs;
+use crate::operator::{Done, connect};
+use homing_api::Response;
+use homing_api::names::WrittenName;
+use homing_api::operator::backends::{self, BackendChange, ChangeBackend};
+use homing_core::ip_text::ip_text;
+use homing_wire::admin::Reply;
+use homing_wire::identity::BackendId;
+
+const NO_DRAIN: &str = "it is not being drained: `homing backend list` shows the drains";
+
+/// Adds a backend, or changes its weight.
+pub(crate) fn add(args: &AddArgs) -> Done {
+    let mut client = connect(&args.common)?;
+    let name = name_to_add(&args.host, &mut client)?;
+    let backends = ids_of(&args.host, name.as_ref())?;
+    let change = BackendChange::Add {
+        name: name.map(WrittenName),
+        tag: args.tag.clone(),
+        weight: args.weight,
+    };
+    Changes::make(&mut client, &backends, change)?.print(&args.common)
+}
+
+/// Changes the known backends that `host` stands for.
+pub(crate) fn change(common: &AdminOptions, host: &str, change: BackendChange) -> Done {
+    let mut client = connect(common)?;
+    if matches!(change, BackendChange::Hold | BackendChange::Release) {
+        client.must_be_homing("checks backends", "")?;
+    }
+    let backends = backend_ids(host, || client.hosts())?;
+    Changes::make(&mut client, &backends, change)?.print(common)
+}
+
+/// The results of the same change at one backend after the other.
+pub(super) struct Changes {
+    change: BackendChange,
+    replies: Vec<backends::Done>,
+    /// The backends that the proxy has changed.
+    pub(super) changed: Vec<BackendId>,
+    pub(super) outcome: Outcome,
+}
+
+impl Changes {
+    /// Sends a request for each backend, and prints the rejections.
+    pub(super) fn make(
+        client: &mut Client,
+        backends: &[BackendId],
+        change: BackendChange,
+    ) -> Result<Changes, Failure> {
+        let mut changes = Changes {
+            change,
+            replies: Vec::new(),
+            changed: Vec::new(),
+            outcome: Outcome::default(),
+        };
+        for &backend in backends {
+            let change = changes.change.clone();
+            let done = client.run(&ChangeBackend { backend, change })?;
+            match changes.judge(backend, &done.ended.reply) {
+                Ok(()) => changes.changed.push(backend),
+                Err(failure) => changes.outcome.report(&failure),
+            }
+            changes.replies.push(done);
+        }
+        Ok(changes)
+    }
+
+    fn judge(&self, backend: BackendId, reply: &Response) -> Result<(), Failure> {
+        match self.change {
+            // doveadm exits with 75 here and with 68 for the others; scripts may rely on it.
+            BackendChange::Add { .. } | BackendChange::Weight(_) => {
+                judge(backend, reply, Code::Temporary)
+            }
+            BackendChange::CancelDrain if *reply == Response::Status(Reply::NotFound) => Err(
+                Failure::not_found(format!("{}: {NO_DRAIN}", ip_text(backend))),
+            ),
+            _ => judge(backend, reply, Code::NotFound),
+        }
+    }
+
+    /// Warns of tags without a backend, and prints what the options ask for.
+    pub(super) fn print(self, common: &AdminOptions) -> Done {
+        let left = self
+            .replies
+            .iter()
+            .flat_map(|done| &done.tags_without_backend);
+        for tag in left.collect::<BTreeSet<_>>() {
+            let of = match tag.as_str() {
+                "" => String::new(),
+                tag => format!(" with tag {tag}"),
+            };
+            eprintln!(
+                "homing: this leaves no backend{of} in service: new users cannot log in until one is up"
+            );
+        }
+        if common.json {
+            output::json(&self.replies)?;
+        } else if common.verbose {
+            for backend in self.changed {
+                eprintln!("{}: {}", ip_text(backend), state_after(&self.change));
+            }
+        }
+        Ok(self.outcome)
+    }
+}
+
+fn state_after(change: &BackendChange) -> &'static str {
+    match change {
+        BackendChange::Add { .. } => "added",
+        BackendChange::Weight(_) => "updated",
+        BackendChange::Up { .. } => "up",
+        BackendChange::Down => "down",
+        BackendChange::Remove => "removed",
+        BackendChange::Hold => "held",
+        BackendChange::Release => "released",
+        BackendChange::Drain { .. } => "draining",
+        BackendChange::CancelDrain => "no longer draining",
+    }
+}
+
+/// Whether a proxy did what it was told about a backend.
+pub(crate) fn judge(backend: BackendId, answer: &Response, unknown: Code) -> Result<(), Failure> {
+    let text = answer.text();
+    let (code, text) = match *answer {
+        Response::OK => return Ok(()),
+        Response::Status(Reply::NotFound) => (unknown, UNKNOWN.to_owned()),
+        Response::Status(Reply::SyncTimedOut) => (Code::Temporary, format!("{text}: {UNSYNCED}")),
+        Response::Status(Reply::WeightTooHigh) => {
+            (Code::Temporary, format!("{text}: at most 1000"))
+        }
+        Response::Status(Reply::TagCannotChange) => (
+            Code::Temporary,
+            format!("{text}: remove it first, then add it with the other tag"),
+        ),
+        _ => (Code::Temporary, text),
+    };
+    let text = format!("{}: {text}", ip_text(backend));
+    Err(Failure { code, text })
+}
+
+/// What "Ring sync timed out" may mean.
+pub(crate) const UNSYNCED: &str = "the proxies did not agree for 30 s, and the change may have been made or not; \
+     `homing status` and `homing ring status` show it";

@@ -1,0 +1,81 @@
+//! What is different at Dovecot's director, and at a Homing that announces no features (1.0.0 and before).
+//!
+//! Frozen: these daemons do not change, so a new request adds nothing here. They run no operations, and get each step
+//! from [`Client::run`].
+
+use super::client::Client;
+use crate::operator::failure::Failure;
+use homing_api::features::Features;
+use homing_api::requests::ApiRequest;
+use homing_api::{Response, released};
+use homing_wire::admin::{
+    ATTACKS, CONFIRMS, Command, FAILED, Fact, HOMES, MAIL_ONLY, MAX_LINE, Peer, REQUESTS, TextArg,
+    User,
+};
+
+/// What Homing adds to the lookup of a user. Dovecot understands the question, and adds nothing.
+pub(super) fn facts(client: &mut Client, user: User) -> Result<Vec<Fact>, Failure> {
+    let lookup = Command::UserLookup {
+        user,
+        tag: TextArg::default(),
+        why: true,
+    };
+    match client.request(&lookup)? {
+        Response::Lookup(_, facts) => Ok(facts),
+        _ => Ok(Vec::new()),
+    }
+}
+
+/// Asks for user hash 0. No user has that hash, and its facts describe the daemon.
+pub(super) fn features(client: &mut Client) -> Result<Features, Failure> {
+    let facts = facts(client, User::Hash(0))?;
+    let fact = |wanted: &str| facts.iter().find(|(name, _)| name == wanted);
+    let attacks = fact(ATTACKS).and_then(|(_, count)| count.parse().ok());
+    Ok(Features {
+        is_homing: !facts.is_empty(),
+        knows_logins: fact(FAILED).is_some(),
+        confirms: fact(CONFIRMS).is_some(),
+        reads_requests: fact(REQUESTS).is_some(),
+        is_mail_only: fact(MAIL_ONLY).is_some(),
+        has_homes: fact(HOMES).is_some(),
+        attacks: attacks.unwrap_or(0),
+        ..Features::default()
+    })
+}
+
+/// The line of a typed request. A daemon that lacks the generic line gets the released one.
+pub(super) fn command_for(client: &mut Client, request: &ApiRequest) -> Result<Command, Failure> {
+    let generic = request.generic_command();
+    // JSON is longer, so a request may fit only in its released line.
+    match client.features()?.reads_requests && generic.line().len() < MAX_LINE {
+        true => Ok(generic),
+        false => Ok(request.oldest_command()),
+    }
+}
+
+impl Client {
+    /// The proxies. Only the JSON form of the command says who has left, so that is tried first.
+    pub(crate) fn proxies(&mut self) -> Result<Vec<Peer>, Failure> {
+        let command = Command::DirectorList { tls: true };
+        if self.features()?.reads_requests {
+            let json = serde_json::json!({ "Command": command }).to_string();
+            let reply = self.request(&Command::Request((&json).into()))?;
+            let reply = released::result(reply).map(serde_json::from_value);
+            if let Ok(Ok(Response::Directors(peers))) = reply {
+                return Ok(peers);
+            }
+        }
+        self.rows(&command)
+    }
+
+    /// Fails at Dovecot's director. `does`: what only a Homing does. `instead`: the remedy, which ends the sentence.
+    pub(crate) fn must_be_homing(&mut self, does: &str, instead: &str) -> Result<(), Failure> {
+        match self.features()?.is_homing {
+            true => Ok(()),
+            false => Err(Failure::temporary(format!(
+                "{}: only a Homing {does}, and this director is not one{instead}",
+                self.place()
+            ))),
+        }
+    }
+}
