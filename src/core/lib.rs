@@ -25,6 +25,7 @@
 //! | [`parking`] | lookups that must wait |
 //! | [`ring`] | the machine of the proxy ring |
 //! | [`records`] | suspensions, failovers, bans and locators, which all proxies keep |
+//! | `stamp` | which of two changes is the later one |
 //! | [`bans`] | which networks are banned |
 //! | [`suspension`] | the reason of a suspension, and who has given it |
 //! | [`home_records`] | the homes that Homing has changed |
@@ -74,6 +75,7 @@ pub mod sessions;
 pub mod snapshot;
 pub mod snapshot_builder;
 pub mod split;
+mod stamp;
 pub mod state;
 pub mod stats;
 pub mod suspension;

@@ -7,22 +7,6 @@ use std::time::Duration;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Wall(pub u64);
 
-/// A stamp has the seconds above these bits, and a counter in them.
-const COUNTER_BITS: u32 = 20;
-
-impl Wall {
-    /// A stamp for a change of this second. It is above `last` whatever the clocks say. It also follows the clock, so
-    /// the next process goes on above it.
-    pub fn stamp_after(self, last: u64) -> u64 {
-        (self.0 << COUNTER_BITS).max(last.saturating_add(1))
-    }
-
-    /// The second of a [`Wall::stamp_after`].
-    pub fn of_stamp(stamp: u64) -> Wall {
-        Wall(stamp >> COUNTER_BITS)
-    }
-}
-
 /// Monotonic clock, nanoseconds since an arbitrary start. For timeouts only.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Mono(pub u64);

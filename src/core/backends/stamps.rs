@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use super::{Backends, HostLine};
 use crate::Wall;
+use crate::stamp::CoarseStamp;
 use homing_wire::identity::BackendId;
 use homing_wire::ring::Stamps;
 
@@ -61,7 +62,7 @@ impl Backends {
         if let Ok(index) = self.position(backend) {
             let known = &mut self.list[index];
             known.ordered_before = known.ordered;
-            known.ordered = now.max(Wall(known.ordered.0 + 1));
+            known.ordered = CoarseStamp::after(known.ordered.0, now).to_wall();
         }
     }
 

@@ -25,6 +25,7 @@ use siphasher::sip::SipHasher13;
 use thiserror::Error;
 
 use crate::Wall;
+use crate::stamp::FineStamp;
 use group::{Entry, Group};
 use homing_wire::home::GROUPS;
 use homing_wire::ring::{HomeLine, MAX_HOME_TAG, MAX_RECORD_KEY};
@@ -195,9 +196,10 @@ impl HomeRecords {
         if !fits(name, MAX_RECORD_KEY) || !fits(tag.unwrap_or_default(), MAX_HOME_TAG) {
             return Err(HomeRecordError::BadName);
         }
+        let next = FineStamp::after(self.highest_stamp, now);
         let line = HomeLine {
             name: name.to_vec(),
-            stamp: now.stamp_after(self.highest_stamp).saturating_add(1) & !1,
+            stamp: next.0.saturating_add(1) & !1,
             tag: tag.map(<[u8]>::to_vec),
             is_change: true,
         };
@@ -306,7 +308,7 @@ impl HomeRecords {
     fn record_of(&self, entry: Entry) -> Option<HomeRecord<'_>> {
         Some(HomeRecord {
             tag: self.tag_of(entry)?,
-            since: Wall::of_stamp(entry.stamp),
+            since: FineStamp::second_of(entry.stamp),
             is_copied: entry.stamp & 1 == 1,
         })
     }

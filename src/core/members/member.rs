@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 
 use super::{BACK_OFF, SECOND, SHORT_LIVED};
+use crate::stamp::CoarseStamp;
 use crate::{Mono, Wall};
 use homing_wire::ring::MemberId;
 
@@ -317,8 +318,7 @@ impl Member {
 
     /// The number of its next order. The clock is in it: a process that starts again goes on above the one before.
     pub fn next_ordered(&mut self, now: Wall) -> u32 {
-        let clock = u32::try_from(now.0).unwrap_or(u32::MAX);
-        self.ordered = clock.max(self.ordered.saturating_add(1));
+        self.ordered = CoarseStamp::after(self.ordered.into(), now).to_u32();
         self.ordered
     }
 

@@ -17,6 +17,7 @@ use thiserror::Error;
 
 use crate::Wall;
 use crate::bans::{self, Bans};
+use crate::stamp::FineStamp;
 pub use file::{RecordFileError, WholeFile};
 use homing_wire::ring::{MAX_RECORD_KEY, RecordLine};
 use of_kind::{KeyState, RecordsOfKind};
@@ -203,7 +204,7 @@ impl Records {
         let line = RecordLine {
             kind: *kind as u32,
             key: key.clone(),
-            stamp: now.stamp_after(self.highest_stamp),
+            stamp: FineStamp::after(self.highest_stamp, now).0,
             value: (text.as_ref()).map(|it| (since, RecordLine::text(key, it.as_bytes()))),
         };
         match is_ban && !self.is_news(&line) {

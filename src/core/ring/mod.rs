@@ -163,7 +163,7 @@ impl Ring {
             homes: HomeRounds::default(),
             failovers: Failovers::default(),
             promotions: Promotions::default(),
-            locators: LocatorKeeper::new(first_number, now.mono),
+            locators: LocatorKeeper::new(now.mono),
             login_news: LoginNewsRelay::default(),
             queries: Queries::default(),
             queue: CommandQueue::default(),

@@ -123,8 +123,7 @@ impl Ring {
         self.users.set_started(now.wall);
         self.backend_lines.begin_rejoining(tier);
         tier.close_pairs();
-        tier.locators
-            .close_all(tier.questions.roll_calls.next_serial(), now.mono);
+        tier.locators.close_all(tier.barrier_start());
         self.moves.release_all(tier, table);
         tier.change_all_users(table, Shard::remember_all);
     }

@@ -3,6 +3,7 @@
 
 use super::SavedBackend;
 use crate::Wall;
+use crate::stamp::CoarseStamp;
 use homing_wire::identity::BackendId;
 use homing_wire::name_text::{Identity, NameOf};
 use homing_wire::ring::Stamps;
@@ -92,7 +93,7 @@ pub fn follow(
                     changes.push(Change::Name(new.backend));
                 }
                 if changes.len() > first {
-                    known.stamps.ordered = now.0.max(known.stamps.ordered + 1);
+                    known.stamps.ordered = CoarseStamp::after(known.stamps.ordered, now).0;
                 }
             }
             // Removed, or added, by command.

@@ -9,6 +9,7 @@
 use super::driver::{Change, CommandError, ConnId, Event, Table};
 use super::tier::TierState;
 use crate::backends::{Announcer, BackendError, HostLine, Merged, NewerSide, SURE};
+use crate::stamp::CoarseStamp;
 use crate::users::{SHARDS, missed_flush};
 use crate::{BackendSlot, Mono, Wall};
 use homing_wire::identity::BackendId;
@@ -119,7 +120,9 @@ impl BackendLines {
         let now = tier.now().wall;
         let backends = tier.builder.change_backends();
         match fate {
-            Fate::Removed => backends.note_removal(id, now.max(Wall(ordered.0 + 1)), now),
+            Fate::Removed => {
+                backends.note_removal(id, CoarseStamp::after(ordered.0, now).to_wall(), now)
+            }
             Fate::Emptied => backends.stamp_emptied(id, now),
         }
         tier.sync_ring();

@@ -82,15 +82,11 @@ impl Ring {
         }
         let tier = &mut self.tier;
         self.moves.roll_call_is_home(&outcome, renewal, tier, table);
-        self.receipts.roll_call_is_home(&outcome, &tier.mesh);
+        self.receipts
+            .roll_call_is_home(&outcome, renewal, &tier.mesh);
         tier.switches
-            .roll_call_is_home(&outcome, renewal, tier.leases.is_enabled(), &tier.mesh);
-        tier.locators.roll_call_is_home(
-            &outcome,
-            renewal,
-            tier.leases.is_enabled(),
-            !ending.is_empty(),
-            &tier.mesh,
-        );
+            .roll_call_is_home(&outcome, renewal, &tier.mesh);
+        tier.locators
+            .roll_call_is_home(&outcome, renewal, !ending.is_empty(), &tier.mesh);
     }
 }

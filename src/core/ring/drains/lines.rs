@@ -8,6 +8,7 @@ use crate::backends::Backends;
 use crate::ring::driver::{ConnId, Event};
 use crate::ring::mesh::Mesh;
 use crate::snapshot_builder::SnapshotBuilder;
+use crate::stamp::CoarseStamp;
 use homing_wire::ring::{Command, Drain as DrainLine, HOMING_STAMPS};
 
 /// How often the others are told how far a drain is.
@@ -136,8 +137,7 @@ impl Drains {
 
 /// Tells the others of a drain that has changed here.
 pub(super) fn announce(drain: &mut Drain, mesh: &mut Mesh) {
-    let clock = u32::try_from(mesh.now().wall.0).unwrap_or(u32::MAX);
-    drain.number = clock.max(drain.number.saturating_add(1));
+    drain.number = CoarseStamp::after(drain.number.into(), mesh.now().wall).to_u32();
     drain.last_line = mesh.now().mono;
     mesh.broadcast(&Command::Drain(drain.line()), None);
 }

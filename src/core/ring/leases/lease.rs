@@ -43,9 +43,12 @@ pub struct FencingStatus {
 /// What follows from a roll call that is home.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Renewal {
-    /// It has passed a majority. Without fencing any ring counts as one.
+    pub has_fencing: bool,
+    /// The roll call has passed a majority. Without fencing any ring counts as one.
     pub is_majority: bool,
-    /// What it says of the sessions from before it.
+    /// The roll call has passed a majority, and every proxy that may hold a lease.
+    pub has_passed_all: bool,
+    /// What the roll call says of the sessions from before it.
     pub writers: Option<OldWriters>,
 }
 
@@ -350,7 +353,9 @@ impl Leases {
         let is_fenced = self.is_fenced(mesh);
         let Some(lease) = &mut self.0 else {
             return Renewal {
+                has_fencing: false,
                 is_majority: true,
+                has_passed_all: outcome.is_complete(),
                 writers: None,
             };
         };
@@ -379,7 +384,9 @@ impl Leases {
             lease.note_backends(outcome, writers);
         }
         Renewal {
+            has_fencing: true,
             is_majority,
+            has_passed_all: is_majority && outcome.is_complete(),
             writers,
         }
     }
@@ -405,15 +412,14 @@ impl Lease {
         }
         // Sessions that are being ended may be of users whom nobody knows any more.
         let is_clear = outcome.is_complete() && !(flags.ending_others && flags.has_holder);
-        let is_silent = writers.is_some_and(|writers| self.backends_countdown.is_over(writers));
+        let is_silent = self.backends_countdown.is_over(writers);
         self.places_users |= is_clear || is_silent || flags.places_users;
     }
 
     /// Logs once that a roll call was cut short, or that a proxy has fencing off.
     fn complain(&mut self, outcome: &RollOutcome, mesh: &mut Mesh) {
         let flags = outcome.call.flags;
-        let has_older = outcome.listed(Attendance::Older).next().is_some();
-        let unfenced = (flags.unfenced && !has_older).then_some(Notice::Unfenced);
+        let unfenced = (flags.unfenced && !outcome.has_older()).then_some(Notice::Unfenced);
         let complaint = flags.cut_short.then_some(Notice::CannotFence).or(unfenced);
         let is_new = std::mem::replace(&mut self.complaint, complaint) != complaint;
         if let Some(notice) = complaint.filter(|_| is_new) {

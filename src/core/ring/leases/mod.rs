@@ -8,10 +8,10 @@
 //! | `roll_calls`, `detour` | sending, signing and passing on a roll call; the way round an older proxy |
 //! | `outcome` | what a roll call says when it is home |
 //! | `old_writers` | how long a change waits for the leases of others |
-//! | `confirmation` | how long a change of many users waits for the other proxies |
+//! | `barrier` | how long a move, a switch or an operator waits for the other proxies |
 //! | `receipts` | operators who wait for a roll call |
 
-mod confirmation;
+mod barrier;
 mod detour;
 mod grants;
 mod lease;
@@ -21,10 +21,9 @@ mod receipts;
 mod roll_calls;
 mod terms;
 
-pub(crate) use confirmation::{Confirmation, LOOK, Situation};
+pub(crate) use barrier::{Barrier, BarrierStart, LOOK, Rule, Situation};
 pub use lease::FencingStatus;
 pub(crate) use lease::{Leases, Renewal};
-pub(crate) use old_writers::Countdown;
 pub(crate) use outcome::{EndingSessions, RollOutcome};
 pub(crate) use receipts::Receipts;
 pub(crate) use roll_calls::RollCalls;

@@ -46,7 +46,7 @@ impl OldWriters {
 
 /// The wait of one change for the sessions from before it.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Countdown {
+pub(super) struct Countdown {
     /// Serial of the roll call with which it has begun.
     begun: u64,
     ends: Option<Mono>,
@@ -54,7 +54,10 @@ pub(crate) struct Countdown {
 
 impl Countdown {
     /// Whether the wait is over. `writers` is of a roll call that was sent behind the change.
-    pub fn is_over(&mut self, writers: OldWriters) -> bool {
+    pub fn is_over(&mut self, writers: Option<OldWriters>) -> bool {
+        let Some(writers) = writers else {
+            return false;
+        };
         // A witness may have restarted, and then renewed the lease of a proxy that does not know the change.
         if self.ends.is_none() || self.begun < writers.witnessed_since {
             self.begun = writers.serial;

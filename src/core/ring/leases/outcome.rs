@@ -50,6 +50,11 @@ impl RollOutcome {
         present.chain(self.listed(Attendance::Busy)).collect()
     }
 
+    /// Whether a proxy of the ring is too old to sign roll calls.
+    pub fn has_older(&self) -> bool {
+        self.listed(Attendance::Older).next().is_some()
+    }
+
     /// Whether the line has passed every proxy that may hold a lease.
     pub fn is_complete(&self) -> bool {
         !self.call.flags.cut_short && self.listed(Attendance::Leased).next().is_none()

@@ -1,41 +1,26 @@
 //! Which proxies have confirmed that the sessions of a move or kick are gone (docs/protocol/admin.md,
 //! HOMING-CONFIRMED).
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::barrier::{Barrier, LOOK, Rule};
+use super::lease::Renewal;
 use super::outcome::RollOutcome;
-use super::terms::{can_call_roll, fingerprint};
-use crate::Mono;
+use super::terms::can_call_roll;
 use crate::ring::driver::{Answer, Output, RequestError, Table, Ticket};
 use crate::ring::mesh::Mesh;
 use crate::ring::moves::UserMoves;
 use crate::ring::tier::TierState;
 use crate::ring::timers::Timer;
-use homing_wire::ring::{Attendance, Fingerprint, MemberId};
 
 /// Most operators that wait for confirmations. Each has a connection of its own.
 const MAX_RECEIPTS: usize = 1024;
 /// The longest wait. Operators' tools wait 70 s for a reply, and `move_timeout` may be an hour.
 const LONGEST: Duration = Duration::from_mins(1);
-/// How often a proxy without a ring looks whether its own sessions have ended.
-const LOOK: Duration = Duration::from_millis(50);
 
-/// A [`crate::ring::Request::Confirmations`] that is not answered.
-#[derive(Debug)]
-struct Receipt {
-    ticket: Ticket,
-    /// Serial of the first roll call that was sent behind the command.
-    since: u64,
-    until: Mono,
-    confirmed: BTreeSet<Fingerprint>,
-    /// No proxy that can be reached is waited for any more.
-    is_final: bool,
-}
-
-/// The operators who wait for confirmations.
+/// Each [`crate::ring::Request::Confirmations`] that is not answered.
 #[derive(Debug, Default)]
-pub(crate) struct Receipts(Vec<Receipt>);
+pub(crate) struct Receipts(Vec<(Ticket, Barrier)>);
 
 impl Receipts {
     pub fn is_awaited(&self) -> bool {
@@ -48,43 +33,15 @@ impl Receipts {
             return Err(RequestError::Busy);
         }
         tier.questions.urge_roll_call();
-        self.0.push(Receipt {
-            ticket,
-            since: tier.questions.roll_calls.next_serial(),
-            until: tier.now().mono + tier.limits().move_limit.min(LONGEST),
-            confirmed: BTreeSet::new(),
-            is_final: false,
-        });
+        let deadline = tier.now().mono + tier.limits().move_limit.min(LONGEST);
+        let barrier = Barrier::new(Rule::Receipt, tier.barrier_start(), Some(deadline));
+        self.0.push((ticket, barrier));
         Ok(())
     }
 
-    pub fn roll_call_is_home(&mut self, outcome: &RollOutcome, mesh: &Mesh) {
-        if outcome.call.flags.cut_short || outcome.listed(Attendance::Older).next().is_some() {
-            return self.presume(mesh);
-        }
-        for receipt in self
-            .0
-            .iter_mut()
-            .filter(|receipt| receipt.since <= outcome.serial)
-        {
-            receipt
-                .confirmed
-                .extend(outcome.listed(Attendance::Present));
-            receipt.is_final = outcome.present().is_subset(&receipt.confirmed);
-        }
-    }
-
-    /// Older proxies cannot be asked. Only those that are known to be outside of the ring are named then.
-    fn presume(&mut self, mesh: &Mesh) {
-        let skipped = mesh.skipped();
-        let in_ring = mesh
-            .members()
-            .iter()
-            .filter(|member| !skipped.contains(&member.id));
-        let in_ring: BTreeSet<Fingerprint> = in_ring.map(|member| fingerprint(member.id)).collect();
-        for receipt in &mut self.0 {
-            receipt.confirmed.extend(&in_ring);
-            receipt.is_final = true;
+    pub fn roll_call_is_home(&mut self, outcome: &RollOutcome, renewal: Renewal, mesh: &Mesh) {
+        for (_, barrier) in &mut self.0 {
+            barrier.roll_call_is_home(outcome, renewal, mesh);
         }
     }
 
@@ -100,25 +57,21 @@ impl Receipts {
             false => tier.mesh.right().is_some() && !can_call_roll(&tier.mesh),
         };
         let mesh = &mut tier.mesh;
-        if needs_no_roll_call {
-            self.presume(mesh);
-        }
-        for receipt in self
-            .0
-            .extract_if(.., |receipt| receipt.is_final || receipt.until <= now)
-        {
-            let is_missing = |id: &MemberId| !receipt.confirmed.contains(&fingerprint(*id));
-            let answer = Answer::Unconfirmed(mesh.listed().filter(is_missing).collect());
-            mesh.emit(Output::Answer(receipt.ticket, answer));
-        }
-        let first = self.0.iter().map(|receipt| receipt.until).min();
-        let next = first.map(|until| {
-            if is_alone {
-                until.min(now + LOOK)
-            } else {
-                until
+        mesh.timers_mut().stop(Timer::Receipts);
+        self.0.retain_mut(|(ticket, barrier)| {
+            if needs_no_roll_call {
+                barrier.presume_confirmed(mesh);
             }
+            if barrier.is_clear() || barrier.is_overdue(now) {
+                let answer = Answer::Unconfirmed(barrier.unconfirmed(mesh));
+                mesh.emit(Output::Answer(*ticket, answer));
+                return false;
+            }
+            let looks = [barrier.deadline(), is_alone.then(|| now + LOOK)];
+            for look in looks.into_iter().flatten() {
+                mesh.timers_mut().advance(Timer::Receipts, look);
+            }
+            true
         });
-        mesh.timers_mut().set(Timer::Receipts, next);
     }
 }

@@ -11,7 +11,7 @@ use crate::Mono;
 use crate::locators::{LocatorState, Locators};
 use crate::records::RecordKind;
 use crate::ring::driver::{Event, LocatorEvent};
-use crate::ring::leases::{Confirmation, Renewal, RollOutcome};
+use crate::ring::leases::{Barrier, BarrierStart, Renewal, RollOutcome, Rule};
 use crate::ring::mesh::Mesh;
 use crate::snapshot_builder::SnapshotBuilder;
 use homing_wire::identity::BackendId;
@@ -19,7 +19,7 @@ use homing_wire::identity::BackendId;
 /// A backend whose logins wait at this proxy.
 #[derive(Debug)]
 pub(super) struct Closure {
-    pub confirmation: Confirmation,
+    pub barrier: Barrier,
     /// False: this proxy has only joined the ring, and its locator is the ring's.
     pub has_changed: bool,
     /// Sessions at this proxy must still be told to end.
@@ -62,14 +62,14 @@ fn addresses(builder: &SnapshotBuilder) -> BTreeMap<BackendId, IpAddr> {
 
 impl LocatorChanges {
     /// Begins with the records of the state file. None of their addresses is used before it is verified.
-    pub fn new(first_roll_call: u64, now: Mono, builder: &mut SnapshotBuilder) -> LocatorChanges {
+    pub fn new(start: BarrierStart, builder: &mut SnapshotBuilder) -> LocatorChanges {
         let addresses = addresses(builder);
         let mut changes = LocatorChanges {
             unverified: addresses.keys().map(|backend| (*backend, false)).collect(),
             addresses,
             ..LocatorChanges::default()
         };
-        changes.close_all(first_roll_call, now);
+        changes.close_all(start);
         builder.set_locators(changes.shown());
         changes
     }
@@ -78,8 +78,7 @@ impl LocatorChanges {
     pub(super) fn inherit(
         &mut self,
         states: &BTreeMap<BackendId, LocatorState>,
-        first_roll_call: u64,
-        now: Mono,
+        start: BarrierStart,
     ) {
         *self = LocatorChanges::default();
         for (&backend, &state) in states {
@@ -87,11 +86,11 @@ impl LocatorChanges {
                 LocatorState::Confirmed(address) => Some(address),
                 LocatorState::Unchecked(address) => {
                     self.unverified.insert(backend, false);
-                    self.check(backend, first_roll_call, now);
+                    self.check(backend, start);
                     Some(address)
                 }
                 LocatorState::Changing(address) => {
-                    self.close(backend, Confirmation::new(true, first_roll_call, now));
+                    self.close(backend, true, start);
                     address
                 }
             };
@@ -102,13 +101,13 @@ impl LocatorChanges {
 
     pub fn awaits_roll_call(&self) -> bool {
         let mut closed = self.closed.values();
-        closed.any(|closure| !closure.confirmation.is_clear)
+        closed.any(|closure| !closure.barrier.is_clear())
     }
 
     /// Whether proxies that join must keep their named backends closed.
     pub fn is_under_way(&self) -> bool {
         let mut closed = self.closed.values();
-        closed.any(|closure| closure.confirmation.is_under_way())
+        closed.any(|closure| closure.barrier.is_switching())
     }
 
     /// Whether sessions are left that were not told to end yet.
@@ -117,34 +116,35 @@ impl LocatorChanges {
     }
 
     /// Closes all backends that have a locator. A proxy that starts or rejoins may have missed the beginning of a change.
-    pub fn close_all(&mut self, first_roll_call: u64, now: Mono) {
+    pub fn close_all(&mut self, start: BarrierStart) {
         let backends = self.addresses.keys().chain(self.closed.keys());
         for backend in BTreeSet::from_iter(backends.copied()) {
-            self.check(backend, first_roll_call, now);
+            self.check(backend, start);
         }
     }
 
-    fn check(&mut self, backend: BackendId, first_roll_call: u64, now: Mono) {
+    fn check(&mut self, backend: BackendId, start: BarrierStart) {
         let closure = self.closed.entry(backend).or_insert(Closure {
-            confirmation: Confirmation::new(false, first_roll_call, now),
+            barrier: Barrier::new(Rule::Join, start, None),
             has_changed: false,
             has_sessions: false,
             former: None,
         });
-        let is_known = closure.confirmation.is_known;
-        closure.confirmation = Confirmation::new(is_known, first_roll_call, now);
+        closure.barrier = Barrier::new(closure.barrier.rule(), start, None);
     }
 
     /// The backend is about to get another entry in `addresses`.
-    fn close(&mut self, backend: BackendId, mut confirmation: Confirmation) {
+    fn close(&mut self, backend: BackendId, is_known: bool, start: BarrierStart) {
         let before = self.closed.remove(&backend);
-        confirmation.is_known |= before
-            .as_ref()
-            .is_some_and(|closure| closure.confirmation.is_known);
+        let rule = match &before {
+            _ if is_known => Rule::Switch,
+            Some(closure) => closure.barrier.rule(),
+            None => Rule::Join,
+        };
         // Nobody was sent to an address that was still being confirmed.
         let untold = before.and_then(|closure| closure.former);
         let closure = Closure {
-            confirmation,
+            barrier: Barrier::new(rule, start, None),
             has_changed: true,
             has_sessions: true,
             former: untold.or(self.addresses.get(&backend).copied()),
@@ -158,9 +158,8 @@ impl LocatorChanges {
     }
 
     /// Closes the backends whose addresses the records or the list have changed.
-    pub fn begin(&mut self, first_roll_call: u64, builder: &SnapshotBuilder, mesh: &mut Mesh) {
+    pub fn begin(&mut self, start: BarrierStart, builder: &SnapshotBuilder, mesh: &mut Mesh) {
         self.version = builder.records().version_of(RecordKind::Locator);
-        let now = mesh.now().mono;
         // One that joins cannot tell a new change from one that was confirmed long ago, and asks.
         let is_known = mesh.standing().is_handshaked();
         let after = addresses(builder);
@@ -170,8 +169,8 @@ impl LocatorChanges {
             if from == to {
                 continue;
             }
-            self.close(backend, Confirmation::new(is_known, first_roll_call, now));
-            self.changed.insert(backend, now);
+            self.close(backend, is_known, start);
+            self.changed.insert(backend, start.at);
             if is_known {
                 self.unverified.remove(&backend);
             } else if from.is_none() || self.unverified.contains_key(&backend) {
@@ -191,17 +190,14 @@ impl LocatorChanges {
         &mut self,
         outcome: &RollOutcome,
         renewal: Renewal,
-        has_fencing: bool,
         is_ending: bool,
         mesh: &Mesh,
     ) {
         for closure in self.closed.values_mut() {
-            let confirmation = &mut closure.confirmation;
-            // The others may restart and forget their wait, so this proxy takes it over.
-            confirmation.is_known |= outcome.call.flags.switching && !confirmation.is_clear;
+            closure.barrier.adopt_switch(outcome);
             let has_joined = mesh.standing().is_handshaked() && !(closure.has_changed && is_ending);
-            if confirmation.is_known || has_joined {
-                confirmation.roll_call_is_home(outcome, renewal, has_fencing, mesh);
+            if closure.barrier.rule() == Rule::Switch || has_joined {
+                closure.barrier.roll_call_is_home(outcome, renewal, mesh);
             }
         }
     }

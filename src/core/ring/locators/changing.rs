@@ -41,15 +41,15 @@ pub(super) fn open_backends<T: Table>(
     let situation = Situation::of(tier, || moves.ending_sessions(tier, table).is_empty());
     let mut opened: Vec<BackendId> = Vec::new();
     for (&backend, closure) in &mut tier.locators.closed {
-        let confirmation = &mut closure.confirmation;
-        if confirmation.advance(&situation) {
+        let barrier = &mut closure.barrier;
+        if barrier.advance(&situation) {
             tier.questions.urge_roll_call();
         }
-        if confirmation.is_clear && !closure.has_sessions {
+        if barrier.is_clear() && !closure.has_sessions {
             opened.push(backend);
         } else if situation.has_nobody_to_ask || closure.has_sessions {
             tier.mesh.timers_mut().advance(Timer::Locators, now + LOOK);
-        } else if let Some(until) = confirmation.end(&situation) {
+        } else if let Some(until) = barrier.deadline() {
             tier.mesh.timers_mut().advance(Timer::Locators, until);
         }
     }

@@ -58,11 +58,10 @@ pub(crate) struct LocatorKeeper {
 }
 
 impl LocatorKeeper {
-    /// `first_number` should be random: polls of the process before may still be under way.
-    pub fn new(first_number: u32, now: Mono) -> LocatorKeeper {
+    pub fn new(now: Mono) -> LocatorKeeper {
         LocatorKeeper {
             answers: DnsAnswers::default(),
-            polls: Polls::new(first_number),
+            polls: Polls::default(),
             unread: BTreeSet::new(),
             generation: 0,
             has_named_backends: false,
@@ -250,9 +249,7 @@ impl LocatorKeeper {
             };
             states.extend(state.map(|state| (locator.backend, state)));
         }
-        let first_roll_call = tier.questions.roll_calls.next_serial();
-        tier.locators
-            .inherit(&states, first_roll_call, tier.mesh.now().mono);
+        tier.locators.inherit(&states, tier.barrier_start());
         tier.follow_locators();
         self.publish(tier, table);
     }

@@ -7,34 +7,22 @@ use std::time::Duration;
 use super::answers::DnsAnswers;
 use super::record::LocatorRecord;
 use super::verdict::Proposal;
-use crate::Mono;
 use crate::records::{MAX_RECORDS, RecordKind};
 use crate::ring::driver::{Event, LocatorEvent};
 use crate::ring::records::RecordKeeper;
 use crate::ring::tier::TierState;
+use crate::ring::tier::questions::PollSubject;
+use crate::stamp::FineStamp;
 use homing_wire::identity::BackendId;
 use homing_wire::ring::{Command, HOMING_NAMES, LocatePoll, LocateVotes};
 
-/// A poll that is not home by then was lost with a connection. The next DNS answer begins another.
-const LOST_AFTER: Duration = Duration::from_secs(4);
 /// An address that is rejected for so long is logged. Caches explain a shorter disagreement.
 const LOG_AFTER: Duration = Duration::from_secs(40);
-
-/// A poll of ours that is not home.
-#[derive(Debug)]
-struct OpenPoll {
-    number: u32,
-    sent: Mono,
-    /// The stamp of the backend's record. The votes say nothing of a later one.
-    stamp: u64,
-}
 
 /// This proxy's polls, and its part in those of the others.
 #[derive(Debug, Default)]
 pub(super) struct Polls {
-    last_number: u32,
-    open: BTreeMap<BackendId, OpenPoll>,
-    /// Those that are home, and not judged yet.
+    /// Our polls that are home, and not judged yet.
     returned: Vec<LocatePoll>,
     /// The rejected address of each backend that the log has.
     logged: BTreeMap<BackendId, IpAddr>,
@@ -68,32 +56,18 @@ fn vote(poll: &mut LocatePoll, answers: &DnsAnswers, tier: &TierState) {
 }
 
 impl Polls {
-    /// `first_number` should be random: polls of the process before may still be under way.
-    pub fn new(first_number: u32) -> Polls {
-        Polls {
-            last_number: first_number,
-            ..Polls::default()
-        }
-    }
-
     /// Asks all proxies, unless a poll about this backend is under way.
     pub fn begin(&mut self, backend: BackendId, proposed: Option<IpAddr>, tier: &mut TierState) {
         let now = tier.now().mono;
-        self.open
-            .retain(|_, poll| now.duration_since(poll.sent) < LOST_AFTER);
-        if self.open.contains_key(&backend) {
+        let stamp = LocatorRecord::of(backend, tier.builder.records()).stamp;
+        let polls = &mut tier.questions.polls;
+        while polls.take_lost(now).is_some() {}
+        if polls.subjects().any(|open| open.backend == backend) {
             return;
         }
-        self.last_number = self.last_number.wrapping_add(1);
-        let open = OpenPoll {
-            number: self.last_number,
-            sent: now,
-            stamp: LocatorRecord::of(backend, tier.builder.records()).stamp,
-        };
-        self.open.insert(backend, open);
         let mut poll = LocatePoll {
             asker: tier.mesh.me(),
-            number: self.last_number,
+            number: polls.open(PollSubject { backend, stamp }, now),
             turns: 0,
             hops: 1,
             backend,
@@ -125,20 +99,26 @@ impl Polls {
             vote(&mut poll, answers, tier);
         }
         poll.hops += 1;
-        let is_awaited = |open: &OpenPoll| is_ours && open.number == poll.number;
+        let is_awaited = |open: &PollSubject| open.backend == poll.backend;
+        let polls = &tier.questions.polls;
         if let Some(next) = next {
             tier.mesh.send(next, &Command::Locate(poll));
-        } else if self.open.get(&poll.backend).is_some_and(is_awaited) {
+        } else if is_ours && polls.subject(poll.number).is_some_and(is_awaited) {
             self.returned.push(poll);
         }
     }
 
     /// Takes a poll that is home, with this proxy's vote. It skips those whose record has changed meanwhile.
-    pub fn take_returned(&mut self, answers: &DnsAnswers, tier: &TierState) -> Option<LocatePoll> {
+    pub fn take_returned(
+        &mut self,
+        answers: &DnsAnswers,
+        tier: &mut TierState,
+    ) -> Option<LocatePoll> {
         while let Some(mut poll) = self.returned.pop() {
             let stamp = LocatorRecord::of(poll.backend, tier.builder.records()).stamp;
-            let open = self.open.remove(&poll.backend);
-            if open.is_some_and(|open| open.stamp == stamp) {
+            let polls = &mut tier.questions.polls;
+            let open = polls.take(|open| open.subject.backend == poll.backend);
+            if open.is_some_and(|open| open.subject.stamp == stamp) {
                 vote(&mut poll, answers, tier);
                 return Some(poll);
             }
@@ -209,7 +189,7 @@ impl Polls {
         }
         // What a minority decides must lose against what the majority decides meanwhile.
         if proposal.has_majority() {
-            next.stamp = next.stamp.max(now.wall.stamp_after(record.stamp));
+            next.stamp = next.stamp.max(FineStamp::after(record.stamp, now.wall).0);
         }
         records.take(&next.line(backend), None, tier);
     }

@@ -9,10 +9,11 @@
 
 use std::time::Duration;
 
-use super::hold::Hold;
 use super::{UserMoves, let_user_in};
 use crate::ring::driver::Table;
-use crate::ring::leases::{Countdown, LEASE, Renewal, RollOutcome, can_call_roll};
+use crate::ring::leases::{
+    Barrier, BarrierStart, LEASE, Renewal, RollOutcome, Rule, can_call_roll,
+};
 use crate::ring::tier::TierState;
 use crate::{Mono, UserKey};
 
@@ -26,7 +27,7 @@ impl UserMoves {
     pub fn held_longer_than(&self, time: Duration, now: Mono) -> usize {
         self.held
             .values()
-            .filter(|hold| now.duration_since(hold.begun) > time)
+            .filter(|hold| now.duration_since(hold.begun()) > time)
             .count()
     }
 
@@ -35,7 +36,7 @@ impl UserMoves {
         // With fencing there may be many holds, and none has an end.
         let holds = self.held.values().take_while(|_| !tier.has_fencing());
         holds
-            .filter_map(|hold| hold.until)
+            .filter_map(Barrier::deadline)
             .chain(self.running.next_deadline())
             .min()
     }
@@ -45,26 +46,22 @@ impl UserMoves {
     pub(super) fn hold(&mut self, key: UserKey, tier: &TierState) {
         let now = tier.now().mono;
         let end = || {
-            let held_until = self.held.get(&key).and_then(|hold| hold.until);
+            let held_until = self.held.get(&key).and_then(Barrier::deadline);
             let since = self.running.since(key).unwrap_or(now);
             held_until.unwrap_or(since + tier.limits().move_limit)
         };
-        let hold = Hold {
-            first_roll_call: tier.questions.roll_calls.next_serial(),
-            begun: now,
-            until: (!tier.has_fencing()).then(end),
-            countdown: Countdown::default(),
-        };
+        let deadline = (!tier.has_fencing()).then(end);
+        let hold = Barrier::new(Rule::Move(key.hash), tier.barrier_start(), deadline);
         self.held.insert(key, hold);
     }
 
     /// With fencing: forgets the held moves that began at `latest` or before. If the majority knows one, it tells this
     /// proxy again before the next lease.
     pub fn void_held<T: Table>(&mut self, latest: Mono, tier: &mut TierState, table: &mut T) {
-        for (&key, _) in self.held.iter().filter(|(_, hold)| hold.begun <= latest) {
+        for (&key, _) in self.held.iter().filter(|(_, hold)| hold.begun() <= latest) {
             self.log.remove(key);
         }
-        self.release_where(|_, hold| hold.begun <= latest, tier, table);
+        self.release_where(|hold| hold.begun() <= latest, tier, table);
     }
 
     /// With fencing, while no proxy with a lease informs this one. The issuer of an old move may be fenced by now,
@@ -84,22 +81,19 @@ impl UserMoves {
         }
         if tier.mesh.right().is_none() && tier.mesh.left_can_carry() {
             for moving in self.running.iter() {
-                self.held.entry(moving.key).or_insert(Hold {
-                    first_roll_call: tier.questions.roll_calls.next_serial(),
-                    begun: moving.since,
-                    until: Some(moving.since + tier.limits().move_limit),
-                    countdown: Countdown::default(),
-                });
+                let start = BarrierStart {
+                    at: moving.since,
+                    ..tier.barrier_start()
+                };
+                let deadline = moving.since + tier.limits().move_limit;
+                let hold = Barrier::new(Rule::Move(moving.key.hash), start, Some(deadline));
+                self.held.entry(moving.key).or_insert(hold);
             }
         } else if !can_call_roll(&tier.mesh) {
             self.release_all(tier, table);
         }
         let now = tier.now().mono;
-        self.release_where(
-            |_, hold| hold.until.is_some_and(|until| until <= now),
-            tier,
-            table,
-        );
+        self.release_where(|hold| hold.is_overdue(now), tier, table);
     }
 
     /// Releases the moves whose old sessions are over, by a roll call of ours.
@@ -110,42 +104,23 @@ impl UserMoves {
         tier: &mut TierState,
         table: &mut T,
     ) {
-        let flags = outcome.call.flags;
-        if !tier.has_fencing() && flags.cut_short {
-            return self.release_all(tier, table);
+        for hold in self.held.values_mut() {
+            hold.roll_call_is_home(outcome, renewal, &tier.mesh);
         }
-        // A proxy that does not know the new backend has ignored the move.
-        let has_passed_all = renewal.is_majority && outcome.is_complete() && !flags.backends_differ;
-        let is_clear = !flags.ending_others && (!tier.has_fencing() || has_passed_all);
-        let is_over = |key: &UserKey, hold: &mut Hold| {
-            if outcome.serial < hold.first_roll_call {
-                return false;
-            }
-            let is_ending = outcome
-                .call
-                .ending
-                .iter()
-                .any(|hash| hash.get() == key.hash.0);
-            let writers = renewal
-                .writers
-                .map(|writers| writers.while_ending(is_ending));
-            let is_silent = writers.is_some_and(|writers| hold.countdown.is_over(writers));
-            is_silent || is_clear && !is_ending
-        };
-        self.release_where(is_over, tier, table);
+        self.release_where(Barrier::is_clear, tier, table);
     }
 
     pub fn release_all<T: Table>(&mut self, tier: &mut TierState, table: &mut T) {
-        self.release_where(|_, _| true, tier, table);
+        self.release_where(|_| true, tier, table);
     }
 
     fn release_where<T: Table>(
         &mut self,
-        is_over: impl Fn(&UserKey, &mut Hold) -> bool,
+        is_over: impl Fn(&Barrier) -> bool,
         tier: &mut TierState,
         table: &mut T,
     ) {
-        for (key, _) in self.held.extract_if(.., is_over) {
+        for (key, _) in self.held.extract_if(.., |_, hold| is_over(hold)) {
             if self.running.state(key).is_none() {
                 let_user_in(key, tier, table);
             }

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::backends::Backend;
 use crate::ip_text::ip_order;
+use crate::stamp::FineStamp;
 use crate::users::shard_of;
 use crate::{TagId, UserHash, UserKey, Wall};
 use homing_wire::identity::BackendId;
@@ -32,7 +33,7 @@ impl LoggedMove {
     /// Whether the backend's users were forgotten since. Sender and receiver of MOVED must agree on this, or the sender
     /// insists for ever.
     pub fn is_void_at(self, backend: &Backend) -> bool {
-        backend.emptied > Wall::of_stamp(self.stamp)
+        backend.emptied > FineStamp::second_of(self.stamp)
     }
 
     /// `Greater`: this one counts. Of two with one stamp the lower address does.
@@ -54,13 +55,14 @@ pub(super) struct MoveLog {
 impl MoveLog {
     /// A stamp above all that were seen here, whatever the clocks say.
     pub fn next_stamp(&mut self, now: Wall) -> u64 {
-        self.clock = now.stamp_after(self.clock).min(i64::MAX.cast_unsigned());
+        let next = FineStamp::after(self.clock, now);
+        self.clock = next.0.min(i64::MAX.cast_unsigned());
         self.clock
     }
 
     /// Makes all further stamps at least as late as `time`.
     pub fn skip_to(&mut self, time: Wall) {
-        self.clock = self.clock.max(time.stamp_after(0));
+        self.clock = self.clock.max(FineStamp::after(0, time).0);
     }
 
     pub fn get(&self, key: UserKey) -> Option<LoggedMove> {
@@ -95,7 +97,7 @@ impl MoveLog {
     }
 
     pub fn expire(&mut self, now: Wall) {
-        let is_old = |oldest: &(u64, LogKey)| Wall::of_stamp(oldest.0).0 + KEPT_SECS < now.0;
+        let is_old = |oldest: &(u64, LogKey)| FineStamp::second_of(oldest.0).0 + KEPT_SECS < now.0;
         while self.by_age.first().is_some_and(is_old) {
             self.remove_oldest();
         }

@@ -3,14 +3,14 @@
 //!
 //! | module | what it is about |
 //! |---|---|
-//! | `held`, `hold` | moves that end only after a roll call; what one of them waits for |
+//! | `held` | moves that end only after a roll call |
 //! | `missed`, `log` | moves that a proxy has missed; the last move of each user |
 //! | `leaving` | users who must leave a backend |
 
 use std::collections::BTreeMap;
 
 use super::driver::{CommandError, ConnId, Event, Flush, FlushResult, Kick, Output, Table};
-use super::leases::EndingSessions;
+use super::leases::{Barrier, EndingSessions};
 use super::mesh::{Mesh, PeerConnection};
 use super::tier::TierState;
 use super::timers::Timer;
@@ -23,12 +23,10 @@ use homing_wire::ring::{Broadcast, Command, Hash, MemberId, Origin};
 use homing_wire::time::nanos;
 
 mod held;
-mod hold;
 pub(crate) mod leaving;
 mod log;
 mod missed;
 
-use hold::Hold;
 use log::MoveLog;
 
 /// What USER-MOVE says.
@@ -48,7 +46,7 @@ pub(crate) struct UserMoves {
     running: Moves,
     log: MoveLog,
     /// Moves that wait for a roll call.
-    held: BTreeMap<UserKey, Hold>,
+    held: BTreeMap<UserKey, Barrier>,
     /// Moves that began while a proxy was joining us, and whether their USER-KILLED waits for it.
     joiner_moves: BTreeMap<Hash, bool>,
 }

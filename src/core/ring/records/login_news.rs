@@ -8,6 +8,7 @@ use std::time::Duration;
 use crate::Mono;
 use crate::ring::driver::{ConnId, Table};
 use crate::ring::mesh::{Mesh, PeerConnection};
+use crate::stamp::FineStamp;
 use homing_wire::ring::{Command, LoginLine, LoginNews, MemberId};
 
 /// After this long without news of a proxy any number counts. It may have restarted with its clock set back.
@@ -31,7 +32,7 @@ impl LoginNewsRelay {
     /// This proxy's proxy has news.
     pub fn send(&mut self, all: Vec<LoginNews>, mesh: &mut Mesh) {
         for news in all {
-            self.own_number = mesh.now().wall.stamp_after(self.own_number);
+            self.own_number = FineStamp::after(self.own_number, mesh.now().wall).0;
             let line = LoginLine {
                 origin: mesh.me(),
                 number: self.own_number,

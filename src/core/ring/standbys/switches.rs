@@ -11,7 +11,7 @@ use crate::backends::{Backend, Backends};
 use crate::promotion::Promotion;
 use crate::records::RecordKind;
 use crate::ring::driver::{Event, Table, TagEvent};
-use crate::ring::leases::{Confirmation, Renewal, RollOutcome};
+use crate::ring::leases::{Barrier, BarrierStart, Renewal, RollOutcome, Rule};
 use crate::ring::mesh::Mesh;
 use crate::ring::timers::Timer;
 use crate::snapshot::Snapshot;
@@ -22,7 +22,7 @@ use crate::{Mono, UserKey};
 /// A tag that is closed at this proxy.
 #[derive(Debug)]
 pub(super) struct Switch {
-    pub confirmation: Confirmation,
+    pub barrier: Barrier,
     /// Sessions at the other side must still be ended, from this time on.
     pub end_sessions: Option<Mono>,
     /// All old sessions have ended, at all proxies. Only a promotion may still be waited for.
@@ -30,10 +30,10 @@ pub(super) struct Switch {
 }
 
 impl Switch {
-    fn new(is_known: bool, first_roll_call: u64, now: Mono) -> Switch {
+    fn new(rule: Rule, start: BarrierStart) -> Switch {
         Switch {
-            confirmation: Confirmation::new(is_known, first_roll_call, now),
-            end_sessions: is_known.then_some(now),
+            barrier: Barrier::new(rule, start, None),
+            end_sessions: (rule == Rule::Switch).then_some(start.at),
             is_ready: false,
         }
     }
@@ -57,14 +57,14 @@ impl Switches {
     pub fn awaits_roll_call(&self) -> bool {
         self.by_tag
             .values()
-            .any(|switch| !switch.confirmation.is_clear)
+            .any(|switch| !switch.barrier.is_clear())
     }
 
     /// Whether proxies that join must keep their tags closed.
     pub fn is_under_way(&self) -> bool {
         self.by_tag
             .values()
-            .any(|switch| switch.confirmation.is_under_way())
+            .any(|switch| switch.barrier.is_switching())
     }
 
     /// Whether sessions are left that were not told to end yet.
@@ -92,22 +92,14 @@ impl Switches {
     }
 
     /// Closes all tags that have a standby. Returns whether there are any.
-    pub fn close_all(
-        &mut self,
-        first_roll_call: u64,
-        now: Mono,
-        builder: &mut SnapshotBuilder,
-    ) -> bool {
+    pub fn close_all(&mut self, start: BarrierStart, builder: &mut SnapshotBuilder) -> bool {
         if builder.pairs().is_empty() {
             return false;
         }
         for tag in builder.pairs().keys() {
-            let is_known = self
-                .by_tag
-                .get(tag)
-                .is_some_and(|switch| switch.confirmation.is_known);
-            self.by_tag
-                .insert(tag.clone(), Switch::new(is_known, first_roll_call, now));
+            let before = self.by_tag.get(tag);
+            let rule = before.map_or(Rule::Join, |switch| switch.barrier.rule());
+            self.by_tag.insert(tag.clone(), Switch::new(rule, start));
         }
         self.show(builder);
         true
@@ -116,7 +108,7 @@ impl Switches {
     /// Closes the tags whose sides the records or the settings have changed. Returns whether there are any.
     pub fn begin(
         &mut self,
-        first_roll_call: u64,
+        start: BarrierStart,
         builder: &mut SnapshotBuilder,
         mesh: &mut Mesh,
     ) -> bool {
@@ -140,8 +132,7 @@ impl Switches {
                 None => TagEvent::PrimariesServe,
             };
             log_tag(&tag, event, mesh);
-            self.by_tag
-                .insert(tag, Switch::new(true, first_roll_call, mesh.now().mono));
+            self.by_tag.insert(tag, Switch::new(Rule::Switch, start));
         }
         self.show(builder);
         true
@@ -170,17 +161,9 @@ impl Switches {
     }
 
     /// Notes which proxies have confirmed each switch, and whether any is still waited for.
-    pub fn roll_call_is_home(
-        &mut self,
-        outcome: &RollOutcome,
-        renewal: Renewal,
-        has_fencing: bool,
-        mesh: &Mesh,
-    ) {
+    pub fn roll_call_is_home(&mut self, outcome: &RollOutcome, renewal: Renewal, mesh: &Mesh) {
         for switch in self.by_tag.values_mut() {
-            switch
-                .confirmation
-                .roll_call_is_home(outcome, renewal, has_fencing, mesh);
+            switch.barrier.roll_call_is_home(outcome, renewal, mesh);
         }
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::promotions;
 use super::switches::{backends_of, log_tag};
 use crate::ring::driver::{Kick, NOWHERE, Table, TagEvent};
-use crate::ring::leases::{LOOK, Situation};
+use crate::ring::leases::{LOOK, Rule, Situation};
 use crate::ring::moves::UserMoves;
 use crate::ring::moves::leaving::hashed_backend;
 use crate::ring::tier::TierState;
@@ -40,8 +40,8 @@ fn end_idle_sessions<T: Table>(tag: &[u8], tier: &mut TierState, table: &mut T) 
     else {
         return;
     };
-    let is_early = now.duration_since(switch.confirmation.begun)
-        < TASK_LIMIT.min(tier.limits().move_limit / 2);
+    let is_early =
+        now.duration_since(switch.barrier.begun()) < TASK_LIMIT.min(tier.limits().move_limit / 2);
     let mut has_tasks = false;
     for backend in backends_of(tag, tier.backends()) {
         if !tier.snapshot().serves(backend.slot) {
@@ -61,21 +61,21 @@ fn open_tag<T: Table>(tag: &[u8], moves: &UserMoves, tier: &mut TierState, table
     let Some(switch) = tier.switches.by_tag.get_mut(tag) else {
         return;
     };
-    if switch.confirmation.advance(&situation) {
+    if switch.barrier.advance(&situation) {
         tier.questions.urge_roll_call();
     }
-    if !switch.confirmation.is_clear || is_unsaved || switch.end_sessions.is_some() {
+    if !switch.barrier.is_clear() || is_unsaved || switch.end_sessions.is_some() {
         let alone = situation.has_nobody_to_ask.then(|| now + LOOK);
-        let waits = [alone, switch.confirmation.end(&situation)]
+        let waits = [alone, switch.barrier.deadline()]
             .into_iter()
-            .filter(|_| !switch.confirmation.is_clear);
+            .filter(|_| !switch.barrier.is_clear());
         for look in waits.chain([switch.end_sessions]).flatten() {
             tier.mesh.timers_mut().advance(Timer::Switches, look);
         }
         return;
     }
     switch.is_ready = true;
-    let is_known = switch.confirmation.is_known;
+    let is_known = switch.barrier.rule() == Rule::Switch;
     if promotions::is_awaited(tag, tier) {
         return;
     }

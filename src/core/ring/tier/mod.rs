@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use super::drains::Drains;
 use super::driver::{CommandError, Event, Kick, Limits, Now, Table};
-use super::leases::Leases;
+use super::leases::{BarrierStart, Leases};
 use super::locators::LocatorChanges;
 use super::mesh::{Mesh, News};
 use super::standbys::Switches;
@@ -75,13 +75,14 @@ impl TierState {
     pub fn new(mesh: Mesh, mut builder: SnapshotBuilder, first_number: u32) -> TierState {
         let now = mesh.now();
         let has_others = mesh.members().iter().len() > 1;
-        let locators = LocatorChanges::new(first_number.into(), now.mono, &mut builder);
+        let questions = OpenQuestions::new(first_number);
+        let locators = LocatorChanges::new(questions.barrier_start(now.mono), &mut builder);
         TierState {
             snapshot: Arc::new(builder.snapshot(RingState::at_start(has_others, now.wall))),
             mesh,
             builder,
             rounds: Rounds::new(now),
-            questions: OpenQuestions::new(first_number),
+            questions,
             leases: Leases::default(),
             votes: Votes::default(),
             drains: Drains::default(),
@@ -143,6 +144,11 @@ impl TierState {
         self.leases.is_enabled()
     }
 
+    /// The start of a barrier for a change that is made now.
+    pub fn barrier_start(&self) -> BarrierStart {
+        self.questions.barrier_start(self.now().mono)
+    }
+
     /// The snapshot that was published last.
     pub fn snapshot(&self) -> &Arc<Snapshot> {
         &self.snapshot
@@ -194,10 +200,10 @@ impl TierState {
     }
 
     fn publish<T: Table>(&mut self, table: &mut T) {
-        let first_roll_call = self.questions.roll_calls.next_serial();
+        let start = self.barrier_start();
         let has_switched = self
             .switches
-            .begin(first_roll_call, &mut self.builder, &mut self.mesh);
+            .begin(start, &mut self.builder, &mut self.mesh);
         self.is_stale = false;
         self.mesh.standing_mut().mark_published();
         self.end_void_drains();
@@ -224,11 +230,8 @@ impl TierState {
 
     /// Closes all tags that have a standby. A proxy that starts or rejoins may have missed the beginning of a switch.
     pub fn close_pairs(&mut self) {
-        let first_roll_call = self.questions.roll_calls.next_serial();
-        let now = self.now().mono;
-        self.is_stale |= self
-            .switches
-            .close_all(first_roll_call, now, &mut self.builder);
+        let start = self.barrier_start();
+        self.is_stale |= self.switches.close_all(start, &mut self.builder);
     }
 
     /// Whether some backend of the snapshot is down or has no weight.
@@ -250,9 +253,8 @@ impl TierState {
 
     /// Closes the named backends to which the records and the list give another address by now.
     pub fn follow_locators(&mut self) {
-        let first_roll_call = self.questions.roll_calls.next_serial();
-        self.locators
-            .begin(first_roll_call, &self.builder, &mut self.mesh);
+        let start = self.barrier_start();
+        self.locators.begin(start, &self.builder, &mut self.mesh);
     }
 
     /// As [`TierState::follow_locators`], if the records of locators have changed.

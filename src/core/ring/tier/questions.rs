@@ -1,16 +1,19 @@
-//! The table of questions that this proxy has sent round the ring, and that are not home: QUIET, ROLL, MAY-MOVE and
-//! HOMES. It numbers them, remembers what each was about, and finds those that were lost.
+//! The table of questions that this proxy has sent round the ring, and that are not home: QUIET, ROLL, MAY-MOVE,
+//! HOMES and LOCATE. It numbers them, remembers what each was about, and finds those that were lost.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::ring::driver::Ticket;
+use crate::ring::leases::BarrierStart;
 use crate::{Mono, UserHash, UserKey};
 use homing_wire::identity::BackendId;
 use homing_wire::ring::QuietTest;
 
 /// A question that is not home by then was lost with a connection.
 const ROUND_TRIP_LIMIT: Duration = Duration::from_secs(2);
+/// Replaces [`ROUND_TRIP_LIMIT`] for LOCATE.
+const POLL_LIMIT: Duration = Duration::from_secs(4);
 /// Most roll calls that are waited for. Changes of backends cause more than one a second.
 const MAX_ROLL_CALLS: usize = 64;
 
@@ -71,6 +74,14 @@ pub(crate) struct HomesSubject {
     pub logins: Vec<u64>,
 }
 
+/// What a LOCATE is about.
+#[derive(Debug)]
+pub(crate) struct PollSubject {
+    pub backend: BackendId,
+    /// The stamp of the backend's record. The votes say nothing of a later one.
+    pub stamp: u64,
+}
+
 /// One question.
 #[derive(Debug)]
 pub(crate) struct OpenQuestion<S> {
@@ -84,6 +95,7 @@ pub(crate) struct OpenQuestion<S> {
 #[derive(Debug)]
 pub(crate) struct RoundTrips<S> {
     next_serial: u64,
+    lost_after: Duration,
     open: VecDeque<OpenQuestion<S>>,
 }
 
@@ -91,6 +103,7 @@ impl<S> RoundTrips<S> {
     fn new(first_serial: u64) -> RoundTrips<S> {
         RoundTrips {
             next_serial: first_serial,
+            lost_after: ROUND_TRIP_LIMIT,
             open: VecDeque::new(),
         }
     }
@@ -114,10 +127,19 @@ impl<S> RoundTrips<S> {
 
     /// Takes the question whose line is home. `None`: it is not waited for.
     pub fn close(&mut self, number: u32) -> Option<OpenQuestion<S>> {
-        let at = self
-            .open
-            .iter()
-            .position(|question| question.serial as u32 == number)?;
+        self.take(|question| question.serial as u32 == number)
+    }
+
+    /// What the open question with this number is about.
+    pub fn subject(&self, number: u32) -> Option<&S> {
+        let mut open = self.open.iter();
+        let question = open.find(|question| question.serial as u32 == number)?;
+        Some(&question.subject)
+    }
+
+    /// Takes the oldest of the questions that are meant.
+    pub fn take(&mut self, is_meant: impl Fn(&OpenQuestion<S>) -> bool) -> Option<OpenQuestion<S>> {
+        let at = self.open.iter().position(is_meant)?;
         self.open.remove(at)
     }
 
@@ -141,7 +163,7 @@ impl<S> RoundTrips<S> {
     }
 
     fn next_loss(&self) -> Option<Mono> {
-        Some(self.open.front()?.sent + ROUND_TRIP_LIMIT)
+        Some(self.open.front()?.sent + self.lost_after)
     }
 }
 
@@ -152,6 +174,8 @@ pub(crate) struct OpenQuestions {
     pub quiet: RoundTrips<Vec<Proposal>>,
     pub may_move: RoundTrips<MayMoveSubject>,
     pub homes: RoundTrips<HomesSubject>,
+    /// At most one for each backend. A lost one needs no timer, since the next DNS answer begins another.
+    pub polls: RoundTrips<PollSubject>,
     /// These are never given up for their age, since a slow ring must grant leases too.
     pub roll_calls: RoundTrips<()>,
     /// A roll call is sent at the end of this input.
@@ -166,6 +190,10 @@ impl OpenQuestions {
             quiet: RoundTrips::new(first + 1),
             may_move: RoundTrips::new(first + 1),
             homes: RoundTrips::new(first + 1),
+            polls: RoundTrips {
+                lost_after: POLL_LIMIT,
+                ..RoundTrips::new(first + 1)
+            },
             roll_calls: RoundTrips::new(first),
             is_roll_call_urgent: false,
         }
@@ -179,6 +207,13 @@ impl OpenQuestions {
             self.homes.next_loss(),
         ];
         losses.into_iter().flatten().min()
+    }
+
+    pub(super) fn barrier_start(&self, now: Mono) -> BarrierStart {
+        BarrierStart {
+            first_roll_call: self.roll_calls.next_serial(),
+            at: now,
+        }
     }
 
     /// Enters a roll call, and gives the oldest up if there are too many. Returns the number for its line.

@@ -7,6 +7,7 @@ use crate::Mono;
 use crate::ring::driver::Now;
 use crate::ring::leases::FENCED_AFTER;
 use crate::ring::mesh::Mesh;
+use crate::stamp::CoarseStamp;
 use homing_wire::ring::{MemberId, ProcessToken, Seat, Voters};
 
 /// After a change, leases of the version before may reach a backend for this many seconds.
@@ -163,6 +164,6 @@ impl Seats {
 
 /// The clock is in a version, so that a ring that has lost all its disks goes on above the processes of before.
 fn version_after(version: u64, proposer: ProcessToken, now: Now) -> u64 {
-    let count = ((version >> PROPOSER_BITS) + 1).max(now.wall.0);
+    let count = CoarseStamp::after(version >> PROPOSER_BITS, now.wall).0;
     count << PROPOSER_BITS | u64::from(proposer.0.get() as u16)
 }
