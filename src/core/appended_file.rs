@@ -9,7 +9,7 @@
 //! place. So a power cut loses only changes that were not confirmed, and a file that was cut off is noticed. A copy
 //! that is made meanwhile is whole, since its head is read first.
 
-use homing_wire::ring::{Command, Context, HOMING, Line, MINOR, Role, Stage, Versions, parse};
+use homing_wire::ring::{Command, Context, Line, MINOR, RingLevel, Role, Stage, Versions, parse};
 
 use crate::records::RecordFileError;
 
@@ -174,7 +174,7 @@ pub(crate) fn write_line(command: &Command<'_>, out: &mut Vec<u8>) {
     let versions = Versions {
         peer: MINOR,
         ring: MINOR,
-        homing: HOMING,
+        level: RingLevel::OWN,
     };
     let written = command.write(versions, out);
     debug_assert!(written.is_ok(), "the fields of records are bounded");

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 
 use homing_core::ring::{ConnId, Input};
-use homing_wire::ring::{HOMING, HOMING_NAMES, HOMING_REMARKS, MemberId};
+use homing_wire::ring::MemberId;
 
 use crate::bugs::Bug;
 use crate::options::{MS, SECOND, Split};
@@ -46,6 +46,8 @@ pub struct Pipe {
     /// Whatever is sent vanishes.
     pub dead: bool,
     pub armed: bool,
+    /// How much of the level in a VERSION the delivered bytes end with.
+    pub level_matched: usize,
 }
 
 /// A connection; side 0 has dialled.
@@ -180,7 +182,6 @@ impl World {
             None => bytes,
         };
         let bytes = self.age(id, bytes);
-        let bytes = self.hide_unused_levels(bytes);
         self.count_lines(id, side, &bytes);
         let Some(link) = self.links.get_mut(&id) else {
             return;
@@ -191,33 +192,27 @@ impl World {
         self.after(moment, Event::Written(id, side));
     }
 
-    /// Whether a proxy or a backend is known by its name.
-    fn has_names(&self) -> bool {
-        self.options.has_pods || self.options.named
-    }
-
-    /// Proxies announce no level whose lines their ring does not use, so the recorded digests show that nothing else
-    /// differs.
-    fn hide_unused_levels(&self, mut bytes: Vec<u8>) -> Vec<u8> {
-        if self.options.has_homes || !bytes.contains(&b'=') {
-            return bytes;
-        }
-        // Without its TAB, which a tunnel escapes.
-        let level = |level: u32| format!("homing={level}").into_bytes();
-        let announced = level(HOMING);
-        let used = level(if self.has_names() {
-            HOMING_NAMES
-        } else {
-            HOMING_REMARKS
-        });
-        let find = |bytes: &[u8]| {
-            let mut windows = bytes.windows(announced.len());
-            windows.position(|window| window == announced)
+    /// Adds delivered bytes to the digest. Level 12 counts as the number that the recorded digests have in its place.
+    fn trace_delivery(&mut self, id: LinkId, from: usize, bytes: &[u8]) {
+        const LEVEL: &[u8] = b"homing=12";
+        let Some(link) = self.links.get_mut(&id).filter(|_| !self.options.has_homes) else {
+            return self.trace.bytes(bytes);
         };
-        while let Some(at) = find(&bytes) {
-            bytes[at..at + announced.len()].copy_from_slice(&used);
+        let has_names = self.options.has_pods || self.options.named;
+        let matched = &mut link.pipes[from].level_matched;
+        let mut recorded = bytes.to_vec();
+        for byte in &mut recorded {
+            *matched = if *byte == LEVEL[*matched] {
+                *matched + 1
+            } else {
+                0
+            };
+            if *matched == LEVEL.len() {
+                *byte = if has_names { b'1' } else { b'0' };
+                *matched = 0;
+            }
         }
-        bytes
+        self.trace.bytes(&recorded);
     }
 
     fn spoil(&mut self, bug: Bug, id: LinkId, side: usize, bytes: Vec<u8>) -> Vec<u8> {
@@ -362,7 +357,7 @@ impl World {
         let Some(conn) = conn else {
             return;
         };
-        self.trace.bytes(bytes);
+        self.trace_delivery(id, from, bytes);
         say!(
             self,
             "[{}] {conn:?} reads {}",
@@ -397,7 +392,6 @@ impl World {
     }
 
     fn shut(&mut self, id: LinkId, side: usize, rest: Vec<u8>) {
-        let rest = self.hide_unused_levels(rest);
         if let Some(link) = self.links.get_mut(&id) {
             link.pipes[side].queue.extend(rest);
             self.pump(id, side);

@@ -2,7 +2,7 @@
 
 use homing_core::UserHash;
 use homing_core::ring::{Request, TierCommand};
-use homing_wire::ring::{HOMING, HOMING_QUIET};
+use homing_wire::ring::RingLevel;
 
 use crate::faults::Cure;
 use crate::fencing::{assert_serving, calm};
@@ -73,8 +73,8 @@ impl World {
             return bytes;
         }
         let text = String::from_utf8(bytes).expect("no intruder in these rings");
-        let level = |level: u32| format!("\thoming={level}");
-        text.replace(&level(HOMING), &level(HOMING_QUIET))
+        let level = |level: RingLevel| format!("\thoming={}", level as u32);
+        text.replace(&level(RingLevel::OWN), &level(RingLevel::V4))
             .into_bytes()
     }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::driver::{ConnId, Output, QueryEvent, QueryInput};
 use super::mesh::{Mesh, PeerConnection};
 use crate::Mono;
-use homing_wire::ring::{AnswerPart, Command, HOMING_QUERY, MemberId, Query, QueryId, Segment};
+use homing_wire::ring::{AnswerPart, Command, MemberId, Query, QueryId, RingLevel, Segment};
 
 /// How long the way back is remembered: longer than an asker waits.
 const ROUTE_LIFETIME: Duration = Duration::from_secs(5);
@@ -88,7 +88,7 @@ impl Queries {
         }
         let may_read = |member| {
             !mesh.has_connection(|peer| {
-                peer.member == Some(member) && peer.version.homing < HOMING_QUERY
+                peer.member() == Some(member) && !peer.knows(RingLevel::QUERY)
             })
         };
         let members = mesh
@@ -190,7 +190,7 @@ fn ask_self(number: u64, question: &[u8], mesh: &mut Mesh) {
 }
 
 fn reads_queries(peer: &PeerConnection) -> bool {
-    peer.is_established() && peer.version.homing >= HOMING_QUERY
+    peer.is_established() && peer.knows(RingLevel::QUERY)
 }
 
 /// Passes a query on to all but its sender, and has the driver answer it.
@@ -200,7 +200,9 @@ fn spread(query: Query, sender: Option<MemberId>, mesh: &mut Mesh) {
             hops,
             ..query.clone()
         });
-        mesh.multicast(&onward, |peer| reads_queries(peer) && peer.member != sender);
+        mesh.multicast(&onward, |peer| {
+            reads_queries(peer) && peer.member() != sender
+        });
     }
     tell_driver(QueryEvent::Asked(query, mesh.me()), mesh);
 }

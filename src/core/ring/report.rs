@@ -14,8 +14,8 @@ use crate::members::Member;
 use crate::split::Split;
 use crate::users::shard_of;
 use crate::{UserKey, Wall};
-use homing_wire::admin::{ConnKind, ConnStatus, DirectorRow, RingStatus, Traffic};
-use homing_wire::ring::{MemberId, Role};
+use homing_wire::admin::{ConnKind, DirectorRow, RingStatus};
+use homing_wire::ring::MemberId;
 
 impl Ring {
     /// Our left.
@@ -55,11 +55,11 @@ impl Ring {
             member_names: mesh.names(),
             neighbours: mesh
                 .neighbours()
-                .filter_map(|peer| Some((peer.member?, peer.is_homing())))
+                .filter_map(|peer| Some((peer.member()?, peer.is_homing())))
                 .collect(),
             heard: mesh
                 .neighbours()
-                .filter_map(|peer| Some((peer.member?, peer.last_input)))
+                .filter_map(|peer| Some((peer.member()?, peer.last_input())))
                 .collect(),
             skipped: mesh.skipped(),
             absent: self.roll_calls.absent_proxies(mesh),
@@ -110,9 +110,9 @@ impl Ring {
         let mut rows = Vec::new();
         let mut by_member: BTreeMap<MemberId, Vec<(ConnId, &PeerConnection)>> = BTreeMap::new();
         for (id, peer) in self.tier.mesh.connections() {
-            match peer.member {
+            match peer.member() {
                 Some(member) => by_member.entry(member).or_default().push((id, peer)),
-                None => rows.push(DirectorRow::Stranger(traffic(peer))),
+                None => rows.push(DirectorRow::Stranger(peer.traffic())),
             }
         }
         for member in self.members().iter() {
@@ -153,7 +153,7 @@ impl Ring {
                 proxy,
                 kind: kind_of(id, peer, mesh),
                 last_failed,
-                traffic: traffic(peer),
+                traffic: peer.traffic(),
             });
         rows.collect()
     }
@@ -185,26 +185,6 @@ fn ring_status(mesh: &Mesh, now: Wall) -> RingStatus {
     }
     let since = standing.sync_since().unwrap_or(now);
     RingStatus::Syncing(now.0.saturating_sub(since.0))
-}
-
-fn traffic(peer: &PeerConnection) -> Traffic {
-    let tally = &peer.tally;
-    Traffic {
-        status: match (peer.is_established(), peer.role) {
-            (false, Role::Acceptor) => ConnStatus::Receiving(tally.users),
-            (false, Role::Dialler) => ConnStatus::Sending(tally.users),
-            (true, _) if peer.is_synced => ConnStatus::Synced,
-            (true, _) => ConnStatus::Syncing,
-        },
-        ping_ms: milliseconds(tally.ping),
-        bytes_in: tally.bytes_in,
-        bytes_out: tally.bytes_out,
-        buffered: peer.waiting() as u64,
-        peak: tally.peak,
-        last_read: tally.last_read,
-        last_write: tally.last_write,
-        tls: peer.is_secure,
-    }
 }
 
 fn milliseconds(time: Duration) -> u64 {

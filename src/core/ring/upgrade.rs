@@ -241,7 +241,7 @@ impl Ring {
         }
         // The ring's listener is served before the start, so a proxy may have come back already.
         let has_met_nobody =
-            !mesh.has_connection(|peer| peer.is_connected) && !mesh.standing().is_handshaked();
+            !mesh.has_connection(|peer| peer.is_connected()) && !mesh.standing().is_handshaked();
         if knowledge.is_alone && has_met_nobody && mesh.may_serve_alone() {
             mesh.go_alone();
             self.follow_mesh(table);

@@ -18,6 +18,7 @@ mod error;
 mod fields;
 mod home_records;
 mod homes;
+mod level;
 mod locate;
 mod login_news;
 mod may_move;
@@ -37,6 +38,7 @@ pub use home_records::{HomeLine, HomeSums, MAX_HOME_TAG, SUMS_PER_LINE, SumsOf};
 pub use homes::{
     HomeQuestion, HomesRound, MAX_RECORD_KEY, Objection, ROOM_FOR_QUESTIONS, RecordLine,
 };
+pub use level::RingLevel;
 pub use locate::{LocatePoll, LocateVotes};
 pub use login_news::{LoginLine, LoginNews, MAX_ACCOUNT, NewsKind, WrongPassword};
 pub use may_move::{MAX_MAY_MOVE, MayMove, Task};
@@ -65,34 +67,6 @@ pub const MAX_LINE: usize = 1023;
 /// Most virtual nodes of a backend that a HOST line may ask for. Dovecot takes any number and builds
 /// its hash ring at once; its administrators can set 1000.
 pub const MAX_WEIGHT: u32 = 1_000_000;
-/// Extensions of Homing that this codec knows.
-pub const HOMING: u32 = 12;
-/// Level from which on [`Command::Users`] is understood.
-pub const HOMING_USERS: u32 = 2;
-/// Level from which on HOST lines have [`Stamps`], and [`Command::BackendGone`], [`Command::Settings`],
-/// [`Command::Joined`], [`Command::Ordered`], [`Command::Drain`] and [`Broadcast::RingOpen`] are understood.
-pub const HOMING_STAMPS: u32 = 3;
-/// Level from which on [`Command::Quiet`] and [`Command::NotAsked`] are understood.
-pub const HOMING_QUIET: u32 = 4;
-/// Level from which on USER-MOVE has a stamp, and [`Command::Moved`], [`Command::Roll`] and [`Command::Via`] are
-/// understood.
-pub const HOMING_ROLL: u32 = 5;
-/// Level from which on [`Command::Query`] and [`Command::Answer`] are understood.
-pub const HOMING_QUERY: u32 = 6;
-/// Level from which on [`Command::AskFirst`] and [`Command::MayMove`] are understood.
-pub const HOMING_TASKS: u32 = 6;
-/// Level from which on [`Command::Record`] and [`Command::Homes`] are understood.
-pub const HOMING_HOMES: u32 = 7;
-/// Level from which on [`Command::Login`] and records of bans are understood.
-pub const HOMING_LOGINS: u32 = 8;
-/// Level from which on [`Command::Quiet`] may have any [`QuietTest`].
-pub const HOMING_QUIET_IF: u32 = 9;
-/// Level from which on a [`RollCall`] may have remarks, older proxies and a detour.
-pub const HOMING_REMARKS: u32 = 10;
-/// Level from which on proxies and backends may be known by their names.
-pub const HOMING_NAMES: u32 = 11;
-/// Level from which on [`Command::Home`], [`Command::HomeSums`] and records of promotions are understood.
-pub const HOMING_HOME_RECORDS: u32 = 12;
 /// Most users of a [`Command::Quiet`]: with the longest address and hashes the line still fits.
 pub const MAX_QUIET: usize = 80;
 /// What a dialler writes in place of VERSION when the other side has offered TLS. It is answered with

@@ -1,7 +1,7 @@
 //! QUIET and QUIET-IF: what a proxy asks the others before sessions end gracefully.
 
 use super::fields::Fields;
-use super::{Command, HOMING_QUIET, HOMING_QUIET_IF, RingError};
+use super::{Command, RingError, RingLevel};
 
 /// What a user must pass at each proxy to stay in a [`Command::Quiet`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -23,10 +23,10 @@ pub enum QuietTest {
 
 impl QuietTest {
     /// The level of extensions that a peer needs for it.
-    pub fn level(self) -> u32 {
+    pub fn level(self) -> RingLevel {
         match self {
-            QuietTest::Silence => HOMING_QUIET,
-            _ => HOMING_QUIET_IF,
+            QuietTest::Silence => RingLevel::QUIET,
+            _ => RingLevel::QUIET_IF,
         }
     }
 

@@ -191,7 +191,7 @@ impl RollFlags {
 }
 
 impl RollCall {
-    /// The line as a proxy below [`super::HOMING_REMARKS`] can read it.
+    /// The line as a proxy below [`super::RingLevel::REMARKS`] can read it.
     pub fn without_remarks(mut self) -> RollCall {
         self.flags.has_remarks = false;
         self.detour = None;

@@ -316,7 +316,7 @@ mod tests {
         let versions = Versions {
             peer: 9,
             ring: 9,
-            homing: super::super::HOMING,
+            level: super::super::RingLevel::OWN,
         };
         let mut line = Vec::new();
         ballot.write(versions, &mut line).unwrap();

@@ -6,10 +6,9 @@ use thiserror::Error;
 
 use super::query::push_text;
 use super::{
-    Broadcast, CONSISTENT_HASHING, Command, Drain, HOMING_FIELD, HOMING_QUERY, HOMING_QUIET,
-    HOMING_ROLL, HOMING_STAMPS, HOMING_TASKS, HOMING_USERS, HandUser, HandUsers, Host,
+    Broadcast, CONSISTENT_HASHING, Command, Drain, HOMING_FIELD, HandUser, HandUsers, Host,
     JOINING_FIELD, Load, MAJOR, MAX_LINE, MINOR_OPTIONS, MINOR_STATE, MINOR_TAGS, MINOR_USER_TIME,
-    MemberId, Moved, Origin, PROTOCOL, RECALLS_FIELD, Settings, Sync, TLS_FIELD,
+    MemberId, Moved, Origin, PROTOCOL, RECALLS_FIELD, RingLevel, Settings, Sync, TLS_FIELD,
 };
 use crate::identity::BackendId;
 use crate::ip_text::{Quad, ip_text};
@@ -22,8 +21,8 @@ pub struct Versions {
     pub peer: u32,
     /// Lowest minor version in the ring.
     pub ring: u32,
-    /// Level of Homing's extensions that the proxy at the other end knows; 0: none.
-    pub homing: u32,
+    /// Level of Homing's extensions that the proxy at the other end knows.
+    pub level: RingLevel,
 }
 
 /// The line would be longer than a proxy reads. Nothing was written.
@@ -45,29 +44,26 @@ impl Command<'_> {
         }
     }
 
-    /// The lowest level of Homing's extensions that a peer must have announced; 0: any proxy.
-    pub fn min_homing(&self) -> u32 {
+    /// The lowest level of Homing's extensions that a peer must have announced.
+    pub fn min_level(&self) -> RingLevel {
         match self {
-            Command::HandUsers(_) | Command::Ask { .. } => 1,
-            Command::Users(_) => HOMING_USERS,
-            // Only rings of names have them, and no older Homing is in one.
-            Command::Voters(_) | Command::Ballot(_) => 1,
+            Command::HandUsers(_) | Command::Users(_) | Command::Ask { .. } => RingLevel::USERS,
             Command::Broadcast(_, Broadcast::RingOpen(_))
             | Command::BackendGone { .. }
             | Command::Joined { .. }
             | Command::Ordered { .. }
             | Command::Drain(_)
-            | Command::Settings(_) => HOMING_STAMPS,
+            | Command::Settings(_) => RingLevel::STAMPS,
             Command::Quiet { test, .. } => test.level(),
-            Command::NotAsked { .. } => HOMING_QUIET,
-            Command::Moved(_) | Command::Roll(_) | Command::Via(_) => HOMING_ROLL,
-            Command::Query(_) | Command::Answer(_) => HOMING_QUERY,
-            Command::AskFirst | Command::MayMove(_) => HOMING_TASKS,
-            Command::Record(_) | Command::Homes(_) => super::HOMING_HOMES,
-            Command::Login(_) => super::HOMING_LOGINS,
-            Command::Locate(_) => super::HOMING_NAMES,
-            Command::Home(_) | Command::HomeSums(_) => super::HOMING_HOME_RECORDS,
-            _ => 0,
+            Command::NotAsked { .. } => RingLevel::QUIET,
+            Command::Moved(_) | Command::Roll(_) | Command::Via(_) => RingLevel::ROLL,
+            Command::Query(_) | Command::Answer(_) => RingLevel::QUERY,
+            Command::AskFirst | Command::MayMove(_) => RingLevel::TASKS,
+            Command::Record(_) | Command::Homes(_) => RingLevel::HOMES,
+            Command::Login(_) => RingLevel::LOGINS,
+            Command::Locate(_) | Command::Voters(_) | Command::Ballot(_) => RingLevel::NAMES,
+            Command::Home(_) | Command::HomeSums(_) => RingLevel::HOME_RECORDS,
+            _ => RingLevel::Dovecot,
         }
     }
 
@@ -193,7 +189,7 @@ impl Broadcast<'_> {
             Broadcast::Host(host) => push_stamps(host, start, versions, out),
             Broadcast::UserMove {
                 stamp: Some(stamp), ..
-            } if versions.homing >= HOMING_ROLL => number(*stamp, out),
+            } if versions.level >= RingLevel::ROLL => number(*stamp, out),
             _ => {}
         }
     }
@@ -409,7 +405,7 @@ fn push_stamps(host: &Host<'_>, start: usize, versions: Versions, out: &mut Vec<
     let whole = versions.ring >= MINOR_TAGS && versions.peer >= MINOR_TAGS;
     let Some(stamps) = host
         .stamps
-        .filter(|_| versions.homing >= HOMING_STAMPS && whole)
+        .filter(|_| versions.level >= RingLevel::STAMPS && whole)
     else {
         return;
     };

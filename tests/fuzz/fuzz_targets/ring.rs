@@ -4,14 +4,14 @@
 #![no_main]
 
 use homing::wire::ring::{
-    Command, Context, HOMING, Line, MAX_LINE, MINOR, Role, Stage, Versions, parse,
+    Command, Context, RingLevel, Line, MAX_LINE, MINOR, Role, Stage, Versions, parse,
 };
 use libfuzzer_sys::fuzz_target;
 
 const WRITE: Versions = Versions {
     peer: MINOR,
     ring: MINOR,
-    homing: HOMING,
+    level: RingLevel::OWN,
 };
 
 fn whole<'a>(line: &'a [u8], context: Context) -> Option<Command<'a>> {
@@ -61,7 +61,7 @@ fn check(command: &Command<'_>, context: Context) {
         let versions = Versions {
             peer: minor,
             ring: minor,
-            homing: 0,
+            level: RingLevel::Dovecot,
         };
         out.clear();
         let wrote = command.write(versions, &mut out);

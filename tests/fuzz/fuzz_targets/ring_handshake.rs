@@ -7,7 +7,7 @@ use homing::core::ring::{ConnId, FlushResult, Input, Kick, Now, TierCommand, Out
 use homing::core::{Mono, TagId, UserKey, Wall};
 use homing::wire::identity::BackendId;
 use homing::wire::ring::{
-    AnswerPart, Command, HOMING, HandUser, HandUsers, Hash, Host, Load, MemberId, Broadcast as Line,
+    AnswerPart, Command, RingLevel, HandUser, HandUsers, Hash, Host, Load, MemberId, Broadcast as Line,
     Origin, Query, QueryId, Role, Stamps, Sync, Versions,
 };
 use homing_fuzz::{Machine, Script, backend, proxy, user};
@@ -295,7 +295,7 @@ impl World<'_> {
         let (version, who) = (self.script.below(64) as u32, self.proxy());
         let version = Command::Version {
             minor: version % 16,
-            homing: if version & 16 == 0 { HOMING } else { 0 },
+            homing: if version & 16 == 0 { RingLevel::OWN as u32 } else { 0 },
             tls: version & 32 == 32,
             joining: version & 8 == 8,
             recalls: version & 16 == 16,
@@ -451,7 +451,7 @@ impl World<'_> {
         let versions = Versions {
             peer: 9,
             ring: 9,
-            homing: 3,
+            level: RingLevel::V4,
         };
         let mut bytes = Vec::new();
         for command in commands {

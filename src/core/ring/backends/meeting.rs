@@ -10,7 +10,7 @@ use crate::ring::driver::ConnId;
 use crate::ring::mesh::{Mesh, PeerConnection};
 use crate::ring::tier::{TierState, host_line};
 use homing_wire::identity::BackendId;
-use homing_wire::ring::{Command, HOMING_ROLL, Host};
+use homing_wire::ring::{Command, Host, RingLevel};
 
 impl BackendLines {
     /// Sends all backends to a proxy that we have dialled. No other line may come between them.
@@ -52,11 +52,11 @@ impl BackendLines {
         let Some(peer) = tier
             .mesh
             .connection(id)
-            .filter(|peer| !peer.exchange.ignores_backends)
+            .filter(|peer| !peer.exchange().ignores_backends)
         else {
             return;
         };
-        if let Err(error) = host.check_tag(peer.version.minor) {
+        if let Err(error) = host.check_tag(peer.context().peer_minor) {
             return tier.mesh.refuse(id, &error);
         }
         let line = HostLine::from(host);
@@ -111,7 +111,7 @@ impl BackendLines {
         let is_ignored = tier
             .mesh
             .connection(id)
-            .is_some_and(|peer| peer.exchange.ignores_backends);
+            .is_some_and(|peer| peer.exchange().ignores_backends);
         if is_ignored || !compares_stamps(id, &tier.mesh) {
             return;
         }
@@ -138,7 +138,7 @@ impl BackendLines {
 /// does the same: an older one takes our block as it comes.
 fn compares_stamps(id: ConnId, mesh: &Mesh) -> bool {
     let compares = |peer: &PeerConnection| {
-        peer.version.homing >= HOMING_ROLL || peer.version.is_joining && !peer.is_established()
+        peer.knows(RingLevel::ROLL) || peer.is_joining() && !peer.is_established()
     };
     let standing = mesh.standing();
     mesh.connection(id).is_some_and(compares)

@@ -13,7 +13,7 @@ use crate::stamp::CoarseStamp;
 use crate::users::{SHARDS, missed_flush};
 use crate::{BackendSlot, Mono, Wall};
 use homing_wire::identity::BackendId;
-use homing_wire::ring::{Broadcast, Command, HOMING_STAMPS, Host, MemberId, Origin};
+use homing_wire::ring::{Broadcast, Command, Host, MemberId, Origin, RingLevel};
 
 pub(crate) mod commands;
 mod meeting;
@@ -81,7 +81,7 @@ impl BackendLines {
         let Some(peer) = tier.mesh.connection(id) else {
             return;
         };
-        if let Err(error) = host.check_tag(peer.version.minor) {
+        if let Err(error) = host.check_tag(peer.context().peer_minor) {
             return tier.mesh.refuse(id, &error);
         }
         // Its changes after an agreement with us are newer than our list, however long other lines are under way.
@@ -322,6 +322,6 @@ fn announce_gone(backend: BackendId, when: Wall, except: Option<MemberId>, tier:
     // Older proxies know no such line, and no later command either.
     let removal = Command::Broadcast(mesh.own_origin(), Broadcast::HostRemove(backend));
     mesh.multicast(&removal, |peer| {
-        peer.version.homing < HOMING_STAMPS && peer.is_other_than(except)
+        !peer.knows(RingLevel::STAMPS) && peer.is_other_than(except)
     });
 }

@@ -10,7 +10,7 @@ use crate::ring::tier::TierState;
 use crate::ring::tier::questions::{Proposal, QuietPurpose};
 use crate::users::shard_of;
 use crate::{TagId, UserHash, UserKey};
-use homing_wire::ring::{Command, HOMING_QUIET, Hash, MAX_QUIET, MemberId, QuietTest};
+use homing_wire::ring::{Command, Hash, MAX_QUIET, MemberId, QuietTest, RingLevel};
 
 /// Most users who wait for the next questions: as many as go into some of them.
 const MAX_PROPOSED: usize = 8 * MAX_QUIET;
@@ -178,8 +178,8 @@ impl QuietQuestions {
     ) -> Option<QuietAnswer> {
         let right = tier.mesh.right()?;
         let peer = tier.mesh.connection(right)?;
-        if !peer.takes(0, HOMING_QUIET) {
-            return self.not_asked(line.asker, line.number, peer.member?, tier, table);
+        if !peer.takes(0, RingLevel::QUIET) {
+            return self.not_asked(line.asker, line.number, peer.member()?, tier, table);
         }
         let question = Command::Quiet {
             proxy: line.asker,

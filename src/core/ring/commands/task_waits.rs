@@ -17,7 +17,7 @@ use crate::ring::tier::questions::{MayMoveSubject, Plan, SingleMove};
 use crate::ring::timers::Timer;
 use crate::{Mono, TagId, UserHash, UserKey};
 use homing_wire::identity::BackendId;
-use homing_wire::ring::{Command, HOMING_TASKS, Hash, MayMove, Task};
+use homing_wire::ring::{Command, Hash, MayMove, RingLevel, Task};
 use homing_wire::upgrade_state::{GracefulAction, WaitingCommand};
 
 /// A user is waited for as long as `move_timeout`, and at most this long: operators' tools wait 70 s for a reply.
@@ -196,7 +196,8 @@ impl TaskWaits {
         if !self.is_needed {
             return !self.lists.is_empty();
         }
-        let is_untold = |peer: &PeerConnection| peer.is_established() && !peer.exchange.asks_first;
+        let is_untold =
+            |peer: &PeerConnection| peer.is_established() && !peer.exchange().asks_first;
         for id in mesh.connection_ids(is_untold) {
             mesh.send(id, &Command::AskFirst);
             self.ask_first_received(id, mesh);
@@ -260,7 +261,7 @@ impl TaskWaits {
         question.hops += 1;
         match tier
             .mesh
-            .next_in_round(question.asker, &mut question.turns, HOMING_TASKS)
+            .next_in_round(question.asker, &mut question.turns, RingLevel::TASKS)
         {
             Some(next) => tier.mesh.send(next, &Command::MayMove(question)),
             None if question.asker == tier.mesh.me() => self.question_is_home(&question, tier),

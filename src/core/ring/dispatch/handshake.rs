@@ -8,7 +8,7 @@ use crate::ring::driver::{ConnId, Level, Table};
 use crate::ring::mesh::{PeerConnection, PeerVersion};
 use crate::ring::tier::{settings, takes_users};
 use crate::users::Shard;
-use homing_wire::ring::{Command, HOMING_STAMPS, MINOR_TAGS, Role};
+use homing_wire::ring::{Command, MINOR_TAGS, RingLevel, Role};
 
 impl Ring {
     pub(super) fn version_received(&mut self, id: ConnId, version: PeerVersion, offers_tls: bool) {
@@ -54,7 +54,7 @@ impl Ring {
             return;
         }
         self.backend_lines
-            .ring_found(tier.mesh.peer_knows(id, HOMING_STAMPS));
+            .ring_found(tier.mesh.peer_knows(id, RingLevel::STAMPS));
         self.moves.forget_finished(tier);
         // Users that the ring does not know were forgotten for a reason. Those of a proxy that rejoins may have sessions
         // here, which must end if the ring has them elsewhere.

@@ -14,7 +14,9 @@ use crate::ring::records::home_sync;
 use crate::ring::tier::settings;
 use crate::ring::users::{LineContext, UserLines, WeakLine};
 use crate::{UserHash, Wall};
-use homing_wire::ring::{Broadcast, Command, Line, MAX_LINE, Origin, Received, RingError, parse};
+use homing_wire::ring::{
+    Broadcast, Command, Line, MAX_LINE, Origin, Received, RingError, RingLevel, parse,
+};
 
 impl Ring {
     /// Follows what one read gave, and then the segments that it has brought for our tunnels.
@@ -104,7 +106,7 @@ impl Ring {
                     joining || (recalls && !tier.mesh.standing().recalls(tier.now().mono));
                 let version = PeerVersion {
                     minor,
-                    homing,
+                    level: RingLevel::announced(homing),
                     is_joining,
                 };
                 self.version_received(id, version, tls);

@@ -9,7 +9,7 @@ use crate::ring::driver::{ConnId, Event};
 use crate::ring::mesh::Mesh;
 use crate::snapshot_builder::SnapshotBuilder;
 use crate::stamp::CoarseStamp;
-use homing_wire::ring::{Command, Drain as DrainLine, HOMING_STAMPS};
+use homing_wire::ring::{Command, Drain as DrainLine, RingLevel};
 
 /// How often the others are told how far a drain is.
 const PROGRESS_PAUSE: Duration = Duration::from_secs(5);
@@ -74,7 +74,7 @@ impl Drains {
 
     /// Sends all drains to a Homing proxy that has been sent the backends.
     pub fn offer(&self, id: ConnId, mesh: &mut Mesh) {
-        if mesh.peer_knows(id, HOMING_STAMPS) {
+        if mesh.peer_knows(id, RingLevel::STAMPS) {
             for drain in &self.0 {
                 mesh.send(id, &Command::Drain(drain.line()));
             }

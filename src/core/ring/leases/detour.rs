@@ -1,5 +1,5 @@
 //! Roll calls in a ring with a proxy that is too old for them (docs/protocol/ring.md, fencing with
-//! proxies below level 5).
+//! proxies below level 8).
 //!
 //! Such a proxy cannot pass a roll call on. Its left sends the line back along the ring to its right, where it goes on
 //! as usual. The older proxy counts as present, so the others keep their leases. It serves unfenced itself.
@@ -7,16 +7,14 @@
 use super::terms::fingerprint;
 use crate::ring::driver::ConnId;
 use crate::ring::mesh::Mesh;
-use homing_wire::ring::{
-    Attendance, Command, HOMING_REMARKS, HOMING_ROLL, MAX_ROLL_PROXIES, RollCall, RollEntry,
-};
+use homing_wire::ring::{Attendance, Command, MAX_ROLL_PROXIES, RingLevel, RollCall, RollEntry};
 
 /// A detour would go round for ever if the older proxy left the ring meanwhile.
 const MAX_HOPS: u8 = MAX_ROLL_PROXIES as u8;
 
 /// Sends a roll call in the form that the peer can read.
 pub(super) fn send(id: ConnId, call: RollCall, mesh: &mut Mesh) {
-    let call = match mesh.peer_knows(id, HOMING_REMARKS) {
+    let call = match mesh.peer_knows(id, RingLevel::REMARKS) {
         true => call,
         false => call.without_remarks(),
     };
@@ -37,7 +35,7 @@ pub(super) fn follow(mut call: RollCall, mesh: &mut Mesh) -> Option<RollCall> {
     };
     let Some(left) = mesh
         .left()
-        .filter(|&left| mesh.peer_knows(left, HOMING_REMARKS))
+        .filter(|&left| mesh.peer_knows(left, RingLevel::REMARKS))
     else {
         list_if_older(mesh.left(), &mut call, mesh);
         return Some(call);
@@ -48,7 +46,7 @@ pub(super) fn follow(mut call: RollCall, mesh: &mut Mesh) -> Option<RollCall> {
 }
 
 fn list_if_older(neighbour: Option<ConnId>, call: &mut RollCall, mesh: &Mesh) {
-    let older = neighbour.filter(|&id| !mesh.peer_knows(id, HOMING_ROLL));
+    let older = neighbour.filter(|&id| !mesh.peer_knows(id, RingLevel::ROLL));
     let Some(proxy) = older.and_then(|id| mesh.member_at(id)).map(fingerprint) else {
         return;
     };

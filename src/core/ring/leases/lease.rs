@@ -271,7 +271,7 @@ impl Leases {
         if self.is_enabled() {
             mesh.log(Event::Notice(Notice::LeaseGranted));
             let was_told_less = |peer: &PeerConnection| {
-                peer.is_dialler() && peer.version.is_joining && peer.exchange.has_our_backends
+                peer.is_dialler() && peer.is_joining() && peer.exchange().has_our_backends
             };
             mesh.close_where(
                 was_told_less,
@@ -462,7 +462,7 @@ fn is_up_to_date(outcome: &RollOutcome, mesh: &Mesh) -> bool {
     mesh.standing().is_handshaked()
         || flags.unfenced
         || match flags.has_holder {
-            true => left.is_some_and(|peer| peer.exchange.has_replaced_backends),
+            true => left.is_some_and(|peer| peer.exchange().has_replaced_backends),
             false => outcome.is_complete() && !flags.just_fenced,
         }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::ring::mesh::Mesh;
-use homing_wire::ring::{Fingerprint, HOMING_ROLL, MemberId};
+use homing_wire::ring::{Fingerprint, MemberId, RingLevel};
 
 /// A lease lasts this long from the sending of its roll call. A ring closes round a dead proxy in 8 s, plus 1.5 s for
 /// each further one and a handshake. The others must not lose their leases meanwhile.
@@ -50,5 +50,5 @@ pub(super) fn count_listed(present: &BTreeSet<Fingerprint>, mesh: &Mesh) -> usiz
 /// Whether our right can be sent a roll call.
 pub(crate) fn can_call_roll(mesh: &Mesh) -> bool {
     mesh.right()
-        .is_some_and(|right| mesh.peer_knows(right, HOMING_ROLL))
+        .is_some_and(|right| mesh.peer_knows(right, RingLevel::ROLL))
 }

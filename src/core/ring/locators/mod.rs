@@ -24,7 +24,7 @@ use crate::records::RecordKind;
 use crate::snapshot::Snapshot;
 use crate::{Mono, Wall};
 use homing_wire::identity::BackendId;
-use homing_wire::ring::{HOMING_NAMES, LocatePoll, MemberId};
+use homing_wire::ring::{LocatePoll, MemberId, RingLevel};
 use homing_wire::upgrade_state::{StoredLocator, StoredLocatorState};
 
 mod answers;
@@ -212,8 +212,8 @@ impl LocatorKeeper {
     /// Looks for a neighbour that cannot dial named backends. Returns whether the result has changed.
     fn find_older_proxy(&mut self, tier: &mut TierState) -> bool {
         let neighbours = tier.mesh.neighbours().filter(|_| self.has_named_backends);
-        let older = neighbours.filter(|peer| peer.version.homing < HOMING_NAMES);
-        let older = older.filter_map(|peer| peer.member).min();
+        let older = neighbours.filter(|peer| !peer.knows(RingLevel::NAMES));
+        let older = older.filter_map(|peer| peer.member()).min();
         let has_changed = std::mem::replace(&mut self.older_proxy, older) != older;
         if let Some(proxy) = older.filter(|_| has_changed) {
             tier.mesh

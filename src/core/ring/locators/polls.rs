@@ -14,7 +14,7 @@ use crate::ring::tier::TierState;
 use crate::ring::tier::questions::PollSubject;
 use crate::stamp::FineStamp;
 use homing_wire::identity::BackendId;
-use homing_wire::ring::{Command, HOMING_NAMES, LocatePoll, LocateVotes};
+use homing_wire::ring::{Command, LocatePoll, LocateVotes, RingLevel};
 
 /// An address that is rejected for so long is logged. Caches explain a shorter disagreement.
 const LOG_AFTER: Duration = Duration::from_secs(40);
@@ -75,7 +75,7 @@ impl Polls {
             proposed,
         };
         let mesh = &mut tier.mesh;
-        match mesh.next_in_round(poll.asker, &mut poll.turns, HOMING_NAMES) {
+        match mesh.next_in_round(poll.asker, &mut poll.turns, RingLevel::NAMES) {
             Some(next) => mesh.send(next, &Command::Locate(poll)),
             None => self.returned.push(poll),
         }
@@ -92,7 +92,7 @@ impl Polls {
             true => None,
             false => tier
                 .mesh
-                .next_in_round(poll.asker, &mut poll.turns, HOMING_NAMES),
+                .next_in_round(poll.asker, &mut poll.turns, RingLevel::NAMES),
         };
         // A line that turns round at a gap passes proxies twice. They vote when it goes to the right.
         if !is_ours && (is_on_its_way_out || poll.turns == 2) {

@@ -151,9 +151,9 @@ mod tests {
     use super::*;
     use crate::Mono;
     use crate::ring::ConnId;
-    use crate::ring::mesh::connection::PeerConnection;
+    use crate::ring::mesh::connection::{PeerConnection, PeerVersion};
     use crate::ring::mesh::connections::Connections;
-    use homing_wire::ring::{HOMING_USERS, MINOR, Role, Stage};
+    use homing_wire::ring::{Command, MINOR, RingLevel};
 
     const TIME: u64 = 1_790_000_000;
 
@@ -173,18 +173,26 @@ mod tests {
     /// What a Homing proxy is written.
     fn written(all: &[News]) -> Vec<String> {
         let mut connections = Connections::default();
-        let mut peer = PeerConnection::new(Role::Acceptor, [10, 0, 0, 99].into(), None, Mono(0));
-        peer.is_greeted = true;
-        peer.version.minor = MINOR;
-        peer.version.homing = HOMING_USERS;
-        peer.stage = Stage::Me;
+        let mut peer = PeerConnection::accepted([10, 0, 0, 99].into(), Mono(0));
+        peer.line_read(&Command::Version {
+            minor: MINOR,
+            homing: RingLevel::USERS as u32,
+            tls: false,
+            joining: false,
+            recalls: false,
+        });
+        peer.accept_version(PeerVersion {
+            minor: MINOR,
+            level: RingLevel::USERS,
+            is_joining: false,
+        });
         connections.insert(ConnId(1), peer);
         for &news in all {
             connections.announce(news, MINOR);
         }
         connections.write_news(MINOR);
         assert!(!connections.has_news());
-        let out = connections.remove(ConnId(1)).unwrap().out;
+        let out = connections.remove(ConnId(1)).unwrap().into_unwritten();
         let text = String::from_utf8(out).unwrap();
         text.lines().map(str::to_owned).collect()
     }

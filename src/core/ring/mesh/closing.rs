@@ -5,7 +5,7 @@ use super::names::SILENT;
 use super::{Mesh, MeshEvent};
 use crate::members::{MeRefused, Rejection};
 use crate::ring::driver::{ConnId, Event, Level, Output};
-use homing_wire::ring::{Command, MemberId, RingError, Stage, Verdict};
+use homing_wire::ring::{Command, MemberId, RingError, Verdict};
 
 impl Mesh {
     /// Closes a connection, with a QUIT that says why.
@@ -20,14 +20,14 @@ impl Mesh {
             self.standing.min_version(),
         );
         self.log(Event::Closed {
-            proxy: peer.member,
-            address: peer.address,
+            proxy: peer.member(),
+            address: peer.address(),
             why: why.to_owned(),
             level,
         });
-        match peer.tunnel {
-            Some(_) => self.write_tunnel(&mut peer, true),
-            None => self.emit(Output::Close(id, peer.out)),
+        match peer.take_segments(self.me(), true) {
+            Some((carrier, segments)) => self.send_segments(carrier, segments),
+            None => self.emit(Output::Close(id, peer.into_unwritten())),
         }
         self.gone(id);
     }
@@ -82,21 +82,21 @@ impl Mesh {
         let Some(peer) = self.connections.remove(id) else {
             return;
         };
-        let is_turned_away = peer.is_dialler() && peer.is_connected && peer.stage == Stage::Version;
+        let is_turned_away = peer.is_dialler() && peer.is_connected() && peer.awaits_version();
         if is_turned_away && !self.members.are_named() {
-            self.turned_away = peer.member;
-        } else if is_turned_away && !peer.is_secure {
+            self.turned_away = peer.member();
+        } else if is_turned_away && !peer.is_secure() {
             self.log(Event::Closed {
-                proxy: peer.member,
-                address: peer.address,
+                proxy: peer.member(),
+                address: peer.address(),
                 why: SILENT.to_owned(),
                 level: Level::Warning,
             });
             return self.gone(id);
         }
         self.log(Event::Lost {
-            proxy: peer.member,
-            address: peer.address,
+            proxy: peer.member(),
+            address: peer.address(),
             neighbour: self.is_neighbour(id),
         });
         self.gone(id);
@@ -104,13 +104,13 @@ impl Mesh {
 
     /// A connection ends by itself or by a timeout, which counts against its member.
     pub(super) fn note_lost(&mut self, id: ConnId) {
-        if self.connection(id).is_some_and(|peer| !peer.is_connected) {
+        if self.connection(id).is_some_and(|peer| !peer.is_connected()) {
             self.note_rejection(id, None);
         }
         if let Some(peer) = self.connections.get(id)
-            && let Some(member) = peer.member.and_then(|who| self.members.get_mut(who))
+            && let Some(member) = peer.member().and_then(|who| self.members.get_mut(who))
         {
-            member.connection_lost(peer.established, self.now.mono);
+            member.connection_lost(peer.established_at(), self.now.mono);
         }
     }
 
@@ -119,7 +119,7 @@ impl Mesh {
         let dialled = self
             .connection(id)
             .filter(|peer| peer.is_dialler() && !peer.is_established());
-        if let Some(member) = dialled.and_then(|peer| peer.member) {
+        if let Some(member) = dialled.and_then(|peer| peer.member()) {
             self.note_unreached(member);
         }
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::announcements::{Announcements, News};
 use super::connection::PeerConnection;
 use crate::ring::driver::ConnId;
-use homing_wire::ring::{Command, HOMING_USERS, Stage};
+use homing_wire::ring::{Command, RingLevel};
 
 /// All connections. `ring_minor` is always the lowest version of the protocol in the ring.
 #[derive(Debug, Default)]
@@ -23,8 +23,8 @@ impl Connections {
         ConnId(self.last_id)
     }
 
-    pub fn insert(&mut self, id: ConnId, peer: PeerConnection) -> &mut PeerConnection {
-        self.by_id.entry(id).or_insert(peer)
+    pub fn insert(&mut self, id: ConnId, peer: PeerConnection) {
+        self.by_id.entry(id).or_insert(peer);
     }
 
     pub fn remove(&mut self, id: ConnId) -> Option<PeerConnection> {
@@ -58,11 +58,8 @@ impl Connections {
 
     /// The bytes that wait for the driver, by connection.
     pub fn unwritten(&mut self) -> impl Iterator<Item = (ConnId, &mut Vec<u8>)> {
-        let waiting = self
-            .by_id
-            .iter_mut()
-            .filter(|(_, peer)| !peer.out.is_empty());
-        waiting.map(|(&id, peer)| (id, &mut peer.out))
+        let all = self.by_id.iter_mut();
+        all.filter_map(|(&id, peer)| Some((id, peer.unwritten()?)))
     }
 
     /// Writes a line to all that are wanted and understand it. A line that does not fit is left out.
@@ -76,17 +73,17 @@ impl Connections {
         ring_minor: u32,
     ) {
         let min_minor = command.min_minor();
-        let min_homing = command.min_homing();
+        let min_level = command.min_level();
         // Nearly always all peers have the same version, and so the same line.
-        let mut written_for: Option<(u32, u32)> = None;
+        let mut written_for = None;
         for peer in self.by_id.values_mut() {
-            if peer.stage == Stage::Version || !peer.takes(min_minor, min_homing) || !wanted(peer) {
+            if peer.awaits_version() || !peer.takes(min_minor, min_level) || !wanted(peer) {
                 continue;
             }
-            let form = (peer.version.minor, peer.version.homing);
+            let form = peer.versions(ring_minor);
             if written_for != Some(form) {
                 self.line.clear();
-                let written = command.write(peer.versions(ring_minor), &mut self.line);
+                let written = command.write(form, &mut self.line);
                 written_for = written.is_ok().then_some(form);
             }
             if written_for.is_some() {
@@ -112,7 +109,7 @@ impl Connections {
         if self.announcements.is_empty() {
             return;
         }
-        let takes_many = |peer: &PeerConnection| peer.takes(0, HOMING_USERS);
+        let takes_many = |peer: &PeerConnection| peer.takes(0, RingLevel::USERS);
         if self.any(takes_many) {
             self.announcements.gather();
         }

@@ -4,13 +4,11 @@ use std::net::IpAddr;
 
 use super::Mesh;
 use super::clocks::{CLOCK_DIFFERENCE, Correction};
-use super::connection::{PeerConnection, PeerVersion};
+use super::connection::{PeerConnection, PeerVersion, TlsStep};
 use super::names::MIXED;
-use crate::Mono;
 use crate::members::MeRefused;
 use crate::ring::driver::{ConnId, Event, Level, Output, Tls};
-use homing_wire::line::Splitter;
-use homing_wire::ring::{Command, HOMING, MINOR, MINOR_OPTIONS, MemberId, Role, Stage};
+use homing_wire::ring::{Command, MINOR, MINOR_OPTIONS, MemberId, RingLevel, Role};
 
 /// Most connections whose peer has not said who it is. In a ring of addresses only listed ones get so far. A proxy
 /// needs one, and a few more after it has lost some without our knowing.
@@ -39,7 +37,7 @@ impl Mesh {
             self.emit(Output::Close(id, Vec::new()));
             return;
         }
-        let peer = PeerConnection::new(Role::Acceptor, source, None, self.now.mono);
+        let peer = PeerConnection::accepted(source, self.now.mono);
         self.connections.insert(id, peer);
         self.introduce(id);
     }
@@ -48,7 +46,7 @@ impl Mesh {
     pub fn connected(&mut self, id: ConnId) {
         if self
             .connection(id)
-            .is_some_and(|peer| peer.knocks_for.is_some())
+            .is_some_and(|peer| peer.knocks_for().is_some())
         {
             return self.close(id, "Its host is there", Level::Debug);
         }
@@ -58,10 +56,8 @@ impl Mesh {
         let Some(peer) = self.connections.get_mut(id) else {
             return;
         };
-        peer.is_connected = true;
-        peer.last_input = self.now.mono;
-        peer.progress = self.now.mono;
-        if let Some(to) = peer.member {
+        peer.connected(self.now.mono);
+        if let Some(to) = peer.member() {
             // The tunnel's ME could replace this connection at the other end.
             let is_needless =
                 |other: &PeerConnection| other.is_tunnel_to(to) && !other.is_established();
@@ -78,18 +74,13 @@ impl Mesh {
         let Some(peer) = self.connections.get_mut(id) else {
             return;
         };
-        peer.is_securing = false;
-        peer.is_secure = true;
-        peer.stage = Stage::Version;
-        peer.splitter = Splitter::default();
-        peer.last_input = self.now.mono;
-        peer.progress = self.now.mono;
+        peer.secured(self.now.mono);
         self.introduce(id);
         if self.proves_no_member(id)
             && let Some(peer) = self.connections.get_mut(id)
         {
             // It gets no broadcasts. It is told why at its VERSION, which says whether it can read a QUIT.
-            peer.is_greeted = false;
+            peer.mute_until_version();
         }
     }
 
@@ -98,12 +89,12 @@ impl Mesh {
         let Some(peer) = self.connections.get_mut(id) else {
             return;
         };
-        peer.is_greeted = true;
+        peer.begin_greeting();
         let is_dialler = peer.is_dialler();
-        let offers_tls = self.limits.tls != Tls::Off && !peer.is_secure;
+        let offers_tls = self.limits.tls != Tls::Off && !peer.is_secure();
         let version = Command::Version {
             minor: MINOR,
-            homing: HOMING,
+            homing: RingLevel::OWN as u32,
             tls: offers_tls,
             joining: !self.standing.is_handshaked(),
             recalls: self.standing.recalls(self.now.mono),
@@ -123,14 +114,14 @@ impl Mesh {
             }
         } else if offers_tls && let Some(peer) = self.connections.get_mut(id) {
             // Broadcasts must not go out in clear text when the dialler is about to begin TLS.
-            peer.is_greeted = false;
+            peer.mute_until_version();
         }
     }
 
     /// VERSION. Returns whether the handshake goes on now: TLS may begin first, or the peer is rejected.
     pub fn version_received(&mut self, id: ConnId, version: PeerVersion, offers_tls: bool) -> bool {
         if self.is_before_proof(id) {
-            self.version_before_proof(id, version.homing);
+            self.version_before_proof(id, version.level);
             return false;
         }
         if !self.settle_tls(id, offers_tls) {
@@ -139,11 +130,10 @@ impl Mesh {
         let Some(peer) = self.connections.get_mut(id) else {
             return false;
         };
-        peer.version = version;
-        peer.is_greeted = true;
+        peer.accept_version(version);
         let is_dialler = peer.is_dialler();
-        if let Some(member) = peer.member {
-            self.members.note_program(member, version.homing > 0);
+        if let Some(member) = peer.member() {
+            self.members.note_program(member, peer.is_homing());
         }
         if self.proves_no_member(id) {
             self.close(id, &MeRefused::UnlistedName.to_string(), Level::Warning);
@@ -160,30 +150,18 @@ impl Mesh {
         let Some(peer) = self.connections.get_mut(id) else {
             return false;
         };
-        if peer.is_secure {
-            return true;
+        let step = peer.negotiate_tls(self.limits.tls, is_offered);
+        match step {
+            TlsStep::Begin => self.emit(Output::Secure(id)),
+            TlsStep::Refuse => {
+                self.note_turned_away(id);
+                let why = "no TLS, which director_ring_tls_required demands";
+                self.close(id, why, Level::Error);
+            }
+            TlsStep::Greet => self.introduce(id),
+            TlsStep::Continue => {}
         }
-        // A dialler that has spoken, since TLS was off when it connected, cannot begin TLS any more.
-        let has_waited = peer.is_dialler() && !peer.is_greeted;
-        if has_waited && is_offered && self.limits.tls != Tls::Off {
-            peer.is_securing = true;
-            self.emit(Output::Secure(id));
-            return false;
-        }
-        if self.limits.tls == Tls::Required {
-            self.note_turned_away(id);
-            self.close(
-                id,
-                "no TLS, which director_ring_tls_required demands",
-                Level::Error,
-            );
-            return false;
-        }
-        peer.is_greeted = true;
-        if has_waited {
-            self.introduce(id);
-        }
-        true
+        matches!(step, TlsStep::Greet | TlsStep::Continue)
     }
 
     /// ME.
@@ -191,14 +169,16 @@ impl Mesh {
         if self.is_before_proof(id) {
             return self.me_before_proof(id, who);
         }
-        let Some(peer) = self.connection(id) else {
+        let Some(peer) = self.connections.get_mut(id) else {
             return;
         };
-        let role = peer.role;
-        let dialled = peer.member;
+        let role = peer.context().role;
+        let dialled = peer.member();
         if let Some(time) = time {
             // Of two lines about clocks that follow each other only the first is logged.
-            self.measure_clock(id, time, peer.since);
+            if let Some((member, ahead)) = dialled.zip(peer.measure_clock(time, self.now)) {
+                self.log(Event::Corrected(member, ahead));
+            }
             let apart = time.abs_diff(self.now.wall.0);
             if apart > CLOCK_DIFFERENCE {
                 self.log(Event::Clock(who, apart));
@@ -221,21 +201,10 @@ impl Mesh {
         }
     }
 
-    /// A peer has shown its clock, after `since` of ours.
-    pub(super) fn measure_clock(&mut self, id: ConnId, time: u64, since: Mono) {
-        let Some(peer) = self.connections.get_mut(id) else {
-            return;
-        };
-        let ahead = peer.clock.measure(time, since, self.now);
-        if let Some((member, ahead)) = peer.member.zip(ahead) {
-            self.log(Event::Corrected(member, ahead));
-        }
-    }
-
     /// What is added to the times that a peer says.
     pub fn correction(&self, id: ConnId) -> Correction {
         let peer = self.connection(id);
-        peer.map_or(Correction::default(), |peer| peer.clock.correction())
+        peer.map_or(Correction::default(), PeerConnection::correction)
     }
 
     /// All our users are written to a proxy that we have dialled. Sends the end of the handshake.
@@ -243,9 +212,9 @@ impl Mesh {
         let Some(peer) = self.connections.get_mut(id) else {
             return;
         };
-        peer.all_users_sent = Some(self.now.mono);
+        peer.await_done(self.now.mono);
         // An older peer cannot say whether it hashes consistently, and is never done.
-        if peer.version.minor >= MINOR_OPTIONS {
+        if peer.context().peer_minor >= MINOR_OPTIONS {
             self.send(id, &Command::Options);
             self.send(id, &Command::Done);
         }
@@ -254,12 +223,10 @@ impl Mesh {
     /// DONE. Returns which side of the connection this proxy is.
     pub fn establish(&mut self, id: ConnId) -> Option<Role> {
         let peer = self.connections.get_mut(id)?;
-        peer.established = Some(self.now.mono);
-        peer.exchange.ignores_backends = false;
-        if let Some(member) = peer.member.and_then(|who| self.members.get_mut(who)) {
+        if let Some(member) = peer.member().and_then(|who| self.members.get_mut(who)) {
             member.reached();
             member.set_rejection(None);
         }
-        Some(peer.role)
+        Some(peer.establish(self.now.mono))
     }
 }

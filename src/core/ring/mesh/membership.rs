@@ -12,7 +12,7 @@ use super::{Mesh, MeshEvent};
 use crate::members::TooManyMembers;
 use crate::ring::driver::{Change, ConnId, Event, Level};
 use crate::ring::timers::Timer;
-use homing_wire::ring::{Command, HOMING_STAMPS, MemberId};
+use homing_wire::ring::{Command, MemberId, RingLevel};
 
 /// How long a removed proxy is remembered at most.
 const PURGE: Duration = Duration::from_secs(30);
@@ -63,7 +63,7 @@ impl Mesh {
             self.members.remove(who);
             self.log(Event::Member(who, false));
             self.events.push_back(MeshEvent::MembersChanged);
-            let is_its = |peer: &PeerConnection| peer.member == Some(who);
+            let is_its = |peer: &PeerConnection| peer.member() == Some(who);
             self.close_where(is_its, "Removing from ring", Level::Info);
         }
         // One that is only marked would come back with its ME.
@@ -113,9 +113,9 @@ impl Mesh {
         // One that has connected and not said who it is would come back with its ME.
         let address = self.members.locator(who).ip();
         let is_alone_there = !self.members.admits(address);
-        let is_its = |peer: &PeerConnection| match peer.member {
+        let is_its = |peer: &PeerConnection| match peer.member() {
             Some(member) => member == who,
-            None => is_alone_there && peer.address == address,
+            None => is_alone_there && peer.address() == address,
         };
         self.close_where(is_its, "Removing from ring", Level::Info);
         self.find_neighbours();
@@ -161,7 +161,7 @@ impl Mesh {
         let Some(peer) = self.connection(id) else {
             return;
         };
-        let sender = peer.member;
+        let sender = peer.member();
         let is_established = peer.is_established();
         if who == self.me() || !self.learn_of(who) {
             return;
@@ -192,7 +192,7 @@ impl Mesh {
         let Some(who) = self.member_at(id) else {
             return;
         };
-        match self.peer_knows(id, HOMING_STAMPS) {
+        match self.peer_knows(id, RingLevel::STAMPS) {
             true => self.name_to_older_proxies(who, Some(who)),
             false => self.broadcast(&Command::Director(who), Some(who)),
         }
@@ -202,7 +202,7 @@ impl Mesh {
     fn name_to_older_proxies(&mut self, who: MemberId, except: Option<MemberId>) {
         if self.may_pass_name(who) {
             let is_older = |peer: &PeerConnection| {
-                peer.version.homing < HOMING_STAMPS && peer.is_other_than(except)
+                !peer.knows(RingLevel::STAMPS) && peer.is_other_than(except)
             };
             self.multicast(&Command::Director(who), is_older);
         }
@@ -248,7 +248,7 @@ impl Mesh {
     /// Whether a DIRECTOR line is only one of the list that a Homing proxy begins with. JOINED says what is new in it.
     fn is_only_listed(&self, id: ConnId, named: MemberId) -> bool {
         let begins = self.connection(id).is_some_and(|peer| {
-            !peer.is_dialler() && !peer.is_established() && peer.version.homing >= HOMING_STAMPS
+            !peer.is_dialler() && !peer.is_established() && peer.knows(RingLevel::STAMPS)
         });
         begins && self.members.get(named).is_some_and(|member| member.homing)
     }

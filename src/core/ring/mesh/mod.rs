@@ -6,8 +6,7 @@
 //!
 //! | module | what it is about |
 //! |---|---|
-//! | `connection`, `tally`, `connections` | one connection; what is counted for it; all of them |
-//! | `timeouts` | when a connection is pinged, probed or given up |
+//! | `connection`, `connections` | one connection; all of them |
 //! | `sending`, `announcements` | lines to one peer or to all; users that wait to be announced |
 //! | `greeting` | VERSION, TLS and ME |
 //! | `neighbours` | who is the left and the right, CONNECT |
@@ -29,7 +28,7 @@ use super::driver::{ConnId, Event, Limits, Now, Output};
 use super::timers::TimerTable;
 use crate::Mono;
 use crate::members::Members;
-use homing_wire::ring::{MemberId, Segment};
+use homing_wire::ring::{MemberId, RingLevel, Segment};
 
 mod announcements;
 pub(crate) mod clocks;
@@ -47,8 +46,6 @@ mod refusals;
 mod search;
 mod sending;
 mod standing;
-mod tally;
-mod timeouts;
 mod tunnel;
 
 pub(crate) use announcements::News;
@@ -213,8 +210,8 @@ impl Mesh {
     }
 
     #[cfg(test)]
-    pub fn connection_mut(&mut self, id: ConnId) -> Option<&mut PeerConnection> {
-        self.connections.get_mut(id)
+    pub fn connection_mut(&mut self, id: ConnId) -> &mut PeerConnection {
+        self.connections.get_mut(id).expect("it is open")
     }
 
     /// All connections, the oldest first.
@@ -233,18 +230,17 @@ impl Mesh {
 
     /// What other parts note about a connection.
     pub fn exchange_mut(&mut self, id: ConnId) -> Option<&mut Exchange> {
-        Some(&mut self.connections.get_mut(id)?.exchange)
+        Some(self.connections.get_mut(id)?.exchange_mut())
     }
 
     /// The member at the other end of a connection, if it is known.
     pub fn member_at(&self, id: ConnId) -> Option<MemberId> {
-        self.connections.get(id)?.member
+        self.connections.get(id)?.member()
     }
 
     /// Whether the peer of a connection knows this level of Homing's extensions.
-    pub fn peer_knows(&self, id: ConnId, level: u32) -> bool {
-        self.connection(id)
-            .is_some_and(|peer| peer.version.homing >= level)
+    pub fn peer_knows(&self, id: ConnId, level: RingLevel) -> bool {
+        self.connection(id).is_some_and(|peer| peer.knows(level))
     }
 
     /// Panics where the mesh contradicts itself.
@@ -252,7 +248,7 @@ impl Mesh {
         self.members.check_invariants();
         for (neighbour, is_dialler) in [(self.left, false), (self.right, true)] {
             let is_complete = |peer: &PeerConnection| {
-                peer.is_dialler() == is_dialler && peer.is_established() && peer.member.is_some()
+                peer.is_dialler() == is_dialler && peer.is_established() && peer.member().is_some()
             };
             assert!(
                 neighbour.is_none_or(|id| self.connection(id).is_some_and(is_complete)),

@@ -11,7 +11,7 @@ use super::connection::PeerConnection;
 use crate::members::{MeRefused, Rejection};
 use crate::ring::driver::{CommandError, ConnId, Level, Output, Tls};
 use homing_wire::dns_name::DnsName;
-use homing_wire::ring::{Command, HOMING_NAMES, MemberId, Stage};
+use homing_wire::ring::{Command, MemberId, RingLevel};
 
 const DOVECOT: &str = "it is Dovecot's director, which cannot be in a ring of named proxies: replace it by Homing, or \
                        list addresses in the setting proxies";
@@ -73,7 +73,8 @@ impl Mesh {
             }
             return;
         }
-        let is_outdated = |peer: &PeerConnection| !peer.is_connected && peer.member == Some(who);
+        let is_outdated =
+            |peer: &PeerConnection| !peer.is_connected() && peer.member() == Some(who);
         self.close_where(is_outdated, "Its address has changed", Level::Debug);
         if let Some(member) = self.members.get_mut(who) {
             member.reached();
@@ -92,7 +93,7 @@ impl Mesh {
     pub fn awaits_own_name(&self) -> bool {
         !self.members.is_located(self.me())
             && !self.standing.is_handshaked()
-            && !self.connections.any(|peer| peer.member.is_some())
+            && !self.connections.any(|peer| peer.member().is_some())
     }
 
     /// Whether peers must prove their names. The settings allow no ring of names without TLS; a simulator has none.
@@ -103,20 +104,20 @@ impl Mesh {
     /// Whether the peer of a connection has proved who it is, as far as a ring of names demands that.
     pub(super) fn is_authenticated(&self, id: ConnId) -> bool {
         let needs_no_proof = self.members.are_named() && !self.demands_proof();
-        needs_no_proof || self.connection(id).is_some_and(|peer| peer.is_secure)
+        needs_no_proof || self.connection(id).is_some_and(|peer| peer.is_secure())
     }
 
     /// Whether a connection is still before the TLS that named proxies must have.
     pub(super) fn is_before_proof(&self, id: ConnId) -> bool {
-        self.demands_proof() && self.connection(id).is_some_and(|peer| !peer.is_secure)
+        self.demands_proof() && self.connection(id).is_some_and(|peer| !peer.is_secure())
     }
 
     /// VERSION outside of TLS. A dialler waits for ME; a named proxy would have sent an acceptor STARTTLS instead.
-    pub(super) fn version_before_proof(&mut self, id: ConnId, homing: u32) {
+    pub(super) fn version_before_proof(&mut self, id: ConnId, level: RingLevel) {
         let is_dialler = self.connection(id).is_some_and(PeerConnection::is_dialler);
-        match homing {
-            0 => self.reject_program(id, DOVECOT),
-            1..HOMING_NAMES => self.reject_program(id, OLDER),
+        match level {
+            RingLevel::Dovecot => self.reject_program(id, DOVECOT),
+            _ if level < RingLevel::NAMES => self.reject_program(id, OLDER),
             _ if is_dialler => {}
             _ => self.reject_program(id, MIXED),
         }
@@ -128,10 +129,8 @@ impl Mesh {
         let Some(peer) = self.connections.get_mut(id) else {
             return;
         };
-        if peer.member == Some(who) {
-            peer.is_securing = true;
-            // The time limit for a greeting still applies.
-            peer.stage = Stage::Me;
+        if peer.member() == Some(who) {
+            peer.begin_tls_after_me();
             return self.emit(Output::Secure(id));
         }
         if !who.is_named() {
@@ -141,7 +140,7 @@ impl Mesh {
             true => "this director itself".to_owned(),
             false => format!("director {}", who.released_form()),
         };
-        let address = peer.address;
+        let address = peer.address();
         let why = format!(
             "its address {address} leads to {found}: the DNS answer is stale, or the lists have different ports"
         );
@@ -159,19 +158,18 @@ impl Mesh {
     /// The certificate of a connection is valid for the names of these members.
     pub fn proven(&mut self, id: ConnId, members: &[MemberId]) {
         if let Some(peer) = self.connections.get_mut(id) {
-            peer.proven = members.to_vec();
+            peer.certify(members);
         }
     }
 
     /// Whether an accepted peer has a valid certificate, but for no name of the list.
     pub(super) fn proves_no_member(&self, id: ConnId) -> bool {
-        let is_foreign = |peer: &PeerConnection| !peer.is_dialler() && peer.proven.is_empty();
-        self.demands_proof() && self.connection(id).is_some_and(is_foreign)
+        self.demands_proof() && self.connection(id).is_some_and(PeerConnection::is_foreign)
     }
 
     /// Whether an accepted peer may call itself `who`.
     pub(super) fn check_proof(&self, id: ConnId, who: MemberId) -> Result<(), MeRefused> {
-        let is_proven = |peer: &PeerConnection| peer.proven.contains(&who);
+        let is_proven = |peer: &PeerConnection| peer.has_proved(who);
         match !self.demands_proof() || self.connection(id).is_some_and(is_proven) {
             true => Ok(()),
             false => Err(MeRefused::OtherName),
@@ -180,7 +178,7 @@ impl Mesh {
 
     /// TLS has failed. `refuses_us`: the peer has rejected our certificate.
     pub fn tls_failed(&mut self, id: ConnId, refuses_us: bool) {
-        let is_authenticated = self.connection(id).is_some_and(|peer| peer.is_secure);
+        let is_authenticated = self.connection(id).is_some_and(|peer| peer.is_secure());
         match (is_authenticated, refuses_us) {
             (true, true) => self.note_rejection(id, Some(Rejection::RefusesUs)),
             (true, false) => {}
@@ -193,7 +191,7 @@ impl Mesh {
         let dialled = self
             .connection(id)
             .filter(|peer| peer.is_dialler() && !peer.is_established());
-        let who = dialled.and_then(|peer| peer.member);
+        let who = dialled.and_then(|peer| peer.member());
         if let Some(member) = who.and_then(|who| self.members.get_mut(who)) {
             member.set_rejection(rejection.map(|rejection| (rejection, self.now.mono)));
         }

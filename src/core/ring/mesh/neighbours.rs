@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::connection::PeerConnection;
 use super::{Mesh, MeshEvent};
 use crate::ring::driver::{ConnId, Event, Level, Notice, Table};
-use homing_wire::ring::{Command, HOMING_STAMPS, MemberId};
+use homing_wire::ring::{Command, MemberId, RingLevel};
 
 /// A peer whose CONNECT was not followed is left after this long, so that it can close the connection itself.
 const REFUSED_CONNECT_PAUSE: Duration = Duration::from_secs(1);
@@ -56,7 +56,7 @@ impl Mesh {
     pub fn caught_up_right<T: Table>(&self, table: &T) -> Option<ConnId> {
         let is_fed = |right: &ConnId| {
             self.connection(*right)
-                .is_some_and(|peer| !peer.exchange.repeats_users)
+                .is_some_and(|peer| !peer.exchange().repeats_users)
         };
         self.right.filter(|_| table.is_caught_up()).filter(is_fed)
     }
@@ -88,7 +88,7 @@ impl Mesh {
             return None;
         }
         let knows_more = |peer: &PeerConnection| {
-            !peer.is_dialler() && peer.is_homing() && peer.exchange.has_replaced_backends
+            !peer.is_dialler() && peer.is_homing() && peer.exchange().has_replaced_backends
         };
         let found = self.connections.iter().find(|(_, peer)| knows_more(peer));
         found.map(|(id, _)| id)
@@ -97,8 +97,7 @@ impl Mesh {
     /// Whether the peer must take this proxy for one of a complete ring. Such a proxy has sessions of its own, and
     /// so has one that has begun alone: neither takes over what the other one has.
     pub fn speaks_for_a_ring(&self, id: ConnId) -> bool {
-        let compares =
-            |peer: &PeerConnection| peer.version.is_joining && peer.version.homing >= HOMING_STAMPS;
+        let compares = |peer: &PeerConnection| peer.is_joining() && peer.knows(RingLevel::STAMPS);
         let is_compared =
             self.standing.recalls(self.now.mono) && self.connection(id).is_some_and(compares);
         self.standing.is_handshaked() && !is_compared
@@ -141,7 +140,7 @@ impl Mesh {
     pub fn set_neighbours_synced(&mut self, is_synced: bool) {
         for id in [self.left, self.right].into_iter().flatten() {
             if let Some(peer) = self.connections.get_mut(id) {
-                peer.is_synced = is_synced;
+                peer.pace_pings(is_synced);
             }
         }
     }
@@ -162,11 +161,11 @@ impl Mesh {
         let Some(peer) = self.connections.get_mut(id) else {
             return;
         };
-        let listed = self.members.check_me(who, peer.address, self.now.mono);
+        let listed = self.members.check_me(who, peer.address(), self.now.mono);
         if let Err(error) = listed.and(proof) {
             return self.close(id, &error.to_string(), Level::Warning);
         }
-        peer.member = Some(who);
+        peer.admit_as(who);
         self.members.restarted(who);
         if let Some(member) = self.members.get_mut(who) {
             member.removed = false;
@@ -181,7 +180,7 @@ impl Mesh {
                 // A connection that is about to be closed does not count.
                 if !self
                     .connections
-                    .any(|peer| peer.is_dialler() && peer.close_at.is_none())
+                    .any(|peer| peer.is_dialler() && !peer.is_closing())
                 {
                     self.connect();
                 }
@@ -192,7 +191,7 @@ impl Mesh {
             }
             Some((left, _)) => {
                 if let Some(peer) = self.connections.get_mut(left) {
-                    peer.is_verifying = true;
+                    peer.challenge();
                 }
                 self.ping(left);
             }
@@ -204,7 +203,7 @@ impl Mesh {
     fn close_older(&mut self, id: ConnId, who: MemberId) {
         for other in self
             .connections
-            .ids(|peer| !peer.is_dialler() && peer.member == Some(who))
+            .ids(|peer| !peer.is_dialler() && peer.member() == Some(who))
         {
             if other != id && self.left != Some(other) {
                 self.close(other, REPLACED, Level::Info);
@@ -219,9 +218,9 @@ impl Mesh {
         };
         let is_worse = |peer: &PeerConnection| {
             !peer.is_dialler()
-                && peer.sent_away.is_none()
+                && !peer.is_sent_away()
                 && peer
-                    .member
+                    .member()
                     .is_some_and(|other| self.members.is_better_left(left, other))
         };
         for id in self.connections.ids(is_worse) {
@@ -232,7 +231,7 @@ impl Mesh {
     fn send_away(&mut self, id: ConnId, to: MemberId) {
         self.send(id, &Command::Connect(to));
         if let Some(peer) = self.connections.get_mut(id) {
-            peer.sent_away = Some(self.now.mono);
+            peer.send_away(self.now.mono);
         }
     }
 
@@ -250,13 +249,16 @@ impl Mesh {
         if old == who {
             self.close(left, REPLACED, Level::Info);
             self.take_left(id, who);
-        } else if self.connection(left).is_some_and(|peer| peer.is_verifying) {
+        } else if self
+            .connection(left)
+            .is_some_and(|peer| peer.is_challenged())
+        {
             // The left's answer decides.
         } else if self.members.is_better_left(old, who) {
             self.send_away(id, old);
         } else if let Some(peer) = self.connections.get_mut(left) {
             // The new one waits: the present left was told to go to it.
-            peer.displaced.get_or_insert(self.now.mono);
+            peer.displace(self.now.mono);
         }
     }
 
@@ -266,12 +268,10 @@ impl Mesh {
         let is_better =
             |other| displaced.is_some_and(|left| self.members.is_better_left(other, left));
         let waits = |peer: &PeerConnection| {
-            !peer.is_dialler() && peer.is_established() && peer.member.is_some_and(is_better)
+            !peer.is_dialler() && peer.is_established() && peer.member().is_some_and(is_better)
         };
         if self.left == Some(id) && self.connections.any(waits) {
             self.close(id, "CONNECT requested, but it stayed", Level::Info);
-        } else if let Some(peer) = self.connections.get_mut(id) {
-            peer.displaced = None;
         }
     }
 
@@ -305,8 +305,7 @@ impl Mesh {
 
     fn assigned(&mut self, id: ConnId, event: MeshEvent) {
         if let Some(peer) = self.connections.get_mut(id) {
-            peer.is_synced = false;
-            peer.last_input = self.now.mono;
+            peer.become_neighbour(self.now.mono);
         }
         self.standing.mark_changed();
         self.events.push_back(event);
@@ -352,7 +351,7 @@ impl Mesh {
 
     fn close_soon(&mut self, id: ConnId, pause: Duration) {
         if let Some(peer) = self.connections.get_mut(id) {
-            peer.close_at.get_or_insert(self.now.mono + pause);
+            peer.plan_close(self.now.mono + pause);
         }
     }
 
@@ -360,7 +359,7 @@ impl Mesh {
     pub fn find_neighbours(&mut self) {
         if self.left.is_none() {
             let waits = |peer: &PeerConnection| {
-                !peer.is_dialler() && peer.is_established() && peer.sent_away.is_none()
+                !peer.is_dialler() && peer.is_established() && !peer.is_sent_away()
             };
             let mut waiting = self.connections.ids(waits);
             // The best first: the others are then sent to where they belong.

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use super::Mesh;
-use super::connection::PeerConnection;
-use super::timeouts::{Due, Timeout};
+use super::connection::{Dial, Due, PeerConnection};
 use crate::Mono;
 use crate::ring::driver::{ConnId, Event, Level};
 use crate::ring::timers::Timer;
@@ -20,21 +19,19 @@ impl Mesh {
         let timeouts = self
             .connections
             .iter()
-            .map(|(id, peer)| self.timeout_of(id, peer).at);
+            .map(|(id, peer)| peer.timeout(self.is_neighbour(id), &self.limits).at);
         timeouts.chain(self.timers.next_deadline()).min()
-    }
-
-    fn timeout_of(&self, id: ConnId, peer: &PeerConnection) -> Timeout {
-        peer.timeout(self.is_neighbour(id), &self.limits)
     }
 
     /// Handles the timeouts of connections, and the mesh's own timers.
     pub fn tick(&mut self) {
         let now = self.now.mono;
         for id in self.connections.ids(|_| true) {
-            let timeout = self.connection(id).map(|peer| self.timeout_of(id, peer));
-            if let Some(timeout) = timeout.filter(|timeout| timeout.at <= now) {
-                self.handle_timeout(id, timeout.due);
+            let is_neighbour = self.is_neighbour(id);
+            if let Some(peer) = self.connections.get_mut(id)
+                && let Some(due) = peer.take_due(is_neighbour, &self.limits, now)
+            {
+                self.handle_timeout(id, due);
             }
         }
         if self.timers.take_due(Timer::Purge, now) {
@@ -62,9 +59,9 @@ impl Mesh {
         let Some(peer) = self.connection(id) else {
             return;
         };
-        let knocks_for = peer.knocks_for;
+        let knocks_for = peer.knocks_for();
         // For a tunnel to a proxy that is down, the dial before it is in the log.
-        let leads_nowhere = peer.tunnel.is_some() && !peer.is_introduced();
+        let leads_nowhere = peer.carrier().is_some() && !peer.is_introduced();
         self.close(id, why, if leads_nowhere { Level::Debug } else { level });
         if let Some(neighbour) = knocks_for {
             self.knock_failed(neighbour);
@@ -75,10 +72,8 @@ impl Mesh {
     pub(super) fn ping(&mut self, id: ConnId) {
         let load = self.load(id);
         if let Some(peer) = self.connections.get_mut(id)
-            && peer.ping.is_none()
-            && peer.is_introduced()
+            && peer.begin_ping(self.now.mono)
         {
-            peer.ping = Some(self.now.mono);
             self.send(id, &Command::Ping(Some(load)));
         }
     }
@@ -106,20 +101,17 @@ impl Mesh {
         let Some(peer) = self.connections.get_mut(id) else {
             return;
         };
-        let Some(since) = peer.ping.take() else {
+        let Some(pong) = peer.pong_received(load, self.now) else {
             return;
         };
-        let took = self.now.mono.duration_since(since);
-        peer.tally.ping = took;
-        let was_verifying = std::mem::take(&mut peer.is_verifying);
-        match load {
-            Some(load) => self.measure_clock(id, load.time, since),
-            None => peer.clock.stop_measuring(),
+        let member = peer.member();
+        if let Some((member, ahead)) = member.zip(pong.ahead) {
+            self.log(Event::Corrected(member, ahead));
         }
-        if let Some(member) = self.member_at(id).filter(|_| took > SLOW_PONG) {
-            self.log(Event::SlowPong(member, nanos(took)));
+        if let Some(member) = member.filter(|_| pong.took > SLOW_PONG) {
+            self.log(Event::SlowPong(member, nanos(pong.took)));
         }
-        if was_verifying && self.left == Some(id) {
+        if pong.was_challenged && self.left == Some(id) {
             self.left_is_there();
         }
     }
@@ -127,16 +119,12 @@ impl Mesh {
     /// Our right, or the one that should be it, is silent. A second connection shows whether its proxy is gone: at its
     /// ME the proxy gives up the first one, and at its DONE it is our right. Until then nothing changes.
     fn probe(&mut self, id: ConnId) {
-        let Some(peer) = self.connections.get_mut(id) else {
-            return;
-        };
-        peer.probed = Some(self.now.mono);
-        let Some(to) = peer.member else {
+        let Some(to) = self.member_at(id) else {
             return;
         };
         let dialled = self
             .connections
-            .ids(|peer| peer.is_dialler() && peer.member == Some(to));
+            .ids(|peer| peer.is_dialler() && peer.member() == Some(to));
         if dialled.iter().all(|&other| other == id) {
             self.dial_again(to);
         }
@@ -148,23 +136,19 @@ impl Mesh {
         right
             .and_then(|right| self.connection(right))
             .is_some_and(|right| {
-                right.member == self.member_at(id)
-                    && right.probed.is_none()
-                    && right.tunnel.is_none()
+                right.member() == self.member_at(id)
+                    && !right.is_suspect()
+                    && right.carrier().is_none()
             })
     }
 
     /// A neighbour is silent that may only be busy, and that would begin again if it were dialled once more. Its kernel
     /// accepts a connection if the host is there. That one is closed without a word.
     fn knock(&mut self, id: ConnId) {
-        let Some(peer) = self.connections.get_mut(id) else {
-            return;
-        };
-        peer.probed = Some(self.now.mono);
-        if let Some(to) = peer.member
-            && !self.connections.any(|other| other.knocks_for == Some(id))
+        if let Some(to) = self.member_at(id)
+            && !self.connections.any(|other| other.knocks_for() == Some(id))
         {
-            self.open_socket(to).knocks_for = Some(id);
+            self.open_socket(to, Dial::Knock(id));
         }
     }
 
@@ -172,7 +156,7 @@ impl Mesh {
     pub(super) fn knock_failed(&mut self, neighbour: ConnId) {
         if self
             .connection(neighbour)
-            .is_some_and(|peer| peer.probed.is_some())
+            .is_some_and(|peer| peer.is_suspect())
         {
             self.note_lost(neighbour);
             self.close(

@@ -61,7 +61,7 @@ impl Mesh {
     /// PROCESS.
     pub fn token_received(&mut self, id: ConnId, token: ProcessToken) {
         if let Some(peer) = self.connections.get_mut(id) {
-            peer.token = Some(token);
+            peer.token_received(token);
         }
     }
 
@@ -88,7 +88,7 @@ impl Mesh {
         if !self.is_closed_by_roll_call() {
             return self.skipped();
         }
-        let is_neighbour = |member| self.neighbours().any(|peer| peer.member == Some(member));
+        let is_neighbour = |member| self.neighbours().any(|peer| peer.member() == Some(member));
         let is_reached = |member| is_neighbour(member) || self.recent_caller(member).is_some();
         self.listed()
             .filter(|&member| !is_reached(member))
@@ -104,16 +104,13 @@ impl Mesh {
     }
 
     fn has_other_process(&self, id: ConnId, who: MemberId) -> bool {
-        let Some(token) = self.connection(id).and_then(|peer| peer.token) else {
+        let Some(token) = self.connection(id).and_then(|peer| peer.token()) else {
             return false;
         };
-        let is_recent = |at: Mono| self.now.mono.duration_since(at) < RECENT;
         let is_joining = |peer: &PeerConnection| {
-            peer.member == Some(who)
-                && peer.token.is_some_and(|other| other != token)
-                && peer.sent_away.is_none()
-                && is_recent(peer.last_input)
-                && peer.established.is_none_or(is_recent)
+            peer.member() == Some(who)
+                && peer.token().is_some_and(|other| other != token)
+                && peer.is_arriving(RECENT, self.now.mono)
         };
         let is_other_caller = self.recent_caller(who).is_some_and(|other| other != token);
         let is_in_ring = self.is_closed_by_roll_call() && !self.skipped().contains(&who);

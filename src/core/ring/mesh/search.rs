@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
-use super::connection::PeerConnection;
+use super::connection::{Dial, PeerConnection};
 use super::{Mesh, MeshEvent};
 use crate::Mono;
 use crate::members::Unreachable;
 use crate::ring::driver::{ConnId, Event, Level, Output};
 use crate::ring::timers::Timer;
-use homing_wire::ring::{MINOR, MemberId, Role};
+use homing_wire::ring::{MINOR, MemberId};
 
 /// The pause between rounds of dialling in the first seconds.
 const GRACE_PAUSE: Duration = Duration::from_secs(1);
@@ -75,8 +75,8 @@ impl Mesh {
 
     fn is_dialled(&self, to: MemberId) -> bool {
         self.connections.any(|peer| {
-            let is_direct = peer.knocks_for.is_none() && peer.tunnel.is_none();
-            peer.is_dialler() && peer.member == Some(to) && is_direct
+            let is_direct = peer.knocks_for().is_none() && peer.carrier().is_none();
+            peer.is_dialler() && peer.member() == Some(to) && is_direct
         })
     }
 
@@ -96,16 +96,16 @@ impl Mesh {
         if !self.is_tunnelled(to) {
             self.members.restarted(to);
         }
-        self.open_socket(to).expects_homing = expects_homing;
+        self.open_socket(to, Dial::Right { expects_homing });
     }
 
-    /// Has the driver connect to a member. Returns the new connection.
-    pub(super) fn open_socket(&mut self, to: MemberId) -> &mut PeerConnection {
+    /// Has the driver connect to a member.
+    pub(super) fn open_socket(&mut self, to: MemberId, purpose: Dial) {
         let id = self.connections.next_id();
         let locator = self.members.locator(to);
         self.emit(Output::Dial(id, to, locator));
-        let peer = PeerConnection::new(Role::Dialler, locator.ip(), Some(to), self.now.mono);
-        self.connections.insert(id, peer)
+        let peer = PeerConnection::dialled(to, locator.ip(), purpose, self.now.mono);
+        self.connections.insert(id, peer);
     }
 
     /// Dials a proxy that should be our right, in addition to the present one, and whether it could be reached before
@@ -140,14 +140,14 @@ impl Mesh {
         let Some(peer) = self.connections.remove(id) else {
             return;
         };
-        if let Some(member) = peer.member {
+        if let Some(member) = peer.member() {
             self.log(Event::Unreachable(member));
             self.note_unreached(member);
-            if peer.knocks_for.is_none() && !peer.has_tried_tunnel {
+            if peer.may_try_tunnel() {
                 self.dial_through_left(member);
             }
         }
-        if let Some(neighbour) = peer.knocks_for {
+        if let Some(neighbour) = peer.knocks_for() {
             self.knock_failed(neighbour);
         }
     }
@@ -181,7 +181,7 @@ impl Mesh {
         let is_worse =
             |other: MemberId| other != right && self.members.is_better_right(right, other);
         let is_needless = |peer: &PeerConnection| {
-            peer.is_dialler() && !peer.is_established() && peer.member.is_some_and(is_worse)
+            peer.is_dialler() && !peer.is_established() && peer.member().is_some_and(is_worse)
         };
         for id in self.connections.ids(is_needless) {
             self.close(id, "We have a better right", Level::Debug);

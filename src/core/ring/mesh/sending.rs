@@ -5,7 +5,7 @@ use super::announcements::News;
 use super::connection::PeerConnection;
 use crate::ring::driver::{ConnId, Level};
 use homing_wire::line::Splitter;
-use homing_wire::ring::{Broadcast, Command, MemberId, Origin};
+use homing_wire::ring::{Broadcast, Command, MemberId, Origin, RingLevel};
 
 impl Mesh {
     /// Writes a line to one connection, behind the announcements that wait.
@@ -70,7 +70,12 @@ impl Mesh {
 
     /// Where a line goes next that must pass all proxies. It turns round at a gap, and before a proxy below `level`.
     /// So it reaches all that can be reached, and comes home from the left. `None`: it is home, or cannot get there.
-    pub fn next_in_round(&self, asker: MemberId, turns: &mut u32, level: u32) -> Option<ConnId> {
+    pub fn next_in_round(
+        &self,
+        asker: MemberId,
+        turns: &mut u32,
+        level: RingLevel,
+    ) -> Option<ConnId> {
         let last = if asker == self.me() { 1 } else { 2 };
         while *turns <= last {
             let next = [self.right, self.left, self.right][*turns as usize];
@@ -115,17 +120,13 @@ impl Mesh {
 
     /// Bytes have arrived. Returns the connection's splitter for [`Mesh::end_read`], or `None` if they are discarded.
     pub fn begin_read(&mut self, id: ConnId, bytes: usize) -> Option<Splitter> {
-        let peer = self.connections.get_mut(id)?;
-        peer.read(bytes, self.now);
-        peer.sent_away
-            .is_none()
-            .then(|| std::mem::take(&mut peer.splitter))
+        self.connections.get_mut(id)?.begin_read(bytes, self.now)
     }
 
     /// Notes a line that may begin the next stage of the handshake, and charges its sender.
     pub fn line_read(&mut self, id: ConnId, command: &Command<'_>) {
         if let Some(peer) = self.connections.get_mut(id) {
-            peer.stage = peer.stage.after(command);
+            peer.line_read(command);
         }
         self.charge(super::flood::price_of_line(command));
     }
@@ -141,9 +142,7 @@ impl Mesh {
         let Some(peer) = self.connections.get_mut(id) else {
             return;
         };
-        peer.splitter = splitter;
-        let is_endless = !peer.is_dialler() && peer.tally.users > super::flood::MOST_HANDED;
-        if !peer.meter.spend(points, self.now.mono) || is_endless {
+        if !peer.end_read(splitter, points, self.now.mono) {
             self.blame(id);
             self.close(id, "Flood: no director has so much to say", Level::Error);
         }
@@ -152,14 +151,14 @@ impl Mesh {
     /// Counts users of a handshake, in either direction.
     pub fn count_users(&mut self, id: ConnId, users: usize) {
         if let Some(peer) = self.connections.get_mut(id) {
-            peer.tally.users += users as u64;
+            peer.count_users(users);
         }
     }
 
     /// The peer has room for more of our users, so its handshake has not stalled.
     pub fn note_progress(&mut self, id: ConnId) {
         if let Some(peer) = self.connections.get_mut(id) {
-            peer.progress = self.now.mono;
+            peer.note_progress(self.now.mono);
         }
     }
 }

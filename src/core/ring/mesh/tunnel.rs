@@ -7,24 +7,18 @@
 use std::time::Duration;
 
 use super::Mesh;
-use super::connection::{PeerConnection, Tunnel};
+use super::connection::{Arrival, MAX_HOPS, PeerConnection, Tunnel};
 use crate::ring::driver::ConnId;
 use crate::ring::timers::Timer;
-use homing_wire::ring::{Command, HOMING_ROLL, MemberId, Role, Segment, SegmentContent};
+use homing_wire::ring::{Command, MemberId, RingLevel, Role, Segment, SegmentContent};
 
 /// How often the direct way is tried while the right is reached through a tunnel. Each try is one TCP connect.
 const DIRECT_PAUSE: Duration = Duration::from_secs(3);
-/// A segment whose sender has left the ring would go round for ever. No useful ring has more proxies.
-const MAX_HOPS: u32 = 64;
 
 impl Mesh {
     /// A dial takes long. Tries a tunnel beside it.
     pub(super) fn try_tunnel(&mut self, id: ConnId) {
-        let Some(peer) = self.connections.get_mut(id) else {
-            return;
-        };
-        peer.has_tried_tunnel = true;
-        if let Some(to) = peer.member {
+        if let Some(to) = self.member_at(id) {
             self.dial_through_left(to);
         }
     }
@@ -43,28 +37,25 @@ impl Mesh {
         let id = self.connections.next_id();
         // A new process must not continue the tunnels of the one before.
         let number = self.joins.wrapping_add(id.0 as u32);
-        let address = self.members.locator(to).ip();
-        let mut peer = PeerConnection::new(Role::Dialler, address, Some(to), self.now.mono);
-        peer.expects_homing = true;
-        self.add_tunnel(id, peer, Tunnel::new(carrier, to, number));
+        self.add_tunnel(id, Role::Dialler, carrier, to, number);
     }
 
     /// Whether a connection to this proxy would replace our right: it is a better one, or the same and silent.
     fn would_take_as_right(&self, to: MemberId) -> bool {
         match self.right.and_then(|id| self.connection(id)) {
             None => true,
-            Some(right) if right.member == Some(to) => right.probed.is_some(),
+            Some(right) if right.member() == Some(to) => right.is_suspect(),
             Some(_) => self.is_better_than_right(to),
         }
     }
 
-    fn add_tunnel(&mut self, id: ConnId, mut peer: PeerConnection, tunnel: Tunnel) {
-        peer.is_connected = true;
-        // TLS is from proxy to proxy.
-        peer.is_secure = self
-            .connection(tunnel.carrier)
-            .is_some_and(|carrier| carrier.is_secure);
-        peer.tunnel = Some(tunnel);
+    fn add_tunnel(&mut self, id: ConnId, role: Role, carrier: ConnId, to: MemberId, number: u32) {
+        let tunnel = Tunnel::new(carrier, to, number);
+        let address = self.members.locator(to).ip();
+        let is_secure = self
+            .connection(carrier)
+            .is_some_and(PeerConnection::is_secure);
+        let peer = PeerConnection::through(tunnel, role, address, is_secure, self.now.mono);
         self.connections.insert(id, peer);
         self.introduce(id);
     }
@@ -72,7 +63,7 @@ impl Mesh {
     /// Whether segments may go over this connection. Tunnels are not nested: two could carry each other.
     fn can_carry(&self, id: ConnId) -> bool {
         self.connection(id).is_some_and(|peer| {
-            peer.is_established() && peer.version.homing >= HOMING_ROLL && peer.tunnel.is_none()
+            peer.is_established() && peer.knows(RingLevel::ROLL) && peer.carrier().is_none()
         })
     }
 
@@ -168,34 +159,21 @@ impl Mesh {
             self.reject(carrier, segment);
             return None;
         };
-        let tunnel = self.connections.get_mut(id)?.tunnel.as_mut()?;
-        match &segment.content {
-            SegmentContent::Data(offset, bytes) if *offset == tunnel.received => {
-                tunnel.received += bytes.len() as u64;
-                return Some((id, bytes));
-            }
-            SegmentContent::Data(..) => {
+        let peer = self.connections.get_mut(id)?;
+        match peer.segment_received(segment, self.now)? {
+            Arrival::Data(bytes) => Some((id, bytes)),
+            Arrival::End => {
                 self.reject(carrier, segment);
                 self.tunnel_ended(id);
+                None
             }
-            SegmentContent::Ack(count) => {
-                tunnel.acked = tunnel.acked.max(*count).min(tunnel.sent);
-                let unacked = tunnel.unacked();
-                self.written(id, unacked);
-            }
-            SegmentContent::End => self.tunnel_ended(id),
         }
-        None
     }
 
     /// The connection that a segment belongs to. The first one of a dialler makes it.
     fn tunnel_of(&mut self, carrier: ConnId, segment: &Segment<'_>) -> Option<ConnId> {
         let sender = segment.sender();
-        let is_meant = |tunnel: &Tunnel| tunnel.peer == sender && tunnel.number == segment.number;
-        let has_tunnel = |peer: &PeerConnection| {
-            peer.is_dialler() == segment.is_reply && peer.tunnel.as_ref().is_some_and(is_meant)
-        };
-        if let Some(id) = self.connections.ids(has_tunnel).pop() {
+        if let Some(id) = self.connections.ids(|peer| peer.owns(segment)).pop() {
             return Some(id);
         }
         let opens = !segment.is_reply && matches!(segment.content, SegmentContent::Data(0, _));
@@ -204,10 +182,7 @@ impl Mesh {
             return None;
         }
         let id = self.connections.next_id();
-        let mut peer = PeerConnection::new(Role::Acceptor, source, None, self.now.mono);
-        // The members in between vouch for the sender.
-        peer.proven = vec![sender];
-        self.add_tunnel(id, peer, Tunnel::new(carrier, sender, segment.number));
+        self.add_tunnel(id, Role::Acceptor, carrier, sender, segment.number);
         Some(id)
     }
 
@@ -224,58 +199,25 @@ impl Mesh {
 
     /// A connection is gone, and with it the tunnels that it carried.
     pub(super) fn end_tunnels_over(&mut self, carrier: ConnId) {
-        let is_carried = |peer: &PeerConnection| {
-            peer.tunnel
-                .as_ref()
-                .is_some_and(|tunnel| tunnel.carrier == carrier)
-        };
-        for id in self.connections.ids(is_carried) {
+        for id in self.connections.ids(|peer| peer.carrier() == Some(carrier)) {
             self.tunnel_ended(id);
         }
     }
 
     /// Moves what was written to tunnels into their carriers.
     pub fn write_tunnels(&mut self) {
-        for id in self.connections.ids(|peer| peer.tunnel.is_some()) {
-            if let Some(mut peer) = self.connections.remove(id) {
-                self.write_tunnel(&mut peer, false);
-                self.connections.insert(id, peer);
+        for id in self.connections.ids(|peer| peer.carrier().is_some()) {
+            if let Some(peer) = self.connections.get_mut(id)
+                && let Some((carrier, segments)) = peer.take_segments(self.members.me(), false)
+            {
+                self.send_segments(carrier, segments);
             }
         }
     }
 
-    /// Sends the bytes that wait in a tunnel, and acknowledges those that came. `ends`: it is closed behind them.
-    pub(super) fn write_tunnel(&mut self, peer: &mut PeerConnection, ends: bool) {
-        let is_reply = !peer.is_dialler();
-        let Some(tunnel) = &mut peer.tunnel else {
-            return;
-        };
-        let bytes = std::mem::take(&mut peer.out);
-        let mut rest = bytes.as_slice();
-        let mut contents = Vec::new();
-        while !rest.is_empty() {
-            let (some, more) = rest.split_at(Segment::room_for(rest));
-            contents.push(SegmentContent::Data(tunnel.sent, some.into()));
-            tunnel.sent += some.len() as u64;
-            rest = more;
-        }
-        peer.unsent = tunnel.unacked();
-        if ends {
-            contents.push(SegmentContent::End);
-        } else if tunnel.confirmed < tunnel.received {
-            tunnel.confirmed = tunnel.received;
-            contents.push(SegmentContent::Ack(tunnel.received));
-        }
-        for content in contents {
-            let segment = Segment {
-                dialler: if is_reply { tunnel.peer } else { self.me() },
-                acceptor: if is_reply { self.me() } else { tunnel.peer },
-                number: tunnel.number,
-                is_reply,
-                hops: MAX_HOPS,
-                content,
-            };
-            self.send(tunnel.carrier, &Command::Via(segment));
+    pub(super) fn send_segments(&mut self, carrier: ConnId, segments: Vec<Segment<'_>>) {
+        for segment in segments {
+            self.send(carrier, &Command::Via(segment));
         }
     }
 }

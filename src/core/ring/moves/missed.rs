@@ -10,7 +10,7 @@ use crate::ring::tier::TierState;
 use crate::users::{Entry, StaleSide, shard_of};
 use crate::{BackendSlot, UserHash, UserKey};
 use homing_wire::identity::BackendId;
-use homing_wire::ring::{Command, HOMING_ROLL, Hash, MemberId, Moved};
+use homing_wire::ring::{Command, Hash, MemberId, Moved, RingLevel};
 
 /// A move that counts from now on, without USER-MOVE.
 #[derive(Clone, Copy, Debug)]
@@ -84,7 +84,7 @@ impl UserMoves {
     pub fn offer<T: Table>(&self, id: ConnId, shard: usize, tier: &mut TierState, table: &mut T) {
         let knows_a_ring = tier.is_handshaked() || tier.mesh.informant().is_some();
         let wants = |peer: &PeerConnection| {
-            peer.version.homing >= HOMING_ROLL && (knows_a_ring || peer.version.is_joining)
+            peer.knows(RingLevel::ROLL) && (knows_a_ring || peer.is_joining())
         };
         if tier.mesh.connection(id).is_some_and(wants) {
             for key in self.log.users_of(shard) {
@@ -343,7 +343,7 @@ impl UserMoves {
         // Nearly always there is no move and no such backend, and the table need not be asked.
         let may_decide = has_fencing || tier.has_idle_backend() || self.log.get(key).is_some();
         if !may_decide
-            || !tier.mesh.peer_knows(id, HOMING_ROLL)
+            || !tier.mesh.peer_knows(id, RingLevel::ROLL)
             || matches!(past, StaleSide::Ours | StaleSide::Outdated)
         {
             return false;
@@ -387,7 +387,7 @@ impl UserMoves {
         if logged.backend == backend {
             return;
         }
-        if tier.mesh.peer_knows(id, HOMING_ROLL) {
+        if tier.mesh.peer_knows(id, RingLevel::ROLL) {
             return self.log.remove(key);
         }
         let later = LoggedMove {

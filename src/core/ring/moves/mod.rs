@@ -461,7 +461,7 @@ fn serving<T: Table>(id: BackendId, tier: &mut TierState, table: &mut T) -> Opti
 /// Whether a proxy may serve by our handshake before its end. With fencing it has no lease yet.
 fn has_serving_joiner(tier: &TierState) -> bool {
     let joins = |peer: &PeerConnection| {
-        peer.version.is_joining && peer.exchange.has_our_backends && !peer.is_established()
+        peer.is_joining() && peer.exchange().has_our_backends && !peer.is_established()
     };
     !tier.has_fencing() && tier.is_handshaked() && tier.mesh.has_connection(joins)
 }

@@ -154,7 +154,7 @@ pub(crate) fn sums_received(id: ConnId, theirs: &HomeSums, tier: &mut TierState)
 
 /// Writes as many records as the connections have room for. Each write of the driver makes room for more.
 pub(crate) fn write_transfers(tier: &mut TierState) {
-    let has_transfer = |peer: &PeerConnection| !peer.exchange.homes.groups.is_empty();
+    let has_transfer = |peer: &PeerConnection| !peer.exchange().homes.groups.is_empty();
     if !tier.mesh.has_connection(has_transfer) {
         return;
     }

@@ -17,8 +17,8 @@ use crate::ring::tier::questions::HomesSubject;
 use crate::ring::timers::Timer;
 use crate::users::{Entry, shard_of};
 use homing_wire::ring::{
-    Command, HOMING_HOME_RECORDS, HOMING_HOMES, HomeQuestion, HomeSums, HomesRound, MemberId,
-    Objection, ROOM_FOR_QUESTIONS, SumsOf,
+    Command, HomeQuestion, HomeSums, HomesRound, MemberId, Objection, ROOM_FOR_QUESTIONS,
+    RingLevel, SumsOf,
 };
 
 /// How often the maps are compared. That also finds proxies that have come or gone.
@@ -236,9 +236,9 @@ impl HomeRounds {
         let old = tier
             .mesh
             .neighbours()
-            .filter(|peer| peer.version.homing < level)
+            .filter(|peer| !peer.knows(level))
             .last();
-        round.is_old = round.is_old.or(old.and_then(|peer| peer.member));
+        round.is_old = round.is_old.or(old.and_then(|peer| peer.member()));
         for question in &mut round.questions {
             let objection = self.object_to(question, round.ends_sessions, tier, table);
             question.objection = question.objection.max(objection);
@@ -247,7 +247,7 @@ impl HomeRounds {
         round.hops += 1;
         match tier
             .mesh
-            .next_in_round(round.asker, &mut round.turns, HOMING_HOMES)
+            .next_in_round(round.asker, &mut round.turns, RingLevel::HOMES)
         {
             Some(next) => tier.mesh.send(next, &Command::Homes(round)),
             None if round.asker == me => self.round_is_home(&round, tier, table),
@@ -368,7 +368,7 @@ impl HomeRounds {
         self.disputes.settle();
         for id in tier
             .mesh
-            .connection_ids(|peer| peer.exchange.map_digest.is_some())
+            .connection_ids(|peer| peer.exchange().map_digest.is_some())
         {
             if let Some(exchange) = tier.mesh.exchange_mut(id) {
                 exchange.map_digest = None;
@@ -406,12 +406,12 @@ impl HomeRounds {
 }
 
 /// The level that every proxy needs for what this one has in use.
-fn needed_level(tier: &TierState) -> u32 {
+fn needed_level(tier: &TierState) -> RingLevel {
     let mut standbys = tier.builder.standbys().values();
     let has_rules = standbys.any(|standby| standby.is_manual || standby.promote_limit.is_some());
     match has_rules || tier.builder.home_records().count() > 0 {
-        true => HOMING_HOME_RECORDS,
-        false => HOMING_HOMES,
+        true => RingLevel::HOME_RECORDS,
+        false => RingLevel::HOMES,
     }
 }
 

@@ -78,7 +78,7 @@ impl LoginNewsRelay {
 fn spread(line: LoginLine, sender: Option<MemberId>, mesh: &mut Mesh) {
     let backlog = mesh.limits().output_buffer / 4;
     let wanted = |peer: &PeerConnection| {
-        peer.is_established() && peer.member != sender && peer.waiting() < backlog
+        peer.is_established() && peer.member() != sender && peer.waiting() < backlog
     };
     mesh.multicast(&Command::Login(line), wanted);
 }

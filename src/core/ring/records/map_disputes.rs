@@ -41,7 +41,7 @@ impl MapDisputes {
     pub fn tell_neighbours(&self, digest: u64, tier: &mut TierState) {
         let differ = matches!(tier.builder.homes().maps, MapAgreement::Differ(_));
         let is_due = |peer: &PeerConnection| {
-            let told = peer.exchange.map_digest;
+            let told = peer.exchange().map_digest;
             peer.is_established() && told.map_or(differ, |told| told != digest)
         };
         if self.own.is_empty() || !tier.mesh.has_connection(is_due) {
@@ -61,7 +61,7 @@ impl MapDisputes {
     pub fn open_dispute(&mut self, tier: &TierState) -> Option<OpenDispute> {
         let is_present = |member: MemberId| {
             tier.mesh
-                .has_connection(|peer| peer.member == Some(member) && peer.is_established())
+                .has_connection(|peer| peer.member() == Some(member) && peer.is_established())
         };
         self.theirs.retain(|member, sums| {
             if !is_present(*member) {

@@ -60,8 +60,7 @@ fn price(s: &mut Scripted, conn: ConnId, lines: &[&str]) -> u64 {
             .mesh
             .connection(conn)
             .expect("it is open")
-            .meter
-            .spent()
+            .points_spent()
     };
     let before = spent(s);
     s.batch(conn, lines);
@@ -136,7 +135,7 @@ fn users_that_come_together_cost_a_point_each_where_they_are_no_news() {
     let mut s = Scripted::started(&Setup::default());
     let conn = s.accept(31);
     let me = s.me(31);
-    let version = "VERSION\tdirector\t1\t9\thoming=3";
+    let version = "VERSION\tdirector\t1\t9\thoming=4";
     s.batch(conn, &[version, &me, OPTIONS, "DONE"]);
     let users = format!("USERS\t10.0.0.1\t{START}\t\"!!!!!!#!!!!!!$!!!!!!");
     assert_eq!(price(&mut s, conn, &[&users]), 0);
@@ -150,7 +149,10 @@ fn users_that_come_together_cost_a_point_each_where_they_are_no_news() {
 fn a_handshake_that_tells_of_more_users_than_there_can_be_is_over() {
     let (mut s, _, _) = between();
     let waits = s.met(31);
-    s.ring.tier.mesh.connection_mut(waits).unwrap().tally.users = MOST_HANDED - 1;
+    s.ring
+        .tier
+        .mesh
+        .count_users(waits, MOST_HANDED as usize - 1);
     let user = |n: u32| format!("U\t{n}\t10.0.0.1\t{}", START);
     s.say(waits, &user(1));
     assert!(!s.is_closed(waits));

@@ -2,32 +2,24 @@
 
 use super::scripted::{Scripted, Setup, from, whole};
 use super::*;
-use homing_wire::ring::{HOMING_HOMES, HOMING_LOGINS};
+use homing_wire::ring::RingLevel;
 
 const ASK: &str = "192.0.2.7\tann\t0\t1";
 
-fn ring_with_right(level: u32) -> (Scripted, ConnId, ConnId) {
+fn ring_with_right(level: RingLevel) -> (Scripted, ConnId, ConnId) {
     let (mut s, left, right) = whole(&Setup::default());
     s.ring
         .tier
         .mesh
         .connection_mut(left)
-        .unwrap()
-        .version
-        .homing = HOMING_LOGINS;
-    s.ring
-        .tier
-        .mesh
-        .connection_mut(right)
-        .unwrap()
-        .version
-        .homing = level;
+        .pretend_level(RingLevel::LOGINS);
+    s.ring.tier.mesh.connection_mut(right).pretend_level(level);
     (s, left, right)
 }
 
 #[test]
 fn news_goes_on_once_and_not_to_an_older_proxy() {
-    let (mut s, left, right) = ring_with_right(HOMING_LOGINS);
+    let (mut s, left, right) = ring_with_right(RingLevel::LOGINS);
     s.say(left, &from("LOGIN", 31, 7, ASK));
     // The copy from the other side, our own, and one of no member.
     for (origin, number) in [(31, 7), (31, 6), (32, 9), (99, 9)] {
@@ -40,14 +32,14 @@ fn news_goes_on_once_and_not_to_an_older_proxy() {
     s.say(left, &from("LOGIN", 31, 1, ASK));
     assert!(s.all(right).contains(&from("LOGIN", 31, 1, ASK)));
 
-    let (mut s, left, right) = ring_with_right(HOMING_HOMES);
+    let (mut s, left, right) = ring_with_right(RingLevel::V4);
     s.say(left, &from("LOGIN", 31, 7, ASK));
     assert_eq!(s.read(right), [""; 0]);
 }
 
 #[test]
 fn a_neighbour_that_does_not_read_loses_news_and_not_its_connection() {
-    let (mut s, left, right) = ring_with_right(HOMING_LOGINS);
+    let (mut s, left, right) = ring_with_right(RingLevel::LOGINS);
     let limits = Limits {
         output_buffer: 64 << 10,
         ..*s.ring.tier.limits()

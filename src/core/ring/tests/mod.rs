@@ -440,7 +440,7 @@ impl World {
                 text = text.replace("\thoming=12", "");
             }
             if self.older == Some(node) || self.older == Some(other) {
-                text = text.replace("\thoming=12", "\thoming=3");
+                text = text.replace("\thoming=12", "\thoming=2");
             }
             if let Some((held, words)) = self.held_back
                 && (held == other || held == node)

@@ -2,31 +2,23 @@
 
 use super::scripted::{Scripted, Setup, d, from, whole};
 use super::*;
-use homing_wire::ring::{HOMING_QUERY, QueryId};
+use homing_wire::ring::{QueryId, RingLevel};
 
 /// .32 between .31, which reads queries, and .33 of this level.
-fn ring_with_right(level: u32) -> (Scripted, ConnId, ConnId) {
+fn ring_with_right(level: RingLevel) -> (Scripted, ConnId, ConnId) {
     let (mut s, left, right) = whole(&Setup::default());
     s.ring
         .tier
         .mesh
         .connection_mut(left)
-        .unwrap()
-        .version
-        .homing = HOMING_QUERY;
-    s.ring
-        .tier
-        .mesh
-        .connection_mut(right)
-        .unwrap()
-        .version
-        .homing = level;
+        .pretend_level(RingLevel::QUERY);
+    s.ring.tier.mesh.connection_mut(right).pretend_level(level);
     (s, left, right)
 }
 
 #[test]
 fn a_proxy_that_cannot_read_a_query_gets_none_and_is_named() {
-    for level in [0, HOMING_QUERY - 1] {
+    for level in [RingLevel::Dovecot, RingLevel::announced(7)] {
         let (mut s, left, right) = ring_with_right(level);
         s.input(Input::Query(QueryInput::Ask(7, b"who")));
         assert_eq!(s.read(left), [from("QUERY", 32, 7, "63\twho")]);
@@ -39,7 +31,7 @@ fn a_proxy_that_cannot_read_a_query_gets_none_and_is_named() {
 
 #[test]
 fn a_query_is_followed_once_and_answers_go_back_its_way() {
-    let (mut s, left, right) = ring_with_right(HOMING_QUERY);
+    let (mut s, left, right) = ring_with_right(RingLevel::QUERY);
     s.say(left, &from("QUERY", 31, 7, "63\twho"));
     s.say(right, &from("QUERY", 31, 7, "62\twho"));
     // Its asker is no member.
@@ -63,7 +55,7 @@ fn a_query_is_followed_once_and_answers_go_back_its_way() {
 
 #[test]
 fn a_local_query_sends_no_line_and_has_no_limit() {
-    let (mut s, left, right) = ring_with_right(HOMING_QUERY);
+    let (mut s, left, right) = ring_with_right(RingLevel::QUERY);
     for number in 0..300 {
         s.input(Input::Query(QueryInput::AskSelf(number, b"who")));
         let id = QueryId {
@@ -83,7 +75,7 @@ fn a_local_query_sends_no_line_and_has_no_limit() {
 
 #[test]
 fn a_long_answer_waits_for_a_neighbour_that_does_not_read() {
-    let (mut s, left, _) = ring_with_right(HOMING_QUERY);
+    let (mut s, left, _) = ring_with_right(RingLevel::QUERY);
     s.say(left, &from("QUERY", 31, 7, "63\twho"));
     let (asker, answer) = (d(31), vec![b'x'; 200_000]);
     let input = QueryInput::Answer(QueryId { asker, number: 7 }, &answer);

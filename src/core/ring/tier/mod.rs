@@ -169,7 +169,7 @@ impl TierState {
                 true => Some(self.now().wall),
             },
             alone: self.mesh.right().is_none(),
-            tell: self.mesh.has_connection(|peer| peer.is_connected),
+            tell: self.mesh.has_connection(|peer| peer.is_connected()),
             // The users of a proxy that rejoins may be outdated until the handshake has named them.
             asks: !standing.is_rejoining() && self.mesh.informant().is_some(),
             min_version: standing.min_version(),

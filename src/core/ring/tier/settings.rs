@@ -65,8 +65,8 @@ pub(crate) fn other_standbys(tier: &TierState) -> Option<MemberId> {
     let ours = pairs::digest(tier.builder.standbys());
     let mut neighbours = tier.mesh.neighbours();
     neighbours
-        .find(|peer| peer.exchange.standbys.unwrap_or(0) != ours)?
-        .member
+        .find(|peer| peer.exchange().standbys.unwrap_or(0) != ours)?
+        .member()
 }
 
 /// Takes the `standby` settings of a reload. If they have changed, the peers that have sent theirs get ours again.
@@ -78,7 +78,7 @@ pub(crate) fn set_standbys(standbys: Standbys, tier: &mut TierState) {
     tier.mark_stale();
     for id in tier
         .mesh
-        .connection_ids(|peer| peer.exchange.standbys.is_some())
+        .connection_ids(|peer| peer.exchange().standbys.is_some())
     {
         send(id, tier);
     }

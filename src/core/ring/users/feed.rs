@@ -6,7 +6,7 @@ use crate::ring::moves::UserMoves;
 use crate::ring::tier::TierState;
 use crate::snapshot::Snapshot;
 use crate::users::{Entry, SHARDS};
-use homing_wire::ring::{Command, HOMING_USERS, HandUser, HandUsers, Hash};
+use homing_wire::ring::{Command, HandUser, HandUsers, Hash, RingLevel};
 
 /// Users are written until this many bytes wait, and more when those are gone.
 const SLICE: usize = 128 * 1024;
@@ -42,15 +42,15 @@ impl Feed {
         let has_sent_users = tier
             .mesh
             .connection(left)
-            .is_some_and(|peer| peer.tally.users > 0);
+            .is_some_and(|peer| peer.has_carried_users());
         if tier.is_handshaked() || !has_sent_users {
             return;
         }
         let may_lack_users = |peer: &PeerConnection| {
             peer.is_dialler()
-                && (peer.version.is_joining || tier.has_fencing())
-                && peer.version.homing >= HOMING_USERS
-                && peer.exchange.has_our_backends
+                && (peer.is_joining() || tier.has_fencing())
+                && peer.knows(RingLevel::USERS)
+                && peer.exchange().has_our_backends
         };
         for id in tier.mesh.connection_ids(may_lack_users) {
             if let Some(exchange) = tier.mesh.exchange_mut(id) {
@@ -67,7 +67,7 @@ impl Feed {
         }
         let waiting = tier
             .mesh
-            .connection_ids(|peer| peer.exchange.next_shard.is_some());
+            .connection_ids(|peer| peer.exchange().next_shard.is_some());
         self.is_active = !waiting.is_empty();
         for id in waiting {
             write_slice(id, moves, tier, table);
@@ -82,10 +82,11 @@ fn write_slice<T: Table>(id: ConnId, moves: &UserMoves, tier: &mut TierState, ta
         .mesh
         .connection(id)
         .filter(|peer| peer.waiting() < SLICE)
-        && let Some(shard) = peer.exchange.next_shard
+        && let Some(shard) = peer.exchange().next_shard
     {
-        let version = peer.version;
-        let is_repeated = peer.exchange.repeats_users;
+        let is_joining = peer.is_joining();
+        let is_homing = peer.is_homing();
+        let is_repeated = peer.exchange().repeats_users;
         tier.mesh.note_progress(id);
         if let Some(exchange) = tier.mesh.exchange_mut(id) {
             exchange.next_shard = (shard < SHARDS).then_some(shard + 1);
@@ -103,7 +104,7 @@ fn write_slice<T: Table>(id: ConnId, moves: &UserMoves, tier: &mut TierState, ta
         table.with(shard, |shard| {
             entries.extend(shard.living(tier.now().wall, &snapshot).copied())
         });
-        if !tier.is_handshaked() && !version.is_joining {
+        if !tier.is_handshaked() && !is_joining {
             // The peer is in a complete ring, or has no memory to compare ours with.
             entries.retain(|entry| !entry.is_remembered());
         }
@@ -113,9 +114,9 @@ fn write_slice<T: Table>(id: ConnId, moves: &UserMoves, tier: &mut TierState, ta
             snapshot: &snapshot,
             mesh: &mut tier.mesh,
         };
-        match version.homing {
-            0 => writer.write_singly(&entries),
-            _ => writer.write_densely(&mut entries),
+        match is_homing {
+            false => writer.write_singly(&entries),
+            true => writer.write_densely(&mut entries),
         }
     }
 }

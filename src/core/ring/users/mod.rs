@@ -19,7 +19,9 @@ use crate::users::{
 };
 use crate::{BackendSlot, Mono, UserHash, UserKey, Wall};
 use homing_wire::identity::BackendId;
-use homing_wire::ring::{Broadcast, Command, HandUser, HandUsers, Hash, MemberId, Origin};
+use homing_wire::ring::{
+    Broadcast, Command, HandUser, HandUsers, Hash, MemberId, Origin, RingLevel,
+};
 
 mod asking;
 mod confirming;
@@ -118,7 +120,9 @@ impl UserLines {
     pub fn read<T: Table>(&mut self, command: &Command<'_>, line: &mut LineContext<'_, T>) -> bool {
         match command {
             // An older Homing has written this before it read our VERSION. The entry may be of any age.
-            Command::User { time: None, .. } if line.tier.mesh.peer_knows(line.id, 1) => {
+            Command::User { time: None, .. }
+                if line.tier.mesh.peer_knows(line.id, RingLevel::USERS) =>
+            {
                 line.tier.mesh.charge(IDLE_LINE)
             }
             Command::User {

@@ -7,6 +7,7 @@ use crate::ring::tier::TierState;
 use crate::users::StaleSide;
 use crate::{Mono, Refusal, Wall};
 use homing_wire::ring::MemberId;
+use homing_wire::time::nanos;
 
 /// What holds for all users of one batch.
 pub(super) struct LineSource {
@@ -36,12 +37,12 @@ impl LineSource {
         let now = tier.now();
         let peer = tier.mesh.connection(id);
         let age = peer
-            .map_or(0, |peer| now.mono.since(peer.since))
+            .map_or(0, |peer| nanos(peer.age(now.mono)))
             .div_ceil(Mono::SECOND);
         // With fencing a proxy may get its lease between its VERSION and its backends. Its users must not count as
         // remembered then, or they would be forgotten with our first lease.
         let has_lease =
-            |peer: &PeerConnection| tier.has_fencing() && peer.exchange.has_replaced_backends;
+            |peer: &PeerConnection| tier.has_fencing() && peer.exchange().has_replaced_backends;
         LineSource {
             member,
             number,
@@ -49,7 +50,7 @@ impl LineSource {
             is_handshake: false,
             is_behind: tier.mesh.correction(id).whole > 0,
             since: Wall(now.wall.0.saturating_sub(age + CLOCK_DIFFERENCE)),
-            is_joining: peer.is_some_and(|peer| peer.version.is_joining && !has_lease(peer)),
+            is_joining: peer.is_some_and(|peer| peer.is_joining() && !has_lease(peer)),
             is_our_ring_complete: tier.mesh.speaks_for_a_ring(id),
             may_be_outdated: tier.mesh.standing().is_rejoining() || tier.has_fencing(),
         }

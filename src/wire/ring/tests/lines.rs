@@ -154,7 +154,7 @@ fn users_of_old_peers_are_told_apart_by_their_fields() {
     let versions = Versions {
         peer: 8,
         ring: 8,
-        homing: 0,
+        level: RingLevel::Dovecot,
     };
     assert_eq!(written(&Command::HandUser(user), versions), line);
     // A peer of today means the time of a plain USER.
@@ -331,7 +331,7 @@ fn hosts_in_the_forms_of_old_versions() {
             Versions {
                 peer: 9,
                 ring,
-                homing: 0,
+                level: RingLevel::Dovecot,
             },
         );
         String::from_utf8(line).expect("text")
@@ -352,7 +352,7 @@ fn hosts_in_the_forms_of_old_versions() {
             Versions {
                 peer,
                 ring: 9,
-                homing: 0,
+                level: RingLevel::Dovecot,
             },
         );
         String::from_utf8(line).expect("text")
@@ -375,14 +375,14 @@ fn syncs_and_users_for_old_peers() {
     let ancient = Versions {
         peer: 0,
         ring: 0,
-        homing: 0,
+        level: RingLevel::Dovecot,
     };
     assert_eq!(written(&sync, ancient), short);
     let user = whole(b"USER\t7\t10.0.0.1\t5", ESTABLISHED).expect("a line");
     let old = Versions {
         peer: 8,
         ring: 8,
-        homing: 0,
+        level: RingLevel::Dovecot,
     };
     assert_eq!(written(&user, old), b"USER\t7\t10.0.0.1");
     let late = whole(b"USER\t7\t10.0.0.1\t9000000000", ESTABLISHED).expect("a line");

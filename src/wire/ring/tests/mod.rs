@@ -8,7 +8,7 @@ use super::*;
 const NOW: Versions = Versions {
     peer: MINOR,
     ring: MINOR,
-    homing: HOMING,
+    level: RingLevel::OWN,
 };
 
 /// An established connection to a proxy of our own version.

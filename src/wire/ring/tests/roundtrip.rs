@@ -568,7 +568,7 @@ proptest! {
         let broadcast = Broadcast::UserKick(name);
         let fits = broadcast.fits();
         let mut out = b"before".to_vec();
-        let versions = Versions { peer: MINOR, ring, homing: 0 };
+        let versions = Versions { peer: MINOR, ring, level: RingLevel::Dovecot };
         let wrote = Command::Broadcast(origin, broadcast).write(versions, &mut out);
         prop_assert!(wrote.is_ok() || !fits);
         prop_assert!(out.len() <= b"before".len() + MAX_LINE + 1);

@@ -188,7 +188,7 @@ fn no_user_is_announced_to_a_peer_whose_version_is_not_known_yet() {
 fn a_homing_that_names_no_time_does_not_undo_a_move_that_it_has_missed() {
     let mut s = Scripted::started(&Setup::default());
     s.pass(1);
-    let homing = |flag| format!("{VERSION}\thoming=3\t{flag}");
+    let homing = |flag| format!("{VERSION}\thoming=4\t{flag}");
     let (joining, me, moved) = (s.accept(31), s.me(31), s.user(5, 3, 20));
     s.batch(joining, &[&homing("joining"), &me, "DONE", &moved]);
     let (alone, me) = (s.reached(33), s.me(33));
@@ -377,7 +377,7 @@ fn a_setting_that_must_be_the_same_and_is_not_is_named() {
     let mut s = Scripted::started(&Setup::default());
     let conn = s.accept(31);
     let me = s.me(31);
-    s.batch(conn, &["VERSION\tdirector\t1\t9\thoming=3", &me]);
+    s.batch(conn, &["VERSION\tdirector\t1\t9\thoming=4", &me]);
     let lines = s.all(conn);
     let told = lines.iter().find(|line| line.starts_with("SETTINGS\t"));
     let ours = told.expect("a director of this level is told ours").clone();

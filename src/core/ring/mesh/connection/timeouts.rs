@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use super::connection::PeerConnection;
+use super::PeerConnection;
 use crate::Mono;
-use crate::ring::driver::Limits;
-use homing_wire::ring::Role;
+use crate::ring::driver::{ConnId, Limits, Now};
+use homing_wire::ring::{Load, Role};
 
 /// The wait for a TCP connection. The kernel has asked three times by then.
 const DIAL_LIMIT: Duration = Duration::from_secs(4);
@@ -61,7 +61,7 @@ const KNOCK_LIMIT: Duration = Duration::from_secs(3);
 
 /// What to do with a connection when its time has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Due {
+pub(crate) enum Due {
     Ping,
     /// Dial its proxy once more.
     Probe,
@@ -79,7 +79,7 @@ pub(super) enum Due {
 
 /// The next thing that is due for a connection.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Timeout {
+pub(crate) struct Timeout {
     pub at: Mono,
     pub due: Due,
 }
@@ -95,9 +95,130 @@ impl Timeout {
     }
 }
 
+/// What the answer to a PING has shown.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Pong {
+    pub took: Duration,
+    /// Another proxy wants the place of this left, and has waited for the answer.
+    pub was_challenged: bool,
+    /// By how much the peer's clock is ahead, if that begins a correction.
+    pub ahead: Option<i64>,
+}
+
+/// The events that start and stop timeouts.
 impl PeerConnection {
+    pub(super) fn heard(&mut self, now: Mono) {
+        self.last_input = now;
+        self.progress = now;
+    }
+
+    pub fn last_input(&self) -> Mono {
+        self.last_input
+    }
+
+    /// The peer has room for more of our users, so its handshake has not stalled.
+    pub fn note_progress(&mut self, now: Mono) {
+        self.progress = now;
+    }
+
+    /// The peer is our left or right now, and its silence counts from here.
+    pub fn become_neighbour(&mut self, now: Mono) {
+        self.is_synced = false;
+        self.last_input = now;
+    }
+
+    /// A neighbour is pinged more often while the ring is not synced.
+    pub fn pace_pings(&mut self, is_synced: bool) {
+        self.is_synced = is_synced;
+    }
+
+    /// Returns whether a PING must be sent: the peer has said ME, and owes no PONG.
+    pub fn begin_ping(&mut self, now: Mono) -> bool {
+        let is_due = self.ping.is_none() && self.is_introduced();
+        if is_due {
+            self.ping = Some(now);
+        }
+        is_due
+    }
+
+    /// `None`: no PONG was due.
+    pub fn pong_received(&mut self, load: Option<Load>, now: Now) -> Option<Pong> {
+        let sent = self.ping.take()?;
+        self.tally.ping = now.mono.duration_since(sent);
+        if load.is_none() {
+            self.clock.stop_measuring();
+        }
+        Some(Pong {
+            took: self.tally.ping,
+            was_challenged: std::mem::take(&mut self.is_challenged),
+            ahead: load.and_then(|load| self.clock.measure(load.time, sent, now)),
+        })
+    }
+
+    /// Another proxy wants the place of this left, which keeps it by its next PONG.
+    pub fn challenge(&mut self) {
+        self.is_challenged = true;
+    }
+
+    pub fn is_challenged(&self) -> bool {
+        self.is_challenged
+    }
+
+    /// A better left waits for this one's place. The time to leave counts from the first call.
+    pub fn displace(&mut self, now: Mono) {
+        self.displaced.get_or_insert(now);
+    }
+
+    /// The peer was sent CONNECT, and must leave. Its lines are discarded from now on.
+    pub fn send_away(&mut self, now: Mono) {
+        self.sent_away = Some(now);
+    }
+
+    pub fn is_sent_away(&self) -> bool {
+        self.sent_away.is_some()
+    }
+
+    /// The peer has sent CONNECT. A second one does not put the end off.
+    pub fn plan_close(&mut self, at: Mono) {
+        self.close_at.get_or_insert(at);
+    }
+
+    pub fn is_closing(&self) -> bool {
+        self.close_at.is_some()
+    }
+
+    /// Whether the peer has been silent since it was last probed or knocked at.
+    pub fn is_suspect(&self) -> bool {
+        self.probed.is_some()
+    }
+
+    /// The silent neighbour whose host this connection checks.
+    pub fn knocks_for(&self) -> Option<ConnId> {
+        self.knocks_for
+    }
+
+    /// Whether a tunnel is still worth a try when this dial fails.
+    pub fn may_try_tunnel(&self) -> bool {
+        self.knocks_for.is_none() && !self.has_tried_tunnel
+    }
+}
+
+impl PeerConnection {
+    /// Takes what is due, and counts a probe, a tunnel or a displacement as tried.
+    pub fn take_due(&mut self, is_neighbour: bool, limits: &Limits, now: Mono) -> Option<Due> {
+        let timeout = self.timeout(is_neighbour, limits);
+        match timeout.due {
+            _ if now < timeout.at => return None,
+            Due::Probe | Due::Knock => self.probed = Some(now),
+            Due::Tunnel => self.has_tried_tunnel = true,
+            Due::Displaced => self.displaced = None,
+            Due::Ping | Due::GiveUp(_) | Due::Close(_) => {}
+        }
+        Some(timeout.due)
+    }
+
     /// Until when a proxy that was dialled is the only one that is waited for.
-    pub(super) fn answer_expected_until(&self) -> Mono {
+    pub fn answer_expected_until(&self) -> Mono {
         match self.is_introduced() {
             true => self.progress + STANDSTILL,
             // The dial before it has had that time.
@@ -106,7 +227,7 @@ impl PeerConnection {
         }
     }
 
-    pub(super) fn timeout(&self, is_neighbour: bool, limits: &Limits) -> Timeout {
+    pub fn timeout(&self, is_neighbour: bool, limits: &Limits) -> Timeout {
         let own = if !self.is_connected {
             self.dial_timeout()
         } else if !self.is_introduced() {

@@ -6,7 +6,7 @@ use crate::Wall;
 
 /// What is counted for each connection. Bytes are those of lines: TLS adds its own to them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Tally {
+pub(super) struct Tally {
     /// Users that were told in the handshake, here or there.
     pub users: u64,
     /// From the last PING to its PONG.
