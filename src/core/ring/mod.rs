@@ -240,10 +240,9 @@ impl Ring {
 
     /// Something has happened.
     pub fn handle<T: Table>(&mut self, input: Input<'_>, now: Now, table: &mut T) {
-        self.tier.mesh.set_now(now);
-        self.tier.recent_lines.at(now.wall);
+        self.tier.set_now(now);
         if let Input::Suspended(time) = input {
-            self.suspended(Duration::from_nanos(time));
+            self.tier.suspended(Duration::from_nanos(time));
         }
         self.check_lease(table);
         // A listener for tasks may have come with a reload.
@@ -284,7 +283,7 @@ impl Ring {
                 self.backend_lines.swept(tier);
             }
             Input::Kicked(key) => self.moves.kicked(key, tier, table),
-            Input::KickOver => tier.kicks.end_one(),
+            Input::KickOver => tier.end_kick(),
             Input::Flushed(key, result) => self.moves.flushed(key, result, tier, table),
             Input::Promoted(tag, result) => {
                 self.promotions.ended(tag, result, &mut self.records, tier)
@@ -304,11 +303,8 @@ impl Ring {
                 .login_news
                 .send(table.take_login_news(), &mut tier.mesh),
             Input::QuietInquiries => self.quiet.note_inquiries(),
-            Input::RecordsSaved(version) => self.records.saved(version, tier),
-            Input::HomesSaved(version) => {
-                tier.builder.change_home_records().set_saved(version);
-                tier.mark_stale();
-            }
+            Input::RecordsSaved(version) => tier.change_records().set_saved(version),
+            Input::HomesSaved(version) => tier.change_home_records().set_saved(version),
             Input::VotesSaved(serial) => tier.votes.note_saved(serial),
             Input::HasLeft(has_left) => self.roll_calls.set_has_left(has_left),
             Input::Stalled(time) => self.stalled(Duration::from_nanos(time), table),

@@ -28,7 +28,7 @@ impl Ring {
             return Permission::Excluded;
         }
         if tier.has_fencing() {
-            return Permission::Leased(tier.leases.until(&tier.mesh));
+            return Permission::Leased(tier.leases().until(&tier.mesh));
         }
         if tier.is_synced() && !tier.mesh.has_neighbour() {
             return Permission::Always;
@@ -54,19 +54,13 @@ impl Ring {
         }
     }
 
-    /// The machine was suspended. Our clock has missed that time, so the roll calls under way are older than they seem.
-    pub(super) fn suspended(&mut self, time: Duration) {
-        self.tier.questions.roll_calls.abandon(|()| true);
-        self.tier.leases.suspended(time);
-    }
-
     /// Fences this proxy if its lease has expired. Nothing that is known here counts against a majority any more then.
     pub(super) fn check_lease<T: Table>(&mut self, table: &mut T) {
         let tier = &mut self.tier;
         let now = tier.now().mono;
         if self.is_leaving
             || tier
-                .leases
+                .leases()
                 .until(&tier.mesh)
                 .is_none_or(|until| now < until)
         {
@@ -87,7 +81,7 @@ impl Ring {
             return tier.mesh.log(Event::Notice(Notice::NotExcluded));
         }
         tier.mesh.log(Event::Notice(Notice::Excluded));
-        if tier.leases.until(&tier.mesh).is_some() {
+        if tier.leases().until(&tier.mesh).is_some() {
             return self.end_lease(table);
         }
         table.end_all_sessions();
@@ -101,10 +95,9 @@ impl Ring {
         let now = tier.now().mono;
         // The next lease may come before a mail thread has looked.
         table.end_all_sessions();
-        tier.leases.expire(&mut tier.mesh);
+        tier.expire_lease();
         // With an inherited lease this process is joining already, and its handshakes go on.
         if tier.is_handshaked() {
-            tier.questions.roll_calls.abandon(|()| true);
             self.moves.void_held(now, tier, table);
             self.rejoin("Lease expired, joining again", table);
         }
@@ -115,34 +108,11 @@ impl Ring {
         self.tier.mesh.close_where(|_| true, why, Level::Debug);
         self.follow_mesh(table);
         let tier = &mut self.tier;
-        let now = tier.now();
-        tier.rounds.interrupt(&mut tier.mesh);
-        tier.mesh.standing_mut().begin_rejoining();
-        tier.mesh.members_mut().begin_grace(now.mono);
-        tier.mesh.members_mut().begin_search();
-        self.users.set_started(now.wall);
+        tier.begin_rejoining();
+        self.users.set_started(tier.now().wall);
         self.backend_lines.begin_rejoining(tier);
-        tier.close_pairs();
-        tier.locators.close_all(tier.barrier_start());
         self.moves.release_all(tier, table);
         tier.change_all_users(table, Shard::remember_all);
-    }
-
-    /// With fencing: what a proxy with a lease has told one without is outdated once it is gone.
-    pub(super) fn watch_informant<T: Table>(&mut self, table: &mut T) {
-        let tier = &mut self.tier;
-        if !tier.has_fencing() {
-            return;
-        }
-        let has_informant = tier.mesh.informant().is_some();
-        let had_informant = tier.leases.set_has_informant(has_informant);
-        if has_informant || tier.is_handshaked() {
-            return;
-        }
-        if had_informant {
-            tier.change_all_users(table, Shard::remember_all);
-        }
-        self.moves.void_old(tier, table);
     }
 
     /// Once the ring is synced again, users are left that a complete ring has not named. After a stall they may have

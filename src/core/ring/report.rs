@@ -30,7 +30,7 @@ impl Ring {
 
     /// The proxy that [`Entry::decided_by`](crate::users::Entry::decided_by) names. `None`: this one.
     pub fn decider(&self, number: u16) -> Option<MemberId> {
-        self.tier.deciders.get(number)
+        self.tier.decider(number)
     }
 
     /// All drains of the ring, by address.
@@ -66,7 +66,7 @@ impl Ring {
             certificate_expires: None,
             handshaked: self.tier.is_handshaked(),
             tunnel: mesh.tunnelled_right(),
-            fencing: self.tier.leases.status(self.moves.held(), mesh),
+            fencing: self.tier.leases().status(self.moves.held(), mesh),
             split: self.split(),
             vote_obstacle: self.tier.votes.obstacle(mesh).filter(|_| needs_vote),
             overdue_moves: self.moves.held_longer_than(LONG_WAIT, mesh.now().mono),
@@ -137,7 +137,7 @@ impl Ring {
                 proxy,
                 last_failed,
                 ring: ring_status(mesh, now.wall),
-                sync_ms: milliseconds(self.tier.rounds.took()),
+                sync_ms: milliseconds(self.tier.rounds().took()),
             }];
         }
         if connections.is_empty() {

@@ -144,8 +144,8 @@ impl Ring {
             is_alone: mesh.right().is_none() && mesh.is_settled_alone(),
             compares_until: mesh.standing().begun_alone_until().map(|until| until.0),
             grants: self.roll_calls.grants_mut().save_for_upgrade(),
-            unfenced: self.tier.leases.unfenced().map(address).collect(),
-            leftovers_until: self.tier.leases.leftovers_until().0,
+            unfenced: self.tier.leases().unfenced().map(address).collect(),
+            leftovers_until: self.tier.leases().leftovers_until().0,
             has_tasks: self.task_waits.is_needed(),
         }
     }
@@ -157,7 +157,7 @@ impl Ring {
 
     /// The process before this one has handed over its sessions, and its lease with them. Before any input.
     pub fn inherit_lease(&mut self, until: Mono) {
-        self.tier.leases.inherit(until);
+        self.tier.inherit_lease(until);
     }
 
     /// Takes the records of the old process, and publishes them. Call it before any input. Returns all records.
@@ -182,7 +182,7 @@ impl Ring {
         if !unsaved.is_empty() {
             self.tier.refresh(table);
         }
-        self.tier.builder.records()
+        self.tier.records()
     }
 
     /// The commands that are set aside for the next process.
@@ -194,7 +194,7 @@ impl Ring {
     /// wait for [`super::Input::Upgrading`].
     pub fn inherit_commands(&mut self, commands: Vec<WaitingCommand>, has_left: bool) {
         self.carried.inherit(commands);
-        self.tier.rounds.follow_predecessor();
+        self.tier.follow_predecessor();
         self.roll_calls.set_has_left(has_left);
         // Neighbours may connect, and send roll calls, before the old process has said which leases it has granted.
         self.roll_calls.presume_leases(&self.tier.mesh);
@@ -212,8 +212,7 @@ impl Ring {
         }
         let unfenced = knowledge.unfenced.iter().copied().map(proxy_at);
         self.tier
-            .leases
-            .inherit_knowledge(Mono(knowledge.leftovers_until), unfenced);
+            .inherit_writers(Mono(knowledge.leftovers_until), unfenced);
         if self.is_same_ring(&knowledge) {
             self.roll_calls.grants_mut().drop_presumed();
             self.inherit_search(&knowledge, table);

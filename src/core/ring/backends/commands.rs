@@ -15,7 +15,7 @@ const DEFAULT_WEIGHT: u32 = 100;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SetWeight<'a> {
     pub backend: BackendId,
-    /// The name that `ip` stands for. A named backend cannot be added without it.
+    /// The name that `backend` stands for. A named backend cannot be added without it.
     pub name: Option<&'a DnsName>,
     /// The tag of a new backend. A known one must have it.
     pub tag: Option<&'a [u8]>,
@@ -48,14 +48,14 @@ pub(crate) fn set_weight(command: SetWeight<'_>, tier: &mut TierState) -> Result
         }
         check_changeable(id, tier)?;
         if let Some(weight) = weight {
-            tier.builder.change_backends().set_weight(id, weight)?;
+            tier.change_backends().set_weight(id, weight)?;
         }
         before
     } else if command.may_add {
         if id.is_named() && name.is_none() {
             return Err(CommandError::ReservedAddress);
         }
-        tier.builder.change_backends().add(NewBackend {
+        tier.change_backends().add(NewBackend {
             id,
             name,
             tag: tag.unwrap_or_default(),
@@ -80,7 +80,7 @@ pub(crate) fn set_weight(command: SetWeight<'_>, tier: &mut TierState) -> Result
 /// Adds the backend of a host name, unless it is known.
 pub(crate) fn add_named(new: NewBackend<'_>, tier: &mut TierState) -> Result<(), CommandError> {
     if tier.backends().find(new.id).is_none() {
-        tier.builder.change_backends().add(new)?;
+        tier.change_backends().add(new)?;
         announce_change(new.id, tier);
     }
     Ok(())
@@ -95,24 +95,22 @@ pub(crate) fn discover(names: &[DnsName], tag: &[u8], tier: &mut TierState) {
         if tier.backends().find(id).is_some() || tier.backends().gone_since(id).is_some() {
             continue;
         }
-        let backends = tier.builder.change_backends();
         let new = NewBackend {
             id,
             name: Some(name.as_str()),
             tag,
             weight: DEFAULT_WEIGHT,
         };
-        if let Err(error) = backends.add(new) {
+        if let Err(error) = tier.change_backends().add(new) {
             let why = format!("SRV target {name} is not added: {error}");
             tier.mesh.log(Event::Ignored(why));
             break;
         }
-        backends.mark_ordered(id, tier.mesh.has_neighbour());
+        tier.note_own_change(id, tier.mesh.has_neighbour());
         tier.announce_backend(id, None, None);
         has_added = true;
     }
     if has_added {
-        tier.mark_stale();
         tier.sync_for_command();
     }
 }
@@ -137,7 +135,7 @@ pub(crate) fn set_down(
     };
     check_changeable(id, tier)?;
     let now = tier.now().wall;
-    let backends = tier.builder.change_backends();
+    let backends = tier.change_backends();
     match down {
         true => backends.down(id, now)?,
         false => backends.up(id, now)?,
@@ -158,10 +156,9 @@ pub(crate) fn check_changeable(id: BackendId, tier: &TierState) -> Result<(), Co
 
 /// A backend was changed here. The others are told, and asked whether they agree.
 fn announce_change(backend: BackendId, tier: &mut TierState) {
-    tier.mark_stale();
-    let backends = tier.builder.change_backends();
-    backends.mark_ordered(backend, tier.mesh.has_neighbour());
-    backends.stamp(backend, tier.mesh.now().wall);
+    tier.note_own_change(backend, tier.mesh.has_neighbour());
+    let now = tier.now().wall;
+    tier.change_backends().stamp(backend, now);
     tier.announce_backend(backend, None, None);
     tier.sync_for_command();
 }

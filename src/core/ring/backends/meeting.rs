@@ -8,41 +8,20 @@ use crate::Wall;
 use crate::backends::{HostLine, SURE};
 use crate::ring::driver::ConnId;
 use crate::ring::mesh::{Mesh, PeerConnection};
-use crate::ring::tier::{TierState, host_line};
+use crate::ring::tier::TierState;
 use homing_wire::identity::BackendId;
-use homing_wire::ring::{Command, Host, RingLevel};
+use homing_wire::ring::{Host, RingLevel};
 
 impl BackendLines {
-    /// Sends all backends to a proxy that we have dialled. No other line may come between them.
-    pub fn offer(&self, id: ConnId, tier: &mut TierState) {
-        let mesh = &mut tier.mesh;
-        let backends = tier.builder.backends();
-        let is_complete = mesh.speaks_for_a_ring(id);
-        mesh.send_ahead(id, &Command::HostHandStart(is_complete));
-        for backend in backends.iter() {
-            mesh.send_ahead(id, &Command::HandHost(host_line(backends, backend)));
-        }
-        mesh.send_ahead(id, &Command::HostHandEnd(is_complete));
-        // Behind the block, in which only HOST may be.
-        for (backend_id, when) in backends.gone() {
-            mesh.send_ahead(
-                id,
-                &Command::BackendGone {
-                    backend: backend_id,
-                    when: when.0,
-                },
-            );
-        }
-    }
-
     /// HOST-HAND-START. Returns whether the peer's backends replace ours.
     pub fn block_begins(&self, id: ConnId, is_theirs_complete: bool, tier: &mut TierState) -> bool {
         let is_ours_complete = tier.mesh.speaks_for_a_ring(id);
         let replaces_ours = is_theirs_complete && !is_ours_complete;
-        let ours = tier.builder.backends().iter().map(|backend| backend.id);
+        let ours = tier.backends().iter().map(|backend| backend.id);
+        let unnamed = replaces_ours.then(|| ours.collect());
         if let Some(exchange) = tier.mesh.exchange_mut(id) {
             exchange.ignores_backends = is_ours_complete && !is_theirs_complete;
-            exchange.unnamed_backends = replaces_ours.then(|| ours.collect());
+            exchange.unnamed_backends = unnamed;
         }
         replaces_ours
     }
@@ -73,18 +52,12 @@ impl BackendLines {
 
     /// HOST-HAND-END. Returns whether the peer's backends have replaced ours.
     pub fn block_ends(&mut self, id: ConnId, tier: &mut TierState) -> bool {
-        let Some(exchange) = tier.mesh.exchange_mut(id) else {
-            return false;
-        };
-        let unnamed = exchange.unnamed_backends.take();
+        let unnamed = tier.mesh.end_backend_block(id);
         let has_replaced = unnamed.is_some();
-        exchange.has_replaced_backends = has_replaced;
         // The users of the other backends stay: news of them may have come before this block, and only once.
         for backend in unnamed.into_iter().flatten() {
             self.forget(backend, Fate::Removed, tier);
         }
-        // Perhaps the peer can be asked for users from now on.
-        tier.mark_stale();
         has_replaced
     }
 
@@ -96,17 +69,13 @@ impl BackendLines {
         when: Wall,
         tier: &mut TierState,
     ) {
-        let now = tier.now().wall;
-        let when = when.min(now);
+        let when = when.min(tier.now().wall);
         let Some(ordered) = tier
             .backends()
             .find(backend_id)
             .map(|backend| backend.ordered)
         else {
-            return tier
-                .builder
-                .change_backends()
-                .note_removal(backend_id, when, now);
+            return tier.note_removal(backend_id, when);
         };
         let is_ignored = tier
             .mesh
@@ -126,9 +95,7 @@ impl BackendLines {
             return;
         }
         self.forget(backend_id, Fate::Removed, tier);
-        tier.builder
-            .change_backends()
-            .note_removal(backend_id, when, now);
+        tier.note_removal(backend_id, when);
         announce_gone(backend_id, when, sender, tier);
         tier.sync_ring();
     }

@@ -118,12 +118,9 @@ impl BackendLines {
         tier.mesh.forward(broadcast, origin, sender);
         self.forget(id, fate, tier);
         let now = tier.now().wall;
-        let backends = tier.builder.change_backends();
         match fate {
-            Fate::Removed => {
-                backends.note_removal(id, CoarseStamp::after(ordered.0, now).to_wall(), now)
-            }
-            Fate::Emptied => backends.stamp_emptied(id, now),
+            Fate::Removed => tier.note_removal(id, CoarseStamp::after(ordered.0, now).to_wall()),
+            Fate::Emptied => tier.change_backends().stamp_emptied(id, now),
         }
         tier.sync_ring();
         true
@@ -166,7 +163,7 @@ impl BackendLines {
 
     /// Forgets the users of a backend and perhaps the backend itself, here only.
     fn forget(&mut self, id: BackendId, fate: Fate, tier: &mut TierState) {
-        let backends = tier.builder.change_backends();
+        let backends = tier.change_backends();
         let slot = match fate {
             Fate::Removed => backends.remove(id).map(|backend| backend.slot),
             Fate::Emptied => backends.drop_users(id),
@@ -175,7 +172,6 @@ impl BackendLines {
             Ok(slot) => self.retire(slot, tier),
             Err(error) => tier.mesh.log(Event::Ignored(error.to_string())),
         }
-        tier.mark_stale();
     }
 
     fn retire(&mut self, slot: BackendSlot, tier: &mut TierState) {
@@ -195,8 +191,7 @@ impl BackendLines {
             .retired
             .extract_if(.., |retired| retired.sweeps_left == 0)
         {
-            let released = tier.builder.mark_backends().release_slot(free.slot);
-            debug_assert!(released.is_ok(), "only retired slots are kept here");
+            tier.release_slot(free.slot);
         }
     }
 
@@ -230,25 +225,19 @@ impl BackendLines {
             NewerSide::Theirs if by_stamps => SURE,
             _ => agreed,
         };
-        let merged =
-            match tier
-                .builder
-                .change_backends()
-                .merge(line, tier.mesh.has_neighbour(), weight)
-            {
-                Ok(merged) => merged,
-                Err(error) => {
-                    tier.mesh
-                        .log(Event::Ignored(format!("HOST line not followed: {error}")));
-                    return None;
-                }
-            };
-        self.stamp(line, merged != Merged::Unchanged, agreed, tier);
-        if let Merged::Changed { retired, .. } = merged {
-            tier.mark_stale();
-            if let Some(slot) = retired {
-                self.retire(slot, tier);
+        let merged = match tier.merge_backend(line, weight) {
+            Ok(merged) => merged,
+            Err(error) => {
+                tier.mesh
+                    .log(Event::Ignored(format!("HOST line not followed: {error}")));
+                return None;
             }
+        };
+        self.stamp(line, merged != Merged::Unchanged, agreed, tier);
+        if let Merged::Changed { retired, .. } = merged
+            && let Some(slot) = retired
+        {
+            self.retire(slot, tier);
         }
         Some(merged)
     }
@@ -261,7 +250,7 @@ impl BackendLines {
         let Some((stamps, known)) = line.stamps.zip(tier.backends().find(line.id)) else {
             // A proxy that knows no stamps has changed it a moment ago, or brings its settings.
             if has_changed && tier.is_handshaked() {
-                tier.builder.change_backends().stamp(line.id, now.wall);
+                tier.stamp_backend(line.id);
             }
             return;
         };
@@ -274,8 +263,7 @@ impl BackendLines {
             tier.backends()
                 .new_stamps(line.id, stamps, !knows_a_ring && agreed == SURE)
         {
-            tier.builder.change_backends().set_stamps(line.id, new);
-            tier.mark_stale();
+            tier.change_backends().set_stamps(line.id, new);
         }
     }
 }

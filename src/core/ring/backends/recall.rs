@@ -40,7 +40,7 @@ impl BackendLines {
         // the ring is told.
         for backend in &mut backends {
             backend.stamps.ordered = backend.stamps.ordered.min(tier.now().wall.0);
-            tier.builder.mark_backends().mark_ordered(backend.id, true);
+            tier.note_own_change(backend.id, true);
         }
         self.saved = Some(SavedBackends {
             backends,
@@ -74,12 +74,11 @@ impl BackendLines {
         }
     }
 
-    /// The ring is synced, or this proxy is alone. No change of a backend is on its way any more.
-    pub fn ring_synced(&mut self, tier: &mut TierState) {
+    /// The ring is synced, or this proxy is alone. Saved users count, unless a complete ring was found.
+    pub fn ring_synced(&mut self) {
         if self.recall == Recall::NotYet {
             self.recall = Recall::Now;
         }
-        tier.builder.mark_backends().all_synced();
     }
 
     /// Tells a new ring of backends as they were saved, where proxies that had only their settings have changed them.

@@ -1,7 +1,7 @@
 //! Flushes: the users of a backend are moved to where the hash ring would place them, a bounded number at a time
 //! (docs/protocol/ring.md, moves).
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use super::grace::{Backlog, GracePeriod};
@@ -121,19 +121,8 @@ impl Flushes {
     /// Puts the backends that are being flushed into the next snapshot. They are saved with it, and the next process says
     /// that they were.
     pub fn show(&self, tier: &mut TierState) {
-        if self.0.is_empty() && tier.builder.flushing().is_empty() {
-            return;
-        }
-        let backends: BTreeSet<BackendId> = self
-            .0
-            .iter()
-            .flat_map(|flush| &flush.backends)
-            .copied()
-            .collect();
-        if !backends.iter().eq(tier.builder.flushing()) {
-            tier.builder.set_flushing(backends.into_iter().collect());
-            tier.mark_stale();
-        }
+        let backends = self.0.iter().flat_map(|flush| &flush.backends);
+        tier.show_flushing(backends.copied().collect());
     }
 
     /// Gives every flush a turn, and answers those that are over.
@@ -150,7 +139,7 @@ impl Flushes {
         tier.mesh.timers_mut().stop(Timer::Flushes);
         if !tier.is_synced() {
             // They would wait for as long as the partition lasts.
-            if tier.leases.is_fenced(&tier.mesh) {
+            if tier.leases().is_fenced(&tier.mesh) {
                 let tickets = self.0.drain(..).map(|flush| flush.ticket);
                 replies.fail_all(tickets, CommandError::NoMajority, &mut tier.mesh);
             }
@@ -420,7 +409,7 @@ impl BackendFlush {
         if !tier.is_synced() {
             return true;
         }
-        if now >= pause.latest || now >= pause.earliest && !tier.rounds.has_further() {
+        if now >= pause.latest || now >= pause.earliest && !tier.rounds().has_further() {
             self.pause = None;
             return false;
         }

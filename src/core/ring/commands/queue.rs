@@ -59,7 +59,7 @@ impl CommandQueue {
 
     pub fn check_invariants(&self, tier: &TierState) {
         assert!(self.len() <= MAX_REQUESTS, "S7");
-        let is_idle = self.waiting.is_empty() || tier.rounds.has_further();
+        let is_idle = self.waiting.is_empty() || tier.rounds().has_further();
         assert!(
             !tier.is_synced() || (is_idle && self.pending.is_empty()),
             "in a synced ring nobody waits until it is synced"
@@ -69,7 +69,7 @@ impl CommandQueue {
     /// Queues a new command unless it may run now.
     pub fn admit(&mut self, ticket: Ticket, request: &Request, tier: &mut TierState) -> Admission {
         if self.waiting.is_empty() {
-            tier.rounds.reset_further_deadline();
+            tier.reset_further_deadline();
         }
         let is_full = self.len() >= MAX_REQUESTS;
         if request.is_kick() {
@@ -113,7 +113,7 @@ impl CommandQueue {
         if !self.is_first_ready(tier) {
             return None;
         }
-        tier.rounds.reset_further_deadline();
+        tier.reset_further_deadline();
         self.waiting
             .pop_front()
             .map(|first| (first.ticket, first.request))
@@ -161,5 +161,5 @@ fn may_run(request: &Request, tier: &TierState) -> bool {
         .backends()
         .find(id)
         .is_none_or(|backend| !backend.desynced);
-    (tier.is_synced() || tier.rounds.is_for_commands() && is_free) && tier.may_change(id)
+    (tier.is_synced() || tier.rounds().is_for_commands() && is_free) && tier.may_change(id)
 }

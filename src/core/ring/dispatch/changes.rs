@@ -11,14 +11,11 @@ impl Ring {
     pub(in crate::ring) fn follow_mesh<T: Table>(&mut self, table: &T) {
         while let Some(event) = self.tier.mesh.next_event() {
             match event {
-                MeshEvent::NeighbourLost => {
-                    self.tier.doubt_majority();
-                    self.tier.rounds.interrupt(&mut self.tier.mesh);
-                }
-                MeshEvent::LeftFound => self.neighbour_found(),
+                MeshEvent::NeighbourLost => self.tier.neighbour_lost(),
+                MeshEvent::LeftFound => self.tier.neighbour_found(),
                 MeshEvent::RightFound => {
-                    self.tier.rounds.release_parked(&mut self.tier.mesh, table);
-                    self.neighbour_found();
+                    self.tier.release_parked_syncs(table);
+                    self.tier.neighbour_found();
                 }
                 MeshEvent::MembersChanged => {
                     self.tier.doubt_majority();
@@ -34,29 +31,18 @@ impl Ring {
         }
     }
 
-    fn neighbour_found(&mut self) {
-        self.tier.doubt_majority();
-        if self.tier.mesh.has_both_neighbours() {
-            self.tier.begin_round();
-        }
-    }
-
     /// All proxies agree, or there are no others. Commands that wait to run do so at the end of the input.
     pub(super) fn become_synced<T: Table>(&mut self, table: &T) {
         let tier = &mut self.tier;
-        let was_synced = tier.is_synced();
         let was_handshaked = tier.is_handshaked();
-        tier.rounds.complete(&mut tier.mesh);
-        if !was_synced {
-            tier.drains.check_drained_again(&mut tier.mesh);
-        }
-        self.backend_lines.ring_synced(tier);
+        tier.complete_round();
+        self.backend_lines.ring_synced();
         for ticket in self.queue.take_pending() {
             self.replies.send(ticket, Ok(()), &mut tier.mesh);
         }
         self.flushes.wake(&mut tier.mesh);
         if !was_handshaked {
-            tier.leases.begin(&mut tier.mesh);
+            tier.begin_lease();
             self.follow_mesh(table);
         }
     }
@@ -70,12 +56,8 @@ impl Ring {
         let Some(outcome) = self.roll_calls.close(call, &ending, tier) else {
             return;
         };
-        let placed_users = tier.leases.may_place_users();
-        let renewal = tier.leases.renew(&outcome, &ending, &mut tier.mesh);
-        if tier.leases.may_place_users() != placed_users {
-            tier.mark_stale();
-        }
-        if tier.leases.is_backed() && tier.rounds.awaits_majority() && tier.may_be_synced() {
+        let renewal = tier.renew_lease(&outcome, &ending);
+        if tier.leases().is_backed() && tier.rounds().awaits_majority() && tier.may_be_synced() {
             self.become_synced(table);
         } else if !renewal.is_majority && tier.is_synced() {
             tier.begin_round();

@@ -271,7 +271,7 @@ impl Ring {
         let tier = &mut self.tier;
         tier.mesh.check_new_member(member)?;
         if !tier.mesh.is_listed(member) {
-            tier.leases.require_majority(1, None, &tier.mesh)?;
+            tier.leases().require_majority(1, None, &tier.mesh)?;
             tier.mesh
                 .add_member(member)
                 .map_err(|_| CommandError::TooManyProxies)?;
@@ -282,7 +282,8 @@ impl Ring {
 
     fn remove_proxy<T: Table>(&mut self, member: MemberId, table: &T) -> Result<(), CommandError> {
         let tier = &mut self.tier;
-        tier.leases.require_majority(0, Some(member), &tier.mesh)?;
+        tier.leases()
+            .require_majority(0, Some(member), &tier.mesh)?;
         if member == tier.mesh.me() {
             // The others leave us, and nothing changes here before they do.
             tier.mesh.log(Event::Ordered(Change::Removed(member)));

@@ -27,13 +27,13 @@ impl Ring {
         settings::send(id, tier);
         tier.votes.offer(id, &mut tier.mesh);
         tier.mesh.send_joined(id);
-        self.records.send_all(id, tier);
+        tier.offer_records(id);
         if tier
             .mesh
             .connection(id)
             .is_some_and(PeerConnection::is_dialler)
         {
-            self.backend_lines.offer(id, tier);
+            tier.offer_backends(id);
             self.feed.begin(id, &mut tier.mesh);
             tier.drains.offer(id, &mut tier.mesh);
         }

@@ -8,7 +8,7 @@ use crate::ring::commands::{QuietLine, audit};
 use crate::ring::driver::{ConnId, Kick, Table};
 use crate::ring::mesh::PeerVersion;
 use crate::ring::mesh::clocks::{host_by_our_clock, ours};
-use crate::ring::mesh::flood::{IDLE_LINE, price_of_order, senders_share};
+use crate::ring::mesh::flood::{IDLE_LINE, price_of_broadcast, senders_share};
 use crate::ring::moves::MoveLine;
 use crate::ring::records::home_sync;
 use crate::ring::tier::settings;
@@ -160,10 +160,7 @@ impl Ring {
             Command::Ask { hash, tag } => self.users.ask_received(hash, &tag, tier, table),
             Command::Moved(moved) => self.moves.moved_received(id, moved, tier, table),
             Command::UserKilled(hash) => self.moves.killed_received(hash, tier, table),
-            Command::Drain(drain) => {
-                tier.drains
-                    .received(id, &drain, tier.builder.backends(), &mut tier.mesh)
-            }
+            Command::Drain(drain) => tier.drain_received(id, &drain),
             Command::Quiet {
                 proxy,
                 number,
@@ -232,7 +229,7 @@ impl Ring {
             Broadcast::Host(host) if self.tier.backends().has_no_news(&HostLine::from(host)) => {
                 IDLE_LINE
             }
-            _ => price_of_order(&broadcast),
+            _ => price_of_broadcast(&broadcast),
         };
         let is_issuer = self.tier.mesh.member_at(id) == Some(proxy);
         self.tier.mesh.charge(senders_share(price, seen, is_issuer));
@@ -252,13 +249,10 @@ impl Ring {
         let sender = tier.mesh.member_at(id);
         let known_origin = (seen != Seen::NoOrigin).then_some(origin);
         let kick = match &broadcast {
-            &Broadcast::UserWeak {
-                hash,
-                backend: host,
-            } => {
+            &Broadcast::UserWeak { hash, backend } => {
                 let weak = WeakLine {
                     hash,
-                    backend: host,
+                    backend,
                     origin,
                     seen,
                 };
@@ -283,12 +277,12 @@ impl Ring {
             }
             &Broadcast::UserMove {
                 hash,
-                backend: host,
+                backend,
                 stamp,
             } => {
                 let line = MoveLine {
                     user: UserHash(hash.get()),
-                    to: host,
+                    to: backend,
                     stamp,
                     origin: known_origin,
                 };
@@ -301,13 +295,7 @@ impl Ring {
                     .killed_everywhere_received(id, known_origin, hash, tier, table);
             }
             &Broadcast::RingOpen(round) => {
-                return tier.rounds.gap_announced(
-                    id,
-                    known_origin,
-                    round,
-                    tier.builder.backends(),
-                    &mut tier.mesh,
-                );
+                return tier.gap_announced(id, known_origin, round);
             }
             Broadcast::UserKick(name) => Kick::User(name.to_vec()),
             Broadcast::UserKickAlt { field, value } => Kick::Alt(field.to_vec(), value.to_vec()),

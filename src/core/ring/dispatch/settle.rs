@@ -59,9 +59,7 @@ impl Ring {
         self.flushes
             .advance(&mut self.backend_lines, &mut self.replies, &mut mover);
         self.flushes.show(mover.tier);
-        if mover.tier.drains.show(&mut mover.tier.builder) {
-            mover.tier.mark_stale();
-        }
+        mover.tier.show_drains();
         self.backend_lines.forget_emptied(mover.tier, mover.table);
         drains::turn::advance(self.carried.is_upgrading(), &mut mover);
     }
@@ -70,13 +68,13 @@ impl Ring {
     fn catch_up_peers<T: Table>(&mut self, table: &mut T) {
         self.tier.mesh.write_news();
         self.feed.advance(&self.moves, &mut self.tier, table);
-        self.tier.rounds.release_parked(&mut self.tier.mesh, table);
+        self.tier.release_parked_syncs(table);
     }
 
     /// Behind all that fills buffers. A connection that is closed for a full one may leave a place for another.
     fn mend_ring<T: Table>(&mut self, table: &mut T) {
         // A handshake has all records in one piece.
-        let records = self.tier.builder.records().line_count() * (MAX_LINE + 1);
+        let records = self.tier.records().line_count() * (MAX_LINE + 1);
         let limit = self.tier.limits().output_buffer.saturating_add(records);
         self.tier.mesh.close_full(limit);
         self.follow_mesh(table);
@@ -87,7 +85,9 @@ impl Ring {
     /// The neighbours are now those of the end of this input. Whatever waits for one, or depends on one, follows.
     fn adapt_to_neighbours<T: Table>(&mut self, table: &mut T) {
         self.finish_rejoining(table);
-        self.watch_informant(table);
+        if self.tier.watch_informant(table) {
+            self.moves.void_old(&mut self.tier, table);
+        }
         self.tier.mesh.try_direct_way();
         self.moves.release_joiner_moves(&mut self.tier);
         self.moves.hold_at_gap(&mut self.tier, table);
@@ -119,7 +119,7 @@ impl Ring {
     fn confirm<T: Table>(&mut self, table: &mut T) {
         self.advance_ballots();
         self.receipts.answer(&self.moves, &mut self.tier, table);
-        self.tier.rounds.announce_gap(&mut self.tier.mesh);
+        self.tier.announce_gap();
         self.roll_calls
             .release_parked(&self.moves, &mut self.tier, table);
         self.roll_calls.call(
@@ -143,9 +143,7 @@ impl Ring {
     pub(in crate::ring) fn tick<T: Table>(&mut self, table: &mut T) {
         self.tier.mesh.tick();
         self.follow_mesh(table);
-        self.tier
-            .rounds
-            .tick(self.tier.builder.backends(), &mut self.tier.mesh);
+        self.tier.tick_rounds();
         if let Some(call) = self.roll_calls.take_returned() {
             self.roll_call_is_home(call, table);
         }
@@ -218,7 +216,7 @@ impl Ring {
             || self.users.awaits_confirmation(tier.now().mono)
             || is_moving
             || asks_for_homes
-            || tier.builder.homes().awaits_records
+            || tier.homes().awaits_records
             || tier.switches.awaits_roll_call()
             || tier.locators.awaits_roll_call()
     }
@@ -226,10 +224,8 @@ impl Ring {
     /// Panics where the machine contradicts itself. Debug builds only.
     pub fn check_invariants(&self) {
         if cfg!(debug_assertions) {
-            self.tier.mesh.check_invariants();
-            self.tier.drains.check_invariants();
+            self.tier.check_invariants();
             self.queue.check_invariants(&self.tier);
-            assert!(!self.tier.rounds.is_in_batch() && !self.tier.is_stale());
         }
     }
 }

@@ -1,7 +1,7 @@
 //! What follows for all parts when the voters of a ring of names change (docs/protocol/ring.md, voters).
 
 use crate::ring::Ring;
-use crate::ring::driver::{ConnId, Event, Notice, Table, TierCommand};
+use crate::ring::driver::{ConnId, Table, TierCommand};
 use crate::ring::voters::VoterChange;
 use homing_wire::ring::{Ballot, Command, MemberId, SavedVotes, Voters};
 
@@ -85,25 +85,12 @@ impl Ring {
         if !tier.has_fencing() {
             return;
         }
-        if was_seated != tier.votes.is_seated(&tier.mesh) {
-            self.own_seat_changed();
+        if was_seated != tier.votes.is_seated(&tier.mesh) && tier.own_seat_changed() {
+            self.roll_calls.presume_earlier_grants(&tier.mesh);
         }
         self.list_voters();
         self.tier.doubt_majority();
         self.follow_mesh(table);
-    }
-
-    /// This process has got the seat of its name, or has lost it.
-    fn own_seat_changed(&mut self) {
-        let tier = &mut self.tier;
-        if let Some(obstacle) = tier.votes.obstacle(&tier.mesh) {
-            tier.mesh.log(Event::Notice(Notice::NoVote(obstacle)));
-        }
-        // However long this process has run, it knows neither what the earlier holder has granted nor what it was told.
-        if tier.votes.own_wait(&tier.mesh).is_some() {
-            tier.leases.count_as_new(tier.mesh.now().mono);
-            self.roll_calls.presume_earlier_grants(&tier.mesh);
-        }
     }
 
     /// With fencing the list of proxies is that of the voters, whatever settings and lines say.

@@ -15,7 +15,7 @@ pub struct Now {
     pub wall: Wall,
 }
 
-/// How long this proxy's proxy may relay and log users in.
+/// How long this proxy may relay and log users in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Permission {
     /// For ever: no other proxy counts on this one.

@@ -88,7 +88,7 @@ pub enum Input<'a> {
     HomesSaved(u64),
     /// The [`crate::ring::Output::SaveVotes`] with this serial is carried out.
     VotesSaved(u64),
-    /// This proxy's proxy refuses mail clients after `homing leave`, or accepts them again.
+    /// This proxy refuses mail clients after `homing leave`, or accepts them again.
     HasLeft(bool),
     /// The driver has not had a turn for this many nanoseconds ([`crate::ring::Permission::Watched`]). It comes before all that
     /// has happened meanwhile.

@@ -329,7 +329,7 @@ impl Leases {
     }
 
     /// The roll call with this serial is sent ahead of users that the others do not know yet.
-    pub(super) fn note_untold_users(&mut self, serial: u64) {
+    pub fn note_untold_users(&mut self, serial: u64) {
         if let Some(lease) = &mut self.0 {
             lease.users_told_since = serial + 1;
         }

@@ -39,7 +39,7 @@ pub(crate) struct RollCalls {
     returned: Option<RollCall>,
     /// Those of others that wait for what they must not overtake, the newest of each.
     parked: BTreeMap<MemberId, RollCall>,
-    /// Our proxy has left its tier.
+    /// This proxy has left its tier.
     has_left: bool,
     /// Other proxies that have left, and when each said so last.
     absent: BTreeMap<MemberId, Mono>,
@@ -63,12 +63,12 @@ impl RollCalls {
         self.grants.presume_others(all, mesh.now().mono);
     }
 
-    /// Our proxy has left its tier, or has joined it again.
+    /// This proxy has left its tier, or has joined it again.
     pub fn set_has_left(&mut self, has_left: bool) {
         self.has_left = has_left;
     }
 
-    /// The proxies whose proxies have left the tier, this one included.
+    /// The proxies that have left the tier, this one included.
     pub fn absent_proxies(&self, mesh: &Mesh) -> BTreeSet<MemberId> {
         let now = mesh.now().mono;
         let others = self
@@ -128,22 +128,18 @@ impl RollCalls {
             return;
         }
         let has_untold_users = tier.mesh.caught_up_right(table).is_none();
-        if has_untold_users {
-            tier.leases
-                .note_untold_users(tier.questions.roll_calls.next_serial());
-        }
         let is_ending = tier.has_fencing() && !moves.ending_sessions(tier, table).is_empty();
         self.last_sent = now;
         let is_named = tier.mesh.is_named();
         let call = RollCall {
             caller: tier.mesh.me(),
-            number: tier.questions.open_roll_call(now),
+            number: tier.open_roll_call(has_untold_users),
             hosts_hash: tier.backends().hosts_hash(),
             flags: RollFlags {
                 caller_has_left: self.has_left,
                 has_remarks: tier.has_fencing(),
                 caller_is_ending: tier
-                    .leases
+                    .leases()
                     .declares_ending(is_ending || has_untold_users, now),
                 ..RollFlags::default()
             },
@@ -266,7 +262,7 @@ impl RollCalls {
                 true => fingerprint(tier.mesh.me()),
                 false => guest_fingerprint(&tier.mesh),
             },
-            attendance: match ending.is_empty() && !tier.switches.has_unsaved(&tier.builder) {
+            attendance: match ending.is_empty() && !tier.switches.has_unsaved(tier.records()) {
                 true => Attendance::Present,
                 false => Attendance::Busy,
             },
@@ -288,7 +284,7 @@ impl RollCalls {
         call.ending.truncate(MAX_ROLL_USERS);
         call.flags.backends_differ |= call.hosts_hash != tier.backends().hosts_hash();
         call.flags.switching |= tier.switches.is_under_way() || tier.locators.is_under_way();
-        tier.leases.sign(&mut call.flags, &tier.mesh);
+        tier.leases().sign(&mut call.flags, &tier.mesh);
         call.proxies.len() <= MAX_ROLL_PROXIES
     }
 
@@ -296,7 +292,7 @@ impl RollCalls {
         let now = tier.now().mono;
         if !tier.has_fencing() {
             Some(Remark::Unfenced)
-        } else if tier.leases.is_new(now) {
+        } else if tier.leases().is_new(now) {
             Some(Remark::New)
         } else {
             (!self.grants.are_complete(now)).then_some(Remark::Restarted)

@@ -203,7 +203,7 @@ impl LocatorChanges {
     }
 
     /// What a snapshot shows.
-    pub(super) fn shown(&self) -> Locators {
+    pub fn shown(&self) -> Locators {
         let state = |backend: BackendId| {
             let address = self.addresses.get(&backend).copied();
             let closure = self.closed.get(&backend);

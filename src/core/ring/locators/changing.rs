@@ -10,7 +10,7 @@ use homing_wire::identity::BackendId;
 /// Ends the sessions at backends whose address has changed. The snapshot that closes them must be published: either a
 /// login sees that, or this sees the login.
 pub(super) fn end_sessions<T: Table>(tier: &mut TierState, table: &mut T) {
-    let mut kicks = Vec::new();
+    let mut former = Vec::new();
     for (&backend, closure) in &mut tier.locators.closed {
         if !closure.has_sessions {
             continue;
@@ -18,13 +18,13 @@ pub(super) fn end_sessions<T: Table>(tier: &mut TierState, table: &mut T) {
         // The process before an upgrade may list more sessions. So this is read first.
         closure.has_sessions = !table.knows_all_tasks();
         table.leave_address(backend);
-        let listed = tier.builder.backends().find(backend);
-        let name = listed.and_then(|listed| listed.name.clone());
-        let former = closure.former.take().zip(name);
-        kicks.extend(former.map(|(address, name)| Kick::AtAddress { name, address }));
+        former.extend(closure.former.take().map(|address| (backend, address)));
     }
-    for kick in kicks {
-        tier.begin_kick(kick);
+    for (backend, address) in former {
+        let listed = tier.backends().find(backend);
+        if let Some(name) = listed.and_then(|listed| listed.name.clone()) {
+            tier.begin_kick(Kick::AtAddress { name, address });
+        }
     }
 }
 

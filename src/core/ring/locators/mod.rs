@@ -99,7 +99,7 @@ impl LocatorKeeper {
             self.generation = tier.snapshot().generation;
             self.has_named_backends = tier.backends().iter().any(|listed| listed.id.is_named());
         }
-        let has_records = tier.builder.records().version_of(RecordKind::Locator) > 0;
+        let has_records = tier.records().version_of(RecordKind::Locator) > 0;
         if !self.has_named_backends && !has_records && self.older_proxy.is_none() {
             return;
         }
@@ -143,10 +143,7 @@ impl LocatorKeeper {
     }
 
     fn publish<T: Table>(&self, tier: &mut TierState, table: &mut T) {
-        let shown = tier.locators.shown().beside(self.older_proxy);
-        if tier.builder.set_locators(shown) {
-            tier.mark_stale();
-        }
+        tier.show_locators(self.older_proxy);
         tier.refresh(table);
     }
 
@@ -258,7 +255,7 @@ impl LocatorKeeper {
 /// Rewrites the records whose address the backend does not get: it is removed, or another backend has the address. Else
 /// such a record would count again when that one moves on.
 fn withdraw_addresses(records: &mut RecordKeeper, tier: &mut TierState) {
-    let all: Vec<_> = LocatorRecord::all(tier.builder.records()).collect();
+    let all: Vec<_> = LocatorRecord::all(tier.records()).collect();
     for (backend, record) in all {
         if tier.backends().gone_since(backend).is_some() {
             records.take(&record.lifted(backend), None, tier);

@@ -59,7 +59,7 @@ impl Polls {
     /// Asks all proxies, unless a poll about this backend is under way.
     pub fn begin(&mut self, backend: BackendId, proposed: Option<IpAddr>, tier: &mut TierState) {
         let now = tier.now().mono;
-        let stamp = LocatorRecord::of(backend, tier.builder.records()).stamp;
+        let stamp = LocatorRecord::of(backend, tier.records()).stamp;
         let polls = &mut tier.questions.polls;
         while polls.take_lost(now).is_some() {}
         if polls.subjects().any(|open| open.backend == backend) {
@@ -115,7 +115,7 @@ impl Polls {
         tier: &mut TierState,
     ) -> Option<LocatePoll> {
         while let Some(mut poll) = self.returned.pop() {
-            let stamp = LocatorRecord::of(poll.backend, tier.builder.records()).stamp;
+            let stamp = LocatorRecord::of(poll.backend, tier.records()).stamp;
             let polls = &mut tier.questions.polls;
             let open = polls.take(|open| open.subject.backend == poll.backend);
             if open.is_some_and(|open| open.subject.stamp == stamp) {
@@ -141,7 +141,7 @@ impl Polls {
         let Some((address, answer)) = poll.proposed.zip(answer) else {
             return;
         };
-        let record = LocatorRecord::of(backend, tier.builder.records());
+        let record = LocatorRecord::of(backend, tier.records());
         let owner = owner(poll.proposed, backend, tier);
         let has_let_go = |owner: BackendId| {
             let answer = answers.of(owner, now.mono);
@@ -163,8 +163,7 @@ impl Polls {
                 .map_or(by_record.max(steady_for), |at| now.mono.duration_since(*at)),
         };
         let is_listed = tier.backends().find(BackendId::new(address)).is_some();
-        let is_full =
-            record.stamp == 0 && tier.builder.records().count(RecordKind::Locator) >= MAX_RECORDS;
+        let is_full = record.stamp == 0 && tier.records().count(RecordKind::Locator) >= MAX_RECORDS;
         if is_listed || is_full || !proposal.is_accepted() {
             let rival = is_listed.then(|| BackendId::new(address)).or(owner);
             if proposal.disputed_for() >= LOG_AFTER
@@ -183,7 +182,7 @@ impl Polls {
         let mut next = record.followed_by(Some(address));
         next.since = now.wall;
         if let Some(owner) = owner {
-            let lost = LocatorRecord::of(owner, tier.builder.records()).followed_by(None);
+            let lost = LocatorRecord::of(owner, tier.records()).followed_by(None);
             next.stamp = next.stamp.max(lost.stamp);
             records.take(&lost.line(owner), None, tier);
         }

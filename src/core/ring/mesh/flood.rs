@@ -22,10 +22,10 @@ pub(crate) const IDLE_USER: u64 = 1;
 const QUESTION: u64 = 1;
 /// A command about a backend that its own proxy sends. 10,000 a second go on all the time, and 100,000 at once:
 /// more than all backends that a ring can have, taken down together.
-const HOST_ORDER: u64 = 100;
+const BACKEND_COMMAND: u64 = 100;
 /// A command about a user that its own proxy sends. A move is two of them, so that 25,000 users a second may leave a backend; and
 /// all users may be near their end when they come, if they come every quarter of an hour.
-const USER_ORDER: u64 = 20;
+const USER_COMMAND: u64 = 20;
 /// USER-KICK-HASH. There may be one for every user when two parts of a ring meet.
 const KICK_HASH: u64 = 1;
 /// A line that is only passed on costs this many times less. So the proxy at which a flood begins is cut off, and
@@ -80,21 +80,21 @@ pub(super) fn price_of_line(command: &Command<'_>) -> u64 {
         | Command::Homes(_)
         | Command::Locate(_)
         | Command::Ballot(_)
-        | Command::Roll(_) => USER_ORDER,
+        | Command::Roll(_) => USER_COMMAND,
         _ => IDLE_LINE,
     }
 }
 
 /// The price of a command that is flooded through the ring, if its issuer sends it and it is news.
-pub(crate) fn price_of_order(broadcast: &Broadcast<'_>) -> u64 {
+pub(crate) fn price_of_broadcast(broadcast: &Broadcast<'_>) -> u64 {
     match broadcast {
-        Broadcast::Host(_) | Broadcast::HostRemove(_) | Broadcast::HostFlush(_) => HOST_ORDER,
+        Broadcast::Host(_) | Broadcast::HostRemove(_) | Broadcast::HostFlush(_) => BACKEND_COMMAND,
         Broadcast::UserWeak { .. }
         | Broadcast::UserMove { .. }
         | Broadcast::UserKick(_)
         | Broadcast::UserKickAlt { .. }
         | Broadcast::UserKilledEverywhere(_)
-        | Broadcast::RingOpen(_) => USER_ORDER,
+        | Broadcast::RingOpen(_) => USER_COMMAND,
         Broadcast::UserKickHash { .. } => KICK_HASH,
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::connection::PeerConnection;
 use super::{Mesh, MeshEvent};
 use crate::ring::driver::{ConnId, Event, Level, Notice, Table};
+use homing_wire::identity::BackendId;
 use homing_wire::ring::{Command, MemberId, RingLevel};
 
 /// A peer whose CONNECT was not followed is left after this long, so that it can close the connection itself.
@@ -80,6 +81,15 @@ impl Mesh {
             .filter(|&at| is_skipped(at))
             .map(|at| walk[at])
             .collect()
+    }
+
+    /// HOST-HAND-END. If the block has replaced our backends, returns those that it has not named. The peer may be the
+    /// informant then.
+    pub fn end_backend_block(&mut self, id: ConnId) -> Option<BTreeSet<BackendId>> {
+        let exchange = self.connections.get_mut(id)?.exchange_mut();
+        exchange.has_replaced_backends = exchange.unnamed_backends.is_some();
+        self.standing.mark_changed();
+        exchange.unnamed_backends.take()
     }
 
     /// While this proxy joins: the peer that has sent us its backends, and that may be asked for users.

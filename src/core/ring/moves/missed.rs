@@ -7,7 +7,7 @@ use super::{MoveLine, UserMoves, end_conflict, serving};
 use crate::ring::driver::{ConnId, Kick, Output, Table};
 use crate::ring::mesh::PeerConnection;
 use crate::ring::tier::TierState;
-use crate::users::{Entry, StaleSide, shard_of};
+use crate::users::{Entry, StaleSide};
 use crate::{BackendSlot, UserHash, UserKey};
 use homing_wire::identity::BackendId;
 use homing_wire::ring::{Command, Hash, MemberId, Moved, RingLevel};
@@ -289,20 +289,18 @@ impl UserMoves {
         if left.is_none() && !holds {
             return;
         }
-        let from = tier.deciders.number_of(sender);
+        let from = tier.decider_number(sender);
         let is_under_way = self.held.contains_key(&key) || self.running.state(key).is_some();
-        let now = tier.now().wall;
         let room = table.room();
-        let snapshot = tier.fresh(table);
-        tier.recent_lines.forget();
-        let entry = table.with(shard_of(key.hash), |shard| {
+        tier.refresh(table);
+        let entry = tier.change_user(key, table, |shard, now, snapshot| {
             shard
-                .start_move(key, slot, now, &snapshot, from, || room)
+                .start_move(key, slot, now, snapshot, from, || room)
                 .ok()?;
             if !is_under_way {
-                shard.end_move(key, now, &snapshot);
+                shard.end_move(key, now, snapshot);
             }
-            shard.peek(key, now, &snapshot).copied()
+            shard.peek(key, now, snapshot).copied()
         });
         match left {
             Some(left) => end_conflict(key.hash, left, slot, tier),

@@ -16,7 +16,7 @@ use super::tier::TierState;
 use super::timers::Timer;
 use crate::backends::{Backend, BackendError};
 use crate::moves::{Begin, Context, Effect, Moves, Old};
-use crate::users::{Ordered, shard_of};
+use crate::users::Ordered;
 use crate::{BackendSlot, UserHash, UserKey};
 use homing_wire::identity::BackendId;
 use homing_wire::ring::{Broadcast, Command, Hash, MemberId, Origin};
@@ -72,7 +72,7 @@ impl UserMoves {
         let users = kicked.map(|moving| moving.key.hash).chain(table.ending());
         EndingSessions {
             users: users.filter_map(|hash| Hash::new(hash.0)).collect(),
-            has_others: tier.kicks.under_way() > 0
+            has_others: tier.is_kicking()
                 || tier.switches.has_sessions()
                 || tier.locators.has_sessions(),
         }
@@ -125,9 +125,8 @@ impl UserMoves {
         tier: &mut TierState,
         table: &mut T,
     ) -> Result<(), CommandError> {
-        tier.recent_lines.forget();
-        let ordered = table.with(shard_of(key.hash), |shard| {
-            shard.command_move(key, slot, tier.now().wall, tier.snapshot())
+        let ordered = tier.change_user(key, table, |shard, now, snapshot| {
+            shard.command_move(key, slot, now, snapshot)
         });
         match ordered {
             Ordered::Busy => return Err(CommandError::Moving),
@@ -164,7 +163,7 @@ impl UserMoves {
         table: &mut T,
     ) {
         let origin = line.origin.unwrap_or_else(|| tier.mesh.own_origin());
-        let snapshot = tier.fresh(table);
+        tier.refresh(table);
         let new = self.log_move(key, line, tier, table);
         let Some(slot) = tier.backends().find(new).map(|backend| backend.slot) else {
             return;
@@ -172,11 +171,10 @@ impl UserMoves {
         let Some(hash) = Hash::new(key.hash.0) else {
             return;
         };
-        let from = tier.deciders.number_of(sender);
+        let from = tier.decider_number(sender);
         let room = table.room();
-        tier.recent_lines.forget();
-        let started = table.with(shard_of(key.hash), |shard| {
-            shard.start_move(key, slot, tier.now().wall, &snapshot, from, || room)
+        let started = tier.change_user(key, table, |shard, now, snapshot| {
+            shard.start_move(key, slot, now, snapshot, from, || room)
         });
         table.allow_new_tasks(key.hash);
         let broadcast = Broadcast::UserMove {
@@ -226,10 +224,9 @@ impl UserMoves {
         tier: &mut TierState,
         table: &mut T,
     ) {
-        let snapshot = tier.fresh(table);
-        tier.recent_lines.forget();
-        let started = table.with(shard_of(key.hash), |shard| {
-            shard.start_kill(key, tier.now().wall, &snapshot)
+        tier.refresh(table);
+        let started = tier.change_user(key, table, |shard, now, snapshot| {
+            shard.start_kill(key, now, snapshot)
         });
         let Some(old) = tier.backends().find(backend).filter(|_| started.is_some()) else {
             return;
@@ -320,11 +317,10 @@ impl UserMoves {
             return;
         }
         tier.mesh.timers_mut().set(Timer::Renewal, next);
-        let snapshot = tier.fresh(table);
-        tier.recent_lines.forget();
+        tier.refresh(table);
         for key in self.running.iter().map(|moving| moving.key) {
-            let renewed = table.with(shard_of(key.hash), |shard| {
-                shard.renew_moving(key, now.wall, &snapshot)
+            let renewed = tier.change_user(key, table, |shard, now, snapshot| {
+                shard.renew_moving(key, now, snapshot)
             });
             if let Some(entry) = renewed {
                 tier.announce_user(&entry, None);
@@ -468,10 +464,9 @@ fn has_serving_joiner(tier: &TierState) -> bool {
 
 /// A user's move is over, and nothing holds it.
 fn let_user_in<T: Table>(key: UserKey, tier: &mut TierState, table: &mut T) {
-    let snapshot = tier.fresh(table);
-    tier.recent_lines.forget();
-    let renewed = table.with(shard_of(key.hash), |shard| {
-        shard.end_move(key, tier.now().wall, &snapshot)
+    tier.refresh(table);
+    let renewed = tier.change_user(key, table, |shard, now, snapshot| {
+        shard.end_move(key, now, snapshot)
     });
     // One that is weak is being announced anyhow.
     if let Some(entry) = renewed.filter(|entry| !entry.is_weak()) {

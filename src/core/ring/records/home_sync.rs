@@ -46,7 +46,7 @@ impl RecordComparison {
     /// Compares this proxy's records with the asker's, in a round without logins. The round has the asker's digest in
     /// place of a question, and none while no proxy on its way has records.
     pub fn compare(&mut self, round: &mut HomesRound, tier: &mut TierState) {
-        let digest = tier.builder.home_records().digest();
+        let digest = tier.home_records().digest();
         if round.questions.is_empty() && digest != 0 {
             let askers_digest = if round.hops == 0 { digest } else { 0 };
             round.questions.push(HomeQuestion {
@@ -87,7 +87,7 @@ impl RecordComparison {
             return;
         }
         self.last_request = Some(now);
-        let records = tier.builder.home_records();
+        let records = tier.home_records();
         let sums = Vec::from_iter((0..GROUPS).map(|group| records.sum(group)));
         for line in HomeSums::lines(SumsOf::Records, &sums) {
             tier.mesh
@@ -103,7 +103,7 @@ pub(crate) fn change<T: Table>(
     table: &mut T,
 ) -> Result<(), HomeRecordError> {
     for name in &change.names {
-        let records = tier.builder.home_records();
+        let records = tier.home_records();
         let mut line = records.line_of(name, change.tag.as_deref(), tier.now().wall)?;
         line.stamp |= u64::from(change.is_copied);
         take(&line, None, tier, table);
@@ -118,11 +118,10 @@ pub(crate) fn take<T: Table>(
     tier: &mut TierState,
     table: &mut T,
 ) {
-    if !tier.builder.home_records().is_news(line) {
+    if !tier.home_records().is_news(line) {
         return;
     }
-    tier.builder.change_home_records().take(line);
-    tier.mark_stale();
+    tier.change_home_records().take(line);
     if let Some(tag) = &line.tag {
         // Only a proxy that has missed the suspension can have any.
         table.sessions_of(&line.name, Some(tag), true);
@@ -140,7 +139,7 @@ pub(crate) fn take<T: Table>(
 
 /// HOME-SUMS of a peer's records.
 pub(crate) fn sums_received(id: ConnId, theirs: &HomeSums, tier: &mut TierState) {
-    let records = tier.builder.home_records();
+    let records = Arc::clone(tier.home_records());
     let differing = theirs
         .by_group()
         .filter(|(group, sum)| records.sum(*group) != *sum);
@@ -171,7 +170,7 @@ pub(crate) fn write_transfers(tier: &mut TierState) {
 }
 
 fn write_transfer(transfer: &mut HomeTransfer, id: ConnId, tier: &mut TierState) {
-    let records = Arc::clone(tier.builder.home_records());
+    let records = Arc::clone(tier.home_records());
     let most = MAX_BACKLOG.min(tier.limits().output_buffer / 4);
     while let Some(&lowest) = transfer.groups.first() {
         let (group, mut last) = match transfer.position.take() {

@@ -113,9 +113,9 @@ impl HomeRounds {
     /// A difference that is known stays in `status` until a round has shown otherwise.
     fn doubt_maps(&mut self, maps: MapAgreement, tier: &mut TierState) {
         self.doubts += 1;
-        let state = tier.builder.homes();
+        let state = tier.homes();
         if !matches!(state.maps, MapAgreement::Differ(_)) {
-            set_state(HomesState { maps, ..state }, tier);
+            tier.show_homes(HomesState { maps, ..state });
         }
         let next = tier.now().mono + COMPARE_INTERVAL;
         tier.mesh.timers_mut().start(Timer::CompareMaps, next);
@@ -137,9 +137,9 @@ impl HomeRounds {
         if !tier.mesh.timers_mut().take_due(Timer::CompareMaps, now) {
             return;
         }
-        if self.local.is_used || tier.builder.homes().maps != MapAgreement::Agree {
+        if self.local.is_used || tier.homes().maps != MapAgreement::Agree {
             // Logins wait for the first result.
-            let interval = if tier.is_handshaked() && !tier.builder.homes().awaits_records {
+            let interval = if tier.is_handshaked() && !tier.homes().awaits_records {
                 COMPARE_INTERVAL
             } else {
                 BUSY_PAUSE
@@ -155,7 +155,7 @@ impl HomeRounds {
 
     /// A proxy that rejoins may have missed home records, and one that goes may leave a dispute behind.
     fn follow_neighbours(&mut self, tier: &mut TierState) {
-        let state = tier.builder.homes();
+        let state = tier.homes();
         if self.local.has_map() && !tier.is_handshaked() && !state.awaits_records {
             set_awaits_records(true, tier);
             let now = tier.now().mono;
@@ -173,9 +173,9 @@ impl HomeRounds {
         }
         let state = HomesState {
             open_dispute,
-            ..tier.builder.homes()
+            ..tier.homes()
         };
-        set_state(state, tier);
+        tier.show_homes(state);
     }
 
     /// HOME-SUMS.
@@ -197,7 +197,7 @@ impl HomeRounds {
             number: tier.questions.homes.open(subject, tier.mesh.now().mono),
             turns: 0,
             hops: 0,
-            ends_sessions: tier.builder.homes().unsupported.is_none(),
+            ends_sessions: tier.homes().unsupported.is_none(),
             digest: None,
             differs: None,
             lacks_state: None,
@@ -229,7 +229,7 @@ impl HomeRounds {
             round.lacks_state.get_or_insert(me);
         }
         // Proxies that were no neighbours of the missing one must go on asking.
-        if let Some(dispute) = tier.builder.homes().open_dispute {
+        if let Some(dispute) = tier.homes().open_dispute {
             round.differs.get_or_insert(dispute.proxy);
         }
         let level = needed_level(tier);
@@ -273,7 +273,7 @@ impl HomeRounds {
         let is_busy = table.sessions_of(mailbox, Some(tag), ends) > 0;
         let is_kicking = ends && self.end_unseen_sessions(mailbox, tag, tier, table);
         // A proxy outside of the ring keeps its sessions until its lease has expired.
-        let may_be_unreachable = !tier.leases.reaches_all_that_serve(tier.now().mono)
+        let may_be_unreachable = !tier.leases().reaches_all_that_serve(tier.now().mono)
             && is_at_another_tag(mailbox, tag, |_| true, tier, table);
         if is_busy || is_kicking {
             Objection::Busy
@@ -295,7 +295,7 @@ impl HomeRounds {
     ) -> bool {
         let now = tier.now().mono;
         if let Some(kick) = self.kicked.get(mailbox).filter(|kick| kick.tag == tag) {
-            return now < kick.until && tier.kicks.under_way() > 0;
+            return now < kick.until && tier.is_kicking();
         }
         self.kicked.remove(mailbox);
         if !is_at_another_tag(mailbox, tag, Entry::has_unseen_sessions, tier, table) {
@@ -327,7 +327,7 @@ impl HomeRounds {
                 self.has_compared_records |= has_passed_all || tier.mesh.listed().count() <= 1;
                 self.begin_to_serve_records(tier);
             }
-            if has_passed_all && tier.builder.homes().maps == MapAgreement::Agree {
+            if has_passed_all && tier.homes().maps == MapAgreement::Agree {
                 self.forget_disputes(tier);
             }
         }
@@ -349,8 +349,8 @@ impl HomeRounds {
 
     /// All proxies that a round has passed have this one's records.
     fn begin_to_serve_records(&self, tier: &mut TierState) {
-        let has_records = self.local.has_map() && tier.builder.home_records().digest() != 0;
-        let before = tier.builder.homes();
+        let has_records = self.local.has_map() && tier.home_records().digest() != 0;
+        let before = tier.homes();
         let state = HomesState {
             awaits_records: false,
             has_uncompared_records: has_records && !self.has_compared_records,
@@ -360,7 +360,7 @@ impl HomeRounds {
             tier.mesh
                 .log(Event::Homes(HomesEvent::RecordsAreUncompared));
         }
-        set_state(state, tier);
+        tier.show_homes(state);
     }
 
     /// All proxies have the same map. The next difference is reported again.
@@ -384,7 +384,7 @@ impl HomeRounds {
         doubts: u64,
         tier: &mut TierState,
     ) {
-        let before = tier.builder.homes();
+        let before = tier.homes();
         let mut state = HomesState {
             unsupported: unsupported.filter(|_| self.local.is_used),
             ..before
@@ -401,15 +401,15 @@ impl HomeRounds {
         if let Some(why) = state.unsupported.filter(|_| before.unsupported.is_none()) {
             tier.mesh.log(Event::Homes(HomesEvent::Unsupported(why)));
         }
-        set_state(state, tier);
+        tier.show_homes(state);
     }
 }
 
 /// The level that every proxy needs for what this one has in use.
 fn needed_level(tier: &TierState) -> RingLevel {
-    let mut standbys = tier.builder.standbys().values();
+    let mut standbys = tier.standbys().values();
     let has_rules = standbys.any(|standby| standby.is_manual || standby.promote_limit.is_some());
-    match has_rules || tier.builder.home_records().count() > 0 {
+    match has_rules || tier.home_records().count() > 0 {
         true => RingLevel::HOME_RECORDS,
         false => RingLevel::HOMES,
     }
@@ -418,16 +418,9 @@ fn needed_level(tier: &TierState) -> RingLevel {
 fn set_awaits_records(awaits_records: bool, tier: &mut TierState) {
     let state = HomesState {
         awaits_records,
-        ..tier.builder.homes()
+        ..tier.homes()
     };
-    set_state(state, tier);
-}
-
-fn set_state(state: HomesState, tier: &mut TierState) {
-    if state != tier.builder.homes() {
-        tier.builder.set_homes(state);
-        tier.mark_stale();
-    }
+    tier.show_homes(state);
 }
 
 /// Whether the user table has the hash of this mailbox under another tag, with an entry that `counts`.

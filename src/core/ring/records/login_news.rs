@@ -29,7 +29,7 @@ pub(crate) struct LoginNewsRelay {
 }
 
 impl LoginNewsRelay {
-    /// This proxy's proxy has news.
+    /// This proxy has news.
     pub fn send(&mut self, all: Vec<LoginNews>, mesh: &mut Mesh) {
         for news in all {
             self.own_number = FineStamp::after(self.own_number, mesh.now().wall).0;

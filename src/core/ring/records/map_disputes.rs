@@ -39,7 +39,7 @@ impl MapDisputes {
 
     /// Tells the neighbours of the map with this digest while maps differ. Those that were told learn of each change.
     pub fn tell_neighbours(&self, digest: u64, tier: &mut TierState) {
-        let differ = matches!(tier.builder.homes().maps, MapAgreement::Differ(_));
+        let differ = matches!(tier.homes().maps, MapAgreement::Differ(_));
         let is_due = |peer: &PeerConnection| {
             let told = peer.exchange().map_digest;
             peer.is_established() && told.map_or(differ, |told| told != digest)

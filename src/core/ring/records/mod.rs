@@ -10,7 +10,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use super::driver::{ConnId, Event, HomesEvent, Kick, Table};
+use super::driver::{Event, HomesEvent, Kick, Table};
 use super::tier::TierState;
 use super::timers::Timer;
 use crate::Mono;
@@ -59,28 +59,19 @@ impl RecordKeeper {
         change: &RecordChange,
         tier: &mut TierState,
     ) -> Result<(), RecordError> {
-        let line = tier.builder.records().line_of(change, tier.now().wall)?;
+        let line = tier.records().line_of(change, tier.now().wall)?;
         self.take(&line, None, tier);
         Ok(())
     }
 
-    /// Sends all records to a peer. They are the first lines behind VERSION in both directions, so a proxy that joins
-    /// has them before it places a user.
-    pub fn send_all(&self, id: ConnId, tier: &mut TierState) {
-        for line in tier.builder.records().lines() {
-            tier.mesh.send(id, &Command::Record(line));
-        }
-    }
-
     /// Takes a record that is news, and passes it on to all but its sender.
     pub fn take(&mut self, line: &RecordLine, sender: Option<MemberId>, tier: &mut TierState) {
-        let records = tier.builder.records();
+        let records = tier.records();
         let Some(kind) = RecordKind::of(line.kind).filter(|_| records.is_news(line)) else {
             return;
         };
         let was_in_force = records.get(kind, &line.key).is_some();
-        tier.builder.change_records().take(line);
-        tier.mark_stale();
+        tier.change_records().take(line);
         tier.mesh.broadcast(&Command::Record(line.clone()), sender);
         if kind != RecordKind::Suspension || was_in_force == line.value.is_some() {
             return;
@@ -96,21 +87,14 @@ impl RecordKeeper {
         tier.mesh.log(Event::Homes(event));
     }
 
-    /// The file has this version of the records.
-    pub fn saved(&self, version: u64, tier: &mut TierState) {
-        tier.builder.change_records().set_saved(version);
-        tier.mark_stale();
-    }
-
     pub fn forget_expired_bans(&self, tier: &mut TierState) {
         let now = tier.now();
         if tier.mesh.timers_mut().take_due(Timer::Bans, now.mono)
-            && tier.builder.records().has_expired(now.wall)
+            && tier.records().has_expired(now.wall)
         {
-            tier.builder.change_records().forget_expired(now.wall);
-            tier.mark_stale();
+            tier.change_records().forget_expired(now.wall);
         }
-        if tier.builder.records().count(RecordKind::Ban) > 0 {
+        if tier.records().count(RecordKind::Ban) > 0 {
             tier.mesh
                 .timers_mut()
                 .start(Timer::Bans, now.mono + BAN_SWEEP_INTERVAL);
@@ -119,7 +103,7 @@ impl RecordKeeper {
 
     pub fn end_suspended_sessions<T: Table>(&mut self, tier: &mut TierState, table: &mut T) {
         let now = tier.now().mono;
-        if tier.builder.records().count(RecordKind::Suspension) == 0 {
+        if tier.records().count(RecordKind::Suspension) == 0 {
             *self = RecordKeeper::default();
             return tier.mesh.timers_mut().stop(Timer::SuspendedSessions);
         }

@@ -38,7 +38,7 @@ struct PendingSwitch {
 impl PendingSwitch {
     /// `None`: it is not over.
     fn result(&self, tier: &TierState) -> Option<Result<(), FailbackError>> {
-        let records = tier.builder.records();
+        let records = tier.records();
         let is_new = records.stamp(RecordKind::Promotion, &self.tag) != self.promotion;
         let is_late = self.until <= tier.now().mono;
         Some(Err(match Promotion::of(&self.tag, records) {
@@ -76,9 +76,9 @@ impl Failovers {
 
     /// Fails over the tags whose primaries are down. Any proxy may write the record: those of two say the same.
     pub fn fail_over(&mut self, records: &mut RecordKeeper, tier: &mut TierState) {
-        let standbys = tier.builder.standbys();
+        let standbys = tier.standbys();
         // The first comparison also shows whether all proxies support it.
-        let is_compared = tier.builder.homes().maps != MapAgreement::Unknown;
+        let is_compared = tier.homes().maps != MapAgreement::Unknown;
         let is_agreed = tier.is_synced() && tier.is_handshaked();
         if standbys.is_empty() || !is_agreed || !is_compared || tier.require_majority().is_err() {
             return;
@@ -115,11 +115,7 @@ impl Failovers {
         if !has_failed_over(tag, tier) {
             return Err(FailbackError::NotFailedOver.into());
         }
-        let standby = tier
-            .builder
-            .standbys()
-            .get(tag)
-            .map(|standby| standby.backend);
+        let standby = tier.standbys().get(tag).map(|standby| standby.backend);
         let is_ready = |backend: &Backend| Some(backend.id) != standby && takes_users(backend);
         if !backends_of(tag, tier.backends()).any(is_ready) {
             return Err(FailbackError::NoPrimary.into());
@@ -142,7 +138,7 @@ impl Failovers {
         if has_failed_over(tag, tier) {
             return Err(FailbackError::HasFailedOver.into());
         }
-        let settings = tier.builder.standbys().get(tag);
+        let settings = tier.standbys().get(tag);
         let standby = settings.and_then(|standby| tier.backends().find(standby.backend));
         let standby = standby.ok_or(FailbackError::NoStandby)?;
         let cause = match (takes_users(standby), request.force) {
@@ -160,7 +156,7 @@ impl Failovers {
             ticket,
             tag: tag.into(),
             is_failover: has_failed_over(tag, tier),
-            promotion: tier.builder.records().stamp(RecordKind::Promotion, tag),
+            promotion: tier.records().stamp(RecordKind::Promotion, tag),
             until: tier.now().mono + FAILBACK_LIMIT,
         });
     }
@@ -184,10 +180,7 @@ impl Failovers {
 }
 
 fn has_failed_over(tag: &[u8], tier: &TierState) -> bool {
-    tier.builder
-        .records()
-        .get(RecordKind::Failover, tag)
-        .is_some()
+    tier.records().get(RecordKind::Failover, tag).is_some()
 }
 
 /// A missing primary is not down: its host name may not be resolved yet. Neither is one without a weight.
@@ -206,7 +199,7 @@ fn set_record(
     records: &mut RecordKeeper,
     tier: &mut TierState,
 ) -> Result<(), RequestError> {
-    if let Some(why) = tier.builder.homes().unsupported {
+    if let Some(why) = tier.homes().unsupported {
         return Err(FailbackError::Unsupported(why).into());
     }
     let change = RecordChange {

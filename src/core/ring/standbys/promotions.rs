@@ -56,15 +56,15 @@ pub(crate) struct Promotions {
 
 /// Whether a tag stays closed for its promotion.
 pub(super) fn is_awaited(tag: &[u8], tier: &TierState) -> bool {
-    limit(tag, tier).is_some() && !Promotion::is_complete(tag, tier.builder.records())
+    limit(tag, tier).is_some() && !Promotion::is_complete(tag, tier.records())
 }
 
 fn limit(tag: &[u8], tier: &TierState) -> Option<Duration> {
-    tier.builder.standbys().get(tag)?.promote_limit
+    tier.standbys().get(tag)?.promote_limit
 }
 
 fn record<'t>(tag: &[u8], tier: &'t TierState) -> Option<&'t Record> {
-    tier.builder.records().get(RecordKind::Promotion, tag)
+    tier.records().get(RecordKind::Promotion, tag)
 }
 
 fn set(tag: &[u8], state: Promotion<'_>, records: &mut RecordKeeper, tier: &mut TierState) {
@@ -98,7 +98,7 @@ impl Promotions {
 
     fn claim_when_due(&mut self, tag: &[u8], records: &mut RecordKeeper, tier: &mut TierState) {
         let now = tier.now().mono;
-        let stamp = tier.builder.records().stamp(RecordKind::Promotion, tag);
+        let stamp = tier.records().stamp(RecordKind::Promotion, tag);
         let wait = self
             .waits
             .entry(tag.into())
@@ -107,7 +107,7 @@ impl Promotions {
             *wait = Wait { stamp, since: now };
         }
         let members = tier.mesh.members();
-        let (pause, turns) = match Promotion::of(tag, tier.builder.records()) {
+        let (pause, turns) = match Promotion::of(tag, tier.records()) {
             Promotion::Primary | Promotion::Standby => (Duration::ZERO, members.rank()),
             Promotion::Running(_) => {
                 let limit = limit(tag, tier).unwrap_or_default();
@@ -158,7 +158,7 @@ impl Promotions {
             let why = "the ring was not synced, or the record could not be saved";
             return self.ended(tag, Err(why), records, tier);
         }
-        let is_saved = tier.builder.records().is_saved(RecordKind::Promotion, tag);
+        let is_saved = tier.records().is_saved(RecordKind::Promotion, tag);
         if !is_saved || !tier.is_synced() || tier.require_majority().is_err() {
             return;
         }
@@ -192,7 +192,7 @@ impl Promotions {
                     &mut tier.mesh,
                 );
                 set(tag, Promotion::Failed(why), records, tier);
-                self.own_failure = tier.builder.records().stamp(RecordKind::Promotion, tag);
+                self.own_failure = tier.records().stamp(RecordKind::Promotion, tag);
             }
         }
     }
@@ -200,11 +200,11 @@ impl Promotions {
 
 /// The command for the side that is to serve, and that side.
 fn command(tag: &[u8], tier: &TierState) -> Option<(Promote, Promotion<'static>)> {
-    let settings = tier.builder.standbys().get(tag)?;
+    let settings = tier.standbys().get(tag)?;
     let standby = settings.backend;
     let mut backends = backends_of(tag, tier.backends()).map(|backend| backend.id);
     let primary = backends.find(|backend| *backend != standby)?;
-    let (new, old, side) = match tier.builder.records().get(RecordKind::Failover, tag) {
+    let (new, old, side) = match tier.records().get(RecordKind::Failover, tag) {
         Some(_) => (standby, primary, Promotion::Standby),
         None => (primary, standby, Promotion::Primary),
     };

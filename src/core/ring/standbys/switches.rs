@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use crate::backends::{Backend, Backends};
 use crate::promotion::Promotion;
-use crate::records::RecordKind;
+use crate::records::{RecordKind, Records};
 use crate::ring::driver::{Event, Table, TagEvent};
 use crate::ring::leases::{Barrier, BarrierStart, Renewal, RollOutcome, Rule};
 use crate::ring::mesh::Mesh;
@@ -77,18 +77,23 @@ impl Switches {
     }
 
     /// Whether the record of a closed tag is not on this proxy's disk yet.
-    pub fn has_unsaved(&self, builder: &SnapshotBuilder) -> bool {
-        self.by_tag.keys().any(|tag| self.is_unsaved(tag, builder))
+    pub fn has_unsaved(&self, records: &Records) -> bool {
+        self.by_tag.keys().any(|tag| self.is_unsaved(tag, records))
     }
 
     /// A proxy without `state_path` may join after a failover. It follows the others, and has nothing to wait for.
-    pub(super) fn is_unsaved(&self, tag: &[u8], builder: &SnapshotBuilder) -> bool {
-        self.has_state_path && !builder.records().is_saved(RecordKind::Failover, tag)
+    pub(super) fn is_unsaved(&self, tag: &[u8], records: &Records) -> bool {
+        self.has_state_path && !records.is_saved(RecordKind::Failover, tag)
     }
 
     /// Has the next snapshot show which tags are closed.
-    pub(super) fn show(&self, builder: &mut SnapshotBuilder) {
+    fn show(&self, builder: &mut SnapshotBuilder) {
         builder.set_switching(self.by_tag.keys().cloned().collect());
+    }
+
+    pub fn open(&mut self, tag: &[u8], builder: &mut SnapshotBuilder) {
+        self.by_tag.remove(tag);
+        self.show(builder);
     }
 
     /// Closes all tags that have a standby. Returns whether there are any.

@@ -56,7 +56,7 @@ fn end_idle_sessions<T: Table>(tag: &[u8], tier: &mut TierState, table: &mut T) 
 /// Opens a tag if its switch is over, or else plans the next look.
 fn open_tag<T: Table>(tag: &[u8], moves: &UserMoves, tier: &mut TierState, table: &mut T) {
     let now = tier.now().mono;
-    let is_unsaved = tier.switches.is_unsaved(tag, &tier.builder);
+    let is_unsaved = tier.switches.is_unsaved(tag, tier.records());
     let situation = Situation::of(tier, || moves.ending_sessions(tier, table).is_empty());
     let Some(switch) = tier.switches.by_tag.get_mut(tag) else {
         return;
@@ -84,7 +84,5 @@ fn open_tag<T: Table>(tag: &[u8], moves: &UserMoves, tier: &mut TierState, table
         // Sessions that an upgrade has handed over meanwhile.
         table.displaced(None);
     }
-    tier.switches.by_tag.remove(tag);
-    tier.switches.show(&mut tier.builder);
-    tier.mark_stale();
+    tier.open_tag(tag);
 }

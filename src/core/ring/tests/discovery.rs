@@ -84,8 +84,7 @@ fn a_proxy_that_has_not_heard_of_a_removal_learns_it_when_it_finds_the_target() 
     (0..NODES).for_each(|node| world.start(node));
     world.pass(5);
     let now = world.now().wall;
-    let backends = world.nodes[2].ring.tier.builder.change_backends();
-    backends.note_removal(target(), now, now);
+    world.nodes[2].ring.tier.note_removal(target(), now);
     discover(&mut world, 0);
     world.pass(30);
     assert_eq!(listed(&world), [false; NODES]);

@@ -17,7 +17,7 @@ fn upgraded(seconds: u64) -> World {
 
 fn has_lease(world: &World) -> bool {
     let tier = &world.nodes[0].ring.tier;
-    !tier.leases.is_fenced(&tier.mesh)
+    !tier.leases().is_fenced(&tier.mesh)
 }
 
 #[test]
@@ -35,7 +35,7 @@ fn an_inherited_lease_expires_like_any_other() {
     // Its kernel may still retransmit, and no other proxy remembers a lease for as long.
     let mut flags = homing_wire::ring::RollFlags::default();
     let tier = &world.nodes[0].ring.tier;
-    tier.leases.sign(&mut flags, &tier.mesh);
+    tier.leases().sign(&mut flags, &tier.mesh);
     assert!(flags.ending_others && flags.just_fenced);
 }
 

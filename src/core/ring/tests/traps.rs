@@ -43,7 +43,7 @@ fn t02_our_own_sync_without_both_neighbours_is_ignored() {
         };
         s.lost(lost);
         for ahead in 0..3 {
-            let seq = s.ring.tier.rounds.seq_mut().wrapping_add(ahead);
+            let seq = s.ring.tier.sync_seq_mut().wrapping_add(ahead);
             let line = naming("SYNC", 32) + &format!("\t{seq}\t9\t{}\t0", s.clock());
             s.say(kept, &line);
         }
@@ -69,7 +69,7 @@ fn t03_a_proxy_that_is_another_one_is_left_alone_for_a_minute() {
 #[test]
 fn t04_nobody_resets_our_counter() {
     let (mut s, left, right) = between();
-    let (seq, round) = (s.next_seq(), *s.ring.tier.rounds.seq_mut());
+    let (seq, round) = (s.next_seq(), *s.ring.tier.sync_seq_mut());
     let conn = s.accept(31);
     let me = s.me(32);
     s.batch(conn, &[VERSION, &me]);
@@ -78,7 +78,7 @@ fn t04_nobody_resets_our_counter() {
         s.say(conn, &naming("DIRECTOR", 32));
         s.say(conn, &naming("DIRECTOR-REMOVE", 32));
     }
-    assert_eq!((s.next_seq(), *s.ring.tier.rounds.seq_mut()), (seq, round));
+    assert_eq!((s.next_seq(), *s.ring.tier.sync_seq_mut()), (seq, round));
 }
 
 #[test]

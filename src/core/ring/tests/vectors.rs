@@ -297,7 +297,7 @@ fn the_recorded_handshake() {
     ];
     assert_eq!(s.all(right), [&[OWN_VERSION, me], &proxies[..]].concat());
     // The recorded proxy counts its rounds from 0, of which two hosts made two.
-    *s.ring.tier.rounds.seq_mut() = 2;
+    *s.ring.tier.sync_seq_mut() = 2;
     let peer = "ME\t127.77.0.22\t17790\t1795459389";
     s.say(right, VERSION);
     let told = [&BLOCK[..], &[OPTIONS, "DONE"]].concat();

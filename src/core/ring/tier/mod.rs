@@ -1,14 +1,15 @@
 //! What this proxy knows of its tier, and shows to logins in snapshots.
 //!
-//! [`TierState`] holds the parts that a snapshot is made of. Users, moves and commands build on it, and it knows none of
-//! them. Its own methods are the few steps that involve several of its parts.
+//! [`TierState`] holds the parts that a snapshot is made of. Users, moves and commands build on it, and it knows none
+//! of them.
 //!
 //! | module | what it is about |
 //! |---|---|
+//! | `content` | changes of backends, records and all else that a snapshot shows |
+//! | `agreement` | what a change of the ring means for SYNC and for the lease |
+//! | `entries` | changes of the user table |
 //! | `rounds` | SYNC: whether all proxies agree |
 //! | `questions` | the table of questions that are on their way round the ring |
-//! | `kicks` | kicks that belong to no move |
-//! | `deciders` | which proxy has placed a user |
 //! | `recent_lines` | lines about users that came a moment ago |
 //! | `settings` | settings that must be the same everywhere |
 
@@ -16,51 +17,52 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::drains::Drains;
-use super::driver::{CommandError, Event, Kick, Limits, Now, Table};
+use super::driver::{CommandError, Kick, Limits, Now, Output, Table};
 use super::leases::{BarrierStart, Leases};
 use super::locators::LocatorChanges;
-use super::mesh::{Mesh, News};
+use super::mesh::Mesh;
 use super::standbys::Switches;
 use super::voters::Votes;
-use crate::backends::{Backend, Backends};
+use crate::backends::Backend;
 use crate::pairs::PairRole;
 use crate::snapshot::{RingState, Snapshot};
 use crate::snapshot_builder::SnapshotBuilder;
-use crate::users::{Entry, SHARDS, Shard, shard_of};
-use crate::{BackendSlot, Mono, UserKey};
+use crate::{BackendSlot, Mono};
 use homing_wire::identity::BackendId;
-use homing_wire::ring::{Broadcast, Command, Hash, Host, MemberId, Origin, Stamps, Sync};
+use homing_wire::ring::MemberId;
 
-mod deciders;
-mod kicks;
+mod agreement;
+mod content;
+mod entries;
 pub(crate) mod questions;
 mod recent_lines;
 mod rounds;
 pub(crate) mod settings;
 
-use deciders::Deciders;
-use kicks::Kicks;
 use questions::OpenQuestions;
 use recent_lines::RecentLines;
-use rounds::{Repair, Rounds};
+use rounds::Rounds;
 
-/// See the module's page.
+/// The state that all parts of the ring share.
+///
+/// The public fields are parts that guard their own state. The private ones must change together, so only methods
+/// change them: no change is missing in the next snapshot, and no cached line outlives its user's entry.
 #[derive(Debug)]
 pub(crate) struct TierState {
     pub mesh: Mesh,
-    /// Backends, records and settings. After a change that logins must see, call [`TierState::mark_stale`].
-    pub builder: SnapshotBuilder,
-    pub rounds: Rounds,
     pub questions: OpenQuestions,
-    pub leases: Leases,
     pub votes: Votes,
     pub drains: Drains,
     pub switches: Switches,
     pub locators: LocatorChanges,
-    pub kicks: Kicks,
-    pub deciders: Deciders,
-    /// Whatever changes users by other means than a line must make it forget.
-    pub recent_lines: RecentLines,
+    builder: SnapshotBuilder,
+    rounds: Rounds,
+    leases: Leases,
+    /// The proxies that have placed users. An entry has only two bytes for that, so it has the position here.
+    deciders: Vec<MemberId>,
+    recent_lines: RecentLines,
+    /// The kicks that belong to no move, and that the driver is carrying out.
+    kicks: usize,
     snapshot: Arc<Snapshot>,
     /// The snapshot may no longer show what is.
     is_stale: bool,
@@ -88,8 +90,8 @@ impl TierState {
             drains: Drains::default(),
             switches: Switches::default(),
             locators,
-            kicks: Kicks::default(),
-            deciders: Deciders::default(),
+            kicks: 0,
+            deciders: Vec::new(),
             recent_lines: RecentLines::default(),
             is_stale: false,
             has_idle_backend: false,
@@ -115,16 +117,25 @@ impl TierState {
         deadlines.into_iter().flatten().min()
     }
 
+    /// The next input happens at this time.
+    pub fn set_now(&mut self, now: Now) {
+        self.mesh.set_now(now);
+        self.recent_lines.at(now.wall);
+    }
+
+    /// Panics if an input has left something undone.
+    pub fn check_invariants(&self) {
+        self.mesh.check_invariants();
+        self.drains.check_invariants();
+        assert!(!self.rounds.is_in_batch() && !self.is_stale());
+    }
+
     pub fn now(&self) -> Now {
         self.mesh.now()
     }
 
     pub fn limits(&self) -> &Limits {
         self.mesh.limits()
-    }
-
-    pub fn backends(&self) -> &Backends {
-        self.builder.backends()
     }
 
     /// `director_user_expire`.
@@ -176,12 +187,7 @@ impl TierState {
         }
     }
 
-    /// Has the next [`TierState::refresh`] look for changes.
-    pub fn mark_stale(&mut self) {
-        self.is_stale = true;
-    }
-
-    pub fn is_stale(&self) -> bool {
+    fn is_stale(&self) -> bool {
         self.is_stale || self.mesh.standing().has_changed()
     }
 
@@ -222,18 +228,6 @@ impl TierState {
         }
     }
 
-    /// Ends the drains whose backend has gone, or has a weight again.
-    pub fn end_void_drains(&mut self) {
-        self.drains
-            .end_void(self.builder.backends(), &mut self.mesh);
-    }
-
-    /// Closes all tags that have a standby. A proxy that starts or rejoins may have missed the beginning of a switch.
-    pub fn close_pairs(&mut self) {
-        let start = self.barrier_start();
-        self.is_stale |= self.switches.close_all(start, &mut self.builder);
-    }
-
     /// Whether some backend of the snapshot is down or has no weight.
     pub fn has_idle_backend(&self) -> bool {
         self.has_idle_backend
@@ -243,25 +237,12 @@ impl TierState {
     pub fn note_lost_users(&mut self) {
         self.doubt_backends();
         self.has_lost_users = true;
-        self.mark_stale();
+        self.is_stale = true;
     }
 
     /// Whether users were forgotten with their backend since the last call.
     pub fn take_lost_users(&mut self) -> bool {
         std::mem::take(&mut self.has_lost_users)
-    }
-
-    /// Closes the named backends to which the records and the list give another address by now.
-    pub fn follow_locators(&mut self) {
-        let start = self.barrier_start();
-        self.locators.begin(start, &self.builder, &mut self.mesh);
-    }
-
-    /// As [`TierState::follow_locators`], if the records of locators have changed.
-    pub fn follow_locator_records(&mut self) {
-        if self.locators.is_outdated(&self.builder) {
-            self.follow_locators();
-        }
     }
 
     /// The address of the backend that the snapshot has in a slot.
@@ -278,206 +259,40 @@ impl TierState {
         }
     }
 
-    /// With fencing: fails unless this proxy is known to be in a ring with a majority.
-    pub fn require_majority(&self) -> Result<(), CommandError> {
-        self.leases.require_majority(0, None, &self.mesh)
-    }
-
-    /// A user's entry, by the snapshot that was published last.
-    pub fn peek<T: Table>(&self, key: UserKey, table: &mut T) -> Option<Entry> {
-        table.with(shard_of(key.hash), |shard| {
-            shard.peek(key, self.now().wall, &self.snapshot).copied()
-        })
-    }
-
-    /// A user's entry, by the present state.
-    pub fn entry_of<T: Table>(&mut self, key: UserKey, table: &mut T) -> Option<Entry> {
-        self.refresh(table);
-        self.peek(key, table)
-    }
-
-    /// Changes every shard of the user table.
-    pub fn change_all_users<T: Table>(
-        &mut self,
-        table: &mut T,
-        mut change: impl FnMut(&mut Shard),
-    ) {
-        self.recent_lines.forget();
-        for shard in 0..SHARDS {
-            table.with(shard, &mut change);
-        }
-    }
-
-    /// Tells all proxies but one where a user lives.
-    pub fn announce_user(&mut self, entry: &Entry, except: Option<MemberId>) {
-        if let Some(backend) = self.address_of(entry.backend())
-            && let Some(hash) = Hash::new(entry.key().hash.0)
-        {
-            self.mesh.announce(News {
-                hash,
-                backend,
-                time: entry.stamp(),
-                except,
-            });
-        }
-    }
-
-    /// Tells all proxies but one of a backend as it is stored. Without an origin the command is ours.
-    pub fn announce_backend(
-        &mut self,
-        id: BackendId,
-        origin: Option<Origin>,
-        except: Option<MemberId>,
-    ) {
-        let origin = origin.unwrap_or_else(|| self.mesh.own_origin());
-        let backends = self.builder.backends();
-        if let Some(backend) = backends.find(id) {
-            let line = Command::Broadcast(origin, Broadcast::Host(host_line(backends, backend)));
-            self.mesh.broadcast(&line, except);
-        }
-    }
-
     /// Has the driver end sessions that no move waits for.
     pub fn begin_kick(&mut self, kick: Kick) {
-        self.kicks.begin(kick, &mut self.mesh);
+        self.kicks += 1;
+        self.mesh.emit(Output::Kick(kick));
+    }
+
+    /// The driver is done with a kick of [`TierState::begin_kick`].
+    pub fn end_kick(&mut self) {
+        self.kicks = self.kicks.saturating_sub(1);
+    }
+
+    /// Whether sessions are being ended that no move waits for.
+    pub fn is_kicking(&self) -> bool {
+        self.kicks > 0
     }
 
     /// Whether another operator's kick may begin.
     pub fn may_kick(&self) -> bool {
-        self.kicks.under_way() < self.limits().max_parallel_kicks
+        self.kicks < self.limits().max_parallel_kicks
+    }
+}
+
+#[cfg(test)]
+impl TierState {
+    pub fn builder_mut(&mut self) -> &mut SnapshotBuilder {
+        &mut self.builder
     }
 
-    /// A neighbour or the list of proxies has changed, so a roll call must confirm the majority.
-    pub fn doubt_majority(&mut self) {
-        self.leases.doubt_majority(&mut self.questions);
-    }
-
-    fn doubt_backends(&mut self) {
-        self.leases.doubt_backends(&mut self.questions);
-        self.is_stale |= self.has_fencing();
-    }
-
-    /// The ring has other members than before. Asks them whether they agree.
-    pub fn begin_round(&mut self) {
-        self.rounds.begin(self.builder.backends(), &mut self.mesh);
-    }
-
-    /// A backend or the list of proxies has changed. Asks the others whether they agree.
-    pub fn sync_ring(&mut self) {
-        self.doubt_backends();
-        self.rounds
-            .begin_for_change(self.builder.backends(), &mut self.mesh);
-    }
-
-    /// As [`TierState::sync_ring`], for an operator's change of a backend. Changes of other backends need not wait for it.
-    pub fn sync_for_command(&mut self) {
-        let has_only_commands = self.is_synced() || self.rounds.is_for_commands();
-        self.sync_ring();
-        self.rounds
-            .set_for_commands(has_only_commands && !self.is_synced());
-    }
-
-    /// The changes until [`TierState::end_batch`] get one SYNC together.
-    pub fn begin_batch(&mut self) {
-        self.rounds.begin_batch();
-    }
-
-    /// Sends the SYNC for the changes since [`TierState::begin_batch`], if there are any.
-    pub fn end_batch(&mut self) {
-        if self.rounds.end_batch() {
-            let has_only_commands = self.rounds.is_for_commands();
-            self.sync_ring();
-            self.rounds
-                .set_for_commands(has_only_commands && !self.is_synced());
-        }
-    }
-
-    /// Sends further SYNCs round a synced ring, behind which the rounds of all other proxies are over.
-    pub fn begin_further_rounds(&mut self) {
-        self.rounds
-            .begin_further(self.builder.backends(), &mut self.mesh);
-    }
-
-    /// Whether a change of this backend can cross no other one.
-    pub fn may_change(&self, backend: BackendId) -> bool {
-        self.rounds
-            .may_change(self.backends().find(backend), &self.mesh)
-    }
-
-    /// SYNC. Returns whether the ring has become synced by it.
-    #[must_use]
-    pub fn sync_received<T: Table>(&mut self, sync: Sync, table: &mut T) -> bool {
-        // Logins go by what it is about before it goes on.
-        self.refresh(table);
-        let backends = self.builder.backends();
-        if sync.proxy == self.mesh.me() {
-            let is_synced =
-                self.rounds.is_home(&sync, backends, &mut self.mesh) && self.may_be_synced();
-            if is_synced {
-                self.rounds.note_duration(self.mesh.now().mono);
-            }
-            return is_synced;
-        }
-        let Some(passed) = self.rounds.pass_on(sync, backends, &mut self.mesh, table) else {
-            return false;
-        };
-        if let Some(repair) = passed.repair {
-            self.repair(sync.proxy, repair);
-        }
-        if passed.lets_resend {
-            self.rounds
-                .resend_if_rewired(self.builder.backends(), &mut self.mesh);
-        }
-        false
-    }
-
-    /// Another proxy has other backends. Tells all of ours to everybody.
-    fn repair(&mut self, differing: MemberId, repair: Repair) {
-        self.mesh.log(Event::Repair(differing));
-        let all: Vec<BackendId> = self.backends().iter().map(|backend| backend.id).collect();
-        for id in all {
-            self.announce_backend(id, None, None);
-        }
-        // We may lack a backend. Others send theirs only when a SYNC of ours differs.
-        if repair == Repair::Repeated && self.is_synced() {
-            self.sync_ring();
-        }
-    }
-
-    /// Our SYNC is home. Returns false if the ring may be a minority: a roll call decides then.
-    pub fn may_be_synced(&mut self) -> bool {
-        if !self.has_fencing() {
-            return true;
-        }
-        let is_majority = self.leases.backs_ring(self.now().mono);
-        self.rounds.set_awaits_majority(!is_majority);
-        // The ring is closed now, and may not have been for our last roll call.
-        if !is_majority || !self.leases.may_place_users() {
-            self.questions.urge_roll_call();
-        }
-        // Two minorities may be a majority together.
-        self.mesh.arm_preferred();
-        is_majority
+    pub fn sync_seq_mut(&mut self) -> &mut u32 {
+        self.rounds.seq_mut()
     }
 }
 
 /// Whether a backend is up and has a weight.
 pub(crate) fn takes_users(backend: &Backend) -> bool {
     !backend.down && backend.weight > 0
-}
-
-/// A backend as lines have it.
-pub(crate) fn host_line<'a>(backends: &'a Backends, backend: &'a Backend) -> Host<'a> {
-    Host {
-        id: backend.id,
-        weight: backend.weight,
-        tag: backends.tag_name(backend.tag).into(),
-        down: backend.down,
-        changed: backend.last_updown_change.0,
-        name: backend.name.as_deref().map(|name| name.as_bytes().into()),
-        stamps: Some(Stamps {
-            ordered: backend.ordered.0,
-            emptied: backend.emptied.0,
-        }),
-    }
 }

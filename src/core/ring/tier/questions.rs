@@ -26,7 +26,7 @@ pub(crate) enum QuietPurpose {
     Drain(BackendId),
     /// The flush of this ticket, at this backend.
     Flush(Ticket, BackendId),
-    /// This proxy's proxy is about to end a session of the user.
+    /// This proxy is about to end a session of the user.
     Inquiry,
 }
 
@@ -217,7 +217,7 @@ impl OpenQuestions {
     }
 
     /// Enters a roll call, and gives the oldest up if there are too many. Returns the number for its line.
-    pub fn open_roll_call(&mut self, now: Mono) -> u32 {
+    pub(super) fn open_roll_call(&mut self, now: Mono) -> u32 {
         if self.roll_calls.open.len() == MAX_ROLL_CALLS {
             self.roll_calls.open.pop_front();
         }

@@ -75,7 +75,7 @@ pub(crate) fn set_standbys(standbys: Standbys, tier: &mut TierState) {
         return;
     }
     tier.builder.set_standbys(standbys);
-    tier.mark_stale();
+    tier.is_stale = true;
     for id in tier
         .mesh
         .connection_ids(|peer| peer.exchange().standbys.is_some())

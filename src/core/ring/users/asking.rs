@@ -8,7 +8,7 @@ use crate::ring::driver::{Output, Table};
 use crate::ring::tier::TierState;
 use crate::users::{Announce, Decision, Entry, shard_of};
 use crate::{UserHash, UserKey, Via};
-use homing_wire::ring::{Command, Hash};
+use homing_wire::ring::Hash;
 
 impl UserLines {
     /// Serving cores have noted something about these users.
@@ -40,7 +40,7 @@ impl UserLines {
         match announce {
             Announce::Nothing => {}
             Announce::Settled => tier.mesh.emit(Output::Wake(key)),
-            Announce::Ask => ask(key, tier),
+            Announce::Ask => tier.ask_informant(key),
             Announce::User(entry) => tier.announce_user(&entry, None),
             Announce::Weak(entry) => self.confirming.ask(&entry, tier),
         }
@@ -78,13 +78,5 @@ impl UserLines {
             Some(entry) => tier.announce_user(&entry, None),
             None => self.noted(key, tier, table),
         }
-    }
-}
-
-/// A serving core waits for a user that nobody has told us of.
-fn ask(key: UserKey, tier: &mut TierState) {
-    if let Some((informant, hash)) = tier.mesh.informant().zip(Hash::new(key.hash.0)) {
-        let tag = tier.builder.backends().tag_name(key.tag).into();
-        tier.mesh.send(informant, &Command::Ask { hash, tag });
     }
 }

@@ -7,7 +7,6 @@ use crate::ring::driver::{Output, Table};
 use crate::ring::tier::TierState;
 use crate::users::{Entry, shard_of};
 use crate::{Mono, UserKey};
-use homing_wire::ring::{Broadcast, Hash};
 
 /// A confirmation that has not come back by then will not.
 const LIMIT: Duration = Duration::from_secs(30);
@@ -62,7 +61,7 @@ impl Confirming {
     /// A login here needs the confirmation of a user's place.
     pub fn ask(&mut self, entry: &Entry, tier: &mut TierState) {
         self.add(entry.key(), true, tier.now().mono);
-        send_question(entry, tier);
+        tier.announce_weak_user(entry);
     }
 
     /// Asks again for confirmations that have not come. Those that are overdue are given up, and their logins go on.
@@ -85,22 +84,11 @@ impl Confirming {
             };
             // In a ring that is not whole the line could be lost again.
             if unconfirmed.asks && tier.is_synced() {
-                send_question(&entry, tier);
+                tier.announce_weak_user(&entry);
             }
             unconfirmed.asks = true;
             self.users.insert(key, unconfirmed);
             self.queue.push_back((now, key));
         }
-    }
-}
-
-/// Sends USER-WEAK, if that passes all proxies that may serve. Otherwise it is sent at a later tick.
-fn send_question(entry: &Entry, tier: &mut TierState) {
-    tier.recent_lines.forget();
-    if tier.leases.reaches_all_that_serve(tier.now().mono)
-        && let Some(backend) = tier.address_of(entry.backend())
-        && let Some(hash) = Hash::new(entry.key().hash.0)
-    {
-        tier.mesh.issue(Broadcast::UserWeak { hash, backend });
     }
 }

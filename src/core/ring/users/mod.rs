@@ -15,7 +15,7 @@ use super::moves::{UserMoves, end_conflict};
 use super::tier::TierState;
 use crate::members::Seen;
 use crate::users::{
-    Announcement, Outcome, Recipients, RemoteUpdate, StaleSide, UpdateResult, WeakCopy, shard_of,
+    Announcement, Outcome, Recipients, RemoteUpdate, StaleSide, UpdateResult, WeakCopy,
 };
 use crate::{BackendSlot, Mono, UserHash, UserKey, Wall};
 use homing_wire::identity::BackendId;
@@ -299,12 +299,8 @@ impl UserLines {
             handed: source.is_handshake,
             started: self.started,
         };
-        if placed.is_weak {
-            tier.recent_lines.forget();
-        }
         let room = source.room;
-        let snapshot = &**tier.snapshot();
-        let result = table.with(shard_of(key.hash), |shard| {
+        let result = tier.follow_user_line(key, placed.is_weak, *table, |shard, snapshot| {
             if source.is_behind
                 && let Some(time) = update.stamp
                 && let Some(entry) = shard.peek(key, now.wall, snapshot)
@@ -333,11 +329,10 @@ impl UserLines {
         if result.relocated && result.kick.is_none() {
             line.table.displaced(Some(key.hash));
         }
-        if let Some(entry) = &result.stored {
-            tier.recent_lines.note(entry);
-            if result.relocated {
-                line.moves.note_relocation(line.id, entry, tier);
-            }
+        if let Some(entry) = &result.stored
+            && result.relocated
+        {
+            line.moves.note_relocation(line.id, entry, tier);
         }
         if let Some(winner) = result.kick {
             end_conflict(key.hash, placed.slot, winner, tier);
@@ -360,8 +355,7 @@ impl UserLines {
 /// Whether a line only repeats what another has said a moment ago. Debug builds panic if it would change something.
 fn is_echo<T: Table>(placed: &Placed, tier: &TierState, table: &mut T) -> bool {
     let time = placed.stamp.filter(|_| !placed.is_weak);
-    let Some(time) = time.filter(|&time| tier.recent_lines.has(placed.key.hash, placed.slot, time))
-    else {
+    let Some(time) = time.filter(|&time| tier.is_echo(placed.key.hash, placed.slot, time)) else {
         return false;
     };
     if cfg!(debug_assertions) {

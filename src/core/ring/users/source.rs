@@ -33,7 +33,7 @@ pub(super) struct LineSource {
 impl LineSource {
     pub fn new<T: Table>(id: ConnId, tier: &mut TierState, table: &T) -> LineSource {
         let member = tier.mesh.member_at(id);
-        let number = tier.deciders.number_of(member);
+        let number = tier.decider_number(member);
         let now = tier.now();
         let peer = tier.mesh.connection(id);
         let age = peer

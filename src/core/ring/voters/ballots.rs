@@ -44,9 +44,9 @@ impl VoterChange {
             VoterChange::Add(_) if tier.mesh.listed().count() >= MAX_VOTERS => {
                 Err(CommandError::TooManyVoters)
             }
-            VoterChange::Add(_) => tier.leases.require_majority(1, None, &tier.mesh),
+            VoterChange::Add(_) => tier.leases().require_majority(1, None, &tier.mesh),
             VoterChange::Remove(member) => {
-                tier.leases.require_majority(0, Some(member), &tier.mesh)
+                tier.leases().require_majority(0, Some(member), &tier.mesh)
             }
         }
     }

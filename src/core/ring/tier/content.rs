@@ -1,0 +1,210 @@
+//! Backends, records and all else that a snapshot shows. A change that logins must see makes the snapshot stale.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::TierState;
+use crate::backends::{Backend, BackendError, Backends, HostLine, Merged};
+use crate::home_records::HomeRecords;
+use crate::homes::HomesState;
+use crate::pairs::Standbys;
+use crate::records::Records;
+use crate::ring::driver::ConnId;
+use crate::{BackendSlot, Wall};
+use homing_wire::identity::BackendId;
+use homing_wire::ring::{Broadcast, Command, Drain, Host, MemberId, Origin, Stamps};
+
+impl TierState {
+    pub fn backends(&self) -> &Backends {
+        self.builder.backends()
+    }
+
+    pub fn records(&self) -> &Records {
+        self.builder.records()
+    }
+
+    pub fn home_records(&self) -> &Arc<HomeRecords> {
+        self.builder.home_records()
+    }
+
+    /// Whether the proxies agree on their user maps.
+    pub fn homes(&self) -> HomesState {
+        self.builder.homes()
+    }
+
+    pub fn standbys(&self) -> &Standbys {
+        self.builder.standbys()
+    }
+
+    pub fn change_backends(&mut self) -> &mut Backends {
+        self.is_stale = true;
+        self.builder.change_backends()
+    }
+
+    pub fn change_records(&mut self) -> &mut Records {
+        self.is_stale = true;
+        self.builder.change_records()
+    }
+
+    pub fn change_home_records(&mut self) -> &mut HomeRecords {
+        self.is_stale = true;
+        self.builder.change_home_records()
+    }
+
+    /// Takes what a line says of a backend, by [`Backends::merge`].
+    pub fn merge_backend(
+        &mut self,
+        line: &HostLine<'_>,
+        agreed: u64,
+    ) -> Result<Merged, BackendError> {
+        let backends = self.builder.change_backends();
+        let merged = backends.merge(line, self.mesh.has_neighbour(), agreed)?;
+        self.is_stale |= matches!(merged, Merged::Changed { .. });
+        Ok(merged)
+    }
+
+    /// Makes a backend's present state the latest command about it. No login needs a new snapshot for that.
+    pub fn stamp_backend(&mut self, id: BackendId) {
+        let now = self.now().wall;
+        self.builder.change_backends().stamp(id, now);
+    }
+
+    /// Remembers when a backend was removed that is not in the list. No login needs a new snapshot for that.
+    pub fn note_removal(&mut self, id: BackendId, when: Wall) {
+        let now = self.now().wall;
+        self.builder.change_backends().note_removal(id, when, now);
+    }
+
+    /// Notes that a backend was changed here. `in_ring`: other proxies must still agree.
+    pub fn note_own_change(&mut self, id: BackendId, in_ring: bool) {
+        self.builder.mark_backends().mark_ordered(id, in_ring);
+    }
+
+    /// Frees the slot of a removed or emptied backend, which no user entry names any more.
+    pub fn release_slot(&mut self, slot: BackendSlot) {
+        let released = self.builder.mark_backends().release_slot(slot);
+        debug_assert!(released.is_ok(), "only retired slots are released");
+    }
+
+    pub fn show_homes(&mut self, homes: HomesState) {
+        if homes != self.homes() {
+            self.builder.set_homes(homes);
+            self.is_stale = true;
+        }
+    }
+
+    pub fn show_flushing(&mut self, backends: BTreeSet<BackendId>) {
+        if !backends.iter().eq(self.builder.flushing()) {
+            self.builder.set_flushing(backends.into_iter().collect());
+            self.is_stale = true;
+        }
+    }
+
+    pub fn show_drains(&mut self) {
+        self.is_stale |= self.drains.show(&mut self.builder);
+    }
+
+    /// `older_proxy`: a neighbour that cannot dial named backends.
+    pub fn show_locators(&mut self, older_proxy: Option<MemberId>) {
+        let shown = self.locators.shown().beside(older_proxy);
+        self.is_stale |= self.builder.set_locators(shown);
+    }
+
+    /// Closes the named backends to which the records and the list give another address by now.
+    pub fn follow_locators(&mut self) {
+        let start = self.barrier_start();
+        self.locators.begin(start, &self.builder, &mut self.mesh);
+    }
+
+    /// As [`TierState::follow_locators`], if the records of locators have changed.
+    pub fn follow_locator_records(&mut self) {
+        if self.locators.is_outdated(&self.builder) {
+            self.follow_locators();
+        }
+    }
+
+    /// Closes all tags that have a standby. A proxy that starts or rejoins may have missed the beginning of a switch.
+    pub fn close_pairs(&mut self) {
+        let start = self.barrier_start();
+        self.is_stale |= self.switches.close_all(start, &mut self.builder);
+    }
+
+    /// Lets logins into a tag whose switch is over.
+    pub fn open_tag(&mut self, tag: &[u8]) {
+        self.switches.open(tag, &mut self.builder);
+        self.is_stale = true;
+    }
+
+    /// DRAIN.
+    pub fn drain_received(&mut self, id: ConnId, line: &Drain) {
+        self.drains
+            .received(id, line, self.builder.backends(), &mut self.mesh);
+    }
+
+    /// Ends the drains whose backend has gone, or has a weight again.
+    pub fn end_void_drains(&mut self) {
+        self.drains
+            .end_void(self.builder.backends(), &mut self.mesh);
+    }
+
+    /// Tells all proxies but one of a backend as it is stored. Without an origin the command is ours.
+    pub fn announce_backend(
+        &mut self,
+        id: BackendId,
+        origin: Option<Origin>,
+        except: Option<MemberId>,
+    ) {
+        let origin = origin.unwrap_or_else(|| self.mesh.own_origin());
+        let backends = self.builder.backends();
+        if let Some(backend) = backends.find(id) {
+            let line = Command::Broadcast(origin, Broadcast::Host(host_line(backends, backend)));
+            self.mesh.broadcast(&line, except);
+        }
+    }
+
+    /// Sends all backends to a proxy that we have dialled. No other line may come between them.
+    pub fn offer_backends(&mut self, id: ConnId) {
+        let mesh = &mut self.mesh;
+        let backends = self.builder.backends();
+        let is_complete = mesh.speaks_for_a_ring(id);
+        mesh.send_ahead(id, &Command::HostHandStart(is_complete));
+        for backend in backends.iter() {
+            mesh.send_ahead(id, &Command::HandHost(host_line(backends, backend)));
+        }
+        mesh.send_ahead(id, &Command::HostHandEnd(is_complete));
+        // Behind the block, in which only HOST may be.
+        for (backend_id, when) in backends.gone() {
+            mesh.send_ahead(
+                id,
+                &Command::BackendGone {
+                    backend: backend_id,
+                    when: when.0,
+                },
+            );
+        }
+    }
+
+    /// Sends all records to a peer. They are the first lines behind VERSION in both directions, so a proxy that joins
+    /// has them before it places a user.
+    pub fn offer_records(&mut self, id: ConnId) {
+        for line in self.builder.records().lines() {
+            self.mesh.send(id, &Command::Record(line));
+        }
+    }
+}
+
+/// A backend as lines have it.
+fn host_line<'a>(backends: &'a Backends, backend: &'a Backend) -> Host<'a> {
+    Host {
+        id: backend.id,
+        weight: backend.weight,
+        tag: backends.tag_name(backend.tag).into(),
+        down: backend.down,
+        changed: backend.last_updown_change.0,
+        name: backend.name.as_deref().map(|name| name.as_bytes().into()),
+        stamps: Some(Stamps {
+            ordered: backend.ordered.0,
+            emptied: backend.emptied.0,
+        }),
+    }
+}
