@@ -28,12 +28,6 @@ pub enum StartError {
     /// A descriptor or thread could not be made.
     #[error("cannot start the serving cores: {0}")]
     Io(#[from] io::Error),
-    /// It was to take over from a process that goes on.
-    #[error("the proxy that was to be taken over goes on itself: {0}")]
-    NotWanted(String),
-    /// The process that had taken over has died, and no other one has taken its place.
-    #[error("the upgrade has failed, and nobody serves: {0}; start Homing again")]
-    NoSuccessor(String),
     /// A socket path is too long.
     #[error("{setting} is longer than the 107 bytes that a unix socket's path may have")]
     PathTooLong {

@@ -32,8 +32,8 @@ pub fn read_home_records(store: &Store) -> Result<HomeRecords, UnreadRecords> {
     let is_own = stamp.is_some_and(|stamp| stamp.vouches_for(&records, created));
     if records.is_initialised() && !is_own {
         tracing::warn!(
-            "state: {file} is a backup or a copy, and may lack later changes. If user_map requires home records, logins \
-             wait for another proxy or for `homing user home --init`"
+            "state: {file} is a backup or a copy, and may lack later changes. If user_map requires home records, \
+             logins wait for another proxy or for `homing user home --init`"
         );
         records.treat_as_restored();
     }

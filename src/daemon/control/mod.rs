@@ -79,7 +79,7 @@ use homing_core::host_names::HostNames;
 use homing_core::ring::{CommandsToTransfer, Input};
 use homing_core::snapshot::Snapshot;
 use homing_dovecot::cores::Message;
-use homing_dovecot::lookup_service::{LookupService, StartError};
+use homing_dovecot::lookup_service::LookupService;
 use homing_dovecot::sessions;
 use homing_dovecot::upgrade::TransferredRelay;
 use homing_os::executor;
@@ -105,6 +105,20 @@ pub use upgrade::Succession;
 
 /// How often Dovecot's master is told about the number of connections, at most.
 const STATUS_PAUSE: Duration = Duration::from_secs(1);
+
+/// Why control has ended other than by a stop or an upgrade.
+#[derive(Debug, thiserror::Error)]
+pub enum ControlError {
+    /// Out of descriptors or threads.
+    #[error("cannot start the serving cores: {0}")]
+    Io(#[from] std::io::Error),
+    /// The old process has cancelled the upgrade, and keeps serving.
+    #[error("the proxy that was to be taken over goes on itself: {0}")]
+    NotWanted(String),
+    /// The new process of an upgrade has died, and no other has replaced it.
+    #[error("the upgrade has failed, and nobody serves: {0}; start Homing again")]
+    NoSuccessor(String),
+}
 
 /// What differs between the ways to start: by itself, in the place of another process, or by Dovecot's master.
 pub struct Origin {
@@ -231,7 +245,7 @@ struct Shared {
 ///
 /// # Errors
 /// The executor cannot be made.
-pub fn run(control: Control) -> Result<(), StartError> {
+pub fn run(control: Control) -> Result<(), ControlError> {
     let mut origin = control.origin;
     let handles = SharedHandles::new(&control.own, control.user_map)?;
     // Taken before the ring thread can change it.
@@ -302,7 +316,7 @@ pub fn run(control: Control) -> Result<(), StartError> {
 }
 
 /// Begins to accept, with all threads running, and looks after them until the end.
-fn serve(shared: Shared, tasks: Tasks, origin: Origin, reload: Reload) -> Result<(), StartError> {
+fn serve(shared: Shared, tasks: Tasks, origin: Origin, reload: Reload) -> Result<(), ControlError> {
     let (mut relays, leaving) = match origin.before {
         Some(before) => shared.await_commit(before)?,
         None => (origin.left, None),
@@ -333,7 +347,7 @@ fn start_mail(
     config: Option<ServiceBuilder>,
     lookups: &LookupService,
     handles: &SharedHandles,
-) -> Result<MailThreads, StartError> {
+) -> Result<MailThreads, ControlError> {
     let cores = lookups.cores().count();
     let table = lookups.user_table();
     Ok(MailThreads::start(
@@ -438,7 +452,7 @@ async fn look_after(
     mut inputs: ControlInputs,
     master: Option<StatusReporter>,
     leaving: Option<LeavingProcess>,
-) -> Result<(), StartError> {
+) -> Result<(), ControlError> {
     let under_master = master.is_some();
     let is_upgrade = leaving.is_some();
     let shared = Rc::new(shared);
@@ -494,7 +508,7 @@ async fn look_after(
         return Ok(());
     };
     let ended = shared.complete_upgrade(successor, how, &mut inputs.source);
-    ended.map_err(|why| StartError::NoSuccessor(why.to_string()))
+    ended.map_err(|why| ControlError::NoSuccessor(why.to_string()))
 }
 
 /// Until the end; `Some`: another process has taken over.
@@ -556,10 +570,10 @@ impl Shared {
     fn await_commit(
         &self,
         mut before: ReceivedState,
-    ) -> Result<(Vec<TransferredRelay>, Option<LeavingProcess>), StartError> {
+    ) -> Result<(Vec<TransferredRelay>, Option<LeavingProcess>), ControlError> {
         before
             .wait_for_commit()
-            .map_err(|error| StartError::NotWanted(error.to_string()))?;
+            .map_err(|error| ControlError::NotWanted(error.to_string()))?;
         if let Some(leave) = before.restored.mail.leave {
             self.own.presence.stay_out(leave);
         }
