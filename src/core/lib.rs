@@ -31,7 +31,8 @@
 //! | [`home_records`] | the homes that Homing has changed |
 //! | [`appended_file`] | the files to which changes of records are appended |
 //! | [`homes`] | what the ring knows of the user maps of its proxies |
-//! | [`sessions`] | how sessions are ended |
+//! | [`registry`] | which of this proxy's sessions may begin, which must end, and when a user is quiet |
+//! | [`sessions`] | how sessions at Dovecot's login processes are ended |
 //! | [`failures`] | which logins have failed, and why |
 //! | [`times`] | how long the last checks and logins took |
 //! | [`availability`] | whether everybody can log in |
@@ -70,6 +71,7 @@ pub mod pairs;
 pub mod parking;
 pub mod promotion;
 pub mod records;
+pub mod registry;
 pub mod ring;
 pub mod sessions;
 pub mod snapshot;

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use homing_core::Mono;
+use homing_core::registry::LoginScope;
 use homing_core::snapshot::Snapshot;
 use homing_mail::Protocol;
 use homing_mail::routed::RoutedProtocol;
 use homing_os::known_names::named;
 use homing_settings::SharedConfig;
-use homing_wire::identity::BackendId;
 use homing_wire::metrics::{BACKENDS_MAX, Exposition, Kind};
 use homing_wire::traffic::NameSpellings;
 use homing_wire::upgrade_state::{Leave, RawSection, SectionWriter, Stage, Transfer};
@@ -116,15 +116,9 @@ impl MailProxy {
     pub fn snapshot_published(&self, previous: &Snapshot, current: &Snapshot) {
         // A user without an entry follows the hash ring, and no move announces that.
         if !Arc::ptr_eq(&previous.backends, &current.backends) {
-            self.registry.kick_misplaced_logins(None);
+            self.registry.kick_logins(LoginScope::Misplaced(None));
         }
         self.backend_kicks.kick_after_returns(previous, current);
-    }
-
-    /// A backend's locator has changed. Ends the sessions, logins and other connections there.
-    pub fn leave_address(&self, backend: BackendId) {
-        self.unreachable.forget(backend);
-        self.registry.end_at_former_address(backend);
     }
 
     /// Whether a listener serves tasks, or the process before has left one.

@@ -5,6 +5,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use homing_core::registry::EndSessions;
 use homing_core::ring::Kick;
 use homing_core::snapshot::RingState;
 use homing_core::snapshot_builder::SnapshotBuilder;
@@ -168,7 +169,8 @@ fn the_sessions_of_displaced_users_end_without_the_sweep() {
         let rig = Rig::start();
         let (client, key) = rig.log_in();
         rig.move_user(key);
-        rig.registry.check_places(is_named.then_some(key.hash));
+        rig.registry
+            .end_sessions(EndSessions::Displaced(is_named.then_some(key.hash)));
         assert_closed(client);
         assert_eq!(FOUND_BY_SWEEP.get(), 0);
     }
@@ -180,13 +182,13 @@ fn a_new_locator_ends_the_sessions_and_logins_at_its_backend_and_moves_no_user()
     let (client, key) = rig.log_in();
     let login = pending_login(&rig, key.hash);
     let [backend, other] = BACKENDS.map(BackendId::from);
-    rig.mail.proxy.leave_address(other);
-    assert_eq!(rig.registry.ending(), []);
+    rig.registry.end_sessions(EndSessions::Relocated(other));
+    assert_eq!(rig.registry.ending_users(), []);
 
-    rig.mail.proxy.leave_address(backend);
+    rig.registry.end_sessions(EndSessions::Relocated(backend));
     assert!(login.live().is_kicked());
     assert_closed(client);
-    assert!(rig.registry.ending().contains(&key.hash));
+    assert!(rig.registry.ending_users().contains(&key.hash));
     let home = rig.user_table.home_of(key.hash, clock::wall());
     assert_eq!(home, Some(backend));
 }
@@ -215,7 +217,7 @@ fn a_move_kicks_a_login_and_is_not_complete_before_that_has_left() {
     let (client, key) = rig.log_in();
     let login = pending_login(&rig, key.hash);
     assert_eq!(rig.registry.sessions.len(), 1, "a login is no session");
-    rig.registry.check_places(None);
+    rig.registry.end_sessions(EndSessions::Displaced(None));
     assert!(!login.live().is_kicked(), "it is where its user lives");
     rig.move_user(key);
     let kicked = rig.registry.kick(&Kick::Moved(key));

@@ -3,7 +3,7 @@
 use std::num::NonZeroU32;
 
 use homing_core::UserHash;
-use homing_core::ring::{Answer, Input, Request, Ticket, TierCommand};
+use homing_core::ring::{Answer, Graceful, Input, Request, Ticket, TierCommand};
 use homing_wire::identity::BackendId;
 
 use crate::faults::Cure;
@@ -52,6 +52,9 @@ impl World {
         }
         if self.options.bulk_commands && self.more.percent(20) {
             self.give_bulk_command();
+        }
+        if self.options.has_clients && self.claims.percent(30) {
+            self.give_graceful_command();
         }
         self.check_requests();
         let next = self.rng.about(self.options.command_every) + MS;
@@ -120,6 +123,25 @@ impl World {
     fn next_ticket(&mut self) -> Ticket {
         self.next_ticket += 1;
         Ticket(self.next_ticket - 1)
+    }
+
+    /// A graceful kick of a user, or a graceful flush.
+    fn give_graceful_command(&mut self) {
+        let n = self.claims.index(self.options.proxies);
+        let hash = self.claims.pick(&self.users).hash;
+        let request = match self.claims.percent(50) {
+            true => Request::Command(TierCommand::KickUser(format!("user{hash}").into_bytes())),
+            false => Request::ResetUsers {
+                backend: None,
+                max: None,
+            },
+        };
+        let graceful = Graceful {
+            request: Box::new(request),
+            user: UserHash(hash),
+            seconds: self.claims.pick(&[2, 8, 30]),
+        };
+        self.ask(n, &Request::Graceful(graceful));
     }
 
     /// A drain, the end of one, or a bulk reset of one backend or of all.

@@ -66,6 +66,7 @@ impl World {
 
     pub fn feed(&mut self, n: usize, input: Input<'_>) {
         let clocks = self.nodes[n].clocks(self.now);
+        self.update_registry(n);
         let beside = self.plan_lookups(clocks.wall);
         let Some(process) = self.nodes[n].process.as_mut() else {
             return;
@@ -135,6 +136,7 @@ impl World {
         self.follow_records(n);
         self.follow_homes(n);
         self.follow_switches(n);
+        self.wake_mail_threads(n);
         self.catch_up(n);
         self.set_timer(n);
         self.inspect(n);
@@ -167,6 +169,7 @@ impl World {
             Output::AbortKick(key) => {
                 if let Some(process) = self.nodes[n].process.as_mut() {
                     process.kicks.remove(&key);
+                    process.table.registry.abort_kick(key);
                 }
             }
             Output::Flush(flush) => self.run_flush(at, &flush),

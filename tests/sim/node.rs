@@ -10,7 +10,8 @@ use homing_core::home_records::HomeRecords;
 use homing_core::homes::LocalHomes;
 use homing_core::parking::Parking;
 use homing_core::records::Records;
-use homing_core::ring::{ConnId, Limits, LocalTask, Now, Ring, Table, Tls};
+use homing_core::registry::LoginScope;
+use homing_core::ring::{ConnId, Limits, LocalProxy, Now, Ring, Table, Tls};
 use homing_core::snapshot::Snapshot;
 use homing_core::snapshot_builder::{Config, Seed, SnapshotBuilder};
 use homing_core::user_hash::Template;
@@ -25,6 +26,7 @@ use crate::homes::HomesWriter;
 use crate::net::LinkId;
 use crate::options::{Options, SECOND};
 use crate::past::Memory;
+use crate::registry::SimRegistry;
 use crate::sessions::User;
 use crate::world::At;
 
@@ -123,6 +125,7 @@ pub struct SimTable {
     /// What each lookup core reads.
     pub read: Vec<Arc<Snapshot>>,
     pub beside: Beside,
+    pub registry: SimRegistry,
     /// Users whose sessions late kicks have not ended yet, by the serials of the kicks.
     pub ending: BTreeMap<u64, UserHash>,
     /// Backends whose sessions the proxy is to end, with their keys in `ending`.
@@ -130,7 +133,7 @@ pub struct SimTable {
     pub homes: LocalHomes,
     /// Whose sessions the proxy is to end.
     pub ended_mailboxes: BTreeSet<Vec<u8>>,
-    /// The users with a delivery in progress. `None`: the proxy has no listener for deliveries.
+    /// The users whose delivery a scenario keeps open. `None`: the proxy has no listener for deliveries.
     pub deliveries: Option<BTreeSet<UserHash>>,
 }
 
@@ -208,7 +211,10 @@ impl Table for SimTable {
             self.stale = Some(new);
         }
         self.looked();
-        self.snapshot = Arc::clone(snapshot);
+        let previous = std::mem::replace(&mut self.snapshot, Arc::clone(snapshot));
+        if !Arc::ptr_eq(&previous.backends, &snapshot.backends) {
+            self.kick_logins(LoginScope::Misplaced(None));
+        }
         self.fresh = true;
         self.behind = true;
         self.check_slots();
@@ -225,46 +231,8 @@ impl Table for SimTable {
         result
     }
 
-    fn ending(&mut self) -> Vec<UserHash> {
-        self.ending.values().copied().collect()
-    }
-
-    fn end_sessions_at(&mut self, backend: BackendId, _: bool) -> bool {
-        // Kicks count from 0.
-        let serial = (0..=u64::MAX)
-            .rfind(|it| !self.ending.contains_key(it))
-            .unwrap();
-        self.ending.insert(serial, UserHash(1));
-        self.ended_backends.push((serial, backend));
-        false
-    }
-
-    fn leave_address(&mut self, backend: BackendId) {
-        self.end_sessions_at(backend, false);
-    }
-
-    fn serves_tasks(&self) -> bool {
-        self.deliveries.is_some()
-    }
-
-    fn stop_new_tasks(&mut self, user: UserHash) -> Option<LocalTask> {
-        self.deliveries
-            .as_ref()?
-            .contains(&user)
-            .then(|| LocalTask {
-                user: user.0.to_string().into_bytes(),
-                activity: "lmtp".to_owned(),
-                seconds: 0,
-            })
-    }
-
-    fn local_homes(&self) -> LocalHomes {
-        self.homes
-    }
-
-    fn sessions_of(&mut self, mailbox: &[u8], _: Option<&[u8]>, _: bool) -> usize {
-        self.ended_mailboxes.insert(mailbox.to_vec());
-        0
+    fn proxy(&mut self) -> &mut impl LocalProxy {
+        self
     }
 
     fn room(&self) -> Result<(), Refusal> {
@@ -424,6 +392,7 @@ impl Process {
                 misfiled: None,
                 read: vec![Arc::clone(&snapshot); options.cores],
                 beside: Beside::default(),
+                registry: SimRegistry::new(now),
                 ending: BTreeMap::new(),
                 ended_backends: Vec::new(),
                 homes: LocalHomes {
@@ -433,7 +402,7 @@ impl Process {
                     ..LocalHomes::default()
                 },
                 ended_mailboxes: BTreeSet::new(),
-                deliveries: None,
+                deliveries: options.has_clients.then(BTreeSet::new),
             },
             cores: (0..options.cores).map(|_| core()).collect(),
             notes: VecDeque::new(),

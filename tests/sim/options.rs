@@ -119,6 +119,8 @@ pub struct Options {
     pub beside: u64,
     /// Of a hundred logins this many go through Homing's own proxy.
     pub proxied: u64,
+    /// Logins at the proxy enter the registry, their clients give commands, and some of them are deliveries.
+    pub has_clients: bool,
     /// `director_fencing`.
     pub fencing: bool,
     /// A proxy that has gone back to a Homing without roll calls, and so without fencing.
@@ -193,6 +195,7 @@ impl Options {
             bulk_commands: false,
             beside: 0,
             proxied: 0,
+            has_clients: false,
             fencing: false,
             rolled_back: None,
             late_kicks: 0,

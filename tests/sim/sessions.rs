@@ -240,7 +240,7 @@ impl World {
     }
 
     /// Who a kick is for.
-    fn is_meant(&self, n: usize, kick: &Kick, session: &Session) -> bool {
+    pub fn is_meant(&self, n: usize, kick: &Kick, session: &Session) -> bool {
         let hash = self.users[session.user].hash;
         session.at == self.nodes[n].at(n)
             && match kick {
@@ -269,13 +269,16 @@ impl World {
         meant.map(|(id, _)| *id).collect()
     }
 
+    /// Ends the sessions at Dovecot's login processes, and confirms the kick.
     pub fn carry_out_kick(&mut self, n: usize, kick: &Kick, serial: u64) {
         if let Some(process) = self.nodes[n].process.as_mut() {
             process.table.ending.remove(&serial);
         }
         if !self.is_left_out(kick) {
             for id in self.meant(n, kick) {
-                self.sessions.remove(&id);
+                if !self.is_registered(n, id) {
+                    self.sessions.remove(&id);
+                }
             }
         }
         let Kick::Moved(key) = kick else {

@@ -13,7 +13,7 @@ use crate::world::{Event, World};
 
 const SEEDS: u64 = 24;
 
-fn mailbox(user: usize) -> Vec<u8> {
+pub fn mailbox(user: usize) -> Vec<u8> {
     format!("mailbox{user}").into_bytes()
 }
 

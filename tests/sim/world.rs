@@ -62,6 +62,8 @@ pub enum Event {
     Deadline(At, usize),
     /// The proxies end sessions.
     Kick(At, Kick, u64),
+    /// The mail threads go on with the connections that must end.
+    MailTurn(At),
     Flushed(At, UserKey, FlushResult, u64),
     /// The kernel asks again for a connection that nobody answered; how often it has.
     Syn(At, ConnId, MemberId, u32),
@@ -133,6 +135,7 @@ pub struct Stats {
     pub claims: u64,
     /// Logins of the proxy that went to the wrong backend first.
     pub repeated: u64,
+    pub clients: crate::mail_threads::ClientStats,
     pub timed_out: u64,
     pub refused: u64,
     /// Of a lookup that had to wait and was answered, nanoseconds.
@@ -486,7 +489,8 @@ impl World {
             Event::Wake(at, core, key) => self.wake(at.node, core, key),
             Event::Claim(at, claim) => self.claim(at.node, claim),
             Event::Deadline(at, core) => self.deadline(at.node, core),
-            Event::Kick(at, kick, serial) => self.carry_out_kick(at.node, &kick, serial),
+            Event::Kick(at, kick, serial) => self.kick_connections(at.node, kick, serial),
+            Event::MailTurn(at) => self.mail_turn(at.node),
             Event::Flushed(at, key, result, serial) => self.flushed(at.node, key, result, serial),
             Event::Syn(at, conn, to, tries) => self.syn(at.node, conn, to, tries),
             Event::Accepted(id) => self.accepted(id),
@@ -546,6 +550,7 @@ fn process_of(event: &Event) -> Option<At> {
         Event::Tick(at)
         | Event::Resume(at)
         | Event::Drain(at)
+        | Event::MailTurn(at)
         | Event::Visit(at)
         | Event::SweepStep(at)
         | Event::CoreSees(at, _)

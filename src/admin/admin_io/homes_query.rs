@@ -13,6 +13,7 @@ use homing_cluster::messages::ring::Message;
 use homing_cluster::ring_io::driver::places_users;
 use homing_core::UserKey;
 use homing_core::records::RecordKind;
+use homing_core::registry::EndSessions;
 use homing_core::snapshot::Snapshot;
 use homing_core::suspension::reason_and_operator;
 use homing_core::users::{Home, shard_of};
@@ -143,7 +144,7 @@ impl PendingAnswer {
             is_undecided: places.iter().any(|it| matches!(it, Some(Home::Wait(_)))),
             suspension: record.map(|it| reason_and_operator(it).0.to_owned()),
             is_saved: records.is_saved(RecordKind::Suspension, key),
-            sessions: self.daemon.mail.registry.end_named(key, None, false)
+            sessions: (self.daemon.mail.registry).count_sessions(EndSessions::Suspended(key))
                 + self.daemon.mail.copies.running(key)
                 + usize::from(is_being_kicked),
             user,

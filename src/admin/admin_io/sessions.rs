@@ -6,6 +6,7 @@ use super::AdminIo;
 use super::setup::Count;
 use crate::DaemonHandles;
 use homing_api::{Response, SessionCount, Uncounted, Whose, session_count};
+use homing_core::registry::EndSessions;
 use homing_core::ring::Ticket;
 use homing_core::user_hash::cut_master_user;
 use homing_core::{Mono, UserHash};
@@ -99,7 +100,7 @@ fn count_own(
     is_elsewhere: impl Fn(UserHash, BackendId) -> bool,
 ) {
     let mut own = match whose {
-        Whose::User(hash, Some(home)) => proxy.placed_beside(*hash, *home),
+        Whose::User(hash, Some(home)) => proxy.meant_by(EndSessions::LivesAt(*hash, *home)),
         Whose::User(hash, None) => proxy.sessions.of_hash(*hash),
         // However it was typed.
         Whose::Name(name) => proxy.sessions.of_name(name),

@@ -4,29 +4,26 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use super::shared_table::SharedTable;
 use crate::ring_tls::Certificates;
 use crate::state::{SavedUsers, VoteFile};
-use homing_core::homes::{HomeVerdict, LocalHomes, NO_MAP};
 use homing_core::pairs::{Standby, Standbys};
 use homing_core::ring::{
     ConnId, Draining, Event, Input, Limits, Now, Output, Permission, Recall, Report,
-    RestoredRecords, Ring, RingState, RingView, Table, Tls, Whereabouts,
+    RestoredRecords, Ring, RingState, RingView, Tls, Whereabouts,
 };
-use homing_core::snapshot::Snapshot;
 use homing_core::split::Split;
 use homing_core::user_hash::cut_master_user;
-use homing_core::users::Shard;
-use homing_core::{Mono, Refusal, UserHash, UserKey};
+use homing_core::{Mono, UserHash, UserKey};
 use homing_dovecot::sessions::{DovecotSession, User};
-use homing_os::{clock, known_names, random};
+use homing_os::{known_names, random};
 use homing_proxy::MailProxy;
 use homing_settings::{Config, TagSettings};
 use homing_user_table::UserTable;
 use homing_wire::audit::AuditEntry;
 use homing_wire::dns_name::DnsName;
 use homing_wire::identity::BackendId;
-use homing_wire::ring::SavedVotes;
-use homing_wire::ring::{HomeQuestion, LoginNews, MemberId, QuietTest};
+use homing_wire::ring::{MemberId, SavedVotes};
 use homing_wire::upgrade_state::{RingKnowledge, WaitingCommand};
 use homing_wire::words::counted;
 
@@ -163,152 +160,6 @@ pub trait Machine {
 
     /// What is known of a user under a tag.
     fn whereabouts(&mut self, hash: UserHash, tag: &[u8], now: Now) -> Option<Whereabouts>;
-}
-
-/// The user table and the snapshot, as the machine is given them.
-struct SharedTable {
-    user_table: Arc<UserTable>,
-    published: bool,
-    /// Since the last snapshot was published not all notes were told that may be older.
-    behind: bool,
-    /// Sessions of Homing's own proxy.
-    mail: Arc<MailProxy>,
-}
-
-impl Table for SharedTable {
-    fn publish(&mut self, snapshot: &Arc<Snapshot>) {
-        self.mail.banned.follow(&snapshot.records);
-        let previous = self.user_table.snapshot();
-        self.user_table.publish(Arc::clone(snapshot));
-        self.mail.snapshot_published(&previous, snapshot);
-        self.published = true;
-        self.behind = true;
-    }
-
-    fn is_caught_up(&self) -> bool {
-        !self.behind
-    }
-
-    fn with<R>(&mut self, shard: usize, action: impl FnOnce(&mut Shard) -> R) -> R {
-        self.user_table.with_shard(shard, action)
-    }
-
-    fn fetch(&self, users: impl Iterator<Item = UserKey> + Clone) {
-        for user in users.clone() {
-            self.user_table.fetch_shard(user.hash);
-        }
-        for user in users {
-            self.user_table.fetch_entry(user);
-        }
-    }
-
-    fn is_quiet(&mut self, user: UserHash, test: QuietTest, ends: bool) -> bool {
-        match ends {
-            true => self.mail.registry.mark_if_quiet(user, test),
-            false => self.mail.registry.is_quiet(user, test),
-        }
-    }
-
-    fn take_quiet_inquiries(&mut self, most: usize) -> Vec<UserHash> {
-        self.mail.registry.inquiries.take(most)
-    }
-
-    fn quiet_inquiry_answered(&mut self, user: UserHash, is_silent: bool) {
-        self.mail
-            .registry
-            .inquiries
-            .answer(user, is_silent, clock::mono());
-    }
-
-    fn serves_tasks(&self) -> bool {
-        self.mail.serves_tasks()
-    }
-
-    fn stop_new_tasks(&mut self, user: UserHash) -> Option<homing_core::ring::LocalTask> {
-        self.mail.registry.close_gate(user)
-    }
-
-    fn allow_new_tasks(&mut self, user: UserHash) {
-        self.mail.registry.open_gate(user);
-    }
-
-    fn knows_all_tasks(&self) -> bool {
-        self.mail.registry.knows_all_tasks()
-    }
-
-    fn ending(&mut self) -> Vec<UserHash> {
-        self.mail.registry.ending()
-    }
-
-    fn displaced(&mut self, user: Option<UserHash>) {
-        self.mail.registry.check_places(user);
-    }
-
-    fn end_all_sessions(&mut self) {
-        self.mail.registry.end(&self.mail.registry.sessions.all());
-    }
-
-    fn local_homes(&self) -> LocalHomes {
-        let (config, map) = (self.user_table.config().load(), self.user_table.homes.map());
-        let digest = map.as_ref().map(|it| it.digest());
-        LocalHomes {
-            is_used: map.is_some() || config.tags.iter().any(|it| it.standby.is_some()),
-            digest: digest.or(places_users(&config).then_some(NO_MAP)),
-            has_state_path: config.state_path.is_some(),
-            confirmations: self.user_table.homes.confirmations(),
-        }
-    }
-
-    fn map_sums(&self) -> Vec<u64> {
-        let map = self.user_table.homes.map();
-        map.map(|map| map.sums().to_vec()).unwrap_or_default()
-    }
-
-    fn take_home_questions(&mut self) -> Vec<(u64, HomeQuestion)> {
-        self.user_table.homes.take_questions()
-    }
-
-    fn home_decided(&mut self, number: u64, verdict: HomeVerdict) {
-        self.user_table.homes.decide(number, verdict);
-    }
-
-    fn disputes_home(&mut self, question: &HomeQuestion) -> bool {
-        let places_users = places_users(&self.user_table.config().load());
-        let snapshot = self.user_table.snapshot();
-        self.user_table
-            .homes
-            .disputes(question, places_users, &snapshot)
-    }
-
-    fn sessions_of(&mut self, mailbox: &[u8], keep_tag: Option<&[u8]>, ends: bool) -> usize {
-        self.mail.registry.end_named(mailbox, keep_tag, ends)
-    }
-
-    fn take_login_news(&mut self) -> Vec<LoginNews> {
-        self.mail.brute_force.news.take()
-    }
-
-    fn login_news(&mut self, origin: MemberId, news: &LoginNews) {
-        self.mail.brute_force.hear(origin, news);
-    }
-
-    fn end_sessions_at(&mut self, backend: BackendId, spares_tasks: bool) -> bool {
-        self.mail.registry.end_at_backend(backend, spares_tasks)
-    }
-
-    fn leave_address(&mut self, backend: BackendId) {
-        self.mail.leave_address(backend);
-    }
-
-    fn room(&self) -> Result<(), Refusal> {
-        self.user_table.room()
-    }
-}
-
-impl Drop for SharedTable {
-    fn drop(&mut self) {
-        self.user_table.homes.close();
-    }
 }
 
 /// False for a witness, which has only listeners for proxies and operators.

@@ -3,6 +3,7 @@
 //! | module | what it does |
 //! |---|---|
 //! | [`driver`] | the machine and the table that it works on |
+//! | `shared_table` | the machine's way to the user table and to the mail proxy |
 //! | `accept` | connections that others make to us |
 //! | `tcp` | one connection |
 //! | `log` | what is logged, and how often |
@@ -33,6 +34,7 @@ mod permit;
 mod promote_command;
 pub mod ring_thread;
 mod secure;
+mod shared_table;
 mod splits;
 mod tcp;
 

@@ -149,11 +149,7 @@ impl RingThread {
         let own_mailbox = Arc::clone(&mailbox);
         let on_inquiry = move || own_mailbox.send(Message::Input(Input::QuietInquiries));
         setup.own.brute_force.news.attach_ring(Arc::new(on_news));
-        setup
-            .own
-            .registry
-            .inquiries
-            .attach_ring(Arc::new(on_inquiry));
+        setup.own.registry.attach_ring(Arc::new(on_inquiry));
         let permission = ring.machine.permission();
         ring.permit = Some(PermitKeeper::new(Arc::clone(&user_table), permission));
         ring.health = Some(setup.health);

@@ -73,9 +73,10 @@ pub use commands::{GracePeriod, MAX_REQUESTS};
 pub use drains::{DrainState, Draining, MAX_DRAINS, MAX_RATE};
 pub use driver::{
     Answer, Asker, Change, CommandError, ConnId, Event, FailbackError, FailoverRequest, Flush,
-    FlushResult, Graceful, HomesEvent, Input, Kick, Level, Limits, LocalTask, LocatorEvent, Notice,
-    Now, Output, Permission, Promote, QueryEvent, QueryInput, Request, RequestError, Resolved,
-    Setting, Staying, Table, TagEvent, Ticket, TierCommand, Tls, VoteObstacle,
+    FlushResult, Graceful, HomesEvent, Input, Kick, Level, Limits, LocalProxy, LocalTask,
+    LocatorEvent, Notice, Now, Output, Permission, Promote, QueryEvent, QueryInput, Request,
+    RequestError, Resolved, Setting, Staying, Table, TagEvent, Ticket, TierCommand, Tls,
+    VoteObstacle,
 };
 pub use leases::{FencingStatus, RETRANSMIT};
 pub use locators::stored_locators;
@@ -246,7 +247,7 @@ impl Ring {
         }
         self.check_lease(table);
         // A listener for tasks may have come with a reload.
-        if !self.task_waits.is_needed() && table.serves_tasks() {
+        if !self.task_waits.is_needed() && table.proxy().serves_tasks() {
             self.task_waits.set_needed();
         }
         self.follow_input(input, table);
@@ -301,7 +302,7 @@ impl Ring {
             Input::Homes => self.homes.look(tier, table),
             Input::LoginNews => self
                 .login_news
-                .send(table.take_login_news(), &mut tier.mesh),
+                .send(table.proxy().take_login_news(), &mut tier.mesh),
             Input::QuietInquiries => self.quiet.note_inquiries(),
             Input::RecordsSaved(version) => tier.change_records().set_saved(version),
             Input::HomesSaved(version) => tier.change_home_records().set_saved(version),

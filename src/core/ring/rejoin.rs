@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use super::Ring;
 use super::backends::Recall;
-use super::driver::{Event, Level, Notice, Permission, Table};
+use super::driver::{Event, Level, LocalProxy, Notice, Permission, Table};
+use crate::registry::EndSessions;
 use crate::users::Shard;
 use homing_wire::time::nanos;
 
@@ -84,7 +85,7 @@ impl Ring {
         if tier.leases().until(&tier.mesh).is_some() {
             return self.end_lease(table);
         }
-        table.end_all_sessions();
+        table.proxy().end_sessions(EndSessions::Fenced);
         if tier.is_handshaked() {
             self.rejoin("Refused by a majority, joining again", table);
         }
@@ -94,7 +95,7 @@ impl Ring {
         let tier = &mut self.tier;
         let now = tier.now().mono;
         // The next lease may come before a mail thread has looked.
-        table.end_all_sessions();
+        table.proxy().end_sessions(EndSessions::Fenced);
         tier.expire_lease();
         // With an inherited lease this process is joining already, and its handshakes go on.
         if tier.is_handshaked() {
@@ -141,7 +142,7 @@ impl Ring {
             let left = living.filter(|entry| entry.is_remembered() && !entry.is_weak());
             unknown.extend(left.take(MAX_UNKNOWN - unknown.len()));
         });
-        table.displaced(None);
+        table.proxy().end_sessions(EndSessions::Displaced(None));
         for entry in unknown {
             tier.announce_user(&entry, None);
         }

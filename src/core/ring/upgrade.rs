@@ -252,7 +252,7 @@ impl Ring {
     }
 
     /// Sets commands aside during an upgrade, and resumes them after it.
-    pub(super) fn carry_commands<T: Table>(&mut self, table: &T) {
+    pub(super) fn carry_commands<T: Table>(&mut self, table: &mut T) {
         if self.carried.is_upgrading() {
             self.carried
                 .set_aside(self.flushes.take_for_upgrade(&mut self.tier.mesh));

@@ -138,7 +138,7 @@ impl Unreachable {
     }
 
     /// The backend has another address, of which nothing is known.
-    pub(crate) fn forget(&self, backend: BackendId) {
+    pub fn forget(&self, backend: BackendId) {
         let mut suspects = self.suspects.lock();
         suspects.retain(|suspect, _| suspect.id() != backend);
         let mut confirmed = BTreeSet::clone(&self.confirmed.load());

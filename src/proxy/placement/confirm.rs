@@ -1,25 +1,18 @@
-//! The second look at a user's place, which every login and every task takes before it uses a backend.
+//! The [`second_look`] of the mail threads, together with the check of the user's home.
 //!
-//! A move changes the user table, and then searches the registry. A login or task enters the registry, and then reads
-//! the user table here. So one of the two sees the other. The same holds for a suspension and for a new map. Both
-//! functions take a [`LiveSession`], which only the registry makes, so the look cannot come before the entry.
+//! A suspension and a new map search the registry as a move does, so the same order protects them. Both functions take
+//! a [`LiveSession`], which only the registry makes, so the look cannot come before the entry.
 
 use homing_core::Mono;
+pub(crate) use homing_core::registry::TableAccess;
+use homing_core::registry::second_look;
+use homing_core::users::Verdict;
 use homing_user_table::homes::Wake;
 use homing_wire::upgrade::PlaceAnswer;
 
+use super::Placement;
 use super::home_gate::{Closed, HomeGate, Wanted};
-use super::{Placement, UserBackend};
 use crate::registry::LiveSession;
-
-/// What the look may do to the user table.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum TableAccess {
-    /// It only reads: no backend has accepted the name yet.
-    Peek,
-    /// It enters the user, whom the backend has accepted.
-    Claim,
-}
 
 /// An entry of the registry whose place needs confirming.
 pub(crate) struct SecondLook<'a> {
@@ -47,21 +40,13 @@ impl SecondLook<'_> {
 
     /// Checks the backend alone, for a caller that has found the user's `tag` since the entry.
     pub fn confirm_under(self, tag: &[u8], placement: &mut Placement, now: Mono) -> PlaceAnswer {
-        let about = &self.entered.about;
-        if about.tag.as_deref() != Some(tag) {
-            return PlaceAnswer::Moving;
-        }
-        let Some(user) = placement.identity(tag, about.hash) else {
-            return PlaceAnswer::Refused;
-        };
-        match self.access {
-            TableAccess::Claim => placement.claim(user, about.backend, 0, now).into(),
-            TableAccess::Peek => match placement.peek(user, 0) {
-                UserBackend::At(place) if place.address.id() == about.backend => {
-                    PlaceAnswer::Granted
-                }
-                other => other.into(),
-            },
+        let places = &mut placement.places();
+        match second_look(self.entered.registered(), tag, self.access, places, now) {
+            Verdict::Granted => PlaceAnswer::Granted,
+            Verdict::Elsewhere(home) => PlaceAnswer::At(home),
+            Verdict::Moving => PlaceAnswer::Moving,
+            Verdict::Later(_) => PlaceAnswer::Later,
+            Verdict::Refused => PlaceAnswer::Refused,
         }
     }
 }
@@ -73,6 +58,7 @@ mod tests {
     use homing_kit::user_table::with_backends;
 
     use super::*;
+    use crate::placement::UserBackend;
     use crate::registry::tests::about;
 
     /// A move may end between a login's choice of a backend and its entry in the registry. No kick finds that login.

@@ -18,18 +18,20 @@ mod user_hasher;
 
 use std::sync::Arc;
 
-use homing_mail::session::{Claim, Destination};
+use homing_mail::session::Destination;
 
 use self::user_hasher::UserHasher;
 use crate::backend::link::BackendLink;
 use crate::backend::secured::Secured;
 use crate::messages::upgrade::Succession;
-use crate::registry::{LiveSession, Registry, SessionInfo, moved};
+use crate::registry::{LiveSession, Registry, SessionInfo, UserPlaces};
 use crate::thread_link::ThreadLink;
 use homing_core::failures::{Failure, Reason};
 use homing_core::kick_cause::{KickCause, KickedSession};
+pub(crate) use homing_core::registry::PlaceCheck;
+use homing_core::registry::{Places, has_left};
 use homing_core::snapshot::Snapshot;
-use homing_core::users::{Home, Verdict};
+use homing_core::users::Home;
 use homing_core::{DelayReason, Mono, Refusal, TagId, UserHash, UserKey, Via};
 use homing_dial::backend::Dialer;
 use homing_os::clock;
@@ -65,14 +67,6 @@ pub(super) enum UserBackend {
     Nowhere,
 }
 
-/// What became of a claim.
-pub(super) enum Claimed {
-    /// It is decided.
-    Now(Claim),
-    /// The ring is not synced, or asks whether the place is right: ask again soon.
-    Later,
-}
-
 impl From<UserBackend> for PlaceAnswer {
     fn from(found: UserBackend) -> PlaceAnswer {
         match found {
@@ -81,29 +75,6 @@ impl From<UserBackend> for PlaceAnswer {
             UserBackend::Nowhere => PlaceAnswer::Refused,
         }
     }
-}
-
-impl From<Claimed> for PlaceAnswer {
-    fn from(claimed: Claimed) -> PlaceAnswer {
-        match claimed {
-            Claimed::Now(Claim::Granted) => PlaceAnswer::Granted,
-            Claimed::Now(Claim::Elsewhere(place)) => PlaceAnswer::At(place.address.id()),
-            Claimed::Now(Claim::Moving) => PlaceAnswer::Moving,
-            Claimed::Now(Claim::Refused | Claim::Full(_)) => PlaceAnswer::Refused,
-            Claimed::Later => PlaceAnswer::Later,
-        }
-    }
-}
-
-/// Whether a session is still where its user lives.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum PlaceCheck {
-    /// It is.
-    Here,
-    /// The user has moved.
-    Elsewhere,
-    /// The user is forgotten, and cannot be entered again yet.
-    Undecided,
 }
 
 impl Placement {
@@ -145,10 +116,18 @@ impl Placement {
         self.identity(tag, hash)
     }
 
-    /// The same by the hash of the mailbox.
+    /// The user with this hash under a tag. `None`: no backend ever had the tag.
     pub fn identity(&mut self, tag: &[u8], hash: UserHash) -> Option<UserKey> {
-        let tag = self.snapshot.load().tag(tag)?;
-        Some(UserKey { tag, hash })
+        self.places().identity(tag, hash)
+    }
+
+    #[inline]
+    fn places(&mut self) -> UserPlaces<'_> {
+        UserPlaces {
+            registry: &self.registry,
+            user_table: &self.user_table,
+            snapshot: &mut self.snapshot,
+        }
     }
 
     /// The user of a session. `None`: the ring has not placed it.
@@ -185,12 +164,7 @@ impl Placement {
 
     /// Where a user lives, or would live. Writes nothing.
     pub fn peek(&mut self, key: UserKey, port: u16) -> UserBackend {
-        if self.registry.are_logins_held() {
-            return UserBackend::Moving;
-        }
-        let snapshot = Arc::clone(self.snapshot.load());
-        let known = self.user_table.peek(key, clock::wall(), &snapshot);
-        match Home::of(known.as_ref(), key, &snapshot) {
+        match self.places().home(key) {
             Home::At(backend) => UserBackend::At(self.at(BackendService::new(backend, port))),
             Home::Wait(_) => UserBackend::Moving,
             Home::Nowhere => UserBackend::Nowhere,
@@ -232,7 +206,8 @@ impl Placement {
     /// As [`Placement::has_left`], even by a table that is out of date. Only for a session that ends in any case.
     pub fn was_seen_leaving(&mut self, key: UserKey, backend: BackendId) -> bool {
         let snapshot = self.snapshot.load();
-        moved::has_left(&self.user_table, snapshot, key, backend)
+        let known = self.user_table.peek(key, clock::wall(), snapshot);
+        has_left(known, key, backend, snapshot)
     }
 
     /// Whether the user table has this user.
@@ -275,30 +250,6 @@ impl Placement {
         self.registry.commands.lock().cause(kicked, snapshot, now)
     }
 
-    /// Enters a user whom `backend` has accepted, by the rules of a lookup.
-    pub fn claim(&mut self, key: UserKey, backend: BackendId, port: u16, now: Mono) -> Claimed {
-        // A snapshot that is replaced each time is no reason to ask for ever.
-        for _ in 0..8 {
-            let snapshot = Arc::clone(self.snapshot.load());
-            let login = self
-                .user_table
-                .login(Via::Proxy, key, clock::wall(), now, &snapshot);
-            let Some(login) = login else {
-                continue;
-            };
-            return Claimed::Now(match Verdict::of(login.decision, backend, &snapshot) {
-                Verdict::Granted => Claim::Granted,
-                Verdict::Elsewhere(home) => {
-                    Claim::Elsewhere(self.at(BackendService::new(home, port)))
-                }
-                Verdict::Moving => Claim::Moving,
-                Verdict::Refused => Claim::Refused,
-                Verdict::Later(_) => return Claimed::Later,
-            });
-        }
-        Claimed::Later
-    }
-
     /// Looks after a session at `backend`. `refresh`: it keeps its user's place.
     pub fn look_after(
         &mut self,
@@ -315,22 +266,14 @@ impl Placement {
         let known = self.user_table.peek(key, wall, snapshot);
         let Some(entry) = known else {
             // Forgotten while the session lives: it is entered again, here if that is still right.
-            return match self.claim(key, backend, 0, now) {
-                Claimed::Now(Claim::Elsewhere(_)) => PlaceCheck::Elsewhere,
-                Claimed::Now(Claim::Granted) => PlaceCheck::Here,
-                _ => PlaceCheck::Undecided,
-            };
+            return PlaceCheck::of_claim(self.places().claim(key, backend, now));
         };
-        if let Some(home) = snapshot.backend(entry.backend())
-            && home.id != backend
-        {
-            return PlaceCheck::Elsewhere;
-        }
-        if refresh {
+        let found = PlaceCheck::of_entry(entry, backend, snapshot);
+        if refresh && found == PlaceCheck::Here {
             self.user_table
                 .keep_identity_alive(Via::Proxy, key, wall, snapshot);
         }
-        PlaceCheck::Here
+        found
     }
 
     /// The snapshot as it is now.

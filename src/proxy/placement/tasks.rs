@@ -1,10 +1,11 @@
 //! The place of a delivery or command. After an upgrade no task begins, and the new process keeps those that run.
 
+use homing_core::registry::Places;
+use homing_core::users::Verdict;
 use homing_core::{Mono, UserKey};
-use homing_mail::session::Claim;
 use homing_wire::identity::BackendId;
 
-use super::{Claimed, Placement};
+use super::Placement;
 
 /// The reason that a task's client gets after a move.
 pub(crate) const MOVED: &str = "the user was moved to another backend";
@@ -39,15 +40,15 @@ impl Placement {
         let Some(user) = user.filter(|_| self.is_local) else {
             return TaskClaim::Kept;
         };
-        match self.claim(user, backend, 0, now) {
-            Claimed::Now(Claim::Granted) => TaskClaim::Kept,
+        match self.places().claim(user, backend, now) {
+            Verdict::Granted => TaskClaim::Kept,
             // A move that has begun since finds the session, and ends it if it does not wait.
-            Claimed::Now(Claim::Moving) if can_be_cancelled => TaskClaim::Kept,
-            Claimed::Now(Claim::Moving | Claim::Elsewhere(_)) => TaskClaim::Lost(MOVED),
-            Claimed::Now(Claim::Refused | Claim::Full(_)) => TaskClaim::Lost(
+            Verdict::Moving if can_be_cancelled => TaskClaim::Kept,
+            Verdict::Moving | Verdict::Elsewhere(_) => TaskClaim::Lost(MOVED),
+            Verdict::Refused => TaskClaim::Lost(
                 "the user table accepts no new user; see user_table_limit and new_user_rate",
             ),
-            Claimed::Later => TaskClaim::Later,
+            Verdict::Later(_) => TaskClaim::Later,
         }
     }
 }

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 
 use homing_core::Mono;
 use homing_mail::scanner::Activity;
+use homing_os::clock;
 use homing_wire::identity::BackendId;
 
 use super::Registry;
@@ -41,8 +42,9 @@ impl SessionGuard {
 
     /// Whether a command may be finished though the user has moved: a graceful kick is under way.
     pub fn may_finish(&self) -> bool {
-        // In this order: a kick says so here before it takes the user's mark away.
-        self.registry.is_marked_quiet(self.live.about.hash) || self.live.ends_gracefully()
+        // A kick replaces the user's mark by the session's flag under this lock.
+        let quiet = self.registry.quiet.lock();
+        quiet.is_marked(self.live.about.hash, clock::mono()) || self.live.ends_gracefully()
     }
 
     /// What others see of it.

@@ -14,16 +14,16 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use arc_swap::{ArcSwap, Guard};
+use homing_core::registry::{ExpiringByUser, UserActivity};
 use homing_core::user_hash::Template;
 use homing_core::{Mono, UserHash};
-use homing_mail::name::Rules;
+use homing_mail::name::{Rules, other_spellings};
 use homing_mail::penalty::network;
 use homing_os::clock;
 use homing_wire::identity::BackendId;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 
 use super::census::{AddressCounts, Leaders};
-use super::expiring::ExpiringByUser;
 use super::session::{ListPosition, LiveSession, SessionProtocol};
 
 /// Locks, so that threads seldom wait for each other.
@@ -367,6 +367,22 @@ impl SessionIndex {
             && shard.just_ended.get(user, now).is_none()
     }
 
+    /// What the sessions and tasks of a user hash are doing. The index knows no logins in progress.
+    pub(super) fn activity(&self, user: UserHash, has_login: bool, now: Mono) -> UserActivity {
+        let mut activity = UserActivity {
+            has_login,
+            is_acting: !self.is_silent(user, now),
+            ..UserActivity::default()
+        };
+        for live in self.shard(user).by_user.of(user) {
+            let is_task = live.about.protocol.is_task();
+            activity.has_session |= !is_task;
+            activity.has_open_command |= live.is_busy();
+            activity.has_long_task |= is_task && !live.is_quiet(now, true);
+        }
+        activity
+    }
+
     /// How many logins a user hash has from an address, or from its /64.
     pub(crate) fn count_from(&self, user: UserHash, client: IpAddr) -> usize {
         self.count(user, |live| {
@@ -410,8 +426,17 @@ impl SessionIndex {
         self.shard(user).by_user.of(user).cloned().collect()
     }
 
-    /// The sessions that were placed by exactly this name, whichever name has logged in.
+    /// The sessions that were placed by any spelling of this mailbox.
     pub(super) fn of_mailbox(&self, mailbox: &[u8]) -> Vec<Arc<LiveSession>> {
+        let mut found = self.of_spelling(mailbox);
+        for spelling in other_spellings(mailbox) {
+            found.extend(self.of_spelling(&spelling));
+        }
+        found
+    }
+
+    /// The sessions that were placed by exactly this name, whichever name has logged in.
+    fn of_spelling(&self, mailbox: &[u8]) -> Vec<Arc<LiveSession>> {
         let naming = self.naming();
         let mut found = self.of_hash(naming.hash_of_mailbox(mailbox));
         found.retain(|live| {

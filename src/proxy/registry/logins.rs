@@ -6,12 +6,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crossbeam::utils::CachePadded;
-use homing_core::{UserHash, UserKey};
-use homing_user_table::UserTable;
+use homing_core::UserHash;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::session::LiveSession;
-use crate::registry::moved::has_left;
 
 /// Locks, so that threads seldom wait for each other.
 const SHARDS: usize = 32;
@@ -55,25 +53,6 @@ impl PendingLogins {
                 }
             }
         }
-        found
-    }
-
-    /// The logins of a user, or of all, whose user is being moved or lives at another backend by now.
-    pub fn misplaced(&self, user: Option<UserHash>, table: &UserTable) -> Vec<Arc<LiveSession>> {
-        let mut found = self.of(user);
-        if found.is_empty() {
-            return found;
-        }
-        let snapshot = table.snapshot();
-        found.retain(|login| {
-            let about = &login.about;
-            let tag = about.tag.as_deref().and_then(|tag| snapshot.tag(tag));
-            let key = tag.map(|tag| UserKey {
-                tag,
-                hash: about.hash,
-            });
-            key.is_some_and(|key| has_left(table, &snapshot, key, about.backend))
-        });
         found
     }
 }

@@ -1,90 +1,68 @@
-//! This proxy's answer to the ring's question whether a user is quiet, and what that means for the kick that follows.
+//! Whether a user is quiet: this proxy's answers to the ring, and its own questions.
 
+use homing_core::registry::UserActivity;
 use homing_core::ring::GracePeriod;
 use homing_core::{Mono, UserHash};
 use homing_os::clock;
+use homing_user_table::homes::Wake;
 use homing_wire::ring::QuietTest;
 
-use super::expiring::ExpiringByUser;
-use super::{LiveSession, Registry};
-
-/// After a user has passed the ring's test, the next kick is graceful for this long: an action may have begun since.
-const MARK_LIFETIME: u64 = 5 * Mono::SECOND;
-/// How long a session may go on after a graceful kick. The user's logins wait meanwhile. A move that ends sooner ends the
-/// session too.
-const KICK_GRACE: u64 = 20 * Mono::SECOND;
-
-/// The users who have passed the ring's test a moment ago.
-#[derive(Default)]
-pub(super) struct QuietMarks {
-    /// Those whose kick is still to come, with the test.
-    awaiting_kick: ExpiringByUser<QuietTest>,
-    /// The rest of the time of those whose test was a last call.
-    last_calls: ExpiringByUser<GracePeriod>,
-}
+use super::Registry;
 
 impl Registry {
     /// Whether a user passes the ring's test at this proxy.
     pub fn is_quiet(&self, user: UserHash, test: QuietTest) -> bool {
-        let now = clock::mono();
-        let is_task = |live: &LiveSession| live.about.protocol.is_task();
-        let has_any = |which: &dyn Fn(&LiveSession) -> bool| self.sessions.count(user, which) > 0;
-        // Logins first: a login that succeeds enters its session before it gives up its turn.
-        let has_login = || self.login_turns.has_login(user);
-        let has_long_task = || has_any(&|live| is_task(live) && !live.is_quiet(now, true));
-        match test {
-            QuietTest::Inquiry => self.sessions.is_silent(user, now),
-            _ if has_long_task() => false,
-            QuietTest::Silence => !has_login() && self.sessions.is_silent(user, now),
-            QuietTest::NoSession => !has_login() && !has_any(&|live| !is_task(live)),
-            // A kick would cut a long command before the time is over.
-            QuietTest::LastCall { seconds } => {
-                u64::from(seconds) * Mono::SECOND <= KICK_GRACE || !has_any(&LiveSession::is_busy)
-            }
-        }
+        self.activity(user).passes(test)
     }
 
     /// As [`Registry::is_quiet`], for a test that a move or kick follows. If the user passes, that kick is graceful.
     pub fn mark_if_quiet(&self, user: UserHash, test: QuietTest) -> bool {
-        let is_quiet = self.is_quiet(user, test);
-        let now = clock::mono();
-        let mut marks = self.quiet_marks.lock();
-        // A user who is active now holds up the command that an earlier mark was for.
-        marks.awaiting_kick.remove(user);
-        marks.last_calls.remove(user);
-        if !is_quiet {
-            return false;
-        }
-        marks.awaiting_kick.insert(user, test, now, MARK_LIFETIME);
-        if let QuietTest::LastCall { seconds } = test {
-            let left = KICK_GRACE.min(u64::from(seconds) * Mono::SECOND);
-            let grace = GracePeriod::after_last_call(now, now.after(left));
-            marks.last_calls.insert(user, grace, now, MARK_LIFETIME);
-        }
-        true
+        let activity = self.activity(user);
+        let mut quiet = self.quiet.lock();
+        quiet.mark_if_quiet(user, activity, test, clock::mono())
     }
 
-    /// Whether the user's next kick is graceful.
-    pub(super) fn is_marked_quiet(&self, user: UserHash) -> bool {
-        let marks = self.quiet_marks.lock();
-        marks.awaiting_kick.get(user, clock::mono()).is_some()
-    }
-
-    /// The user's kick has come. A mark is for one kick: the next one ends active sessions too.
-    pub(super) fn use_mark(&self, user: UserHash) {
-        let now = clock::mono();
-        let mut marks = self.quiet_marks.lock();
-        let test = marks.awaiting_kick.get(user, now);
-        marks.awaiting_kick.remove(user);
-        if test == Some(QuietTest::Silence) {
-            // The kick shows that the user has passed at all proxies.
-            self.inquiries.answer(user, true, now);
-        }
+    fn activity(&self, user: UserHash) -> UserActivity {
+        // Logins first: a login that succeeds enters its session before it gives up its turn.
+        let has_login = self.login_turns.has_login(user);
+        self.sessions.activity(user, has_login, clock::mono())
     }
 
     /// The time for a session of this user whose graceful kick arrives now.
     pub(crate) fn kick_grace(&self, user: UserHash, now: Mono) -> GracePeriod {
-        let last_call = self.quiet_marks.lock().last_calls.get(user, now);
-        last_call.unwrap_or_else(|| GracePeriod::new(now, now.after(KICK_GRACE)))
+        self.quiet.lock().kick_grace(user, now)
+    }
+
+    /// Says how the ring thread is woken for [`Registry::take_quiet_inquiries`]. Only the first call counts.
+    pub fn attach_ring(&self, wake: Wake) {
+        let _ = self.wake_ring.set(wake);
+    }
+
+    /// Whether the user is known to be silent at all other proxies. If nothing is known, the ring is asked.
+    pub(crate) fn is_silent_elsewhere(&self, user: UserHash, now: Mono) -> bool {
+        let Some(wake_ring) = self.wake_ring.get() else {
+            return true;
+        };
+        let mut must_wake = false;
+        let mut quiet = self.quiet.lock();
+        let is_silent = quiet
+            .inquiries
+            .is_silent_elsewhere(user, now, || must_wake = true);
+        drop(quiet);
+        if must_wake {
+            wake_ring();
+        }
+        is_silent
+    }
+
+    /// Up to `most` users for whom the ring is to ask the other proxies.
+    pub fn take_quiet_inquiries(&self, most: usize) -> Vec<UserHash> {
+        self.quiet.lock().inquiries.take(most)
+    }
+
+    /// Records what the other proxies have answered for a user.
+    pub fn quiet_inquiry_answered(&self, user: UserHash, is_silent: bool) {
+        let mut quiet = self.quiet.lock();
+        quiet.inquiries.answer(user, is_silent, clock::mono());
     }
 }

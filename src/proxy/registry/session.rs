@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
 
+use homing_core::registry::{GracefulEnd, Manner, Registered};
 use homing_core::{Mono, UserHash};
 use homing_mail::ACTION_PAUSE;
 use homing_mail::Protocol;
@@ -124,6 +125,18 @@ pub struct SessionInfo {
 }
 
 impl SessionInfo {
+    #[inline]
+    pub(super) fn registered(&self, is_kicked: bool) -> Registered<'_> {
+        Registered {
+            user: self.hash,
+            tag: self.tag.as_deref(),
+            backend: self.backend,
+            is_task: self.protocol.is_task(),
+            is_relayed: self.is_relayed,
+            is_kicked,
+        }
+    }
+
     pub(crate) fn address(&self) -> BackendService {
         BackendService::new(self.backend, self.port)
     }
@@ -166,15 +179,6 @@ pub(crate) struct Extras<'a> {
 struct KeptExtras {
     command: Option<Box<str>>,
     mailbox: Option<Box<[u8]>>,
-}
-
-/// Why a session may finish its command before it ends. The later cause is the one for the log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum GracefulEnd {
-    /// A graceful command of the ring.
-    Command = 1,
-    NewHome,
-    Suspension,
 }
 
 /// A client that is logged in.
@@ -253,9 +257,17 @@ impl LiveSession {
         self.is_kicked.load(Ordering::Relaxed)
     }
 
-    /// The kick that is sent next is graceful.
-    pub(super) fn set_graceful_end(&self, cause: GracefulEnd) {
-        self.graceful_end.fetch_max(cause as u8, Ordering::Relaxed);
+    /// What the rules of the registry know of the session.
+    #[inline]
+    pub(crate) fn registered(&self) -> Registered<'_> {
+        self.about.registered(self.is_kicked.load(Ordering::SeqCst))
+    }
+
+    /// Records whether the kick that is sent next is graceful, and why.
+    pub(super) fn set_manner(&self, manner: Manner) {
+        if let Manner::Gracefully(cause) = manner {
+            self.graceful_end.fetch_max(cause as u8, Ordering::Relaxed);
+        }
     }
 
     pub(super) fn touch(&self, now: Mono, to_backend: u64, to_client: u64) {

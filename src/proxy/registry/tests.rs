@@ -1,6 +1,9 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use homing_core::UserHash;
+use homing_core::registry::EndSessions;
+use homing_core::ring::Kick;
 use homing_core::user_hash::Template;
 use homing_mail::Protocol;
 use homing_mail::routed::RoutedProtocol;
@@ -183,9 +186,9 @@ fn a_kick_goes_to_the_thread_that_has_the_session() {
     assert!(all.iter().all(|(_, kick)| !kick.is_graceful));
     drop(ann);
     assert!(left[0].upgrade().is_none());
-    assert_eq!(registry.ending(), [UserHash(7)]);
+    assert_eq!(registry.ending_users(), [UserHash(7)]);
     drop(late);
-    assert_eq!(registry.ending(), []);
+    assert_eq!(registry.ending_users(), []);
 }
 
 #[test]
@@ -321,10 +324,13 @@ fn no_task_begins_between_the_question_of_a_move_and_the_move() {
     let ann = UserHash(hash("ann"));
     let _login = registry.enter((0, 1), about("ann", ann.0, 1), "SID", Mono(5));
     let task = purge(&registry, "ann").unwrap();
-    assert_eq!(registry.close_gate(ann).unwrap().activity, "doveadm purge?");
+    assert_eq!(
+        registry.stop_new_tasks(ann).unwrap().activity,
+        "doveadm purge?"
+    );
     assert!(purge(&registry, "ann").is_none() && purge(&registry, "ben").is_some());
     drop(task);
-    assert!(registry.close_gate(ann).is_none(), "a login is no task");
+    assert!(registry.stop_new_tasks(ann).is_none(), "a login is no task");
     assert!(purge(&registry, "ann").is_none());
     registry.kick(&Kick::Hash(ann, [10, 0, 0, 2].into()));
     assert!(purge(&registry, "ann").is_some());
@@ -402,20 +408,22 @@ fn sessions_end_gracefully_and_once_by_the_full_name_of_their_mailbox() {
         let all = kicks().into_iter().inspect(|it| assert!(it.1.is_graceful));
         BTreeSet::from_iter(all.map(|it| key_of(&it.1)))
     };
-    assert_eq!(
-        (registry.end_named(b"ann", None, false), ended()),
-        (5, [].into())
-    );
-    assert_eq!(
-        (registry.end_named(b"ann", Some(b"new"), true), ended()),
-        (3, [0, 4].into())
-    );
-    assert_eq!(
-        (registry.end_named(b"ann", None, true), ended()),
-        (5, [1, 2].into())
-    );
+    let suspended = EndSessions::Suspended(b"ann");
+    let new_home = EndSessions::NewHome {
+        mailbox: b"ann",
+        tag: b"new",
+    };
+    for (request, count, keys) in [(new_home, 3, [0, 4]), (suspended, 5, [1, 2])] {
+        assert_eq!(registry.count_sessions(request), count);
+        assert_eq!(ended(), [].into());
+        registry.end_sessions(request);
+        assert_eq!(ended(), keys.into());
+    }
     registry.set_misses_tasks(true);
-    assert_eq!(registry.end_named(b"nobody", None, true), 1);
+    assert_eq!(
+        registry.count_sessions(EndSessions::Suspended(b"nobody")),
+        1
+    );
 }
 
 #[test]

@@ -73,7 +73,7 @@ impl Relay {
                 return GracefulStep::GoOn;
             }
             // After an upgrade this process has left the ring.
-            if context.placement.is_local() && !registry.inquiries.is_silent_elsewhere(user, now) {
+            if context.placement.is_local() && !registry.is_silent_elsewhere(user, now) {
                 return GracefulStep::AwaitRing;
             }
         }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use homing_core::registry::LoginScope;
 use homing_core::{Mono, UserHash, UserKey};
 use homing_mail::Protocol;
 use homing_mail::routed::RoutedProtocol;
@@ -417,7 +418,7 @@ impl PredecessorSessions {
             self.logins.insert(session.number, login);
             // Its user may have been moved before this process knew of it.
             if !self.link.succession.is_committed() {
-                registry.kick_misplaced_logins(Some(hash));
+                registry.kick_logins(LoginScope::Misplaced(Some(hash)));
             }
             return;
         }

@@ -5,8 +5,11 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use homing::core::homes::{HomeVerdict, LocalHomes};
+use homing::core::registry::EndSessions;
 use homing::core::ring::{
-    ConnId, Input, Kick, Limits, MAX_REQUESTS, Now, Output, Request, Ring, Table, Ticket, Tls,
+    ConnId, Input, Kick, Limits, LocalProxy, LocalTask, MAX_REQUESTS, Now, Output, Request, Ring,
+    Table, Ticket, Tls,
 };
 use homing::core::snapshot::Snapshot;
 use homing::core::snapshot_builder::{Config, Seed, SnapshotBuilder};
@@ -14,7 +17,7 @@ use homing::core::user_hash::Template;
 use homing::core::users::{Decision, Note, SHARDS, Shard, shard_of};
 use homing::core::{Refusal, TagId, UserHash, UserKey, Via, Wall};
 use homing::wire::identity::BackendId;
-use homing::wire::ring::{MemberId, Role};
+use homing::wire::ring::{HomeQuestion, LoginNews, MemberId, QuietTest, Role};
 
 use crate::Reader;
 
@@ -61,6 +64,69 @@ struct Users {
     touched: BTreeSet<usize>,
 }
 
+/// A proxy without clients.
+impl LocalProxy for Users {
+    fn end_sessions(&mut self, _: EndSessions<'_>) -> usize {
+        0
+    }
+
+    fn count_sessions(&self, _: EndSessions<'_>) -> usize {
+        0
+    }
+
+    fn is_quiet(&mut self, _: UserHash, _: QuietTest, _: bool) -> bool {
+        true
+    }
+
+    fn take_quiet_inquiries(&mut self, _: usize) -> Vec<UserHash> {
+        Vec::new()
+    }
+
+    fn quiet_inquiry_answered(&mut self, _: UserHash, _: bool) {}
+
+    fn serves_tasks(&self) -> bool {
+        false
+    }
+
+    fn knows_all_tasks(&self) -> bool {
+        true
+    }
+
+    fn stop_new_tasks(&mut self, _: UserHash) -> Option<LocalTask> {
+        None
+    }
+
+    fn allow_new_tasks(&mut self, _: UserHash) {}
+
+    fn local_homes(&self) -> LocalHomes {
+        LocalHomes::default()
+    }
+
+    fn take_home_questions(&mut self) -> Vec<(u64, HomeQuestion)> {
+        Vec::new()
+    }
+
+    fn home_decided(&mut self, _: u64, _: HomeVerdict) {}
+
+    fn disputes_home(&mut self, _: &HomeQuestion) -> bool {
+        false
+    }
+
+    fn map_sums(&self) -> Vec<u64> {
+        Vec::new()
+    }
+
+    fn ending_users(&self) -> Vec<UserHash> {
+        Vec::new()
+    }
+
+    fn take_login_news(&mut self) -> Vec<LoginNews> {
+        Vec::new()
+    }
+
+    fn login_news(&mut self, _: MemberId, _: &LoginNews) {}
+}
+
 impl Table for Users {
     fn publish(&mut self, snapshot: &Arc<Snapshot>) {
         assert!(snapshot.generation > self.published, "S6");
@@ -74,6 +140,10 @@ impl Table for Users {
             self.touched.insert(shard);
         }
         done
+    }
+
+    fn proxy(&mut self) -> &mut impl LocalProxy {
+        self
     }
 
     fn room(&self) -> Result<(), Refusal> {

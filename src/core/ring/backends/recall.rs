@@ -7,7 +7,8 @@ use super::saved::{Recall, SavedBackends, as_saved};
 use super::{BackendLines, Fate};
 use crate::Wall;
 use crate::backends::{Merged, SURE};
-use crate::ring::driver::{Event, Table};
+use crate::registry::EndSessions;
+use crate::ring::driver::{Event, LocalProxy, Table};
 use crate::ring::tier::TierState;
 use crate::state::SavedBackend;
 use homing_wire::identity::BackendId;
@@ -127,7 +128,7 @@ impl BackendLines {
             tier.change_all_users(table, |shard| {
                 shard.forget_emptied(&snapshot);
             });
-            table.displaced(None);
+            table.proxy().end_sessions(EndSessions::Displaced(None));
         }
     }
 }

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use crate::ring::driver::Table;
+use crate::ring::driver::{LocalProxy, Table};
 use crate::ring::tier::TierState;
 use crate::ring::timers::Timer;
 use crate::{Mono, UserHash};
@@ -62,7 +62,7 @@ impl CarriedCommands {
     pub fn take_next<T: Table>(
         &mut self,
         tier: &mut TierState,
-        table: &T,
+        table: &mut T,
     ) -> Option<WaitingCommand> {
         tier.mesh.timers_mut().stop(Timer::CarriedCommands);
         if self.is_upgrading || self.set_aside.is_empty() {
@@ -70,7 +70,8 @@ impl CarriedCommands {
         }
         let now = tier.now().mono;
         // A user seems quiet until the old process has listed its sessions, and the other proxies can be asked.
-        let is_ready = tier.is_handshaked() && tier.ring_state().synced && table.knows_all_tasks();
+        let is_ready =
+            tier.is_handshaked() && tier.ring_state().synced && table.proxy().knows_all_tasks();
         let is_overdue = |command: &WaitingCommand| {
             now >= (self.since + PATIENCE).max(Mono(command.until.unwrap_or(0)))
         };

@@ -4,7 +4,7 @@
 //! there. The command goes on for those whom the question still names when it is home.
 
 use super::grace::GracePeriod;
-use crate::ring::driver::{ConnId, Table};
+use crate::ring::driver::{ConnId, LocalProxy, Table};
 use crate::ring::moves::leaving::MoveStart;
 use crate::ring::tier::TierState;
 use crate::ring::tier::questions::{Proposal, QuietPurpose};
@@ -38,12 +38,12 @@ pub(crate) enum QuietAnswer {
 pub(crate) struct QuietQuestions {
     /// Users who are quiet here, and must be asked for.
     proposed: Vec<Proposal>,
-    /// [`Table::take_quiet_inquiries`] may have more.
+    /// [`LocalProxy::take_quiet_inquiries`] may have more.
     has_inquiries: bool,
 }
 
 impl QuietQuestions {
-    /// The proxy has left [`Table::take_quiet_inquiries`].
+    /// The proxy has left [`LocalProxy::take_quiet_inquiries`].
     pub fn note_inquiries(&mut self) {
         self.has_inquiries = true;
     }
@@ -121,7 +121,7 @@ impl QuietQuestions {
             return;
         }
         let most = tier.mesh.right().map_or(usize::MAX, |_| MAX_QUIET);
-        let users = table.take_quiet_inquiries(most);
+        let users = table.proxy().take_quiet_inquiries(most);
         self.has_inquiries = users.len() == most;
         self.proposed.extend(users.into_iter().map(|hash| Proposal {
             key: UserKey {
@@ -238,7 +238,7 @@ impl QuietQuestions {
             if quiet.iter().any(|hash| hash.get() == user.0) {
                 passed.push(proposal);
             } else if proposal.purpose == QuietPurpose::Inquiry {
-                table.quiet_inquiry_answered(user, false);
+                table.proxy().quiet_inquiry_answered(user, false);
             } else {
                 self.propose_gap(proposal, tier, table);
             }
@@ -267,7 +267,9 @@ impl QuietQuestions {
         for proposal in tier.questions.quiet.close(number)?.subject {
             // The proxy has to go by its own sessions.
             if proposal.purpose == QuietPurpose::Inquiry {
-                table.quiet_inquiry_answered(proposal.key.hash, true);
+                table
+                    .proxy()
+                    .quiet_inquiry_answered(proposal.key.hash, true);
             }
         }
         Some(QuietAnswer::NotAsked(by))
@@ -283,10 +285,10 @@ pub(crate) fn is_quiet<T: Table>(
     table: &mut T,
 ) -> bool {
     if test == QuietTest::Inquiry {
-        return table.is_quiet(user, test, false);
+        return table.proxy().is_quiet(user, test, false);
     }
     let is_unseen = table.with(shard_of(user), |shard| {
         shard.has_unseen_sessions(user, tier.now().wall, tier.snapshot())
     });
-    !is_unseen && !tier.mesh.misses_right() && table.is_quiet(user, test, ends)
+    !is_unseen && !tier.mesh.misses_right() && table.proxy().is_quiet(user, test, ends)
 }

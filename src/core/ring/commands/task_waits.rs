@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::waitlist::Waitlist;
-use crate::ring::driver::{ConnId, Event, Limits, Staying, Table, Ticket};
+use crate::ring::driver::{ConnId, Event, Limits, LocalProxy, Staying, Table, Ticket};
 use crate::ring::mesh::{Mesh, PeerConnection};
 use crate::ring::tier::TierState;
 use crate::ring::tier::questions::{MayMoveSubject, Plan, SingleMove};
@@ -304,9 +304,10 @@ fn wake(plan: Plan, tier: &mut TierState) {
 
 /// Holds up new tasks of all users of a question here, and leaves out those who have one or may have one.
 fn leave_out_busy<T: Table>(question: &mut MayMove, tier: &TierState, table: &mut T) {
-    let is_sure = !tier.mesh.misses_right() && tier.is_handshaked() && table.knows_all_tasks();
+    let is_sure =
+        !tier.mesh.misses_right() && tier.is_handshaked() && table.proxy().knows_all_tasks();
     question.users.retain(|&hash| {
-        let Some(local) = table.stop_new_tasks(UserHash(hash.get())) else {
+        let Some(local) = table.proxy().stop_new_tasks(UserHash(hash.get())) else {
             return is_sure;
         };
         question.task.get_or_insert_with(|| Task {

@@ -7,7 +7,7 @@ use crate::ring::Ring;
 use crate::ring::commands::{GracePeriod, GracefulCommand, Mover, QuietAnswer, is_quiet};
 use crate::ring::drains;
 use crate::ring::driver::{
-    CommandError, Graceful, Request, RequestError, Table, Ticket, TierCommand,
+    CommandError, Graceful, LocalProxy, Request, RequestError, Table, Ticket, TierCommand,
 };
 use crate::ring::moves::leaving::MoveStart;
 use crate::ring::tier::questions::{Plan, Proposal, QuietPurpose, SingleMove};
@@ -167,7 +167,7 @@ impl Ring {
     fn user_is_quiet<T: Table>(&mut self, proposal: Proposal, table: &mut T) {
         let key = proposal.key;
         if proposal.purpose == QuietPurpose::Inquiry {
-            return table.quiet_inquiry_answered(key.hash, true);
+            return table.proxy().quiet_inquiry_answered(key.hash, true);
         }
         if !is_quiet(key.hash, proposal.test, true, &self.tier, table) {
             return;

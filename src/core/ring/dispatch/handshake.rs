@@ -3,8 +3,9 @@
 //! Both send VERSION and ME, and then settings and records. The dialler goes on with its backends, drains, moves and
 //! users. Each ends with DONE.
 
+use crate::registry::EndSessions;
 use crate::ring::Ring;
-use crate::ring::driver::{ConnId, Level, Table};
+use crate::ring::driver::{ConnId, Level, LocalProxy, Table};
 use crate::ring::mesh::{PeerConnection, PeerVersion};
 use crate::ring::tier::{settings, takes_users};
 use crate::users::Shard;
@@ -60,7 +61,7 @@ impl Ring {
         // here, which must end if the ring has them elsewhere.
         if !tier.mesh.standing().is_rejoining() {
             tier.change_all_users(table, Shard::forget_remembered);
-            table.displaced(None);
+            table.proxy().end_sessions(EndSessions::Displaced(None));
         }
         // What commands of others have done here is gone with our backends. So a second copy is no duplicate, and may be on
         // its way behind this block.

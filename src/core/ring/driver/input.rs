@@ -76,11 +76,11 @@ pub enum Input<'a> {
     Audit(&'a AuditEntry),
     /// An operator asks all proxies, or this one answers.
     Query(QueryInput<'a>),
-    /// The user map or the settings have changed, or logins have left [`crate::ring::Table::take_home_questions`].
+    /// The user map or the settings have changed, or logins have left [`crate::ring::LocalProxy::take_home_questions`].
     Homes,
-    /// The proxy has left [`crate::ring::Table::take_login_news`].
+    /// The proxy has left [`crate::ring::LocalProxy::take_login_news`].
     LoginNews,
-    /// The proxy has left [`crate::ring::Table::take_quiet_inquiries`].
+    /// The proxy has left [`crate::ring::LocalProxy::take_quiet_inquiries`].
     QuietInquiries,
     /// The records of this [`crate::records::Records::version`] are on disk.
     RecordsSaved(u64),

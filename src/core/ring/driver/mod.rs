@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `input`, `output` | what the driver tells the ring; what the driver must do |
 //! | `basics` | numbers of connections, the clocks, the proxy's permission to serve |
-//! | `table` | what the ring needs of the user table and of the proxy |
+//! | `table`, `local_proxy` | what the ring needs of the user table and of the proxy |
 //! | `limits` | what it needs of the settings |
 //! | `request`, `command` | operators' commands, and their results |
 //! | `query` | operators' questions to all proxies |
@@ -17,6 +17,7 @@ mod ending;
 mod event;
 mod input;
 mod limits;
+mod local_proxy;
 mod locator_events;
 mod notice;
 mod output;
@@ -32,6 +33,7 @@ pub use ending::{Flush, FlushResult, Kick};
 pub use event::{Asker, Change, Event, Level, Setting};
 pub use input::Input;
 pub use limits::{Limits, Tls};
+pub use local_proxy::{LocalProxy, LocalTask};
 pub use locator_events::LocatorEvent;
 pub use notice::{Notice, VoteObstacle};
 pub use output::{Output, Promote};
@@ -41,4 +43,4 @@ pub(crate) use request::SYNC_LIMIT;
 pub use request::{
     Answer, FailbackError, FailoverRequest, Graceful, Request, RequestError, Resolved, Ticket,
 };
-pub use table::{LocalTask, Table};
+pub use table::Table;

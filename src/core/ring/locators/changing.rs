@@ -1,6 +1,7 @@
 //! The steps of a locator's change at this proxy: its sessions at the backend end, and the backend opens again.
 
-use crate::ring::driver::{Event, Kick, LocatorEvent, Table};
+use crate::registry::EndSessions;
+use crate::ring::driver::{Event, Kick, LocalProxy, LocatorEvent, Table};
 use crate::ring::leases::{LOOK, Situation};
 use crate::ring::moves::UserMoves;
 use crate::ring::tier::TierState;
@@ -16,8 +17,8 @@ pub(super) fn end_sessions<T: Table>(tier: &mut TierState, table: &mut T) {
             continue;
         }
         // The process before an upgrade may list more sessions. So this is read first.
-        closure.has_sessions = !table.knows_all_tasks();
-        table.leave_address(backend);
+        closure.has_sessions = !table.proxy().knows_all_tasks();
+        table.proxy().end_sessions(EndSessions::Relocated(backend));
         former.extend(closure.former.take().map(|address| (backend, address)));
     }
     for (backend, address) in former {

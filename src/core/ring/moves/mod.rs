@@ -9,13 +9,16 @@
 
 use std::collections::BTreeMap;
 
-use super::driver::{CommandError, ConnId, Event, Flush, FlushResult, Kick, Output, Table};
+use super::driver::{
+    CommandError, ConnId, Event, Flush, FlushResult, Kick, LocalProxy, Output, Table,
+};
 use super::leases::{Barrier, EndingSessions};
 use super::mesh::{Mesh, PeerConnection};
 use super::tier::TierState;
 use super::timers::Timer;
 use crate::backends::{Backend, BackendError};
 use crate::moves::{Begin, Context, Effect, Moves, Old};
+use crate::registry::EndSessions;
 use crate::users::Ordered;
 use crate::{BackendSlot, UserHash, UserKey};
 use homing_wire::identity::BackendId;
@@ -69,7 +72,9 @@ impl UserMoves {
     /// The sessions that this proxy is still ending, for whatever reason.
     pub fn ending_sessions<T: Table>(&self, tier: &TierState, table: &mut T) -> EndingSessions {
         let kicked = self.running.iter().filter(|moving| moving.state.has_kick());
-        let users = kicked.map(|moving| moving.key.hash).chain(table.ending());
+        let users = kicked
+            .map(|moving| moving.key.hash)
+            .chain(table.proxy().ending_users());
         EndingSessions {
             users: users.filter_map(|hash| Hash::new(hash.0)).collect(),
             has_others: tier.is_kicking()
@@ -176,7 +181,7 @@ impl UserMoves {
         let started = tier.change_user(key, table, |shard, now, snapshot| {
             shard.start_move(key, slot, now, snapshot, from, || room)
         });
-        table.allow_new_tasks(key.hash);
+        table.proxy().allow_new_tasks(key.hash);
         let broadcast = Broadcast::UserMove {
             hash,
             backend: line.to,
@@ -208,7 +213,9 @@ impl UserMoves {
                 tier.begin_kick(Kick::Hash(key.hash, new));
             }
         } else if ends_none {
-            table.displaced(Some(key.hash));
+            table
+                .proxy()
+                .end_sessions(EndSessions::Displaced(Some(key.hash)));
         }
         self.step(tier, table, |moves, context, effects| {
             _ = moves.begin(begin, context, effects)

@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use crate::Mono;
 use crate::home_records::{HomeChange, HomeRecordError};
-use crate::ring::driver::{ConnId, Event, HomesEvent, Table};
+use crate::registry::EndSessions;
+use crate::ring::driver::{ConnId, Event, HomesEvent, LocalProxy, Table};
 use crate::ring::mesh::{HomeTransfer, PeerConnection};
 use crate::ring::tier::TierState;
 use homing_wire::home::GROUPS;
@@ -124,7 +125,10 @@ pub(crate) fn take<T: Table>(
     tier.change_home_records().take(line);
     if let Some(tag) = &line.tag {
         // Only a proxy that has missed the suspension can have any.
-        table.sessions_of(&line.name, Some(tag), true);
+        table.proxy().end_sessions(EndSessions::NewHome {
+            mailbox: &line.name,
+            tag,
+        });
     }
     if !line.is_change {
         return;

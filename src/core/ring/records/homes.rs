@@ -11,7 +11,8 @@ use super::home_sync::{self, RecordComparison};
 use super::map_disputes::MapDisputes;
 use crate::Mono;
 use crate::homes::{HomeVerdict, HomesState, LocalHomes, MapAgreement, NO_MAP, Unsupported};
-use crate::ring::driver::{ConnId, Event, HomesEvent, Kick, Table};
+use crate::registry::EndSessions;
+use crate::ring::driver::{ConnId, Event, HomesEvent, Kick, LocalProxy, Table};
 use crate::ring::tier::TierState;
 use crate::ring::tier::questions::HomesSubject;
 use crate::ring::timers::Timer;
@@ -78,13 +79,13 @@ impl HomeRounds {
 
     /// The map or the settings may have changed, or logins have questions.
     pub fn look<T: Table>(&mut self, tier: &mut TierState, table: &mut T) {
-        let before = std::mem::replace(&mut self.local, table.local_homes());
+        let before = std::mem::replace(&mut self.local, table.proxy().local_homes());
         tier.switches.set_has_state_path(self.local.has_state_path);
         if self.local != before && (self.local.is_used || before.is_used) {
             self.doubt_maps(MapAgreement::Unknown, tier);
             let now = tier.now().mono;
             tier.mesh.timers_mut().set(Timer::CompareMaps, now);
-            self.disputes.set_own(table.map_sums());
+            self.disputes.set_own(table.proxy().map_sums());
         }
         if self.local.has_map() != before.has_map() {
             set_awaits_records(self.local.has_map(), tier);
@@ -93,9 +94,9 @@ impl HomeRounds {
             self.disputes.settle();
         }
         let mut line = LoginQuestions::default();
-        for (login, question) in table.take_home_questions() {
+        for (login, question) in table.proxy().take_home_questions() {
             let Some(size) = question.size() else {
-                table.home_decided(login, HomeVerdict::Disputed);
+                table.proxy().home_decided(login, HomeVerdict::Disputed);
                 continue;
             };
             if line.size + size > ROOM_FOR_QUESTIONS {
@@ -126,12 +127,14 @@ impl HomeRounds {
         let now = tier.now().mono;
         while let Some(lost) = tier.questions.homes.take_lost(now) {
             for login in lost.subject.logins {
-                table.home_decided(login, HomeVerdict::AskAgain);
+                table.proxy().home_decided(login, HomeVerdict::AskAgain);
             }
         }
         let due = self.paused.partition_point(|login| login.until <= now);
         for login in self.paused.drain(..due) {
-            table.home_decided(login.number, HomeVerdict::AskAgain);
+            table
+                .proxy()
+                .home_decided(login.number, HomeVerdict::AskAgain);
         }
         self.follow_neighbours(tier);
         if !tier.mesh.timers_mut().take_due(Timer::CompareMaps, now) {
@@ -263,14 +266,18 @@ impl HomeRounds {
         tier: &mut TierState,
         table: &mut T,
     ) -> Objection {
-        if question.objection == Objection::Disputed || table.disputes_home(question) {
+        if question.objection == Objection::Disputed || table.proxy().disputes_home(question) {
             return Objection::Disputed;
         }
         let Some(tag) = &question.tag else {
             return Objection::None;
         };
         let mailbox = &question.mailbox;
-        let is_busy = table.sessions_of(mailbox, Some(tag), ends) > 0;
+        let elsewhere = EndSessions::NewHome { mailbox, tag };
+        let is_busy = table.proxy().count_sessions(elsewhere) > 0;
+        if is_busy && ends {
+            table.proxy().end_sessions(elsewhere);
+        }
         let is_kicking = ends && self.end_unseen_sessions(mailbox, tag, tier, table);
         // A proxy outside of the ring keeps its sessions until its lease has expired.
         let may_be_unreachable = !tier.leases().reaches_all_that_serve(tier.now().mono)
@@ -343,7 +350,7 @@ impl HomeRounds {
                     continue;
                 }
             };
-            table.home_decided(number, verdict);
+            table.proxy().home_decided(number, verdict);
         }
     }
 

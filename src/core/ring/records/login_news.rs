@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::Mono;
-use crate::ring::driver::{ConnId, Table};
+use crate::ring::driver::{ConnId, LocalProxy, Table};
 use crate::ring::mesh::{Mesh, PeerConnection};
 use crate::stamp::FineStamp;
 use homing_wire::ring::{Command, LoginLine, LoginNews, MemberId};
@@ -69,7 +69,7 @@ impl LoginNewsRelay {
             self.others
                 .retain(|member, _| members.get(*member).is_some());
         }
-        table.login_news(line.origin, &line.news);
+        table.proxy().login_news(line.origin, &line.news);
         spread(line.clone(), mesh.member_at(id), mesh);
     }
 }

@@ -10,11 +10,12 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use super::driver::{Event, HomesEvent, Kick, Table};
+use super::driver::{Event, HomesEvent, Kick, LocalProxy, Table};
 use super::tier::TierState;
 use super::timers::Timer;
 use crate::Mono;
 use crate::records::{RecordChange, RecordError, RecordKind};
+use crate::registry::EndSessions;
 use homing_wire::ring::{Command, MemberId, RecordLine};
 
 pub(crate) mod home_sync;
@@ -117,7 +118,7 @@ impl RecordKeeper {
         };
         for mailbox in std::mem::take(&mut self.newly_suspended) {
             if is_suspended(&mailbox) {
-                table.sessions_of(&mailbox, None, true);
+                table.proxy().end_sessions(EndSessions::Suspended(&mailbox));
                 tier.begin_kick(Kick::AtDovecot(mailbox.clone()));
                 let at = now + SECOND_KICK;
                 self.second_kicks.push_back(SecondKick { at, mailbox });
@@ -133,7 +134,7 @@ impl RecordKeeper {
         if timers.start(Timer::SuspendedSessions, now) <= now {
             timers.set(Timer::SuspendedSessions, now + SEARCH_INTERVAL);
             for (mailbox, _) in snapshot.records.all(RecordKind::Suspension) {
-                table.sessions_of(mailbox, None, true);
+                table.proxy().end_sessions(EndSessions::Suspended(mailbox));
             }
         }
     }

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use super::promotions;
 use super::switches::{backends_of, log_tag};
-use crate::ring::driver::{Kick, NOWHERE, Table, TagEvent};
+use crate::registry::EndSessions;
+use crate::ring::driver::{Kick, LocalProxy, NOWHERE, Table, TagEvent};
 use crate::ring::leases::{LOOK, Rule, Situation};
 use crate::ring::moves::UserMoves;
 use crate::ring::moves::leaving::hashed_backend;
@@ -45,7 +46,11 @@ fn end_idle_sessions<T: Table>(tag: &[u8], tier: &mut TierState, table: &mut T) 
     let mut has_tasks = false;
     for backend in backends_of(tag, tier.backends()) {
         if !tier.snapshot().serves(backend.slot) {
-            has_tasks |= table.end_sessions_at(backend.id, is_early && !backend.down);
+            let spared = table.proxy().end_sessions(EndSessions::Switched {
+                backend: backend.id,
+                spares_tasks: is_early && !backend.down,
+            });
+            has_tasks |= spared > 0;
         }
     }
     if let Some(switch) = tier.switches.by_tag.get_mut(tag) {
@@ -82,7 +87,7 @@ fn open_tag<T: Table>(tag: &[u8], moves: &UserMoves, tier: &mut TierState, table
     if is_known {
         log_tag(tag, TagEvent::Switched, &mut tier.mesh);
         // Sessions that an upgrade has handed over meanwhile.
-        table.displaced(None);
+        table.proxy().end_sessions(EndSessions::Displaced(None));
     }
     tier.open_tag(tag);
 }

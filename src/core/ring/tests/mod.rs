@@ -8,12 +8,13 @@ use homing_wire::ring::QuietTest;
 
 use super::*;
 use crate::homes::{HomeVerdict, LocalHomes};
+use crate::registry::EndSessions;
 use crate::snapshot_builder::{Config, Seed};
 use crate::user_hash::Template;
 use crate::users::{Decision, Note, SHARDS, Shard, shard_of};
 use crate::{DelayReason, Mono, Refusal, TagId, UserHash, Via};
 use homing_wire::identity::BackendId;
-use homing_wire::ring::HomeQuestion;
+use homing_wire::ring::{HomeQuestion, LoginNews};
 
 mod connections;
 mod discovery;
@@ -48,15 +49,15 @@ pub(super) struct Users {
     pub(super) busy: BTreeSet<UserHash>,
     /// The users with a task. `None`: no listener serves any.
     pub(super) tasks: Option<BTreeSet<UserHash>>,
-    /// The opposite of [`Table::knows_all_tasks`].
+    /// The opposite of [`LocalProxy::knows_all_tasks`].
     pub(super) misses_tasks: bool,
-    /// The arguments of [`Table::stop_new_tasks`].
+    /// The arguments of [`LocalProxy::stop_new_tasks`].
     pub(super) stopped: Vec<UserHash>,
-    /// Those of them that [`Table::allow_new_tasks`] has not named since.
+    /// Those of them that [`LocalProxy::allow_new_tasks`] has not named since.
     pub(super) still_stopped: BTreeSet<UserHash>,
     /// How often all sessions were ended.
     pub(super) fenced: u32,
-    /// The arguments of [`Table::displaced`].
+    /// The arguments of [`EndSessions::Displaced`].
     pub(super) displaced: Vec<Option<UserHash>>,
     homes: homes::FakeHomes,
     /// Users who are never silent.
@@ -108,6 +109,16 @@ impl Table for Users {
         action(&mut self.shards[shard])
     }
 
+    fn room(&self) -> Result<(), Refusal> {
+        Ok(())
+    }
+
+    fn proxy(&mut self) -> &mut impl LocalProxy {
+        self
+    }
+}
+
+impl LocalProxy for Users {
     fn is_quiet(&mut self, user: UserHash, test: QuietTest, _ends: bool) -> bool {
         match self.active.get(&user) {
             _ if self.busy.contains(&user) => false,
@@ -151,14 +162,6 @@ impl Table for Users {
         self.still_stopped.remove(&user);
     }
 
-    fn displaced(&mut self, user: Option<UserHash>) {
-        self.displaced.push(user);
-    }
-
-    fn end_all_sessions(&mut self) {
-        self.fenced += 1;
-    }
-
     fn local_homes(&self) -> LocalHomes {
         self.homes.local
     }
@@ -175,18 +178,40 @@ impl Table for Users {
         question.tag.as_deref() != Some(self.homes.tag.as_bytes())
     }
 
-    fn sessions_of(&mut self, _: &[u8], keep_tag: Option<&[u8]>, ends: bool) -> usize {
-        let meant = self
-            .homes
-            .session
-            .iter_mut()
-            .filter(|it| Some(it.0.as_bytes()) != keep_tag);
-        meant.map(|it| it.1 |= ends).count()
+    fn end_sessions(&mut self, request: EndSessions<'_>) -> usize {
+        let is_meant = self.count_sessions(request) > 0;
+        if let Some((_, is_ending)) = &mut self.homes.session {
+            *is_ending |= is_meant;
+        }
+        match request {
+            EndSessions::Displaced(user) => self.displaced.push(user),
+            EndSessions::Fenced => self.fenced += 1,
+            _ => {}
+        }
+        0
     }
 
-    fn room(&self) -> Result<(), Refusal> {
-        Ok(())
+    fn count_sessions(&self, request: EndSessions<'_>) -> usize {
+        match (request, &self.homes.session) {
+            (EndSessions::Suspended(_), Some(_)) => 1,
+            (EndSessions::NewHome { tag, .. }, Some((own, _))) if own.as_bytes() != tag => 1,
+            _ => 0,
+        }
     }
+
+    fn map_sums(&self) -> Vec<u64> {
+        Vec::new()
+    }
+
+    fn ending_users(&self) -> Vec<UserHash> {
+        Vec::new()
+    }
+
+    fn take_login_news(&mut self) -> Vec<LoginNews> {
+        Vec::new()
+    }
+
+    fn login_news(&mut self, _: MemberId, _: &LoginNews) {}
 }
 
 pub(super) struct Node {

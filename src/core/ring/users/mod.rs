@@ -7,13 +7,14 @@
 //! | `confirming` | users near their expiry |
 //! | `feed` | our users for a proxy that joins |
 
-use super::driver::{ConnId, Kick, Output, Table};
+use super::driver::{ConnId, Kick, LocalProxy, Output, Table};
 use super::mesh::Mesh;
 use super::mesh::clocks::{ours, without_gain};
 use super::mesh::flood::{IDLE_LINE, IDLE_USER};
 use super::moves::{UserMoves, end_conflict};
 use super::tier::TierState;
 use crate::members::Seen;
+use crate::registry::EndSessions;
 use crate::users::{
     Announcement, Outcome, Recipients, RemoteUpdate, StaleSide, UpdateResult, WeakCopy,
 };
@@ -327,7 +328,9 @@ impl UserLines {
         let key = placed.key;
         let tier = &mut *line.tier;
         if result.relocated && result.kick.is_none() {
-            line.table.displaced(Some(key.hash));
+            line.table
+                .proxy()
+                .end_sessions(EndSessions::Displaced(Some(key.hash)));
         }
         if let Some(entry) = &result.stored
             && result.relocated

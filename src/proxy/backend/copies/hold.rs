@@ -6,6 +6,7 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
+use homing_core::registry::{Places, TableAccess, has_left, second_look};
 use homing_core::users::Verdict;
 use homing_core::{Mono, UserKey, Via};
 use homing_dial::backend::FENCED;
@@ -14,8 +15,7 @@ use homing_os::clock;
 
 use super::backends::CopyBackend;
 use super::{CopyError, Tier};
-use crate::registry::moved::has_left;
-use crate::registry::{Extras, SessionGuard, SessionInfo, SessionOwner};
+use crate::registry::{Extras, SessionGuard, SessionInfo, SessionOwner, UserPlaces};
 
 /// How long a move, or a ring that is not synced, is waited for.
 const PATIENCE: u64 = 10 * Mono::SECOND;
@@ -48,13 +48,15 @@ impl PlaceHold {
     ) -> Result<Option<PlaceHold>, CopyError> {
         let elsewhere =
             || CopyError::Failed(format!("{backend} is not the user's backend any more"));
-        let snapshot = tier.user_table.snapshot();
-        let key = UserKey {
-            tag: snapshot.tag(&backend.tag).ok_or_else(elsewhere)?,
-            hash: snapshot
-                .username_hash
-                .hash(mailbox.as_bytes(), &mut Vec::new()),
+        let registry = &tier.copies.registry;
+        let mut places = UserPlaces {
+            registry,
+            user_table: &tier.user_table,
+            snapshot: &mut tier.user_table.cache(),
         };
+        let template = &places.snapshot.load().username_hash;
+        let hash = template.hash(mailbox.as_bytes(), &mut Vec::new());
+        let key = places.identity(&backend.tag, hash).ok_or_else(elsewhere)?;
         let about = SessionInfo {
             protocol: RoutedProtocol::Doveadm.into(),
             hash: key.hash,
@@ -73,32 +75,28 @@ impl PlaceHold {
             mailbox: Some(name.as_bytes()),
         };
         let now = clock::mono();
-        // First the registry, then the table: either a move finds the task, or this sees the move.
-        let Some(session) =
-            tier.copies
-                .registry
-                .enter_task(SessionOwner::Copy, about, extras, "migrate", now)
+        let Some(session) = registry.enter_task(SessionOwner::Copy, about, extras, "migrate", now)
         else {
             return Ok(None);
         };
-        let login = tier
-            .user_table
-            .login(Via::Proxy, key, clock::wall(), now, &snapshot);
-        match login.map(|login| Verdict::of(login.decision, backend.id, &snapshot)) {
-            Some(Verdict::Granted) => Ok(Some(PlaceHold { session, key })),
-            None | Some(Verdict::Moving | Verdict::Later(_)) => Ok(None),
-            Some(Verdict::Elsewhere(_) | Verdict::Refused) => Err(elsewhere()),
+        let entered = session.live().registered();
+        match second_look(entered, &backend.tag, TableAccess::Claim, &mut places, now) {
+            Verdict::Granted => Ok(Some(PlaceHold { session, key })),
+            Verdict::Moving | Verdict::Later(_) => Ok(None),
+            Verdict::Elsewhere(_) | Verdict::Refused => Err(elsewhere()),
         }
     }
 
     /// Refreshes the user's entry. It fails if the place is lost.
     pub fn renew(&self, tier: &Tier) -> Result<(), CopyError> {
-        let (table, backend) = (&tier.user_table, self.session.backend());
+        let table = &tier.user_table;
+        let backend = self.session.backend();
         let snapshot = table.snapshot();
         if tier.user_table.permit.lapse().is_some() {
             return Err(CopyError::Failed(FENCED.to_owned()));
         }
-        if self.session.is_kicked() || has_left(table, &snapshot, self.key, backend) {
+        let known = table.peek(self.key, clock::wall(), &snapshot);
+        if self.session.is_kicked() || has_left(known, self.key, backend, &snapshot) {
             return Err(CopyError::Failed(format!(
                 "the user has left backend {backend} during the copy"
             )));

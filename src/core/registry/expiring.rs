@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use homing_core::{Mono, UserHash};
+use crate::{Mono, UserHash};
 
 /// Expired values are removed this often, so that no call pays for a walk of its own.
 const PURGE_INTERVAL: u64 = Mono::SECOND;
 
-/// Values that expire. Its size is bounded by the insertions of one lifetime and [`PURGE_INTERVAL`].
-pub(super) struct ExpiringByUser<T> {
+/// Values that expire. The insertions of one lifetime and one second bound their number.
+#[derive(Debug)]
+pub struct ExpiringByUser<T> {
     values: BTreeMap<UserHash, (T, Mono)>,
     next_purge: Mono,
 }
@@ -32,12 +33,13 @@ impl<T: Copy> ExpiringByUser<T> {
         self.values.insert(user, (value, now.after(lifetime)));
     }
 
+    /// The user's value, unless it has expired.
     pub fn get(&self, user: UserHash, now: Mono) -> Option<T> {
         let &(value, until) = self.values.get(&user)?;
         (now < until).then_some(value)
     }
 
-    pub fn remove(&mut self, user: UserHash) {
+    pub(super) fn remove(&mut self, user: UserHash) {
         self.values.remove(&user);
     }
 }

@@ -1,0 +1,236 @@
+//! Which sessions end for a reason, and in which way.
+
+use homing_wire::identity::BackendId;
+
+use super::{QuietUsers, Registered, has_left};
+use crate::ring::Kick;
+use crate::snapshot::Snapshot;
+use crate::users::Entry;
+use crate::{Mono, TagId, UserHash, UserKey};
+
+/// A request to end sessions. The reason decides which sessions are meant, and the [`Manner`] in which each one ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EndSessions<'a> {
+    /// The user is being moved. All sessions that the ring has placed end.
+    Moved(UserKey),
+    /// The user lives at this backend. Placed sessions at any other end.
+    LivesAt(UserHash, BackendId),
+    /// An operator has kicked this login name. Tasks are not meant: a cut delivery may come twice, and a cut command
+    /// goes on unseen at its backend.
+    Kicked(&'a [u8]),
+    /// The user table has forgotten or relocated this user, or with `None` any users, and no kick follows. Sessions end
+    /// that are not where the table says.
+    Displaced(Option<UserHash>),
+    /// This mailbox is suspended. Sessions end gracefully, but for those at a listener's own backends.
+    Suspended(&'a [u8]),
+    /// A user has another home. Sessions that were placed under any other tag end gracefully.
+    NewHome {
+        /// The full name of the mailbox.
+        mailbox: &'a [u8],
+        /// The new home.
+        tag: &'a [u8],
+    },
+    /// A tag has switched between primaries and standby. Placed sessions at the idle side end.
+    Switched {
+        /// A backend of the idle side.
+        backend: BackendId,
+        /// Whether deliveries and commands may finish.
+        spares_tasks: bool,
+    },
+    /// This backend's locator has changed. All connections to it end; the snapshot must hold up new ones already.
+    Relocated(BackendId),
+    /// This proxy has lost its lease, or a majority refuses it. Every session ends.
+    Fenced,
+}
+
+/// Where a registry searches for the sessions of an [`EndSessions`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SessionScope<'a> {
+    /// Among all sessions.
+    All,
+    /// Under a user hash.
+    User(UserHash),
+    /// Under a login name, however it was typed.
+    LoginName(&'a [u8]),
+    /// Under the full name of a mailbox. The user hash will not do: it collides, and a domain may share it.
+    Mailbox(&'a [u8]),
+    /// At a backend.
+    Backend(BackendId),
+}
+
+/// The logins in progress that must leave their backend.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LoginScope {
+    /// The logins of a user, or of all, whom the user table has elsewhere or as being moved.
+    Misplaced(Option<UserHash>),
+    /// The logins at a backend that are not kicked yet.
+    Backend(BackendId),
+}
+
+/// How one session ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Manner {
+    /// At once, also in the middle of a command.
+    Now,
+    /// When its user's action is complete, or the time for that is over.
+    Gracefully(GracefulEnd),
+    /// Only if its owner finds the user at another backend.
+    IfMisplaced,
+    /// By itself, or by an earlier kick.
+    Spared,
+}
+
+/// Why a session may finish its command before it ends. The later cause is the one for the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GracefulEnd {
+    /// A graceful command of the ring.
+    Command = 1,
+    /// The user has another home.
+    NewHome,
+    /// The user is suspended.
+    Suspension,
+}
+
+impl<'a> EndSessions<'a> {
+    /// What a kick means for Homing's own proxy. `None`: only Dovecot's login processes have such sessions.
+    pub fn of_kick(kick: &'a Kick) -> Option<EndSessions<'a>> {
+        match kick {
+            Kick::Moved(key) => Some(Self::Moved(*key)),
+            Kick::Hash(user, home) => Some(Self::LivesAt(*user, *home)),
+            Kick::User(name) => Some(Self::Kicked(name)),
+            Kick::Alt(..) | Kick::AtDovecot(_) | Kick::AtAddress { .. } => None,
+        }
+    }
+
+    /// The user whose move is in the user table by now, so that the gate for tasks opens.
+    pub fn moved_user(self) -> Option<UserHash> {
+        match self {
+            Self::Moved(UserKey { hash, .. }) | Self::LivesAt(hash, _) => Some(hash),
+            _ => None,
+        }
+    }
+
+    /// The logins to kick. Search them before the sessions: a login has its session before it leaves their list.
+    pub fn logins(self) -> Option<LoginScope> {
+        match self {
+            Self::Moved(_) | Self::LivesAt(..) => Some(LoginScope::Misplaced(self.moved_user())),
+            Self::Displaced(user) => Some(LoginScope::Misplaced(user)),
+            Self::Relocated(backend) => Some(LoginScope::Backend(backend)),
+            _ => None,
+        }
+    }
+
+    /// Where the sessions are, among which [`EndSessions::includes`] chooses.
+    pub fn scope(self) -> SessionScope<'a> {
+        match self {
+            Self::Moved(key) => SessionScope::User(key.hash),
+            Self::LivesAt(user, _) | Self::Displaced(Some(user)) => SessionScope::User(user),
+            Self::Kicked(name) => SessionScope::LoginName(name),
+            Self::Suspended(mailbox) | Self::NewHome { mailbox, .. } => {
+                SessionScope::Mailbox(mailbox)
+            }
+            Self::Switched { backend, .. } | Self::Relocated(backend) => {
+                SessionScope::Backend(backend)
+            }
+            Self::Displaced(None) | Self::Fenced => SessionScope::All,
+        }
+    }
+
+    /// Whether a session in the scope is meant. `mapped`: the snapshot, if this proxy has a `user_map`.
+    ///
+    /// With a map a move means only sessions under its own tag. The others belong to another name, or to a user who has
+    /// been migrated, and whose entry at the old home has not expired yet.
+    pub fn includes(self, session: Registered<'_>, mapped: Option<&Snapshot>) -> bool {
+        let is_placed_under = |tag: Option<TagId>| match (session.tag, mapped, tag) {
+            (Some(own), Some(snapshot), Some(_)) => snapshot.tag(own) == tag,
+            (own, ..) => own.is_some(),
+        };
+        match self {
+            Self::Moved(key) => is_placed_under(Some(key.tag)),
+            Self::LivesAt(_, home) => {
+                let tag = mapped.and_then(|snapshot| tag_of(home, snapshot));
+                session.backend != home && is_placed_under(tag)
+            }
+            Self::Kicked(_) => !session.is_task,
+            Self::Suspended(_) => !session.is_relayed,
+            Self::NewHome { tag, .. } => session.tag.is_some_and(|own| own != tag),
+            Self::Switched { .. } => session.tag.is_some() && !session.is_kicked,
+            Self::Relocated(_) => !session.is_kicked,
+            Self::Displaced(_) | Self::Fenced => true,
+        }
+    }
+
+    /// Decides how each of the `meant` sessions ends, and uses up the marks of their users.
+    pub fn manners<'s>(
+        self,
+        meant: impl Iterator<Item = Registered<'s>>,
+        quiet: &mut QuietUsers,
+        now: Mono,
+    ) -> Vec<Manner> {
+        // A move uses the mark even without a session: the next kick is for sessions that have begun since.
+        let mut marked = Vec::from_iter(self.moved_user());
+        let manners = Vec::from_iter(meant.map(|session| match self {
+            Self::Moved(_) | Self::LivesAt(..) | Self::Kicked(_) => {
+                if session.is_task || !quiet.is_marked(session.user, now) {
+                    return Manner::Now;
+                }
+                marked.push(session.user);
+                Manner::Gracefully(GracefulEnd::Command)
+            }
+            Self::Displaced(_) => Manner::IfMisplaced,
+            Self::Suspended(_) => GracefulEnd::Suspension.manner(session),
+            Self::NewHome { .. } => GracefulEnd::NewHome.manner(session),
+            Self::Switched { spares_tasks, .. } if spares_tasks && session.is_task => {
+                Manner::Spared
+            }
+            Self::Switched { .. } | Self::Relocated(_) | Self::Fenced => Manner::Now,
+        }));
+        for user in marked {
+            quiet.use_mark(user, now);
+        }
+        manners
+    }
+}
+
+impl GracefulEnd {
+    /// How a session ends for this cause. A task finishes by itself, and no session is kicked twice.
+    pub fn manner(self, session: Registered<'_>) -> Manner {
+        match session.is_task || session.is_kicked {
+            true => Manner::Spared,
+            false => Manner::Gracefully(self),
+        }
+    }
+}
+
+impl LoginScope {
+    /// The user to whom the search is limited.
+    pub fn user(self) -> Option<UserHash> {
+        match self {
+            LoginScope::Misplaced(user) => user,
+            LoginScope::Backend(_) => None,
+        }
+    }
+
+    /// Whether a login that the search has found is meant. `peek` reads a user's live entry.
+    pub fn includes(
+        self,
+        login: Registered<'_>,
+        snapshot: &Snapshot,
+        peek: impl FnOnce(UserKey) -> Option<Entry>,
+    ) -> bool {
+        if let LoginScope::Backend(backend) = self {
+            return login.backend == backend && !login.is_kicked;
+        }
+        let Some(tag) = login.tag.and_then(|tag| snapshot.tag(tag)) else {
+            return false;
+        };
+        let hash = login.user;
+        let key = UserKey { tag, hash };
+        has_left(peek(key), key, login.backend, snapshot)
+    }
+}
+
+fn tag_of(backend: BackendId, snapshot: &Snapshot) -> Option<TagId> {
+    let mut backends = snapshot.backends.iter().flatten();
+    Some(backends.find(|view| view.id == backend)?.shown.tag)
+}
