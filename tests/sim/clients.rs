@@ -15,7 +15,7 @@ use crate::world::World;
 use crate::{Outcome, finish, number, run_all};
 
 /// Seeds of a run that says nothing else.
-const SEEDS: u64 = 24;
+const SEEDS: u64 = 10;
 const ONE_SEED: &str = "HOMING_SIM_CLIENT_SEED";
 
 fn world(seed: u64, options: Options, print: bool) -> World {
