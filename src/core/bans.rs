@@ -52,7 +52,7 @@ pub fn change(
 }
 
 /// The line of a ban that the last process has carried over. Any record of its network that the ring has is later.
-pub(crate) fn carried_over(ban: &StoredBan) -> Option<RecordLine> {
+pub(crate) fn restored_line(ban: &StoredBan) -> Option<RecordLine> {
     let network = IpNet::new(ban.address, ban.prefix).ok()?;
     let none = Records::default();
     let (key, expires) = (key(network), Wall(ban.expires));
@@ -216,14 +216,14 @@ mod tests {
     }
 
     #[test]
-    fn a_ban_that_is_carried_over_yields_to_the_ring() {
+    fn a_restored_ban_yields_to_the_ring() {
         let (old, new) = (&mut Records::default(), &mut Records::default());
         ban(old, "192.0.2.0/24", 100, 1);
-        let carried = carried_over(&list(old, Wall(2))[0].1).unwrap();
-        new.take(&carried);
+        let restored = restored_line(&list(old, Wall(2))[0].1).unwrap();
+        new.take(&restored);
         assert_eq!(list(new, Wall(2)), list(old, Wall(2)));
         ban(old, "192.0.2.0/24", 0, 3);
-        assert!(!old.is_news(&carried));
+        assert!(!old.is_news(&restored));
     }
 
     #[test]

@@ -9,7 +9,7 @@ use crate::options::{Options, SECOND};
 use crate::pods::{Resolver, backend};
 use crate::rng::Rng;
 use crate::size::calm_options;
-use crate::upgrades::Inheritance;
+use crate::upgrades::Transferred;
 use crate::world::World;
 
 /// The addresses of the first two pods.
@@ -166,7 +166,7 @@ fn a_change_waits_for_the_lease_of_a_proxy_that_is_cut_off_also_at_one_that_rest
     assert_eq!(world.dialled_address(0, backend(1)), Some(FIRST[1]));
     world.stop(1, false);
     world.boot(1);
-    assert!(world.upgrade(2, Inheritance::Whole));
+    assert!(world.upgrade(2, Transferred::Whole));
     world.pass_with_lookups(12 * SECOND);
     for n in 0..4 {
         assert_eq!(world.dialled_address(n, backend(0)), None, "[{n}]");
@@ -187,7 +187,7 @@ fn an_upgrade_keeps_the_locators_without_a_file_or_dns() {
     world.login(0, 0, 0);
     world.pods.resolvers.insert(0, Resolver::Silent);
     world.nodes[0].records_file = None;
-    assert!(world.upgrade(0, Inheritance::Whole));
+    assert!(world.upgrade(0, Transferred::Whole));
     world.assert_all_dial(0, Some(FIRST[0]));
     let table = &world.nodes[0].process.as_ref().unwrap().table;
     assert!(table.ending.is_empty(), "no session ends");

@@ -16,7 +16,7 @@ use crate::report::Report;
 use crate::rng::Rng;
 use crate::sessions::Session;
 use crate::trace::say;
-use crate::upgrades::Inheritance;
+use crate::upgrades::Transferred;
 use crate::world::{Event, World};
 use crate::{Outcome, finish, number, run_all};
 
@@ -356,7 +356,7 @@ fn operate(world: &mut World, rng: &mut Rng) {
                 world.start_pod(number, rng.pick(&addresses), 0);
             }
             6 | 7 => world.swap_pods(number, (number + 1) % world.options.backends),
-            8 => drop(world.upgrade(n, Inheritance::Whole)),
+            8 => drop(world.upgrade(n, Transferred::Whole)),
             // A proxy returns with the file of the first minute, to a ring that remembers.
             _ if world.options.proxies > 1 && world.is_whole() => {
                 world.stop(n, false);

@@ -12,7 +12,7 @@ use crate::options::{MS, Options, SECOND};
 use crate::report::Report;
 use crate::rng::Rng;
 use crate::size::calm_options;
-use crate::upgrades::Inheritance;
+use crate::upgrades::Transferred;
 use crate::world::World;
 use crate::{Outcome, finish, number, run_all};
 
@@ -528,11 +528,11 @@ fn a_restart_on_the_same_node_needs_only_a_majority() {
 }
 
 #[test]
-fn an_upgrade_inherits_the_vote_and_the_lease() {
+fn an_upgrade_transfers_the_vote_and_the_lease() {
     with_three(true, |cluster| {
         cluster.world.end_proxy(2, false);
         cluster.assert_serving(&[0, 1], 15);
-        assert!(cluster.world.upgrade(0, Inheritance::Whole));
+        assert!(cluster.world.upgrade(0, Transferred::Whole));
         cluster.assert_serving(&[0, 1], 60);
     });
 }

@@ -33,7 +33,7 @@ const STEP: u64 = 50 * MS;
 
 /// What the old process tells the new one of the other proxies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Inheritance {
+pub enum Transferred {
     Whole,
     /// As an older release does it.
     Nothing,
@@ -58,7 +58,7 @@ impl World {
     }
 
     /// Upgrades a proxy as control does. False: the upgrade was given up, or the proxy has failed meanwhile.
-    pub fn upgrade(&mut self, n: usize, inheritance: Inheritance) -> bool {
+    pub fn upgrade(&mut self, n: usize, transferred: Transferred) -> bool {
         let old = self.nodes[n].at(n);
         let is_there = |world: &World| {
             let node = &world.nodes[n];
@@ -68,7 +68,7 @@ impl World {
         if !is_there(self) || stands_still(self) {
             return false;
         }
-        say!(self, "[{n}] is upgraded: {inheritance:?}");
+        say!(self, "[{n}] is upgraded: {transferred:?}");
         // Its commands are set aside for as long as the upgrade waits.
         for asked in self.asked.values_mut().filter(|asked| asked.at == old) {
             asked.since = self.now + MOVES_LIMIT;
@@ -84,7 +84,7 @@ impl World {
                 self.feed(n, Input::Upgrading(false));
                 break;
             } else {
-                self.take_over(n, inheritance);
+                self.commit_upgrade(n, transferred);
                 return true;
             }
         }
@@ -92,7 +92,7 @@ impl World {
     }
 
     /// The listener stays open in an upgrade, so the new process is there at once.
-    fn take_over(&mut self, n: usize, inheritance: Inheritance) {
+    fn commit_upgrade(&mut self, n: usize, transferred: Transferred) {
         self.drain(n);
         self.visit_lost(n);
         self.nodes[n].memory = Some(save(self, n));
@@ -108,7 +108,7 @@ impl World {
         let deliveries = old.table.deliveries.take();
         let votes = old.ring.saved_votes();
         let mut knowledge = old.ring.save_for_upgrade();
-        if inheritance == Inheritance::WithoutGrants {
+        if transferred == Transferred::WithoutGrants {
             knowledge.grants.leases.clear();
         }
         self.take_leave(n);
@@ -121,13 +121,13 @@ impl World {
             if let Some(votes) = votes {
                 new.ring.recall_votes(votes);
             }
-            new.ring.inherit_commands(commands, false);
+            new.ring.restore_commands(commands, false);
             if let Permission::Leased(until) = permission {
-                new.ring.inherit_lease(until.unwrap_or_default());
+                new.ring.restore_lease(until.unwrap_or_default());
                 new.lease_end = lease_end;
             }
-            if inheritance != Inheritance::Nothing {
-                new.ring.inherit(knowledge);
+            if transferred != Transferred::Nothing {
+                new.ring.restore_knowledge(knowledge);
             }
         });
         for ticket in tickets {
@@ -252,7 +252,7 @@ fn command_under_upgrades(seed: u64) {
     world.pass(SECOND);
     for _ in 0..2 {
         let upgraded = rng.pick(&living);
-        assert!(world.upgrade(upgraded, Inheritance::Whole), "seed {seed}");
+        assert!(world.upgrade(upgraded, Transferred::Whole), "seed {seed}");
         let pause = world.await_logins(&living);
         assert!(pause < LONGEST_PAUSE, "seed {seed}: {} ms", pause / MS);
         world.pass(rng.below(2 * SECOND));
@@ -283,40 +283,40 @@ fn commands_complete_and_logins_go_on_in_seeds_with_upgrades() {
 }
 
 #[test]
-fn the_last_proxy_of_two_waits_for_the_other_only_if_it_inherits_nothing() {
-    let pause = |inheritance| {
+fn the_last_proxy_of_two_waits_for_the_other_only_if_nothing_is_transferred() {
+    let pause = |transferred| {
         let mut world = ring(1, false, 2, 1);
-        assert!(world.upgrade(0, inheritance));
+        assert!(world.upgrade(0, transferred));
         world.await_logins(&[0])
     };
-    assert_eq!(pause(Inheritance::Whole), STEP);
-    assert!(pause(Inheritance::Nothing) > 20 * SECOND);
+    assert_eq!(pause(Transferred::Whole), STEP);
+    assert!(pause(Transferred::Nothing) > 20 * SECOND);
 }
 
 /// A proxy is cut off. Both others are upgraded, and then move a user who has a session there.
 #[test]
 fn an_upgrade_forgets_no_lease_that_it_has_granted() {
-    let held_for = |inheritance: Inheritance| {
+    let held_for = |transferred: Transferred| {
         let mut world = ring(1, true, 3, 3);
         let (user, from) = settled_user(&mut world, 2);
         world.isolate(2);
         let cut = world.now;
         world.pass(12 * SECOND);
         for n in [0, 1] {
-            assert!(world.upgrade(n, inheritance));
+            assert!(world.upgrade(n, transferred));
             world.await_logins(&[0, 1]);
         }
         let to = other_backend(from);
         world.ask(0, &Request::Command(TierCommand::Move(user, to)));
         while world.login_goes_to(0, user) != Some(to) {
-            assert!(world.now < cut + 90 * SECOND, "{inheritance:?}");
+            assert!(world.now < cut + 90 * SECOND, "{transferred:?}");
             world.pass(STEP);
         }
         (world.now - cut) / SECOND
     };
-    assert!((31..=34).contains(&held_for(Inheritance::Whole)));
-    assert!(held_for(Inheritance::Nothing) > 34);
-    assert!(held_for(Inheritance::WithoutGrants) < 30);
+    assert!((31..=34).contains(&held_for(Transferred::Whole)));
+    assert!(held_for(Transferred::Nothing) > 34);
+    assert!(held_for(Transferred::WithoutGrants) < 30);
 }
 
 /// A seed of `fencing.rs`, with an upgrade every few seconds. A quarter of those is from an older release.
@@ -325,11 +325,11 @@ fn run_with_upgrades(seed: u64, is_printed: bool) -> Outcome {
     finish(seed, World::fenced(seed, None, is_printed), |world| {
         while world.violation.is_none() && world.now < world.options.run {
             world.pass(rng.below(15 * SECOND));
-            let inheritance = match rng.percent(25) {
-                true => Inheritance::Nothing,
-                false => Inheritance::Whole,
+            let transferred = match rng.percent(25) {
+                true => Transferred::Nothing,
+                false => Transferred::Whole,
             };
-            world.upgrade(rng.index(world.options.proxies), inheritance);
+            world.upgrade(rng.index(world.options.proxies), transferred);
         }
         world.run_until(world.options.run + 45 * SECOND);
     })
@@ -352,14 +352,14 @@ fn the_first_sync_after_an_upgrade_is_not_dropped_as_old() {
 /// A proxy loses its power, starts again, and is upgraded from an older release at once. Then a user of the first
 /// process is moved.
 #[test]
-fn an_upgrade_without_an_inheritance_waits_for_the_bytes_of_a_crashed_process() {
+fn an_upgrade_that_transfers_nothing_waits_for_the_bytes_of_a_crashed_process() {
     let mut world = ring(1, true, 3, 3);
     let (user, from) = settled_user(&mut world, 1);
     world.stop(1, false);
     let crash = world.now;
     world.boot(1);
     world.await_logins(&[0, 1, 2]);
-    assert!(world.upgrade(1, Inheritance::Nothing));
+    assert!(world.upgrade(1, Transferred::Nothing));
     world.await_logins(&[0, 1, 2]);
     assert!(world.now < crash + 5 * SECOND);
     let to = other_backend(from);

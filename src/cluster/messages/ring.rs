@@ -79,11 +79,11 @@ pub enum Message {
     /// Send the commands that are set aside for the next process.
     WaitingCommands(Sender<Vec<WaitingCommand>>),
     /// The process before this one knew this. It comes before [`Input::Start`].
-    Inherit(Box<RingKnowledge>),
+    RestoreKnowledge(Box<RingKnowledge>),
     /// The last votes of the process before this one. They come before [`Input::Start`].
-    InheritVotes(Box<homing_wire::ring::SavedVotes>),
+    RestoreVotes(Box<homing_wire::ring::SavedVotes>),
     /// At [`Message::Leave`] send what the next process inherits.
-    MakeWay(Sender<RingKnowledge>),
+    LeaveForUpgrade(Sender<RingKnowledge>),
     /// Send our place among the proxies by address, from 0.
     Rank(Sender<usize>),
     /// Send where we stand.

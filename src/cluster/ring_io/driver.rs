@@ -142,8 +142,8 @@ pub trait Machine {
         &[]
     }
 
-    /// See [`Ring::inherit`].
-    fn inherit(&mut self, _knowledge: RingKnowledge) {}
+    /// See [`Ring::restore_knowledge`].
+    fn restore_knowledge(&mut self, _knowledge: RingKnowledge) {}
 
     /// See [`Ring::recall_votes`].
     fn recall_votes(&mut self, _votes: SavedVotes) {}
@@ -222,10 +222,10 @@ impl Driver {
         commands: Vec<WaitingCommand>,
         has_left: bool,
     ) {
-        self.ring.inherit_lease(super::permit::mono_of(lease_end));
+        self.ring.restore_lease(super::permit::mono_of(lease_end));
         let records = self.ring.restore_records(records, &mut self.table);
         self.table.mail.banned.follow(records);
-        self.ring.inherit_commands(commands, has_left);
+        self.ring.restore_commands(commands, has_left);
     }
 
     /// The machine, to be asked.
@@ -424,8 +424,8 @@ impl Machine for Driver {
         self.ring.waiting_commands()
     }
 
-    fn inherit(&mut self, knowledge: RingKnowledge) {
-        self.ring.inherit(knowledge);
+    fn restore_knowledge(&mut self, knowledge: RingKnowledge) {
+        self.ring.restore_knowledge(knowledge);
     }
 
     fn recall_votes(&mut self, votes: SavedVotes) {

@@ -219,17 +219,18 @@ impl RingThread {
     /// Gives the machine what the old process has sent after the commit. Call it before feeding [`Input::Start`].
     pub fn resume_from(&self, restored: RestoredRing) {
         if let Some(knowledge) = restored.knowledge {
-            self.mailbox.send(Message::Inherit(Box::new(knowledge)));
+            self.mailbox
+                .send(Message::RestoreKnowledge(Box::new(knowledge)));
         }
         if let Some(votes) = restored.votes {
-            self.mailbox.send(Message::InheritVotes(Box::new(votes)));
+            self.mailbox.send(Message::RestoreVotes(Box::new(votes)));
         }
     }
 
     /// As [`RingThread::leave`], and keeps what the machine knew for [`Stage::Committed`].
     pub fn leave_for_upgrade(&self) {
         let (sender, receiver) = bounded(1);
-        self.mailbox.send(Message::MakeWay(sender));
+        self.mailbox.send(Message::LeaveForUpgrade(sender));
         self.end_thread();
         self.votes.finish(false);
         self.knowledge.replace(receiver.try_recv().ok());
@@ -350,9 +351,9 @@ impl<M: Machine> RingIo<M> {
                 Message::WaitingCommands(sender) => {
                     let _ = sender.try_send(self.machine.waiting_commands().to_vec());
                 }
-                Message::Inherit(knowledge) => self.machine.inherit(*knowledge),
-                Message::InheritVotes(votes) => self.machine.recall_votes(*votes),
-                Message::MakeWay(successor) => self.successor = Some(successor),
+                Message::RestoreKnowledge(knowledge) => self.machine.restore_knowledge(*knowledge),
+                Message::RestoreVotes(votes) => self.machine.recall_votes(*votes),
+                Message::LeaveForUpgrade(successor) => self.successor = Some(successor),
                 Message::Rank(sender) => {
                     // As above.
                     let _ = sender.try_send(self.machine.rank());

@@ -24,7 +24,7 @@
 //! | `queries` | operators' questions to all proxies |
 //! | `dispatch` | which part handles what, and in which order |
 //! | `rejoin` | this proxy has stalled, lost its lease, or is refused by a majority |
-//! | `upgrade` | what the next process inherits |
+//! | `upgrade` | what an upgrade transfers |
 //! | `report` | what operators are told |
 
 use std::collections::BTreeMap;
@@ -85,8 +85,8 @@ pub use views::{Report, RingView, Whereabouts};
 
 use backends::BackendLines;
 use commands::{
-    CarriedCommands, CommandQueue, Flushes, GracefulCommands, QuietQuestions, Replies, TaskWaits,
-    audit,
+    CommandQueue, Flushes, GracefulCommands, InterruptedCommands, QuietQuestions, Replies,
+    TaskWaits, audit,
 };
 use leases::{Receipts, RollCalls};
 use locators::LocatorKeeper;
@@ -123,9 +123,9 @@ pub struct Ring {
     quiet: QuietQuestions,
     task_waits: TaskWaits,
     flushes: Flushes,
-    carried: CarriedCommands,
+    interrupted: InterruptedCommands,
     /// What the process before knew of the others, until [`Input::Start`] uses it.
-    inherited: Option<RingKnowledge>,
+    restored: Option<RingKnowledge>,
     /// An authenticated majority refused this proxy at the end of the last input.
     is_excluded: bool,
     /// [`Input::Leave`] has come.
@@ -173,8 +173,8 @@ impl Ring {
             quiet: QuietQuestions::default(),
             task_waits: TaskWaits::default(),
             flushes: Flushes::default(),
-            carried: CarriedCommands::default(),
-            inherited: None,
+            interrupted: InterruptedCommands::default(),
+            restored: None,
             is_excluded: false,
             is_leaving: false,
         })
@@ -311,9 +311,9 @@ impl Ring {
             Input::Stalled(time) => self.stalled(Duration::from_nanos(time), table),
             // It has counted before the lease was checked.
             Input::Suspended(_) => {}
-            Input::Upgrading(is_upgrading) => {
-                self.carried.set_upgrading(is_upgrading, tier.now().mono)
-            }
+            Input::Upgrading(is_upgrading) => self
+                .interrupted
+                .set_upgrading(is_upgrading, tier.now().mono),
             Input::Hurry => self.hurry(),
             Input::Leave => {
                 self.is_leaving = true;

@@ -34,7 +34,7 @@ pub(crate) enum Timer {
     /// Give the drains a turn.
     Drains,
     /// Check whether the commands that an upgrade has interrupted can be resumed.
-    CarriedCommands,
+    InterruptedCommands,
     /// Compare the user maps.
     CompareMaps,
     /// Look for sessions of suspended users.

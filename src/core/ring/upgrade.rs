@@ -123,16 +123,44 @@ fn proxy_at(address: SocketAddr) -> MemberId {
 }
 
 impl Ring {
-    /// Returns what the next process inherits. [`super::Input::Leave`] must be the next input.
+    /// Returns what the new process is to know. [`super::Input::Leave`] must be the next input.
     ///
     /// Commands that are carried out and not yet confirmed are answered: the next process must not repeat them.
     pub fn save_for_upgrade(&mut self) -> RingKnowledge {
-        let mesh = &mut self.tier.mesh;
-        self.replies
-            .fail_all(self.queue.take_pending(), RequestError::TimedOut, mesh);
-        self.replies
-            .fail_all(self.ballots.give_up(), CommandError::VotersUndecided, mesh);
-        self.failovers.give_up(mesh);
+        // Without `..`, so that a new part must take its place here.
+        let Ring {
+            tier,
+            roll_calls,
+            task_waits,
+            replies,
+            queue,
+            ballots,
+            failovers,
+            // Saved before the commit, by `CommandsToTransfer` and `RecordsToTransfer`.
+            interrupted: _,
+            graceful: _,
+            flushes: _,
+            records: _,
+            locators: _,
+            // The new process begins these afresh when it joins the ring.
+            backend_lines: _,
+            moves: _,
+            users: _,
+            feed: _,
+            receipts: _,
+            homes: _,
+            promotions: _,
+            login_news: _,
+            queries: _,
+            quiet: _,
+            restored: _,
+            is_excluded: _,
+            is_leaving: _,
+        } = self;
+        let mesh = &mut tier.mesh;
+        replies.fail_all(queue.take_pending(), RequestError::TimedOut, mesh);
+        replies.fail_all(ballots.give_up(), CommandError::VotersUndecided, mesh);
+        failovers.give_up(mesh);
         let proxies = || mesh.members().iter().map(|member| member.id);
         let is_passed_over =
             |proxy: &MemberId| *proxy != mesh.me() && mesh.is_better_than_right(*proxy);
@@ -143,21 +171,21 @@ impl Ring {
             searches_since: mesh.members().grace_began().map(|since| since.0),
             is_alone: mesh.right().is_none() && mesh.is_settled_alone(),
             compares_until: mesh.standing().begun_alone_until().map(|until| until.0),
-            grants: self.roll_calls.grants_mut().save_for_upgrade(),
-            unfenced: self.tier.leases().unfenced().map(address).collect(),
-            leftovers_until: self.tier.leases().leftovers_until().0,
-            has_tasks: self.task_waits.is_needed(),
+            grants: roll_calls.grants_mut().save_for_upgrade(),
+            unfenced: tier.leases().unfenced().map(address).collect(),
+            leftovers_until: tier.leases().leftovers_until().0,
+            has_tasks: task_waits.is_needed(),
         }
     }
 
     /// Takes what [`Ring::save_for_upgrade`] has returned in the process before. It counts from [`super::Input::Start`] on.
-    pub fn inherit(&mut self, knowledge: RingKnowledge) {
-        self.inherited = Some(knowledge);
+    pub fn restore_knowledge(&mut self, knowledge: RingKnowledge) {
+        self.restored = Some(knowledge);
     }
 
     /// The process before this one has handed over its sessions, and its lease with them. Before any input.
-    pub fn inherit_lease(&mut self, until: Mono) {
-        self.tier.inherit_lease(until);
+    pub fn restore_lease(&mut self, until: Mono) {
+        self.tier.restore_lease(until);
     }
 
     /// Takes the records of the old process, and publishes them. Call it before any input. Returns all records.
@@ -171,11 +199,11 @@ impl Ring {
             locators,
             unsaved,
         } = restored;
-        for line in bans.iter().filter_map(bans::carried_over) {
+        for line in bans.iter().filter_map(bans::restored_line) {
             self.records.take(&line, None, &mut self.tier);
         }
         self.locators
-            .inherit(locators, &mut self.records, &mut self.tier, table);
+            .restore(locators, &mut self.records, &mut self.tier, table);
         for line in unsaved {
             self.records.take(line, None, &mut self.tier);
         }
@@ -187,24 +215,24 @@ impl Ring {
 
     /// The commands that are set aside for the next process.
     pub fn waiting_commands(&self) -> &[WaitingCommand] {
-        self.carried.all()
+        self.interrupted.all()
     }
 
     /// Takes the commands of the process before, and whether its proxy had left the tier. Before any input. The commands
     /// wait for [`super::Input::Upgrading`].
-    pub fn inherit_commands(&mut self, commands: Vec<WaitingCommand>, has_left: bool) {
-        self.carried.inherit(commands);
+    pub fn restore_commands(&mut self, commands: Vec<WaitingCommand>, has_left: bool) {
+        self.interrupted.restore(commands);
         self.tier.follow_predecessor();
         self.roll_calls.set_has_left(has_left);
         // Neighbours may connect, and send roll calls, before the old process has said which leases it has granted.
         self.roll_calls.presume_leases(&self.tier.mesh);
     }
 
-    /// The end of [`super::Input::Start`]. Without an inheritance this proxy begins as after a crash.
+    /// The end of [`super::Input::Start`]. Without restored knowledge this proxy begins as after a crash.
     pub(super) fn begin_with_knowledge<T: Table>(&mut self, table: &T) {
         let now = self.tier.now().mono;
         self.tier.mesh.members_mut().begin_grace(now);
-        let Some(knowledge) = self.inherited.take() else {
+        let Some(knowledge) = self.restored.take() else {
             return self.roll_calls.presume_leases(&self.tier.mesh);
         };
         if knowledge.has_tasks {
@@ -212,14 +240,14 @@ impl Ring {
         }
         let unfenced = knowledge.unfenced.iter().copied().map(proxy_at);
         self.tier
-            .inherit_writers(Mono(knowledge.leftovers_until), unfenced);
+            .restore_writers(Mono(knowledge.leftovers_until), unfenced);
         if self.is_same_ring(&knowledge) {
             self.roll_calls.grants_mut().drop_presumed();
-            self.inherit_search(&knowledge, table);
+            self.restore_search(&knowledge, table);
         } else {
             self.roll_calls.presume_leases(&self.tier.mesh);
         }
-        self.roll_calls.grants_mut().inherit(&knowledge.grants);
+        self.roll_calls.grants_mut().restore(&knowledge.grants);
     }
 
     /// False: the new settings name this proxy differently, or list one that the old process has never looked for.
@@ -230,7 +258,7 @@ impl Ring {
     }
 
     /// Goes on with the search for the others where the old process has left it.
-    fn inherit_search<T: Table>(&mut self, knowledge: &RingKnowledge, table: &T) {
+    fn restore_search<T: Table>(&mut self, knowledge: &RingKnowledge, table: &T) {
         let mesh = &mut self.tier.mesh;
         if let Some(since) = knowledge.searches_since {
             mesh.members_mut().begin_grace(Mono(since));
@@ -252,15 +280,15 @@ impl Ring {
     }
 
     /// Sets commands aside during an upgrade, and resumes them after it.
-    pub(super) fn carry_commands<T: Table>(&mut self, table: &mut T) {
-        if self.carried.is_upgrading() {
-            self.carried
+    pub(super) fn interrupt_or_resume_commands<T: Table>(&mut self, table: &mut T) {
+        if self.interrupted.is_upgrading() {
+            self.interrupted
                 .set_aside(self.flushes.take_for_upgrade(&mut self.tier.mesh));
-            self.carried
+            self.interrupted
                 .set_aside(self.task_waits.take_for_upgrade(&mut self.tier));
-            self.carried.set_aside(self.graceful.take_for_upgrade());
+            self.interrupted.set_aside(self.graceful.take_for_upgrade());
         }
-        while let Some(command) = self.carried.take_next(&mut self.tier, table) {
+        while let Some(command) = self.interrupted.take_next(&mut self.tier, table) {
             self.resume(command);
         }
     }
@@ -278,9 +306,11 @@ impl Ring {
                     max_moves,
                     until,
                 };
-                let begun =
-                    self.flushes
-                        .begin(tier_command, self.carried.flushes(), &mut self.tier.mesh);
+                let begun = self.flushes.begin(
+                    tier_command,
+                    self.interrupted.flushes(),
+                    &mut self.tier.mesh,
+                );
                 return self.answer_if_failed(ticket, begun);
             }
             GracefulAction::Move(user, to) if until.is_none() => {

@@ -30,7 +30,7 @@ pub(crate) enum SessionCommand {
     /// For the last thread: an operator has kicked this user, whose sessions the old process may not have listed yet.
     KickUnlisted(Vec<u8>),
     /// For the last thread: have the old process end the session or login that has this number there.
-    KickInherited { number: u64, is_graceful: bool },
+    KickAtPredecessor { number: u64, is_graceful: bool },
 }
 
 /// Puts a command into the queue of one thread, without waiting.

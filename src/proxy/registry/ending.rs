@@ -201,7 +201,7 @@ impl Registry {
                 // Its thread looks at the flag.
                 SessionOwner::Copy => {}
                 SessionOwner::Predecessor { number } => {
-                    let kick = SessionCommand::KickInherited {
+                    let kick = SessionCommand::KickAtPredecessor {
                         number,
                         is_graceful,
                     };

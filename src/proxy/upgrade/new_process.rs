@@ -137,14 +137,14 @@ impl PredecessorSessions {
         let mut ends = Vec::new();
         for command in self.link.commands.take() {
             match command {
-                ThreadCommand::Session(SessionCommand::KickInherited {
+                ThreadCommand::Session(SessionCommand::KickAtPredecessor {
                     number,
                     is_graceful: true,
                 }) if self.channel.peer.has(Feature::Mailboxes) => {
                     self.log_cause(number, clock::mono());
                     self.tell(Kind::EndGracefully, &vec![number])?;
                 }
-                ThreadCommand::Session(SessionCommand::KickInherited { number, .. }) => {
+                ThreadCommand::Session(SessionCommand::KickAtPredecessor { number, .. }) => {
                     ends.push(number)
                 }
                 ThreadCommand::Session(SessionCommand::KickUnlisted(name)) => {

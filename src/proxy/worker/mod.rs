@@ -622,7 +622,7 @@ impl Worker {
                     .leave_address(backend, &mut self.thread, clock::mono());
             }
             // For the thread of inherited sessions.
-            SessionCommand::KickUnlisted(_) | SessionCommand::KickInherited { .. } => {}
+            SessionCommand::KickUnlisted(_) | SessionCommand::KickAtPredecessor { .. } => {}
         }
     }
 }

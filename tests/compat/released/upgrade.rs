@@ -77,7 +77,7 @@ fn leave(release: &Release) {
 }
 
 #[test]
-fn what_a_release_hands_over_is_understood() {
+fn what_a_release_transfers_is_understood() {
     for release in Release::all() {
         if is_recording() {
             leave(&release);

@@ -40,10 +40,10 @@ tests! { homing, SystemdLike,
     killed_homing_hangs_nobody_24: killed(ALL_24);
     killed_homing_hangs_nobody_shared_23: killed(PROXY_23);
     killed_homing_hangs_nobody_shared_24: killed(PROXY_24);
-    taken_over_all_23: taken_over(ALL_23);
-    taken_over_all_24: taken_over(ALL_24);
-    taken_over_shared_23: taken_over(PROXY_23);
-    taken_over_shared_24: taken_over(PROXY_24);
+    upgraded_all_23: upgraded(ALL_23);
+    upgraded_all_24: upgraded(ALL_24);
+    upgraded_shared_23: upgraded(PROXY_23);
+    upgraded_shared_24: upgraded(PROXY_24);
     refuses_beside_dovecots_director: refuses(ALL_23);
 }
 
@@ -133,7 +133,7 @@ fn not_root(case: Case) {
 
 /// Another process takes over: no login process notices, and the next login over the same connections to auth
 /// works at the first try.
-fn taken_over(case: Case) {
+fn upgraded(case: Case) {
     let mut tier = start(case);
     let mut client = Client::new();
     tier.open(&mut client, "early");

@@ -198,7 +198,7 @@ fn readyz_follows_the_life_of_this_proxy_alone() {
             assert!(stays.read(&mut [0; 64]).expect("an answer") > 0);
         });
         let upgrade = scope.spawn(|| {
-            stage.director.take_over();
+            stage.director.upgrade();
             stage.director.wait_log("upgrade: done");
         });
         wait_until("the upgrade is over", PATIENCE, || {

@@ -25,8 +25,8 @@ for_each_ring!(
 
 // Dovecot's directors have nothing like it.
 for_each_ring!(
-    a_homing_is_taken_over_under_load,
-    super::taken_over,
+    a_homing_is_upgraded_under_load,
+    super::upgraded,
     [hd "HD", hdh "HDH", hhh "HHH"]
 );
 
@@ -84,13 +84,13 @@ fn away_and_back(members: &'static str, end: impl Fn(&mut Ring, usize)) {
 }
 
 /// Its logins go on, in the place that it had.
-fn taken_over(members: &'static str) {
+fn upgraded(members: &'static str) {
     let mut ring = Ring::start_skewed(RingSpec::of(members), USERS);
     let load = ring.load();
     for _ in 0..2 {
         for (number, _) in members.match_indices('H') {
             thread::sleep(A_WHILE);
-            ring.take_over(number);
+            ring.upgrade(number);
             ring.whole_again(&[]);
         }
     }

@@ -351,7 +351,7 @@ impl Director {
     }
 
     /// Has another process take over from a lone Homing.
-    pub fn take_over(&mut self) {
+    pub fn upgrade(&mut self) {
         adopt_orphans();
         let (log, old) = (self.log(), self.pid());
         signal(old, libc::SIGUSR2);
@@ -362,7 +362,7 @@ impl Director {
             (pid != old).then_some(pid)
         });
         match &mut self.running {
-            Running::Homing(Some(homing)) => homing.taken_over_by(pid),
+            Running::Homing(Some(homing)) => homing.upgraded_to(pid),
             _ => panic!("not a lone Homing"),
         }
     }

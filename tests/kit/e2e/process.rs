@@ -53,7 +53,7 @@ impl Proc {
     }
 
     /// Another process has taken over; waits for the end of this one. Orphans must be ours ([`adopt_orphans`]).
-    pub fn taken_over_by(&mut self, pid: u32) {
+    pub fn upgraded_to(&mut self, pid: u32) {
         wait_until("a process that was taken over ends", STOP_LIMIT, || {
             !self.is_running()
         });

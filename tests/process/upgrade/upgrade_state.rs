@@ -195,12 +195,12 @@ mod interop {
         line.upgrade();
 
         assert!(is_turned_away(BANNED, imap));
-        let mut carried = first_row(&line.site, &["ban"]);
+        let mut transferred = first_row(&line.site, &["ban"]);
         let [was, is] =
-            [&mut ban, &mut carried].map(|it| it["seconds_left"].take().as_u64().unwrap());
+            [&mut ban, &mut transferred].map(|it| it["seconds_left"].take().as_u64().unwrap());
         assert!(
-            ban == carried && is > 3000 && is <= was + 2,
-            "{is} s: {carried}"
+            ban == transferred && is > 3000 && is <= was + 2,
+            "{is} s: {transferred}"
         );
         assert_eq!(tickets.resumed_at(imap), 2);
 
@@ -300,7 +300,7 @@ relay(new, old)
     }
 
     #[test]
-    fn an_older_program_takes_over_without_them_and_graceful_kicks_are_done_before() {
+    fn an_older_program_begins_without_them_and_graceful_kicks_are_done_before() {
         let (mut line, ground) = before_older_program(2);
         let mut ann = busy(&ground, "ann");
         give(&line.site, &["ban", "127.0.0.5", "--for", "1 hour"]);

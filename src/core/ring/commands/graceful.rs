@@ -24,7 +24,7 @@ pub(crate) struct GracefulCommand {
 
 impl GracefulCommand {
     /// The command as an upgrade carries it over. `None`: no section can carry this kind.
-    fn carried(&self) -> Option<WaitingCommand> {
+    fn to_waiting(&self) -> Option<WaitingCommand> {
         let (Request::Command(command) | Request::KickNoWait(command)) = &self.request else {
             return None;
         };
@@ -158,7 +158,7 @@ impl GracefulCommands {
     pub fn take_for_upgrade(&mut self) -> Vec<WaitingCommand> {
         let taken = self
             .waiting
-            .extract_if(.., |command| command.carried().is_some());
-        taken.filter_map(|command| command.carried()).collect()
+            .extract_if(.., |command| command.to_waiting().is_some());
+        taken.filter_map(|command| command.to_waiting()).collect()
     }
 }

@@ -11,14 +11,14 @@
 //! | `task_waits`, `waitlist` | MAY-MOVE: moves that wait for deliveries and commands; the users of one |
 //! | `flushes` | all users of a backend move |
 //! | `mover` | how flushes and drains move a user |
-//! | `carried` | commands that an upgrade interrupts |
+//! | `interrupted` | commands that an upgrade interrupts |
 //! | `audit` | who has commanded what, for the logs of all proxies |
 
 pub(crate) mod audit;
-mod carried;
 mod flushes;
 mod grace;
 mod graceful;
+mod interrupted;
 mod mover;
 mod queue;
 mod quiet;
@@ -26,11 +26,11 @@ mod replies;
 mod task_waits;
 mod waitlist;
 
-pub(crate) use carried::CarriedCommands;
 pub(crate) use flushes::{FlushCommand, Flushes};
 pub(crate) use grace::Backlog;
 pub use grace::GracePeriod;
 pub(crate) use graceful::{GracefulCommand, GracefulCommands};
+pub(crate) use interrupted::InterruptedCommands;
 pub(crate) use mover::{Mover, SHARDS_PER_TURN};
 pub use queue::MAX_REQUESTS;
 pub(crate) use queue::{Admission, CommandQueue};

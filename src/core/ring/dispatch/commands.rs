@@ -150,7 +150,7 @@ impl Ring {
             until,
         };
         self.flushes
-            .begin(command, self.carried.flushes(), &mut self.tier.mesh)
+            .begin(command, self.interrupted.flushes(), &mut self.tier.mesh)
     }
 
     /// Carries out a command that waits for nothing more, and tells the others.
@@ -312,8 +312,8 @@ impl Ring {
 
     /// A later command about this user counts instead of all that wait.
     pub(super) fn overtake(&mut self, user: UserHash) {
-        let carried = self.carried.take_user(user);
-        let mut overtaken: Vec<Ticket> = carried
+        let interrupted = self.interrupted.take_user(user);
+        let mut overtaken: Vec<Ticket> = interrupted
             .iter()
             .map(|command| self.replies.note_unattended(command))
             .collect();

@@ -28,7 +28,7 @@ impl Ring {
         command: &Graceful,
         table: &mut T,
     ) -> Result<(), RequestError> {
-        if self.graceful.count() + self.carried.all().len() >= MAX_GRACEFUL {
+        if self.graceful.count() + self.interrupted.all().len() >= MAX_GRACEFUL {
             return Err(RequestError::Busy);
         }
         // Nobody should wait for this error.
@@ -131,8 +131,8 @@ impl Ring {
     /// The process ends soon, and no other proxy knows the commands about single users that wait here. So their time is
     /// over. In an upgrade the next process gets those that it can.
     pub(in crate::ring) fn hurry(&mut self) {
-        if !self.carried.is_upgrading() {
-            while let Some(command) = self.carried.take_first() {
+        if !self.interrupted.is_upgrading() {
+            while let Some(command) = self.interrupted.take_first() {
                 self.resume(command);
             }
             self.reject_unproven(EVER, CommandError::Unanswered);

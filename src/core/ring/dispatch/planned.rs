@@ -16,7 +16,7 @@ impl Ring {
     /// False: this process is being upgraded, or fencing does not know that the ring is a majority. The upgrade of any
     /// proxy opens the ring for a moment.
     pub(super) fn may_begin_move(&self) -> bool {
-        !self.carried.is_upgrading() && self.tier.require_majority().is_ok()
+        !self.interrupted.is_upgrading() && self.tier.require_majority().is_ok()
     }
 
     /// Whether the move of a user waits: for the user's tasks, or for [`Ring::may_begin_move`]. False also if the move is
@@ -53,7 +53,7 @@ impl Ring {
 
     /// Has a move wait. It is answered when it begins, or fails.
     pub(super) fn plan_move(&mut self, single: SingleMove) -> Result<(), RequestError> {
-        if self.task_waits.count_single_moves() + self.carried.all().len() >= MAX_SINGLE_MOVES {
+        if self.task_waits.count_single_moves() + self.interrupted.all().len() >= MAX_SINGLE_MOVES {
             return Err(RequestError::Busy);
         }
         self.overtake(single.user);

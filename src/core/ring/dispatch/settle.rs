@@ -38,7 +38,7 @@ impl Ring {
     /// come before the questions, which then take along the users that those have found.
     fn advance_commands<T: Table>(&mut self, table: &mut T) {
         self.run_queued(table);
-        self.carry_commands(table);
+        self.interrupt_or_resume_commands(table);
         self.moves.forget_lost(&mut self.tier, table);
         self.empty_backends(table);
         self.advance_graceful(table);
@@ -61,7 +61,7 @@ impl Ring {
         self.flushes.show(mover.tier);
         mover.tier.show_drains();
         self.backend_lines.forget_emptied(mover.tier, mover.table);
-        drains::turn::advance(self.carried.is_upgrading(), &mut mover);
+        drains::turn::advance(self.interrupted.is_upgrading(), &mut mover);
     }
 
     /// Sends the users that peers do not know yet, and then the SYNCs that must not overtake them.
@@ -105,7 +105,7 @@ impl Ring {
         switching::advance(&mut self.moves, &mut self.tier, table);
         self.promotions.advance(&mut self.records, &mut self.tier);
         self.failovers.answer(&mut self.tier);
-        let is_list_current = !self.backend_lines.has_saved() && !self.carried.is_upgrading();
+        let is_list_current = !self.backend_lines.has_saved() && !self.interrupted.is_upgrading();
         self.locators.advance(
             is_list_current,
             &mut self.records,
@@ -180,8 +180,8 @@ impl Ring {
             replies: _,
             quiet: _,
             flushes: _,
-            carried: _,
-            inherited: _,
+            interrupted: _,
+            restored: _,
             is_excluded: _,
             is_leaving: _,
         } = self;

@@ -113,19 +113,19 @@ impl Grants {
     }
 
     /// Adds the grants of the process before to those of this one.
-    pub fn inherit(&mut self, granted: &GrantedLeases) {
+    pub fn restore(&mut self, granted: &GrantedLeases) {
         self.incomplete_until = self.incomplete_until.max(Mono(granted.incomplete_until));
         for lease in &granted.leases {
-            let inherited = Grant {
+            let restored = Grant {
                 last: Mono(lease.at),
                 last_ending: lease.ending_at.map(Mono),
                 is_presumed: lease.is_presumed,
             };
             let grant = self.by_proxy.entry(Fingerprint(lease.proxy));
-            let grant = grant.or_insert(inherited);
-            grant.last = grant.last.max(inherited.last);
-            grant.last_ending = grant.last_ending.max(inherited.last_ending);
-            grant.is_presumed &= inherited.is_presumed;
+            let grant = grant.or_insert(restored);
+            grant.last = grant.last.max(restored.last);
+            grant.last_ending = grant.last_ending.max(restored.last_ending);
+            grant.is_presumed &= restored.is_presumed;
         }
     }
 

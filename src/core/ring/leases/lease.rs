@@ -61,7 +61,7 @@ struct Lease {
     /// When the lease expires that a majority has granted to this process.
     granted: Option<Mono>,
     /// When the lease of the process before an upgrade expires. It covers the time until this one has joined.
-    inherited: Option<Mono>,
+    restored: Option<Mono>,
     /// Until then the kernel may still send what was written under an earlier lease, or by an earlier process.
     leftovers_until: Mono,
     /// That lease has expired in this process, so no held move may wait for its sessions any more.
@@ -111,7 +111,7 @@ impl Leases {
         let lease = self.0.as_ref()?;
         match mesh.standing().is_handshaked() {
             true => lease.granted,
-            false => lease.inherited,
+            false => lease.restored,
         }
     }
 
@@ -208,21 +208,21 @@ impl Leases {
     }
 
     /// The process before this one has handed over its sessions, and its lease with them.
-    pub fn inherit(&mut self, until: Mono) {
+    pub fn restore(&mut self, until: Mono) {
         if let Some(lease) = &mut self.0 {
-            lease.inherited = Some(until);
+            lease.restored = Some(until);
         }
     }
 
     /// Takes [`Leases::leftovers_until`] and [`Leases::unfenced`] of the process before. Without them this one counts as
     /// new, since that process may have followed a crash a moment ago.
-    pub fn inherit_knowledge(
+    pub fn restore_knowledge(
         &mut self,
         leftovers_until: Mono,
         unfenced: impl Iterator<Item = MemberId>,
     ) {
         if let Some(lease) = &mut self.0 {
-            lease.leftovers_until = match lease.inherited {
+            lease.leftovers_until = match lease.restored {
                 Some(_) => leftovers_until,
                 None => lease.leftovers_until.max(leftovers_until),
             };
@@ -241,7 +241,7 @@ impl Leases {
     pub fn suspended(&mut self, time: Duration) {
         if let Some(lease) = &mut self.0 {
             lease.granted = lease.granted.map(|until| until - time);
-            lease.inherited = lease.inherited.map(|until| until - time);
+            lease.restored = lease.restored.map(|until| until - time);
             lease.last_call = Mono(0);
             lease.witnesses = Witnesses::default();
         }
@@ -260,7 +260,7 @@ impl Leases {
                 ..Lease::default()
             };
         }
-        lease.inherited = None;
+        lease.restored = None;
         lease.has_expired = true;
         lease.leftovers_until = mesh.now().mono + RETRANSMIT;
     }

@@ -75,7 +75,7 @@ impl LocatorChanges {
     }
 
     /// Goes on where the process before an upgrade was, whose records are here already.
-    pub(super) fn inherit(
+    pub(super) fn restore(
         &mut self,
         states: &BTreeMap<BackendId, LocatorState>,
         start: BarrierStart,

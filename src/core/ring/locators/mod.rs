@@ -220,7 +220,7 @@ impl LocatorKeeper {
     }
 
     /// Takes the locators of the process before an upgrade, and publishes them. Its sessions are at these addresses.
-    pub fn inherit<T: Table>(
+    pub fn restore<T: Table>(
         &mut self,
         stored: &[StoredLocator],
         records: &mut RecordKeeper,
@@ -246,7 +246,7 @@ impl LocatorKeeper {
             };
             states.extend(state.map(|state| (locator.backend, state)));
         }
-        tier.locators.inherit(&states, tier.barrier_start());
+        tier.locators.restore(&states, tier.barrier_start());
         tier.follow_locators();
         self.publish(tier, table);
     }

@@ -9,7 +9,7 @@ fn upgraded(seconds: u64) -> World {
     for node in &mut world.nodes {
         node.ring.enable_fencing();
     }
-    world.nodes[0].ring.inherit_lease(until);
+    world.nodes[0].ring.restore_lease(until);
     world.start(0);
     world.settle();
     world
@@ -21,7 +21,7 @@ fn has_lease(world: &World) -> bool {
 }
 
 #[test]
-fn an_inherited_lease_expires_like_any_other() {
+fn a_restored_lease_expires_like_any_other() {
     let mut world = upgraded(15);
     world.pass(14);
     assert!(has_lease(&world));
@@ -40,7 +40,7 @@ fn an_inherited_lease_expires_like_any_other() {
 }
 
 #[test]
-fn an_inherited_lease_that_is_renewed_ends_no_session() {
+fn a_restored_lease_that_is_renewed_ends_no_session() {
     let mut world = upgraded(15);
     world.start(1);
     world.start(2);

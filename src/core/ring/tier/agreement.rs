@@ -241,17 +241,17 @@ impl TierState {
     }
 
     /// The process before an upgrade has passed on its sessions, and its lease with them.
-    pub fn inherit_lease(&mut self, until: Mono) {
-        self.leases.inherit(until);
+    pub fn restore_lease(&mut self, until: Mono) {
+        self.leases.restore(until);
     }
 
     /// Takes what the process before an upgrade knew of writers without a lease.
-    pub fn inherit_writers(
+    pub fn restore_writers(
         &mut self,
         leftovers_until: Mono,
         unfenced: impl Iterator<Item = MemberId>,
     ) {
-        self.leases.inherit_knowledge(leftovers_until, unfenced);
+        self.leases.restore_knowledge(leftovers_until, unfenced);
     }
 
     /// This process has got the seat of its name, or has lost it. Returns whether it follows another holder.

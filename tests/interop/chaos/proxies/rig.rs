@@ -339,10 +339,7 @@ impl Rig {
         // The new process must end with the test, also if that fails.
         let result = catch_unwind(AssertUnwindSafe(meanwhile));
         let mut process = self.processes[proxy].lock();
-        process
-            .as_mut()
-            .expect("a process")
-            .taken_over_by(successor);
+        process.as_mut().expect("a process").upgraded_to(successor);
         result.unwrap_or_else(|panic| resume_unwind(panic));
     }
 

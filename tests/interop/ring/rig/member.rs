@@ -84,8 +84,8 @@ impl Member {
     }
 
     /// Has another process take over from it.
-    pub fn take_over(&mut self) {
-        self.director.as_mut().expect("it was started").take_over();
+    pub fn upgrade(&mut self) {
+        self.director.as_mut().expect("it was started").upgrade();
     }
 
     /// Lets a process go on that was stopped with SIGSTOP. Its connections were kept all the time,

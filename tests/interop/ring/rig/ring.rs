@@ -361,9 +361,9 @@ impl Ring {
 
     /// Has another process take over from a Homing, which is there all the time. But its connections to the others
     /// end with the process.
-    pub fn take_over(&mut self, number: usize) {
+    pub fn upgrade(&mut self, number: usize) {
         self.cut.insert(self.members[number].address);
-        self.members[number].take_over();
+        self.members[number].upgrade();
     }
 
     /// Stops a member's process for a while. The others will find out.

@@ -125,7 +125,7 @@ os.execve(command[0], command, os.environ | names)
 "#;
 
     #[test]
-    fn a_listener_of_systemd_is_handed_on() {
+    fn a_listener_of_systemd_is_transferred() {
         let site = Site::new();
         let homing = site.command();
         let mut command = Command::new("python3");
@@ -148,7 +148,7 @@ os.execve(command[0], command, os.environ | names)
 
     /// Needs root.
     #[test]
-    fn an_unprivileged_process_is_taken_over_by_another() {
+    fn an_unprivileged_process_is_upgraded() {
         let site = Site::new().set("user", "\"nobody\"");
         let open = |path: &std::path::Path| {
             let mode = std::os::unix::fs::PermissionsExt::from_mode(0o755);

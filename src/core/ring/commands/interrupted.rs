@@ -19,14 +19,14 @@ const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Where an upgrade stands, and the commands that it has interrupted.
 #[derive(Debug, Default)]
-pub(crate) struct CarriedCommands {
+pub(crate) struct InterruptedCommands {
     is_upgrading: bool,
     /// When the upgrade began or ended.
     since: Mono,
     set_aside: Vec<WaitingCommand>,
 }
 
-impl CarriedCommands {
+impl InterruptedCommands {
     /// Whether this process is about to hand over, or has taken over and not yet joined the ring.
     pub fn is_upgrading(&self) -> bool {
         self.is_upgrading
@@ -38,7 +38,7 @@ impl CarriedCommands {
     }
 
     /// Takes the commands of the process before. They wait until the upgrade is over.
-    pub fn inherit(&mut self, commands: Vec<WaitingCommand>) {
+    pub fn restore(&mut self, commands: Vec<WaitingCommand>) {
         self.set_aside = commands;
         self.is_upgrading = true;
     }
@@ -64,7 +64,7 @@ impl CarriedCommands {
         tier: &mut TierState,
         table: &mut T,
     ) -> Option<WaitingCommand> {
-        tier.mesh.timers_mut().stop(Timer::CarriedCommands);
+        tier.mesh.timers_mut().stop(Timer::InterruptedCommands);
         if self.is_upgrading || self.set_aside.is_empty() {
             return None;
         }
@@ -82,7 +82,7 @@ impl CarriedCommands {
         else {
             tier.mesh
                 .timers_mut()
-                .set(Timer::CarriedCommands, now + PAUSE);
+                .set(Timer::InterruptedCommands, now + PAUSE);
             return None;
         };
         Some(self.set_aside.remove(at))
