@@ -94,8 +94,8 @@ impl HomesFacts {
         }
         if let Some(dispute) = self.state.open_dispute {
             let text = format!(
-                "{MAPS_DIFFER}{} had another user_map and has gone, so users whose home may differ fail temporarily. Start \
-                 it, or run `homing user-map --confirm DIGEST` with this proxy's digest if its map is right",
+                "{MAPS_DIFFER}{} had another user_map and has gone, so users whose home may differ fail temporarily. \
+                 Start it, or run `homing user-map --confirm DIGEST` with this proxy's digest if its map is right",
                 ProxyName(dispute.proxy)
             );
             add(CanLogIn::Partly, text, MAPS);
@@ -123,7 +123,8 @@ impl HomesFacts {
             }
             Some(MapOutage::UnknownTag { user, why }) => {
                 let text = format!(
-                    "{HOMES_UNKNOWN}{why}. Users with that tag, such as {user}, fail temporarily: correct the server's data"
+                    "{HOMES_UNKNOWN}{why}. Users with that tag, such as {user}, fail temporarily: \
+                     correct the server's data"
                 );
                 add(CanLogIn::Partly, text, MAPS);
             }

@@ -19,6 +19,7 @@ use homing_core::ring::{CommandsToTransfer, Input};
 use homing_core::state::Head;
 use homing_dovecot::cores::Cores;
 use homing_os::clock;
+use homing_os::known_names::with_names;
 use homing_os::pause::Paused;
 use homing_settings::mail::serves_only_mail;
 use homing_wire::upgrade::{Feature, Listeners, Offer};
@@ -104,8 +105,12 @@ impl Shared {
         };
         done.inspect_err(|why| {
             self.ring.feed(Input::Upgrading(false));
-            tracing::error!("upgrade: given up, this process goes on: {why}");
-            self.process.fail_upgrade(why.to_string());
+            let why = why.to_string();
+            tracing::error!(
+                "upgrade: given up, this process goes on: {}",
+                with_names(&why)
+            );
+            self.process.fail_upgrade(why.clone());
             // Nothing can be done when systemd does not listen.
             let _ = systemd::notify(&format!("STATUS=upgrade given up: {why}"));
         })

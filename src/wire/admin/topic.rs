@@ -64,7 +64,8 @@ phrases! {
     Homes starts_with MAPS_DIFFER = "user maps differ: ";
     Homes starts_with HOMES_UNKNOWN = "homes are unknown: ";
     Homes starts_with UNCOMPARED_RECORDS =
-        "home records may be outdated: this proxy has not reached all others since its start, and they may have later ones. Start the missing proxies, or remove them from the ring";
+        "home records may be outdated: this proxy has not reached all others since its start, and they may have \
+         later ones. Start the missing proxies, or remove them from the ring";
     Homes starts_with MAP_REFUSED = "the old user map is in force";
     Locators starts_with LOCATORS = "named backends: ";
     Spellings starts_with TWO_SPELLINGS = "user names have two spellings";

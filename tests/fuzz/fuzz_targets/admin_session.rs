@@ -10,6 +10,7 @@ use homing::core::backends::BackendError;
 use homing::core::ring::{Answer, CommandError, RequestError};
 use homing::core::user_hash::Template;
 use homing::wire::admin::{Command, GREETING, Reply};
+use homing::wire::audit::AuditEntry;
 use homing::wire::identity::BackendId;
 use homing_mail::name::Rules;
 use libfuzzer_sys::fuzz_target;
@@ -59,7 +60,9 @@ fn run(session: &mut Session, head: u8) -> usize {
     let mut works = 0;
     while let Some(command) = session.next_command() {
         assert!(session.is_busy() && session.next_command().is_none());
-        assert!(session.logged(command.clone()).to_string().is_ascii());
+        let audit = format!("pid 7 uid 0: {}", session.logged(command.clone()));
+        assert!(audit.is_ascii());
+        assert_eq!(AuditEntry::decode(&audit).to_string(), audit);
         match (CONTEXT.ring_request(&command), command) {
             (Some(_), _) => {
                 session.respond(&Response::from(&answer(head.wrapping_add(works as u8))))

@@ -187,7 +187,8 @@ impl BruteForceWatch {
             && penalties.mismatches.lock().allow(now).is_some()
         {
             tracing::warn!(
-                "brute force: proxy {} does not slow attacks, and this proxy does: set brute_force = \"slow\" there too",
+                "brute force: proxy {} does not slow attacks, and this proxy does: \
+                 set brute_force = \"slow\" there too",
                 named(origin)
             );
         }
