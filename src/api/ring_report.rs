@@ -9,10 +9,13 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::homes::{HomesReport, ProxyHomes};
+use homing_core::Mono;
 use homing_wire::admin::{FailureRow, MailSessionRow};
 use homing_wire::ring::{AnswerPart, MemberId};
 use homing_wire::traffic::DeliveryRow;
 
+/// How long answers are waited for. A proxy that runs answers within milliseconds for each hop.
+pub const ANSWER_TIMEOUT: u64 = 3 * Mono::SECOND;
 /// Most sessions in the report of one proxy, as in a page over HTTP.
 pub const MAX_SESSIONS: usize = 1000;
 /// Most bytes of its rows: room for that many usual sessions.

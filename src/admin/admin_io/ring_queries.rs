@@ -8,15 +8,13 @@ use homing_api::Response;
 use homing_api::http::tokens::Role;
 use homing_api::outcome::RingQuery;
 use homing_api::requests::ApiError;
-use homing_api::ring_report::Answers;
+use homing_api::ring_report::{ANSWER_TIMEOUT, Answers};
 use homing_cluster::messages::ring::Message;
 use homing_core::Mono;
 use homing_core::ring::{QueryEvent, Ticket};
 use homing_os::{clock, random};
 use homing_wire::ring::{MemberId, Segment};
 
-/// How long answers are waited for. A proxy that runs answers within milliseconds for each hop.
-const ANSWER_TIMEOUT: u64 = 3 * Mono::SECOND;
 /// How long a proxy is waited for that the ring does not hear anyway. A live view would stall for it at each query.
 const UNREACHABLE_TIMEOUT: u64 = Mono::SECOND / 2;
 /// Most queries under way, as many as HTTP can have. Each holds the answers of all proxies.

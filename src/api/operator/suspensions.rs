@@ -10,6 +10,7 @@ use super::conversation::Conversation;
 use crate::homes::{ChangeSuspension, HomesReport, RingHomes};
 use crate::http::{Arguments, Document, Problem};
 use crate::requests::ApiError;
+use crate::ring_report::{ANSWER_TIMEOUT, Unanswered};
 
 /// The first pause between two questions to the ring: about the time of a write to disk.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
@@ -74,13 +75,12 @@ impl Operation for SuspendUser {
     type Reply = Result<SuspensionChanged, ApiError>;
 
     async fn run<C: Conversation>(&self, proxy: &mut C) -> Result<Self::Reply, C::Fault> {
-        match proxy.typed(RingHomes::default()).await? {
+        let ring = match proxy.typed(RingHomes::default()).await? {
+            Ok(report) => report,
             Err(error) => return Ok(Err(error)),
-            Ok(report) => {
-                if let Some(obstacle) = report.unsupported() {
-                    return Ok(Err(ApiError::Refused(obstacle.to_string())));
-                }
-            }
+        };
+        if let Some(obstacle) = ring.unsupported() {
+            return Ok(Err(ApiError::Refused(obstacle.to_string())));
         }
         // As the ring stores it, since proxies confirm the reason.
         let why = self.why.replace(char::is_control, " ");
@@ -88,7 +88,14 @@ impl Operation for SuspendUser {
             "" => NO_REASON,
             why => why,
         };
-        change(proxy, &self.user, Some(why), self.timeout).await
+        change(
+            proxy,
+            &self.user,
+            Some(why),
+            self.timeout,
+            Some(ring.unanswered),
+        )
+        .await
     }
 
     fn document(&self, changed: Self::Reply, _: &Arguments) -> Result<Document, Problem> {
@@ -110,7 +117,7 @@ impl Operation for ResumeUser {
     type Reply = Result<SuspensionChanged, ApiError>;
 
     async fn run<C: Conversation>(&self, proxy: &mut C) -> Result<Self::Reply, C::Fault> {
-        change(proxy, &self.user, None, self.timeout).await
+        change(proxy, &self.user, None, self.timeout, None).await
     }
 
     fn document(&self, changed: Self::Reply, _: &Arguments) -> Result<Document, Problem> {
@@ -127,11 +134,17 @@ impl ResumeUser {
     }
 }
 
+/// Makes the change, and waits for all proxies. `absent`: the proxies that have missed an earlier question, if any was
+/// asked.
+///
+/// Only a proxy that has missed every question ends the wait early. Each upgrade closes ring connections, so a running
+/// proxy can miss several in a row.
 async fn change<C: Conversation>(
     proxy: &mut C,
     user: &str,
     why: Option<&str>,
     timeout: u32,
+    mut absent: Option<Vec<Unanswered>>,
 ) -> Result<Result<SuspensionChanged, ApiError>, C::Fault> {
     let change = ChangeSuspension {
         user: user.to_owned(),
@@ -148,26 +161,31 @@ async fn change<C: Conversation>(
     let limit = Duration::from_secs(timeout.into());
     let mut pause = FIRST_PAUSE;
     let mut waited = Duration::ZERO;
-    // A proxy that is being upgraded misses one question.
-    let mut was_silent = false;
+    let mut is_repeated = false;
     loop {
         proxy.pause(pause).await;
         waited += pause;
         pause = (pause * 2).min(LONGEST_PAUSE);
         match proxy.typed(question.clone()).await? {
-            // A silent proxy has had seconds to answer, twice.
-            Ok(report)
+            Ok(report) => {
+                let absent = absent.get_or_insert_with(|| report.unanswered.clone());
+                absent.retain(|proxy| report.unanswered.contains(proxy));
                 if waited >= limit
-                    || was_silent && !report.unanswered.is_empty()
-                    || report.unconfirmed(0, why).is_empty() =>
-            {
-                return Ok(Ok(SuspensionChanged::of(user, why, &report)));
+                    || is_repeated && !absent.is_empty()
+                    || report.unconfirmed(0, why).is_empty()
+                {
+                    return Ok(Ok(SuspensionChanged::of(user, why, &report)));
+                }
+                if report.silent().next().is_some() {
+                    // The question has taken this long at most.
+                    waited += Duration::from_nanos(ANSWER_TIMEOUT);
+                }
+                is_repeated = true;
             }
             Err(error) if waited >= limit => {
                 let what = format!("the change is made, but nobody has confirmed it: {error}");
                 return Ok(Err(ApiError::TryAgain(what)));
             }
-            Ok(report) => was_silent = !report.unanswered.is_empty(),
             Err(_) => {}
         }
     }

@@ -13,6 +13,7 @@ use super::drain::Pace;
 use super::progress::Resumed;
 use super::restore::{self, Concurrent};
 use super::ring::{ChangeProxy, ProxyAddress};
+use super::suspensions::SuspendUser;
 use super::users::{KickUser, Kicked};
 use crate::dump::Dump;
 use crate::features::Features;
@@ -264,5 +265,34 @@ fn a_restore_is_content_if_another_has_removed_a_backend() {
         let restored = restored.expect("replies");
         assert_eq!((restored.steps.len(), restored.others), (1, 0));
         assert_eq!(replies, [expected]);
+    }
+}
+
+#[test]
+fn a_suspension_gives_up_early_only_on_a_proxy_that_has_never_answered() {
+    const DONE: &str = r#"{"Ok":{"state":"done"}}"#;
+    const ALL: &str = r#"{"Ok":{"directors":[],"unanswered":[]}}"#;
+    const NO_A: &str =
+        r#"{"Ok":{"directors":[],"unanswered":[{"director":"a","reason":"timeout"}]}}"#;
+    const NO_B: &str =
+        r#"{"Ok":{"directors":[],"unanswered":[{"director":"b","reason":"timeout"}]}}"#;
+    for (replies, timeout, unconfirmed) in [
+        // One proxy after the other is upgraded.
+        (&[ALL, DONE, NO_A, NO_B, NO_B, ALL][..], 60, 0),
+        (&[NO_A, DONE, NO_A, NO_B, ALL], 60, 0),
+        // A proxy is down from the start.
+        (&[NO_A, DONE, NO_A, NO_A], 60, 1),
+        // A proxy stops, and each question takes seconds of the timeout.
+        (&[ALL, DONE, NO_A, NO_A, NO_A], 5, 1),
+    ] {
+        let mut proxy = Scripted::new(|said: &[String]| replies.get(said.len() - 1).copied());
+        let suspend = SuspendUser {
+            user: "ann".to_owned(),
+            why: String::new(),
+            timeout,
+        };
+        let changed = block_on(suspend.run(&mut proxy)).expect("a reply");
+        assert_eq!(changed.expect("a change").unconfirmed.len(), unconfirmed);
+        assert_eq!(proxy.said.len(), replies.len());
     }
 }
