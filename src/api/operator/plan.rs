@@ -1,4 +1,7 @@
 //! What a change of backends would move.
+//!
+//! A plan is no operation, since it reads all users. The admin thread would copy millions of rows at once instead of
+//! streaming them, and an upgrade would have to return them to the client in one line.
 
 use schemars::JsonSchema;
 use serde::Serialize;

@@ -1,6 +1,7 @@
 //! The backends as a dump, and back.
 //!
-//! A restore is no operation: a dump does not fit into a line of the admin socket.
+//! A restore is no operation: it sends many commands at a time, so that the ring agrees on them in one round. An
+//! operation takes one step at a time, and would need a round for each.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

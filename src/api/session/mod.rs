@@ -94,11 +94,6 @@ impl Session {
         self.ended = true;
     }
 
-    /// How many bytes there are for the client.
-    pub fn out_len(&self) -> usize {
-        self.out.len()
-    }
-
     /// Bytes for the client, to be taken out.
     pub fn out(&mut self) -> &mut Vec<u8> {
         &mut self.out

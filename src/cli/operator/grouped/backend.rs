@@ -136,6 +136,8 @@ fn begin_drain(args: BackendDrainArgs) -> Done {
     drain::change(&common, &drain::targets(&common, &host)?, change, args.wait)
 }
 
+/// Takes a backend down, and then flushes it. These are two operations, since the operator must see the result of the
+/// first at once: it may leave a tag without a backend, and the flush may take hours.
 fn disable(args: DisableArgs) -> Done {
     let BackendArgs { common, host } = args.planned.args;
     match (args.planned.dry_run, args.keep_users) {

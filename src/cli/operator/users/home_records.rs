@@ -159,6 +159,8 @@ fn show(client: &mut Client, user: &str, args: &HomeArgs) -> Result<(), Failure>
 }
 
 /// Sets or removes a record. The user is suspended meanwhile, so that no two proxies give different homes.
+///
+/// The sequence is no operation: if the daemon stops, the caller must know whether the user stays suspended.
 fn change(client: &mut Client, user: &str, args: &HomeArgs) -> Result<(), Failure> {
     let backends = client.hosts()?;
     let known: KnownTags = backends.iter().map(|backend| &backend.tag[..]).collect();
