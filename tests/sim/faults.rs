@@ -30,7 +30,13 @@ impl World {
         if self.is_healing() || self.options.faults.is_empty() {
             return;
         }
-        let fault = self.rng.pick(&self.options.faults.clone());
+        let fault = self.rng.pick(&self.options.faults);
+        self.begin_fault(fault);
+        let next = self.rng.about(self.options.fault_every) + MS;
+        self.after(next, Event::Fault);
+    }
+
+    pub fn begin_fault(&mut self, fault: Fault) {
         self.stats.faults += 1;
         say!(self, "fault: {fault:?}");
         match fault {
@@ -51,8 +57,6 @@ impl World {
             Fault::Leave => self.leave(),
             Fault::Remove => self.remove(),
         }
-        let next = self.rng.about(self.options.fault_every) + MS;
-        self.after(next, Event::Fault);
     }
 
     pub fn disturb(&mut self, duration: u64) {
@@ -117,9 +121,15 @@ impl World {
     fn partition(&mut self) {
         let count = self.options.proxies;
         let sides: Vec<bool> = (0..count).map(|_| self.rng.percent(50)).collect();
+        self.split(|n| sides[n]);
+    }
+
+    /// Separates some proxies from the others for a while.
+    pub fn split(&mut self, is_apart: impl Fn(usize) -> bool) {
+        let count = self.options.proxies;
         let pairs: Vec<(usize, usize)> = (0..count)
             .flat_map(|a| (0..count).map(move |b| (a, b)))
-            .filter(|&(a, b)| sides[a] != sides[b])
+            .filter(|&(a, b)| is_apart(a) != is_apart(b))
             .collect();
         self.block(pairs);
     }

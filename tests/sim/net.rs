@@ -76,7 +76,7 @@ impl World {
         self.rng.between(least, most)
     }
 
-    fn is_separated(&self, a: usize, b: usize) -> bool {
+    pub fn is_separated(&self, a: usize, b: usize) -> bool {
         self.blocked.contains(&(a, b)) || self.blocked.contains(&(b, a))
     }
 

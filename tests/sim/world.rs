@@ -453,7 +453,7 @@ impl World {
         self.now = self.now.max(end);
     }
 
-    fn is_current(&self, at: At) -> bool {
+    pub fn is_current(&self, at: At) -> bool {
         let node = &self.nodes[at.node];
         node.boot == at.boot && node.process.is_some()
     }
