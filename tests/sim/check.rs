@@ -33,40 +33,7 @@ impl World {
         let Some(process) = node.process.as_mut() else {
             return;
         };
-        let mut touched = std::mem::take(&mut process.table.touched);
-        touched.sort_unstable();
-        touched.dedup();
-        let is_touched =
-            |key: &homing_core::UserKey| touched.binary_search(&shard_of(key.hash)).is_ok();
-        let mut before = std::mem::take(&mut process.flags);
-        let mut found = None;
-        for shard in &touched {
-            for entry in process.table.shards[*shard].entries() {
-                let key = entry.key();
-                if entry.is_queued()
-                    && !process.notes.contains(&key)
-                    && !process.lost.contains(shard)
-                {
-                    found = Some((
-                        "S4 notes",
-                        format!("[{n}] {key:?} waits for a note that is nowhere"),
-                    ));
-                }
-                // Gone with its backend, and not swept yet.
-                let is_dead = !process.table.snapshot.serves(entry.backend());
-                if is_dead || !entry.is_weak() && !entry.is_killing() {
-                    continue;
-                }
-                let was = before.get(&entry.key()).copied().unwrap_or_default();
-                let flags = Flags {
-                    weak: entry.is_weak().then(|| was.weak.unwrap_or(now)),
-                    killing: entry.is_killing().then(|| was.killing.unwrap_or(now)),
-                };
-                process.flags.insert(entry.key(), flags);
-            }
-        }
-        before.retain(|key, _| !is_touched(key));
-        process.flags.extend(before);
+        let mut found = follow_touched_shards(n, process, now);
         let old = |since: Option<u64>, limit: u64| {
             since.is_some_and(|since| now > since.max(resumed) + limit)
         };
@@ -204,4 +171,47 @@ impl World {
     pub fn is_clogged(&self) -> bool {
         self.clogged.is_some_and(|at| self.now < at + RECOVERED)
     }
+}
+
+/// Notes since when the users of the touched shards are weak or being killed. Returns a violation of S4.
+fn follow_touched_shards(
+    n: usize,
+    process: &mut Process,
+    now: u64,
+) -> Option<(&'static str, String)> {
+    if process.table.touched.is_empty() {
+        return None;
+    }
+    let mut touched = std::mem::take(&mut process.table.touched);
+    touched.sort_unstable();
+    touched.dedup();
+    let is_touched =
+        |key: &homing_core::UserKey| touched.binary_search(&shard_of(key.hash)).is_ok();
+    let mut before = std::mem::take(&mut process.flags);
+    let mut found = None;
+    for shard in &touched {
+        for entry in process.table.shards[*shard].entries() {
+            let key = entry.key();
+            if entry.is_queued() && !process.notes.contains(&key) && !process.lost.contains(shard) {
+                found = Some((
+                    "S4 notes",
+                    format!("[{n}] {key:?} waits for a note that is nowhere"),
+                ));
+            }
+            // Gone with its backend, and not swept yet.
+            let is_dead = !process.table.snapshot.serves(entry.backend());
+            if is_dead || !entry.is_weak() && !entry.is_killing() {
+                continue;
+            }
+            let was = before.get(&entry.key()).copied().unwrap_or_default();
+            let flags = Flags {
+                weak: entry.is_weak().then(|| was.weak.unwrap_or(now)),
+                killing: entry.is_killing().then(|| was.killing.unwrap_or(now)),
+            };
+            process.flags.insert(entry.key(), flags);
+        }
+    }
+    before.retain(|key, _| !is_touched(key));
+    process.flags.extend(before);
+    found
 }

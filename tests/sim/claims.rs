@@ -272,17 +272,3 @@ impl World {
         registry.leave(number);
     }
 }
-
-/// Claims are granted in many rings, and some come too late: else nothing would be tried here.
-#[test]
-fn claims_are_granted_and_repeated() {
-    let all: Vec<_> = (0..24).map(|seed| crate::run(seed, None, false)).collect();
-    let failed = all.iter().find_map(|it| it.violation.clone());
-    assert_eq!(failed, None);
-    let sum = |of: fn(&crate::Stats) -> u64| all.iter().map(|it| of(&it.stats)).sum::<u64>();
-    let (granted, repeated) = (sum(|it| it.claims), sum(|it| it.repeated));
-    assert!(
-        granted > 1000 && repeated > 10,
-        "{granted} granted, {repeated} repeated"
-    );
-}

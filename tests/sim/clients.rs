@@ -22,6 +22,7 @@ fn world(seed: u64, options: Options, print: bool) -> World {
     let options = Options {
         proxied: 100,
         has_clients: true,
+        keeps_replaced_timers: !options.fencing,
         ..options
     };
     let mut world = World::of(options, (Rng::new(seed), Rng::new(!seed)), None, print);

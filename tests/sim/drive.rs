@@ -301,9 +301,8 @@ impl World {
         let Some(process) = self.nodes[n].process.as_mut() else {
             return;
         };
-        // A timer that was replaced would set another one for ever. With roll calls too many are replaced for that.
-        let replaces_many = self.options.fencing || self.options.named;
-        if replaces_many && process.tick_at.is_none_or(|at| at > self.now) {
+        let is_replaced = process.tick_at.is_none_or(|at| at > self.now);
+        if is_replaced && !self.options.keeps_replaced_timers {
             return;
         }
         process.tick_at = None;

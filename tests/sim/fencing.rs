@@ -19,7 +19,7 @@ use crate::world::World;
 use crate::{Outcome, finish, number, run_all};
 
 /// Seeds of a run that says nothing else.
-const SEEDS: u64 = 50;
+const SEEDS: u64 = 20;
 
 /// All but a second process with the same identity, which no majority can tell from the first.
 const FAULTS: [Fault; 14] = [
@@ -212,7 +212,8 @@ fn the_promise_holds_in_seeds_with_rare_races() {
 #[test]
 fn a_proxy_that_outlives_its_lease_is_found() {
     let broken = |seed| run(seed, Some(Bug::LeaseOutlived), false).violation;
-    assert!((0..1000).any(|seed| broken(seed).is_some_and(|it| it.name == "S1 fenced")));
+    // The search begins at a seed that is known to show the bug.
+    assert!((11..1000).any(|seed| broken(seed).is_some_and(|it| it.name == "S1 fenced")));
 }
 
 pub fn calm(proxies: usize) -> World {

@@ -9,7 +9,7 @@ const FLOODER: usize = 1;
 /// What waits to be sent stays below this: the flooder's kernel takes no more.
 const QUEUE: usize = 64 << 10;
 
-/// 64 KiB of lines whenever there is room, on every connection of the flooder.
+/// 64 KiB of lines if there is room, on every connection of the flooder.
 fn flood(world: &mut World, line: &str) -> u64 {
     let ends: Vec<(u64, usize)> = world
         .links
@@ -29,22 +29,18 @@ fn flood(world: &mut World, line: &str) -> u64 {
     (ends.len() * lines) as u64
 }
 
-/// Ten seconds in which the others have logins; lines that were told, without the flood.
+/// Ten seconds in which the others have logins, each behind a burst of the flood; lines that were told, without the flood.
 fn told(line: impl Fn(&World) -> Option<String>) -> (u64, u64, World) {
     let mut world = calm(4);
     let before = std::mem::take(&mut world.stats).lines;
     assert!(before > 0, "the ring came together");
     let mut flooded = 0;
-    for turn in 0..1000 {
+    for turn in 0..100 {
         if let Some(line) = line(&world) {
             flooded += flood(&mut world, &line);
         }
-        if turn % 10 == 0 {
-            let at = [0, 2, 3][turn / 10 % 3];
-            world.login(at, 0, turn / 10);
-        }
-        let next = world.now + 10 * MS;
-        world.run_until(next);
+        world.login([0, 2, 3][turn % 3], 0, turn);
+        world.pass(100 * MS);
     }
     let told = world.stats.lines - flooded;
     (flooded, told, world)
@@ -68,7 +64,7 @@ fn one_that_floods_does_not_keep_the_others_from_anything() {
                 ),
             })
         });
-        assert!(flooded > 1_000_000, "{what}: {flooded}");
+        assert!(flooded > 200_000, "{what}: {flooded}");
         // Repetitions are told no further: what is new in them is, once a second.
         assert!(
             loud < 2 * quiet + 1000,

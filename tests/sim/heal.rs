@@ -274,7 +274,7 @@ impl World {
     pub fn disagreement(&self) -> Option<String> {
         let mut ids: Vec<_> = self.living().map(|(_, node, _)| node.id).collect();
         ids.sort();
-        let mut first: Option<(usize, String)> = None;
+        let mut first: Option<(usize, &Process)> = None;
         for (n, node, process) in self.living() {
             let standing = process.ring.standing();
             if !standing.synced || !standing.handshaked || standing.open {
@@ -287,12 +287,13 @@ impl World {
             if ids.len() > 1 && found != (Some(left), Some(right)) {
                 return Some(format!("[{n}] has {found:?} instead of {left:?} {right:?}"));
             }
-            let backends = describe(process);
-            match &first {
-                Some((other, theirs)) if *theirs != backends => {
-                    return Some(format!("[{n}] {backends}, [{other}] {theirs}"));
-                }
-                _ => first = Some((n, backends)),
+            let (other, theirs) = *first.get_or_insert((n, process));
+            if !backend_rows(process).eq(backend_rows(theirs)) {
+                return Some(format!(
+                    "[{n}] {}, [{other}] {}",
+                    describe(process),
+                    describe(theirs)
+                ));
             }
         }
         None
@@ -396,16 +397,23 @@ impl World {
     }
 }
 
-fn describe(process: &Process) -> String {
+/// What all proxies must agree on: the id, the weight, the tag and whether it is down, of each backend.
+fn backend_rows(process: &Process) -> impl Iterator<Item = (BackendId, u32, &[u8], bool)> {
     let backends = process.ring.backends();
-    let each = backends.iter().map(|backend| {
-        let tag = String::from_utf8_lossy(backends.tag_name(backend.tag)).into_owned();
-        format!(
-            "{}*{}@{tag}{}",
+    backends.iter().map(|backend| {
+        (
             backend.id,
             backend.weight,
-            if backend.down { " down" } else { "" }
+            backends.tag_name(backend.tag),
+            backend.down,
         )
+    })
+}
+
+fn describe(process: &Process) -> String {
+    let each = backend_rows(process).map(|(id, weight, tag, is_down)| {
+        let state = if is_down { " down" } else { "" };
+        format!("{id}*{weight}@{}{state}", tag.escape_ascii())
     });
     each.collect::<Vec<_>>().join(", ")
 }

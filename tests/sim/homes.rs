@@ -12,7 +12,7 @@ use crate::options::{Fault, MS, SECOND};
 use crate::rng::Rng;
 use crate::world::{Event, World};
 
-const SEEDS: u64 = 8;
+const SEEDS: u64 = 4;
 
 /// The state thread's part.
 #[derive(Default)]
@@ -207,16 +207,17 @@ fn operate(seed: u64, fencing: bool, has_old_copies: bool) -> (usize, usize) {
 
 /// Without fencing a proxy that starts alone cannot know that its file is outdated. It does know that it has none.
 #[test]
-fn no_proxy_serves_without_a_confirmed_home_although_files_are_lost_or_outdated() {
+fn no_proxy_serves_without_a_confirmed_home_in_seeds_with_lost_or_outdated_files() {
+    let seeds = crate::scenario_seeds(SEEDS);
     let mut confirmed = 0;
-    for seed in 0..SEEDS {
+    for seed in 0..seeds {
         let fencing = seed.is_multiple_of(2);
         let (count, wrong) = operate(seed, fencing, fencing);
         assert_eq!(wrong, 0, "seed {seed}");
         confirmed += count as u64;
     }
     assert!(
-        confirmed > 10 * SEEDS,
+        confirmed > 10 * seeds,
         "only {confirmed} changes were confirmed"
     );
 }

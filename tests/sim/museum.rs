@@ -40,7 +40,7 @@ fn assert_found(bug: Bug, first: u64) {
 /// The canary: if this is not found, nothing is.
 #[test]
 fn users_that_nobody_is_told_of_are_found() {
-    assert_found(Bug::UsersUntold, 0);
+    assert_found(Bug::UsersUntold, 4);
 }
 
 /// A ring repairs itself without CONNECT too, so seeds do not find this bug. It only takes longer.
@@ -106,7 +106,7 @@ macro_rules! found {
 }
 
 found! {
-    b2010_no_pings: NoPings 0,
+    b2010_no_pings: NoPings 2,
     b2012_sync_once: SyncOnce 144,
     b2012_proxies_untold: ProxiesUntold 1688,
     b2014_no_conflict_kick: NoConflictKick 654,
@@ -114,8 +114,8 @@ found! {
     b2015_hash_unsaid: HashUnsaid 21,
     b2016_kills_untold: KillsUntold 34,
     b2017_move_late: MoveLate 69,
-    joiner_untold: JoinerUntold 0,
+    joiner_untold: JoinerUntold 4,
     notes_forgotten: NotesForgotten 88,
-    no_wakes: NoWakes 56,
+    no_wakes: NoWakes 650,
     no_sweep: NoSweep 17,
 }

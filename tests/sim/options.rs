@@ -135,6 +135,9 @@ pub struct Options {
     pub has_pods: bool,
     /// The proxies are pods that are known by name.
     pub named: bool,
+    /// A timer that was replaced still fires, and sets another one, so the ring is called when nothing is due. Such
+    /// timers pile up and cost time, but without them the recorded seeds would be other runs.
+    pub keeps_replaced_timers: bool,
 }
 
 impl Options {
@@ -203,6 +206,7 @@ impl Options {
             has_homes: false,
             has_pods: false,
             named: false,
+            keeps_replaced_timers: false,
         }
     }
 

@@ -219,8 +219,8 @@ fn without_stamps_orders_are_lost() {
 
 /// Two of them are a complete ring before they have compared anything with the one that has served alone.
 #[test]
-fn the_last_orders_count_though_connections_are_cut_while_proxies_meet() {
-    for seed in 0..150 {
+fn the_last_commands_count_in_seeds_that_cut_connections_while_proxies_meet() {
+    for seed in 0..crate::scenario_seeds(50) {
         let mut world = calm(3);
         world.rng = Rng::new(seed);
         world.options.latency = (MS / 10, (1 + seed % 5) * 2 * MS);

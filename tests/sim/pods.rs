@@ -20,7 +20,7 @@ use crate::upgrades::Transferred;
 use crate::world::{Event, World};
 use crate::{Outcome, finish, number, run_all};
 
-const SEEDS: u64 = 18;
+const SEEDS: u64 = 9;
 /// How often each proxy looks the names up.
 const LOOKUP_INTERVAL: u64 = 2 * SECOND;
 /// After the last fault has begun: a pause ends, caches expire, and a former address is accepted again.
@@ -304,6 +304,7 @@ fn draw(seed: u64, print: bool) -> World {
     let options = Options {
         fencing,
         has_pods: true,
+        keeps_replaced_timers: !fencing,
         proxies: rng.pick(if fencing { &[3, 3, 5] } else { &[1, 2, 3] }),
         tags: 1,
         users: 12,

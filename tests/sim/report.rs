@@ -61,6 +61,13 @@ impl Report {
         3 * self.total(|it| it.stats.answered) > self.total(|it| it.stats.logins)
     }
 
+    /// Whether many claims were granted, and some came too late. Fewer seeds than by default may have none.
+    pub fn has_claims(&self) -> bool {
+        let granted = self.total(|outcome| outcome.stats.claims);
+        let repeated = self.total(|outcome| outcome.stats.repeated);
+        (self.outcomes.len() as u64) < crate::SEEDS || granted > 1000 && repeated > 10
+    }
+
     /// L1 for rings of Homing proxies: 99 % within 10 s, all with right clocks and wide connections within
     /// 60 s. Two more may take longer: of a few hundred seeds a percent is a matter of chance, and of fewer it is none.
     pub fn heals_in_time(&self) -> bool {

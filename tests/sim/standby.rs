@@ -17,7 +17,7 @@ use crate::size::calm_options;
 use crate::world::{Event, World};
 use crate::{Outcome, finish, number, run_all};
 
-const SEEDS: u64 = 20;
+const SEEDS: u64 = 10;
 /// The tag with the standby, which is its first backend.
 const PAIR: usize = 1;
 /// A request may wait this long for a synced ring.
@@ -225,15 +225,13 @@ fn run(seed: u64, print: bool) -> Outcome {
 }
 
 #[test]
-fn a_tag_has_one_side_through_power_cuts_and_partitions() {
+fn a_tag_has_one_side_in_seeds_with_power_cuts_and_partitions() {
     if std::env::var("HOMING_SIM_STANDBY_SEED").is_ok() {
         let outcome = run(number("HOMING_SIM_STANDBY_SEED", 0), true);
         return assert_eq!(outcome.violation, None);
     }
-    let (from, count) = (
-        number("HOMING_SIM_FROM", 0),
-        number("HOMING_SIM_SEEDS", SEEDS),
-    );
+    let from = number("HOMING_SIM_FROM", 0);
+    let count = crate::scenario_seeds(SEEDS);
     let mut switches = 0;
     let report = Report::of(|| {
         let outcomes = run_all(from..from + count, |seed| run(seed, false));

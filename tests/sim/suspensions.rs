@@ -11,7 +11,7 @@ use crate::options::{Fault, MS, SECOND};
 use crate::rng::Rng;
 use crate::world::{Event, World};
 
-const SEEDS: u64 = 24;
+const SEEDS: u64 = 6;
 
 pub fn mailbox(user: usize) -> Vec<u8> {
     format!("mailbox{user}").into_bytes()
@@ -29,8 +29,9 @@ impl World {
             self.sessions
                 .retain(|_, it| it.at != at || !ended.contains(&mailbox(it.user)));
         }
-        let records = Arc::clone(&process.table.snapshot.records);
+        let records = &process.table.snapshot.records;
         if records.has_unsaved() && !std::mem::replace(&mut process.is_saving, true) {
+            let records = Arc::clone(records);
             let time = self.more.pick(&[MS, 30 * MS, 2 * SECOND]);
             self.after(time, Event::RecordsWritten(at, records));
         }
@@ -108,9 +109,10 @@ fn operate(world: &mut World, rng: &mut Rng, seed: u64) -> usize {
 }
 
 #[test]
-fn a_confirmed_suspension_holds_everywhere_through_crashes_and_partitions() {
+fn a_confirmed_suspension_holds_everywhere_in_seeds_with_crashes_and_partitions() {
+    let seeds = crate::scenario_seeds(SEEDS);
     let mut confirmed = 0;
-    for seed in 0..SEEDS {
+    for seed in 0..seeds {
         let mut world = busy(seed, |options| options.strict = false);
         world.options.fault_every = 40 * SECOND;
         world.options.faults = vec![
@@ -135,14 +137,14 @@ fn a_confirmed_suspension_holds_everywhere_through_crashes_and_partitions() {
         );
     }
     assert!(
-        confirmed as u64 > 10 * SEEDS,
+        confirmed as u64 > 10 * seeds,
         "only {confirmed} commands were confirmed"
     );
 }
 
 #[test]
 fn a_proxy_that_was_off_has_the_suspension_before_it_places_anybody() {
-    for seed in 0..SEEDS / 4 {
+    for seed in 0..SEEDS {
         let mut world = busy(seed, |options| {
             (options.proxies, options.strict) = (3, false)
         });

@@ -3,8 +3,7 @@
 //! One queue of events in the order of their times; each event is handled to its end before the next.
 //! Everything that is left to chance comes from the seed.
 
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
@@ -92,25 +91,6 @@ pub enum Event {
     MoveAgain,
     Heal,
     Look,
-}
-
-struct Queued(u64, u64, Event);
-
-impl PartialEq for Queued {
-    fn eq(&self, other: &Self) -> bool {
-        (self.0, self.1) == (other.0, other.1)
-    }
-}
-impl Eq for Queued {}
-impl PartialOrd for Queued {
-    fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
-        Some(self.cmp(other))
-    }
-}
-impl Ord for Queued {
-    fn cmp(&self, other: &Self) -> std::cmp::Ordering {
-        (self.0, self.1).cmp(&(other.0, other.1))
-    }
 }
 
 /// What must never be, and was.
@@ -225,8 +205,8 @@ pub struct World {
     pub violation: Option<Violation>,
     pub stats: Stats,
     pub next_kick: u64,
-    queue: BinaryHeap<Reverse<Queued>>,
-    queued: u64,
+    /// Sorted by time, the next event last. Most events are due soon, so this is cheaper than a heap.
+    queue: Vec<(u64, Box<Event>)>,
 }
 
 /// Bytes under way on a connection for which a ring needs no seconds.
@@ -238,6 +218,7 @@ impl World {
         let mut more = Rng::new(!seed);
         let mut options = Options::draw(&mut rng);
         options.draw_more(&mut more);
+        options.keeps_replaced_timers = true;
         // Seeds without any mean what they meant before there were any.
         let mut beside = Rng::new(seed.rotate_left(32) + 1);
         let often = beside.pick(&[0, 2, 20]);
@@ -301,8 +282,7 @@ impl World {
             violation: None,
             stats: Stats::default(),
             next_kick: 0,
-            queue: BinaryHeap::new(),
-            queued: 0,
+            queue: Vec::new(),
             options,
             rng,
             more,
@@ -365,9 +345,9 @@ impl World {
     }
 
     pub fn at(&mut self, when: u64, event: Event) {
-        self.queued += 1;
-        self.queue
-            .push(Reverse(Queued(when.max(self.now), self.queued, event)));
+        let when = when.max(self.now);
+        let place = self.queue.partition_point(|(time, _)| *time > when);
+        self.queue.insert(place, (when, Box::new(event)));
     }
 
     pub fn after(&mut self, delay: u64, event: Event) {
@@ -423,7 +403,7 @@ impl World {
     }
 
     fn step(&mut self) {
-        let Some(Reverse(Queued(when, _, event))) = self.queue.pop() else {
+        let Some((when, event)) = self.queue.pop() else {
             return;
         };
         self.now = when;
@@ -431,7 +411,7 @@ impl World {
             && self.nodes[node].paused_until > when
         {
             let resumes = self.nodes[node].paused_until;
-            return self.at(resumes, event);
+            return self.at(resumes, *event);
         }
         self.stats.events += 1;
         if self.stats.events > MOST_EVENTS {
@@ -441,13 +421,13 @@ impl World {
             );
         }
         self.trace.number(when);
-        self.dispatch(event);
+        self.dispatch(*event);
         self.mend();
     }
 
     /// Until a time, or the first violation.
     pub fn run_until(&mut self, end: u64) {
-        while self.violation.is_none() && self.queue.peek().is_some_and(|next| next.0.0 <= end) {
+        while self.violation.is_none() && self.queue.last().is_some_and(|(time, _)| *time <= end) {
             self.step();
         }
         self.now = self.now.max(end);
