@@ -12,8 +12,6 @@ use crate::world::World;
 /// L3: a weak flag lives for 30 s, a kill for 30 s and the delay of 2 s; the driver is a little late.
 const WEAK: u64 = 32 * SECOND;
 const KILL: u64 = 34 * SECOND;
-/// A move that is learnt of by MOVED is held for this long at most. Its USER-MOVE may come only then.
-const HOLD: u64 = 30 * SECOND;
 /// S2: as long as news of a user may be under way, in seconds.
 const ON_ITS_WAY: u64 = 5;
 /// A queue of bytes that the machine handed over; it closes what does not take its bytes.
@@ -30,6 +28,7 @@ impl World {
         let now = self.now;
         let node = &mut self.nodes[n];
         let resumed = node.paused_until;
+        let clocks = node.clocks(now);
         let Some(process) = node.process.as_mut() else {
             return;
         };
@@ -44,13 +43,22 @@ impl World {
                     format!("[{n}] {key:?} is weak since {:?}", flags.weak),
                 ));
             }
-            // With fencing a move waits for as long as a fault lasts. The end of a seed looks for leftovers.
-            let was_held = |since| process.conflicts.contains(&(key.hash, since));
-            let limit = match flags.killing.is_some_and(was_held) {
-                true => HOLD + KILL,
-                false => KILL,
+            // A move that is learnt of by MOVED is held. If its USER-MOVE comes meanwhile, that has its own time.
+            let has_late_user_move = |since: u64| {
+                let moving = process
+                    .ring
+                    .whereabouts(*key, clocks, &mut process.table)
+                    .moving;
+                let begun = moving.map(|(moving, _)| now - clocks.mono.since(moving.since));
+                process.conflicts.contains(&(key.hash, since))
+                    && begun.is_some()
+                    && !old(begun, KILL)
             };
-            if old(flags.killing, limit) && !self.options.fencing {
+            // With fencing a move waits for as long as a fault lasts. The end of a seed looks for leftovers.
+            if old(flags.killing, KILL)
+                && !self.options.fencing
+                && !flags.killing.is_some_and(has_late_user_move)
+            {
                 found = Some((
                     "L3 kill",
                     format!("[{n}] {key:?} is killed since {:?}", flags.killing),

@@ -30,7 +30,9 @@ pub struct PendingCommand {
     /// The backend that it sets down, or up.
     downs: Option<(BackendId, bool)>,
     /// It moves all users, perhaps one after the other.
-    pub many: bool,
+    many: bool,
+    /// Whether the request is a flush, of one backend or of all.
+    pub is_flush: bool,
 }
 
 /// A move that was ordered while its backend's users were being forgotten ends with them where it came
@@ -105,6 +107,7 @@ impl World {
             },
             // It waits behind others.
             many: command.is_kick() && self.options.late_kicks > 0,
+            is_flush: false,
         };
         self.asked.insert(ticket, asked);
         say!(self, "[{n}] {ticket:?} order {command:?}");
@@ -178,6 +181,7 @@ impl World {
             weighs: None,
             downs: None,
             many: true,
+            is_flush: is_flush(request),
         };
         self.asked.insert(ticket, asked);
         say!(self, "[{n}] {ticket:?} {request:?}");
@@ -195,6 +199,12 @@ impl World {
                 let text = format!("[{n}] {ticket:?} of {other:?} is answered {answer:?}");
                 self.fail("S4 requests", text);
             }
+        }
+        if asked.is_some_and(|asked| asked.is_flush)
+            && let Some(process) = self.nodes[n].process.as_mut()
+        {
+            // The turns that the flush was allowed do not count against what follows.
+            process.ticks = 0;
         }
         let weighs = asked.and_then(|asked| asked.weighs);
         let downs = asked.and_then(|asked| asked.downs);
@@ -415,6 +425,13 @@ impl World {
         // It takes the weight away.
         self.weights.remove(&backend);
         self.give_command(n, TierCommand::Drain(backend, rate));
+    }
+}
+
+fn is_flush(request: &Request) -> bool {
+    match request {
+        Request::Graceful(graceful) => is_flush(&graceful.request),
+        request => matches!(request, Request::ResetUsers { .. }),
     }
 }
 

@@ -15,8 +15,9 @@ use crate::trace::say;
 use crate::world::{Event, World};
 
 /// A machine that wants to be called again at once more often than this does not come to an end.
-/// Looking through all users is 64 turns for each backend of each flush. Up to 16 flushes run at once.
-const MOST_TICKS: u32 = 20_000;
+const MOST_TICKS: usize = 2000;
+/// A flush may take this many more for each backend: it looks through all users, 16 shards in a turn.
+const FLUSH_TICKS: usize = SHARDS / 16;
 
 impl World {
     pub fn boot(&mut self, n: usize) {
@@ -315,7 +316,12 @@ impl World {
             .next_deadline()
             .is_some_and(|next| next <= clocks.mono);
         process.ticks = if again { process.ticks + 1 } else { 0 };
-        if process.ticks > MOST_TICKS {
+        let flushes = self
+            .asked
+            .values()
+            .filter(|asked| asked.is_flush && asked.at.node == n);
+        let passes = flushes.count() * (self.options.backends + 1) * self.options.tags;
+        if process.ticks as usize > MOST_TICKS + passes * FLUSH_TICKS {
             self.fail(
                 "S7 busy",
                 format!("[{n}] wants to be called again and again"),

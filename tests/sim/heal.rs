@@ -50,9 +50,10 @@ const LOOK: u64 = 500 * MS;
 const HANDSHAKE: u64 = 40 * SECOND;
 /// The same for one without obstacles.
 const DIAL: u64 = 5 * SECOND;
-/// S3: from one order to the next. Three weights in a row are three rounds of the ring, and a round takes up to
-/// 25 s where bytes come singly.
-const ORDERED: u64 = 90 * SECOND;
+/// S3: from one command to the next. A command waits up to 30 s for a synced ring.
+const COMMAND_TAKEN: u64 = 35 * SECOND;
+/// The same with slow connections. Three weights in a row are three rounds, and each takes up to 25 s there.
+const COMMAND_TAKEN_SLOWLY: u64 = 90 * SECOND;
 /// When, after the orders, a proxy of a strict ring starts again with the backends of its settings, and
 /// when that must have changed nothing.
 const LEAVES: u64 = 46 * SECOND;
@@ -144,13 +145,15 @@ impl World {
             }
             Some(text) => {
                 say!(self, "not whole yet: {text}");
-                let most = if self.options.old.is_some() || self.is_clogged() {
+                let most = if self.options.old.is_some()
+                    || self.is_clogged() && self.has_slow_connections()
+                {
                     AGREE_SLOWLY
                 } else {
                     AGREE
                 };
                 // Nobody hears rounds of a proxy whose clock was set back, until it shows the old time again.
-                if took > most + 2 * self.skewed {
+                if took >= most + 2 * self.skewed {
                     self.fail("L1 backends", text);
                 }
             }
@@ -167,11 +170,17 @@ impl World {
     fn look_while_settled(&mut self, since: u64, ordered: u64) {
         if !self.to_command.is_empty() || !self.asked.is_empty() {
             // A flush from before may still be moving users, one at a time. L2 bounds that.
-            if self.asked.values().any(|asked| asked.many) {
+            if self.asked.values().any(|asked| asked.is_flush)
+                && self.somebody_is_killed().is_some()
+            {
                 self.command_given_at = self.now;
             }
             self.give_next_command();
-            if self.now > self.command_given_at + ORDERED {
+            let most = match self.has_slow_connections() {
+                true => COMMAND_TAKEN_SLOWLY,
+                false => COMMAND_TAKEN,
+            };
+            if self.now > self.command_given_at + most {
                 let text = self.disagreement().unwrap_or_default();
                 self.fail(
                     "S3 orders",

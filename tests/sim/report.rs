@@ -68,18 +68,12 @@ impl Report {
         (self.outcomes.len() as u64) < crate::SEEDS || granted > 1000 && repeated > 10
     }
 
-    /// L1 for rings of Homing proxies: 99 % within 10 s, all with right clocks and wide connections within
-    /// 60 s. Two more may take longer: of a few hundred seeds a percent is a matter of chance, and of fewer it is none.
+    /// L1 for rings of Homing proxies: 99 % agree within 10 s. Two more may take longer: of a few hundred seeds a
+    /// percent is a matter of chance, and of fewer it is none. Each seed checks its own upper limit.
     pub fn heals_in_time(&self) -> bool {
-        let mut times: Vec<u64> = self.outcomes.iter().filter_map(healing).collect();
-        times.sort_unstable();
+        let times: Vec<u64> = self.outcomes.iter().filter_map(healing).collect();
         let slow = times.iter().filter(|time| **time > 10 * SECOND).count();
-        let right = self
-            .outcomes
-            .iter()
-            .filter(|outcome| !outcome.skewed && !outcome.clogged);
-        let longest = right.filter_map(healing).max().unwrap_or_default();
-        longest <= 60 * SECOND && (times.len() < 200 || slow * 100 <= times.len() + 200)
+        times.len() < 200 || slow * 100 <= times.len() + 200
     }
 
     /// The seeds that took longest to agree, to look at.

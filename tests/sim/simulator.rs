@@ -66,10 +66,6 @@ struct Outcome {
     strict: bool,
     /// Some member is no Homing proxy to the others.
     mixed: bool,
-    /// Clocks were apart, or set back: some are not heard before they show the old time again.
-    skewed: bool,
-    /// At some time the connections were too narrow for the ring's news.
-    clogged: bool,
 }
 
 /// Runs one seed to its end.
@@ -98,8 +94,6 @@ fn finish(seed: u64, mut world: World, run: impl FnOnce(&mut World)) -> Outcome 
         proxies: world.options.proxies,
         strict: world.options.strict,
         mixed: world.options.old.is_some(),
-        skewed: world.skewed > 0,
-        clogged: world.clogged.is_some(),
         stats: world.stats,
         violation: world.violation,
     }
@@ -175,10 +169,7 @@ fn seeds() {
     println!("{report}");
     assert!(report.is_clean(), "{}", report.failures());
     assert!(report.has_claims(), "too few logins went through the proxy");
-    assert!(
-        report.heals_in_time(),
-        "L1: p99 or the longest is above the limit"
-    );
+    assert!(report.heals_in_time(), "L1: p99 is above the limit");
 }
 
 /// S8.

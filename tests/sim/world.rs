@@ -385,6 +385,11 @@ impl World {
         self.now >= self.disturbed + 120 * SECOND + 2 * self.skewed
     }
 
+    /// Whether connections are so narrow or so long that a round can take seconds without any fault.
+    pub fn has_slow_connections(&self) -> bool {
+        self.options.window < ENOUGH || self.options.latency.1 > 20 * MS
+    }
+
     /// Whether a reset is over.
     fn mend(&mut self) {
         if self.torn.is_some_and(|known| self.now > known)
