@@ -38,7 +38,7 @@ pub struct PendingCommand {
 /// A move that was ordered while its backend's users were being forgotten ends with them where it came
 /// first. Where it came last it waits in vain, as long as a move may take: until then a proxy keeps
 /// the user where the move sent it, and the others where they have placed it since. The same happens
-/// where two moves of one user met.
+/// where two moves of one user met without their stamps.
 const HUNG: u64 = CROSSED + FORCED;
 
 impl World {
@@ -271,11 +271,11 @@ impl World {
                 }
             }
             TierCommand::Move(hash, backend) => {
-                // Two orders for one user that cross: there is no rule for which one wins.
-                let crossed = self
-                    .moved
-                    .get(&hash.0)
-                    .is_some_and(|(to, when)| to != backend && self.now < when + CROSSED);
+                let crossed = self.has_unstamped_moves()
+                    && self
+                        .moved
+                        .get(&hash.0)
+                        .is_some_and(|(to, when)| to != backend && self.now < when + CROSSED);
                 if crossed || self.forced.get(backend).is_some_and(lately) {
                     self.excuse(hash.0, HUNG);
                 }
@@ -285,9 +285,15 @@ impl World {
         }
     }
 
+    /// Whether an older member passes moves on without their stamps. No rule then says which of two that cross wins.
+    fn has_unstamped_moves(&self) -> bool {
+        self.options.old.is_some() || self.options.rolled_back.is_some()
+    }
+
     /// A USER-MOVE is written. If it is behind a later one, the two have crossed, as a command and a drain may.
     pub fn note_move_line(&mut self, line: &[u8]) {
-        let Some((hash, to, stamp)) = stamped_move(line) else {
+        let Some((hash, to, stamp)) = stamped_move(line).filter(|_| self.has_unstamped_moves())
+        else {
             return;
         };
         let latest = self.latest_moves.entry(hash).or_insert((stamp, to));

@@ -1,5 +1,6 @@
 //! Seeds that have failed, by what was wrong: with the machine, or with what the simulator asked of it.
 
+use homing_core::UserHash;
 use homing_core::ring::TierCommand;
 
 use crate::node::backend_ip;
@@ -59,7 +60,7 @@ mended! {
     two_proxies_each_took_the_move_of_the_other_for_void: 3440,
     a_flush_script_timed_out_just_behind_a_second_move: 5802,
     a_clogged_ring_was_given_no_more_time_than_others: 5770,
-    a_move_that_crossed_a_drain_was_not_excused_as_two_orders_are: 8130,
+    a_move_that_crossed_a_drain_left_its_user_on_two_backends: 8130,
     a_proxy_that_had_missed_a_restart_dropped_its_syncs_for_two_minutes: 8795,
 }
 
@@ -87,4 +88,27 @@ fn a_late_weight_that_changed_nothing_undid_the_next_one() {
     world.pass(30 * SECOND);
     assert_eq!(world.disagreement(), None);
     assert_eq!(weight(&world), before + 1);
+}
+
+#[test]
+fn two_moves_that_crossed_each_won_at_the_proxy_of_the_other() {
+    for proxies in [2, 3, 5] {
+        let mut world = calm(proxies);
+        let user = world.new_user();
+        let hash = UserHash(world.users[user].hash);
+        assert!(world.give_command(0, TierCommand::Move(hash, backend_ip(0))));
+        world.pass(5 * SECOND);
+        assert!(world.give_command(0, TierCommand::Move(hash, backend_ip(2))));
+        assert!(world.give_command(proxies / 2, TierCommand::Move(hash, backend_ip(1))));
+        world.pass(5 * SECOND);
+        for n in 0..proxies {
+            world.login(n, 0, user);
+        }
+        // Of two equal stamps the lower address is the later move.
+        assert_eq!(
+            world.spread(user),
+            [backend_ip(1)].into(),
+            "{proxies} proxies"
+        );
+    }
 }

@@ -131,8 +131,8 @@ impl UserMoves {
             .collect()
     }
 
-    /// Logs a USER-MOVE, and returns where the user goes. With fencing the later of two moves that cross counts. Without,
-    /// they count as they come, since older proxies in the ring know no stamps.
+    /// Logs a USER-MOVE, and returns where the user goes. Of two moves that cross the later one counts, in whichever
+    /// order they come. Without fencing a finished move yields to any other: its issuer may not have seen our stamp.
     pub(super) fn log_move<T: Table>(
         &mut self,
         key: UserKey,
@@ -148,7 +148,7 @@ impl UserMoves {
             backend: line.to,
             stamp,
         };
-        if tier.has_fencing()
+        if (tier.has_fencing() || self.running.state(key).is_some())
             && let Some(known) = self.move_in_force(key, tier, table)
             && known.against(new).is_gt()
         {
