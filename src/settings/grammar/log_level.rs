@@ -28,6 +28,55 @@ const TARGET_PREFIX: &str = "homing";
 const SHELL: [&str; 4] = ["daemon", "director", "operator", "relay"];
 /// The modules of the daemon that log, without `start`, which `homing::cli` names.
 const DAEMON: [&str; 5] = ["control", "log_queue", "preflight", "takeover", "watchdog"];
+/// The modules of release 1.0.0 that log and have moved, each with today's path. A crate comes behind its modules.
+const MOVED: &[(&str, &str)] = &[
+    (
+        "daemon::control::carry_over",
+        "daemon::control::upgrade_state",
+    ),
+    (
+        "daemon::control::late_carry_over",
+        "daemon::control::upgrade_state",
+    ),
+    (
+        "daemon::control::make_way",
+        "daemon::control::upgrade_sessions",
+    ),
+    ("daemon::start::takeover", "daemon::start::upgrade"),
+    (
+        "daemon::takeover::carry_over",
+        "daemon::upgrade::upgrade_state",
+    ),
+    ("daemon::takeover", "daemon::upgrade"),
+    ("director::executor", "os::executor"),
+    ("director::host_names", "cluster::dns::host_names"),
+    ("director::lookup_service", "dovecot::lookup_service"),
+    ("director::member_names", "cluster::dns::member_names"),
+    ("director::named_backends", "cluster::dns::named_backends"),
+    ("director::serving_core", "dovecot::serving_core"),
+    ("director::sessions", "dovecot::sessions"),
+    ("director", "cluster"),
+    ("net", "os"),
+    ("operator::admin_io::handover", "admin::admin_io::transfer"),
+    ("operator", "admin"),
+    (
+        "proxy::auth::doveadm_passwords",
+        "proxy::backend::doveadm_passwords",
+    ),
+    ("proxy::auth::offers", "proxy::probes::auth_offers"),
+    (
+        "proxy::backend::capability_probes",
+        "proxy::probes::capabilities",
+    ),
+    ("proxy::backend::closing", "proxy::thread::closing"),
+    ("proxy::routed::spool_files", "proxy::spool_files"),
+    (
+        "proxy::tls::client_authorities",
+        "proxy::probes::client_authorities",
+    ),
+    ("relay::takeover", "dovecot::upgrade"),
+    ("relay", "dovecot"),
+];
 
 /// The text as a filter understands it, and the words in it that nobody understands, which count as `info`. A filter by
 /// itself would take such a word for a module, and log nothing else.
@@ -43,10 +92,14 @@ pub fn filter(text: &str) -> (String, Vec<&str>) {
             "" => String::new(),
             word => format!("={}", level(word).unwrap_or(word)),
         };
-        let targets = targets(name.trim()).into_iter().map(|it| it + &level);
-        targets.collect::<Vec<_>>().join(",")
+        let released = targets(name.trim());
+        let current = released.iter().flat_map(|target| current_targets(target));
+        Vec::from_iter(current.map(|target| target + &level)).join(",")
     };
-    let parts = text.split(',').map(str::trim).map(|it| {
+    let mut parts = Vec::from_iter(text.split(',').map(str::trim));
+    // A crate and one of its modules can yield the same target. The later one counts.
+    parts.sort_by_key(|part| part.replacen("homing::", "", 1).matches("::").count());
+    let parts = parts.into_iter().map(|it| {
         if let Some(level) = level(it) {
             return level.to_owned();
         }
@@ -63,7 +116,7 @@ pub fn filter(text: &str) -> (String, Vec<&str>) {
     (parts.join(","), unknown)
 }
 
-/// What the log calls a module. It knows `homing::net` as `homing_net`.
+/// What the log calls a module. It knows `homing::wire` as `homing_wire`.
 fn targets(name: &str) -> Vec<String> {
     let Some(inner) = name
         .strip_prefix(TARGET_PREFIX)
@@ -92,6 +145,22 @@ fn targets(name: &str) -> Vec<String> {
     }
 }
 
+/// Where the code that a target has named is today: the target itself, and the modules that have moved out of it.
+fn current_targets(target: &str) -> Vec<String> {
+    let Some(path) = target.strip_prefix("homing_") else {
+        return vec![target.to_owned()];
+    };
+    let renamed = MOVED
+        .iter()
+        .find_map(|(old, new)| Some(format!("{new}{}", path.strip_prefix(old)?)));
+    let current = renamed.as_deref().unwrap_or(path);
+    let moved_out = MOVED
+        .iter()
+        .filter(|(old, new)| old.starts_with(path) && !new.starts_with(current));
+    let paths = [current].into_iter().chain(moved_out.map(|(_, new)| *new));
+    paths.map(|path| format!("homing_{path}")).collect()
+}
+
 fn level(word: &str) -> Option<&'static str> {
     let word = word.trim().to_ascii_lowercase();
     let is_it = |(level, others): &&(&'static str, &[&str])| {
@@ -103,6 +172,18 @@ fn level(word: &str) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_moved_module_exists() {
+        let source = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+        for (_, new) in MOVED {
+            let path = source.join(new.replace("::", "/"));
+            assert!(
+                path.is_dir() || path.with_extension("rs").is_file(),
+                "{new}"
+            );
+        }
+    }
 
     #[test]
     fn words_of_syslog_and_dovecot_are_levels() {
@@ -123,16 +204,22 @@ mod tests {
             (
                 "info,homing::shell=debug",
                 "info,homing_daemon::control=debug,homing_daemon::log_queue=debug,homing_daemon::preflight=debug,\
-                 homing_daemon::takeover=debug,homing_daemon::watchdog=debug,\
-                 homing_director=debug,homing_operator=debug,homing_relay=debug",
+                 homing_daemon::upgrade=debug,homing_daemon::watchdog=debug,\
+                 homing_cluster=debug,homing_os::executor=debug,homing_dovecot::lookup_service=debug,\
+                 homing_dovecot::serving_core=debug,homing_dovecot::sessions=debug,\
+                 homing_admin=debug,homing_dovecot=debug",
             ),
             (
                 "homing::shell::relay::report=debug",
-                "homing_relay::report=debug",
+                "homing_dovecot::report=debug",
             ),
             (
                 "homing::cli::run=warn",
                 "homing_cli::run=warn,homing_daemon::start::run=warn",
+            ),
+            (
+                "homing_director::sessions::flush=debug,homing::net=off",
+                "homing_os=off,homing_dovecot::sessions::flush=debug",
             ),
             ("homing=loud", "homing=loud"),
         ] {
