@@ -82,6 +82,7 @@ pub struct HomesReport {
 
 /// The response of one proxy.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "DirectorHomes")]
 pub struct ProxyHomes {
     /// Its ring address and port.
     #[serde(rename = "director")]

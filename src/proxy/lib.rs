@@ -115,7 +115,7 @@ use messages::{CommandQueue, ThreadCommand};
 use metrics::counts::ThreadLoad;
 use placement::Placement;
 use probes::capabilities::CapabilityProbes;
-use registry::{CommandSender, Registry};
+use registry::CommandSender;
 use thread::balance::Balance;
 use thread_link::ThreadLink;
 use tls::certificates::Certificates;
@@ -165,8 +165,6 @@ pub struct MailThreads {
     probes: Mutex<Option<CapabilityProbes>>,
     threads: Mutex<Vec<JoinHandle<()>>>,
     certificates: Option<Arc<Certificates>>,
-    proxy: Arc<MailProxy>,
-    registry: Arc<Registry>,
     config: SharedConfig,
     template: Arc<Template>,
     /// That of the thread for the sessions of the process before this one.
@@ -242,8 +240,6 @@ impl MailThreads {
             probes: Mutex::new(probes.transpose()?),
             threads: Mutex::new(threads),
             certificates,
-            proxy: Arc::clone(proxy),
-            registry: Arc::clone(registry),
             config: user_table.config().clone(),
             template,
             link,
@@ -307,8 +303,12 @@ impl MailThreads {
                 "mail-{core}: clients={connections} waiting={waiting} buffers={buffers} buffer_limit={buffer_limit}"
             )
         };
-        let threads = self.proxy.counts.loads().into_iter().map(line);
-        let protocols = self.proxy.counts.protocol_lines(&self.registry.sessions);
+        let threads = self.link.proxy.counts.loads().into_iter().map(line);
+        let protocols = self
+            .link
+            .proxy
+            .counts
+            .protocol_lines(&self.link.registry.sessions);
         threads.chain(protocols).collect()
     }
 
@@ -337,7 +337,7 @@ impl MailThreads {
 
     /// Brings the status of the certificates up to date, and logs new warnings.
     pub fn check_certificates(&self) {
-        let shown = &self.proxy.tls.certificates;
+        let shown = &self.link.proxy.tls.certificates;
         if let Some(status) = self
             .certificates
             .as_ref()
@@ -358,11 +358,15 @@ impl MailThreads {
 
     /// Serves new connections by `config`, which a reload has put in force, and by the files that it names.
     pub fn reloaded(&self, config: Arc<Config>, files: ProxyFiles) {
-        let turns = &self.proxy.backend_turns;
+        let turns = &self.link.proxy.backend_turns;
         turns.set_limit(config.mail_backend_max_logins);
         let access = DoveadmAccess::new(&files.link, &files.doveadm, &self.link.secured);
-        self.proxy.backend_kicks.configure(access, &self.registry);
-        self.registry
+        self.link
+            .proxy
+            .backend_kicks
+            .configure(access, &self.link.registry);
+        self.link
+            .registry
             .sessions
             .set_name_rules(files.names.clone(), &self.template);
         if let Some(listeners) = &self.listeners {
@@ -376,7 +380,7 @@ impl MailThreads {
     /// Another process may be about to take over: new clients wait in the kernel's queue, until this one or the other
     /// accepts them.
     pub fn pause(&self) {
-        self.registry.set_misses_tasks(true);
+        self.link.registry.set_misses_tasks(true);
         if let Some(listeners) = &self.listeners {
             listeners.pause();
         }
@@ -384,7 +388,7 @@ impl MailThreads {
 
     /// The other process has not taken over.
     pub fn resume(&self) {
-        self.registry.set_misses_tasks(false);
+        self.link.registry.set_misses_tasks(false);
         let resumed = self.listeners.as_ref().map(|it| it.resume());
         if let Some(Err(error)) = resumed {
             tracing::error!("cannot accept mail clients any more: {error}");
@@ -397,7 +401,10 @@ impl MailThreads {
         let can_reconnect = self.link.succession.is_committed();
         if can_reconnect {
             // Only the new process knows where users live from now on.
-            self.proxy.backend_kicks.configure(None, &self.registry);
+            self.link
+                .proxy
+                .backend_kicks
+                .configure(None, &self.link.registry);
         }
         self.probes.lock().take();
         self.duplicates_before_end();
@@ -411,7 +418,7 @@ impl MailThreads {
             until,
             can_reconnect,
         });
-        (!self.registry.sessions.is_empty()).then_some(limit)
+        (!self.link.registry.sessions.is_empty()).then_some(limit)
     }
 
     /// Whether the last session has ended after [`MailThreads::retire`], of the process before this one too.
@@ -431,7 +438,7 @@ impl MailThreads {
         let spares_deliveries =
             self.link.succession.is_committed() && now < until.after(routed::DELIVERY_GRACE);
         let has_deliveries = || {
-            let sessions = self.registry.sessions.all();
+            let sessions = self.link.registry.sessions.all();
             let lmtp = RoutedProtocol::Lmtp.into();
             sessions.iter().any(|live| live.about.protocol == lmtp)
         };
@@ -440,7 +447,7 @@ impl MailThreads {
 
     /// Whether nobody is logged in.
     pub fn is_idle(&self) -> bool {
-        self.registry.sessions.is_empty()
+        self.link.registry.sessions.is_empty()
     }
 
     /// `shutdown_timeout`; zero without mail listeners.
@@ -473,7 +480,7 @@ impl MailThreads {
             self.link.clone(),
             self.listeners.clone(),
         );
-        self.registry.predecessor.set(moves, moves);
+        self.link.registry.predecessor.set(moves, moves);
         let stopped = Arc::clone(&stop);
         match threads::spawn("mail-handover", Cpus::All, move || {
             predecessor.look_after(&stopped)
@@ -481,8 +488,8 @@ impl MailThreads {
             Ok(thread) => *self.predecessor.lock() = Some((stop, thread)),
             // The old process notices, and ends them.
             Err(error) => {
-                self.registry.set_misses_tasks(false);
-                self.registry.predecessor.set(false, false);
+                self.link.registry.set_misses_tasks(false);
+                self.link.registry.predecessor.set(false, false);
                 tracing::error!("mail clients of the old process: {error}");
             }
         }
@@ -511,13 +518,13 @@ impl MailThreads {
             }
         }
         self.link.secured.save_last();
-        let duplicates = self.proxy.routed.duplicates() - reported;
+        let duplicates = self.link.proxy.routed.duplicates() - reported;
         routed::save_duplicates(duplicates, &self.config.load());
     }
 
     /// The first call marks the beginning of the end.
     fn duplicates_before_end(&self) -> u64 {
-        let so_far = || self.proxy.routed.duplicates();
+        let so_far = || self.link.proxy.routed.duplicates();
         *self.duplicates_before_end.get_or_init(so_far)
     }
 }
@@ -537,9 +544,37 @@ impl Transfer for MailThreads {
     const STAGES: &'static [Stage] = Stage::ALL;
 
     fn save(&self, writer: &mut SectionWriter<'_>) {
-        writer.save(&*self.link.proxy);
-        if let Some(listeners) = &self.listeners {
-            writer.save(&*self.link.penalties);
+        let MailThreads {
+            listeners,
+            link,
+            // The listeners' services save what these have learnt.
+            probes: _,
+            certificates: _,
+            // The new process has its own.
+            threads: _,
+            config: _,
+            template: _,
+            predecessor: _,
+            last_moment: _,
+            duplicates_before_end: _,
+        } = self;
+        let ThreadLink {
+            proxy,
+            penalties,
+            // Sessions go in frames of their own.
+            registry: _,
+            // A file in the state folder has the list.
+            secured: _,
+            // The new process has its own.
+            thread: _,
+            commands: _,
+            queues: _,
+            turns: _,
+            succession: _,
+        } = link;
+        writer.save(&**proxy);
+        if let Some(listeners) = listeners {
+            writer.save(&**penalties);
             listeners.with_services(|services| writer.save(services));
         }
     }

@@ -85,7 +85,7 @@ impl Rig {
         mail.listen(0, listener.try_clone().unwrap().into(), Protocol::Imap)
             .unwrap();
         Rig {
-            registry: Arc::clone(&mail.registry),
+            registry: Arc::clone(&mail.link.registry),
             mail,
             listener,
             user_table,
@@ -243,7 +243,7 @@ fn a_change_of_the_backends_kicks_the_login_of_a_user_without_an_entry() {
     let previous = rig.user_table.snapshot();
     let current = Arc::new(rig.proxy.snapshot(RingState::alone()));
     rig.user_table.publish(Arc::clone(&current));
-    rig.mail.proxy.snapshot_published(&previous, &current);
+    rig.mail.link.proxy.snapshot_published(&previous, &current);
     assert!(login.live().is_kicked());
 }
 

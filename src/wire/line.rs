@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 
 use crate::wiping::wipe_all;
-use memchr::{memchr, memchr2};
+use memchr::memchr;
 
 use super::wiping::append;
 
@@ -231,11 +231,6 @@ pub fn fields(line: &[u8]) -> impl Iterator<Item = &[u8]> {
             }
         }
     })
-}
-
-/// Whether a field's value would need [`unescape`] or end the line; for fields that are copied raw.
-pub fn has_control(field: &[u8]) -> bool {
-    memchr2(1, b'\t', field).is_some() || memchr2(b'\r', b'\n', field).is_some()
 }
 
 /// A number as the protocols write it: decimal digits only, at most `u32::MAX`.

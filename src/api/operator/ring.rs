@@ -40,6 +40,7 @@ pub enum ProxyAddress {
 
 /// What came of a command about a proxy of the ring.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "ChangedDirector")]
 pub struct ChangedProxy {
     /// Its address, or its name.
     pub address: String,

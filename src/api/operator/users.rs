@@ -103,7 +103,7 @@ impl Operation for MoveUser {
             from: row.current.map(|(backend, _)| ip_text(backend)),
             to: ip_text(backend),
             fixed_at: match ended.reply {
-                Response::OK => fixed(proxy, &self.user, backend).await,
+                Response::OK if !self.dry_run => fixed(proxy, &self.user, backend).await,
                 _ => Vec::new(),
             },
             ended,

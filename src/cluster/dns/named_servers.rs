@@ -3,13 +3,14 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::convert::Infallible;
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::scheduler::{Lookup, Watcher};
 use homing_core::Mono;
 use homing_os::clock;
 use homing_settings::network::SystemNetwork;
-use homing_settings::{FollowError, ServerAddress, ServerRole, SharedConfig};
+use homing_settings::{Config, FollowError, ServerAddress, ServerRole, SharedConfig};
 
 /// How soon a reload is noticed, and a name without any address is tried again.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -20,7 +21,8 @@ pub(super) struct ServerWatcher {
     last_round: Mono,
     /// When the last lookup has ended. `None`: one is running.
     idle_since: Option<Mono>,
-    waiting: VecDeque<(ServerRole, ServerAddress)>,
+    /// Each server with the configuration that names it, which a reload may have replaced since.
+    waiting: VecDeque<(ServerRole, ServerAddress, Arc<Config>)>,
     /// The names whose last lookup has failed. The log says so once.
     failing: BTreeSet<(ServerRole, String)>,
 }
@@ -73,7 +75,7 @@ impl Watcher for ServerWatcher {
         if self.idle_since.is_none_or(|since| now < since + PAUSE) {
             return;
         }
-        let config = self.config.load();
+        let config = self.config.current();
         let interval = clock::nanos(config.resolve_interval);
         let is_due = interval > 0 && now.since(self.last_round) >= interval;
         if is_due {
@@ -81,16 +83,16 @@ impl Watcher for ServerWatcher {
         }
         for (role, server) in config.named_servers() {
             if is_due || server.addresses().is_empty() {
-                self.waiting.push_back((role, server.clone()));
+                self.waiting
+                    .push_back((role, server.clone(), Arc::clone(&config)));
             }
         }
     }
 
     fn next_lookup(&mut self, _: Mono) -> Option<(Self::Key, Lookup<Self::Answer>)> {
-        let (role, server) = self.waiting.pop_front()?;
+        let (role, server, config) = self.waiting.pop_front()?;
         self.idle_since = None;
         let key = (role, server.clone());
-        let config = self.config.current();
         let lookup = move || config.follow(role, &server, &SystemNetwork);
         Some((key, Box::new(lookup)))
     }

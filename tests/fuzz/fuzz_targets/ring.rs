@@ -4,7 +4,7 @@
 #![no_main]
 
 use homing::wire::ring::{
-    Command, Context, RingLevel, Line, MAX_LINE, MINOR, Role, Stage, Versions, parse,
+    Command, Context, Line, MAX_LINE, MINOR, RingLevel, Role, Stage, Versions, parse,
 };
 use libfuzzer_sys::fuzz_target;
 

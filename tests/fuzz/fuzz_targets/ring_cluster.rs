@@ -4,7 +4,9 @@
 
 #![no_main]
 
-use homing::core::ring::{ConnId, FlushResult, Input, Kick, Now, TierCommand, Output, Request, Tls};
+use homing::core::ring::{
+    ConnId, FlushResult, Input, Kick, Now, Output, Request, TierCommand, Tls,
+};
 use homing::core::users::Decision;
 use homing::core::{Mono, TagId, UserKey, Wall};
 use homing::wire::ring::{MemberId, Role};

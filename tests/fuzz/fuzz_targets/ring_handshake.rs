@@ -3,12 +3,14 @@
 
 #![no_main]
 
-use homing::core::ring::{ConnId, FlushResult, Input, Kick, Now, TierCommand, Output, Request, Tls};
+use homing::core::ring::{
+    ConnId, FlushResult, Input, Kick, Now, Output, Request, TierCommand, Tls,
+};
 use homing::core::{Mono, TagId, UserKey, Wall};
 use homing::wire::identity::BackendId;
 use homing::wire::ring::{
-    AnswerPart, Command, RingLevel, HandUser, HandUsers, Hash, Host, Load, MemberId, Broadcast as Line,
-    Origin, Query, QueryId, Role, Stamps, Sync, Versions,
+    AnswerPart, Broadcast as Line, Command, HandUser, HandUsers, Hash, Host, Load, MemberId,
+    Origin, Query, QueryId, RingLevel, Role, Stamps, Sync, Versions,
 };
 use homing_fuzz::{Machine, Script, backend, proxy, user};
 use libfuzzer_sys::fuzz_target;
@@ -295,7 +297,11 @@ impl World<'_> {
         let (version, who) = (self.script.below(64) as u32, self.proxy());
         let version = Command::Version {
             minor: version % 16,
-            homing: if version & 16 == 0 { RingLevel::OWN as u32 } else { 0 },
+            homing: if version & 16 == 0 {
+                RingLevel::OWN as u32
+            } else {
+                0
+            },
             tls: version & 32 == 32,
             joining: version & 8 == 8,
             recalls: version & 16 == 16,
@@ -376,10 +382,7 @@ impl World<'_> {
             })),
             10 => Command::Connect(id),
             11 => Command::Quit(self.script.bytes().into()),
-            12 if number & 1 == 1 => Command::Joined {
-                proxy: id,
-                number,
-            },
+            12 if number & 1 == 1 => Command::Joined { proxy: id, number },
             12 => Command::Director(id),
             13 => Command::DirectorRemove(id),
             14 | 15 => Command::Sync(self.sync(id, number)),

@@ -180,7 +180,8 @@ impl Client {
     /// `None`: the daemon announces no features, and has not been asked for them.
     fn known_features(&mut self) -> Result<Option<Features>, Failure> {
         if self.features == FeaturesState::AwaitingReply {
-            self.hosts()?;
+            // Any reply will do. The list of backends would count all users.
+            self.request(&Command::DirectorList { tls: false })?;
         }
         Ok(match self.features {
             FeaturesState::Known(features) => Some(features),

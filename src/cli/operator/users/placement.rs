@@ -75,9 +75,9 @@ pub(crate) fn status(args: &StatusArgs, user: &str, tag: Option<&str>) -> Done {
         }
         eprintln!("no backend has the address {user}: this is the user of that name");
     }
-    let backends = client.hosts()?;
     if let Ok(name) = prefixed_name(user).unwrap_or_else(|| user.parse())
-        && backends
+        && client
+            .hosts()?
             .iter()
             .any(|host| host.name.as_ref() == Some(&name))
     {

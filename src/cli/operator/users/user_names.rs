@@ -67,7 +67,7 @@ pub(crate) fn of_sessions(
     }
     if ring {
         let question = RingSessions {
-            backend: backend,
+            backend,
             ..RingSessions::default()
         };
         let report = ring_report::ask(client, question, outcome)?;
