@@ -123,6 +123,7 @@ sim: ## SEEDS=10000 simulated rings of each kind
 
 sim-digests: ## whether simulated proxies still write and log what tests/golden/sim has recorded
 	HOMING_SIM_DIGESTS=$(CURDIR)/tests/golden/sim $(MAKE) sim SEEDS=1000
+	git add --intent-to-add tests/golden/sim
 	git diff --exit-code --stat tests/golden/sim
 
 sim-size: ## what rings of 2 to 30 proxies cost, simulated

@@ -234,3 +234,68 @@ fn tag_of(backend: BackendId, snapshot: &Snapshot) -> Option<TagId> {
     let mut backends = snapshot.backends.iter().flatten();
     Some(backends.find(|view| view.id == backend)?.shown.tag)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The simulator's clients meet only moves, kicks and fences.
+    #[test]
+    fn changes_of_homes_and_locators_end_the_right_sessions() {
+        let backend = BackendId::from([10, 0, 0, 1]);
+        let placed = Registered {
+            user: UserHash(7),
+            tag: Some(b"old"),
+            backend,
+            is_task: false,
+            is_relayed: false,
+            is_kicked: false,
+        };
+        let task = Registered {
+            is_task: true,
+            ..placed
+        };
+        let kicked = Registered {
+            is_kicked: true,
+            ..placed
+        };
+        let relayed = Registered {
+            tag: None,
+            is_relayed: true,
+            ..placed
+        };
+        let now = Some(Manner::Now);
+        let spared = Some(Manner::Spared);
+        let graceful = |cause| Some(Manner::Gracefully(cause));
+        let switched = |spares_tasks| EndSessions::Switched {
+            backend,
+            spares_tasks,
+        };
+        let new_home = |tag| EndSessions::NewHome {
+            mailbox: b"ann",
+            tag,
+        };
+        for (request, expected) in [
+            (switched(true), [now, spared, None, None]),
+            (switched(false), [now, now, None, None]),
+            (EndSessions::Relocated(backend), [now, now, None, now]),
+            (
+                EndSessions::Suspended(b"ann"),
+                [graceful(GracefulEnd::Suspension), spared, spared, None],
+            ),
+            (
+                new_home(b"new"),
+                [graceful(GracefulEnd::NewHome), spared, spared, None],
+            ),
+            (new_home(b"old"), [None; 4]),
+        ] {
+            let manners = [placed, task, kicked, relayed].map(|session| {
+                let meant = request.includes(session, None).then_some(session);
+                request
+                    .manners(meant.into_iter(), &mut QuietUsers::default(), Mono(0))
+                    .pop()
+            });
+            assert_eq!(manners, expected, "{request:?}");
+        }
+    }
+}

@@ -90,13 +90,13 @@ commands! {
     /// Changes the weight of a known backend.
     "HOST-UPDATE" HostUpdate(weight: Weight = weight(true))
     /// A backend gets new users again.
-    "HOST-UP" HostUp(ip: BackendId = host())
+    "HOST-UP" HostUp(backend: BackendId = host())
     /// A backend gets no new users.
-    "HOST-DOWN" HostDown(ip: BackendId = host())
+    "HOST-DOWN" HostDown(backend: BackendId = host())
     /// Removes a backend.
-    "HOST-REMOVE" HostRemove(ip: BackendId = host())
+    "HOST-REMOVE" HostRemove(backend: BackendId = host())
     /// Forgets the users of a backend; `None`: those of all.
-    "HOST-FLUSH" HostFlush(ip: Option<BackendId> = host_or_all())
+    "HOST-FLUSH" HostFlush(backend: Option<BackendId> = host_or_all())
     /// Moves users to where they belong.
     "HOST-RESET-USERS" HostResetUsers {
         /// Those of this backend; `None`: of all.
@@ -117,7 +117,7 @@ commands! {
         why: bool = flag("why"),
     }
     /// The users of a backend, or of all: [`super::UserRow`]s.
-    "USER-LIST" UserList(ip: Option<BackendId> = host_or_all())
+    "USER-LIST" UserList(backend: Option<BackendId> = host_or_all())
     /// Moves a user.
     "USER-MOVE" UserMove {
         /// The user, under the backend's tag.
@@ -156,7 +156,7 @@ commands! {
         rate: NonZeroU32 = number("number of users a second"),
     }
     /// They stay, and the backend gets its weight back.
-    "HOMING-DRAIN-CANCEL" DrainCancel(ip: BackendId = host())
+    "HOMING-DRAIN-CANCEL" DrainCancel(backend: BackendId = host())
     /// The drains: [`super::DrainRow`]s.
     "HOMING-DRAIN-LIST" DrainList
     /// A command that ends sessions waits until nothing is under way in them.
@@ -193,9 +193,9 @@ commands! {
     /// The checks of backends: [`super::HealthRow`]s.
     "HOMING-HEALTH" HealthList
     /// A backend stays as it is, whatever its health.
-    "HOMING-HEALTH-HOLD" HealthHold(ip: BackendId = host())
+    "HOMING-HEALTH-HOLD" HealthHold(backend: BackendId = host())
     /// It is left to health again.
-    "HOMING-HEALTH-RELEASE" HealthRelease(ip: BackendId = host())
+    "HOMING-HEALTH-RELEASE" HealthRelease(backend: BackendId = host())
     /// How long lookups took at this serving core, or at all: [`super::histograms::HistogramRow`]s.
     "HOMING-HISTOGRAMS" Histograms(core: Option<u32> = optional_number("number of a core"))
     /// The mail proxy turns clients away.

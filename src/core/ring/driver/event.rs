@@ -431,15 +431,15 @@ fn before(since: Wall) -> String {
 }
 
 /// How a drain ended; `seconds`: nobody is left, after so long.
-fn drained(ip: BackendId, users: u64, seconds: Option<u64>) -> String {
-    let ip = ip_text(ip);
+fn drained(backend: BackendId, users: u64, seconds: Option<u64>) -> String {
+    let backend = ip_text(backend);
     match seconds {
         Some(seconds) => {
             let users = counted(users, "user");
-            format!("backend {ip} is drained: {users} moved in {seconds} s")
+            format!("backend {backend} is drained: {users} moved in {seconds} s")
         }
         None => format!(
-            "the drain of backend {ip} ends early, since it was removed or has a weight again; \
+            "the drain of backend {backend} ends early, since it was removed or has a weight again; \
              {users} moved",
             users = counted(users, "user")
         ),

@@ -46,8 +46,8 @@ impl News {
     }
 }
 
-fn last_byte(ip: BackendId) -> u8 {
-    match ip.released_form() {
+fn last_byte(backend: BackendId) -> u8 {
+    match backend.released_form() {
         IpAddr::V4(ip) => ip.octets()[3],
         IpAddr::V6(ip) => ip.octets()[15],
     }
