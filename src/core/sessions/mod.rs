@@ -215,7 +215,7 @@ impl Sessions {
     /// Something has happened.
     pub fn handle(&mut self, input: Input<'_>, now: Mono) {
         match input {
-            Input::Command(id, kick) => self.order(id, kick, now),
+            Input::Command(id, kick) => self.command(id, kick, now),
             Input::Abort(id) => self.abort(id),
             Input::Connected(service) => self.connected(service, now),
             Input::Unreachable(why) => {
@@ -261,7 +261,7 @@ impl Sessions {
         self.common.counts
     }
 
-    fn order(&mut self, id: KickId, kick: Kick, now: Mono) {
+    fn command(&mut self, id: KickId, kick: Kick, now: Mono) {
         self.common.counts.orders += 1;
         match &kick {
             Kick::Moved(key) => self.common.late.begin(key.hash, now),
@@ -408,7 +408,7 @@ impl Sessions {
         }
         if late.asked.is_empty() {
             for (id, kick) in (OWN..).zip(std::mem::take(&mut late.found)) {
-                self.order(KickId(id), kick, now);
+                self.command(KickId(id), kick, now);
             }
         }
     }

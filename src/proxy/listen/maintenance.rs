@@ -28,11 +28,11 @@ impl Maintenance {
     }
 
     /// Carries out a command. NOTFOUND: there is no mail proxy; TRYAGAIN: the log says why.
-    pub fn change(&self, order: Presence) -> Reply {
+    pub fn change(&self, wanted: Presence) -> Reply {
         let Some(listeners) = self.listeners.get() else {
             return Reply::NotFound;
         };
-        let done = match order {
+        let done = match wanted {
             Presence::Leave(within) => {
                 let end = |seconds| clock::mono().after(u64::from(seconds) * Mono::SECOND);
                 self.close(listeners, within.map(end))

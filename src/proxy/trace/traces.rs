@@ -105,7 +105,7 @@ impl Traces {
     }
 
     /// The order of a trace that has not ended.
-    pub fn order(&self, id: u64, now: Mono) -> Option<TraceCommand> {
+    pub fn command(&self, id: u64, now: Mono) -> Option<TraceCommand> {
         let all = self.all.lock();
         all.iter()
             .find(|trace| trace.command.id == id && now < trace.ends)
@@ -216,7 +216,7 @@ mod tests {
 
     use super::*;
 
-    fn order(id: u64) -> TraceCommand {
+    fn command(id: u64) -> TraceCommand {
         TraceCommand {
             id,
             user: "ann".to_owned(),
@@ -234,7 +234,7 @@ mod tests {
     #[test]
     fn a_full_buffer_counts_what_it_loses_and_keeps_no_unwanted_arguments() {
         let traces = Traces::default();
-        traces.read(&order(1), b"ann".to_vec(), at(1)).unwrap();
+        traces.read(&command(1), b"ann".to_vec(), at(1)).unwrap();
         let connection = TracedConnection {
             mailbox: b"ann".to_vec(),
             session: "x".to_owned(),
@@ -245,7 +245,7 @@ mod tests {
         let mut step = TraceStep::new(TraceSource::Client, "SELECT");
         step.arguments = Some("INBOX".to_owned());
         assert!(traces.append(&connection, &vec![(0, step); MAX_LINES + 7], at(2)));
-        let batch = traces.read(&order(1), b"ann".to_vec(), at(3)).unwrap();
+        let batch = traces.read(&command(1), b"ann".to_vec(), at(3)).unwrap();
         assert_eq!((batch.lines.len(), batch.lost), (MAX_LINES, 7));
         assert!(batch.lines.iter().all(|line| line.step.arguments.is_none()));
     }
@@ -253,21 +253,21 @@ mod tests {
     #[test]
     fn a_trace_ends_without_a_reader_and_after_fifteen_minutes() {
         let traces = Traces::default();
-        traces.read(&order(1), b"ann".to_vec(), at(0)).unwrap();
+        traces.read(&command(1), b"ann".to_vec(), at(0)).unwrap();
         assert!(traces.is_any_active(at(7)) && !traces.is_any_active(at(8)));
         for seconds in 100..1000 {
             traces
-                .read(&order(2), b"ann".to_vec(), at(seconds))
+                .read(&command(2), b"ann".to_vec(), at(seconds))
                 .unwrap();
         }
-        assert!(traces.order(2, at(999)).is_some());
-        assert!(traces.order(2, at(1000)).is_none() && !traces.is_traced(b"ann", at(1000)));
+        assert!(traces.command(2, at(999)).is_some());
+        assert!(traces.command(2, at(1000)).is_none() && !traces.is_traced(b"ann", at(1000)));
     }
 
     #[test]
     fn the_fifth_trace_is_rejected() {
         let traces = Traces::default();
-        let begun = (0..5).map(|id| traces.read(&order(id), b"ann".to_vec(), at(1)).is_ok());
+        let begun = (0..5).map(|id| traces.read(&command(id), b"ann".to_vec(), at(1)).is_ok());
         assert_eq!(Vec::from_iter(begun), [true, true, true, true, false]);
     }
 }

@@ -1,7 +1,7 @@
 //! The proxy ring's wire format, protocol 1.9 (docs/protocol/ring.md).
 //!
 //! A line is read in two steps where it carries an origin: [`parse`] gives the [`Origin`] first, and
-//! [`Received::order`] reads the rest, because a duplicate is dropped before its fields are looked
+//! [`Received::broadcast`] reads the rest, because a duplicate is dropped before its fields are looked
 //! at. [`Command::write`] is the other direction; it never makes a line that a proxy would
 //! refuse. The machine that speaks it is `core::ring`.
 

@@ -20,7 +20,7 @@ use crate::identity::BackendId;
 pub enum Line<'a> {
     /// A whole command.
     Command(Command<'a>),
-    /// The origin of one; the rest is behind [`Received::order`].
+    /// The origin of one; the rest is behind [`Received::broadcast`].
     Received(Received<'a>),
 }
 
@@ -84,7 +84,7 @@ impl<'a> Received<'a> {
     ///
     /// # Errors
     /// `FieldCount`, `BadField`, `ZeroHash`, `WeightTooHigh`.
-    pub fn order(&self) -> Result<Broadcast<'a>, RingError> {
+    pub fn broadcast(&self) -> Result<Broadcast<'a>, RingError> {
         let fields = self.fields;
         Ok(match self.kind {
             Kind::UserWeak => {

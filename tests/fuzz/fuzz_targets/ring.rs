@@ -18,7 +18,7 @@ fn whole<'a>(line: &'a [u8], context: Context) -> Option<Command<'a>> {
     match parse(line, context) {
         Ok(Line::Command(command)) => Some(command),
         Ok(Line::Received(received)) => {
-            let order = received.order();
+            let order = received.broadcast();
             order
                 .ok()
                 .map(|order| Command::Broadcast(received.origin, order))

@@ -30,7 +30,7 @@ impl Reader {
         let fed = self.splitter.feed(bytes, MAX_LINE + 1, |line| {
             let command = match parse(line, *context) {
                 Ok(Line::Command(command)) => command,
-                Ok(Line::Received(received)) => match received.order() {
+                Ok(Line::Received(received)) => match received.broadcast() {
                     Ok(order) => Command::Broadcast(received.origin, order),
                     Err(error) => panic!("{error} in {context:?}: {}", line.escape_ascii()),
                 },

@@ -51,7 +51,7 @@ impl Ring {
         if let Request::Command(tier_command) | Request::KickNoWait(tier_command) = request
             && let Some(change) = self.voter_change(tier_command)
         {
-            let begun = self.ballots.order(ticket, change, &self.tier);
+            let begun = self.ballots.command(ticket, change, &self.tier);
             return self.answer_if_failed(ticket, begun.map_err(RequestError::Command));
         }
         let begun = match request {
@@ -255,7 +255,7 @@ impl Ring {
     ) -> Result<(), CommandError> {
         let (key, slot) = UserMoves::check_target(user, to, &mut self.tier, table)?;
         self.overtake(user);
-        self.moves.order(key, slot, to, &mut self.tier, table)
+        self.moves.command(key, slot, to, &mut self.tier, table)
     }
 
     fn kick(&mut self, line: FloodedLine<'_>, kick: Kick) -> Result<(), CommandError> {

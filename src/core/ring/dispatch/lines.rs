@@ -224,7 +224,7 @@ impl Ring {
             self.tier.mesh.charge(IDLE_LINE);
             return Ok(());
         }
-        let broadcast = received.order()?;
+        let broadcast = received.broadcast()?;
         let price = match &broadcast {
             Broadcast::Host(host) if self.tier.backends().has_no_news(&HostLine::from(host)) => {
                 IDLE_LINE

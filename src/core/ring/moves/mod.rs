@@ -122,7 +122,7 @@ impl UserMoves {
     }
 
     /// Carries out an operator's move that has passed [`UserMoves::check_target`].
-    pub fn order<T: Table>(
+    pub fn command<T: Table>(
         &mut self,
         key: UserKey,
         slot: BackendSlot,

@@ -72,7 +72,7 @@ pub(crate) struct Ballots {
 
 impl Ballots {
     /// Takes an operator's command. [`Ballots::take_answer`] has its result.
-    pub fn order(
+    pub fn command(
         &mut self,
         ticket: Ticket,
         change: VoterChange,

@@ -277,7 +277,7 @@ fn the_origin_of_garbage_is_known() {
     };
     assert_eq!(received.origin, origin);
     assert!(!received.is_read_when_duplicate());
-    assert!(received.order().is_err());
+    assert!(received.broadcast().is_err());
 }
 
 /// T15.

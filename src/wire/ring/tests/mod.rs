@@ -29,7 +29,7 @@ fn at(stage: Stage) -> Context {
 fn whole(line: &[u8], context: Context) -> Result<Command<'_>, RingError> {
     Ok(match parse(line, context)? {
         Line::Command(command) => command,
-        Line::Received(received) => Command::Broadcast(received.origin, received.order()?),
+        Line::Received(received) => Command::Broadcast(received.origin, received.broadcast()?),
     })
 }
 
