@@ -18,7 +18,7 @@ pub fn now() -> Duration {
     Duration::new(time.tv_sec.unsigned_abs(), time.tv_nsec as u32)
 }
 
-/// See the module.
+/// A criterion measurement of CPU time.
 pub struct CpuTime;
 
 impl Measurement for CpuTime {

@@ -13,7 +13,7 @@ use crate::world;
 /// Users of a large site; their table does not fit into any cache.
 const USERS: u32 = 1_000_000;
 const NOW: Wall = Wall(1_795_459_438);
-/// A stride that visits all users in a command of no use to the cache.
+/// A stride that visits all users in an order of no use to the cache.
 const STRIDE: u32 = 611_953;
 
 fn log_in(user_table: &UserTable, snapshot: &Snapshot, user: u32, second: u64) {

@@ -18,7 +18,7 @@ use homing::wire::line::Splitter;
 use crate::cpu_time::CpuTime;
 use crate::world;
 
-/// As many as benches/side_by_side.py has.
+/// The number of users: as many as benches/side_by_side.py has.
 const USERS: u32 = 100_000;
 const STRIDE: u32 = 61_193;
 const NOW: Wall = Wall(1_795_459_438);

@@ -26,12 +26,12 @@ const LOGINS_AT_ONCE: usize = 64;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Role {
-    /// It waits for the greeting.
+    /// The client waits for the greeting.
     NewClient,
-    /// It waits for the answer to its LOGIN.
+    /// The client waits for the answer to its LOGIN.
     LoggingIn,
     IdleClient,
-    /// It answers every command with OK.
+    /// The backend answers every command with OK.
     Backend,
     Closed,
 }
@@ -40,7 +40,7 @@ enum Role {
 struct Peer {
     owner: u32,
     role: Role,
-    /// Its owner has asked for the next bytes.
+    /// The peer's owner has asked for the next bytes.
     is_read: bool,
 }
 

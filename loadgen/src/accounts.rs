@@ -64,7 +64,7 @@ impl Accounts {
         self.list.len()
     }
 
-    /// Never: a file without accounts is refused.
+    /// Always false: a file without accounts is refused.
     pub fn is_empty(&self) -> bool {
         self.list.is_empty()
     }

@@ -26,7 +26,7 @@ impl Bar {
         }
     }
 
-    /// The same; without a terminal a line for each interval of the measured part.
+    /// A bar on standard error; without a terminal, a line for each interval of the measured part.
     pub fn with_lines() -> Self {
         Self {
             lines: true,

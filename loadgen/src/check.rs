@@ -59,7 +59,7 @@ impl Errors {
         ]
     }
 
-    /// All of them.
+    /// The sum of all errors.
     pub fn total(&self) -> u64 {
         self.by_kind().iter().map(|(_, count)| count).sum()
     }
@@ -68,7 +68,7 @@ impl Errors {
 /// One backend, as seen in replies.
 #[derive(Clone, Debug, Serialize)]
 pub struct Backend {
-    /// Its address, as the director gave it.
+    /// The backend's address, as the director gave it.
     pub host: String,
     /// Users whose last reply named it, in the whole run.
     pub users: u64,

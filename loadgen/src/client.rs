@@ -137,7 +137,7 @@ pub(crate) struct Client {
     pub(crate) slots: Slots,
     /// When a waiting connection must be tried.
     pub(crate) retry_at: u64,
-    /// Which of the plan's targets it goes to.
+    /// Which of the plan's targets the connection goes to.
     pub(crate) target: usize,
     /// The login for which a connection per login is being made.
     pub(crate) login: Option<Login>,

@@ -97,7 +97,7 @@ pub struct Ratio {
     pub second: f64,
     /// Geometric mean of second by first.
     pub ratio: f64,
-    /// Its 95 % confidence interval; `None` for a single pair.
+    /// The ratio's 95 % confidence interval; `None` for a single pair.
     pub interval: Option<(f64, f64)>,
     unit: Unit,
     judged: bool,
@@ -118,7 +118,7 @@ impl Ratio {
 /// A comparison.
 #[derive(Clone, Debug)]
 pub struct Comparison {
-    /// How many pairs.
+    /// The number of pairs of runs.
     pub pairs: usize,
     /// Which runs are A and which are B.
     pub names: [String; 2],

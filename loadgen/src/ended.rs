@@ -14,7 +14,7 @@ pub enum Ended {
     NoAnswer,
     /// The time limit was over.
     TimeLimit,
-    /// The caller stopped it.
+    /// The caller stopped the run.
     Interrupted,
     /// The generator could not go on, for this reason.
     Failed(String),
@@ -26,7 +26,7 @@ impl Ended {
         matches!(self, Self::NoAnswer | Self::TimeLimit)
     }
 
-    /// In words, with the settings that decided it.
+    /// Why the run ended, in words, with the settings that decided it.
     pub(crate) fn explained(&self, plan: &Plan) -> String {
         match self {
             Self::AsPlanned => "everything was done".to_owned(),

@@ -9,7 +9,7 @@ use crate::latency::{Percentiles, encoded, histogram};
 /// How a login ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Ending {
-    /// With a backend, or a mail session.
+    /// The login got a backend, or a mail session.
     Succeeded,
     Refused,
     TemporaryFailure,
@@ -43,10 +43,10 @@ impl Ending {
 /// Logins of the measured part that have something in common.
 #[derive(Clone, Debug, Serialize)]
 pub struct Group {
-    /// What they have in common: `outcome`, `target`, `tag` or `handshake`. By `command` they are not logins, but
-    /// commands of mail sessions.
+    /// What the group's logins have in common: `outcome`, `target`, `tag` or `handshake`. By `command` they are not
+    /// logins, but commands of mail sessions.
     pub by: &'static str,
-    /// Which of those.
+    /// The group's value of the property `by`.
     pub name: String,
     /// Microseconds from the (intended) start to the end.
     pub latency: Percentiles,
@@ -67,7 +67,7 @@ impl Groups {
         Self::new("outcome", names.into())
     }
 
-    /// By one of several names. A single one would only repeat the whole.
+    /// Makes one group for each of several names. A single one would only repeat the whole.
     pub(crate) fn new(by: &'static str, names: Vec<String>) -> Self {
         let names = if names.len() > 1 { names } else { Vec::new() };
         Self {
@@ -88,7 +88,7 @@ impl Groups {
         }
     }
 
-    /// Those that have a login.
+    /// The groups that have a login.
     pub(crate) fn found(&self) -> Result<Vec<Group>, Error> {
         let all = self.names.iter().zip(&self.histograms);
         let some = all.filter_map(|(name, histogram)| Some((name, histogram.as_ref()?)));

@@ -12,7 +12,7 @@ pub enum Error {
     Plan {
         /// The setting at fault, as it is called on the command line.
         setting: &'static str,
-        /// What is wrong with it.
+        /// What is wrong with the setting.
         problem: String,
         /// What would be right.
         right: &'static str,
@@ -32,9 +32,9 @@ pub enum Error {
     Handshake {
         /// Where the target is.
         address: String,
-        /// What it did.
+        /// What the target did.
         problem: String,
-        /// Where to look.
+        /// A hint where to look for the cause.
         hint: &'static str,
     },
     /// The stub auth server cannot listen where it should.
@@ -44,7 +44,7 @@ pub enum Error {
         path: PathBuf,
         /// What the kernel said.
         source: io::Error,
-        /// Where to look.
+        /// A hint where to look for the cause.
         hint: &'static str,
     },
     /// The process to be measured cannot be read.

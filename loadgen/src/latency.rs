@@ -20,11 +20,11 @@ pub struct Percentiles {
     pub p50: f64,
     /// 90 of 100 were faster.
     pub p90: f64,
-    /// 99 of 100.
+    /// The 99th percentile.
     pub p99: f64,
-    /// 999 of 1,000.
+    /// The 99.9th percentile.
     pub p999: f64,
-    /// The slowest.
+    /// The longest time.
     pub max: f64,
     /// The average.
     pub mean: f64,
@@ -33,7 +33,7 @@ pub struct Percentiles {
 }
 
 impl Percentiles {
-    /// Of a histogram of nanoseconds.
+    /// The percentiles of a histogram of nanoseconds.
     pub fn of(histogram: &Histogram<u64>) -> Self {
         let ranks = per_mille(histogram, [500, 900, 990, 999]);
         let [p50, p90, p99, p999] = ranks.map(|nanos| nanos as f64 / 1000.0);

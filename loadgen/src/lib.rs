@@ -117,7 +117,7 @@ pub fn run(plan: &Plan, progress: impl FnMut(&Progress)) -> Result<Report, Error
     run_until(plan, &AtomicBool::new(false), progress)
 }
 
-/// The same, until `stop` is true: what has been measured by then is the result, and [`Report::complete`] says
+/// Executes a plan until `stop` is true: what has been measured by then is the result, and [`Report::complete`] says
 /// that it is a part.
 pub fn run_until(
     plan: &Plan,

@@ -16,12 +16,12 @@ enum Measure {
     P999,
     Max,
     Mean,
-    /// Of the target, for a login.
+    /// The target's CPU time for one login.
     Cpu,
     Rate,
     /// The longest of a mail session.
     Pause,
-    /// Mail sessions.
+    /// Lost mail sessions.
     Lost,
 }
 

@@ -11,18 +11,18 @@ pub(crate) struct Mark {
     pub(crate) time: u64,
     pub(crate) own_cpu: u64,
     pub(crate) own_waits: u64,
-    /// `None`: none is measured, or one of them is gone.
+    /// The reading of the measured processes. `None`: none is measured, or one of them is gone.
     pub(crate) process: Option<process::Reading>,
 }
 
 /// The measured part.
 pub(crate) struct Measured {
     pub(crate) begin: Mark,
-    /// The end of its time: rates and shares of CPU time are counted up to here.
+    /// The end of the measured part's time: rates and shares of CPU time are counted up to here.
     pub(crate) until: Mark,
     /// Logins answered by then.
     pub(crate) in_time: u64,
-    /// All logins that began in it have ended.
+    /// The moment when all logins of the measured part have ended.
     pub(crate) end: Mark,
 }
 

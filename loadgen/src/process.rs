@@ -14,21 +14,21 @@ const USERS_FOR_MEMORY: u64 = 10_000;
 pub(crate) struct Processes(Vec<Process>);
 
 impl Processes {
-    /// `None` without any.
+    /// Begins to measure these processes. `None`: `pids` is empty.
     pub(crate) fn new(pids: &[u32]) -> Result<Option<Self>, Error> {
         let list = pids.iter().map(|pid| Process::new(*pid));
         let list = list.collect::<Result<Vec<_>, _>>()?;
         Ok((!list.is_empty()).then_some(Self(list)))
     }
 
-    /// At the beginning of a part: memory first, so that what its reading disturbs is not counted.
+    /// The reading at the beginning of a part: memory first, so that what its reading disturbs is not counted.
     pub(crate) fn at_begin(&self) -> Result<Reading, Error> {
         let rss = self.sum(Process::rss)?;
         let cpu = self.sum(Process::cpu)?;
         Ok(Reading { cpu, rss })
     }
 
-    /// At the end of a part: CPU first, for the same reason.
+    /// The reading at the end of a part: CPU first, so that what the reading of memory disturbs is not counted.
     pub(crate) fn at_end(&self) -> Result<Reading, Error> {
         let cpu = self.sum(Process::cpu)?;
         let rss = self.sum(Process::rss)?;
@@ -92,7 +92,7 @@ pub(crate) struct Reading {
 pub struct ProcessUse {
     /// The processes; what follows is their sum.
     pub pids: Vec<u32>,
-    /// Their name or names, to see that they were the right ones.
+    /// The name or names of the processes, to see that they were the right ones.
     pub name: String,
     /// User and system time of all its threads, per lookup.
     pub cpu_us_per_lookup: f64,

@@ -16,11 +16,11 @@ use crate::workload::{Login, nanos};
 pub struct Interval {
     /// Seconds since the measured part began.
     pub at: f64,
-    /// How long it is, in seconds.
+    /// How long the interval is, in seconds.
     pub seconds: f64,
     /// Microseconds from (intended) start to the end, by when that came.
     pub latency: Percentiles,
-    /// Its histogram in the serialisation of HdrHistogram, version 2.
+    /// The interval's histogram in the serialisation of HdrHistogram, version 2.
     #[serde(skip)]
     pub(crate) encoded: Vec<u8>,
 }
@@ -34,15 +34,15 @@ struct Kept {
 
 /// Counts while the measured phase runs.
 pub(crate) struct Recorder {
-    /// Of the intervals that have ended.
+    /// The latencies of the intervals that have ended.
     pub(crate) latency: Histogram<u64>,
     kept: Vec<Kept>,
-    /// Of this interval.
+    /// The latencies of this interval.
     current: Histogram<u64>,
     current_from: u64,
     current_end: u64,
     interval: u64,
-    /// The same by outcome, by target and by tag.
+    /// The latencies by outcome, by target and by tag.
     pub(crate) groups: [Groups; 3],
     /// By how much arrivals were sent later than intended although a slot was free.
     pub(crate) late: Histogram<u64>,

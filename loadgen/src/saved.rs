@@ -15,9 +15,9 @@ const FILE_MAX: u64 = 1 << 28;
 /// One saved result.
 #[derive(Clone, Debug)]
 pub struct Saved {
-    /// What it is called: the file's name without its ending.
+    /// What the result is called: the file's name without its ending.
     pub name: String,
-    /// Everything.
+    /// The whole result, as JSON.
     pub json: Value,
     /// Latencies in the measured part.
     pub(crate) count: u64,
@@ -130,7 +130,7 @@ impl Saved {
         Ok(found)
     }
 
-    /// The same of a run just made.
+    /// The result of a run just made, as if it had been saved.
     pub fn of(name: &str, report: &Report) -> Result<Self, Error> {
         let parsed = Self::parse(name.to_owned(), &report.json()?);
         parsed.map_err(|error| Error::kernel("cannot read JSON")(std::io::Error::other(error)))

@@ -34,7 +34,7 @@ pub struct Retries {
 }
 
 impl Retries {
-    /// All of them.
+    /// The sum of all retries.
     pub fn total(&self) -> u64 {
         self.temporary_failure + self.disconnected + self.not_connected + self.timed_out
     }

@@ -45,7 +45,7 @@ fn list(
 /// A line without its end; `None` at the end of all.
 ///
 /// # Errors
-/// It is longer than any name, or cannot be read.
+/// The line is longer than any name, or cannot be read.
 pub fn next_line(reader: &mut impl BufRead) -> io::Result<Option<Vec<u8>>> {
     let mut line = Vec::new();
     if reader.take(MAX_LINE).read_until(b'\n', &mut line)? == 0 {

@@ -21,7 +21,7 @@ impl Default for ProcessRecord {
 }
 
 impl ProcessRecord {
-    /// As it is now.
+    /// The current status of the process.
     pub fn status(&self) -> ProcessStatus {
         self.0.lock().clone()
     }

@@ -20,7 +20,7 @@ pub struct ListAttacks {
 /// A part of the list of attacks.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Attacks {
-    /// In the order of names.
+    /// The accounts under attack, sorted by name.
     pub items: Vec<AttackRow>,
     /// Where the next part begins, as `cursor`; null: this is the last one.
     pub next: Option<String>,

@@ -264,7 +264,7 @@ fn add(backend: BackendId, wanted: &Backend, steps: &mut Vec<Step>) {
         });
         return;
     }
-    // A new backend is up: without vhosts it gets nobody until it is down.
+    // A new backend is up: with weight 0 it gets nobody until it is down.
     let none = 0;
     steps.push(Step::Add {
         backend,
@@ -317,37 +317,37 @@ pub fn independent(steps: &[Step], most: usize) -> usize {
 pub enum Step {
     /// A backend is missing.
     Add {
-        /// Which.
+        /// The backend's id.
         backend: BackendId,
         /// The name of a named backend.
         name: Option<DnsName>,
-        /// Its tag, empty for none.
+        /// The backend's tag, empty for none.
         tag: String,
-        /// Its weight.
+        /// The backend's weight.
         weight: u32,
     },
-    /// It has another weight.
+    /// The backend has another weight.
     Weight {
-        /// Which.
+        /// The backend's id.
         backend: BackendId,
-        /// What it has.
+        /// The current weight.
         from: u32,
-        /// What it should have.
+        /// The weight in the dump.
         to: u32,
     },
-    /// It is down.
+    /// The backend is down, and should be up.
     Up(BackendId),
-    /// It is up.
+    /// The backend is up, and should be down.
     Down(BackendId),
-    /// It should not be there.
+    /// The backend should not be there.
     Remove(BackendId),
-    /// It has another tag, which cannot be changed.
+    /// The backend has another tag, which cannot be changed.
     OtherTag {
-        /// Which.
+        /// The backend's id.
         backend: BackendId,
-        /// The tag that it has.
+        /// The tag that the backend has.
         from: String,
-        /// The one that it should have.
+        /// The tag in the dump.
         to: String,
     },
 }
@@ -391,7 +391,7 @@ impl Step {
     }
 }
 
-/// As programs read it. `{:#}` has the words that people read elsewhere.
+/// The step as programs read it. `{:#}` has the words that people read elsewhere.
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ip = ip_text(self.backend());

@@ -14,7 +14,7 @@ pub struct ListHomes {
 /// A part of the list of home records.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct HomeList {
-    /// In no order.
+    /// The home records, unsorted.
     pub items: Vec<RecordedHome>,
     /// Where the next part begins, as `cursor`; null: this is the last one.
     pub next: Option<String>,
@@ -27,7 +27,7 @@ pub struct RecordedHome {
     pub user: String,
     /// The user's home; empty for the backends without a tag.
     pub tag: String,
-    /// Seconds since 1970.
+    /// When the record was set, seconds since 1970.
     pub since: u64,
 }
 
@@ -38,7 +38,7 @@ pub struct RecordedHome {
 pub struct ChangeHomes {
     /// Login names, 100 at most.
     pub users: Vec<String>,
-    /// Their new home; null: their records are removed.
+    /// The users' new home; null: their records are removed.
     pub tag: Option<String>,
     /// A last copy has just mirrored their mail. The way back may then delete folders that they remove meanwhile.
     #[serde(default)]
@@ -54,7 +54,8 @@ impl ChangeHomes {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct InitHomes {
-    /// Also if the map requires records already. Users whose records were lost then go to their old homes.
+    /// Initialise the records even if the map requires records already. Users whose records were lost then go to their
+    /// old homes.
     #[serde(default)]
     pub force: bool,
 }
@@ -62,8 +63,8 @@ pub struct InitHomes {
 /// The home records of one proxy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RecordsState {
-    /// They are initialised, also on its disk.
+    /// The home records are initialised, also on the proxy's disk.
     pub is_initialised: bool,
-    /// It may lack records that others have, and serves nobody yet.
+    /// The proxy may lack records that others have, and serves nobody yet.
     pub is_awaited: bool,
 }

@@ -26,7 +26,7 @@ pub struct ListSuspensions {
 /// A part of the list of suspensions.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Suspensions {
-    /// In the order of names.
+    /// The suspensions, sorted by name.
     pub items: Vec<Suspension>,
     /// Where the next part begins, as `cursor`; null: this is the last one.
     pub next: Option<String>,
@@ -37,7 +37,7 @@ pub struct Suspensions {
 pub struct Suspension {
     /// The mailbox.
     pub user: String,
-    /// Seconds since 1970.
+    /// When the suspension began, seconds since 1970.
     pub since: u64,
     /// The reason.
     pub why: String,
@@ -76,7 +76,7 @@ pub struct HomesReport {
     /// The proxies that have responded.
     #[serde(rename = "directors")]
     pub proxies: Vec<ProxyHomes>,
-    /// The others.
+    /// The proxies that have not responded.
     pub unanswered: Vec<Unanswered>,
 }
 
@@ -84,32 +84,32 @@ pub struct HomesReport {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "DirectorHomes")]
 pub struct ProxyHomes {
-    /// Its ring address and port.
+    /// The proxy's ring address and port.
     #[serde(rename = "director")]
     pub proxy: String,
-    /// Whether it can keep a suspension on disk.
+    /// Whether the proxy can keep a suspension on disk.
     pub has_state_path: bool,
     /// Whether it has listeners for mail clients or for Dovecot. A witness has none.
     pub serves_users: bool,
-    /// Its `user_map`; null: it has none.
+    /// The proxy's `user_map`; null: it has none.
     pub map: Option<MapState>,
-    /// Its home records; null: it is an older Homing.
+    /// The proxy's home records; null: it is an older Homing.
     #[serde(default)]
     pub records: Option<RecordsState>,
-    /// One for each user of the question, in that order.
+    /// One entry for each user of the question, in that order.
     pub users: Vec<UserHome>,
 }
 
 /// A proxy's `user_map`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MapState {
-    /// The same at proxies whose maps have the same entries. All socketmaps have one digest.
+    /// The map's digest, equal at proxies whose maps have the same entries. All socketmaps have one digest.
     pub digest: String,
     /// With `reread`: the file has changed and is being read. The tags of this response are those of before.
     pub is_loading: bool,
     /// With `reread`: why the file as it is now was not loaded.
     pub refusal: Option<String>,
-    /// It declares that it is wrong without the home records.
+    /// The map declares that it is wrong without the home records.
     #[serde(default)]
     pub requires_records: bool,
 }
@@ -119,12 +119,12 @@ pub struct MapState {
 pub struct UserHome {
     /// The mailbox.
     pub user: String,
-    /// By the user's home record, else by this proxy's map; null: neither names one.
+    /// The user's tag by the user's home record, else by this proxy's map; null: neither names one.
     pub tag: Option<String>,
-    /// By the map alone.
+    /// The user's tag by the map alone.
     #[serde(default)]
     pub map_tag: Option<String>,
-    /// By the home record alone.
+    /// The user's tag by the home record alone.
     #[serde(default)]
     pub record: Option<String>,
     /// The home record, or its removal, is on this proxy's disk.
@@ -134,9 +134,9 @@ pub struct UserHome {
     pub map_error: Option<String>,
     /// Where a login would go under that tag; null: nowhere.
     pub backend: Option<BackendId>,
-    /// The same under the tag of the question.
+    /// Where a login would go under the tag of the question; null: nowhere.
     pub target: Option<BackendId>,
-    /// One of these two is not known now: the user is being moved, or the ring is not synced.
+    /// `backend` or `target` is not known now: the user is being moved, or the ring is not synced.
     pub is_undecided: bool,
     /// The reason of the suspension; null: there is none.
     pub suspension: Option<String>,
@@ -149,7 +149,7 @@ pub struct UserHome {
 /// Where all proxies place a user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Placement<'a> {
-    /// `None`: the map names no home.
+    /// The user's tag. `None`: the map names no home.
     pub tag: Option<&'a str>,
     /// [`UserHome::backend`].
     pub backend: Option<BackendId>,
@@ -160,46 +160,46 @@ pub struct Placement<'a> {
 /// Why a step cannot be confirmed, with the remedy. The first field names the proxy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
-    /// It cannot keep suspensions.
+    /// The proxy cannot keep suspensions.
     #[error(
         "proxy {0} is Dovecot's director or an older Homing, and knows no suspensions: upgrade it, or remove it from \
          the ring"
     )]
     OldProxy(String),
-    /// It cannot keep home records.
+    /// The proxy cannot keep home records.
     #[error("proxy {0} is an older Homing, and knows no home records: upgrade it")]
     NoRecords(String),
-    /// It has just started.
+    /// The proxy has just started.
     #[error("proxy {0} is still receiving the home records")]
     AwaitsRecords(String),
-    /// It would forget them.
+    /// The proxy has no state path, and would forget its suspensions.
     #[error("proxy {0} has no state_path, and would forget a suspension: set it, and restart")]
     NoStatePath(String),
-    /// It may serve the user.
+    /// The proxy may serve the user.
     #[error("proxy {0} does not respond: start it, or remove it with `homing proxy remove`")]
     Silent(String),
-    /// It has another state of the suspension.
+    /// The proxy has another state of the suspension.
     #[error("proxy {0} has not received the change: see `homing ring status`")]
     NotTold(String),
-    /// Its disk is slow or full.
+    /// The proxy's disk is slow or full.
     #[error("proxy {0} has not saved the change: see its log, and the disk of its state_path")]
     NotSaved(String),
     /// The number of sessions that have not ended.
     #[error("proxy {} still has {} of the user: see `homing user sessions`", .0, counted(.1, "session"))]
     Sessions(String, usize),
-    /// It serves users without a map.
+    /// The proxy serves users without a map.
     #[error("proxy {0} has no user_map: set it at all proxies")]
     NoMap(String),
-    /// Its tags are about to change.
+    /// The proxy's tags are about to change.
     #[error("proxy {0} is still reading its user_map")]
     MapLoading(String),
-    /// Its file and its tags differ.
+    /// The proxy has not loaded its map file, so the file and the tags in force differ.
     #[error("proxy {0} keeps its old user_map: {1}")]
     MapRefused(String, String),
-    /// Its socketmap has failed.
+    /// The proxy's socketmap has failed.
     #[error("the user_map of proxy {0} does not respond: {1}")]
     MapFailed(String, String),
-    /// It knows no backend for the user now.
+    /// The proxy knows no backend for the user now.
     #[error(
         "proxy {0} cannot place the user now: a move is in progress, or the ring is not synced"
     )]

@@ -13,7 +13,8 @@ pub struct ListNames {}
 /// The names of named backends and proxies.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Names {
-    /// All that the proxy has seen since its start, also of those that were removed. In no particular order.
+    /// All backend names that the proxy has seen since its start, also of those that were removed. In no particular
+    /// order.
     #[schemars(with = "Vec<String>")]
     pub names: Vec<DnsName>,
 }

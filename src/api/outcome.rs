@@ -112,7 +112,7 @@ fn failback_error(tag: &str, error: &RequestError) -> ApiError {
 
 /// A request that every proxy of the ring answers. Proxies accept no other requests from each other.
 ///
-/// It goes over the ring as JSON. A proxy that does not know a query sends an empty answer.
+/// A query goes over the ring as JSON. A proxy that does not know a query sends an empty answer.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RingQuery {
     /// Asks for sessions of mail clients.

@@ -21,22 +21,22 @@ pub struct Upgrade {}
 /// The process that serves.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ProcessStatus {
-    /// Its process ID.
+    /// The process's process ID.
     pub pid: u32,
-    /// The version of its program.
+    /// The version of the process's program.
     pub version: String,
     /// The commit from which that was built.
     #[serde(default)]
     pub commit: String,
-    /// When it began, seconds since 1970.
+    /// When the process began, seconds since 1970.
     pub started: u64,
-    /// Reloads that it has begun.
+    /// Reloads that the process has begun.
     pub reloads_begun: u64,
-    /// Those of them that are over.
+    /// Reloads that have ended.
     pub reloads_done: u64,
-    /// The result of the last of these.
+    /// The result of the last reload that has ended.
     pub last_reload: Option<ReloadResult>,
-    /// Upgrades that it has given up.
+    /// Upgrades that the process has given up.
     pub failed_upgrades: u64,
     /// Why it has given up the last of them.
     pub upgrade_failure: Option<String>,
@@ -45,7 +45,7 @@ pub struct ProcessStatus {
 /// What has come of a reload.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ReloadResult {
-    /// False: it was rejected, and nothing has changed.
+    /// False: the reload was rejected, and nothing has changed.
     pub is_applied: bool,
     /// The differences, or the errors.
     pub lines: Vec<String>,

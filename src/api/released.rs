@@ -86,7 +86,7 @@ pub fn response(result: &ApiResult) -> Response {
 /// The result that a response means, be it to the generic line or to a released one.
 ///
 /// # Errors
-/// Those of the handler. A released line gives only their kind, and its own words.
+/// The errors of the handler. A released line gives only their kind, and its own words.
 pub fn result(response: Response) -> ApiResult {
     let text = || response.text();
     match response {

@@ -93,7 +93,7 @@ macro_rules! requests {
             /// Calls the handler of the request.
             ///
             /// # Errors
-            /// Those of the handler.
+            /// The errors of the handler.
             pub fn dispatch<H: $(Handle<$name> +)*>(self, handlers: &H) -> Handled<Value> {
                 match self {
                     $(ApiRequest::$name(request) => handlers.handle(request).map(Outcome::into_json),)*
@@ -305,9 +305,9 @@ impl ApiRequest {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RingSessions {
-    /// Only those of this mailbox.
+    /// Only the sessions of this mailbox.
     pub user: Option<String>,
-    /// Only those at this backend.
+    /// Only the sessions at this backend.
     pub backend: Option<BackendId>,
     /// Most sessions of each proxy; without it, as many as a response holds.
     pub limit: Option<usize>,
@@ -317,7 +317,7 @@ pub struct RingSessions {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RingWhy {
-    /// Only those of this user, together with the user's sessions and last deliveries.
+    /// Only the failed logins of this user, together with the user's sessions and last deliveries.
     pub user: Option<String>,
     /// Ask only this proxy. Released proxies know no such field, so it is left out if false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -338,7 +338,7 @@ pub struct ListBans {
 /// A part of the list of bans.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Bans {
-    /// In the order of networks.
+    /// The bans, sorted by network.
     pub items: Vec<BanRow>,
     /// Where the next part begins, as `cursor`; null: this is the last one.
     #[schemars(with = "Option<String>")]
@@ -399,7 +399,7 @@ impl ReloadUserMap {
     /// The number that a digest in text means.
     ///
     /// # Errors
-    /// It is none.
+    /// The text is not a digest.
     pub fn digest(text: &str) -> Result<u64, ApiError> {
         let number = u64::from_str_radix(text, 16)
             .ok()
@@ -438,7 +438,7 @@ pub struct Failback {
 pub struct Failover {
     /// The tag.
     pub tag: String,
-    /// Also if the standby is down, and lacks the mail since then.
+    /// Fail over even if the standby is down, and lacks the mail since then.
     #[serde(default)]
     pub force: bool,
 }
@@ -455,7 +455,7 @@ pub struct OverruleFence {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NameDirector {
-    /// Its DNS name, without `name:` and port.
+    /// The proxy's DNS name, without `name:` and port.
     pub name: String,
 }
 
@@ -474,13 +474,13 @@ pub enum ApiError {
     /// The request is unknown or malformed.
     #[error("{0}")]
     Invalid(String),
-    /// Its subject does not exist.
+    /// The request's subject does not exist.
     #[error("{0}")]
     NotFound(String),
-    /// The configuration forbids it.
+    /// The configuration forbids the request.
     #[error("{0}")]
     Refused(String),
-    /// It has failed, and another attempt may succeed.
+    /// The request has failed, and another attempt may succeed.
     #[error("{0}")]
     TryAgain(String),
 }

@@ -75,7 +75,7 @@ macro_rules! responses {
         })*
 
         impl Response {
-            /// Appends its lines.
+            /// Appends the response's lines.
             pub fn write(&self, out: &mut Vec<u8>) {
                 match self {
                     Response::Status(reply) => reply.write(out),
@@ -95,7 +95,7 @@ macro_rules! responses {
             /// Reads the response to a command. `next_line` gives each line without its end.
             ///
             /// # Errors
-            /// Those of `next_line`, or the list is malformed.
+            /// The errors of `next_line`, or the list is malformed.
             pub fn read<E>(
                 command: &Command,
                 mut next_line: impl FnMut() -> Result<Vec<u8>, E>,
@@ -129,7 +129,7 @@ impl Response {
     /// The command was carried out.
     pub const OK: Response = Response::Status(Reply::Ok);
 
-    /// Its first line, for a message.
+    /// The response's first line, for a message.
     pub fn text(&self) -> String {
         let mut lines = Vec::new();
         self.write(&mut lines);

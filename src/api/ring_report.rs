@@ -28,25 +28,25 @@ const ALONE: &str = "localhost";
 /// Sessions and failed logins at the proxies of a ring. Each proxy is named by its ring address and port.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RingReport {
-    /// By proxy; of each the oldest first.
+    /// The sessions by proxy; of each the oldest first.
     pub sessions: Vec<RingSession>,
-    /// By proxy; of each the faults of the tier first, then rejected users.
+    /// The failed logins by proxy; of each the faults of the tier first, then rejected users.
     pub failures: Vec<RingFailure>,
     /// The last deliveries to the user, if one was named. By proxy; of each the newest first.
     #[serde(default)]
     pub deliveries: Vec<RingDelivery>,
     /// The proxies that have responded.
     pub answered: Vec<String>,
-    /// Those among them that have more rows than their responses hold.
+    /// The proxies that have more rows than their responses hold.
     pub truncated: Vec<String>,
-    /// The others.
+    /// The proxies that have not responded.
     pub unanswered: Vec<Unanswered>,
 }
 
 /// A session at some proxy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RingSession {
-    /// The proxy that has it.
+    /// The proxy that has the session.
     #[serde(rename = "director")]
     pub proxy: String,
     /// The session.
@@ -57,7 +57,7 @@ pub struct RingSession {
 /// A failed login at some proxy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RingFailure {
-    /// The proxy that has seen it.
+    /// The proxy that has seen the login.
     #[serde(rename = "director")]
     pub proxy: String,
     /// The login.
@@ -79,10 +79,10 @@ pub struct RingDelivery {
 /// A proxy whose response is missing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Unanswered {
-    /// Its ring address and port.
+    /// The proxy's ring address and port.
     #[serde(rename = "director")]
     pub proxy: String,
-    /// Why.
+    /// Why the proxy has not responded.
     pub reason: NoAnswer,
 }
 
@@ -90,9 +90,9 @@ pub struct Unanswered {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum NoAnswer {
-    /// It is Dovecot's director or an older Homing. Only its neighbours know that.
+    /// The proxy is Dovecot's director or an older Homing. Only its neighbours know that.
     Unsupported,
-    /// Its response has not come in time.
+    /// The proxy's response has not come in time.
     Timeout,
     /// Parts of its response are lost, or it cannot be read.
     Invalid,
@@ -274,7 +274,7 @@ impl Answers {
         all
     }
 
-    /// The same for a question about homes.
+    /// Joins the answers to a question about homes, and names the proxies that have not responded.
     pub fn into_homes(self) -> HomesReport {
         let (answers, unanswered) = self.of_proxies();
         let named = |(proxy, answer)| ProxyHomes { proxy, ..answer };

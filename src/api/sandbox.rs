@@ -20,8 +20,8 @@ pub struct Sandbox {
 pub struct SandboxLayer {
     /// `no_new_privs`, `landlock`, `seccomp` or `io_uring`.
     pub layer: String,
-    /// It applies to all confined threads.
+    /// The layer applies to all confined threads.
     pub in_force: bool,
-    /// Why it does not; null: it is in force.
+    /// Why the layer does not apply; null: it is in force.
     pub why: Option<String>,
 }

@@ -10,14 +10,14 @@ use homing_wire::admin::{self, Misplaced};
 use homing_wire::identity::BackendId;
 use homing_wire::upgrade_state::{CountedSessions, SessionOwner};
 
-/// Which sessions.
+/// Selects the sessions to count.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Whose {
-    /// Of users with this hash, but for those at one backend.
+    /// The sessions of users with this hash, but for those at one backend.
     User(UserHash, Option<BackendId>),
-    /// Of this login name.
+    /// The sessions of this login name.
     Name(Vec<u8>),
-    /// At this backend, or at any.
+    /// The sessions at this backend, or at any.
     Backend(Option<BackendId>),
 }
 
@@ -28,11 +28,11 @@ pub struct Session<'a> {
     pub hash: UserHash,
     /// The login name.
     pub name: &'a [u8],
-    /// Where it is.
+    /// The session's backend.
     pub backend: BackendId,
     /// What tells it from others of its user, as far as Dovecot does.
     pub id: &'a [u8],
-    /// It should not be there: its user is elsewhere, or was kicked.
+    /// The session should not be there: its user is elsewhere, or was kicked.
     pub is_misplaced: bool,
 }
 
@@ -41,14 +41,14 @@ pub struct Session<'a> {
 pub enum Uncounted {
     /// `kick_service = none`.
     Off,
-    /// They cannot be listed, in words.
+    /// The sessions cannot be listed, for this reason.
     Unknown(String),
     /// Why this process is not let in by the service that lists and ends them.
     Denied(String),
 }
 
 impl Whose {
-    /// Whether a session is one of them.
+    /// Whether a session is selected.
     pub fn has(&self, session: &Session<'_>) -> bool {
         match self {
             Whose::User(hash, except) => session.hash == *hash && Some(session.backend) != *except,
@@ -57,7 +57,7 @@ impl Whose {
         }
     }
 
-    /// From the words of a client.
+    /// The selection from the words of a client.
     pub fn of(whose: admin::Whose, context: &Context) -> Whose {
         match whose {
             admin::Whose::User { user, except } => Whose::User(context.hash(&user), except),
@@ -70,11 +70,11 @@ impl Whose {
 /// The sessions of somebody at one time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SessionCount {
-    /// How many there are of those that nothing tells from each other, and whether they are astray.
+    /// How many there are of those that nothing tells from each other, and whether they are misplaced.
     seen: HashMap<u64, (u64, bool)>,
     /// How often sessions could not be ended, since the start and of anybody.
     pub failures: u64,
-    /// Why the last of them could not.
+    /// Why the last attempt to end sessions failed.
     pub why: String,
 }
 
@@ -111,7 +111,7 @@ impl SessionCount {
             SessionOwner::Name(name) => Whose::Name(name),
             SessionOwner::Backend(backend) => Whose::Backend(backend),
         };
-        // Only a later count says whether a session is astray.
+        // Only a later count says whether a session is misplaced.
         let seen = stored.keys.into_iter();
         let count = SessionCount {
             seen: seen.map(|(key, count)| (key, (count, false))).collect(),
@@ -120,7 +120,7 @@ impl SessionCount {
         (stored.sample_key == sample_key()).then_some((whose, count))
     }
 
-    /// One more.
+    /// Counts one more session.
     pub fn add(&mut self, session: &Session<'_>) {
         let key = key(session.name, session.backend, session.id);
         let (count, is_misplaced) = self.seen.entry(key).or_default();
@@ -138,12 +138,12 @@ impl SessionCount {
         self.seen.is_empty()
     }
 
-    /// How many of them are still there later.
+    /// How many of the counted sessions are still there later.
     pub fn left(&self, later: &SessionCount) -> u64 {
         self.left_of(later, |_| true)
     }
 
-    /// Those that are still there later and should not be, and why they are.
+    /// The sessions that are still there later and should not be, and why they are.
     pub fn misplaced(&self, later: &SessionCount) -> Misplaced {
         let why = match later.failures > self.failures {
             true => later.why.clone(),

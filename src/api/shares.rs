@@ -15,7 +15,7 @@ struct InService {
 }
 
 impl<'a> Shares<'a> {
-    /// Of all backends that there are.
+    /// The shares of all backends that there are.
     pub fn of(backends: &'a [Host]) -> Shares<'a> {
         let mut tags = BTreeMap::<_, InService>::new();
         for backend in backends.iter().filter(|backend| takes_users(backend)) {
@@ -35,7 +35,7 @@ impl<'a> Shares<'a> {
     }
 }
 
-/// By how much users are more or fewer than that, in per cent. `None`: there is nothing to compare with.
+/// By how much users are more or fewer than the weight's share, in per cent. `None`: there is nothing to compare with.
 pub fn balance(users: u64, by_weight: Option<f64>) -> Option<i64> {
     let by_weight = by_weight.filter(|it| *it > 0.0)?;
     // Users are far fewer than a float can count.

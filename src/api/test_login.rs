@@ -21,7 +21,7 @@ pub struct ExpectTestLogin {
 /// An announced connection.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TestLogin {
-    /// The documentation address that counts as its client.
+    /// The documentation address that counts as the connection's client.
     pub client: IpAddr,
 }
 

@@ -15,14 +15,14 @@ pub struct FindTag {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum TagSource {
-    /// Nobody names one.
+    /// Nothing names a tag.
     #[default]
     None,
     /// The user is known under a tag that no map gives.
     AuthService,
     /// The line of the mailbox in the map file.
     MapMailbox,
-    /// The line of its domain.
+    /// The line of the user's domain.
     MapDomain,
     /// The line `*`.
     MapDefault,
@@ -35,7 +35,7 @@ pub enum TagSource {
 }
 
 impl TagSource {
-    /// For people. `has_map`: the proxy has a `user_map`.
+    /// The source, in words. `has_map`: the proxy has a `user_map`.
     pub fn text(self, has_map: bool) -> &'static str {
         match self {
             TagSource::None => "none",
@@ -58,13 +58,13 @@ impl TagSource {
 pub struct UserTag {
     /// The name of the mailbox.
     pub user: String,
-    /// Its hash.
+    /// The user's hash.
     pub hash: u32,
     /// Whether there is a `user_map`.
     pub has_map: bool,
     /// The tag that it gives, empty for the backends without a tag; null: it gives none.
     pub tag: Option<String>,
-    /// Which part of the map gives it.
+    /// Which part of the map gives the tag.
     pub tag_from: TagSource,
     /// Why the socketmap has not responded.
     pub map_error: Option<String>,

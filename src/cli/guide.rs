@@ -9,7 +9,7 @@ use clap_complete::Shell;
 use super::Cli;
 use homing_daemon::preflight::Exit;
 
-/// Homing itself runs these.
+/// The commands that only Homing itself runs.
 const INTERNAL: [&str; 3] = ["keeper", "keep-sockets", "supervise-demo"];
 const DESCRIPTION: &str = "\
 A mail proxy for IMAP, POP3, ManageSieve, submission and LMTP that keeps each user on one backend.
@@ -19,7 +19,7 @@ processes of Dovecot 2.3 and 2.4.
 
 To start, edit /etc/homing/homing.toml, then use homing check and homing run. homing config example prints such a file.";
 
-/// With the commands that the first page of help leaves out.
+/// The command line's definition, with the commands that the first page of help leaves out.
 fn all_commands() -> clap::Command {
     Cli::command()
         .version(homing_os::release::VERSION)

@@ -88,7 +88,7 @@ fn no_command(what: String, before: &[OsString], root: &Command) -> Error {
     command.error(ErrorKind::MissingSubcommand, what)
 }
 
-/// `None`: none of them.
+/// Whether a common option takes the next word as its value. `None`: the word is no common option.
 fn takes_value(word: &OsStr) -> Option<bool> {
     let word = word.to_str()?;
     let found = COMMON.iter().find(|(name, _)| *name == word);

@@ -45,7 +45,7 @@ const MORE_HELP: &str = "\
 More commands: failover, failback, dump, restore, user-map, histogram, state, clean, completions, man.
 Older spellings, such as homing flush and homing why, keep working: see docs/operate/upgrades.md.";
 
-/// For `--version`.
+/// The text of `--version`.
 fn version() -> &'static str {
     static NAME: OnceLock<String> = OnceLock::new();
     NAME.get_or_init(release::name)

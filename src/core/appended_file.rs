@@ -152,7 +152,7 @@ impl FileHead {
 }
 
 impl FileUpdate {
-    /// Applies it to a file in memory.
+    /// Applies the update to a file in memory.
     pub fn apply_to(self, file: &mut Vec<u8>) {
         match self {
             FileUpdate::Replace(bytes) => *file = bytes,

@@ -21,7 +21,7 @@ pub struct Expiry {
 const WEAK_EXTRA: u64 = 30;
 
 impl Expiry {
-    /// From `director_user_expire` in seconds. The near-expiry window is a tenth of it, but at
+    /// The expiry times for `director_user_expire` in seconds. The near-expiry window is a tenth of it, but at
     /// least 3 s and at most 30 s.
     pub fn new(expire_secs: u32) -> Expiry {
         let expire = u64::from(expire_secs);
@@ -31,8 +31,8 @@ impl Expiry {
         }
     }
 
-    /// The same for fencing. A proxy that is cut off serves for 30 s more, and may know a refresh that is 15 s later
-    /// than the others know. So the near-expiry window is 60 s, and at most a third of the time.
+    /// The expiry times with fencing. A proxy that is cut off serves for 30 s more, and may know a refresh that is 15 s
+    /// later than the others know. So the near-expiry window is 60 s, and at most a third of the time.
     #[must_use]
     pub(crate) fn fenced(self) -> Expiry {
         let near = self.near.max((self.expire / 3).min(60));

@@ -27,13 +27,13 @@ const SLICES: usize = 30;
 /// What is wrong with a backend at which a login has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Trouble {
-    /// Its certificate is not right.
+    /// The backend's certificate is not right.
     Certificate,
-    /// It offers no TLS where it must.
+    /// The backend offers no TLS where it must.
     NoTls,
-    /// It cannot be reached, or hangs.
+    /// The backend cannot be reached, or hangs.
     Connection,
-    /// None can be found for the user.
+    /// No backend can be found for the user.
     Placement,
     /// Anything else.
     Other,
@@ -42,7 +42,7 @@ pub enum Trouble {
 /// Why a login has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Reason {
-    /// Its lookup waited for this until its deadline.
+    /// The login's lookup waited for this until its deadline.
     TimedOut(DelayReason),
     /// A new user is not let in.
     Refused(Refusal),
@@ -73,7 +73,7 @@ pub enum Reason {
 }
 
 impl Reason {
-    /// In one word, for JSON and metrics.
+    /// The reason in one word, for JSON and metrics.
     pub fn word(self) -> &'static str {
         match self {
             Reason::TimedOut(DelayReason::NotHandshaked) => "ring_not_handshaked",
@@ -154,9 +154,9 @@ impl fmt::Display for Reason {
 pub struct Failure {
     /// The login name, as far as it is known; it may hold any characters.
     pub user: String,
-    /// Its tag, empty for none.
+    /// The user's tag, empty for none.
     pub tag: String,
-    /// Why.
+    /// Why the login has failed.
     pub reason: Reason,
     /// The words of the log.
     pub why: String,
@@ -180,23 +180,23 @@ impl Failure {
     }
 }
 
-/// One that is remembered.
+/// A remembered login failure, with its repetitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Kept {
-    /// The last of them.
+    /// The latest of the repeated failures.
     pub failure: Failure,
-    /// How often.
+    /// How often the failure has occurred.
     pub count: u64,
-    /// The first time.
+    /// When the failure first occurred.
     pub first: Wall,
-    /// The last time.
+    /// When the failure last occurred.
     pub last: Wall,
 }
 
 /// How many logins have failed for one reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Recent {
-    /// Why.
+    /// Why the logins have failed.
     pub reason: Reason,
     /// How many in the last [`SPAN`].
     pub count: u64,
@@ -211,13 +211,13 @@ struct Counter {
     last: Mono,
 }
 
-/// See the module.
+/// The recent failed logins, and their counts.
 #[derive(Clone, Debug, Default)]
 pub struct Failures {
     ours: VecDeque<Kept>,
     theirs: VecDeque<Kept>,
     counters: BTreeMap<Reason, Counter>,
-    /// Since the start, by [`HomeFault`].
+    /// Failures since the start, by [`HomeFault`].
     not_home: [u64; HomeFault::ALL.len()],
 }
 
@@ -272,7 +272,7 @@ impl Failures {
         out.samples("reason", reasons.iter().zip(self.not_home));
     }
 
-    /// The last ones: faults of the tier first, then refused users; of both the newest first.
+    /// The last failures: faults of the tier first, then refused users; of both the newest first.
     pub fn last(&self) -> impl Iterator<Item = &Kept> {
         self.ours.iter().rev().chain(self.theirs.iter().rev())
     }

@@ -15,7 +15,7 @@ use homing_wire::identity::BackendId;
 /// instead of a full binary search.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HashRing {
-    /// Ascending, without duplicates.
+    /// The points of the ring: ascending, without duplicates.
     points: Box<[u32]>,
     /// Points that another backend, or the same one, has in `points`. For the next ring; nearly always empty.
     shadowed: Box<[(u32, BackendSlot)]>,
@@ -79,7 +79,7 @@ impl HashRing {
         HashRing::of(merged(old, nodes, total), after)
     }
 
-    /// From all nodes in their order.
+    /// Builds the ring from all nodes in their order.
     fn of(mut nodes: Vec<Node>, backends: &[Usable]) -> HashRing {
         let slot_of = |node: &Node| backends[node.rank as usize].2;
         let collisions = collisions(&nodes, slot_of);
@@ -152,7 +152,7 @@ fn ranks_of_same(before: &[Usable], after: &[Usable]) -> Vec<Option<u32>> {
     ranks
 }
 
-/// Both in one order; `total`: how many they are together.
+/// Merges two sorted lists of nodes; `total`: how many they are together.
 fn merged(old: impl Iterator<Item = Node>, new: Vec<Node>, total: usize) -> Vec<Node> {
     let mut all = Vec::with_capacity(total);
     let mut new = new.into_iter().peekable();

@@ -21,7 +21,7 @@ pub enum MissingRecords {
          If this site never had any, run `homing user home --init`"
     )]
     Lost,
-    /// There are only those of a backup.
+    /// There are only the home records of a backup.
     #[error(
         "the home records are from a backup, and may lack later changes. Start a proxy that has the current ones. Or \
          suspend the users whose home has changed since, run `homing user home --init`, and set their homes again"
@@ -82,12 +82,12 @@ impl OpenDispute {
 /// Whether all proxies that can be reached have the same map.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum MapAgreement {
-    /// They have, or none has a map.
+    /// All have the same map, or none has a map.
     #[default]
     Agree,
     /// This proxy has just started or read its map, and waits for the comparison.
     Unknown,
-    /// This proxy has another one.
+    /// This proxy has another map.
     Differ(MemberId),
 }
 

@@ -44,7 +44,7 @@ struct Operator {
 struct Remembered {
     operator: Option<Arc<Operator>>,
     until: Mono,
-    /// Of a flush: when its backend last changed. After another change, users leave for another reason.
+    /// When the backend of a flush last changed. After another change, users leave for another reason.
     backend_changed: Wall,
 }
 
@@ -59,7 +59,7 @@ pub struct KickedSession {
     pub user: UserHash,
     /// The hash of its login name, which a kick names.
     pub name: UserHash,
-    /// Its backend. `None`: the ring has not chosen it.
+    /// The session's backend. `None`: the ring has not chosen it.
     pub backend: Option<BackendId>,
     /// Where the user table has its user.
     pub home: Option<BackendId>,
@@ -187,7 +187,7 @@ impl RecentCommands {
         self.0.get(&subject).filter(|it| now < it.until)
     }
 
-    /// `None`: nothing is known that would end the session.
+    /// Why a session is kicked. `None`: nothing is known that would end the session.
     pub fn cause(
         &self,
         session: KickedSession,

@@ -98,14 +98,14 @@ pub struct UserHash(pub u32);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BackendSlot(pub u16);
 
-/// Index of a proxy tag; 0 is the empty tag, i.e. "no tag".
+/// Index of a backend tag; 0 is the empty tag, i.e. "no tag".
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TagId(pub u16);
 
 /// A user's identity: the hash under one tag. Names that share a hash share a backend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct UserKey {
-    /// Proxy tag.
+    /// The tag of the user's backends.
     pub tag: TagId,
     /// User hash.
     pub hash: UserHash,
@@ -114,14 +114,14 @@ pub struct UserKey {
 /// Who serves a mail client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Via {
-    /// One of Dovecot's processes, which asks this proxy. Nobody sees what is under way in its sessions.
+    /// One of Dovecot's processes, which asks Homing as its director. Nobody sees what is under way in its sessions.
     Dovecot,
-    /// Homing's own proxy, which sees it.
+    /// Homing's own proxy, which sees what is under way in its sessions.
     Proxy,
 }
 
 impl Via {
-    /// In one word, for JSON and tables.
+    /// The login's path in one word, for JSON and tables.
     pub fn word(self) -> &'static str {
         match self {
             Via::Dovecot => "dovecot",

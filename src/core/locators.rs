@@ -69,7 +69,7 @@ impl Locators {
         self.older_proxy
     }
 
-    /// The same locators, with this [`Locators::older_proxy`].
+    /// Returns the locators, with this [`Locators::older_proxy`].
     #[must_use]
     pub fn beside(self, older_proxy: Option<MemberId>) -> Locators {
         Locators {

@@ -39,10 +39,10 @@ impl From<BackendId> for Standby {
 /// The tags that have a standby or have failed over.
 pub type Pairs = BTreeMap<Box<[u8]>, Pair>;
 
-/// One such tag.
+/// A tag that has a standby or has failed over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pair {
-    /// `None`: the record names none, so no backend serves.
+    /// The tag's standby. `None`: the record names none, so no backend serves.
     standby: Option<BackendId>,
     has_failed_over: bool,
 }

@@ -16,17 +16,17 @@ pub const PARKED_BYTES_MAX: usize = 64 << 20;
 /// One waiting lookup with whatever the caller needs to answer it.
 #[derive(Debug)]
 pub struct Parked<T> {
-    /// Why it waits; the latest reason when there were several.
+    /// Why the lookup waits; the latest reason when there were several.
     pub reason: DelayReason,
-    /// When it began to wait.
+    /// When the lookup began to wait.
     pub since: Mono,
-    /// When it must be answered.
+    /// When the lookup must be answered.
     pub deadline: Mono,
-    /// Whom it asks for; `None`: nobody ever had the tag, so that only a new snapshot can help.
+    /// The user that is looked up; `None`: nobody ever had the tag, so that only a new snapshot can help.
     pub key: Option<UserKey>,
-    /// Length of its line.
+    /// Length of the lookup's line.
     pub bytes: usize,
-    /// The caller's.
+    /// The caller's data for the lookup.
     pub lookup: T,
 }
 
@@ -63,12 +63,12 @@ impl<T> Default for Parking<T> {
 }
 
 impl<T> Parking<T> {
-    /// How many wait.
+    /// The number of waiting lookups.
     pub fn len(&self) -> usize {
         self.waiting.len()
     }
 
-    /// Whether none waits.
+    /// Whether no lookup waits.
     pub fn is_empty(&self) -> bool {
         self.waiting.is_empty()
     }
@@ -94,7 +94,7 @@ impl<T> Parking<T> {
         self.waiting.get(&id.0)
     }
 
-    /// The caller's part of it.
+    /// The caller's data for a waiting lookup.
     pub fn lookup_mut(&mut self, id: ParkedId) -> Option<&mut T> {
         self.waiting.get_mut(&id.0).map(|it| &mut it.lookup)
     }

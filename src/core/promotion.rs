@@ -15,11 +15,11 @@ const FAILED: &str = "failed: ";
 pub enum Promotion<'a> {
     /// The command has succeeded for the primary, or has never run.
     Primary,
-    /// It has succeeded for the standby.
+    /// The promote command has succeeded for the standby.
     Standby,
-    /// This proxy runs it, or is about to.
+    /// This proxy runs the promote command, or is about to.
     Running(&'a str),
-    /// It has failed in these words. Neither side is known to be promoted.
+    /// The promote command has failed with this message. Neither side is known to be promoted.
     Failed(&'a str),
 }
 

@@ -21,16 +21,16 @@ use homing_wire::ring::{Drain, MINOR};
 /// One backend as lookups see it.
 #[derive(Clone, Debug)]
 pub struct BackendView {
-    /// Its identity.
+    /// The backend's identity.
     pub id: BackendId,
-    /// Where it is now. `None`: it is a named backend without an address.
+    /// Where the backend is now. `None`: it is a named backend without an address.
     pub locator: Option<IpAddr>,
-    /// Host name it was configured by.
+    /// Host name the backend was configured by.
     pub name: Option<Box<str>>,
     /// `\tproxy_refresh=<n>\thost=<locator>`, or with host name and `hostip`: what a reply gets
     /// appended (docs/protocol/login.md, the appended fields). Empty without a locator.
     pub suffix: Box<[u8]>,
-    /// What an operator sees of it.
+    /// What an operator sees of the backend.
     pub shown: BackendState,
 }
 
@@ -46,21 +46,21 @@ impl BackendView {
 pub struct BackendState {
     /// Tag whose users it serves.
     pub tag: TagId,
-    /// Its weight.
+    /// The backend's weight.
     pub weight: u32,
     /// Out of service.
     pub down: bool,
     /// When `down` last changed; 0: never.
     pub last_updown_change: Wall,
-    /// When it was last ordered to be as it is; 0: the settings say so.
+    /// When the backend was last ordered to be as it is; 0: the settings say so.
     pub ordered: Wall,
-    /// When its users were last forgotten; 0: never.
+    /// When the backend's users were last forgotten; 0: never.
     pub emptied: Wall,
-    /// `None`: its tag has no standby.
+    /// The backend's role in its pair; `None`: its tag has no standby.
     pub role: Option<PairRole>,
-    /// Its tag changes between primaries and standby, or its locator is not confirmed: all logins wait.
+    /// The backend's tag changes between primaries and standby, or its locator is not confirmed: all logins wait.
     pub is_switching: bool,
-    /// Its tag has a `promote_command`, which has not succeeded for it. It runs no mail server.
+    /// The backend's tag has a `promote_command`, which has not succeeded for it. It runs no mail server.
     pub is_dormant: bool,
 }
 
@@ -84,7 +84,7 @@ pub struct Snapshot {
     pub alone: bool,
     /// A proxy is connected: the ring's machine hears about every change of a user.
     pub tell: bool,
-    /// Not handshaked, but a Homing proxy that is can be asked for users we do not know.
+    /// This proxy is not handshaked, but a Homing proxy that is can be asked for users we do not know.
     pub asks: bool,
     /// Lowest protocol minor version in the ring.
     pub ring_min_version: u32,
@@ -94,11 +94,11 @@ pub struct Snapshot {
     pub username_hash: Arc<Template>,
     /// First byte of `auth_master_user_separator`.
     pub master_user_separator: Option<u8>,
-    /// By slot; `None`: no backend has this slot.
+    /// The backends by slot; `None`: no backend has this slot.
     pub backends: Arc<[Option<BackendView>]>,
     /// The locators of `backends`, by id.
     pub locators: Locators,
-    /// By tag.
+    /// The hash ring of each tag.
     pub rings: Arc<[HashRing]>,
     /// Tags by name; without the empty one.
     pub tags: Arc<TagIds>,
@@ -138,7 +138,7 @@ pub struct RingState {
 }
 
 impl RingState {
-    /// That of a proxy without others.
+    /// The state of a proxy without others.
     pub fn alone() -> RingState {
         RingState {
             handshaked: true,
@@ -152,7 +152,7 @@ impl RingState {
         }
     }
 
-    /// That of a proxy that starts now. `is_ring`: there are others, which it has not met yet.
+    /// The state of a proxy that starts now. `is_ring`: there are others, which it has not met yet.
     pub fn at_start(is_ring: bool, now: Wall) -> RingState {
         RingState {
             handshaked: !is_ring,
@@ -162,7 +162,7 @@ impl RingState {
         }
     }
 
-    /// That of a snapshot.
+    /// The ring state of a snapshot.
     pub fn of(snapshot: &Snapshot) -> RingState {
         RingState {
             handshaked: snapshot.handshaked,

@@ -37,13 +37,13 @@ pub struct Config {
 /// A backend of the settings.
 #[derive(Clone, Debug)]
 pub struct Seed<'a> {
-    /// Address.
+    /// The backend's id.
     pub backend: BackendId,
-    /// Host name it was configured by.
+    /// Host name the backend was configured by.
     pub name: Option<&'a str>,
     /// Tag; empty for none.
     pub tag: &'a str,
-    /// Virtual nodes.
+    /// The backend's weight: its virtual nodes on the hash ring.
     pub weight: u32,
 }
 
@@ -199,7 +199,7 @@ impl SnapshotBuilder {
         self.shown = None;
     }
 
-    /// With the `standby` settings of a start. The records of its file must be there already.
+    /// Sets the `standby` settings of a start. The records of its file must be there already.
     #[must_use]
     pub fn with_standbys(mut self, standbys: Standbys) -> SnapshotBuilder {
         self.set_standbys(standbys);
@@ -211,7 +211,7 @@ impl SnapshotBuilder {
         &self.standbys
     }
 
-    /// They count from the next [`SnapshotBuilder::update_pairs`] on.
+    /// Sets the `standby` settings. They count from the next [`SnapshotBuilder::update_pairs`] on.
     pub(super) fn set_standbys(&mut self, standbys: Standbys) {
         self.standbys = standbys;
         self.shown = None;
@@ -238,7 +238,7 @@ impl SnapshotBuilder {
         self.shown = None;
     }
 
-    /// Returns whether they are other ones than before.
+    /// Sets the locators. Returns whether they are other ones than before.
     pub(super) fn set_locators(&mut self, locators: Locators) -> bool {
         let is_new = self.locators != locators;
         if is_new {
@@ -248,7 +248,7 @@ impl SnapshotBuilder {
         is_new
     }
 
-    /// `None`: its tag has no standby.
+    /// The backend's role in its pair; `None`: its tag has no standby.
     pub(super) fn role(&self, backend: &Backend) -> Option<PairRole> {
         let pair = self.pairs.get(self.backends.tag_name(backend.tag))?;
         Some(pair.role(backend.id))
@@ -262,7 +262,7 @@ impl SnapshotBuilder {
             && !(PairRole::serves(self.role(backend)) && Promotion::is_complete(tag, &self.records))
     }
 
-    /// What it has of the settings.
+    /// The settings that the builder uses.
     pub fn config(&self) -> &Config {
         &self.config
     }

@@ -18,9 +18,9 @@ const REMINDER: Duration = Duration::from_hours(1);
 pub struct Split {
     /// Proxies in the list, this one included.
     pub proxies: usize,
-    /// Those that are not in this proxy's ring.
+    /// The proxies that are not in this proxy's ring.
     pub unreached: BTreeSet<MemberId>,
-    /// Those that answer, and do not let it in.
+    /// The proxies that answer, and do not let this one in.
     pub rejections: BTreeMap<MemberId, Rejection>,
     /// An authenticated majority refuses it, so it serves no clients.
     pub is_excluded: bool,

@@ -57,9 +57,9 @@ pub struct Stats {
 /// What several cores have counted, each as of when it answered.
 #[derive(Clone, Debug, Default)]
 pub struct Counted {
-    /// In the order of cores. One that did not answer in time is missing.
+    /// Each core's counters, in the order of cores. One that did not answer in time is missing.
     pub by_core: Vec<(usize, Stats)>,
-    /// All of them together.
+    /// The sum over the cores that have answered.
     pub sum: Stats,
 }
 
@@ -178,7 +178,7 @@ impl Stats {
         }
     }
 
-    /// Adds another core's.
+    /// Adds another core's counters.
     fn merge(&mut self, other: &Stats) {
         add(&mut self.answered, &other.answered);
         add(&mut self.timed_out, &other.timed_out);

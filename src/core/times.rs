@@ -1,9 +1,9 @@
 //! How long something took, the last hundred times or so.
 
-/// How many are kept; four bytes each.
+/// How many durations are kept; four bytes each.
 const KEPT: usize = 100;
 
-/// See the module.
+/// The latest durations of a recurring event.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Times {
     /// In microseconds, over and over from the first place on.
@@ -15,7 +15,7 @@ pub struct Times {
 /// The last time and the 99th percentile, in microseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Took {
-    /// The last one.
+    /// The last duration, in microseconds.
     pub last: u64,
     /// 99 of a hundred took at most so long.
     pub p99: u64,
@@ -32,7 +32,7 @@ impl Times {
         self.next = (self.next + 1) % KEPT;
     }
 
-    /// `None`: it has never happened.
+    /// The last duration and the 99th percentile; `None`: none was recorded.
     pub fn took(&self) -> Option<Took> {
         let last = self.kept.get((self.next + KEPT - 1) % KEPT)?;
         let mut sorted = self.kept.clone();

@@ -13,7 +13,7 @@ macro_rules! eprintln {
 /// Writes text with its control characters escaped, and names in the place of ids. All output of commands goes this way.
 ///
 /// # Errors
-/// It cannot be written, and not since nobody reads it.
+/// The write fails for another reason than a closed pipe.
 pub fn write(text: &str, mut out: impl Write) -> io::Result<()> {
     let text = with_names(text);
     let text = escape_controls(&text);

@@ -11,7 +11,7 @@ use homing_settings::import::DoveconfError;
 
 /// Longest output in bytes.
 const MAX_OUTPUT: u64 = 16 << 20;
-/// How long it may take: it looks up the names of hosts.
+/// How long `doveconf` may take: it looks up the names of hosts.
 const LIMIT: Duration = Duration::from_secs(60);
 
 /// Runs `doveconf -n` on a file. `None`: there is no such program.

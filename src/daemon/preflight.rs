@@ -26,7 +26,7 @@ pub enum Exit {
 }
 
 impl Exit {
-    /// The number.
+    /// The exit status.
     pub fn code(self) -> u8 {
         self as u8
     }

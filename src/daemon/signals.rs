@@ -12,8 +12,8 @@ use nix::sys::signalfd::{SfdFlags, SignalFd};
 pub enum Notice {
     /// SIGTERM: finish.
     Terminate,
-    /// SIGINT: finish when started from a terminal. Dovecot's master sends it to a process that
-    /// it takes for idle: as a service ignore it, a proxy is never idle.
+    /// SIGINT: finish when started from a terminal. Dovecot's master sends it to a process that it takes for idle: as a
+    /// service ignore it, a director is never idle.
     Interrupt,
     /// SIGHUP: read the settings again.
     Reload,

@@ -21,14 +21,14 @@ use homing_os::threads::{self, Cpus};
 
 /// Where tasks run.
 pub enum Tasks {
-    /// With io_uring.
+    /// An executor with io_uring.
     Ring(Box<LocalExecutor>),
-    /// Without.
+    /// A runtime without io_uring.
     Plain(Runtime),
 }
 
 impl Tasks {
-    /// For this thread, which stays on this CPU from now on.
+    /// An executor for this thread, which stays on this CPU from now on.
     ///
     /// # Errors
     /// Out of descriptors.
@@ -72,7 +72,7 @@ pub fn begin(task: impl Future<Output = ()> + 'static) {
     }
 }
 
-/// Waits for so long.
+/// Waits for `time`.
 pub async fn sleep(time: Duration) {
     if is_plain() {
         tokio::time::sleep(time).await;
@@ -92,7 +92,7 @@ pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
 /// Returns when `fd` can be read. Nothing is taken from it.
 ///
 /// # Errors
-/// It cannot be watched.
+/// The descriptor cannot be watched.
 pub async fn readable(fd: BorrowedFd<'_>) -> io::Result<()> {
     if is_plain() {
         // SAFETY: the borrow lasts for longer than the wait.

@@ -22,7 +22,7 @@ const MICROS: u64 = 1_000_000;
 pub struct TextLayer {
     /// Where the lines go.
     pub queue: LogQueue,
-    /// Whether they begin with their time.
+    /// Whether lines begin with their time.
     pub has_time: bool,
 }
 
@@ -71,7 +71,7 @@ impl Visit for Fields<'_> {
     }
 }
 
-/// The same time stamps for the log in JSON.
+/// The text log's time stamps, for the log in JSON.
 pub struct Utc;
 
 impl FormatTime for Utc {

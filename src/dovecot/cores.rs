@@ -39,7 +39,7 @@ pub enum Message {
     Alive(Sender<usize>),
     /// Neither read nor accept anything until [`Message::Thaw`], and say so, by your number.
     Freeze(Sender<usize>),
-    /// Go on.
+    /// Resume reading and accepting after a freeze.
     Thaw,
     /// Show all connections to the process at the other end, and say how many that were.
     Show(Arc<Mutex<Channel>>, Sender<Result<End, ChannelError>>),
@@ -52,7 +52,7 @@ pub enum Message {
 struct Core {
     mailbox: Mailbox<Message>,
     load: Load,
-    /// Lookups wait there.
+    /// Whether lookups wait at this core.
     waits: Arc<Waits>,
 }
 
@@ -87,7 +87,7 @@ impl Cores {
         })
     }
 
-    /// These cores without threads for lookups. Each answers as a core that has no connection.
+    /// Marks the cores as having no threads for lookups. Each answers as a core that has no connection.
     pub fn without_threads(self) -> Cores {
         Cores {
             has_threads: false,
@@ -220,7 +220,7 @@ impl Cores {
         self.ask(0..self.count())
     }
 
-    /// The same of one core; empty if there is no such core.
+    /// What one core has counted until now; empty if there is no such core.
     pub fn counted_by(&self, core: usize) -> Counted {
         self.ask(core..self.count().min(core.saturating_add(1)))
     }

@@ -93,7 +93,7 @@ pub fn from_client(
     Next::Open
 }
 
-/// It is time to try auth again.
+/// Tries again to connect to auth.
 pub fn dial_again(
     conn: &mut LoginConnection,
     id: ConnId,

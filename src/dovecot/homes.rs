@@ -19,7 +19,7 @@ use super::requests::ClientFields;
 /// How far the search for the home of a lookup's user is.
 #[derive(Default)]
 pub(super) enum Home {
-    /// None has begun.
+    /// No search has begun.
     #[default]
     Unasked,
     Searching(Box<HomeSearch>),

@@ -94,9 +94,9 @@ pub struct Setup {
     pub io: driver::Any,
     /// The shared user table.
     pub user_table: Arc<UserTable>,
-    /// Where it says whether lookups wait.
+    /// Where the relay says whether lookups wait.
     pub waits: Arc<Waits>,
-    /// For lookups that wait for their user's home.
+    /// The waker for lookups that wait for their user's home.
     pub waker: Waker,
     /// Seed of the jitter between dials.
     pub seed: u64,
@@ -109,7 +109,7 @@ pub struct Relay {
     cx: Context,
     /// Connections whose clients are not read, since auth takes too little.
     stuck: Vec<ConnId>,
-    /// When they are looked at next.
+    /// When the stuck connections are looked at next.
     next_look: Mono,
     pace: Pace,
     next_serial: u32,
@@ -119,7 +119,7 @@ pub struct Relay {
 struct Context {
     user_table: Arc<UserTable>,
     waits: Arc<Waits>,
-    /// What was last said there.
+    /// What was last said about whether lookups wait.
     said_waits: bool,
     waker: Waker,
     /// There is a map, or a suspension.
@@ -181,7 +181,7 @@ impl Relay {
         }
     }
 
-    /// Its driver, for the listeners of the loop that drives it.
+    /// The relay's driver, for the listeners of the loop that drives it.
     pub fn io(&mut self) -> &mut dyn Driver {
         &mut *self.io
     }

@@ -19,14 +19,14 @@ const CANCELLED_MAX: usize = 1024;
 /// What the relay does with a connection after an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Next {
-    /// It goes on.
+    /// Keep the connection open.
     Open,
-    /// Close it.
+    /// Close the connection.
     Close,
 }
 
 impl Next {
-    /// It goes on if this is true.
+    /// Keeps the connection open if `open` is true.
     pub fn open_if(open: bool) -> Next {
         if open { Next::Open } else { Next::Close }
     }
@@ -46,22 +46,22 @@ pub enum Role {
 /// How far an authreply client has said which protocol it speaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Greeting {
-    /// Its first line has not come.
+    /// The client's first line has not come.
     Awaited,
-    /// It speaks ours.
+    /// The client speaks our protocol.
     Accepted,
-    /// It speaks another.
+    /// The client speaks another protocol.
     Refused,
 }
 
 /// The way to auth.
 #[derive(Debug)]
 pub enum Upstream {
-    /// Not dialled yet: the client has said nothing.
+    /// Auth is not dialled yet: the client has said nothing.
     None,
     /// Auth's backlog was full; tried since then.
     Dialling {
-        /// First try.
+        /// The time of the first try.
         since: Mono,
         /// Next try; until then nothing that the client does brings it forward.
         next: Mono,
@@ -77,11 +77,11 @@ pub enum Upstream {
 pub struct LoginConnection {
     /// Tells a connection from an earlier one in the same place of the slab.
     pub serial: u32,
-    /// What it speaks.
+    /// What the connection speaks.
     pub role: Role,
-    /// The client.
+    /// The client's socket.
     pub client: Sock,
-    /// Auth.
+    /// The connection to auth.
     pub upstream: Upstream,
     /// What the client asked.
     pub requests: Requests,

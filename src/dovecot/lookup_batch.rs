@@ -34,7 +34,7 @@ struct Found {
 pub struct LookupBatch {
     lines: Vec<u8>,
     found: Vec<Found>,
-    /// Their users.
+    /// The user names of the lookups.
     names: HashBatch,
 }
 

@@ -31,7 +31,7 @@ pub enum StartError {
     /// A socket path is too long.
     #[error("{setting} is longer than the 107 bytes that a unix socket's path may have")]
     PathTooLong {
-        /// Which setting.
+        /// The setting that names the path.
         setting: &'static str,
     },
 }

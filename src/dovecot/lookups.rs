@@ -33,9 +33,9 @@ const TRIES: usize = 3;
 /// What became of a line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Line {
-    /// It goes to the client as it is.
+    /// The line goes to the client as it is.
     Passed,
-    /// Its answer comes with the batch's.
+    /// The line's answer comes with the batch's.
     Collected,
     /// Nothing goes to the client now.
     Kept,
@@ -407,7 +407,7 @@ impl Context {
         self.report_failure(Reason::Refused(refusal), &question.tag, about, &why);
     }
 
-    /// True: there is no room, and it was answered with a failure.
+    /// Parks a lookup. True: there is no room, and it was answered with a failure.
     fn park(&mut self, waiting: Waiting, reason: DelayReason, conn: &mut LoginConnection) -> bool {
         let deadline = Mono(
             self.now

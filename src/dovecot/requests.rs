@@ -37,7 +37,7 @@ pub struct Requests {
     said: Said,
     /// Requests that the client has taken back, as long as nobody has asked for them.
     withdrawn: Vec<u32>,
-    /// Those among them whose reply may be on its way.
+    /// The withdrawn requests whose reply may be on its way.
     overtaken: VecDeque<u32>,
 }
 
@@ -69,7 +69,7 @@ pub struct ClientFields {
 pub struct Client {
     /// `imap` and so on.
     pub protocol: String,
-    /// Its address.
+    /// The client's address.
     pub address: Option<IpAddr>,
     /// The address at which it has arrived.
     pub server: Option<IpAddr>,

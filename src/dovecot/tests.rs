@@ -60,7 +60,7 @@ impl Rig {
         Rig::with(driver, minor, 1)
     }
 
-    /// With this many backends.
+    /// A rig with this many backends.
     fn with(driver: New, minor: u32, backends: u8) -> Rig {
         let files = tempfile::tempdir().unwrap();
         let path = files.path().join("auth");

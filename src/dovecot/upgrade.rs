@@ -20,7 +20,7 @@ use homing_os::process_channel::{Channel, ChannelError, Frame};
 use homing_wire::auth::{Reply, parse_reply};
 use homing_wire::upgrade::{self as wire, End, Fault, Kind, Unfinished};
 
-/// By the number that stands for it. Only ever added to.
+/// The roles, by their numbers in an upgrade. Only ever added to.
 const ROLES: [Role; 6] = [
     Role::Relay(Socket::Login),
     Role::Relay(Socket::Userdb),
@@ -41,7 +41,7 @@ pub struct TransferredRelay {
 }
 
 impl TransferredRelay {
-    /// From the frame of a relay.
+    /// Restores a connection from the frame of a relay.
     ///
     /// # Errors
     /// The other process did not send what this one knows.

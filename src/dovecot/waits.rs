@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 pub struct Waits(AtomicBool);
 
 impl Waits {
-    /// Says it.
+    /// Publishes whether lookups wait.
     pub fn set(&self, waits: bool) {
         self.0.store(waits, Ordering::Release);
     }

@@ -22,9 +22,9 @@ const MAX_PER_ACCOUNT: usize = 32;
 /// Where a wrong password was checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Checked {
-    /// At this proxy. It has a keyed hash of the password, unless the mechanism hides it.
+    /// The password was checked at this proxy. It has a keyed hash of the password, unless the mechanism hides it.
     Here(Option<u32>),
-    /// At the proxy of this number. True: that one has had the password before.
+    /// The password was checked at the proxy of this number. True: that proxy has seen the password before.
     Elsewhere(u32, bool),
 }
 
@@ -33,22 +33,22 @@ pub enum Checked {
 pub struct Guess<'a> {
     /// The account's name.
     pub account: &'a [u8],
-    /// See [`crate::penalty::network`].
+    /// The client's network: see [`crate::penalty::network`].
     pub client: IpAddr,
     /// Which proxy has had it.
     pub checked: Checked,
     /// A few bits of a hash that all proxies share. A client can choose them.
     pub fingerprint: Option<u8>,
-    /// When its check began.
+    /// When the password's check began.
     pub asked: Duration,
-    /// It has used a turn of the account, so it delays the next one.
+    /// The guess has used a turn of the account, so it delays the next one.
     pub had_turn: bool,
 }
 
 /// What a wrong password has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Noted {
-    /// Its proxy has had it before.
+    /// The proxy that checked the password has seen it before.
     pub is_repeated: bool,
     /// The account is under attack from now on.
     pub begins_attack: bool,
@@ -56,13 +56,13 @@ pub struct Noted {
 
 #[derive(Clone, Copy, Debug)]
 struct SeenPassword {
-    /// `None`: this one.
+    /// The proxy that checked the password. `None`: this one.
     proxy: Option<u32>,
     password: Option<u32>,
     fingerprint: Option<u8>,
-    /// False: another proxy had it first.
+    /// Whether this proxy counts the password. False: another proxy had it first.
     counts: bool,
-    /// In seconds.
+    /// When the password was first seen, in seconds.
     first: u32,
 }
 

@@ -13,17 +13,17 @@ use crate::{Protocol, Secret};
 /// Whether a backend takes a client's address from this proxy. Else all clients share the proxy's address there.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Trust {
-    /// It does.
+    /// The backend takes a client's address from this proxy.
     Yes,
-    /// It does not.
+    /// The backend does not take a client's address from this proxy.
     No,
-    /// It does not show it.
+    /// The backend does not show whether it trusts this proxy.
     #[default]
     Unknown,
 }
 
 impl Trust {
-    /// As in metrics.
+    /// The label in metrics.
     pub fn name(self) -> &'static str {
         match self {
             Trust::Yes => "yes",
@@ -42,16 +42,16 @@ pub struct Offered {
     pub features: Features,
     /// Whether TLS can begin after the greeting.
     pub starttls: bool,
-    /// Of this proxy.
+    /// Whether the backend trusts this proxy.
     pub trust: Trust,
-    /// It says that it is Dovecot: one that trusts a proxy shows it to POP3 clients.
+    /// The backend says that it is Dovecot: one that trusts a proxy shows it to POP3 clients.
     pub is_dovecot: bool,
 }
 
 /// A command whose response shows whether a backend trusts this proxy.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TrustQuery {
-    /// It is sent only to a backend that offers this.
+    /// The command is sent only to a backend that offers this capability.
     pub capability: &'static str,
     pub command: &'static str,
     /// Judges one line of the response, and notes what it shows.

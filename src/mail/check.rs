@@ -1,4 +1,4 @@
-//! Who checks a reader's password, if not the backend: what such a service is asked, and what it answers.
+//! Who checks a client's password, if not the backend: what such a service is asked, and what it answers.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -20,9 +20,9 @@ pub(crate) const AUTH_IS_KEPT: &str = "mail_backend_smtp_auth = false does not a
 /// What a session wants of the service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
-    /// Check this. The number counts the logins that the connection has tried.
+    /// Check these credentials. The number counts the logins that the connection has tried.
     Begin(Arc<Credentials>, u32),
-    /// The reader's answer to [`Verdict::Challenge`].
+    /// The client's answer to [`Verdict::Challenge`].
     Answer(Secret),
     /// Nobody waits for a verdict any more.
     Withdraw,
@@ -31,9 +31,9 @@ pub enum Request {
 /// Where a request comes from.
 #[derive(Clone, Debug)]
 pub struct About {
-    /// What is spoken.
+    /// The client's protocol.
     pub protocol: Protocol,
-    /// The reader's connection.
+    /// The client's connection.
     pub origin: Arc<Origin>,
 }
 
@@ -42,9 +42,9 @@ pub struct About {
 pub enum Verdict {
     /// The password is right.
     Accepted(Box<Grant>),
-    /// It is not, or the user may not log in.
+    /// The password is wrong, or the user may not log in.
     Refused(Box<Denial>),
-    /// Pass this on to the reader; it is in base64.
+    /// Pass this on to the client; it is in base64.
     Challenge(Vec<u8>),
     /// Ask again after this time.
     Later(Duration),
@@ -57,7 +57,7 @@ pub enum Verdict {
 pub struct Grant {
     /// The user, for logs and lists.
     pub user: Vec<u8>,
-    /// By which name the user is placed.
+    /// The name by which the user is placed.
     pub mailbox: Mailbox,
     /// What the backend is told.
     pub credentials: Arc<Credentials>,
@@ -67,11 +67,11 @@ pub struct Grant {
     pub tag: Vec<u8>,
     /// Told to backends that trust the proxy.
     pub forward: Vec<(Vec<u8>, Vec<u8>)>,
-    /// How it wants to be logged in to.
+    /// How the backend wants to be logged in to.
     pub quirks: BackendQuirks,
     /// How long the login at the backend may take; `None`: as usual.
     pub timeout: Option<Duration>,
-    /// The service's last message to the reader, in base64.
+    /// The service's last message to the client, in base64.
     pub last: Option<Vec<u8>>,
 }
 
@@ -89,9 +89,9 @@ pub enum Mailbox {
 pub struct Route {
     /// The backend. `None`: Homing places the user.
     pub backend: Option<BackendId>,
-    /// Its name, for its certificate.
+    /// The backend's name, for its certificate.
     pub name: Option<String>,
-    /// `None`: that of the protocol.
+    /// The backend's port. `None`: that of the protocol.
     pub port: Option<u16>,
     /// When TLS begins.
     pub tls: RouteTls,
@@ -106,12 +106,12 @@ pub struct Route {
 /// When TLS with a backend begins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum RouteTls {
-    /// As with all backends.
+    /// TLS begins as with all backends.
     #[default]
     Usual,
-    /// After the greeting, or the login fails.
+    /// TLS begins after the greeting, or the login fails.
     StartTls,
-    /// With the first byte.
+    /// TLS begins with the first byte.
     Implicit,
 }
 
@@ -131,21 +131,21 @@ impl RouteTls {
 pub struct Denial {
     /// The user, if the service has said it.
     pub user: Vec<u8>,
-    /// What the reader reads.
+    /// What the client reads.
     pub refusal: Refusal,
-    /// For the log.
+    /// The reason, for the log.
     pub words: String,
-    /// When the reader is answered.
+    /// When the client is answered.
     pub manner: RefusalPolicy,
-    /// The service's last message to the reader, in base64.
+    /// The service's last message to the client, in base64.
     pub last: Option<Vec<u8>>,
 }
 
-/// When a reader reads of a refusal, and what follows.
+/// When a client reads of a refusal, and what follows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RefusalPolicy {
-    /// After this time. The reader may try again.
+    /// The refusal is sent after this time. The client may try again.
     After(Duration),
-    /// As late as backends' refusals, and the connection ends with it.
+    /// The refusal comes as late as backends' refusals, and the connection ends with it.
     Final,
 }

@@ -3,7 +3,7 @@
 use super::text::clean;
 use super::{Protocol, Refusal};
 
-/// For a `FAIL`. `reason` is empty if auth has said none.
+/// The refusal for a `FAIL`. `reason` is empty if auth has said none.
 pub(crate) fn refused(protocol: Protocol, code: &[u8], reason: &[u8]) -> Refusal {
     let text: &[u8] = match (reason, code) {
         (b"", b"authz_fail") => b"Authorization failed",
@@ -21,7 +21,7 @@ pub(crate) fn refused(protocol: Protocol, code: &[u8], reason: &[u8]) -> Refusal
     }
 }
 
-/// For a user with the right password who may not log in.
+/// The refusal for a user with the right password who may not log in.
 pub(crate) fn barred(protocol: Protocol, reason: &[u8]) -> Refusal {
     let reason = match reason.is_empty() {
         true => b"Login disabled for this user",
@@ -33,7 +33,7 @@ pub(crate) fn barred(protocol: Protocol, reason: &[u8]) -> Refusal {
     }
 }
 
-/// For one who is to log in elsewhere. `place`: `HOST` or `HOST:PORT`.
+/// The referral for a user who is to log in elsewhere. `place`: `HOST` or `HOST:PORT`.
 pub(crate) fn referred(protocol: Protocol, user: &[u8], place: &[u8], reason: &[u8]) -> Refusal {
     let reason = match reason.is_empty() {
         true => b"Try this server instead.",
@@ -42,19 +42,19 @@ pub(crate) fn referred(protocol: Protocol, user: &[u8], place: &[u8], reason: &[
     (protocol.descriptor().referral)(user, place, reason)
 }
 
-/// For one who wants the login bound to TLS.
+/// The refusal for a client that wants the login bound to TLS.
 pub(crate) fn unbound(protocol: Protocol) -> Refusal {
     let text = b"TLS ends at this proxy: sign in without channel binding, or with a password.";
     coded(protocol, b"CANNOT", text)
 }
 
-/// For an authorization name under `mail_master_logins = false`.
+/// The refusal for an authorization name under `mail_master_logins = false`.
 pub(crate) fn master_login(protocol: Protocol) -> Refusal {
     let text = b"The authorization name must be empty, or the same as the user name.";
     coded(protocol, b"AUTHORIZATIONFAILED", text)
 }
 
-/// For a login without TLS at a listener that requires a certificate.
+/// The refusal for a login without TLS at a listener that requires a certificate.
 pub(crate) fn without_certificate(protocol: Protocol) -> Refusal {
     coded(
         protocol,
@@ -76,7 +76,7 @@ pub(crate) fn other(code: &[u8], text: &[u8]) -> Refusal {
     }
 }
 
-/// For a user with too many sessions from one address; and the words for the log.
+/// The refusal for a user with too many sessions from one address; and the words for the log.
 pub(crate) fn full(protocol: Protocol, most: usize) -> (Refusal, String) {
     let text = format!(
         "Maximum number of connections from user+IP exceeded (mail_max_userip_connections={most})"

@@ -10,7 +10,7 @@ pub(crate) const IMPLEMENTATION: &str = "IMPLEMENTATION";
 pub(crate) const HOMING: &str = "Homing";
 /// How long messages may be.
 const SIZE: &str = "SIZE";
-/// Their words are sets. Other values are limits or versions, which count only if all backends agree.
+/// The capabilities whose words are sets. Other values are limits or versions, which count only if all backends agree.
 const SETS: [&str; 4] = ["BURL", "EXTLISTS", "NOTIFY", "SIEVE"];
 /// A backend with the first has the second too (RFC 7888).
 const LITERALS: [&str; 2] = ["LITERAL+", "LITERAL-"];
@@ -25,7 +25,7 @@ impl Features {
         Features::of(protocol, protocol.descriptor().usual_features)
     }
 
-    /// Of a backend with these names and values.
+    /// The features of a backend with these names and values.
     pub(crate) fn of(protocol: Protocol, offered: &[(&str, &str)]) -> Features {
         let mut features = Features::default();
         for (name, value) in offered {
@@ -64,7 +64,7 @@ impl Features {
         self.0.get(name).map(|words| words.join(" "))
     }
 
-    /// As lines, each with its name.
+    /// The features as lines, each with its name.
     pub fn lines(&self) -> Vec<String> {
         let line = |(name, words): (&String, &Vec<String>)| match words.is_empty() {
             true => name.clone(),
@@ -73,7 +73,7 @@ impl Features {
         self.0.iter().map(line).collect()
     }
 
-    /// What all of them offer.
+    /// The features that all of the given lists offer.
     pub fn common(all: &[&Features]) -> Features {
         let Some((first, others)) = all.split_first() else {
             return Features::default();

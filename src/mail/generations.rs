@@ -106,7 +106,7 @@ impl<T: Default, C: AdditionCount> TableShard<T, C> {
         &self.generations
     }
 
-    /// For changes that add no entry.
+    /// Both generations, for changes that add no entry.
     pub fn generations_mut(&mut self) -> [&mut T; 2] {
         [&mut self.generations.young, &mut self.generations.old]
     }

@@ -2,7 +2,7 @@
 
 /// The longest ClientHello. One with a post-quantum key share and a ticket has 2 KB.
 const MAX_HELLO: usize = 16 * 1024;
-/// The same with the heads of its records.
+/// The longest ClientHello, with the headers of its records.
 pub const MAX_HELLO_BYTES: usize = MAX_HELLO + 1024;
 
 const HANDSHAKE: u8 = 22;
@@ -14,11 +14,11 @@ const KEY_SHARE: u8 = 51;
 /// How far a ClientHello has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HelloProgress {
-    /// More must come.
+    /// The ClientHello is incomplete.
     Partial,
-    /// It is whole, or these bytes are something else. The TLS library says which.
+    /// The ClientHello is whole, or these bytes are something else. The TLS library says which.
     Whole,
-    /// It is longer than any client needs.
+    /// The ClientHello is longer than any client needs.
     TooLong,
 }
 
@@ -102,7 +102,7 @@ fn message(mut bytes: &[u8]) -> Vec<u8> {
 
 /// The newest version that a client offers, from the first bytes of its connection. `None`: they are no TLS.
 pub fn newest_version(bytes: &[u8]) -> Option<&'static str> {
-    // Very old readers begin with a message of SSL 2.0, which has the newest version in it.
+    // Very old clients begin with a message of SSL 2.0, which has the newest version in it.
     if let [0x80..=0xff, _, 1, major, minor, ..] = bytes {
         return version([*major, *minor]);
     }
@@ -175,7 +175,7 @@ fn with_length<'a>(rest: &mut &'a [u8], size: usize) -> Option<&'a [u8]> {
 mod tests {
     use super::*;
 
-    /// As a client says it, with these versions in the extension.
+    /// A ClientHello, with these versions in the extension.
     fn hello(legacy: u8, versions: &[[u8; 2]]) -> Vec<u8> {
         let mut bytes = vec![22, 3, 1, 0, 200, 1, 0, 0, 196, 3, legacy];
         bytes.extend([7; 32]);

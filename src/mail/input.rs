@@ -47,12 +47,12 @@ impl Input {
         append(&mut self.buffer, bytes);
     }
 
-    /// All that waits.
+    /// The buffered bytes.
     pub fn bytes(&self) -> &[u8] {
         &self.buffer[self.start..]
     }
 
-    /// How much waits.
+    /// The number of buffered bytes.
     pub fn len(&self) -> usize {
         self.buffer.len() - self.start
     }

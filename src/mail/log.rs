@@ -23,9 +23,9 @@ pub const TLS_REQUIRED: &str = "TLS is required, cleartext authentication is dis
 /// Why a connection ended before a login.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ended {
-    /// The reader closed it.
+    /// The client closed the connection.
     Gone,
-    /// The reader said goodbye.
+    /// The client said goodbye.
     LoggedOut,
     /// Nothing was heard for too long.
     Silent,
@@ -50,18 +50,18 @@ pub enum BackendFailureKind {
     Connection,
     /// No backend can be found for the user now.
     Placement,
-    /// Anything else.
+    /// Any other failure.
     Other,
 }
 
-/// What happened.
+/// An event of a login, for the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     /// The user is logged in.
     Started {
-        /// Where.
+        /// The backend of the session.
         backend: Option<BackendService>,
-        /// Since the password came.
+        /// The time since the password came.
         after: Duration,
         /// How many tries had failed.
         reconnects: u8,
@@ -70,45 +70,45 @@ pub enum Event {
     Again {
         /// Where the last one failed.
         backend: Option<BackendService>,
-        /// Why.
+        /// The kind of failure.
         trouble: BackendFailureKind,
-        /// The same in words.
+        /// The failure in words.
         why: String,
         /// The number of the next one, from 1 on.
         attempt: u8,
     },
     /// The last try has failed.
     Failed {
-        /// Where.
+        /// The backend at which the login failed.
         backend: Option<BackendService>,
-        /// Why.
+        /// The kind of failure.
         trouble: BackendFailureKind,
-        /// The same in words.
+        /// The failure in words.
         why: String,
         /// A client can cause such a failure at will, so it shows no fault of the tier.
         is_provokable: bool,
     },
     /// The backend has refused the user.
     Refused {
-        /// Which one.
+        /// The backend that refused the login.
         backend: Option<BackendService>,
-        /// Why.
+        /// The cause of the refusal.
         cause: Cause,
-        /// Its words.
+        /// The text of the refusal.
         words: String,
     },
     /// The user does not reach its home. No backend is at fault.
     NotHome {
-        /// Why.
+        /// Why the user's home cannot be used.
         failure: HomeFailure,
-        /// It counts as a wrong password.
+        /// The failure counts as a wrong password.
         is_guess: bool,
     },
-    /// The reader has gone, after it had waited for the answer to its login.
+    /// The client has gone, after it had waited for the answer to its login.
     GivenUp {
         /// The backend that was being tried.
         backend: Option<BackendService>,
-        /// Since the password came.
+        /// The time since the password came.
         after: Duration,
         /// A client can cause such a wait at will: backends delay the answer to a wrong password.
         is_provokable: bool,
@@ -120,13 +120,13 @@ pub enum Event {
     },
     /// The connection ended before a login.
     Aborted {
-        /// Why.
+        /// Why the connection ended.
         how: Ended,
-        /// Refused passwords.
+        /// The number of refused passwords.
         failures: u32,
         /// Logins that wanted to tell a password where others can listen.
         exposures: u32,
-        /// Since the connect.
+        /// The time since the connect.
         after: Duration,
     },
 }
@@ -155,19 +155,19 @@ impl Cause {
     }
 }
 
-/// How loud it is.
+/// The severity of a log line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Level {
     /// The backend fails, and a user reads of it.
     Error,
     /// The backend fails, and another try follows.
     Warning,
-    /// Everything else.
+    /// Neither an error nor a warning.
     Info,
 }
 
 impl Event {
-    /// How loud it is.
+    /// The event's log level.
     pub fn level(&self) -> Level {
         match self {
             Event::Failed { .. } => Level::Error,
@@ -177,7 +177,7 @@ impl Event {
         }
     }
 
-    /// The whole line.
+    /// The event's whole log line.
     pub fn line(&self, who: Option<&Credentials>, origin: &Origin, name_of: NameOf) -> String {
         let mut line = String::with_capacity(USUAL);
         let mut client = Who::of(who, origin);
@@ -292,18 +292,18 @@ pub(crate) fn unproven(words: String) -> String {
     }
 }
 
-/// Who a reader is, at the end of a line: `user=<ann>, method=PLAIN, rip=192.0.2.7, lip=192.0.2.1, TLS, session=<…>`.
+/// Who a client is, at the end of a line: `user=<ann>, method=PLAIN, rip=192.0.2.7, lip=192.0.2.1, TLS, session=<…>`.
 #[derive(Clone, Copy, Debug)]
 pub struct Who<'a> {
     /// The name that logs in; empty: none yet.
     pub user: &'a [u8],
-    /// How.
+    /// The login's mechanism.
     pub mechanism: Option<Mechanism>,
-    /// Where the reader is.
+    /// Where the client is.
     pub client: IpAddr,
-    /// Where it has connected to.
+    /// The address that the client has connected to.
     pub local: IpAddr,
-    /// Whether it speaks TLS.
+    /// Whether the client speaks TLS.
     pub tls: bool,
     /// The session's name.
     pub session: &'a str,
@@ -367,7 +367,7 @@ impl fmt::Display for Who<'_> {
     }
 }
 
-/// What [`Who`] says.
+/// The fields of [`Who`], as text for the log.
 pub fn elements(who: Option<&Credentials>, origin: &Origin) -> String {
     Who::of(who, origin).to_string()
 }

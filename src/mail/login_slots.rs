@@ -13,7 +13,7 @@ use crate::penalty::network;
 
 /// A client that has kept its connection waiting this long in all is slow. A phone needs some round trips of half a second.
 const SLOW: Duration = Duration::from_secs(5);
-/// The same for a network with more than [`CROWD`] such connections.
+/// The total wait that makes a client slow if its network has more than [`CROWD`] such connections.
 const SLOW_IN_CROWD: Duration = Duration::from_secs(2);
 const CROWD: usize = 32;
 /// This many logins in the queues of backends leave their slots to others, so that a backend that hangs keeps nobody else
@@ -25,7 +25,7 @@ const MAX_SET_ASIDE: usize = 12_288;
 pub enum WaitsFor {
     /// The end of a delay after a wrong password, or the checks of its penalised address.
     Penalty,
-    /// Its client.
+    /// The connection waits for its client.
     Client,
     /// A backend, an auth service, the ring, or its turn at the CPU.
     Server,
@@ -34,9 +34,10 @@ pub enum WaitsFor {
 /// Whether a new client can wait for room.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Urgency {
-    /// It can: of the connections that wait for their client, only slow ones go.
+    /// The new client can wait: of the connections that wait for their client, only slow ones go.
     CanWait,
-    /// It arrived at this time, and would be refused. Any connection that arrived earlier and waits for its client may go.
+    /// The new client arrived at this time, and would be refused. Any connection that arrived earlier and waits for its
+    /// client may go.
     Arrived(Duration),
 }
 
@@ -46,7 +47,7 @@ struct Slot {
     arrived: Duration,
     waits_for: WaitsFor,
     since: Duration,
-    /// How long it had waited for its client until `since`.
+    /// How long the connection had waited for its client until `since`.
     silence: Duration,
 }
 

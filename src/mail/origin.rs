@@ -1,4 +1,4 @@
-//! Where a login comes from: the reader's addresses, its TLS, and how it has introduced itself.
+//! Where a login comes from: the client's addresses, its TLS, and how it has introduced itself.
 
 use std::net::SocketAddr;
 
@@ -11,7 +11,7 @@ pub use homing_wire::tls::{ClientCertificate, Suite};
 pub struct Origin {
     /// The mail client's address.
     pub client: SocketAddr,
-    /// The address that it has connected to.
+    /// The address that the client has connected to.
     pub local: SocketAddr,
     /// Both ends of our connection, the other one first. They differ where a proxy or a load balancer stands between.
     pub socket: [SocketAddr; 2],
@@ -21,13 +21,13 @@ pub struct Origin {
     pub session: Word,
     /// How many proxies may still follow.
     pub ttl: u8,
-    /// Whether the reader speaks TLS.
+    /// Whether the client speaks TLS.
     pub tls: bool,
     /// Nobody can listen on the way, with TLS or without: as between two programs of one machine.
     pub is_private: bool,
-    /// `None`: there is no TLS, or it ends before us.
+    /// The client's TLS cipher suite. `None`: there is no TLS, or it ends before us.
     pub suite: Option<Suite>,
-    /// What it has shown in that TLS.
+    /// The certificate that the client has shown in TLS.
     pub certificate: ClientCertificate,
     /// The name that it has asked for in TLS.
     pub name: Option<Word>,
@@ -42,14 +42,14 @@ pub struct Origin {
 pub struct Hello {
     /// Our own name.
     pub own: String,
-    /// The client's. Empty: it has said none.
+    /// The client's name. Empty: it has said none.
     pub client: Word,
-    /// Whether it has said it with EHLO.
+    /// Whether the client has greeted with EHLO.
     pub is_extended: bool,
 }
 
 impl Origin {
-    /// For a login of Homing's own, which tells the server nothing but this name for EHLO.
+    /// The origin for a login of Homing's own, which tells the server nothing but this name for EHLO.
     pub fn of_homing(name: String) -> Origin {
         let nowhere = SocketAddr::from(([0, 0, 0, 0], 0));
         Origin {
@@ -72,7 +72,7 @@ impl Origin {
         }
     }
 
-    /// That of a reader without TLS, for tests.
+    /// The origin of a client without TLS, for tests.
     #[cfg(test)]
     pub(crate) fn sample() -> Origin {
         let [client, local] = ["192.0.2.7:51322", "192.0.2.1:143"].map(|it| it.parse().unwrap());
@@ -105,7 +105,7 @@ impl Origin {
         )
     }
 
-    /// In the words of `x-client-transport`.
+    /// The client's transport, in the words of `x-client-transport`.
     pub(crate) fn transport(&self) -> &'static str {
         if self.tls { "TLS" } else { "insecure" }
     }

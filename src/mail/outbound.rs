@@ -17,7 +17,8 @@ const MAX_WORD: usize = 255;
 pub struct Word(String);
 
 impl Word {
-    /// `None`: `text` is empty, longer than a name in the DNS, or has a character that a word must not have.
+    /// Makes a word of `text`. `None`: `text` is empty, longer than a name in the DNS, or has a character that a word
+    /// must not have.
     pub fn new(text: &[u8]) -> Option<Word> {
         let is_allowed =
             |byte: &u8| matches!(byte, b'!'..=b'~') && !matches!(byte, b'"' | b'\\' | b'<' | b'>');
@@ -64,7 +65,7 @@ pub struct UnsafeLine;
 pub(crate) enum LineEnd {
     /// The mail protocols and HTTP.
     CrLf,
-    /// Dovecot's auth.
+    /// LF alone, as for Dovecot's auth.
     Lf,
 }
 

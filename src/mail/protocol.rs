@@ -73,9 +73,9 @@ protocols! {
 pub(crate) struct Descriptor {
     /// See [`Protocol::title`].
     pub title: &'static str,
-    /// As Dovecot's auth calls the protocol.
+    /// The protocol's name in Dovecot's auth.
     pub service: &'static str,
-    /// As Dovecot calls its login processes.
+    /// The name of Dovecot's login processes for the protocol.
     pub process: &'static str,
     /// See [`Protocol::alpn_names`].
     pub alpn: &'static [&'static str],
@@ -107,17 +107,17 @@ pub(crate) struct Descriptor {
 pub const ACTION_PAUSE: Duration = Duration::from_secs(3);
 
 impl Protocol {
-    /// As in settings, logs and metrics.
+    /// The protocol's name, as in settings, logs and metrics.
     pub fn name(self) -> &'static str {
         self.syntax().name
     }
 
-    /// As it is written in a sentence.
+    /// The protocol's name, as it is written in a sentence.
     pub fn title(self) -> &'static str {
         self.descriptor().title
     }
 
-    /// As Dovecot's auth calls it.
+    /// The protocol's name in Dovecot's auth.
     pub fn service(self) -> &'static str {
         self.descriptor().service
     }
@@ -127,7 +127,7 @@ impl Protocol {
         Protocol::ALL.into_iter().find(|it| it.name() == name)
     }
 
-    /// As Dovecot calls its login processes.
+    /// The name of Dovecot's login processes for the protocol.
     pub fn process_name(self) -> &'static str {
         self.descriptor().process
     }
@@ -137,7 +137,7 @@ impl Protocol {
         self.descriptor().alpn
     }
 
-    /// For a client that finds no room: it tries again later, and keeps its password.
+    /// The response for a client that finds no room: it tries again later, and keeps its password.
     pub fn full(self) -> &'static str {
         self.descriptor().full
     }
@@ -164,7 +164,7 @@ impl Protocol {
 }
 
 impl CheckProtocol {
-    /// As in settings.
+    /// The protocol's name, as in settings.
     pub fn name(self) -> &'static str {
         self.syntax().map_or("tcp", |syntax| syntax.name)
     }

@@ -140,7 +140,7 @@ pub fn write(addresses: Option<(SocketAddr, SocketAddr)>) -> Vec<u8> {
     bytes
 }
 
-/// The same addresses in one family: a header has room for one.
+/// Puts both addresses in one family: a header has room for one.
 fn alike(one: SocketAddr, other: SocketAddr) -> (SocketAddr, SocketAddr) {
     let [one, other] = [one, other].map(|it| SocketAddr::new(it.ip().to_canonical(), it.port()));
     if one.is_ipv4() == other.is_ipv4() {

@@ -43,7 +43,7 @@ fn addresses_are_written_as_always() {
     assert_eq!(text(ip), "2001:db8::7");
 }
 
-/// On one line: what stands behind a line end would be an answer of its own.
+/// Puts text on one line: what stands behind a line end would be an answer of its own.
 pub(crate) fn clean(text: &[u8]) -> Vec<u8> {
     let blank = |&byte: &u8| if byte.is_ascii_control() { b' ' } else { byte };
     text.iter().map(blank).collect()
@@ -117,7 +117,7 @@ pub(crate) fn reason_and_text(words: &[u8]) -> (&[u8], &[u8]) {
     }
 }
 
-/// For a line of the log: printable, and short.
+/// Makes text printable and short, for a line of the log.
 pub fn shown(text: &[u8]) -> String {
     let mut line = String::new();
     push_shown(&mut line, text);

@@ -6,11 +6,11 @@ use std::net::IpAddr;
 
 /// The rule looks at this many logins in a row. A busy proxy has them in a minute, one with a hundred users within a day.
 const LOGINS: u32 = 1000;
-/// This many of them may come from elsewhere: monitoring, and administrators who go round the load balancer. Where webmail has
-/// most of the logins, phones and programs at home have more than one in a hundred.
+/// This many of the examined logins may come from elsewhere: monitoring, and administrators who go round the load
+/// balancer. Where webmail has most of the logins, phones and programs at home have more than one in a hundred.
 const STRAYS: u32 = 10;
-/// These logins must be of at least this many users. Webmail logs in at each click, so that a few users make a thousand logins; and where
-/// there are fewer, few people delay each other.
+/// The examined logins must be of at least this many users. Webmail logs in at each click, so that a few users make a
+/// thousand logins; and where there are fewer, few people delay each other.
 const USERS: usize = 100;
 
 /// Looks at the logins of a proxy, until it has found such an address. Its size has a bound.
@@ -20,7 +20,7 @@ pub struct ProxyDetector {
     address: Option<IpAddr>,
     logins: u32,
     strays: u32,
-    /// Their hashes; no more than [`USERS`].
+    /// The hashes of the users who logged in; no more than [`USERS`].
     users: BTreeSet<u32>,
     is_found: bool,
 }

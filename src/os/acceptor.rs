@@ -9,9 +9,9 @@ use super::driver::Driver;
 /// Most connections at once.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Of all addresses.
+    /// The limit on connections from all addresses together.
     pub all: usize,
-    /// Of one, so that nobody takes all of them.
+    /// The limit on connections from one address, so that nobody takes all of them.
     pub of_peer: usize,
 }
 

@@ -61,7 +61,7 @@ pub fn behind() -> i64 {
 const SECOND: i64 = 1_000_000_000;
 /// The system's clock is followed at once if it is off by no more: it is being adjusted, not put right.
 const ADJUSTED: i64 = SECOND / 2;
-/// How often it is looked at.
+/// How often the system's clock is read.
 const LOOK: i64 = SECOND;
 /// A clock that was put right is caught up with in this many times the difference. Sessions write their
 /// users' names every half of `director_user_expire`, so that half the speed more would still do.

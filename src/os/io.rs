@@ -22,9 +22,9 @@ pub const PATH_LIMIT: usize = 107;
 /// What a read brought.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Read {
-    /// This many bytes.
+    /// This many bytes were read.
     Bytes(usize),
-    /// Nothing now.
+    /// There is nothing to read now.
     Empty,
     /// The peer has finished, or is gone.
     End,

@@ -17,7 +17,7 @@ pub struct Mailbox<T> {
 }
 
 impl<T> Mailbox<T> {
-    /// An empty one.
+    /// An empty mailbox.
     ///
     /// # Errors
     /// Out of descriptors.
@@ -42,7 +42,7 @@ impl<T> Mailbox<T> {
         }
     }
 
-    /// What waits. Called by the reader once it was woken.
+    /// Takes the waiting messages. Called by the reader once it was woken.
     pub fn take(&self) -> Vec<T> {
         self.wake.clear();
         // A swap, not a store: what was pushed before a wake-up that this takes back is then seen

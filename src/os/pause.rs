@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crossbeam::channel::{Receiver, RecvTimeoutError, Sender, bounded};
 
-/// The message to it.
+/// The message that asks a thread to pause.
 pub struct PauseRequest {
     stands: Sender<()>,
     over: Receiver<()>,
@@ -16,7 +16,7 @@ pub struct PendingPause {
     paused: Paused,
 }
 
-/// While it is there, the thread stands still.
+/// A guard that keeps the thread paused until it is dropped.
 pub struct Paused(#[expect(dead_code, reason = "its end is the message")] Sender<()>);
 
 /// A message, and its sender's part.
@@ -32,7 +32,7 @@ pub fn pause() -> (PauseRequest, PendingPause) {
 }
 
 impl PauseRequest {
-    /// For the thread: stands still.
+    /// Pauses the calling thread, as requested.
     pub fn take(self) {
         // Anyone who waits may have given up.
         let _ = self.stands.send(());

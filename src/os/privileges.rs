@@ -19,10 +19,10 @@ pub enum PrivilegeError {
         "there is no account with the number {0}, and so no group of its own: set `group` as well"
     )]
     NoAccount(u32),
-    /// `group` of the settings.
+    /// The `group` of the settings does not exist.
     #[error("there is no group \"{0}\": create it (groupadd --system {0}) or correct `group`")]
     NoGroup(String),
-    /// Not root, and somebody else is asked for.
+    /// The process is not root, and the settings name another user.
     #[error(
         "cannot become {0}: start as root, or as that user, or remove `user` from the configuration"
     )]
@@ -49,15 +49,15 @@ pub struct Account {
     pub uid: Uid,
     /// `group`, or the user's own.
     pub gid: Gid,
-    /// By which the system knows its other groups. `None`: it has none, as a number without an account, which
-    /// is all that a container may know of a user of its host.
+    /// The name by which the system knows the user's other groups. `None`: it has none, as a number without an account,
+    /// which is all that a container may know of a user of its host.
     name: Option<CString>,
     /// More groups, where the system is not asked for them.
     extra: Vec<Gid>,
 }
 
 impl Account {
-    /// By number, with exactly these other groups.
+    /// An account by number, with exactly these other groups.
     pub fn of_ids(uid: u32, gid: u32, extra: &[u32]) -> Account {
         Account {
             uid: Uid::from_raw(uid),

@@ -25,16 +25,16 @@ const POLL: Duration = Duration::from_secs(1);
 /// Why nothing more will come from the other process.
 #[derive(Debug, thiserror::Error)]
 pub enum ChannelError {
-    /// It is too slow.
+    /// The other process is too slow.
     #[error("the other process did not respond in time")]
     TooLate,
-    /// It has ended, or hung up.
+    /// The other process has ended, or hung up.
     #[error("the other process has ended")]
     Ended,
-    /// It refuses, and says why.
+    /// The other process refuses, and says why.
     #[error("{0}")]
     Refused(String),
-    /// It said something else than it should have.
+    /// The other process has broken the protocol.
     #[error(transparent)]
     Fault(#[from] Fault),
     /// A frame that should have come later, or never.
@@ -57,18 +57,18 @@ impl From<Errno> for ChannelError {
     }
 }
 
-/// What came.
+/// A message received from the other process.
 #[derive(Debug)]
 pub struct Frame {
-    /// What it is.
+    /// The kind of message.
     pub kind: Kind,
-    /// Its content, wiped when it is dropped.
+    /// The frame's content, wiped when it is dropped.
     pub payload: Secret,
-    /// Its descriptors.
+    /// The descriptors that came with the frame.
     pub descriptors: VecDeque<OwnedFd>,
 }
 
-/// One end.
+/// One end of a channel between two processes.
 #[derive(Debug)]
 pub struct Channel {
     socket: OwnedFd,

@@ -2,7 +2,7 @@
 
 use std::sync::OnceLock;
 
-/// Its version.
+/// This release's version.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// Only the top crate knows it at compile time, so that a new commit does not compile all others again.
@@ -18,7 +18,7 @@ pub fn commit() -> &'static str {
     COMMIT.get().unwrap_or(&"unknown")
 }
 
-/// Both, for people: `1.0.0 (a57cde42)`.
+/// Version and commit, for people: `1.0.0 (a57cde42)`.
 pub fn name() -> String {
     format!("{VERSION} ({})", commit())
 }

@@ -6,19 +6,19 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 /// How many connections a thread has.
 #[derive(Debug, Default)]
 pub struct Load {
-    /// As the thread counts them.
+    /// The connections, as the thread counts them.
     connections: AtomicUsize,
-    /// On their way to it, so that a burst is not all sent to one thread.
+    /// Connections on their way to the thread, so that a burst is not all sent to one thread.
     arriving: AtomicUsize,
 }
 
 impl Load {
-    /// With those that are on their way.
+    /// The thread's connections, with those that are on their way.
     pub fn get(&self) -> usize {
         self.connections.load(Ordering::Relaxed) + self.arriving.load(Ordering::Relaxed)
     }
 
-    /// Says how many it has.
+    /// Records how many connections the thread has.
     pub fn set(&self, connections: usize) {
         self.connections.store(connections, Ordering::Relaxed);
     }
@@ -28,7 +28,7 @@ impl Load {
         self.arriving.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// It has arrived, and the thread has this many then.
+    /// Notes that a connection has arrived, and that the thread now has `connections`.
     pub fn arrive(&self, connections: usize) {
         self.set(connections);
         self.arriving.fetch_sub(1, Ordering::Relaxed);

@@ -15,11 +15,12 @@ const SO_BUF_LOCK: libc::c_int = 72;
 /// Unsent bytes that the kernel takes for one socket. Bytes in flight do not count, so a long link stays full. This much
 /// feeds 1 Gbit/s for a millisecond, in which the next write comes.
 const UNSENT: libc::c_int = 128 * 1024;
-/// The same for a fast transfer. It must not run dry while its thread serves others or waits for a CPU.
+/// Unsent bytes that the kernel takes for a fast transfer. It must not run dry while its thread serves others or waits
+/// for a CPU.
 const UNSENT_DEEP: libc::c_int = 1024 * 1024;
 /// The receive buffer from which the kernel's own sizing goes on. The kernel doubles it.
 const RECEIVE: libc::c_int = 64 * 1024;
-/// Both of these where memory is short: a few packets.
+/// The size of both socket buffers where memory is short: a few packets.
 const NARROW: libc::c_int = 4 * 1024;
 
 fn set(fd: BorrowedFd<'_>, level: libc::c_int, name: libc::c_int, value: libc::c_int) {
@@ -101,7 +102,7 @@ pub fn send_limit(fd: BorrowedFd<'_>) -> Option<Duration> {
 pub struct Delivery {
     /// A retransmission, or a second window probe, is unanswered.
     pub is_unanswered: bool,
-    /// Since the peer's last acknowledgement.
+    /// The time since the peer's last acknowledgement.
     pub silence: Duration,
     /// How long the peer had kept its window closed at that acknowledgement.
     pub stalled: Duration,

@@ -14,7 +14,7 @@ use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 /// The CPUs of the process. Read before the first thread is pinned.
 static ALLOWED: LazyLock<Vec<usize>> = LazyLock::new(current);
 
-/// How many of them a CPU quota of the control group keeps busy: rounded down, and at least 1.
+/// How many CPUs a CPU quota of the control group keeps busy: rounded down, and at least 1.
 static USABLE: LazyLock<usize> = LazyLock::new(|| {
     let by_quota = std::thread::available_parallelism().map_or(usize::MAX, usize::from);
     by_quota.min(ALLOWED.len())
@@ -25,7 +25,7 @@ static USABLE: LazyLock<usize> = LazyLock::new(|| {
 pub enum Cpus {
     /// Pinned to this CPU, if [`are_pinned`].
     One(usize),
-    /// On any CPU of [`allowed`].
+    /// The thread runs on any CPU of [`allowed`].
     All,
 }
 

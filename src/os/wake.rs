@@ -10,7 +10,7 @@ use nix::sys::eventfd::{EfdFlags, EventFd};
 pub struct Wake(EventFd);
 
 impl Wake {
-    /// A new one.
+    /// Makes a new eventfd.
     ///
     /// # Errors
     /// Out of descriptors.

@@ -160,18 +160,18 @@ impl Liveness {
 
 /// The threads, as seen by control.
 pub struct MailThreads {
-    /// `None`: the settings had none at the start, and there are no threads.
+    /// The mail listeners. `None`: the settings had none at the start, and there are no threads.
     listeners: Option<Arc<Listeners>>,
     probes: Mutex<Option<CapabilityProbes>>,
     threads: Mutex<Vec<JoinHandle<()>>>,
     certificates: Option<Arc<Certificates>>,
     config: SharedConfig,
     template: Arc<Template>,
-    /// That of the thread for the sessions of the process before this one.
+    /// The link of the thread for the sessions of the process before this one.
     link: ThreadLink,
-    /// That thread, and what ends it.
+    /// The thread for the sessions of the old process, and the flag that ends it.
     predecessor: Mutex<Option<(Arc<AtomicBool>, JoinHandle<()>)>>,
-    /// From then on nobody waits for the process before this one.
+    /// From this time on nobody waits for the process before this one.
     last_moment: Mutex<Option<Mono>>,
     /// The count of possible duplicates when the process began to end. The next process counts those after it.
     duplicates_before_end: OnceLock<u64>,
@@ -312,7 +312,7 @@ impl MailThreads {
         threads.chain(protocols).collect()
     }
 
-    /// For the watchdog.
+    /// The handle by which the watchdog checks the mail threads.
     pub fn liveness(&self) -> Liveness {
         Liveness(self.listeners.clone())
     }
@@ -466,7 +466,7 @@ impl MailThreads {
             .commit(takes_sessions && self.listeners.is_some())
     }
 
-    /// After [`MailThreads::retire`]: for the process that has taken over.
+    /// After [`MailThreads::retire`]: the transfer of sessions to the process that has taken over.
     pub fn transfer(&self, user_table: &Arc<UserTable>) -> SessionTransfer {
         SessionTransfer::new(&self.link, user_table)
     }

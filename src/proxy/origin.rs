@@ -1,4 +1,4 @@
-//! Where a reader comes from, as logs and backends name it.
+//! Where a client comes from, as logs and backends name it.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -17,13 +17,13 @@ const TTL: u8 = 6;
 /// Who has connected.
 pub(crate) struct Peer {
     pub client: SocketAddr,
-    /// The address that it has connected to.
+    /// The address that the client has connected to.
     pub local: SocketAddr,
     /// Both ends of the connection itself, the other one first.
     pub socket: [SocketAddr; 2],
     /// A PROXY header has named `client` and `local`.
     pub is_named: bool,
-    /// It speaks TLS, which ends before us.
+    /// The client speaks TLS, which ends before us.
     pub tls: bool,
     /// Nobody can listen who has no right to.
     pub is_private: bool,
@@ -78,7 +78,7 @@ pub(crate) fn is_in(networks: &[IpNet], client: IpAddr) -> bool {
     networks.iter().any(|it| it.contains(&client))
 }
 
-/// In the form that logs and backends get.
+/// A client's origin, in the form that logs and backends get.
 pub(crate) fn origin(peer: Peer, config: &Config) -> Origin {
     Origin {
         client: peer.client,
@@ -98,7 +98,7 @@ pub(crate) fn origin(peer: Peer, config: &Config) -> Origin {
     }
 }
 
-/// As Dovecot makes them: time, port and address, in base64.
+/// A session id as Dovecot makes them: time, port and address, in base64.
 fn session_id(client: SocketAddr) -> Word {
     let mut bytes = Vec::with_capacity(24);
     bytes.extend_from_slice(&(clock::mono().0 / 1000).to_le_bytes()[..6]);

@@ -34,7 +34,7 @@ pub(crate) enum Job {
 }
 
 pub(crate) enum Done {
-    /// This many bytes.
+    /// The result of a write: the number of bytes.
     Written(Result<usize, SpoolError>),
     Read(UpstreamId, Result<Vec<u8>, SpoolError>),
 }

@@ -28,7 +28,7 @@ use crate::token::Token;
 /// One thread's end of the seam.
 #[derive(Clone)]
 pub(crate) struct ThreadLink {
-    /// Its place in [`Registry::attach`].
+    /// The thread's place in [`Registry::attach`].
     pub thread: usize,
     pub commands: CommandQueue,
     /// The queues of all threads, once they have started.

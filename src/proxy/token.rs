@@ -8,7 +8,7 @@ const KIND_BITS: u32 = 3;
 pub(crate) enum Token {
     /// The client's side of a connection.
     Client(usize),
-    /// Its backend's side.
+    /// The backend's side of a connection.
     Backend(usize),
     /// A load balancer that has not sent its PROXY header yet.
     Balancer(usize),

@@ -8,7 +8,7 @@ use super::{Config, HealthCheck, ListenAddress, Listener};
 pub struct InForce {
     /// The key. That of a table has the table's name in front, as in `listener.imap`.
     pub name: String,
-    /// As it would be written; empty for none.
+    /// The value as it would be written; empty for none.
     pub value: String,
     /// Whether that is the default.
     pub is_default: bool,

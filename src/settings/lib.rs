@@ -82,7 +82,7 @@ use schema::value::{self, choice};
 /// One backend of `director_mail_servers`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfiguredBackend {
-    /// Address; with the tag it identifies the backend.
+    /// The backend's id; together with the tag it identifies the entry.
     pub id: BackendId,
     /// Host name it was configured by.
     pub name: Option<String>,
@@ -129,21 +129,21 @@ value::choice! {
 /// How backends are checked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HealthCheck {
-    /// Its name in logs and tables.
+    /// The check's name in logs and tables.
     pub name: String,
-    /// What is spoken.
+    /// The protocol that is spoken.
     pub protocol: Protocol,
-    /// At which port.
+    /// The port that is probed.
     pub port: u16,
-    /// With TLS.
+    /// How the check uses TLS.
     pub tls: CheckTls,
     /// The certificate must be right.
     pub tls_verify: bool,
-    /// Authorities that it must come from.
+    /// Authorities that the backend's certificate must come from.
     pub tls_ca: Option<PathBuf>,
-    /// The name that it must have; `None`: the backend's host name, or its address.
+    /// The name that the backend's certificate must have; `None`: the backend's host name, or its address.
     pub tls_name: Option<String>,
-    /// That of logins at the same backends.
+    /// The TLS policy of logins at the same backends.
     pub tls_policy: TlsPolicy,
     /// The certificate that logins show to the same backends.
     pub tls_certificate: Option<Certificate>,
@@ -153,7 +153,7 @@ pub struct HealthCheck {
     pub password_file: Option<PathBuf>,
     /// How to log in.
     pub mechanism: Mechanism,
-    /// From one probe to the next. Whole seconds, at least 1.
+    /// The time from one probe to the next. Whole seconds, at least 1.
     pub interval: Duration,
     /// How long a probe may take. Whole seconds, at least 1, at most `interval`.
     pub timeout: Duration,
@@ -163,13 +163,13 @@ pub struct HealthCheck {
     pub fall: u32,
     /// This many of a hundred probes of a minute that fail make it bad too (1..=100).
     pub fall_share: u32,
-    /// A backend that fails it is taken down. Otherwise the failure is only logged and shown.
+    /// A backend that fails the check is taken down. Otherwise the failure is only logged and shown.
     pub failover: bool,
-    /// Only backends of this tag.
+    /// Check only backends of this tag.
     pub tag: Option<String>,
-    /// Not the backends of these tags. They have settings of their own, and so checks of their own.
+    /// The check leaves out the backends of these tags. They have settings of their own, and so checks of their own.
     pub except_tags: BTreeSet<String>,
-    /// Only these backends; empty: all.
+    /// Check only these backends; empty: all.
     pub backends: BTreeSet<BackendId>,
     /// Whether probes begin with a PROXY header. `None`: nobody has said so.
     pub haproxy: Option<bool>,
@@ -227,9 +227,9 @@ impl ListenAddress {
 /// One listener of the settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listener {
-    /// What it speaks.
+    /// What the listener speaks.
     pub kind: ListenerKind,
-    /// Where it is.
+    /// Where the listener is.
     pub place: ListenAddress,
     /// Permission bits of a unix socket or FIFO.
     pub mode: u32,
@@ -246,18 +246,18 @@ pub struct Listener {
     pub ssl: Option<bool>,
     /// Whether mail clients are asked for a certificate.
     pub client_certificate: CertificateDemand,
-    /// Its own `ssl_options`; `None`: the global ones.
+    /// The listener's own `ssl_options`; `None`: the global ones.
     pub ssl_options: Option<SslOptions>,
     /// Backends of this listener alone; empty: those of the proxy.
     pub backends: Vec<OwnBackend>,
-    /// Its own `mail_backend_haproxy`; `None`: that of the backend's tag, or the global one.
+    /// The listener's own `mail_backend_haproxy`; `None`: that of the backend's tag, or the global one.
     pub mail_backend_haproxy: Option<bool>,
     /// Further headers for the auth server, each as `NAME: VALUE`.
     pub mail_auth_headers: Vec<String>,
 }
 
 impl Listener {
-    /// One that anybody may connect to who has the rights, without anything special.
+    /// A listener that anybody may connect to who has the rights, without anything special.
     pub fn new(kind: ListenerKind, place: ListenAddress, mode: u32) -> Listener {
         Listener {
             kind,
@@ -280,11 +280,11 @@ impl Listener {
 /// Whether connections from load balancers begin with a PROXY header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Haproxy {
-    /// None do.
+    /// No connection begins with a PROXY header.
     No,
-    /// Those from `haproxy_trusted_networks` do.
+    /// Connections from `haproxy_trusted_networks` begin with a PROXY header.
     Named,
-    /// The same, and passwords may be told on them in clear text.
+    /// As `Named`, and passwords may be sent on those connections in clear text.
     Secured,
 }
 
@@ -354,7 +354,7 @@ choice! {
 pub struct RingTls {
     /// Our certificate chain.
     pub cert: PathBuf,
-    /// Its private key.
+    /// The certificate's private key.
     pub key: PathBuf,
     /// Certificate authorities that the other proxies' certificates must come from.
     pub ca: PathBuf,
@@ -458,7 +458,7 @@ impl Config {
         self.auth_userdb_path = self.base_dir.join(&self.auth_userdb_path);
     }
 
-    /// These, as a process has them that was started with `old`.
+    /// The new settings, as a process has them that was started with `old`.
     pub fn in_place_of(mut self, old: &Config) -> Config {
         self.move_to(&old.base_dir);
         self.keep_fixed(old);

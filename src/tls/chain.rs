@@ -20,7 +20,7 @@ pub enum ChainError {
     /// The certificate file has the wrong format.
     #[error(transparent)]
     Certificate(FormatError),
-    /// No certificate in it can be parsed.
+    /// No certificate in the chain can be parsed.
     #[error("it is not a valid X.509 certificate")]
     Malformed,
     /// The key file has the wrong format.
@@ -46,15 +46,15 @@ impl ChainError {
 /// What Homing needs to know of a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CertificateFacts {
-    /// Its distinguished name, as RFC 4514 writes it.
+    /// The certificate's distinguished name, as RFC 4514 writes it.
     pub subject: String,
-    /// That of its issuer.
+    /// The distinguished name of the certificate's issuer.
     pub issuer: String,
     /// Start of its validity, in seconds since 1970.
     pub not_before: u64,
     /// End of its validity.
     pub not_after: u64,
-    /// It says where its issuer is published, as those of public CAs do.
+    /// The certificate says where its issuer is published, as those of public CAs do.
     pub names_issuer_url: bool,
     public_key: Vec<u8>,
     key_id: Option<Vec<u8>>,
@@ -62,7 +62,7 @@ pub struct CertificateFacts {
 }
 
 impl CertificateFacts {
-    /// `None`: it cannot be parsed.
+    /// Reads the facts of a certificate. `None`: it cannot be parsed.
     pub fn of(der: &CertificateDer<'_>) -> Option<CertificateFacts> {
         let certificate = CertificateInner::<Raw>::from_der(der).ok()?;
         let fields = certificate.tbs_certificate();
@@ -87,7 +87,7 @@ impl CertificateFacts {
         })
     }
 
-    /// Whether it is a root, or a server's own certificate.
+    /// Whether the certificate is a root, or a server's own certificate.
     pub fn is_self_issued(&self) -> bool {
         self.is_issued_by(self)
     }

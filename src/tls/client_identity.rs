@@ -60,7 +60,7 @@ fn names(field: &AttributeTypeAndValue) -> Option<(&'static str, &'static str)> 
     FIELDS.iter().find(|it| it.0 == oid).map(|it| (it.1, it.2))
 }
 
-/// `None`: it is not valid in its encoding.
+/// The text of a name's field. `None`: it is not valid in its encoding.
 pub(crate) fn text(field: &AttributeTypeAndValue) -> Option<String> {
     let bytes = field.value.value();
     match field.value.tag() {
@@ -75,7 +75,7 @@ pub(crate) fn text(field: &AttributeTypeAndValue) -> Option<String> {
     }
 }
 
-/// As `openssl x509 -nameopt RFC2253` prints it: the last field comes first.
+/// A distinguished name as `openssl x509 -nameopt RFC2253` prints it: the last field comes first.
 pub(crate) fn distinguished(name: &Name) -> String {
     let field = |it: &AttributeTypeAndValue| {
         let name = names(it).map_or_else(|| it.oid.to_string(), |(short, _)| short.to_owned());

@@ -18,7 +18,7 @@ type Groups = &'static [&'static dyn SupportedKxGroup];
 static POST_QUANTUM: Groups = &[kx_group::X25519MLKEM768];
 /// The classical groups that are cheap to compute.
 static FAST: Groups = &[kx_group::X25519, kx_group::SECP256R1];
-/// For peers that have no other.
+/// The slow groups, for peers that have no other.
 static SLOW: Groups = &[kx_group::SECP384R1, &crate::p521::P521];
 
 /// A provider with all groups. A client sends key shares for X25519MLKEM768 and X25519, so both take one round trip.
@@ -92,14 +92,15 @@ impl ServerConfigs {
         })
     }
 
-    /// The same for a protocol with these ALPN names. A client that offers only other names is refused.
+    /// A copy of the configurations for a protocol with these ALPN names. A client that offers only other names is
+    /// refused.
     pub fn with_alpn(&self, names: &[&str]) -> ServerConfigs {
         self.changed(|config| {
             config.alpn_protocols = names.iter().map(|name| name.as_bytes().to_vec()).collect();
         })
     }
 
-    /// The same for clients that neither get session tickets nor may use any.
+    /// A copy of the configurations for clients that neither get session tickets nor may use any.
     pub fn without_tickets(&self) -> ServerConfigs {
         self.changed(|config| {
             config.ticketer = Arc::new(NoTickets);

@@ -25,22 +25,22 @@ const SEQUENCE: u8 = 0x30;
 /// Why a file gives no certificate or no key. The messages call the file FILE.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FormatError {
-    /// It holds something else, or nothing.
+    /// The file holds no certificate: something else, or nothing.
     #[error("it has no certificate in PEM or DER format")]
     NoCertificate,
-    /// It holds something else, or nothing.
+    /// The file holds no key: something else, or nothing.
     #[error("it has no private key in PEM or DER format")]
     NoKey,
     /// A block has no END line, or invalid base64.
     #[error("a PEM block is truncated or damaged: copy the file again")]
     Damaged,
-    /// Its encoding is broken.
+    /// The file's encoding is broken.
     #[error(transparent)]
     Encoding(#[from] text::BrokenUtf16),
     /// The key is encrypted.
     #[error("the key has a passphrase: remove it with `openssl pkey -in FILE -out new.key`")]
     Passphrase,
-    /// PKCS #12.
+    /// The file is in PKCS #12.
     #[error(
         "it is a PFX (PKCS #12) file: convert it with `openssl pkcs12 -in FILE -nodes -out new.pem`; an old one needs -legacy"
     )]
@@ -50,7 +50,7 @@ pub enum FormatError {
         "it is a PKCS #7 file: convert it with `openssl pkcs7 -inform {0} -in FILE -print_certs -out new.pem`"
     )]
     Pkcs7(&'static str),
-    /// A CSR.
+    /// The file is a certificate signing request.
     #[error("it is a certificate request (CSR): use the certificate that the CA has issued")]
     Request,
 }

@@ -11,12 +11,12 @@ use super::records::{ImportError, Plain, field};
 use super::{Tls, TlsError, TlsSession};
 use homing_os::driver::{Driver, Sock};
 
-/// Of the bytes of [`Stream::export`]. A release must read those of all earlier ones.
+/// The format version of the bytes of [`Stream::export`]. A release must read those of all earlier ones.
 const EXPORT_VERSION: u8 = 1;
 
 /// A socket, with the TLS state if it has any. Its owner reads and writes plain text.
 pub struct Stream {
-    /// Its socket.
+    /// The stream's socket.
     pub sock: Sock,
     tls: Option<TlsSession>,
     /// Bytes that were sent to it.
@@ -24,7 +24,7 @@ pub struct Stream {
 }
 
 impl Stream {
-    /// One without TLS.
+    /// A stream without TLS.
     pub fn new(sock: Sock) -> Stream {
         Stream {
             sock,

@@ -39,7 +39,7 @@ pub enum TlsErrorKind {
     CertificateRejected,
     /// The peer's bytes are no TLS messages.
     NotTls,
-    /// Anything else.
+    /// Any other failure of TLS.
     Other,
 }
 
@@ -103,7 +103,8 @@ impl Tls {
         Tls(connection)
     }
 
-    /// A client. The server's certificate must have `name`, or the address `ip` if there is no name.
+    /// The client side of a TLS connection. The server's certificate must have `name`, or the address `ip` if there is
+    /// no name.
     ///
     /// # Errors
     /// No certificate can have that name.

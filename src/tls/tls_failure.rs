@@ -38,7 +38,7 @@ pub enum TlsPeer {
     Director,
     /// A server that loadgen measures.
     LoadTarget,
-    /// Any of them, after the handshake.
+    /// Any peer, after the handshake.
     Established,
 }
 
@@ -264,7 +264,7 @@ impl TlsPeer {
         format!("add the name to its subjectAltName, or put one of those into {setting}")
     }
 
-    /// Why its certificate is refused, and the remedy.
+    /// Why the peer's certificate is refused, and the remedy.
     pub fn certificate(self, why: &CertificateError) -> String {
         use CertificateError as Why;
         let authorities = self.authorities();

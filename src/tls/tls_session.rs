@@ -8,7 +8,7 @@ use crate::records::{ImportError, Opened, Plain, Records, Switch};
 use crate::{Tls, TlsError};
 
 enum State {
-    /// With a [`Switch`] it will leave rustls.
+    /// The session is in rustls. With a [`Switch`] it will leave rustls.
     Library(Tls, Option<Switch>),
     Records(Records),
     /// The switch has failed.
@@ -21,7 +21,7 @@ enum State {
 pub struct TlsSession(Box<State>);
 
 impl TlsSession {
-    /// It stays in rustls, unless [`TlsSession::use_own_records`] is called.
+    /// A session that stays in rustls, unless [`TlsSession::use_own_records`] is called.
     pub fn new(tls: Tls) -> TlsSession {
         TlsSession(Box::new(State::Library(tls, None)))
     }
@@ -70,7 +70,7 @@ impl TlsSession {
         }
     }
 
-    /// Whether it is in the record layer, and has not failed.
+    /// Whether the session is in the record layer, and has not failed.
     pub fn is_movable(&self) -> bool {
         self.records().is_some_and(|it| !it.has_failed())
     }

@@ -23,16 +23,16 @@ const MAX_SECRET_FILE: usize = 1 << 20;
 /// Why a file with a secret or with certificates cannot be used. The messages leave out its name.
 #[derive(Debug, thiserror::Error)]
 pub enum TrustFileError {
-    /// It cannot be opened or read.
+    /// The file cannot be opened or read.
     #[error("cannot be read: {0}")]
     Io(#[from] io::Error),
-    /// It has more than this many bytes.
+    /// The file has more than this many bytes.
     #[error("longer than {0} bytes")]
     TooLong(usize),
-    /// Its encoding is broken.
+    /// The file's encoding is broken.
     #[error(transparent)]
     Encoding(#[from] text::BrokenUtf16),
-    /// It holds no certificate that can be read.
+    /// The file holds no certificate that can be read.
     #[error(transparent)]
     Format(#[from] FormatError),
 }
@@ -75,8 +75,8 @@ pub fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, TrustFi
     Ok(pem::certificates(&read_bytes(file, MAX_PEM)?)?)
 }
 
-/// For TLS with servers whose certificates come from these CAs, or are self-signed and among them. Without CAs any
-/// certificate will do. `None`: none of them can be used.
+/// The client configuration for TLS with servers whose certificates come from these CAs, or are self-signed and among
+/// them. Without CAs any certificate will do. `None`: none of them can be used.
 pub fn client(
     provider: Arc<CryptoProvider>,
     authorities: Option<Vec<CertificateDer<'static>>>,

@@ -33,7 +33,7 @@ pub(crate) struct Authorities {
 }
 
 impl Authorities {
-    /// `None`: none of them can be used.
+    /// Makes authorities of these certificates. `None`: none of them can be used.
     pub fn new(certificates: Vec<CertificateDer<'static>>) -> Option<Authorities> {
         let mut roots = RootCertStore::empty();
         // One that says that it is no CA vouches only for itself.
@@ -58,7 +58,8 @@ impl Authorities {
 /// Accepts the servers of some CAs, or all servers.
 #[derive(Debug)]
 pub(crate) struct ServerVerifier {
-    /// `None`: any certificate will do. The server's signature is still checked, if its kind of key allows that.
+    /// The trusted CAs. `None`: any certificate will do. The server's signature is still checked, if its kind of key
+    /// allows that.
     authorities: Option<Authorities>,
     algorithms: WebPkiSupportedAlgorithms,
 }

@@ -206,7 +206,7 @@ impl UserTable {
         self.refresh(via, (hash, snapshot.keys_of(hash)), now, snapshot)
     }
 
-    /// The same for a session whose tag is known. The user's entry at an earlier home expires.
+    /// Refreshes the user of a session whose tag is known. The user's entry at an earlier home expires.
     pub fn keep_identity_alive(&self, via: Via, key: UserKey, now: Wall, snapshot: &Snapshot) {
         self.refresh(via, (key.hash, [key].into_iter()), now, snapshot);
     }

@@ -13,9 +13,9 @@ pub const FENCED_SEND_LIMIT: Duration = Duration::from_secs(10);
 /// What mail threads do while the permit has lapsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lapse {
-    /// They relay nothing and log in nobody. Afterwards they check the backend of each session first.
+    /// Mail threads relay nothing and log in nobody. Afterwards they check the backend of each session first.
     Pause,
-    /// They abort all sessions, and refuse logins with a temporary failure.
+    /// Mail threads abort all sessions, and refuse logins with a temporary failure.
     Fence,
 }
 

@@ -157,7 +157,7 @@ fn no_note_of_an_older_snapshot_comes_after_the_next_is_published() {
             while login().is_none() {}
         }
     };
-    /// Those who log in end when the others do, however that is.
+    /// Ends the threads that log in when the others end, in whatever way.
     struct Ends<'a>(&'a AtomicU64);
     impl Drop for Ends<'_> {
         fn drop(&mut self) {

@@ -83,7 +83,7 @@ pub enum Command<'a> {
     KickAlt {
         /// Name of the field.
         field: &'a [u8],
-        /// Its value.
+        /// The field's value.
         value: &'a [u8],
     },
     /// Tell of all sessions.
@@ -129,13 +129,13 @@ pub fn parse_admin_reply(line: &[u8]) -> Result<u32, &[u8]> {
 /// A session of a dump.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Session<'a> {
-    /// Process that has it.
+    /// Process that has the session.
     pub pid: u32,
     /// Login name.
     pub user: Cow<'a, [u8]>,
     /// Service, e.g. `imap-login`.
     pub service: Cow<'a, [u8]>,
-    /// Its own number, 32 hexadecimal digits.
+    /// The session's own number, 32 hexadecimal digits.
     pub guid: Cow<'a, [u8]>,
     /// The backend; `None`: it is not proxied.
     pub backend: Option<IpAddr>,
@@ -155,7 +155,7 @@ pub enum Line<'a> {
     Nothing,
     /// A session.
     Session(Session<'a>),
-    /// That was all.
+    /// The end of the list.
     End,
 }
 

@@ -101,17 +101,18 @@ pub struct StartCopy {
     pub to: BackendId,
     /// The step fails after this many seconds.
     pub seconds: u32,
-    /// Also if the new backend has mail that the old one never had. That mail is deleted.
+    /// Copy even if the new backend has mail that the old one never had. That mail is deleted.
     #[serde(default)]
     pub overwrite: bool,
-    /// Also if logins need TLS, and the mail or the doveadm password would cross the network without it.
+    /// Copy even if logins need TLS, and the mail or the doveadm password would cross the network without it.
     // Left out if false, since a proxy rejects fields that it does not know.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allow_clear_text: bool,
     /// Folders that are neither copied nor compared. `*` stands for any characters.
     #[serde(default)]
     pub exclude: Vec<String>,
-    /// From the first copy. While the new backend is still in that state, it is not searched for other mail again.
+    /// The new backend's state, from the first copy. While the new backend is still in that state, it is not searched
+    /// for other mail again.
     #[serde(default)]
     pub target_state: Option<String>,
     /// Who copies; null: dsync if the old backend has a doveadm port, and otherwise imapc.
@@ -136,7 +137,7 @@ pub struct StartListing {
 /// A step or a listing has begun.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CopyStarted {
-    /// Names it at this proxy.
+    /// The step's id at this proxy.
     pub id: String,
 }
 
@@ -144,7 +145,7 @@ pub struct CopyStarted {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ShowCopy {
-    /// From its start.
+    /// The id that the start of the step has returned.
     pub id: String,
     /// The `next` of the part before.
     pub cursor: Option<String>,
@@ -154,10 +155,10 @@ pub struct ShowCopy {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum CopyState {
-    /// It has not ended.
+    /// The step has not ended.
     #[default]
     Running,
-    /// It has succeeded.
+    /// The step has succeeded.
     Done,
     /// This user must not migrate. The old backend is unchanged, and no foreign mail was deleted.
     Refused,
@@ -168,9 +169,9 @@ pub enum CopyState {
 /// The state and the result of a step or a listing.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CopyStatus {
-    /// How far it is.
+    /// How far the step is.
     pub state: CopyState,
-    /// Why it was rejected or has failed.
+    /// Why the step was rejected or has failed.
     pub detail: String,
     /// The messages at the new backend, so far or after a copy.
     pub messages: u64,
@@ -198,7 +199,7 @@ pub struct CopyStatus {
     /// The differences that the last copy has found, and that were accepted.
     #[serde(default)]
     pub accepted: Vec<DifferenceKind>,
-    /// For the last copy.
+    /// The new backend's state, to pass to the last copy.
     pub target_state: Option<String>,
     /// A part of the listed users.
     pub users: Vec<String>,

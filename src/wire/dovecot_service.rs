@@ -15,7 +15,7 @@ pub struct WrongVariable(pub &'static str);
 /// The environment's part of the contract.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Plan {
-    /// Of the listeners, in the order of their descriptors.
+    /// The names of the listeners, in the order of their descriptors.
     pub names: Vec<String>,
     /// What the master tells the processes of one reload by.
     pub generation: u32,
@@ -60,7 +60,7 @@ impl Plan {
         for index in 0..count {
             let settings =
                 var(&format!("SOCKET{index}_SETTINGS")).ok_or(WrongVariable("SOCKETn_SETTINGS"))?;
-            // Options such as `ssl` and `haproxy` follow; a proxy's listeners have none.
+            // Options such as `ssl` and `haproxy` follow; a director's listeners have none.
             let name = settings.split('\t').next().unwrap_or_default();
             names.push(String::from_utf8_lossy(&unescape(name.as_bytes())).into_owned());
         }

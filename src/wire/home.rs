@@ -44,7 +44,7 @@ impl HomeFault {
         HomeFault::TimedOut,
     ];
 
-    /// In one word, for JSON and metrics.
+    /// The fault in one word, for JSON and metrics.
     pub fn word(self) -> &'static str {
         match self {
             HomeFault::NoHome => "no_home",
@@ -56,7 +56,7 @@ impl HomeFault {
         }
     }
 
-    /// For lists of failed logins.
+    /// The fault in words, for lists of failed logins.
     pub fn text(self) -> &'static str {
         match self {
             HomeFault::NoHome => "the user has no home in user_map",
@@ -78,7 +78,7 @@ impl HomeFault {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{why}")]
 pub struct HomeFailure {
-    /// Its kind.
+    /// The failure's kind.
     pub fault: HomeFault,
     /// The words of the log.
     pub why: String,

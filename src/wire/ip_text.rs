@@ -43,7 +43,7 @@ pub struct Quad {
 }
 
 impl Quad {
-    /// See the type.
+    /// Writes `ip` as a dotted quad.
     pub fn new(ip: Ipv4Addr) -> Quad {
         let (mut text, mut length) = ([0; 15], 0);
         let mut push = |byte| {
@@ -63,7 +63,7 @@ impl Quad {
         Quad { text, length }
     }
 
-    /// The same as text.
+    /// The dotted quad, as text.
     pub fn as_str(&self) -> &str {
         std::str::from_utf8(&self.text[..self.length]).unwrap_or_default()
     }
@@ -90,13 +90,13 @@ pub fn ip_order<T: AddressShaped>(a: T, b: T) -> Ordering {
 /// Reads an address the way Dovecot's director reads the ones in its settings and commands.
 /// `None`: it is no address (host names are not resolved here).
 ///
-/// These forms are tried in order:
+/// The following forms are tried in order:
 /// * a decimal number is an IPv4 address in host order (`3` is 0.0.0.3);
 /// * four decimal parts, leading zeros and all;
 /// * anything with a colon is IPv6, with or without `[ ]`;
 /// * the rest is what the C library's `inet_aton` takes.
 pub fn parse_lenient(text: &str) -> Option<IpAddr> {
-    // What nearly all are, and what all readers agree on.
+    // What nearly all are, and what all parsers agree on.
     if let Ok(usual) = text.parse::<Ipv4Addr>() {
         return Some(IpAddr::V4(usual));
     }

@@ -20,7 +20,7 @@ pub enum Command<'a> {
     KickHash {
         /// The user hash, as the login process computes it.
         hash: u32,
-        /// Sessions there stay.
+        /// The backend whose sessions stay.
         except: Option<IpAddr>,
     },
     /// End sessions of this login name.
@@ -29,7 +29,7 @@ pub enum Command<'a> {
     KickAlt {
         /// Name of the field.
         field: &'a [u8],
-        /// Its value.
+        /// The field's value.
         value: &'a [u8],
     },
     /// End sessions whose reply had this text as `host`.
@@ -117,7 +117,7 @@ pub fn process_has_ended(error: &[u8]) -> bool {
 /// A session of a row.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Session<'a> {
-    /// Its login name.
+    /// The session's login name.
     pub user: Cow<'a, [u8]>,
     /// The backend.
     pub backend: IpAddr,

@@ -105,7 +105,7 @@ pub struct Exposition {
 }
 
 impl Exposition {
-    /// An empty one.
+    /// An empty exposition.
     pub fn new(format: Format) -> Exposition {
         Exposition {
             format,

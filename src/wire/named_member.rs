@@ -42,7 +42,7 @@ impl NamedMember {
         rest.is_some_and(|rest| rest.parse::<u16>().is_err())
     }
 
-    /// Its id. `usual_port` applies if it has no port.
+    /// The proxy's id. `usual_port` applies if it has no port.
     pub fn id(&self, usual_port: u16) -> MemberId {
         MemberId::of_name(&self.name, self.port.unwrap_or(usual_port))
     }
@@ -70,13 +70,13 @@ impl fmt::Display for NamedMember {
 /// What a proxy leaves of a named member for the next process, after a restart or an upgrade.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SavedMember {
-    /// Its DNS name.
+    /// The proxy's DNS name.
     pub name: DnsName,
-    /// Its ring port.
+    /// The proxy's ring port.
     pub port: u16,
-    /// Its last address in DNS.
+    /// The proxy's last address in DNS.
     pub address: Option<IpAddr>,
-    /// It was learnt at run time, and is not in `director_servers`.
+    /// The proxy was learnt at run time, and is not in `director_servers`.
     pub is_added: bool,
 }
 
@@ -86,7 +86,7 @@ pub struct SavedMember {
 pub struct DamagedLine(pub(crate) usize);
 
 impl SavedMember {
-    /// Its identity in the ring.
+    /// The proxy's identity in the ring.
     pub fn id(&self) -> MemberId {
         MemberId::of_name(&self.name, self.port)
     }

@@ -13,9 +13,9 @@ pub type Arguments = Vec<String>;
 /// What a script is told about a backend.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScriptBackend {
-    /// Its present address, or its name if it has none.
+    /// The backend's present address, or its name if it has none.
     pub address: String,
-    /// `None`: it is known by its address.
+    /// `None`: the backend is known by its address.
     pub name: Option<DnsName>,
 }
 
@@ -114,7 +114,7 @@ impl Answer {
         self.tail.drain(..self.tail.len().saturating_sub(END));
     }
 
-    /// Its beginning, in one line.
+    /// The answer's beginning, in one line.
     pub fn text(&self) -> String {
         let text = String::from_utf8_lossy(&self.head);
         text.trim().escape_debug().to_string()

@@ -88,7 +88,7 @@ fn end_lines(text: &mut [u8]) {
     returns.for_each(|byte| *byte = b'\n');
 }
 
-/// The same for a file with passwords: every other copy is wiped.
+/// As `utf8`, for a file with passwords: every other copy is wiped.
 ///
 /// # Errors
 /// As [`utf8`].

@@ -3,9 +3,9 @@
 /// What both sides of TLS have agreed on, in OpenSSL's words.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Suite {
-    /// As `TLSv1.3`.
+    /// The protocol version, such as `TLSv1.3`.
     pub protocol: &'static str,
-    /// As `TLS_AES_256_GCM_SHA384`.
+    /// The cipher suite, such as `TLS_AES_256_GCM_SHA384`.
     pub cipher: &'static str,
 }
 
@@ -14,9 +14,9 @@ pub struct Suite {
 /// A version of TLS is off if all its suites are excluded.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TlsPolicy {
-    /// Of both versions.
+    /// The excluded cipher suites of both TLS versions.
     pub excluded_suites: Vec<u16>,
-    /// Of the key exchange.
+    /// The excluded key exchange groups.
     pub excluded_groups: Vec<u16>,
 }
 
@@ -30,16 +30,16 @@ pub enum ClientCertificate {
     Absent,
     /// The client has shown none yet, and must not log in.
     Owed,
-    /// The client has shown a valid one.
+    /// The client has shown a valid certificate.
     Verified(Box<ClientIdentity>),
 }
 
 /// What a client's certificate says. No field has a control character.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientIdentity {
-    /// As RFC 4514 writes it, in ASCII.
+    /// The subject as RFC 4514 writes it, in ASCII.
     pub subject: String,
-    /// In the same form.
+    /// The issuer as RFC 4514 writes it, in ASCII.
     pub issuer: String,
     /// Hexadecimal, in upper case.
     pub serial: String,

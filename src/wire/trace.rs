@@ -23,11 +23,11 @@ pub enum TraceSource {
 /// One command, response or note. Only `arguments` has text that a client or a backend has chosen.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TraceStep {
-    /// Its direction.
+    /// The step's direction.
     pub from: TraceSource,
     /// The name of the command, the status of the response, or the note.
     pub text: String,
-    /// Its size; null before the login, and where it could reveal the length of a password.
+    /// The step's size; null before the login, and where it could reveal the length of a password.
     pub bytes: Option<u64>,
     /// The response time in microseconds: from the end of the command to the end of the response.
     pub took_us: Option<u64>,
@@ -60,7 +60,7 @@ pub struct TraceLine {
     /// The client's address.
     #[serde(serialize_with = "ip_json")]
     pub client: IpAddr,
-    /// null: none is chosen yet.
+    /// The session's backend; null: none is chosen yet.
     #[serde(serialize_with = "ip_json")]
     pub backend: Option<BackendId>,
     /// What has happened.

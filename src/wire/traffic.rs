@@ -68,7 +68,7 @@ impl TrafficCounts {
     }
 }
 
-/// It saturates, since the counts of another proxy may be any numbers.
+/// The sum saturates, since the counts of another proxy may be any numbers.
 impl AddAssign for TrafficCounts {
     fn add_assign(&mut self, other: TrafficCounts) {
         *self = self.combine(other, u64::saturating_add);
@@ -80,11 +80,11 @@ impl AddAssign for TrafficCounts {
 pub struct ProxyTraffic {
     /// The length of the period that the `recent` counts cover.
     pub seconds: f64,
-    /// By backend and protocol.
+    /// The traffic by backend and protocol.
     pub backends: Vec<BackendTraffic>,
     /// The users with the most bytes, sessions or logins.
     pub users: Vec<ConsumerTraffic>,
-    /// The same for client addresses. An IPv6 address stands for its /64.
+    /// The client addresses with the most bytes, sessions or logins. An IPv6 address stands for its /64.
     pub clients: Vec<ConsumerTraffic>,
 }
 
@@ -98,9 +98,9 @@ pub struct BackendTraffic {
     pub protocol: String,
     /// Sessions that are open.
     pub sessions: u64,
-    /// Since the start of the process.
+    /// The counts since the start of the process.
     pub total: TrafficCounts,
-    /// Within [`ProxyTraffic::seconds`].
+    /// The counts within [`ProxyTraffic::seconds`].
     pub recent: TrafficCounts,
 }
 
@@ -138,21 +138,21 @@ pub struct ConsumerTraffic {
     pub name: String,
     /// Sessions that are open.
     pub sessions: u64,
-    /// Within [`ProxyTraffic::seconds`].
+    /// The counts within [`ProxyTraffic::seconds`].
     pub recent: TrafficCounts,
 }
 
 /// The end of the delivery to one recipient.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DeliveryRow {
-    /// Seconds since 1970.
+    /// When the delivery ended, seconds since 1970.
     pub at: u64,
     /// The recipient, as the client has named it.
     pub user: String,
     /// The mail server that has sent the message.
     #[serde(serialize_with = "ip_json")]
     pub client: IpAddr,
-    /// Where it went; null: the recipient got no backend.
+    /// Where the message went; null: the recipient got no backend.
     #[serde(serialize_with = "ip_json")]
     pub backend: Option<BackendId>,
     /// `ok`, `refused`, `failed` or `in_doubt`.

@@ -12,7 +12,7 @@ use crate::identity::BackendService;
 use crate::wiping::Secret;
 use serde::{Deserialize, Serialize};
 
-/// Of everything but the hello; goes up with any change of it.
+/// The format version of everything but the hello; goes up with any change of it.
 pub const VERSION: u32 = 1;
 
 /// Length of a [`Head`] in bytes.
@@ -90,9 +90,9 @@ pub enum Kind {
     Refused,
     /// Old, after a [`Kind::Gone`] that has announced it: [`MailSession`]s that it still has.
     Sessions,
-    /// Old: those of these numbers have ended.
+    /// Old: the sessions with these numbers have ended.
     Ended,
-    /// New: end those of these numbers.
+    /// New: end the sessions with these numbers.
     EndSessions,
     /// Old, before their [`Kind::Sessions`]: [`MailHome`]s of those whose auth service has said more than a name.
     Homes,
@@ -108,20 +108,21 @@ pub enum Kind {
     Adopted,
     /// Old: a number, and a [`PlaceQuestion`].
     Question,
-    /// New: that number, and a [`PlaceAnswer`].
+    /// New: the question's number, and a [`PlaceAnswer`].
     Answer,
     /// Old: all sessions have moved that could, and systemd knows the new process.
     Settled,
-    /// New, after [`Follows::Moves`]: an operator has kicked those of these numbers, so they get no wake-up line.
+    /// New, after [`Follows::Moves`]: an operator has kicked the sessions with these numbers, so they get no wake-up
+    /// line.
     Unwanted,
     /// Old, before their [`Kind::Sessions`]: the numbers and mailboxes of those whose mailbox does not follow from their
     /// name. This kind and the next three go only to a process with [`Feature::Mailboxes`].
     Mailboxes,
     /// Old, in place of [`Kind::Question`]: a number, and a [`MailboxQuestion`].
     MailboxQuestion,
-    /// New: that number, and a [`MailboxAnswer`].
+    /// New: the question's number, and a [`MailboxAnswer`].
     MailboxAnswer,
-    /// New: end those of these numbers when nothing is under way in them.
+    /// New: end the sessions with these numbers when nothing is under way in them.
     EndGracefully,
 }
 
@@ -169,9 +170,9 @@ const KINDS: [Kind; 28] = [
 /// The first bytes of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Head {
-    /// What it is.
+    /// What the frame is.
     pub kind: Kind,
-    /// How many descriptors come with it.
+    /// How many descriptors come with the frame.
     pub descriptors: usize,
     /// Bytes that follow.
     pub length: usize,
@@ -180,10 +181,10 @@ pub struct Head {
 /// Why bytes are not what the other process should have sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
-    /// Not of Homing, or damaged.
+    /// The bytes are not Homing's, or are damaged.
     #[error("the other process does not speak the takeover protocol")]
     Foreign,
-    /// Of another version.
+    /// The other process uses another format version.
     #[error(
         "the other process uses takeover format {0}, and this program format {VERSION}: restart \
          the proxy instead"
@@ -195,7 +196,7 @@ pub enum Fault {
 }
 
 impl Head {
-    /// As bytes; `None`: it is more than a frame may have.
+    /// The head as bytes; `None`: it is more than a frame may have.
     pub fn encode(self) -> Option<[u8; HEAD]> {
         if self.length > MAX_PAYLOAD || self.descriptors > MAX_DESCRIPTORS {
             return None;
@@ -205,7 +206,7 @@ impl Head {
         Some([self.kind as u8, descriptors, 0, 0, a, b, c, d])
     }
 
-    /// From bytes.
+    /// Reads a head from its bytes.
     ///
     /// # Errors
     /// [`Fault::Foreign`].
@@ -233,7 +234,7 @@ pub fn hello() -> Vec<u8> {
 pub struct Permit {
     /// Nanoseconds of `CLOCK_BOOTTIME`.
     pub until: u64,
-    /// It is a lease of `director_fencing`: sessions end then. Otherwise they wait.
+    /// The permit is a lease of `director_fencing`: sessions end then. Otherwise they wait.
     pub is_lease: bool,
 }
 
@@ -258,9 +259,9 @@ pub fn check_hello(payload: &[u8]) -> Result<(), Fault> {
 pub struct Offer {
     /// Listeners that the keeper makes, in its own words and order.
     pub kept: String,
-    /// What each of them speaks.
+    /// What each listener speaks.
     pub kinds: Vec<String>,
-    /// Places of those that somebody else made.
+    /// Places of the listeners that somebody else made.
     pub handed: Vec<String>,
 }
 
@@ -270,9 +271,9 @@ pub struct Offer {
 pub struct Listeners {
     /// The keeper's socket comes first.
     pub keeper: bool,
-    /// By their place in [`Offer::kept`].
+    /// Listeners by their place in [`Offer::kept`].
     pub kept: Vec<u32>,
-    /// By their place in [`Offer::handed`].
+    /// Listeners by their place in [`Offer::handed`].
     pub handed: Vec<u32>,
 }
 
@@ -281,7 +282,7 @@ pub struct Listeners {
 pub struct Relay<'a> {
     /// What it speaks, and how far an authreply client has said so.
     pub role: u8,
-    /// It has a connection to auth.
+    /// The relay has a connection to auth.
     pub dialled: bool,
     /// Bytes that the client did not take yet.
     pub to_client: &'a [u8],
@@ -298,16 +299,16 @@ pub struct Relay<'a> {
     pub auth_minor: u32,
     /// Requests that auth is yet to be told to forget.
     pub cancels: Vec<u32>,
-    /// Requests that it was told to forget, unconfirmed.
+    /// Requests that auth was told to forget, unconfirmed.
     pub cancelled: Vec<u32>,
 }
 
 /// A line of which the rest has not come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unfinished<'a> {
-    /// Its bytes so far.
+    /// The line's bytes so far.
     pub bytes: &'a [u8],
-    /// It is too long, and skipped up to its end.
+    /// The line is too long, and skipped up to its end.
     pub skipping: bool,
 }
 
@@ -318,13 +319,13 @@ pub struct Parked<'a> {
     pub line: &'a [u8],
     /// The client's local address; empty: not known or of no use.
     pub local_ip: String,
-    /// Its port; 0: as above.
+    /// The client's local port; 0: not known or of no use.
     pub local_port: u32,
     /// Dovecot's session, for the log.
     pub session: String,
-    /// Since when it waits, monotonic nanoseconds.
+    /// Since when the lookup waits, monotonic nanoseconds.
     pub since: u64,
-    /// When it must be answered, as above.
+    /// When the lookup must be answered, monotonic nanoseconds.
     pub deadline: u64,
 }
 
@@ -340,11 +341,11 @@ pub struct End {
 /// What [`Kind::Gone`] says of mail clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Follows {
-    /// There are none.
+    /// The old process has no sessions.
     Nothing,
-    /// They stay with the old process, which lists them.
+    /// The sessions stay with the old process, which lists them.
     Sessions,
-    /// It lists them, and hands them over.
+    /// The old process lists its sessions, and transfers them.
     Moves,
 }
 
@@ -385,7 +386,7 @@ pub struct MovedPortion<'a> {
 pub struct PlaceQuestion {
     /// The tag of the user's backends.
     pub tag: Vec<u8>,
-    /// The hash of its mailbox.
+    /// The hash of the session's mailbox.
     pub hash: u32,
     /// `None`: where does the user live? Else: may the session with this number begin?
     pub session: Option<u64>,
@@ -394,7 +395,7 @@ pub struct PlaceQuestion {
 /// A [`PlaceQuestion`] with what the map and the suspensions need.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MailboxQuestion {
-    /// Its tag is the auth service's.
+    /// The question about the user's backend, with the tag that the auth service has named.
     pub place: PlaceQuestion,
     /// The full name. Empty: an older process has asked.
     pub mailbox: Vec<u8>,
@@ -423,29 +424,29 @@ pub enum PlaceAnswer {
 /// A session of a mail client that the old process still has. Clocks of both processes are the same.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MailSession {
-    /// What the old process calls it.
+    /// What the old process calls the session.
     pub number: u64,
-    /// As in settings; what stands behind it is the proxy's.
+    /// The protocol as in settings; what stands behind it is the proxy's.
     pub protocol: String,
-    /// The hash of its mailbox.
+    /// The hash of the session's mailbox.
     pub hash: u32,
     /// Whose mailbox it is, as it was typed.
     pub user: Vec<u8>,
     /// Whether settings make the mailbox's name of that.
     pub follows_rules: bool,
-    /// Where the reader is.
+    /// The client's address.
     pub client: IpAddr,
-    /// Where its backend is.
+    /// Where the session's backend is.
     pub backend: BackendService,
-    /// Whether the reader speaks TLS.
+    /// Whether the client speaks TLS.
     pub tls: bool,
-    /// Its name in the logs.
+    /// The session's name in the logs.
     pub id: String,
-    /// Since when it lives, monotonic nanoseconds.
+    /// Since when the session lives, monotonic nanoseconds.
     pub since: u64,
     /// When bytes last went either way, as above.
     pub active: u64,
-    /// Bytes sent to the backend, and to the reader.
+    /// Bytes sent to the backend, and to the client.
     pub bytes: (u64, u64),
 }
 

@@ -102,7 +102,7 @@ impl SectionWriter<'_> {
 
 /// The value of a section.
 pub trait Section {
-    /// Its name in the frame.
+    /// The section's name in the frame.
     const NAME: &'static str;
 }
 
@@ -187,7 +187,7 @@ pub struct StoredBan {
     pub prefix: u8,
     /// When the ban began.
     pub since: u64,
-    /// When it expires.
+    /// When the ban expires.
     pub expires: u64,
     /// The operator's reason.
     pub why: String,
@@ -204,7 +204,7 @@ pub struct StoredLocator {
     pub stamp: u64,
     /// When the backend last got an address, in seconds since 1970.
     pub since: u64,
-    /// `None`: it has lost its address.
+    /// `None`: the backend has lost its address.
     pub address: Option<IpAddr>,
     /// The addresses that it had before, the latest first.
     pub former: Vec<IpAddr>,
@@ -228,7 +228,7 @@ pub enum StoredLocatorState {
 pub struct PenaltyShard<'a> {
     /// The key of all hashes, and of the choice of a shard.
     pub key: [u64; 2],
-    /// Its number.
+    /// The shard's number.
     pub shard: u32,
     /// How many shards there are.
     pub shards: u32,
@@ -266,9 +266,9 @@ impl<'a> From<PenaltyShard<'a>> for PenaltyShardWithPasswords<'a> {
 /// Two generations of a table. The older one is forgotten as a whole, which bounds age and size.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Generations<T> {
-    /// The one that gets new entries.
+    /// The generation that gets new entries.
     pub young: T,
-    /// The one before it.
+    /// The generation before the young one.
     pub old: T,
     /// Additions to the young one.
     pub added: usize,
@@ -304,13 +304,13 @@ pub struct Failure {
 pub struct Attack {
     /// The account's name.
     pub account: Vec<u8>,
-    /// When it was noticed.
+    /// When the attack was noticed.
     pub since: Duration,
     /// Different wrong passwords at all proxies, with those by which it was noticed.
     pub guesses: u64,
-    /// When the last one came.
+    /// When the last wrong password came.
     pub last: Duration,
-    /// The address that it came from.
+    /// The address that the last wrong password came from.
     pub client: IpAddr,
     /// The next login from a new address may be checked then.
     pub next_turn: Duration,
@@ -326,7 +326,7 @@ pub struct Leave {
 /// A [`WaitingCommand`] in the form for processes that do not take operators' connections over.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GracefulCommand {
-    /// What it does.
+    /// What the command does.
     pub action: GracefulAction,
     /// When it is carried out in any case, in monotonic nanoseconds.
     pub until: u64,
@@ -339,7 +339,7 @@ pub enum GracefulAction {
     Move(u32, BackendId),
     /// The user of this hash and login name is kicked.
     Kick(u32, Vec<u8>),
-    /// These backends are still to be flushed, with at most this many moves at a time.
+    /// The backends that are still to be flushed, with at most this many moves at a time.
     Flush(Vec<BackendId>, usize),
 }
 
@@ -348,7 +348,7 @@ pub enum GracefulAction {
 pub struct WaitingCommand {
     /// The number under which its operator waits for the result. It is the same in both processes.
     pub ticket: u64,
-    /// What it does.
+    /// What the command does.
     pub action: GracefulAction,
     /// When a graceful command is carried out in any case, in monotonic nanoseconds. `None`: it is not graceful.
     pub until: Option<u64>,
@@ -359,19 +359,19 @@ pub struct WaitingCommand {
 /// What a proxy knew of the others when it left the ring. Times are monotonic nanoseconds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RingKnowledge {
-    /// Its own ring address.
+    /// The proxy's own ring address.
     pub me: SocketAddr,
     /// All proxies of its list.
     pub proxies: Vec<SocketAddr>,
-    /// Those that it could not reach, and has passed over for its right.
+    /// The proxies that it could not reach, and has passed over for its right.
     pub unreachable: Vec<SocketAddr>,
-    /// When it began to look for the others.
+    /// When the proxy began to look for the others.
     pub searches_since: Option<u64>,
-    /// It had given all others up, and served alone.
+    /// The proxy had given all others up, and served alone.
     pub is_alone: bool,
-    /// It began alone with a state file. Until then it compares that with the files of proxies that join.
+    /// Until when a proxy that began alone with a state file compares it with the files of proxies that join.
     pub compares_until: Option<u64>,
-    /// Every lease that it may have granted lately.
+    /// Every lease that the proxy may have granted lately.
     pub grants: GrantedLeases,
     /// The proxies that it last saw serving without a lease.
     pub unfenced: Vec<SocketAddr>,
@@ -409,11 +409,11 @@ pub struct GrantedLeases {
 pub struct GrantedLease {
     /// The caller's fingerprint.
     pub proxy: u32,
-    /// When the last one passed.
+    /// When the caller's last roll call passed.
     pub at: u64,
-    /// When the last one passed whose caller was ending sessions.
+    /// When the last roll call passed whose caller was ending sessions.
     pub ending_at: Option<u64>,
-    /// None has passed. The lease is presumed after a restart.
+    /// No roll call has passed. The lease is presumed after a restart.
     pub is_presumed: bool,
 }
 
@@ -422,7 +422,7 @@ pub struct GrantedLease {
 pub struct OperatorConnection {
     /// The client's address, over TCP.
     pub ip: Option<IpAddr>,
-    /// Who it is, for the log.
+    /// Who the client is, for the log.
     pub peer: AdminClient,
     /// The client has sent its greeting.
     pub is_greeted: bool,
@@ -441,7 +441,7 @@ pub struct OperatorConnection {
 /// Sessions that an operator has counted, to learn later which of them have ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CountedSessions {
-    /// Whose they are.
+    /// Whose sessions were counted.
     pub owner: SessionOwner,
     /// The key of a fixed session. A program that computes another one cannot compare the keys.
     pub sample_key: u64,
@@ -480,7 +480,7 @@ pub struct NamedMembers<'a>(pub &'a str);
 /// What clients are offered before their login.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Capabilities {
-    /// For each group of backends that has answered.
+    /// The capabilities of each group of backends that has answered.
     pub groups: Vec<GroupCapabilities>,
     /// The mechanisms of Dovecot's auth.
     pub auth: Vec<StoredMechanism>,
@@ -491,11 +491,11 @@ pub struct Capabilities {
 /// What all backends of a group have.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupCapabilities {
-    /// As in the settings.
+    /// The protocol, as the settings name it.
     pub protocol: String,
     /// The backends of one listener. Empty: those of the proxy.
     pub backends: Vec<BackendService>,
-    /// Those in addition to PLAIN and LOGIN.
+    /// The SASL mechanisms in addition to PLAIN and LOGIN.
     pub mechanisms: Vec<StoredMechanism>,
     /// Each is a name, and its value behind a space.
     pub features: Vec<String>,
@@ -504,11 +504,11 @@ pub struct GroupCapabilities {
 /// A SASL mechanism.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredMechanism {
-    /// As in the protocols.
+    /// The mechanism's name, as in the protocols.
     pub name: String,
-    /// Its messages go to Dovecot's auth unread.
+    /// The mechanism's messages go to Dovecot's auth unread.
     pub is_passed: bool,
-    /// It reveals a password or a token.
+    /// The mechanism reveals a password or a token.
     pub is_plain: bool,
 }
 

@@ -10,7 +10,8 @@ const POLL: Duration = Duration::from_millis(20);
 const PAUSE_DIVISOR: u32 = 10;
 const MAX_PAUSE: Duration = Duration::from_millis(200);
 
-/// For what is only waited for: longer than anything takes that works, also where other work keeps the machine busy.
+/// The timeout for what is only waited for: longer than anything takes that works, also where other work keeps the
+/// machine busy.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Reads the clock.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::clock::{PATIENCE, now};
 
-/// Between two beats.
+/// The pause between two beats.
 const PAUSE: Duration = Duration::from_millis(100);
 /// A beat takes a few milliseconds. What a test measures takes a dozen steps of as many processes, each of which
 /// may be held up for so long.

@@ -75,7 +75,7 @@ impl Request {
         }
     }
 
-    /// Its head as it is sent, with the empty line.
+    /// The request's head as it is sent, with the empty line.
     pub fn bytes(&self) -> Vec<u8> {
         format!("{}\r\n", self.head).into_bytes()
     }
@@ -152,7 +152,7 @@ impl Answer {
         serde_json::from_str(&self.body).unwrap_or_else(|error| panic!("{error}: {self:?}"))
     }
 
-    /// The problem that it must be.
+    /// Asserts that the answer is a problem document for `fault`.
     #[track_caller]
     pub fn problem(&self, fault: &str) -> String {
         assert!(self.head.contains("application/problem+json"), "{self:?}");

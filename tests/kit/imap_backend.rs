@@ -48,7 +48,7 @@ impl<C: DerefMut<Target = ConnectionCommon<S>>, S: SideData> Stream for StreamOw
     }
 }
 
-/// Its threads end with their connections, and with the test program.
+/// A mock IMAP backend. Its threads end with their connections, and with the test program.
 pub struct Backend {
     listener: Arc<TcpListener>,
     said: Arc<Mutex<Vec<String>>>,
@@ -200,7 +200,7 @@ const FAST_FLOOD: u64 = 32 << 20;
 #[derive(Default)]
 struct Door {
     lock: Mutex<()>,
-    /// The same for the greeting.
+    /// The lock that each connection passes before its greeting.
     greeting: Mutex<()>,
     ungreeted: AtomicUsize,
     delay: Mutex<Duration>,

@@ -42,7 +42,8 @@ impl Zone {
     }
 }
 
-/// It listens on port 53 of one address, until it is dropped. Two of them can give two proxies different answers.
+/// A name server that listens on port 53 of one address, until it is dropped. Two of them can give two proxies
+/// different answers.
 pub struct NameServer {
     address: Ipv4Addr,
     dir: TempDir,

@@ -43,7 +43,7 @@ impl Network {
         panic!("no network of 127.0.0.0/8 is free");
     }
 
-    /// Address `host` of it.
+    /// Address `host` of the network.
     pub fn address(&self, host: u8) -> Ipv4Addr {
         at(self.bytes, host)
     }

@@ -17,7 +17,7 @@ const ENTRY: usize = 32;
 pub struct Tally {
     /// Records that were sealed.
     pub entries: usize,
-    /// Those whose key and nonce had sealed before. Each is a security hole.
+    /// The records whose key and nonce had sealed before. Each is a security hole.
     pub duplicates: usize,
 }
 

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 /// The name of its one map.
 const MAP: &str = "homes";
 
-/// What it does with every request.
+/// What the server does with every request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Behaviour {
     /// Answers from its entries.
@@ -35,14 +35,14 @@ struct State {
     has_ended: bool,
 }
 
-/// It listens on a free port of 127.0.0.1 until it is dropped.
+/// A socketmap server that listens on a free port of 127.0.0.1 until it is dropped.
 pub struct SocketmapServer {
     address: SocketAddr,
     state: Arc<Mutex<State>>,
 }
 
 impl SocketmapServer {
-    /// With these keys and tags.
+    /// Starts a server with these keys and tags.
     pub fn start(entries: &[(&str, &str)]) -> SocketmapServer {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();

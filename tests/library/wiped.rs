@@ -235,7 +235,7 @@ fn credentials() -> Credentials {
     Credentials::of_password(Mechanism::Plain, b"", b"ann", &SECRET).expect("both can be carried")
 }
 
-/// A reader's password comes in pieces, and goes on to a backend that lets the user in.
+/// A client's password comes in pieces, and goes on to a backend that lets the user in.
 fn through_a_session() {
     let limit = Duration::from_secs(30);
     let policy = Policy {

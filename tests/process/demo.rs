@@ -19,16 +19,17 @@ use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::{Pid, geteuid, setsid};
 use tempfile::TempDir;
 
-/// For the whole tour. Longer than the demo waits for one step, so that a failure has the demo's own message.
+/// The timeout for the whole tour. Longer than the demo waits for one step, so that a failure has the demo's own
+/// message.
 const TOUR_LIMIT: Duration = Duration::from_secs(400);
-/// One screen.
+/// The lines of one screen.
 const MAX_LINES: usize = 30;
 const MAX_COLUMNS: usize = 100;
 
 /// A running demo, in a session of its own and with its own `TMPDIR`.
 struct Demo {
     child: Child,
-    /// `tmp` in it is the demo's `TMPDIR`. `stdout` and `stderr` have its output.
+    /// A scratch directory. `tmp` in it is the demo's `TMPDIR`. `stdout` and `stderr` have its output.
     scratch: TempDir,
 }
 

@@ -33,7 +33,7 @@ pub struct Found {
     pub decision: Decision,
     /// The user was placed again.
     pub created: bool,
-    /// The core decided with it.
+    /// The snapshot with which the core decided.
     pub snapshot: Arc<Snapshot>,
 }
 

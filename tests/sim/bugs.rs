@@ -51,12 +51,12 @@ pub enum Bug {
 pub struct Before {
     /// Users, by hash, that were moving and whose sessions had ended everywhere.
     through: BTreeSet<u32>,
-    /// Its last SYNC.
+    /// The proxy's last SYNC.
     sync: Vec<u8>,
 }
 
 impl Before {
-    /// Before an input.
+    /// Records a process's state before an input.
     pub fn look(process: &mut Process, now: Now) {
         let keys: Vec<_> = process.flags.keys().copied().collect();
         let mut through = BTreeSet::new();

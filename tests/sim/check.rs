@@ -16,10 +16,10 @@ const KILL: u64 = 34 * SECOND;
 const ON_ITS_WAY: u64 = 5;
 /// A queue of bytes that the machine handed over; it closes what does not take its bytes.
 const QUEUE_SLACK: usize = 300 << 10;
-/// A ring whose connections are behind by so much together, half round it, is too narrow for what it has to say:
-/// news of users come when they have expired, and rounds take as long as orders may.
+/// A ring whose connections are behind by so much together, half round it, is too narrow for what it has to say. News
+/// of users come when they have expired, and rounds take as long as commands may.
 const CLOGGED: u64 = 2 * SECOND;
-/// So long after that, and after a fault, nothing is said of a ring.
+/// For how long a ring is not judged after it was clogged, or after a fault.
 const RECOVERED: u64 = 60 * SECOND;
 
 impl World {

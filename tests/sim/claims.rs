@@ -24,7 +24,7 @@ const DELIVERY: u64 = 2 * SECOND;
 const PASSWORD: u64 = 2 * SECOND;
 /// How soon placement is asked again that could not decide.
 const AGAIN: u64 = 50 * MS;
-/// Most backends that a reader's login is sent to.
+/// Most backends that a client's login is sent to.
 const MOST_TRIES: u8 = 5;
 
 /// A login whose password is right.

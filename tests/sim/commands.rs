@@ -23,7 +23,7 @@ const ANSWERED: u64 = 61 * SECOND;
 pub struct PendingCommand {
     pub at: At,
     pub since: u64,
-    /// Whom it adds to the ring.
+    /// The proxy that the command adds to the ring.
     adds: Option<usize>,
     /// The weight that it gives to a backend.
     weighs: Option<(BackendId, u32)>,
@@ -63,7 +63,7 @@ impl World {
         self.after(next, Event::Command);
     }
 
-    /// `true`: it was carried out.
+    /// Gives a proxy a command. `true`: it was carried out.
     pub fn give_command(&mut self, n: usize, command: TierCommand) -> bool {
         let is_paused = self.nodes[n].paused_until > self.now;
         let Some(process) = self.nodes[n].process.as_mut().filter(|_| !is_paused) else {
@@ -335,7 +335,7 @@ impl World {
         }
     }
 
-    /// Orders in a ring that is whole again: they must be taken, and reach all.
+    /// Commands in a ring that is whole again: they must be taken, and reach all.
     pub fn prepare_orders(&mut self) {
         self.command_given_at = self.now;
         self.weights.clear();

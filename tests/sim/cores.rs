@@ -32,7 +32,7 @@ impl World {
         self.check_spread(user);
     }
 
-    /// One that came while the machine was at work.
+    /// A login that came while the machine was at work.
     pub fn login_beside(&mut self, n: usize, who: (usize, usize), found: &Found, mono: Mono) {
         self.stats.logins += 1;
         self.stats.beside += 1;

@@ -338,7 +338,7 @@ impl World {
         let snapshot = Arc::clone(&process.table.snapshot);
         let step = process.sweep_at;
         process.sweep_at = (step + 1) % SWEEP_STEPS;
-        // Every pass has a command of its own.
+        // Every pass has an order of its own.
         let later = step + self.beside.index(SWEEP_STEPS - step);
         process.sweep_order.swap(step, later);
         let part = process.sweep_order[step];

@@ -17,7 +17,7 @@ pub enum Cure {
     Restart(usize),
     /// An operator adds a proxy to the ring.
     Add(usize),
-    /// The same at one proxy, the first, where it was refused.
+    /// An operator adds the second proxy at the first, where that was refused.
     AddAt(usize, usize),
     /// A second process of the same identity ends.
     End(At),

@@ -53,7 +53,7 @@ fn send_users(world: &mut World, to: BackendId) {
     }
 }
 
-/// It is set down and flushed by one proxy.
+/// A backend is set down and flushed by one proxy.
 fn empty(world: &mut World, backend: BackendId) {
     let at = world.rng.index(world.options.proxies);
     world.ask(at, &Request::Command(TierCommand::Down(backend)));

@@ -1,5 +1,6 @@
-//! The end of every seed: all faults stop, and everything is started again. Then the ring must come to an agreement (L1),
-//! answer everybody (L2), carry out orders (S3), bring users of two backends back to one (L5), and fall silent (L4).
+//! The end of every seed: all faults stop, and everything is started again. Then the ring must come to an agreement
+//! (L1), answer everybody (L2), carry out commands (S3), bring users of two backends back to one (L5), and fall silent
+//! (L4).
 
 use std::collections::BTreeSet;
 
@@ -21,7 +22,7 @@ pub enum Phase {
     Healing {
         since: u64,
     },
-    /// They agree on the backends.
+    /// The proxies agree on the backends.
     Settled {
         since: u64,
         ordered: u64,
@@ -39,16 +40,16 @@ pub enum Phase {
 
 /// L1: the longest that all may take to agree on the backends.
 const AGREE: u64 = 60 * SECOND;
-/// The same with a member that is treated as a Dovecot director: one that could not be reached is left
-/// alone for a minute, and a connection that vanished is noticed after 45 s. The same for a ring whose connections
-/// are too narrow for what has piled up.
+/// The longest time to agree with a member that is treated as a Dovecot director. One that could not be reached is left
+/// alone for a minute, and a connection that vanished is noticed after 45 s. The limit also holds for a ring whose
+/// connections are too narrow for what has piled up.
 const AGREE_SLOWLY: u64 = 180 * SECOND;
 /// Users are told about when a session refreshes them, which is every half of the expiry.
 const SPREAD: u64 = 30 * SECOND;
 const LOOK: u64 = 500 * MS;
 /// Longest from a dial to the end of its handshake.
 const HANDSHAKE: u64 = 40 * SECOND;
-/// The same for one without obstacles.
+/// Longest from a dial to the end of its handshake, without obstacles.
 const DIAL: u64 = 5 * SECOND;
 /// S3: from one command to the next. A command waits up to 30 s for a synced ring.
 const COMMAND_TAKEN: u64 = 35 * SECOND;
@@ -187,7 +188,7 @@ impl World {
                     format!("orders are not taken in a whole ring: {text}"),
                 );
             }
-            // What follows counts from the last order.
+            // What follows counts from the last command.
             self.phase = Phase::Settled {
                 since,
                 ordered: self.now,
@@ -309,7 +310,7 @@ impl World {
     }
 
     /// A backend that is not as it was ordered to be last, in a ring that has been whole `since`.
-    /// Where proxies meet, their blocks of hosts may say what has changed meanwhile.
+    /// Where proxies meet, their blocks of backends may say what has changed meanwhile.
     fn lost_order(&self, since: u64) -> Option<String> {
         if self.dialled + HANDSHAKE > since {
             return None;

@@ -22,9 +22,9 @@ const NODES_PER_NAME: usize = 2;
 /// A named proxy's place.
 #[derive(Clone, Debug)]
 pub struct ProxyPod {
-    /// `None`: it has given its address back.
+    /// The pod's address. `None`: it has given its address back.
     pub address: Option<IpAddr>,
-    /// Its `director_servers`.
+    /// The proxy's `director_servers`.
     pub list: Vec<MemberId>,
     /// What its volume holds.
     pub volume: Option<SavedVotes>,

@@ -105,7 +105,7 @@ pub struct Options {
     pub fault_every: u64,
     /// 0: operators do nothing.
     pub command_every: u64,
-    /// Orders that forget users without ending their sessions: removing and flushing backends.
+    /// Commands that forget users without ending their sessions: removing and flushing backends.
     pub forced_commands: bool,
     /// A member that speaks an older minor version.
     pub old: Option<(usize, u32)>,
@@ -113,7 +113,7 @@ pub struct Options {
     pub scripts_hang: bool,
     /// Of a hundred kicks this many are never answered.
     pub unanswered_kicks: u64,
-    /// Orders that move many users: drains and bulk resets.
+    /// Commands that move many users: drains and bulk resets.
     pub bulk_commands: bool,
     /// During this many of a hundred inputs of a machine there are lookups.
     pub beside: u64,

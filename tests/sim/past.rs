@@ -1,5 +1,5 @@
 //! All proxies were off, one of them for longer, and start together from what each has on its disk: the
-//! later order counts (docs/protocol/ring.md, between Homing proxies).
+//! later command counts (docs/protocol/ring.md, between Homing proxies).
 
 use homing_core::Wall;
 use homing_core::ring::TierCommand;
@@ -103,7 +103,7 @@ fn order(world: &mut World, command: TierCommand) {
     pass(world, 4 * SECOND);
 }
 
-/// One proxy is off while the others have orders; then all are off, and start `gap` after each other from the
+/// One proxy is off while the others have commands; then all are off, and start `gap` after each other from the
 /// one at `first` on.
 fn after_a_power_cut(proxies: usize, first: usize, gap: u64, stamps: bool) -> World {
     let turns = (0..proxies).map(|n| (n + proxies - first) % proxies);
@@ -113,7 +113,7 @@ fn after_a_power_cut(proxies: usize, first: usize, gap: u64, stamps: bool) -> Wo
     world
 }
 
-/// The same up to where they start, each after its own time.
+/// Runs a power cut up to where the proxies start, each after its own time.
 fn power_cut(mut world: World, starts: &[u64], stamps: bool) -> World {
     let proxies = starts.len();
     for user in 0..2 * MOVED {
@@ -200,7 +200,7 @@ fn the_last_orders_count_when_all_start_from_files_of_different_age() {
     }
 }
 
-/// It was alone for longer than others are waited for, and serves with what is in its old file.
+/// A proxy was alone for longer than others are waited for, and serves with what is in its old file.
 #[test]
 fn who_served_alone_with_an_old_file_takes_the_last_orders_of_those_who_join() {
     for proxies in [2, 3] {
@@ -249,7 +249,7 @@ fn the_last_orders_count_when_proxies_were_apart() {
         let mut world = power_cut(world, &[MS, 2 * MS, 3 * MS], true);
         let apart = match seed % 4 {
             0 => {
-                // Only the one that is apart has the orders.
+                // Only the one that is apart has the commands.
                 world.nodes[1].memory = world.nodes[2].memory.clone();
                 &BETWEEN_ALL[..4]
             }
@@ -317,7 +317,7 @@ fn what_was_ordered_since_a_start_counts_more_than_what_another_one_remembers() 
     }
 }
 
-/// Each finds its own orders and places the later ones, by a clock that is wrong. They agree, and say nothing more.
+/// Each finds its own commands and places the later ones, by a clock that is wrong. They agree, and say nothing more.
 #[test]
 fn proxies_whose_clocks_differ_agree_after_they_were_apart() {
     for skew in [5, 12, 25, 35, 60] {

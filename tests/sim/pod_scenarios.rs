@@ -45,7 +45,7 @@ impl World {
         }
     }
 
-    /// These proxies keep the answers of a moment ago.
+    /// Makes the given proxies keep the answers of a moment ago.
     fn freeze_resolvers(&mut self, proxies: &[usize]) {
         for &n in proxies {
             self.pods

@@ -59,11 +59,11 @@ struct Pod {
 /// The name server of one proxy.
 #[derive(Clone, Copy, Debug)]
 pub enum Resolver {
-    /// Its answers are so old.
+    /// The answers are out of date by this time.
     Behind(u64),
     /// Each query goes to one of two caches. One is current, and the other so old.
     TwoCaches(u64),
-    /// It gives the answers of this time for ever.
+    /// The name server gives the answers of this time for ever.
     Frozen(u64),
     Silent,
 }
@@ -72,7 +72,7 @@ pub enum Resolver {
 #[derive(Debug, Default)]
 pub struct Pods {
     all: Vec<Pod>,
-    /// By proxy. One that has no entry gets current answers.
+    /// The name server of each proxy. One that has no entry gets current answers.
     pub resolvers: BTreeMap<usize, Resolver>,
     /// Each proxy's last answer for each backend.
     answers: BTreeMap<(usize, BackendId), Option<IpAddr>>,

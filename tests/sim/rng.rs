@@ -22,7 +22,7 @@ impl Rng {
         self.next() % n
     }
 
-    /// from..=to.
+    /// A number in `from..=to`.
     pub fn between(&mut self, from: u64, to: u64) -> u64 {
         from + self.below(to - from + 1)
     }

@@ -24,11 +24,11 @@ pub struct Session {
     pub at: At,
     pub backend: BackendId,
     pub since: u64,
-    /// Its end has been ordered and is under way.
+    /// The session's end has been ordered and is under way.
     pub doomed: bool,
 }
 
-/// How long a forced order takes to reach all, and logins that were decided before it to arrive. Where
+/// How long a forced command takes to reach all, and logins that were decided before it to arrive. Where
 /// it crosses another one for the same backend, proxies differ until they have found that out twice,
 /// 5 s apart, and told all again.
 pub const FORCED: u64 = 10 * SECOND;
@@ -251,7 +251,7 @@ impl World {
             }
     }
 
-    /// From the order to its being carried out, sessions live on; they no longer count.
+    /// From the command to its being carried out, sessions live on; they no longer count.
     pub fn doom(&mut self, n: usize, kick: &Kick) {
         let meant: Vec<u64> = self.meant(n, kick);
         for id in meant {

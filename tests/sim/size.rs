@@ -45,7 +45,7 @@ pub fn calm_options(proxies: usize) -> Options {
     }
 }
 
-/// Such a ring, when it has come together.
+/// A calm ring, when it has come together.
 pub fn calm(proxies: usize) -> World {
     let mut world = World::of(
         calm_options(proxies),
@@ -58,7 +58,7 @@ pub fn calm(proxies: usize) -> World {
     world
 }
 
-/// Until all agree; nanoseconds.
+/// Runs until all proxies agree. Returns the time taken, in nanoseconds.
 fn until_whole(world: &mut World) -> u64 {
     let begun = world.now;
     for _ in 0..60 * SECOND / STEP {

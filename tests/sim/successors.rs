@@ -103,7 +103,7 @@ impl Cluster<'_> {
             .vote_obstacle
     }
 
-    /// These pods must serve all the time.
+    /// Asserts that the given pods serve all the time.
     fn assert_serving(&mut self, pods: &[usize], seconds: u64) {
         let has_gap = |world: &World| pods.iter().any(|&n| !world.may_relay(n));
         assert_eq!(self.wait(seconds, has_gap), None, "{pods:?}");

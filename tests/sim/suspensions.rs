@@ -46,7 +46,7 @@ impl World {
         self.feed(n, Input::RecordsSaved(records.version()));
     }
 
-    /// `None`: the proxy does not run.
+    /// The records of a proxy. `None`: the proxy does not run.
     pub fn records(&self, n: usize) -> Option<&Records> {
         Some(&self.nodes[n].process.as_ref()?.table.snapshot.records)
     }

@@ -48,14 +48,14 @@ pub enum Event {
     Resume(At),
     /// The control core takes the notes out of their queue.
     Drain(At),
-    /// It visits the shards whose notes were lost.
+    /// The control core visits the shards whose notes were lost.
     Visit(At),
     SweepStep(At),
     /// A lookup core begins a turn with the newest snapshot.
     CoreSees(At, usize),
     /// A lookup core hears that a user's lookups may go on.
     Wake(At, usize, UserKey),
-    /// A backend has accepted a reader's password.
+    /// A backend has accepted a client's password.
     Claim(At, Claim),
     /// Some lookup's deadline has come.
     Deadline(At, usize),
@@ -74,10 +74,10 @@ pub enum Event {
     Written(LinkId, usize),
     /// This side learns that its connection is gone.
     Ends(LinkId, usize),
-    /// These are on the disk.
+    /// The given records have reached the disk.
     RecordsWritten(At, Arc<Records>),
     HomesWritten(At, Arc<homing_core::home_records::HomeRecords>),
-    /// These votes, with their serial, are on the disk.
+    /// The given votes, with their serial, are on the disk.
     VotesWritten(At, u64, Box<homing_wire::ring::SavedVotes>),
     /// The proxy's sessions at this backend have ended.
     BackendLeft(At, BackendId, u64),
@@ -108,17 +108,17 @@ pub struct Stats {
     pub faults: u64,
     pub orders: u64,
     pub logins: u64,
-    /// Those while a machine was at work.
+    /// Logins while a machine was at work.
     pub beside: u64,
     pub answered: u64,
-    /// Those through the proxy.
+    /// Logins through the proxy.
     pub claims: u64,
     /// Logins of the proxy that went to the wrong backend first.
     pub repeated: u64,
     pub clients: crate::mail_threads::ClientStats,
     pub timed_out: u64,
     pub refused: u64,
-    /// Of a lookup that had to wait and was answered, nanoseconds.
+    /// The longest wait of a lookup that was answered, nanoseconds.
     pub longest_wait: u64,
     pub notes_lost: u64,
     pub kicks: u64,
@@ -139,11 +139,11 @@ pub struct World {
     pub options: Options,
     pub bug: Option<Bug>,
     pub rng: Rng,
-    /// For what came to be simulated later.
+    /// Random numbers for what came to be simulated later.
     pub more: Rng,
-    /// For what comes beside the machine: lookups and sweeps.
+    /// Random numbers for what comes beside the machine: lookups and sweeps.
     pub beside: Rng,
-    /// For logins through the proxy.
+    /// Random numbers for logins through the proxy.
     pub claims: Rng,
     /// No lookups beside a machine until then.
     pub next_beside: u64,
@@ -170,7 +170,7 @@ pub struct World {
     /// Who must be moved once more: at which proxy, where to, and until when, as soon as the move has ended
     /// there.
     pub again: Option<(usize, u32, BackendId, u64)>,
-    /// Orders that are given one after the other when the ring is whole again.
+    /// Commands that are given one after the other when the ring is whole again.
     pub to_command: VecDeque<TierCommand>,
     /// When the last of those was given, or the first one was prepared.
     pub command_given_at: u64,
@@ -180,7 +180,7 @@ pub struct World {
     pub dialled: u64,
     /// Weights that operators gave last, as far as they were told that it is done.
     pub weights: BTreeMap<BackendId, u32>,
-    /// The same of backends that they set down, or up.
+    /// Whether operators last set each backend down or up, as far as they were told that it is done.
     pub downs: BTreeMap<BackendId, bool>,
     /// Requests that were not answered yet.
     pub asked: BTreeMap<Ticket, PendingCommand>,
@@ -194,7 +194,7 @@ pub struct World {
     pub clogged: Option<u64>,
     /// A connection was reset, which both sides know from then on, and the ring was not whole since.
     pub torn: Option<u64>,
-    /// When it was whole again.
+    /// When the ring was whole again.
     pub mended: u64,
     /// Furthest that a wall clock ever was off, if it was too much.
     pub skewed: u64,
@@ -400,7 +400,7 @@ impl World {
         }
     }
 
-    /// Until the end, or the first violation.
+    /// Runs until the end, or the first violation.
     pub fn run(&mut self) {
         while self.violation.is_none() && self.phase != Phase::Done && !self.queue.is_empty() {
             self.step();
@@ -430,7 +430,7 @@ impl World {
         self.mend();
     }
 
-    /// Until a time, or the first violation.
+    /// Runs until a time, or the first violation.
     pub fn run_until(&mut self, end: u64) {
         while self.violation.is_none() && self.queue.last().is_some_and(|(time, _)| *time <= end) {
             self.step();

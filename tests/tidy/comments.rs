@@ -22,6 +22,25 @@ fn comments_have_plain_words() {
     say(&faults);
 }
 
+/// A tooltip shows one comment, without the neighbour to which a pronoun would refer.
+#[test]
+fn no_doc_comment_begins_with_a_pronoun() {
+    const PRONOUNS: [&str; 7] = ["It", "Its", "That", "Those", "These", "They", "Their"];
+    let mut faults = Vec::new();
+    for path in sources() {
+        let mut in_comment = false;
+        for (at, line) in fs::read_to_string(&path).unwrap().lines().enumerate() {
+            let comment = line.trim_start().strip_prefix("///");
+            let first_word = comment.and_then(|text| text.split_whitespace().next());
+            if !in_comment && first_word.is_some_and(|word| PRONOUNS.contains(&word)) {
+                faults.push(format!("{}:{}: {}", path.display(), at + 1, line.trim()));
+            }
+            in_comment = comment.is_some();
+        }
+    }
+    say(&faults);
+}
+
 /// The paragraphs of comments, without tables and blocks. Each has the line where it begins.
 fn paragraphs(text: &str) -> Vec<(usize, String)> {
     let mut found = vec![(1, String::new())];

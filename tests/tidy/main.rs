@@ -37,7 +37,7 @@ fn say(faults: &[String]) {
     assert!(faults.is_empty(), "\n{}", faults.join("\n"));
 }
 
-/// Their manifests keep other crates out. This is for the standard library.
+/// The manifests of the pure layers keep other crates out. This is for the standard library.
 #[test]
 fn the_pure_layers_are_pure() {
     let banned = [
@@ -354,7 +354,7 @@ fn sentences(paragraph: &str) -> Vec<String> {
     found
 }
 
-/// Those of [`VAGUE`] that a text has.
+/// The words of [`VAGUE`] that a text has.
 fn vague(text: &str) -> impl Iterator<Item = &'static str> {
     let lower = text.to_lowercase();
     let padded = format!(" {} ", lower.replace(|c: char| !c.is_alphanumeric(), " "));

@@ -18,11 +18,11 @@ use super::wire::{FLAGS, body, is_later, wait};
 const CAPABILITIES: &str = "IMAP4rev1 SASL-IR ID LITERAL+ AUTH=PLAIN";
 /// Where nginx asks for a user's backend, at the first address.
 const AUTH_PORT: u16 = 8143;
-/// Here TLS begins with the first byte.
+/// The port at which TLS begins with the first byte.
 const TLS_PORT: u16 = 993;
-/// Here STARTTLS is offered, as by a Dovecot with its default settings.
+/// The port at which STARTTLS is offered, as by a Dovecot with its default settings.
 const STARTTLS_PORT: u16 = 2143;
-/// A longer line is nobody's.
+/// The longest line, in bytes.
 const MAX_LINE: usize = 8192;
 /// Linux's default limit. With a short queue a storm would measure the kernel's retries at the backends.
 const BACKLOG: i32 = 4096;
@@ -53,7 +53,7 @@ struct Peer {
 }
 
 impl Peer {
-    /// One that has connected to `port`.
+    /// A peer that has connected to `port`.
     fn new(
         stream: TcpStream,
         port: u16,
@@ -260,7 +260,7 @@ fn begin_tls(config: Arc<ServerConfig>) -> io::Result<Box<ServerConnection>> {
         .map_err(io::Error::other)
 }
 
-/// With a self-signed certificate.
+/// A server configuration with a self-signed certificate.
 fn tls_config() -> Result<Arc<ServerConfig>, Box<dyn std::error::Error + Send + Sync>> {
     let made = rcgen::generate_simple_self_signed(["backend.example".to_owned()])?;
     let key = made.signing_key.serialize_der().try_into()?;

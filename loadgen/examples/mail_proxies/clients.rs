@@ -1,4 +1,4 @@
-//! Mail readers: log in, ask, and hang up.
+//! Mail clients: log in, ask, and hang up.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -34,7 +34,7 @@ struct Session {
     user: usize,
 }
 
-/// All of them.
+/// All clients of a run.
 pub struct Clients {
     poll: Poll,
     events: Events,

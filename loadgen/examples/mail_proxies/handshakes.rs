@@ -19,9 +19,9 @@ use super::wire::{self, connect, is_later, own_address, wait};
 const SESSIONS: usize = 10;
 /// Between two NOOPs of a session. A stall can be this much longer than the longest NOOP.
 const PAUSE: Duration = Duration::from_millis(10);
-/// For the proxy to accept the connections before they send. The kernel repeats a lost SYN after a second.
+/// Time for the proxy to accept the connections before they send. The kernel repeats a lost SYN after a second.
 const SETTLE: Duration = Duration::from_millis(1500);
-/// For all answers: several times what 4,000 signatures take.
+/// The timeout for all answers: several times what 4,000 signatures take.
 const TIME_LIMIT: Duration = Duration::from_secs(30);
 /// The first bytes of the random value that makes a ServerHello a HelloRetryRequest (RFC 8446, 4.1.3).
 const RETRY_REQUEST: [u8; 4] = [0xcf, 0x21, 0xad, 0x74];
@@ -29,12 +29,12 @@ const RETRY_REQUEST: [u8; 4] = [0xcf, 0x21, 0xad, 0x74];
 /// What the handshakes came to.
 #[derive(Debug, serde::Serialize)]
 pub struct Outcome {
-    /// From the first ClientHello to the last answer, or to the time limit.
+    /// The time from the first ClientHello to the last answer, or to the time limit.
     seconds: f64,
     /// Clients that got a ServerHello.
     answered: usize,
     longest_noop_ms: f64,
-    /// The same at the proxy that got no handshakes.
+    /// The longest NOOP at the proxy that got no handshakes, in milliseconds.
     control_noop_ms: f64,
 }
 

@@ -17,12 +17,12 @@ const TIME_LIMIT: Duration = Duration::from_secs(30);
 /// What a storm came to.
 #[derive(Debug, Default, serde::Serialize)]
 pub struct Outcome {
-    /// Until all had a session, or until the time limit.
+    /// Seconds until all clients had a session, or until the time limit.
     seconds: f64,
     logged_in: usize,
     /// Attempts that were closed or refused before the client had sent its password.
     failed_before_password: usize,
-    /// The same after it. A session that ends counts too.
+    /// Attempts that were closed or refused after the client had sent its password. A session that ends counts too.
     failed_after_password: usize,
 }
 

@@ -62,7 +62,7 @@ pub fn tls(resume: bool) -> Arc<ClientConfig> {
     tls_with(aws_lc_rs::kx_group::SECP256R1, resume)
 }
 
-/// The same with X25519MLKEM768 as the only group. A proxy that negotiates another one serves no login.
+/// TLS 1.3 with X25519MLKEM768 as the only group. A proxy that negotiates another one serves no login.
 pub fn post_quantum_tls() -> Arc<ClientConfig> {
     tls_with(aws_lc_rs::kx_group::X25519MLKEM768, false)
 }
@@ -100,7 +100,8 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Of the reader with this number. rustls keeps few tickets for each server's name, so there are many names.
+    /// The connection of the client with this number. rustls keeps few tickets for each server's name, so there are
+    /// many names.
     pub fn new(
         stream: TcpStream,
         tls: Option<&Arc<ClientConfig>>,
@@ -209,7 +210,7 @@ pub fn wait(poll: &mut Poll, events: &mut Events, until: Option<Instant>) -> io:
     }
 }
 
-/// There is nothing to do now.
+/// Whether the error only means that the socket is not ready.
 pub fn is_later(error: &io::Error) -> bool {
     matches!(
         error.kind(),

@@ -11,7 +11,7 @@ const BUFFERS: u16 = 2048;
 const SIZE: usize = 8192;
 pub const GROUP: u16 = 0;
 
-/// See the module.
+/// The receive buffers that are provided to io_uring.
 pub struct Buffers {
     entries: *mut BufRingEntry,
     memory: Vec<u8>,

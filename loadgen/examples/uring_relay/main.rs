@@ -54,9 +54,9 @@ struct Way {
 struct Relay {
     ring: IoUring,
     buffers: Buffers,
-    /// By descriptor.
+    /// The directions of all connections, by descriptor.
     ways: Vec<Option<Way>>,
-    /// By the client's.
+    /// The TLS sessions, by the client's descriptor.
     tls: HashMap<RawFd, Box<ServerConnection>>,
     config: Option<Arc<ServerConfig>>,
     /// Descriptors whose receive has to be submitted again.

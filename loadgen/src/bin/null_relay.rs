@@ -26,7 +26,7 @@ struct Side {
     is_client: bool,
 }
 
-/// By descriptor.
+/// The sides of all connections, by descriptor.
 type Sides = Vec<Option<Side>>;
 
 fn check(result: libc::c_int) -> io::Result<libc::c_int> {

@@ -12,7 +12,7 @@ pub(super) struct Output {
     setting: &'static str,
     path: PathBuf,
     file: File,
-    /// It was not there, and has nothing in it yet.
+    /// The file was not there, and has nothing in it yet.
     is_new: bool,
 }
 

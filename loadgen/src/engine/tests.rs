@@ -101,7 +101,7 @@ fn run(load: Load, in_flight: u32, takes: u64, still: Range<u64>) -> Report {
     until(u64::MAX - BEGAN, load, in_flight, takes, still)
 }
 
-/// The same; after a time the generator cannot go on.
+/// As `run`, but the generator cannot go on after `breaks_at`.
 fn until(breaks_at: u64, load: Load, in_flight: u32, takes: u64, still: Range<u64>) -> Report {
     let plan = Plan {
         load,
@@ -186,7 +186,7 @@ fn says(report: &Report, lines: &[&str]) {
 }
 
 const HALF: u64 = 500 * MICRO;
-/// At the start, in the middle, and beyond the end of the measured time.
+/// Standstills at the start, in the middle, and beyond the end of the measured time.
 const STILL: [Range<u64>; 3] = [
     0..SECOND,
     SECOND + HALF..2 * SECOND + HALF,

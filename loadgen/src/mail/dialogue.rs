@@ -7,16 +7,16 @@ use crate::plan::{MailProtocol, Security};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Activity {
     Idle,
-    /// It sends NOOP.
+    /// The session sends NOOP.
     Chatty,
-    /// It fetches the first message of INBOX.
+    /// The session fetches the first message of INBOX.
     Fetching,
 }
 
 /// What a line means to the session's owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// Nothing yet.
+    /// Nothing to do yet.
     Wait,
     /// TLS is to begin now.
     StartTls,
@@ -336,7 +336,7 @@ fn contains(line: &[u8], part: &[u8]) -> bool {
     find(line, part).is_some()
 }
 
-/// As an IMAP quoted string; the plan was checked for what cannot be in one.
+/// Appends `text` as an IMAP quoted string; the plan was checked for what cannot be in one.
 fn quoted(text: &[u8], out: &mut Vec<u8>) {
     out.push(b'"');
     for byte in text {

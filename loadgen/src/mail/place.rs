@@ -17,7 +17,7 @@ use crate::tally::Failure;
 pub(super) struct Place {
     pub(super) mail: MailTarget,
     pub(super) address: SocketAddr,
-    /// For targets with TLS.
+    /// The TLS configuration and the server name, for a target with TLS.
     pub(super) tls: Option<(Arc<ClientConfig>, ServerName<'static>)>,
 }
 

@@ -14,7 +14,8 @@ const ON_CUE: &str = r#"read -r _ && exec sh -c "$0" < /dev/null"#;
 pub(super) struct Watch {
     length: u64,
     began: Option<u64>,
-    /// Until the command has ended. A run that is cut short leaves it running: half an upgrade helps nobody.
+    /// The command's shell, until the command has ended. A run that is cut short leaves it running: half an upgrade
+    /// helps nobody.
     shell: Option<Child>,
     is_over: bool,
 }
@@ -59,7 +60,7 @@ impl Watch {
         Ok(())
     }
 
-    /// Its time has passed, and the command has ended.
+    /// The watch's time has passed, and the command has ended.
     pub(super) fn is_over(&self) -> bool {
         self.is_over
     }

@@ -27,7 +27,7 @@ impl Axis {
         }
     }
 
-    /// Even, from 0, with these marks.
+    /// A linear axis from 0, with these marks.
     pub(super) fn marked(end: f64, marks: Vec<f64>) -> Self {
         Self {
             range: 0.0..end,

@@ -243,7 +243,7 @@ fn framed(name: &str) -> String {
     format!("{name}{:blanks$}", "")
 }
 
-/// Without a last interval of less than half the length: its few logins would bend the lines.
+/// The intervals without a last interval of less than half the length: its few logins would bend the lines.
 fn steady(intervals: &[Slice]) -> &[Slice] {
     match intervals {
         [first, .., last] if last.seconds < first.seconds / 2.0 => {

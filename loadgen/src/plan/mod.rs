@@ -31,10 +31,10 @@ pub const MAX_USERS: u32 = 1 << 30;
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Load {
-    /// As soon as a request in flight is answered.
+    /// A request begins as soon as a request in flight is answered.
     Closed,
-    /// At a fixed rate, whatever the target does. Latency counts from the intended start, so a
-    /// stall shows in every request that it delayed.
+    /// Requests begin at a fixed rate, whatever the target does. Latency counts from the intended start, so a stall
+    /// shows in every request that it delayed.
     Open {
         /// Arrivals per second, all connections together.
         rate: f64,
@@ -49,7 +49,7 @@ pub enum Load {
     /// Every known user comes back once, at a random moment within a time: what follows when a
     /// backend, a line or a proxy was gone.
     Storm {
-        /// The time.
+        /// The time within which all users come back.
         within: Duration,
     },
 }
@@ -58,7 +58,7 @@ pub enum Load {
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Popularity {
-    /// Each as often as any other.
+    /// Each user logs in as often as any other.
     Uniform,
     /// The user at rank n logs in by 1/n^exponent as often as the first.
     Zipf {
@@ -94,7 +94,7 @@ impl Default for Retry {
 pub struct Session {
     /// How long a session is held after the login; in IMAP in `IDLE`.
     pub hold: Duration,
-    /// From the (intended) start of one attempt to the end of its login, at most.
+    /// The time from the (intended) start of one attempt to the end of its login, at most.
     pub login_timeout: Duration,
     /// Text after which a backend's address stands in its replies after the login. With it the
     /// same-user-same-backend check is made: of a proxy nothing else tells where a session is.
@@ -115,7 +115,7 @@ pub struct Session {
     /// Connections whose held sessions fetch the first message of INBOX.
     #[serde(skip_serializing_if = "is_default")]
     pub fetching: u32,
-    /// From one command of such a session to the next. It has one at a time.
+    /// The time from one command of such a session to the next. It has one at a time.
     #[serde(skip_serializing_if = "is_usual_pace")]
     pub command_every: Duration,
     /// The sessions of a storm stay, and are watched for this long after the last login.
@@ -142,7 +142,7 @@ impl Session {
         !self.hold.is_zero() || self.watch.is_some()
     }
 
-    /// Whether some of them send commands.
+    /// Whether some sessions send commands.
     pub(crate) fn is_busy(&self) -> bool {
         self.chatty > 0 || self.fetching > 0
     }
@@ -199,9 +199,9 @@ pub enum Users {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Amount {
-    /// After this time.
+    /// The measured part ends after this time.
     Time(Duration),
-    /// After this many lookups, or at the plan's time limit.
+    /// The measured part ends after this many lookups, or at the plan's time limit.
     Lookups(u64),
 }
 
@@ -254,7 +254,7 @@ pub struct Plan {
     pub seed: u64,
     /// When the measured part ends.
     pub amount: Amount,
-    /// Unmeasured time before.
+    /// Unmeasured time before the measured part.
     pub warm_up: Duration,
     /// The whole run ends here at the latest.
     pub time_limit: Duration,

@@ -20,7 +20,7 @@ pub enum Target {
 /// A mail server or proxy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MailTarget {
-    /// What is spoken.
+    /// The protocol that is spoken.
     pub protocol: MailProtocol,
     /// Whether and when TLS begins.
     pub security: Security,
@@ -42,7 +42,7 @@ pub enum MailProtocol {
 /// How a mail session is secured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Security {
-    /// Not at all.
+    /// No TLS.
     Plain,
     /// TLS from the first byte.
     Tls,
@@ -71,7 +71,7 @@ impl Target {
         }
     }
 
-    /// Where it is.
+    /// Where the target is.
     pub fn address(&self) -> String {
         match self {
             Self::Mail(mail) if mail.host.contains(':') => format!("[{}]:{}", mail.host, mail.port),

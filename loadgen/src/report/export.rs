@@ -72,7 +72,7 @@ impl Report {
     }
 }
 
-/// The same steps for JSON and pictures.
+/// The steps of a histogram's distribution, for JSON and pictures.
 pub(crate) fn points(histogram: &Histogram<u64>) -> Vec<Point> {
     let steps = distribution(histogram).into_iter();
     let point = |step: Step| Point {

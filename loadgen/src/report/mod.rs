@@ -30,7 +30,7 @@ const BUSY: f64 = 0.95;
 const LATE_SHARE: f64 = 0.1;
 /// Lateness below this is the price of a turn of the event loop, however fast the target is.
 const LATE_MICROS: f64 = 20.0;
-/// The same where it sleeps between logins: timers have whole milliseconds.
+/// The lateness that is tolerated where the generator sleeps between logins: timers have whole milliseconds.
 const RELAXED_MICROS: f64 = 2000.0;
 /// If the longest silence explains at least this part of the logins that waited, it was the target's: each
 /// limit is reached behind a target that stands still.
@@ -46,7 +46,7 @@ const HELD_SHARE: f64 = 0.01;
 pub struct Progress {
     /// The part that is running.
     pub phase: Phase,
-    /// Its share that is done, 0 to 1, where that is known.
+    /// The share of the running phase that is done, 0 to 1, where that is known.
     pub done: f64,
     /// Replies so far, unmeasured ones included.
     pub replies: u64,
@@ -61,7 +61,7 @@ pub struct Progress {
 pub struct Lap {
     /// Seconds since the measured part began.
     pub at: f64,
-    /// How long it was, in seconds.
+    /// How long the interval was, in seconds.
     pub seconds: f64,
     /// Microseconds from (intended) start to the end, of logins that ended in it.
     pub latency: Percentiles,
@@ -100,7 +100,7 @@ pub enum Bottleneck {
 pub struct GeneratorUse {
     /// CPU time of its thread per lookup, with the stub auth server's if that runs in it.
     pub cpu_us_per_lookup: f64,
-    /// Its CPU time by wall time.
+    /// The generator's CPU time by wall time.
     pub cpu_share: f64,
     /// The time in which it was ready and others had the CPU, by wall time.
     pub starved_share: f64,
@@ -108,7 +108,7 @@ pub struct GeneratorUse {
     pub late: Option<Percentiles>,
     /// Requests of an open loop that waited since everything allowed was in flight.
     pub held_back: u64,
-    /// Whether it held the target back.
+    /// Whether the generator held the target back.
     pub bottleneck: Bottleneck,
 }
 
@@ -138,11 +138,11 @@ pub struct Report {
     pub machine: Machine,
     /// Whether the run ended as planned. If not, the result is a part.
     pub complete: bool,
-    /// Why it ended.
+    /// Why the run ended.
     pub ended: Ended,
     /// Logins that began in the measured part. In an open loop those belong to it that should have begun.
     pub begun: u64,
-    /// Those among them that were answered.
+    /// Logins that began in the measured part and were answered.
     pub lookups: u64,
     /// How long the measured part was: its time in the plan, or else until its last login had ended.
     pub seconds: f64,
@@ -151,17 +151,17 @@ pub struct Report {
     /// Microseconds from (intended) start to the end of all logins that began in the measured part. What was
     /// not answered counts with the time that it waited.
     pub latency: Percentiles,
-    /// The same by outcome, and where there are several, by target and by tag.
+    /// The latencies by outcome, and where there are several, by target and by tag.
     pub groups: Vec<Group>,
     /// The longest time without an answer while some were due.
     pub silence_seconds: f64,
     /// The whole distribution, closer and closer towards the slowest.
     pub distribution: Vec<Point>,
-    /// The same by interval.
+    /// The latencies by interval.
     pub intervals: Vec<Interval>,
     /// Users that were given a backend.
     pub users: u64,
-    /// Those among them that were given more than one.
+    /// Users that were given more than one backend.
     pub users_moved: u64,
     /// Users and lookups by backend.
     pub backends: Vec<Backend>,

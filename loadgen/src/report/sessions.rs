@@ -18,7 +18,7 @@ pub struct SessionFigures {
     pub most: u64,
     /// Sessions of the whole run that the target ended, or no longer answered.
     pub lost: u64,
-    /// Of the logins that succeeded in the measured part.
+    /// The TLS handshakes of the logins that succeeded in the measured part.
     pub handshakes: Handshakes,
     /// For how long commands were counted: the watch, or else the measured part.
     pub seconds: f64,
@@ -28,7 +28,7 @@ pub struct SessionFigures {
     pub fetched_bytes: u64,
     /// The longest time in which a command got no byte, in microseconds.
     pub longest_pause: f64,
-    /// The same for each command, if there was one.
+    /// The longest pause of each command, if there was a command.
     pub pauses: Option<Pauses>,
     /// The number of sessions over time, if they were held.
     pub held: Vec<Held>,
@@ -41,22 +41,22 @@ pub struct SessionFigures {
 /// TLS handshakes, by what the server made of them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Handshakes {
-    /// With the certificate, whether or not the client offered a ticket.
+    /// Handshakes with the certificate, whether or not the client offered a ticket.
     pub full: u64,
-    /// By a ticket.
+    /// Handshakes that resumed a session by a ticket.
     pub resumed: u64,
 }
 
 /// The longest pause of each command, in the form that a result has for logins.
 #[derive(Clone, Debug, Serialize)]
 pub struct Pauses {
-    /// In microseconds.
+    /// The percentiles of the pauses, in microseconds.
     pub latency: Percentiles,
     /// The whole distribution.
     pub distribution: Vec<Point>,
-    /// The same by interval.
+    /// The pauses by interval.
     pub intervals: Vec<Interval>,
-    /// In nanoseconds, as HdrHistogram's interval logs have it.
+    /// The histogram of the pauses in nanoseconds, as HdrHistogram's interval logs have it.
     pub histogram: String,
 }
 
@@ -72,15 +72,15 @@ pub struct Held {
 /// The command that ran during the watch.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub struct Exec {
-    /// Its start, in seconds since the measured part began.
+    /// The command's start, in seconds since the measured part began.
     pub at: f64,
-    /// How long it ran. `None`: longer than the run.
+    /// How long the command ran. `None`: longer than the run.
     pub seconds: Option<f64>,
-    /// Its exit status. Anything but 0 fails the run.
+    /// The command's exit status. Anything but 0 fails the run.
     pub status: Option<i32>,
     /// The longest pause of a session before its start, in microseconds: the control.
     pub longest_pause_before: f64,
-    /// The same from its start on.
+    /// The longest pause of a session from the command's start on, in microseconds.
     pub longest_pause: f64,
 }
 

@@ -113,7 +113,7 @@ struct Connection {
 /// The stub as a part of somebody's event loop.
 pub(crate) struct Stub {
     answers: Answers,
-    /// With the names of their sockets, which go with them.
+    /// The listeners, with the names of their sockets, which go with them.
     listeners: Vec<(UnixListener, Protocol, socket::Name)>,
     connections: Vec<Option<Connection>>,
     free: Vec<usize>,

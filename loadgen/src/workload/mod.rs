@@ -15,9 +15,9 @@ pub enum Phase {
     Connect,
     /// Every known user logs in once.
     Preload,
-    /// As measured, but not measured.
+    /// The load of the measured part, not yet measured.
     WarmUp,
-    /// What counts.
+    /// The measured part.
     Measure,
     /// All logins have ended; their mail sessions are watched.
     Watch,
@@ -29,11 +29,11 @@ pub enum Phase {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Login {
     pub(crate) user: u32,
-    /// From when its latency counts, however often it is tried.
+    /// From when the login's latency counts, however often it is tried.
     pub(crate) start: u64,
-    /// How often it was tried before.
+    /// How often the login was tried before.
     pub(crate) tried: u8,
-    /// With a wrong password.
+    /// The login uses a wrong password.
     pub(crate) wrong: bool,
 }
 

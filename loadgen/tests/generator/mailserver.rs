@@ -16,11 +16,11 @@ use rustls::{HandshakeKind, ServerConfig, ServerConnection, StreamOwned};
 
 /// What becomes of one login.
 pub enum Verdict {
-    /// It succeeds, on this backend.
+    /// The login succeeds, on this backend.
     In(String),
-    /// It succeeds, and the backend does not say who it is.
+    /// The login succeeds, and the backend does not say who it is.
     Silent,
-    /// It succeeds, and the session has this fault afterwards.
+    /// The login succeeds, and the session has this fault afterwards.
     Faulty(Fault),
     Refused,
     Temporary,
@@ -31,13 +31,13 @@ pub enum Verdict {
 /// What goes wrong in a session.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
-    /// Its connection is closed at the first command.
+    /// The session's connection is closed at the first command.
     Closed,
-    /// It gets no answer to DONE, NOOP and FETCH.
+    /// The session gets no answer to DONE, NOOP and FETCH.
     Mute,
     /// Each message stops for [`STALL`] in its middle.
     Stalled,
-    /// Its mailbox is empty.
+    /// The session's mailbox is empty.
     Empty,
 }
 

@@ -138,7 +138,7 @@ mod interop {
     /// HdrHistogram's Python port, as `tests/setup.sh` installs it.
     const PYTHON: &str = "/var/cache/homing/hdrhistogram/bin/python";
 
-    /// It can be elsewhere, for those who are not root.
+    /// The variable that names another Python, for developers who are not root.
     const PYTHON_SETTING: &str = "LOADGEN_HDRHISTOGRAM_PYTHON";
 
     /// What HdrHistogram's Python port finds in an interval log and a percentile distribution.

@@ -28,7 +28,7 @@ impl Relay {
         panic!("the relay did not start");
     }
 
-    /// Its process.
+    /// The relay's process ID.
     pub fn id(&self) -> u32 {
         self.0.id()
     }

@@ -20,8 +20,8 @@ use homing_wire::audit::{AdminClient, Endpoint};
 /// Most connections at once; more wait in the listener's queue. The descriptors are among those that
 /// are kept back for other things than logins.
 pub(super) const CONNS_MAX: usize = 256;
-/// Of one address over TCP: a quarter, so that nobody takes all of them. Health checks, scripts and people of one
-/// host have a few each.
+/// Most connections of one address over TCP: a quarter, so that nobody takes all of them. Health checks, scripts and
+/// people of one host have a few each.
 pub(super) const CONNS_OF_PEER: usize = 64;
 /// How long a connection may have nothing to do while there are this many, in all or of its address.
 const IDLE_WHEN_FULL: u64 = 10 * Mono::SECOND;
@@ -41,7 +41,7 @@ impl AdminIo {
         self.io.listen(number, fd);
     }
 
-    /// Connections live on.
+    /// Stops accepting from a listener. Its connections stay open.
     pub(super) fn unlisten(&mut self, number: usize) {
         self.io.unlisten(number);
     }

@@ -73,9 +73,9 @@ pub enum LocalRequest {
 
 /// The caller of a command that comes from inside the process.
 pub struct LocalCall {
-    /// Who has sent it, for the log.
+    /// Who has sent the request, for the log.
     pub operator: AdminClient,
-    /// What its token allows.
+    /// What the caller's token allows.
     pub role: Role,
     /// The command, for the log.
     pub logged: LoggedCommand,

@@ -14,9 +14,9 @@ use homing_os::driver::{Driver, Sock};
 /// A client.
 pub(super) struct AdminConnection {
     pub(super) sock: Sock,
-    /// Its address, over TCP.
+    /// The client's address, over TCP.
     pub(super) ip: Option<IpAddr>,
-    /// Who it is, for the log.
+    /// Who the client is, for the log.
     pub(super) peer: AdminClient,
     pub(super) session: Session,
     /// What came when the session had no room for it.
@@ -33,7 +33,7 @@ pub(super) struct AdminConnection {
 }
 
 impl AdminConnection {
-    /// Of a client with this address and this name.
+    /// The connection of a client with this address and this name.
     pub(super) fn new(
         sock: Sock,
         ip: Option<IpAddr>,

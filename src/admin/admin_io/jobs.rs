@@ -40,7 +40,7 @@ pub(super) struct Jobs {
     listed: usize,
     lists: usize,
     lists_waiting: VecDeque<(Ticket, Option<BackendId>)>,
-    /// Those that the settings are being read for, and those that came later.
+    /// The requests that the settings are being read for. Later ones are in `clients_waiting`.
     reading: Vec<Ticket>,
     clients_waiting: Vec<Ticket>,
     count: Count,
@@ -70,7 +70,7 @@ impl Jobs {
         }
     }
 
-    /// [`Message::Users`] follows.
+    /// Begins to list users. [`Message::Users`] follows.
     pub(super) fn list_users(&mut self, ticket: Ticket, backend: Option<BackendId>) {
         self.lists_waiting.push_back((ticket, backend));
         self.begin_lists();
@@ -122,7 +122,7 @@ impl Jobs {
         true
     }
 
-    /// One of them is over.
+    /// Notes that one count of sessions has ended.
     pub(super) fn sessions_are_counted(&mut self) {
         self.counts -= 1;
     }
@@ -133,7 +133,7 @@ impl Jobs {
         self.begin_asking();
     }
 
-    /// One of them is over.
+    /// Notes that one question to the serving cores has ended.
     pub(super) fn cores_have_answered(&mut self) {
         self.asks -= 1;
         self.begin_asking();
@@ -184,8 +184,7 @@ impl Jobs {
         }
     }
 
-    /// [`Message::Configured`] follows. A question that comes while they are being read waits until they are read
-    /// again.
+    /// Reads the settings; [`Message::Configured`] follows. A question that comes meanwhile waits for the next read.
     pub(super) fn read_settings(&mut self, ticket: Ticket) {
         self.clients_waiting.push(ticket);
         self.begin_reading();

@@ -89,7 +89,7 @@ pub struct AdminIo {
     io: driver::Any,
     watch: Sock,
     listeners: BTreeMap<usize, Gate>,
-    /// Each with its listener.
+    /// Connections that were accepted while there was no room, each with its listener.
     early: Early<usize>,
     conns: BTreeMap<u32, AdminConnection>,
     /// Commands of HTTP that are under way. Their ids and those of connections are one series.
@@ -97,13 +97,13 @@ pub struct AdminIo {
     last_conn: u32,
     /// Connections by what they wait for.
     tickets: BTreeMap<Ticket, u32>,
-    /// It begins with the monotonic clock, so the tickets of the process before are lower.
+    /// The last ticket issued. Tickets begin at the monotonic clock, so the tickets of the process before are lower.
     last_ticket: u64,
     transferred: transfer::TransferredAnswers,
     /// Connections that have more to do than a turn's share.
     again: VecDeque<u32>,
     jobs: Jobs,
-    /// By their numbers.
+    /// The pending ring queries, by number.
     queries: BTreeMap<u64, ring_queries::PendingQuery>,
     read_rate: ring_queries::ReadRate,
     /// What handlers have asked of the ring thread, until it answers.
@@ -116,7 +116,7 @@ pub struct AdminIo {
 }
 
 impl AdminIo {
-    /// Nobody is connected.
+    /// Makes the admin thread's state, without any connection.
     ///
     /// # Errors
     /// Out of descriptors.

@@ -51,7 +51,7 @@ pub(super) struct PendingQuery {
     sent: Mono,
     /// `None` until the ring thread has sent the query.
     answers: Option<Answers>,
-    /// This proxy. It is known from the same moment on.
+    /// This proxy's id. `None` until the ring thread has sent the query.
     asker: Option<MemberId>,
 }
 

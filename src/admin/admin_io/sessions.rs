@@ -139,7 +139,7 @@ impl AdminIo {
         }
     }
 
-    /// Of those that were remembered; `misplaced`: only of those that should have ended.
+    /// Counts the remembered sessions that are left; `misplaced`: only those that should have ended.
     pub(super) fn count_left(&mut self, id: u32, misplaced: bool) {
         let Some(watch) = self.session_watch(id) else {
             return;

@@ -24,7 +24,7 @@ const TRANSFER_LIMIT: Duration = Duration::from_secs(5);
 /// A connection to an admin listener, between two processes.
 #[derive(Debug)]
 pub struct TransferredOperator {
-    /// Its socket.
+    /// The connection's socket.
     pub fd: OwnedFd,
     /// Where the conversation stands.
     pub state: OperatorConnection,

@@ -10,9 +10,10 @@ use homing_core::ring::Answer;
 /// The form in which a caller expects the result of a typed request.
 #[derive(Clone, Copy)]
 pub(super) enum ReplyForm {
-    /// For `HOMING-REQUEST` and HTTP.
+    /// The reply form for `HOMING-REQUEST` and HTTP.
     Json,
-    /// For a request's own admin line, such as `HOMING-BAN`. No query and no lookup in the user map has such a line.
+    /// The reply form for a request's own admin line, such as `HOMING-BAN`. No query and no lookup in the user map has
+    /// such a line.
     ReleasedLine,
 }
 

@@ -36,7 +36,7 @@ use homing_wire::audit::Endpoint;
 /// Most connections at once; more wait in the listener's queue. The descriptors are among those that
 /// are kept back for other things than logins.
 const CONNS_MAX: usize = 128;
-/// Of one address, or of all that use paths: a quarter, so that nobody takes all of them.
+/// Most connections of one address, or of all that use paths: a quarter, so that nobody takes all of them.
 const CONNS_OF_PEER: usize = 32;
 /// How long a client may take for the head of a request, TLS, or have nothing to ask.
 const HEAD_LIMIT: Duration = Duration::from_secs(10);
@@ -54,7 +54,7 @@ const REFUSED_PAUSE: Duration = Duration::from_millis(50);
 /// Who is at the other end.
 #[derive(Clone, Debug)]
 pub(super) struct Peer {
-    /// `None`: on a path, whose permissions have let it in.
+    /// The client's address. `None`: on a path, whose permissions have let it in.
     pub(super) ip: Option<IpAddr>,
     /// For the log.
     pub(super) endpoint: Endpoint,

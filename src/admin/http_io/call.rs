@@ -19,7 +19,7 @@ use homing_wire::audit::AdminClient;
 /// Who asks.
 #[derive(Clone, Debug)]
 pub(super) struct Caller {
-    /// What it may do.
+    /// What the caller may do.
     pub(super) role: Role,
     /// For the log: the token's name, and where it comes from.
     pub(super) client: AdminClient,
@@ -43,7 +43,7 @@ impl Call {
     }
 }
 
-/// A document.
+/// A response with a JSON document.
 pub(super) fn json(document: &impl Serialize) -> Answer {
     respond(Document::new(document)?)
 }
@@ -79,7 +79,7 @@ pub(super) fn text(
     response
 }
 
-/// A problem.
+/// A response with a problem document.
 pub(super) fn problem(problem: &Problem) -> Response {
     let status = StatusCode::from_u16(problem.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let document = serde_json::to_string(problem).unwrap_or_default();

@@ -24,7 +24,7 @@ const KEY: &str = "http_tls_key";
 pub struct HttpCredentials {
     /// Whose requests over TCP are answered.
     pub tokens: Tokens,
-    /// For TCP; `None`: plain.
+    /// The TLS configuration for TCP listeners; `None`: plain.
     pub tls: Option<ServerConfigs>,
 }
 

@@ -124,7 +124,7 @@ fn threads() -> Vec<(String, f64)> {
     tasks.flatten().filter_map(of).collect()
 }
 
-/// That of a core's threads for lookups and for mail. The name of the first ends with the number of its CPU.
+/// The CPU time of a core's threads for lookups and for mail. The name of the first ends with the number of its CPU.
 fn cpu_of(core: usize, threads: &[(String, f64)]) -> Option<f64> {
     let (lookups, mail) = (format!("serve-{core}-"), format!("mail-{core}"));
     let is_own = |(name, _): &&(String, f64)| name.starts_with(&lookups) || *name == mail;

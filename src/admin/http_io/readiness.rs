@@ -14,9 +14,9 @@ pub enum Phase {
     /// A login would still wait.
     #[default]
     Starting,
-    /// It serves. In an upgrade both processes do: clients always find one of them.
+    /// The process serves. In an upgrade both processes do: clients always find one of them.
     Serving,
-    /// It ends, and nobody takes over.
+    /// The process ends, and nobody takes over.
     Stopping,
 }
 

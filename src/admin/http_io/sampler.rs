@@ -24,7 +24,7 @@ pub(super) async fn count_descriptors(app: Arc<App>) {
     }
 }
 
-/// Looks, for ever.
+/// Takes samples for the history, for ever.
 pub(super) async fn run(app: Arc<App>) {
     let mut tick = interval(Duration::from_secs(STEP));
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);

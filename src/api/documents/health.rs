@@ -13,13 +13,13 @@ pub struct BackendHealth {
     pub state: &'static str,
     /// Checks that do not say `up`, each with its last error.
     pub failing: Vec<String>,
-    /// As in [`HealthRow`].
+    /// The decision of the health checks, as in [`HealthRow`].
     pub decision: String,
-    /// The same in words.
+    /// The decision, in words.
     pub reason: String,
     /// Who decides about the backend's state: `auto`, `health` or `hand`.
     pub set_by: String,
-    /// The weight that an operator has given it.
+    /// The weight that an operator has given the backend.
     pub weight: u32,
     /// How long the last probe of the slowest check took, in microseconds.
     pub took_us: Option<u64>,
@@ -28,7 +28,7 @@ pub struct BackendHealth {
 }
 
 impl BackendHealth {
-    /// Of this backend; `None`: no check concerns it.
+    /// The health of this backend; `None`: no check concerns it.
     pub fn of(backend: BackendId, rows: &[HealthRow]) -> Option<BackendHealth> {
         let mut own = rows.iter().filter(|row| row.backend == backend).peekable();
         let first = *own.peek()?;

@@ -49,21 +49,21 @@ pub fn tags(backends: &[Host]) -> Vec<Vec<u8>> {
 /// A backend.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct Backend {
-    /// Its address, or the name of a named backend.
+    /// The backend's address, or the name of a named backend.
     pub address: String,
     /// The present IP address of a named backend; missing for other backends, and while it has none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub locator: Option<String>,
-    /// Its tag, empty for none.
+    /// The backend's tag, empty for none.
     pub tag: String,
-    /// Its weight.
+    /// The backend's weight.
     #[serde(rename = "vhosts")]
     pub weight: u32,
     /// `up` or `down`.
     pub state: &'static str,
     /// When that last changed.
     pub state_changed: Option<u64>,
-    /// Users on it now.
+    /// Users on the backend now.
     pub users: u64,
     /// Users that its weight would give it, of those on the backends of its tag that accept new ones; null: it accepts
     /// none.
@@ -82,13 +82,13 @@ pub struct Backend {
     /// over the admin protocol.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub login_us: Option<u64>,
-    /// The 99th percentile.
+    /// The 99th percentile of the login time, in microseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub login_p99_us: Option<u64>,
 }
 
 impl Backend {
-    /// From a row of HOST-LIST, which does not tell its health, and those of all backends.
+    /// Makes the document from a row of HOST-LIST, which does not tell its health, and those of all backends.
     pub fn of(backend: &Host, shares: &Shares<'_>) -> Backend {
         let tenth = |users: f64| (users * 10.0).round() / 10.0;
         Backend {
@@ -117,18 +117,18 @@ pub struct UserLocation {
     pub user: String,
     /// The tag, empty for none.
     pub tag: String,
-    /// Where it is.
+    /// The user's current backend.
     pub current: Option<String>,
-    /// Until when, unless it is refreshed.
+    /// When the user's assignment expires, unless it is refreshed.
     pub expires: Option<u64>,
-    /// Where the hash ring would send it.
+    /// Where the hash ring would send the user.
     pub hashed: Option<String>,
     /// Where the hash ring of the settings would send it.
     pub initial_config: Option<String>,
 }
 
 impl UserLocation {
-    /// From the answer to a USER-LOOKUP.
+    /// Makes the document from the answer to a USER-LOOKUP.
     pub fn of(user: &str, tag: &[u8], row: &LookupRow) -> UserLocation {
         UserLocation {
             user: user.to_owned(),
@@ -146,16 +146,16 @@ impl UserLocation {
 pub struct Mapped {
     /// The login name, where it is known.
     pub user: Option<String>,
-    /// Its hash.
+    /// The user's hash.
     pub hash: u32,
-    /// Where it is.
+    /// The user's current backend.
     pub backend: String,
-    /// Until when, unless it is refreshed.
+    /// When the user's assignment expires, unless it is refreshed.
     pub expires: u64,
 }
 
 impl Mapped {
-    /// From a row of USER-LIST.
+    /// Makes the document from a row of USER-LIST.
     pub fn of(user: Option<String>, row: &UserRow) -> Mapped {
         Mapped {
             user,
@@ -178,7 +178,7 @@ pub struct MailSession {
 }
 
 impl MailSession {
-    /// From a row of HOMING-MAIL-SESSIONS.
+    /// Makes the document from a row of HOMING-MAIL-SESSIONS.
     pub fn of(mut row: MailSessionRow, proxy: Option<&str>) -> MailSession {
         // The document has no such field, and JSON leaves it out while it is false.
         row.is_fixed = false;
@@ -203,13 +203,13 @@ pub struct Drain {
     pub users_moved: Option<u64>,
     /// Users that are still there.
     pub users_left: Option<u64>,
-    /// The weight that it had before.
+    /// The weight that the backend had before.
     #[serde(rename = "vhosts_before")]
     pub weight_before: Option<u32>,
-    /// When it was begun.
+    /// When the drain was begun.
     #[schemars(with = "u64")]
     pub begun: Option<u64>,
-    /// The proxy that does it, with its port.
+    /// The proxy that does the drain, with its port.
     #[serde(rename = "director")]
     pub proxy: Option<String>,
     /// When about all users have left at this rate; `null`: they are not leaving.
@@ -219,7 +219,7 @@ pub struct Drain {
 }
 
 impl Drain {
-    /// Of a backend, from the rows of HOMING-DRAIN-LIST. `now`: seconds since 1970.
+    /// The drain of a backend, from the rows of HOMING-DRAIN-LIST. `now`: seconds since 1970.
     pub fn of(backend: BackendId, drains: &[DrainRow], backends: &[Host], now: u64) -> Drain {
         let row = drains.iter().find(|it| it.backend == backend);
         let left = backends
@@ -247,30 +247,30 @@ impl Drain {
 pub struct Why {
     /// The login name, as it was asked for.
     pub user: String,
-    /// Its hash.
+    /// The user's hash.
     pub hash: u32,
     /// The tag, empty for none.
     pub tag: String,
-    /// Where it is.
+    /// The user's current backend.
     pub current: Option<String>,
-    /// That backend's state, `up` or `down`; null: it is no longer in the list.
+    /// The state of the user's backend, `up` or `down`; null: that backend is not in the list any more.
     pub current_state: Option<String>,
-    /// That backend's weight.
+    /// The weight of the user's backend.
     #[serde(rename = "current_vhosts")]
     pub current_weight: Option<u32>,
-    /// Until when, unless it is refreshed.
+    /// When the user's assignment expires, unless it is refreshed.
     pub expires: Option<u64>,
-    /// Its last sign of life.
+    /// The user's last sign of life.
     pub last_refresh: Option<u64>,
-    /// Where the hash ring would send it.
+    /// Where the hash ring would send the user.
     pub hashed: Option<String>,
     /// Where the hash ring of the settings would send it.
     pub initial_config: Option<String>,
-    /// A sentence.
+    /// Why the user is there, in a sentence.
     pub reason: String,
     /// Pairs of name and value that only a Homing tells; empty from Dovecot.
     pub extra: Vec<(String, String)>,
-    /// Its last logins that have failed at this proxy, under whatever tag.
+    /// The user's last logins that have failed at this proxy, under whatever tag.
     pub failures: Vec<FailureRow>,
     /// Where the tag comes from.
     pub tag_from: TagSource,
@@ -285,14 +285,14 @@ pub struct Why {
 pub struct Whom<'a> {
     /// The login name.
     pub user: &'a str,
-    /// Its hash.
+    /// The user's hash.
     pub hash: u32,
     /// The tag, empty for none.
     pub tag: &'a [u8],
 }
 
 impl Why {
-    /// From the answer to a USER-LOOKUP that asks why, and the backends. `stay`: for how long the
+    /// Makes the document from the answer to a USER-LOOKUP that asks why, and the backends. `stay`: for how long the
     /// proxy keeps its users, in seconds, if that is known.
     pub fn of(
         whom: Whom<'_>,
@@ -381,7 +381,8 @@ fn host_of<'a>(row: &LookupRow, backends: &'a [Host]) -> Option<&'a Host> {
     backends.iter().find(|backend| backend.id == current)
 }
 
-/// A sentence. `computed`: the hash ring's choice by our own arithmetic, which must be the proxy's.
+/// Why the user is at its backend, in a sentence. `computed`: the hash ring's choice by our own arithmetic, which must
+/// be the proxy's.
 fn reason(row: &LookupRow, computed: Option<BackendId>, backends: &[Host]) -> &'static str {
     let current = row.current.map(|it| it.0);
     if computed != row.hashed {

@@ -12,7 +12,7 @@ use homing_wire::name_text::prefixed_name;
 /// An address of a backend or proxy.
 ///
 /// # Errors
-/// It is none.
+/// The text is not an address.
 pub fn address(text: &str) -> Result<IpAddr, Problem> {
     // A number alone would be an address to Dovecot, and is never meant to be one.
     let ip = parse_lenient(text).filter(|_| !text.bytes().all(|byte| byte.is_ascii_digit()));
@@ -26,7 +26,7 @@ pub fn address(text: &str) -> Result<IpAddr, Problem> {
 /// The address in a cursor. Answers have a name there in the place of its id.
 ///
 /// # Errors
-/// It is neither.
+/// The text is neither an address nor a name.
 pub fn cursor_address(text: &str) -> Result<IpAddr, Problem> {
     let id = |name: DnsName| BackendId::of_name(&name).released_form();
     address(text).or_else(|problem| text.parse().map(id).map_err(|_| problem))

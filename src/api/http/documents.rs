@@ -53,7 +53,7 @@ impl Document {
 pub struct Status {
     /// Whether everybody can log in.
     pub logins: Logins,
-    /// Of the program.
+    /// The version of the program.
     pub version: &'static str,
     /// The commit from which the program was built.
     pub commit: &'static str,
@@ -73,7 +73,7 @@ pub struct Status {
     pub users: u64,
     /// Backends in the list.
     pub backends: usize,
-    /// How many of them are down.
+    /// How many backends are down.
     pub backends_down: usize,
     /// Connections of login processes and the like.
     pub connections: usize,
@@ -123,7 +123,7 @@ paged_lists! {
 pub struct UserPlaces {
     /// The login name.
     pub user: String,
-    /// Its hash.
+    /// The user's hash.
     pub hash: u32,
     /// Under each tag that was asked for.
     pub places: Vec<UserLocation>,
@@ -146,7 +146,7 @@ pub struct Failures {
 /// The last things that happened.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct Happened {
-    /// The oldest first.
+    /// The events, oldest first.
     pub items: Vec<Event>,
     /// The number of the last event that there was.
     pub last: u64,
@@ -159,7 +159,7 @@ pub struct Live {
     pub step: u64,
     /// Upper ends of the bands of latency in microseconds; one band more has all that is above.
     pub bands_us: Vec<u64>,
-    /// The oldest first.
+    /// The samples, oldest first.
     pub samples: Vec<Sample>,
 }
 
@@ -188,7 +188,7 @@ pub struct Histograms {
 }
 
 impl Histograms {
-    /// Of one serving core or of all. `counts`: whether every step is told.
+    /// The histograms of one serving core or of all. `counts`: whether every step is told.
     pub fn of(stats: &Stats, logins: &LoginTimes, counts: bool) -> Histograms {
         let latency = Socket::ALL.iter().zip(&stats.latency);
         let delay = DelayReason::ALL.iter().zip(&stats.delay);
@@ -214,17 +214,17 @@ pub struct Quantiles {
     pub of: String,
     /// How many there were.
     pub count: u64,
-    /// In microseconds; 0 where there were none.
+    /// The mean in microseconds; 0 where there were none.
     pub mean_us: f64,
-    /// Half of them were faster.
+    /// The median, in microseconds.
     pub p50_us: u64,
-    /// Nine of ten.
+    /// The 90th percentile, in microseconds.
     pub p90_us: u64,
-    /// The 99th percentile.
+    /// The 99th percentile, in microseconds.
     pub p99_us: u64,
     /// 999 of a thousand.
     pub p999_us: u64,
-    /// The slowest.
+    /// The longest time.
     pub max_us: u64,
     /// Where they were asked for: pairs of a time in nanoseconds and how many took at most that, and more than the
     /// time before.
@@ -254,21 +254,21 @@ impl Quantiles {
 /// The settings in force.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct SettingsList {
-    /// In the order of the reference.
+    /// The settings, in the order of the reference.
     pub items: Vec<Setting>,
 }
 
 /// One setting.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct Setting {
-    /// Its key in the configuration file.
+    /// The setting's key in the configuration file.
     pub name: &'static str,
-    /// Its value, as it would be written; empty for none.
+    /// The setting's value, as it would be written; empty for none.
     pub value: String,
-    /// Its default, as above.
+    /// The setting's default, as it would be written; empty for none.
     pub default: &'static str,
     /// When a change takes effect.
     pub reload: &'static str,
-    /// What it governs.
+    /// What the setting governs.
     pub about: &'static str,
 }

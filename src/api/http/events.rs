@@ -20,19 +20,19 @@ const REPEATS_WITHIN: u64 = 60;
 pub struct Event {
     /// Counts up from 1 since the start. An event that happens again gets a new number.
     pub number: u64,
-    /// The number that it had at first: it says which event has grown.
+    /// The number that the event had at first: it says which event has grown.
     pub first: u64,
-    /// When it happened first, seconds since 1970.
+    /// When the event happened first, seconds since 1970.
     pub at: u64,
-    /// When it happened last, seconds since 1970.
+    /// When the event happened last, seconds since 1970.
     pub until: u64,
-    /// How often.
+    /// How often the event happened.
     pub count: u64,
     /// `info`, `warning` or `error`.
     pub level: &'static str,
     /// What kind of thing, a word or two.
     pub cause: &'static str,
-    /// For people.
+    /// The event, in words.
     pub text: String,
 }
 
@@ -51,7 +51,7 @@ impl Event {
     }
 }
 
-/// The last of them.
+/// The latest events.
 #[derive(Debug, Default)]
 pub struct Events {
     kept: VecDeque<Event>,
@@ -97,13 +97,13 @@ impl Events {
         self.kept.push_back(event);
     }
 
-    /// Those with a higher number, the oldest first.
+    /// The events with a higher number, the oldest first.
     pub fn after(&self, number: u64) -> Vec<Event> {
         let after = self.kept.iter().filter(|event| event.number > number);
         after.cloned().collect()
     }
 
-    /// The number of the last one; 0: there was none.
+    /// The number of the last event; 0: there was none.
     pub fn last(&self) -> u64 {
         self.last
     }

@@ -17,11 +17,11 @@ pub const SAMPLES_MAX: usize = 150;
 
 /// Upper ends of the bands of latency in microseconds; one band more has all that is above.
 pub type Bands = [u64; 12];
-/// For a proxy, which answers a lookup in microseconds.
+/// The bands for lookups, which a director answers in microseconds.
 const LOOKUP_BANDS: Bands = [
     20, 50, 100, 200, 500, 1_000, 2_000, 5_000, 10_000, 50_000, 200_000, 1_000_000,
 ];
-/// For a proxy: from a backend's cache to `login_proxy_timeout`.
+/// The bands for logins at the mail proxy: from a backend's cache to `login_proxy_timeout`.
 const LOGIN_BANDS: Bands = [
     1_000, 2_000, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 1_000_000, 2_500_000,
     10_000_000, 30_000_000,
@@ -48,7 +48,7 @@ pub struct Totals {
 }
 
 impl Totals {
-    /// From what all serving cores have counted, and the successful and failed logins at the proxy.
+    /// The totals from what all serving cores have counted, and the successful and failed logins at the proxy.
     pub fn of(sum: &Stats, logins: &LoginTimes, failed_logins: u64, ends: &Bands) -> Totals {
         let failed = sum.timed_out.iter().chain(&sum.refused).sum::<u64>() + sum.misconfigured;
         let logins = logins.iter().map(|(_, times)| times);
@@ -75,7 +75,7 @@ fn banded(histogram: &Histogram<u64>, ends: &Bands, bands: &mut [u64]) {
 /// What happened in one step.
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
 pub struct Sample {
-    /// When it ended, seconds since 1970.
+    /// When the step ended, seconds since 1970.
     pub at: u64,
     /// Lookups that got a backend and successful logins at Homing's own proxy, per second.
     pub logins: f64,
@@ -93,7 +93,7 @@ pub struct History {
 }
 
 impl History {
-    /// The counters as they are now.
+    /// Takes a sample from the current counters.
     pub fn add(&mut self, now: Wall, totals: Totals) {
         if let Some((then, before)) = &self.last {
             // A clock that was set back makes a step of one second.
@@ -113,7 +113,7 @@ impl History {
         self.last = Some((now, totals));
     }
 
-    /// Those that ended later, the oldest first.
+    /// The samples that ended after `at`, the oldest first.
     pub fn after(&self, at: u64) -> Vec<Sample> {
         let after = self.samples.iter().filter(|sample| sample.at > at);
         after.cloned().collect()

@@ -19,22 +19,22 @@ pub struct Logins {
     pub everybody: &'static str,
     /// The answer and the worst reason in one line.
     pub summary: String,
-    /// What speaks against it, the worst first.
+    /// Why not everybody may be able to log in, the worst reason first.
     pub reasons: Vec<Reason>,
-    /// When this was so, seconds since 1970.
+    /// The time of this report, seconds since 1970.
     pub at: u64,
     /// The backends by tag.
     pub tags: Vec<Tag>,
     /// Proxies that there should be, this one included.
     #[serde(rename = "directors")]
     pub proxies: u32,
-    /// Those that are heard.
+    /// The number of proxies that are heard.
     #[serde(rename = "directors_heard")]
     pub proxies_heard: u32,
-    /// Those that are not.
+    /// The proxies that are not heard.
     #[serde(rename = "directors_missing")]
     pub proxies_missing: Vec<String>,
-    /// Those that respond, and reject this one or cannot be authenticated.
+    /// The proxies that respond, and reject this one or cannot be authenticated.
     #[serde(rename = "directors_refusing")]
     pub proxies_refusing: Vec<String>,
     /// An authenticated majority rejects this named proxy, so it serves no clients.
@@ -61,7 +61,7 @@ pub struct Logins {
     pub stalled_logins: u64,
     /// Logins that have failed lately, the most frequent reason first.
     pub failures: Vec<Failures>,
-    /// Over how many seconds these are counted.
+    /// Over how many seconds the failures are counted.
     pub failures_seconds: u64,
 }
 
@@ -69,7 +69,7 @@ pub struct Logins {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 #[schemars(inline)]
 pub struct Fencing {
-    /// Seconds that it still lasts; 0: this proxy is fenced.
+    /// Seconds that the lease still lasts; 0: this proxy is fenced.
     pub lease_seconds: u64,
     /// Proxies in the ring with this one, itself included.
     #[serde(rename = "directors_present")]
@@ -99,12 +99,12 @@ impl Fencing {
     }
 }
 
-/// What speaks against it.
+/// One reason why not everybody may be able to log in.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Reason {
-    /// How bad it is: `partly`, `no`, or `yes` for a warning.
+    /// How bad the reason is: `partly`, `no`, or `yes` for a warning.
     pub everybody: &'static str,
-    /// In words.
+    /// The reason, in words.
     pub text: String,
     /// The command that tells more.
     pub look: &'static str,
@@ -113,15 +113,15 @@ pub struct Reason {
 /// The backends of a tag.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Tag {
-    /// Its name, empty for none.
+    /// The tag's name, empty for none.
     pub tag: String,
-    /// Its backends.
+    /// The number of the tag's backends.
     pub backends: u32,
-    /// Those that accept new users.
+    /// The number of backends that accept new users.
     pub taking_users: u32,
-    /// Those among them that pass their health checks, or have none.
+    /// The number of backends that accept new users and pass their health checks, or have none.
     pub passing: u32,
-    /// Its users.
+    /// The number of the tag's users.
     pub users: u64,
     /// Users at backends that fail a check.
     pub users_at_failing: u64,
@@ -130,18 +130,18 @@ pub struct Tag {
 /// Logins that have failed for one reason.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Failures {
-    /// In one word.
+    /// The reason, in one word.
     pub reason: &'static str,
-    /// In words.
+    /// The reason, in words.
     pub text: String,
-    /// How many.
+    /// The number of failed logins.
     pub count: u64,
-    /// Seconds since the last one.
+    /// Seconds since the last failure.
     pub last_seconds: u64,
 }
 
 impl Logins {
-    /// Of what was seen at `at`.
+    /// The report of what was seen at `at`.
     pub fn of(facts: &Facts, availability: &Availability, at: Wall) -> Logins {
         let reason = |it: &Objection| Reason {
             everybody: it.everybody.word(),

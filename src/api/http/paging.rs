@@ -12,7 +12,7 @@ pub type Cursor = (IpAddr, usize);
 /// The cursor that a client gives back.
 ///
 /// # Errors
-/// It is none.
+/// The text is not a cursor.
 pub fn cursor(text: &str) -> Result<Cursor, Problem> {
     let read = || {
         let (ip, number) = text.rsplit_once('-')?;
@@ -31,14 +31,14 @@ pub struct Wanted {
 }
 
 impl Wanted {
-    /// Everything.
+    /// All rows, in one page.
     pub const ALL: Wanted = Wanted {
         after: None,
         limit: usize::MAX,
     };
 
-    /// That part, and the cursor of the next. `ip`: the address of a row; several may have the same, and those
-    /// without any are the first.
+    /// The wanted page of `rows`, and the cursor of the next. `ip`: the address of a row; several may have the same,
+    /// and those without any are the first.
     pub fn part<T>(
         self,
         mut rows: Vec<T>,

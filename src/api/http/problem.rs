@@ -10,7 +10,7 @@ use homing_wire::admin::Reply;
 /// Media type of a [`Problem`].
 pub const MEDIA_TYPE: &str = "application/problem+json";
 
-/// Who must do something about it.
+/// Who must do something about the problem.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Fault {
@@ -36,12 +36,12 @@ pub struct Problem {
     pub status: u16,
     /// What is wrong, and what would be right.
     pub detail: String,
-    /// Whose fault it is.
+    /// Whose fault the problem is.
     pub fault: Fault,
 }
 
 impl Problem {
-    /// Of this status.
+    /// A problem with this HTTP status.
     pub fn new(status: u16, fault: Fault, detail: impl ToString) -> Problem {
         Problem {
             kind: "about:blank",
@@ -62,7 +62,7 @@ impl Problem {
         Problem::new(404, Fault::Client, detail)
     }
 
-    /// This proxy cannot do it.
+    /// A problem that is this proxy's fault.
     pub fn proxy(detail: impl ToString) -> Problem {
         Problem::new(500, Fault::Director, detail)
     }
@@ -80,7 +80,7 @@ impl Problem {
         }
     }
 
-    /// From a reply that is not OK. `what`: what the command is about.
+    /// The problem for a reply that is not OK. `what`: what the command is about.
     pub fn of_reply(reply: Reply, what: &str) -> Problem {
         let text = reply.text();
         match reply {

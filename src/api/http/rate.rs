@@ -18,7 +18,7 @@ pub const ASKERS_MAX: usize = 4096;
 /// One allowance that fills up with time.
 #[derive(Clone, Copy, Debug)]
 struct Bucket {
-    /// When it is full.
+    /// When the bucket is full.
     full: Mono,
 }
 
@@ -77,7 +77,7 @@ impl Rates {
         })
     }
 
-    /// Those that have all of their allowance, or else the one that is nearest to it.
+    /// Forgets the callers that have all of their allowance, or else the one that is nearest to it.
     fn forget(&mut self, now: Mono) {
         let due = |it: &Allowance| it.requests.full.max(it.wrong.full);
         self.0.retain(|_, it| due(it) > now);

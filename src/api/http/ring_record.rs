@@ -124,7 +124,7 @@ impl RingRecord {
         self.last_commands.note(command);
     }
 
-    /// These proxies are not heard now. Call it every second.
+    /// Notes which proxies are not heard now. Call it every second.
     pub fn note_unreachable(&mut self, missing: &BTreeSet<MemberId>, wall: Wall) {
         self.unreachable.retain(|proxy, _| missing.contains(proxy));
         for &proxy in missing {

@@ -11,20 +11,20 @@ const BODY_MAX: usize = 64 * 1024;
 /// A method of HTTP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Method {
-    /// Asks.
+    /// Reads a resource.
     Get,
-    /// Makes it so.
+    /// Sets a resource.
     Put,
-    /// Changes a part.
+    /// Changes a part of a resource.
     Patch,
-    /// Has something done.
+    /// Runs an action.
     Post,
-    /// Takes away.
+    /// Removes a resource.
     Delete,
 }
 
 impl Method {
-    /// Its name in the description.
+    /// The method's name in the OpenAPI description.
     pub fn name(self) -> &'static str {
         match self {
             Method::Get => "get",
@@ -59,19 +59,19 @@ pub struct Route {
     pub method: Method,
     /// The path; `{name}` is one segment of any text.
     pub path: &'static str,
-    /// Its `operationId`.
+    /// The route's `operationId`.
     pub name: &'static str,
-    /// Who may; `None`: anybody.
+    /// The role that a caller needs; `None`: anybody.
     pub needs: Option<Role>,
-    /// A sentence.
+    /// What the route does, in a sentence.
     pub about: &'static str,
     /// Names in the query, and what each means. All are optional.
     pub query: &'static [(&'static str, &'static str)],
-    /// The JSON document that it takes.
+    /// The JSON document that the route takes.
     pub body: Option<MakeSchema>,
     /// Most bytes of that document.
     pub body_max: usize,
-    /// What it answers with when all is well.
+    /// What the route answers with when all is well.
     pub answers: Answers,
 }
 
@@ -116,7 +116,7 @@ impl Route {
         }
     }
 
-    /// It needs no token.
+    /// Lets the route be called without a token.
     pub const fn open(self) -> Route {
         Route {
             needs: None,
@@ -124,23 +124,23 @@ impl Route {
         }
     }
 
-    /// It takes these names in its query.
+    /// Sets the query parameters that the route takes.
     pub const fn query(self, query: &'static [(&'static str, &'static str)]) -> Route {
         Route { query, ..self }
     }
 
-    /// It takes this document.
+    /// Sets the JSON document that the route takes.
     pub const fn body(mut self, body: MakeSchema) -> Route {
         self.body = Some(body);
         self.body_max(BODY_MAX)
     }
 
-    /// Its document may have this many bytes.
+    /// Sets the size limit of the request body, in bytes.
     pub const fn body_max(self, body_max: usize) -> Route {
         Route { body_max, ..self }
     }
 
-    /// The names in its path.
+    /// The names in the route's path.
     pub fn parameters(&self) -> impl Iterator<Item = &'static str> {
         let segments = self.path.split('/');
         segments.filter_map(|segment| segment.strip_prefix('{')?.strip_suffix('}'))

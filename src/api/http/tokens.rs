@@ -29,14 +29,14 @@ const NAME_MAX: usize = 64;
 /// What the bearer of a token may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Role {
-    /// Ask.
+    /// May only read.
     Read,
-    /// Ask and order.
+    /// May read and send commands.
     Admin,
 }
 
 impl Role {
-    /// Its name in the file.
+    /// The role's name in the file.
     pub fn name(self) -> &'static str {
         match self {
             Role::Read => "read",
@@ -56,7 +56,7 @@ struct Token {
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Tokens(Vec<Token>);
 
-/// Nothing of the tokens.
+/// Shows nothing of the tokens.
 impl fmt::Debug for Tokens {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} tokens", self.0.len())
@@ -69,14 +69,14 @@ impl fmt::Debug for Tokens {
 pub struct TokenFault {
     /// Which line, from 1.
     pub line: usize,
-    /// What is wrong with it.
+    /// What is wrong with the line.
     pub what: TokenLineError,
 }
 
 /// What is wrong with a line of the file, and what would be right.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TokenLineError {
-    /// It has too few words, or too many.
+    /// The line has too few words, or too many.
     #[error("not three words: a name, read or admin, and a token")]
     WordCount,
     /// The name is not fit for log lines.

@@ -72,10 +72,10 @@ pub enum BackendChange {
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewBackend {
-    /// Its weight, 0 to 1000; without: the one that it has, or 100.
+    /// The backend's weight, 0 to 1000; without: the one that it has, or 100.
     #[serde(rename = "vhosts")]
     pub weight: Option<u32>,
-    /// Its tag; without: none, or the one that it has.
+    /// The backend's tag; without: none, or the one that it has.
     pub tag: Option<String>,
 }
 
@@ -83,7 +83,7 @@ pub struct NewBackend {
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewWeight {
-    /// 0 to 1000.
+    /// The new weight, 0 to 1000.
     #[serde(rename = "vhosts")]
     pub weight: u32,
 }
@@ -91,7 +91,7 @@ pub struct NewWeight {
 /// What came of a command about a backend.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Done {
-    /// Its address.
+    /// The backend's address, or its name.
     pub address: String,
     /// Sessions are counted only if the command ends any.
     #[serde(flatten)]

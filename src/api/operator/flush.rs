@@ -47,7 +47,7 @@ pub struct FlushOptions {
 /// The reply to [`FlushUsers`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Flush {
-    /// The backends before.
+    /// The backends before the flush.
     pub before: Vec<Host>,
     /// The backends afterwards; empty if an upgrade has ended the conversation.
     pub after: Vec<Host>,
@@ -55,18 +55,18 @@ pub struct Flush {
     pub ended: Ended,
 }
 
-/// The same for one backend or for all.
+/// The result of a flush of one backend or of all.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct Flushed {
     /// The backend; null: all.
     pub address: Option<String>,
-    /// Users there before.
+    /// Users on the backend before the flush.
     #[schemars(with = "u64")]
     pub users_before: Option<u64>,
-    /// Afterwards, those included that have logged in meanwhile.
+    /// Users on the backend after the flush, including those that have logged in meanwhile.
     #[schemars(with = "u64")]
     pub users_after: Option<u64>,
-    /// Sessions that survive are of users who belong there, but for those astray.
+    /// Sessions that survive are of users who belong there, but for misplaced ones.
     #[serde(flatten)]
     pub ended: Ended,
 }

@@ -25,12 +25,12 @@ pub struct Lists {
 pub struct PlannedChange {
     /// `add`, `update`, `up`, `down` or `remove`.
     pub change: &'static str,
-    /// The backends that it is about.
+    /// The backends that the change is about.
     pub addresses: Vec<String>,
-    /// The weight that they would get.
+    /// The weight that the backends would get.
     #[serde(rename = "vhosts")]
     pub weight: Option<u32>,
-    /// Its effect.
+    /// The change's effect.
     #[serde(flatten)]
     pub plan: Plan,
 }

@@ -42,9 +42,9 @@ pub enum ProxyAddress {
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "ChangedDirector")]
 pub struct ChangedProxy {
-    /// Its address, or its name.
+    /// The proxy's address, or its name.
     pub address: String,
-    /// Its port, if the command named one.
+    /// The proxy's port, if the command named one.
     pub port: Option<u16>,
     /// No such command ends sessions.
     #[serde(flatten)]

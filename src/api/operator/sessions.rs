@@ -1,4 +1,4 @@
-//! How many sessions a command has ended, at the login processes of the proxy that was asked
+//! How many sessions a command has ended, at the login processes of the director that was asked
 //! (docs/protocol/admin.md, sessions).
 
 use std::num::NonZeroU32;
@@ -36,7 +36,7 @@ pub struct Ended {
     pub sessions_ended: Option<u64>,
     /// Sessions that are still there.
     pub sessions_survived: Option<u64>,
-    /// Those among them that should have ended: their users are elsewhere, and the log has the reason.
+    /// Surviving sessions that should have ended: their users are elsewhere, and the log has the reason.
     #[serde(rename = "sessions_astray")]
     pub sessions_misplaced: Option<u64>,
     /// Proxies that have not confirmed that the sessions are gone there, as address and port. Absent if nobody was
@@ -178,7 +178,7 @@ async fn misplaced<C: Conversation>(proxy: &mut C) -> Result<Option<Misplaced>, 
     Ok(found)
 }
 
-/// The same for sessions at one backend.
+/// Counts the sessions at one backend that go on although their users have left.
 pub async fn misplaced_at<C: Conversation>(
     proxy: &mut C,
     backend: BackendId,

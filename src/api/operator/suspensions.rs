@@ -14,7 +14,7 @@ use crate::ring_report::{ANSWER_TIMEOUT, Unanswered};
 
 /// The first pause between two questions to the ring: about the time of a write to disk.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
-/// The longest one. The whole ring carries 50 questions a second.
+/// The longest pause between two questions to the ring. The whole ring carries 50 questions a second.
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 /// The reason of a suspension without one. An empty reason stands for no suspension.
 const NO_REASON: &str = "no reason given";
@@ -57,14 +57,15 @@ pub struct SuspendRequest {
 pub struct SuspensionChanged {
     /// The mailbox.
     pub user: String,
-    /// Empty: every proxy has the change on disk, and a suspended user has no session.
+    /// The proxies that have not confirmed. Empty: every proxy has the change on disk, and a suspended user has no
+    /// session.
     pub unconfirmed: Vec<UnconfirmedChange>,
 }
 
 /// A proxy that has not confirmed. It gets the change when it is reachable.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct UnconfirmedChange {
-    /// Its ring address and port.
+    /// The proxy's ring address and port.
     #[serde(rename = "director")]
     pub proxy: String,
     /// The cause and the remedy.

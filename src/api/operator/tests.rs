@@ -39,7 +39,7 @@ enum ScriptError {
 struct Scripted<S> {
     script: S,
     said: Vec<String>,
-    /// The same with their arguments.
+    /// All commands so far, with their arguments.
     sent: Vec<u8>,
     steps: Vec<(Command, Response)>,
     lines: VecDeque<&'static str>,

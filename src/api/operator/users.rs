@@ -52,15 +52,15 @@ pub struct MoveBody {
 pub struct Moved {
     /// The login name.
     pub user: String,
-    /// Its hash.
+    /// The user's hash.
     pub hash: u32,
     /// The backend's tag, empty for none.
     pub tag: String,
     /// Where the user was; null: nowhere.
     pub from: Option<String>,
-    /// Where it is now.
+    /// The user's current backend.
     pub to: String,
-    /// And of its sessions elsewhere than at `to`.
+    /// What has become of the user's sessions elsewhere than at `to`.
     #[serde(flatten)]
     pub ended: Ended,
     /// Sessions that stay where they are, because the auth service names their backend: the address of each.
@@ -184,7 +184,7 @@ pub struct KickBody {
 pub struct Kicked {
     /// The login name, or the value of the passdb field.
     pub user: String,
-    /// And of the sessions.
+    /// What has become of the user's sessions.
     #[serde(flatten)]
     pub ended: Ended,
     /// Sessions of the same user hash under other names, which go on. Counted only if no session had this name.

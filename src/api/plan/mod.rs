@@ -28,9 +28,9 @@ const ALL_HASHES: u64 = 1 << 32;
 pub enum Change {
     /// HOST-SET.
     Add {
-        /// Its tag; `None`: not said.
+        /// The backend's tag; `None`: not said.
         tag: Option<Vec<u8>>,
-        /// Its weight; `None`: the one that it has, or the default.
+        /// The backend's weight; `None`: the one that it has, or the default.
         weight: Option<u32>,
     },
     /// HOST-UPDATE.
@@ -147,10 +147,10 @@ pub struct Rings<'a> {
 }
 
 impl<'a> Rings<'a> {
-    /// Builds them.
+    /// Builds the hash rings of these backends.
     ///
     /// # Errors
-    /// More backends or vhosts than a proxy has.
+    /// More backends or more weight than a proxy accepts.
     pub fn new(rows: &'a [Host]) -> Result<Rings<'a>, ListTooLarge> {
         let points: u64 = rows.iter().map(|backend| u64::from(backend.weight)).sum();
         if points > MAX_POINTS || rows.len() > usize::from(u16::MAX) {
@@ -189,10 +189,10 @@ impl<'a> Rings<'a> {
 /// How many users go from one place to another.
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
 pub struct Flow {
-    /// Where they are, or would go today; null: nowhere, the tag has no usable backend.
+    /// Where the users are, or would go today; null: nowhere, the tag has no usable backend.
     #[serde(serialize_with = "ip_json")]
     pub from: Option<BackendId>,
-    /// Where they would go.
+    /// Where the users would go.
     #[serde(serialize_with = "ip_json")]
     pub to: Option<BackendId>,
     /// The tag of both.
@@ -210,21 +210,21 @@ pub struct Flow {
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
 #[schemars(rename = "PlannedBackend")]
 pub struct Load {
-    /// Its address, or the name of a named backend.
+    /// The backend's address, or the name of a named backend.
     #[serde(rename = "address", serialize_with = "ip_json")]
     pub id: BackendId,
-    /// Its tag.
+    /// The backend's tag.
     #[serde(serialize_with = "tag_json")]
     #[schemars(with = "String")]
     pub tag: Vec<u8>,
-    /// Active users on it.
+    /// Active users on the backend.
     pub users: u64,
-    /// Those that would be on it after the change and a flush of all backends.
+    /// Active users that would be on the backend after the change and a flush of all backends.
     #[serde(rename = "users_after_flush")]
     pub flushed: u64,
     /// Part of its tag's new users that it gets now, 0 to 1.
     pub share: f64,
-    /// The same after the change.
+    /// The backend's share of its tag's new users after the change, 0 to 1.
     pub share_after: f64,
 }
 
@@ -244,11 +244,11 @@ pub struct Plan {
     /// Active users that a flush of all backends would move after the change. To nowhere: they would
     /// be kicked and forgotten.
     pub flush: Vec<Flow>,
-    /// Of those, how many a flush would move today, without the change.
+    /// How many of the users in `flush` a flush would move today, without the change.
     #[serde(rename = "flush_without_change")]
     pub flush_today: u64,
     /// Active users that the change itself makes the proxy forget: those of a removed backend.
-    /// They are not among `flush`; each goes where the ring sends it at its next login.
+    /// Such users are not among `flush`; each goes where the ring sends it at its next login.
     pub forgotten: Vec<Flow>,
     /// Active users whose tag the change makes fail over. Their sessions end at once. They are not among `flush`.
     #[serde(skip_serializing_if = "Vec::is_empty")]

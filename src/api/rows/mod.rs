@@ -25,7 +25,7 @@ use homing_wire::admin::{
 use homing_wire::dns_name::DnsName;
 use homing_wire::identity::BackendId;
 
-/// HOST-LIST. `users`: how many are on each slot.
+/// The rows of HOST-LIST. `users`: how many are on each slot.
 pub fn hosts(snapshot: &Snapshot, users: &[u64]) -> Vec<Host> {
     let mut names: Vec<&[u8]> = vec![b""; snapshot.tag_count()];
     for (name, tag) in snapshot.tags.iter() {
@@ -77,7 +77,7 @@ pub fn removed_hosts(
     removed.chain(others).map(row).collect()
 }
 
-/// HOMING-LOGINS.
+/// The rows of HOMING-LOGINS.
 pub fn logins(availability: &Availability) -> Vec<LoginsRow> {
     let row = |everybody: CanLogIn, text: String, look: &str| LoginsRow {
         everybody: everybody.word().to_owned(),
@@ -90,7 +90,7 @@ pub fn logins(availability: &Availability) -> Vec<LoginsRow> {
     std::iter::once(answer).chain(objections).collect()
 }
 
-/// HOMING-HISTOGRAMS. `total`: how many serving cores there are.
+/// The rows of HOMING-HISTOGRAMS. `total`: how many serving cores there are.
 pub fn histograms(total: u64, counted: &Counted, logins: &LoginTimes) -> Vec<HistogramRow> {
     let cores = HistogramRow::Cores {
         total,
@@ -141,7 +141,7 @@ fn counts(kind: &str, name: String, histogram: &Histogram<u64>) -> HistogramRow 
     })
 }
 
-/// HOMING-FAILURES.
+/// The rows of HOMING-FAILURES.
 pub fn failures(all: &[Kept]) -> Vec<FailureRow> {
     let row = |kept: &Kept| {
         let failure = &kept.failure;
@@ -261,7 +261,7 @@ pub fn facts(hash: UserHash, known: Option<&Whereabouts>, failed: u64) -> Vec<Fa
     facts.into_iter().map(owned).collect()
 }
 
-/// HOMING-DRAIN-LIST.
+/// The rows of HOMING-DRAIN-LIST.
 pub fn drains(drains: &[Draining]) -> Vec<DrainRow> {
     let row = |drain: &Draining| DrainRow {
         backend: drain.backend,
@@ -357,7 +357,7 @@ impl UserList {
         &self.snapshot
     }
 
-    /// Whether nobody can be in it.
+    /// Whether nobody can be in the list.
     pub fn matches_nobody(&self) -> bool {
         self.only == Filter::Nobody
     }
@@ -380,12 +380,12 @@ impl UserList {
             .sort_unstable_by_key(|entry| (entry.key().tag, entry.stamp(), entry.key().hash));
     }
 
-    /// How many users it holds in memory.
+    /// How many users the list holds in memory.
     pub fn len(&self) -> usize {
         self.users.len()
     }
 
-    /// Whether it holds none.
+    /// Whether the list holds no user.
     pub fn is_empty(&self) -> bool {
         self.users.is_empty()
     }

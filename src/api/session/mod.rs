@@ -22,7 +22,7 @@ pub enum Fault {
     /// A line that is no command.
     #[error(transparent)]
     Line(#[from] AdminError),
-    /// [`MAX_LINE`].
+    /// A line is longer than [`MAX_LINE`].
     #[error(transparent)]
     TooLong(#[from] TooLong),
     /// A user hash that no user has.
@@ -48,7 +48,7 @@ pub struct Session {
     json_reply: Option<JsonReply>,
     ended: bool,
     fault: Option<Fault>,
-    /// For the client.
+    /// Output that waits for the client.
     out: Vec<u8>,
 }
 

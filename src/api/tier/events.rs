@@ -21,24 +21,24 @@ pub struct ListTierEvents {
 /// Something that happened, once or often.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TierEvent {
-    /// When it happened first, seconds since 1970.
+    /// When the event happened first, seconds since 1970.
     pub at: u64,
-    /// When it happened last.
+    /// When the event happened last.
     pub until: u64,
-    /// How often.
+    /// How often the event happened.
     pub count: u64,
     /// `info`, `warning` or `error`.
     pub level: String,
     /// What kind of thing; `order` for a command of an operator.
     pub cause: String,
-    /// For people.
+    /// The event, in words.
     pub text: String,
-    /// The proxies that have seen it.
+    /// The proxies that have seen the event.
     pub proxies: Vec<String>,
 }
 
 impl TierEvent {
-    /// Whether it is the command of an operator.
+    /// Whether the event is the command of an operator.
     pub fn is_command(&self) -> bool {
         self.cause == COMMAND
     }
@@ -64,11 +64,11 @@ impl TierEvent {
 /// The latest events of the tier.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TierEvents {
-    /// The oldest first.
+    /// The events, oldest first.
     pub items: Vec<TierEvent>,
     /// The proxies that have responded.
     pub answered: Vec<String>,
-    /// The others.
+    /// The proxies that have not responded.
     pub unanswered: Vec<Unanswered>,
 }
 

@@ -11,26 +11,26 @@ use homing_wire::traffic::{DeliveryRow, NameSpellings, ProxyTraffic};
 /// How a proxy is.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ProxyState {
-    /// The version of its program.
+    /// The version of the proxy's program.
     pub version: String,
     /// The commit from which that was built.
     #[serde(default)]
     pub commit: String,
-    /// When its process began, seconds since 1970.
+    /// When the proxy's process began, seconds since 1970.
     pub started: u64,
     /// `serving`, `draining`, `drained`, `starting` or `fenced`.
     pub state: String,
-    /// Whether it has listeners for mail clients. A witness has none.
+    /// Whether the proxy has listeners for mail clients. A witness has none.
     pub serves_mail: bool,
     /// Client connections, with or without a login.
     pub connections: u64,
-    /// How many of them it may have.
+    /// The proxy's limit on client connections.
     pub connection_limit: u64,
-    /// Its own answer to whether everybody can log in, with the worst reason.
+    /// The proxy's own answer to whether everybody can log in, with the worst reason.
     pub summary: String,
     /// Whether it accepts and makes only ring connections with TLS.
     pub has_encrypted_ring: bool,
-    /// Those for mail clients, and that of the ring.
+    /// The certificates for mail clients, and that of the ring.
     pub certificates: Vec<CertificateRow>,
 }
 
@@ -44,18 +44,18 @@ impl ProxyState {
 pub struct CertificateRow {
     /// `mail` or `ring`.
     pub purpose: String,
-    /// Its file.
+    /// The certificate's file.
     pub file: String,
-    /// Its first few host names.
+    /// The certificate's first few host names.
     pub names: Vec<String>,
-    /// Seconds since 1970.
+    /// When the certificate expires, seconds since 1970.
     pub expires: u64,
 }
 
 /// How long logins at a backend take, from the password to its OK.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LoginTime {
-    /// Where.
+    /// The backend at which the logins were timed.
     pub backend: BackendId,
     /// The 99th percentile of the last logins, in microseconds.
     pub p99_us: u64,
@@ -65,15 +65,15 @@ pub struct LoginTime {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ProxyReport {
-    /// How it is.
+    /// The proxy's state.
     pub state: ProxyState,
-    /// What passes through it.
+    /// What passes through the proxy.
     pub traffic: ProxyTraffic,
-    /// By backend.
+    /// The login times, by backend.
     pub login_times: Vec<LoginTime>,
-    /// Its last failed logins and deliveries.
+    /// The proxy's last failed logins and deliveries.
     pub failures: Vec<FailureRow>,
-    /// Its last deliveries.
+    /// The proxy's last deliveries.
     pub deliveries: Vec<DeliveryRow>,
     /// The spellings of user names that it has seen.
     pub spellings: NameSpellings,

@@ -59,9 +59,9 @@ impl TrafficRates {
 pub struct TrafficSummary {
     /// Sessions, deliveries and commands in progress.
     pub sessions: u64,
-    /// Since the start or the upgrade of each proxy.
+    /// The counts since the start or the upgrade of each proxy.
     pub total: TrafficCounts,
-    /// Of late.
+    /// The recent rates, per second.
     pub per_second: TrafficRates,
 }
 
@@ -76,23 +76,23 @@ impl TrafficSummary {
 /// A proxy that has responded.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ProxySummary {
-    /// Its ring address and port.
+    /// The proxy's ring address and port.
     pub proxy: String,
-    /// How it is.
+    /// The proxy's state.
     #[serde(flatten)]
     pub state: ProxyState,
-    /// What passes through it.
+    /// What passes through the proxy.
     pub traffic: TrafficSummary,
-    /// Why the others could not do without it. Empty: it may be stopped. null: the others were not asked.
+    /// Why the others could not do without the proxy. Empty: it may be stopped. null: the others were not asked.
     pub stop_obstacles: Option<Vec<String>>,
 }
 
 /// A proxy that has not responded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SilentProxy {
-    /// Its ring address and port.
+    /// The proxy's ring address and port.
     pub proxy: String,
-    /// Why.
+    /// Why the proxy has not responded.
     pub reason: NoAnswer,
     /// Since when the other proxies have not reached it, seconds since 1970; null: none of them misses it.
     pub unreachable_since: Option<u64>,
@@ -101,11 +101,11 @@ pub struct SilentProxy {
 /// The traffic of one backend, at all proxies.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct BackendSummary {
-    /// Its address, or its name.
+    /// The backend's address, or its name.
     pub backend: String,
-    /// Of all protocols.
+    /// The traffic of all protocols.
     pub traffic: TrafficSummary,
-    /// Of each protocol that it has served.
+    /// The traffic of each protocol that the backend has served.
     pub protocols: Vec<ProtocolSummary>,
     /// The 99th percentile of the time from a password to its OK, at the proxy where that is highest.
     pub login_p99_us: Option<u64>,
@@ -118,7 +118,7 @@ pub struct BackendSummary {
 pub struct ProtocolSummary {
     /// `imap`, `lmtp` and so on.
     pub protocol: String,
-    /// Its traffic.
+    /// The protocol's traffic.
     pub traffic: TrafficSummary,
 }
 
@@ -129,7 +129,7 @@ pub struct Consumer {
     pub name: String,
     /// Logins that are open. For an address it is an estimate at a proxy with many thousand sessions.
     pub sessions: u64,
-    /// Of late.
+    /// The recent rates, per second.
     pub per_second: TrafficRates,
 }
 
@@ -140,9 +140,9 @@ pub struct TierReport {
     pub asked: String,
     /// The sum of the proxies that have responded.
     pub traffic: TrafficSummary,
-    /// Those proxies.
+    /// The proxies that have responded.
     pub proxies: Vec<ProxySummary>,
-    /// The others.
+    /// The proxies that have not responded.
     pub unanswered: Vec<SilentProxy>,
     /// The proxies whose responses had no room for all backends or certificates.
     pub truncated: Vec<String>,
@@ -150,7 +150,7 @@ pub struct TierReport {
     pub backends: Vec<BackendSummary>,
     /// The heaviest users by bytes, sessions and logins. The one with the most bytes comes first.
     pub users: Vec<Consumer>,
-    /// The same for client addresses.
+    /// The heaviest client addresses by bytes, sessions and logins. The one with the most bytes comes first.
     pub clients: Vec<Consumer>,
     /// The last failed logins and deliveries, the newest first.
     pub failures: Vec<RingFailure>,
@@ -207,7 +207,7 @@ impl TierReport {
             .find(|summary| summary.proxy == self.asked)
     }
 
-    /// `None`: the backend has had no traffic.
+    /// The summary of one backend. `None`: the backend has had no traffic.
     pub fn backend(&self, backend: BackendId) -> Option<&BackendSummary> {
         let name = ip_text(backend);
         self.backends.iter().find(|summary| summary.backend == name)

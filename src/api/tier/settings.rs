@@ -19,7 +19,7 @@ pub struct ListTierSettings {
 pub struct SettingInForce {
     /// See [`TierSetting::name`].
     pub name: String,
-    /// As it would be written.
+    /// The value as it would be written.
     pub value: String,
     /// Whether that is the default.
     pub is_default: bool,
@@ -28,16 +28,16 @@ pub struct SettingInForce {
 /// One value of a setting.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SettingValue {
-    /// As it would be written; empty for none.
+    /// The value as it would be written; empty for none.
     pub value: String,
-    /// The proxies that have it.
+    /// The proxies that have the value.
     pub proxies: Vec<String>,
 }
 
 /// A setting at all proxies.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TierSetting {
-    /// Its key in the file. That of a table has the table's name in front, as in `listener.imap`.
+    /// The setting's key in the file. That of a table has the table's name in front, as in `listener.imap`.
     pub name: String,
     /// Several, if proxies differ.
     pub values: Vec<SettingValue>,
@@ -48,7 +48,7 @@ pub struct TierSetting {
 /// The configuration of the tier.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TierSettings {
-    /// In the order of the reference.
+    /// The settings, in the order of the reference.
     pub items: Vec<TierSetting>,
     /// The proxies that have not responded.
     pub unanswered: Vec<Unanswered>,

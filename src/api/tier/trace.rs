@@ -1,4 +1,4 @@
-//! The dialogues of one user at all proxies. A reader starts a trace, and then reads it several times a second.
+//! The dialogues of one user at all proxies. A caller starts a trace, and then reads it several times a second.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -24,9 +24,9 @@ pub struct StartTrace {
 /// A trace that has begun.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TraceStarted {
-    /// By which it is read, at this proxy. The other proxies begin with the first read.
+    /// The id by which the trace is read, at this proxy. The other proxies begin with the first read.
     pub id: String,
-    /// After how many seconds it ends.
+    /// After how many seconds the trace ends.
     pub seconds: u64,
 }
 
@@ -34,11 +34,11 @@ pub struct TraceStarted {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ReadTrace {
-    /// From the reply that has begun the trace.
+    /// The id from the reply that has begun the trace.
     pub id: String,
 }
 
-/// A read on the ring. It has the whole order, so a proxy that has just started needs no earlier query.
+/// A read on the ring. It has the whole trace command, so a proxy that has just started needs no earlier query.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TraceQuery {
     /// The trace.
@@ -54,7 +54,7 @@ pub struct TraceQuery {
 pub struct ProxyTrace {
     lines: Vec<TraceLine>,
     lost: u64,
-    /// Why it has no lines, or no arguments.
+    /// Why the proxy has no lines, or no arguments.
     problem: Option<String>,
 }
 
@@ -85,7 +85,7 @@ pub struct TierTraceLine {
 /// What has happened since the last read.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TraceReport {
-    /// The oldest first.
+    /// The lines, oldest first.
     pub lines: Vec<TierTraceLine>,
     /// Lines that were dropped, since they came faster than they were read.
     pub lost: u64,

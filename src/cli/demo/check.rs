@@ -8,7 +8,7 @@ use homing_os::clock;
 
 /// The deadline of each wait. A step takes seconds, but must pass on an overloaded machine too.
 pub(super) const PATIENCE: Duration = Duration::from_secs(120);
-/// Between two tries: too short to be seen, and long enough to cost the proxies nothing.
+/// The pause between two tries: too short to be seen, and long enough to cost the proxies nothing.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Fails the demo unless `holds`. `fault` says what was seen instead.

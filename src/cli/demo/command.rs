@@ -14,7 +14,7 @@ use super::error::{DemoError, cannot};
 
 /// A command that runs. Dropping this kills it.
 pub(super) struct RunningCommand {
-    /// As an operator would type it.
+    /// The command line as an operator would type it.
     line: String,
     child: Child,
 }

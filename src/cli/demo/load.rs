@@ -27,9 +27,9 @@ const CONNECTIONS: u32 = 15;
 pub(super) const LIGHT_USERS: u32 = 100;
 /// Logins a second of the light load.
 const LIGHT_RATE: u32 = 5;
-/// How long its sessions stay.
+/// How long the light load's sessions stay.
 const LIGHT_HOLD_SECONDS: u32 = 20;
-/// How long one run of it lasts. The generator keeps figures for each second.
+/// How long one run of the light load lasts. The generator keeps figures for each second.
 const LIGHT_RUN: Duration = Duration::from_secs(3600);
 
 /// The name of one of the generator's users.

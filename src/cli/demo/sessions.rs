@@ -10,7 +10,7 @@ use super::error::DemoError;
 
 struct Session {
     client: ImapClient,
-    /// As the backend itself has said after the login.
+    /// The session's backend, as the backend itself has said after the login.
     backend: IpAddr,
 }
 

@@ -18,7 +18,8 @@ use homing_os::threads;
 /// Addresses are the same in each demo, and so is each user's backend. Only ports differ.
 const PROXY_ADDRESSES: [IpAddr; 3] = [loopback(1), loopback(2), loopback(3)];
 const BACKEND_ADDRESSES: [IpAddr; 3] = [loopback(11), loopback(12), loopback(13)];
-/// Of each proxy. By default all three would have threads and locked memory for every CPU of a large machine.
+/// Most cores of each proxy. By default all three would have threads and locked memory for every CPU of a large
+/// machine.
 const MAX_CORES: usize = 2;
 
 const fn loopback(host: u8) -> IpAddr {

@@ -22,9 +22,9 @@ pub(crate) enum Code {
 /// What went wrong, and what would be right.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Failure {
-    /// For scripts.
+    /// The exit status, for scripts.
     pub(crate) code: Code,
-    /// For people; no line feed at the end.
+    /// The message for people; no line feed at the end.
     pub(crate) text: String,
 }
 
@@ -44,7 +44,7 @@ impl Failure {
         Failure::new(Code::NotFound, text)
     }
 
-    /// It did not work this time.
+    /// A temporary failure: another attempt may succeed.
     pub(crate) fn temporary(text: impl ToString) -> Failure {
         Failure::new(Code::Temporary, text)
     }

@@ -12,7 +12,7 @@ type ChangedText = fn(&mut u64) -> Option<String>;
 pub(super) struct ResolverFile {
     file: BackgroundWriter,
     changed_text: ChangedText,
-    /// `None`: the file is as the start has found it.
+    /// The file's content. `None`: the file is as the start has found it.
     text: Option<String>,
     seen_changes: u64,
 }

@@ -60,7 +60,7 @@ const IDLE: Duration = Duration::from_secs(60);
 pub struct Setup {
     /// Where other proxies listen: the port of our own listener. `None`: votes are not exchanged.
     pub port: Option<u16>,
-    /// For connections between proxies; `None`: they are plain.
+    /// The certificates for connections between proxies; `None`: they are plain.
     pub certificates: Option<Arc<Certificates>>,
     /// Looks up the names of proxies.
     pub member_names: Arc<MemberNames>,
@@ -70,7 +70,7 @@ pub struct Setup {
     pub user_table: Arc<UserTable>,
     /// Kicks users at a backend before it returns.
     pub mail: Arc<MailProxy>,
-    /// Of the ring thread, which carries requests out.
+    /// The mailbox of the ring thread, which carries requests out.
     pub ring: Arc<Mailbox<ring::Message>>,
     /// Where others leave messages.
     pub handle: Arc<HealthHandle>,
@@ -85,7 +85,7 @@ pub struct HealthThread {
 }
 
 impl HealthThread {
-    /// Starts it.
+    /// Starts the thread.
     ///
     /// # Errors
     /// Out of descriptors or threads.

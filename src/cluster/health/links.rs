@@ -43,16 +43,16 @@ const LIMITS: Limits = Limits {
 
 /// A connection that we made.
 pub(super) struct Outgoing {
-    /// `None`: not now.
+    /// The connection to the proxy; `None`: there is none now.
     conn: Option<(u32, Stream)>,
     /// The host that was dialled last.
     host: Option<IpAddr>,
     lines: Splitter,
-    /// `None`: it has not greeted.
+    /// What the proxy was sent already; `None`: it has not greeted.
     already_sent: Option<AlreadySent>,
     /// When something was last read, or the connection begun.
     heard: Mono,
-    /// When it is dialled next.
+    /// When the proxy is dialled next.
     next: Mono,
     /// The last failure was logged.
     complained: bool,
@@ -63,18 +63,18 @@ pub(super) struct Incoming {
     end: Stream,
     peer: IpAddr,
     lines: Splitter,
-    /// `None`: it has not greeted.
+    /// The proxy at the other end; `None`: it has not greeted.
     from: Option<MemberId>,
     /// Our greeting was sent.
     greeted: bool,
     heard: Mono,
 }
 
-/// All connections.
+/// All connections over which votes are exchanged.
 #[derive(Default)]
 pub(super) struct Links {
     pub out: BTreeMap<MemberId, Outgoing>,
-    /// By the owners of their sockets.
+    /// Accepted connections, by the owners of their sockets.
     pub incoming: BTreeMap<u32, Incoming>,
 }
 

@@ -15,8 +15,8 @@
 //! One thread has a driver, from which everything comes. It shares no CPU by right: like control it
 //! is mostly asleep. A probe that hangs costs a descriptor until its time is over, and nobody waits for it.
 //!
-//! Its orders go to the ring thread like those of an operator, with tickets of their own. The ring thread reports every
-//! `up` and `down` of others, and health leaves those backends alone.
+//! Its commands go to the ring thread like those of an operator, with tickets of their own. The ring thread reports
+//! every `up` and `down` of others, and health leaves those backends alone.
 
 mod fence_command;
 pub mod health_thread;
@@ -54,18 +54,18 @@ pub use health_thread::{HealthThread, Setup};
 struct Worker {
     /// The version that `targets` and `health` were made from.
     config: Arc<Config>,
-    /// Those of `config`, or those that a proxy has told this witness.
+    /// The checks of `config`, or those that a proxy has told this witness.
     checks: Vec<HealthCheck>,
     /// What `checks` were made from.
     told_checks: Vec<DefaultCheck>,
     setup: Setup,
-    /// By the numbers of the policy's checks; errors: why one cannot be made.
+    /// The probe targets, by the numbers of the policy's checks; errors: why one cannot be made.
     targets: Vec<Result<Arc<Target>, SetupError>>,
 
     pub health: Health,
     pub io: driver::Any,
     pub links: Links,
-    /// By the owners of their sockets.
+    /// The probes under way, by the owners of their sockets.
     probing: BTreeMap<u32, Probing>,
     last_token: u32,
     /// How the ring is, and when it said so.

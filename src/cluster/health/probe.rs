@@ -71,7 +71,7 @@ impl Probing {
     }
 }
 
-/// Without the number of the error.
+/// The text of an error, without its number.
 pub(super) fn without_errno(error: &io::Error) -> String {
     let text = error.to_string();
     match text.split_once(" (os error") {

@@ -8,7 +8,7 @@ use homing_core::{Wall, say};
 use homing_os::known_names::{named, with_names};
 
 impl Worker {
-    /// Waits for nothing: results arrive as messages, or show in the list of backends.
+    /// Carries out a step. Waits for nothing: results arrive as messages, or show in the list of backends.
     pub(super) fn carry_out(&mut self, step: Step, wall: Wall) {
         match step {
             Step::Say(level, text) => self.log_decision(level, &text, wall),
@@ -50,7 +50,7 @@ impl Worker {
     }
 }
 
-/// As an operator would type it.
+/// A request as an operator would type it.
 fn in_words(request: &Request) -> String {
     match request {
         Request::Command(TierCommand::Down(backend)) => format!("down {}", named(*backend)),

@@ -27,7 +27,7 @@ use homing_wire::identity::BackendId;
 /// A check that can be made.
 #[derive(Debug)]
 pub struct Target {
-    /// As the settings have it.
+    /// The check as the settings have it.
     pub check: HealthCheck,
     /// With the marks that the files of Homing's certificate had before they were read.
     client: Option<Mutex<(Vec<Mark>, Arc<ClientConfig>)>>,

@@ -56,7 +56,7 @@ pub struct HealthHandle {
 }
 
 impl HealthHandle {
-    /// An empty one.
+    /// A handle with an empty mailbox and no rows.
     ///
     /// # Errors
     /// Out of descriptors.

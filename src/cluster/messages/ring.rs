@@ -21,18 +21,18 @@ use homing_wire::upgrade_state::{RingKnowledge, WaitingCommand};
 /// What the ring tells those who asked, by their tickets.
 pub type Replies = Mailbox<(Ticket, Reply)>;
 
-/// The reply to one of them.
+/// The ring thread's reply to one ticket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reply {
-    /// To [`Message::Request`]: now or later, unless the process ends before.
+    /// Answers [`Message::Request`]: now or later, unless the process ends before.
     Answer(Answer),
-    /// To [`Message::Report`]: at once.
+    /// Answers [`Message::Report`]: at once.
     Report(Report),
-    /// To [`Message::ReportTls`]: at once, with our certificate's expiry and the proxies that have left.
+    /// Answers [`Message::ReportTls`]: at once, with our certificate's expiry and the proxies that have left.
     ReportTls(Report, Box<RingView>),
-    /// To [`Message::Drains`]: at once.
+    /// Answers [`Message::Drains`]: at once.
     Drains(Vec<Draining>),
-    /// To [`Message::Why`]: at once. `None`: no backend ever had the tag.
+    /// Answers [`Message::Why`]: at once. `None`: no backend ever had the tag.
     Why(UserHash, Vec<u8>, Option<Whereabouts>),
     /// News of a query, ours or another proxy's. Its ticket means nothing.
     Query(Box<QueryEvent>),
@@ -46,7 +46,7 @@ pub enum Message {
     Unlisten(usize),
     /// No longer accept from any listener.
     StopListening,
-    /// Tell the machine.
+    /// Pass this input to the ring's state machine.
     Input(Input<'static>),
     /// An operator is about to add the proxy of this name.
     MemberName(DnsName),
@@ -64,7 +64,7 @@ pub enum Message {
     AnswerQuery(QueryId, Vec<u8>),
     /// An operator asks how the ring is.
     Report(Ticket),
-    /// The same, and what is encrypted.
+    /// An operator asks how the ring is, and which connections are encrypted.
     ReportTls(Ticket),
     /// An operator asks which backends are being drained.
     Drains(Ticket),

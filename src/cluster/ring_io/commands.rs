@@ -13,7 +13,7 @@ use homing_dovecot::sessions::{Answer, Sessions, Ticket};
 /// What is under way. As many as there are moves.
 #[derive(Default)]
 pub(super) struct Commands {
-    /// `None`: nobody carries out anything, and all is over at once. Only in tests.
+    /// The thread that ends sessions. `None`: nobody carries out anything, and all is over at once. Only in tests.
     sessions: Option<Sessions>,
     last: u64,
     kicks: HashMap<UserKey, Ticket>,
@@ -21,7 +21,7 @@ pub(super) struct Commands {
 }
 
 impl Commands {
-    /// Orders go to this thread.
+    /// Commands go to this thread.
     pub fn carried_out_by(sessions: Sessions) -> Commands {
         Commands {
             sessions: Some(sessions),

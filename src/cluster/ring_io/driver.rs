@@ -73,7 +73,7 @@ fn tls(config: &Config) -> Tls {
 
 /// What [`super::RingIo`] needs of the machine, so that sockets can be tested with another one.
 pub trait Machine {
-    /// Something has happened.
+    /// Handles one input.
     fn handle(&mut self, input: Input<'_>, now: Now);
 
     /// What to do since the last call.
@@ -96,7 +96,7 @@ pub trait Machine {
     /// A number for a connection that was accepted.
     fn next_conn(&mut self) -> ConnId;
 
-    /// For new connections; `None`: they are plain.
+    /// The certificates for new connections; `None`: they are plain.
     fn certificates(&self) -> Option<Arc<Certificates>>;
 
     /// The names of the proxies. Empty in a ring of addresses.
@@ -128,7 +128,7 @@ pub trait Machine {
     /// Whether there is such a backend.
     fn has_backend(&self, backend: BackendId) -> bool;
 
-    /// Where we stand.
+    /// The ring as this proxy sees it.
     fn ring_view(&self) -> RingView;
 
     /// The rows of DIRECTOR-LIST.

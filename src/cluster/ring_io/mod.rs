@@ -86,11 +86,11 @@ const NOTES_PER_WRITE: usize = 512;
 /// one wake-up, one read and one write for each neighbour: without it each login would.
 ///
 /// The ring learns about a login by so much later at most, and every proxy that passes it on adds as much again. That
-/// is less than a login takes. A busy proxy of Dovecot's takes longer, since its one thread relays lookups too.
+/// is less than a login takes. A busy Dovecot director takes longer, since its one thread relays lookups too.
 /// Meanwhile another proxy would place the user by the same hash ring.
 const TURN_PAUSE: u64 = 10_000_000;
-/// The same while lookups wait for the ring, because users are moved or confirmed, backends change, or a
-/// proxy joins.
+/// Time from one turn to the next while lookups wait for the ring, because users are moved or confirmed, backends
+/// change, or a proxy joins.
 const SHORT_PAUSE: u64 = 1_000_000;
 /// Shards that lost notes and are looked through in one turn. Each may hold ten thousand users, so
 /// that all 1024 take some tenths of a second, during which connections are served. SYNCs wait for the
@@ -119,9 +119,9 @@ pub struct RingIo<M> {
     mailbox: Arc<Mailbox<Message>>,
     replies: Arc<Replies>,
     io: sockets::Any,
-    /// For notes.
+    /// The descriptor that signals new notes.
     watch: Sock,
-    /// By the numbers that control gives them.
+    /// The listeners, by the numbers that control gives them.
     listeners: BTreeSet<usize>,
     conns: BTreeMap<ConnId, RingSocket>,
     /// Answers to outputs, to be fed next.
@@ -134,7 +134,7 @@ pub struct RingIo<M> {
     noted: Vec<UserKey>,
     /// Notes are looked at in every turn: anyone who leaves one needs not wake us.
     awake: bool,
-    /// Not before then, since the last turn had something to do.
+    /// The earliest time of the next turn, if the last one had something to do.
     next_turn: Option<Mono>,
     /// Bytes and notes that this turn has taken in.
     taken: usize,
@@ -160,7 +160,7 @@ pub struct RingIo<M> {
     learnt: Vec<DovecotSession>,
     /// Users that were saved.
     saved: Option<SavedUsers>,
-    /// For metrics and the page.
+    /// The ring's history, for metrics and the page.
     ring_history: Arc<RingHistory>,
     /// Learns of states that operators set.
     health: Option<Arc<HealthHandle>>,

@@ -20,7 +20,7 @@ pub(super) struct PermitKeeper {
     began: u64,
     /// How far that clock is ahead of the monotonic one; never more than it really is.
     ahead: i64,
-    /// So much time between two turns is a stall. `None`: none is.
+    /// The time between two turns that counts as a stall. `None`: no delay does.
     stall: Option<u64>,
 }
 

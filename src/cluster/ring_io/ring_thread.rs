@@ -50,7 +50,7 @@ const SUMMARY_LIMIT: Duration = Duration::from_secs(1);
 
 /// What the thread is given.
 pub struct Setup {
-    /// The machine.
+    /// The ring's state machine.
     pub driver: Driver,
     /// The sessions of Homing's own proxy.
     pub own: Arc<MailProxy>,
@@ -192,7 +192,7 @@ impl RingThread {
         self.mailbox.send(Message::StopListening);
     }
 
-    /// Something has happened.
+    /// Sends an input to the ring thread.
     pub fn feed(&self, input: Input<'static>) {
         self.mailbox.send(Message::Input(input));
     }
@@ -393,7 +393,7 @@ impl<M: Machine> RingIo<M> {
         }
     }
 
-    /// Tells health which state an operator has ordered. Health leaves that alone from then on, even if the order
+    /// Tells health which state an operator has ordered. Health leaves that alone from then on, even if the command
     /// changes nothing or has to wait.
     fn note_hand(&mut self, ticket: Ticket, request: &Request) {
         if ticket.0 >= health::FIRST_TICKET {
@@ -416,8 +416,8 @@ impl<M: Machine> RingIo<M> {
         }
     }
 
-    /// Tells health that a backend has been removed, if that order is answered now. The answer may only be that the others
-    /// did not confirm it in time.
+    /// Tells health that a backend has been removed, if that command is answered now. The answer may only be that the
+    /// others did not confirm it in time.
     pub(super) fn note_removal(&mut self, ticket: Ticket) {
         let at = self.removals.iter().position(|(it, _)| *it == ticket);
         if let Some((_, backend)) = at.map(|at| self.removals.swap_remove(at))

@@ -15,17 +15,17 @@ const KEEP: usize = 256 * 1024;
 const LAST_READS: usize = 16;
 const LAST_READ: usize = 32 * 1024;
 
-/// One connection.
+/// The socket of one ring connection.
 #[derive(Debug)]
 pub(super) struct RingSocket {
     pub sock: Sock,
     /// The kernel is connecting.
     pub dialling: bool,
-    /// Whom it was made to; `None`: it came to our listener.
+    /// The proxy that was dialled; `None`: the connection came to our listener.
     pub dialled: Option<MemberId>,
     /// The address at the other end.
     pub peer: IpAddr,
-    /// Whether it is plain.
+    /// Whether the connection is plain.
     pub link: RingTransport,
     /// Bytes that the peer had not taken when the machine last heard about it.
     pub unsent: usize,

@@ -49,7 +49,7 @@ const LONGEST_CHAIN: usize = 16;
 pub struct Unusable {
     /// The setting that names the file.
     pub setting: &'static str,
-    /// What is wrong with it.
+    /// What is wrong with the file.
     pub what: String,
 }
 
@@ -64,10 +64,10 @@ fn unusable(setting: &'static str, file: &Path, what: impl fmt::Display) -> Unus
 pub struct Certificates {
     own: Arc<SingleCertAndKey>,
     client: Arc<ClientConfig>,
-    /// Of the authorities; whose certificate it is, is [`Named`]'s.
+    /// Verifies a dialler's certificate against the authorities. [`Named`] checks whose certificate it is.
     diallers: Arc<dyn ClientCertVerifier>,
     provider: Arc<CryptoProvider>,
-    /// Its file, and when the other proxies will refuse it; `None`: never.
+    /// The file of our certificate. `ends` is when the other proxies will refuse it; `None`: never.
     file: PathBuf,
     ends: Option<Wall>,
     /// The ring's proxies are known by name, so the address of a dialler says nothing.
@@ -85,7 +85,7 @@ impl fmt::Debug for Certificates {
 /// Certificates, and what an operator should know of them.
 #[derive(Debug)]
 pub struct Loaded {
-    /// To be used from now on.
+    /// The certificates to use from now on.
     pub certificates: Arc<Certificates>,
     /// What other proxies will not like.
     pub warnings: Vec<String>,
@@ -142,7 +142,7 @@ impl Certificates {
         })
     }
 
-    /// Derives them from the secrets of a file. They never expire.
+    /// Derives the certificates from the secrets of a file. They never expire.
     ///
     /// # Errors
     /// The file cannot be read, or has a secret that could be guessed.
@@ -212,12 +212,12 @@ impl Certificates {
         Some(unusable(CERT, &self.file, what).to_string())
     }
 
-    /// For a connection that we make.
+    /// The TLS settings for a connection that we make.
     pub(super) fn client(&self) -> Arc<ClientConfig> {
         Arc::clone(&self.client)
     }
 
-    /// For a connection that comes from this address.
+    /// The TLS settings for a connection that comes from this address.
     pub(super) fn server(&self, peer: IpAddr) -> Result<Arc<ServerConfig>, Error> {
         let authorities = Arc::clone(&self.diallers);
         let verifier = match self.is_named {

@@ -18,20 +18,20 @@ const ANSWER_WITHIN: usize = 64 * 1024;
 /// How the bytes of a connection must be read and written.
 #[derive(Debug)]
 pub enum RingTransport {
-    /// As they are.
+    /// Bytes pass unencrypted.
     Plain,
     /// We have offered TLS; the first line decides.
     Offered {
-        /// In force when the connection was accepted.
+        /// The certificates in force when the connection was accepted.
         certificates: Arc<Certificates>,
-        /// Where it comes from.
+        /// Where the connection comes from.
         peer: IpAddr,
         /// What may become [`START_TLS`].
         held: Vec<u8>,
     },
     /// We want TLS; what comes before the answer is not looked at.
     Asked {
-        /// In force when it was wanted.
+        /// The certificates in force when TLS was requested.
         certificates: Arc<Certificates>,
         /// Whom we dialled.
         peer: Subject,
@@ -40,12 +40,12 @@ pub enum RingTransport {
         /// Bytes read.
         read: usize,
     },
-    /// By TLS; nothing is plain any more.
+    /// Bytes pass through TLS; nothing is plain any more.
     Tls(Tls, Arc<Certificates>),
 }
 
 impl RingTransport {
-    /// Of a connection that was accepted from `peer`.
+    /// The transport of a connection that was accepted from `peer`.
     pub fn accepted(certificates: Option<&Arc<Certificates>>, peer: IpAddr) -> RingTransport {
         match certificates {
             None => RingTransport::Plain,

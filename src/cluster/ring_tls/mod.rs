@@ -34,9 +34,9 @@ use homing_tls::Tls;
 /// What came of bytes that were read.
 #[derive(Debug, Default)]
 pub struct Opened {
-    /// For the machine.
+    /// Plain text for the ring's state machine.
     pub plain: Vec<u8>,
-    /// To be written.
+    /// Bytes to write to the peer.
     pub out: Vec<u8>,
 }
 

@@ -16,9 +16,9 @@ use homing_wire::named_member::{InvalidMember, NamedMember};
 /// The subjectAltName by which a proxy proves who it is.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Subject {
-    /// In a ring of addresses.
+    /// An IP address, in a ring of addresses.
     Address(IpAddr),
-    /// In a ring of named proxies.
+    /// A DNS name, in a ring of named proxies.
     Name(DnsName),
 }
 
@@ -65,7 +65,7 @@ impl FromStr for Subject {
 /// Why a text is no [`Subject`].
 #[derive(Debug, thiserror::Error)]
 pub enum InvalidSubject {
-    /// It is no address, and lacks `name:`.
+    /// The text is no address, and lacks `name:`.
     #[error("an IP address or name:HOST is needed")]
     Neither,
     /// What follows `name:` is wrong.

@@ -39,7 +39,7 @@ struct Pair {
     ends: [RingTransport; 2],
     /// What each has got for its machine.
     got: [Vec<u8>; 2],
-    /// On its way to each.
+    /// The bytes on their way to each side.
     wire: [Vec<u8>; 2],
     faults: [Option<String>; 2],
     /// Everything that was on the wire.

@@ -7,7 +7,7 @@ use std::os::unix::fs::FileExt;
 use homing_core::appended_file::{FileFormat, FileHead, FileUpdate};
 use homing_os::store::StoredFile;
 
-/// `None`: the file is missing, damaged, or shorter than its head says.
+/// Reads a file's head. `None`: the file is missing, damaged, or shorter than its head says.
 pub(super) fn read_head(file: &StoredFile, format: FileFormat) -> Option<FileHead> {
     let file = File::open(file.path()).ok()?;
     let mut bytes = vec![0; format.head_size()];

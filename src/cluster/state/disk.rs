@@ -20,7 +20,7 @@ pub(super) enum DiskAccess {
 }
 
 impl StateDisk {
-    /// `None`: the last of each access has succeeded, or there is no `state_path`.
+    /// The present fault of the disk. `None`: the last of each access has succeeded, or there is no `state_path`.
     pub fn fault(&self) -> Option<StateFault> {
         self.0.lock().iter().flatten().next().cloned()
     }

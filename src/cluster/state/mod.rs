@@ -37,7 +37,7 @@ pub use write::write_to;
 /// Users that were saved, until it is known whether they are needed.
 #[derive(Debug)]
 pub struct SavedUsers {
-    /// By the address of their backend.
+    /// The users, by the id of their backend.
     pub users: Vec<(BackendId, Vec<SavedUser>)>,
     /// How many were taken in.
     pub taken: u64,

@@ -30,13 +30,13 @@ pub enum Unread {
     /// A directory, a device, a link.
     #[error("it is not a regular file")]
     NoFile,
-    /// Somebody else could have written it.
+    /// Somebody else could have written the file.
     #[error("it belongs to user {0}: chown it to the user of the proxy, or remove it")]
     Foreign(u32),
-    /// As above.
+    /// The file has this mode, which lets others write to it.
     #[error("others may write to it (mode {0:o}): chmod 600")]
     Open(u32),
-    /// What is in it.
+    /// The file's content is invalid.
     #[error(transparent)]
     Fault(#[from] Fault),
     /// The disk hangs.

@@ -258,7 +258,7 @@ impl Writer {
         (nanos > 0).then(|| clock::mono().after(nanos))
     }
 
-    /// `last`: the process ends.
+    /// Writes the state file. `last`: the process ends.
     fn write(&mut self, last: bool) {
         // The file has users that we do not know yet, and nobody else may.
         let joined = self.user_table.snapshot().handshaked;

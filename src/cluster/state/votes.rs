@@ -131,7 +131,7 @@ fn has_ended(writer: &VoteHolder, reader: &VoteHolder) -> bool {
 enum Job {
     /// Write the latest votes, which have at least this serial.
     Save(u64),
-    /// Write them for the last time.
+    /// Write the votes for the last time.
     Finish { has_ended: bool, done: Sender<()> },
 }
 
@@ -139,7 +139,7 @@ enum Job {
 #[derive(Debug, Default)]
 pub struct VoteKeeper {
     latest: Arc<Mutex<Option<SavedVotes>>>,
-    /// `None`: there is no file.
+    /// The channel to the thread that writes the file. `None`: there is no file.
     writer: Option<Sender<Job>>,
 }
 

@@ -43,7 +43,7 @@ pub(super) enum SocketmapError {
     Tag(#[from] TagFault),
 }
 
-/// It connects when it is needed.
+/// A connection to a socketmap, made on demand.
 pub(super) struct SocketmapConnection<'s> {
     server: &'s SocketmapServer,
     socket: Option<Socket>,

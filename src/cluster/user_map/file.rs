@@ -29,7 +29,7 @@ const MAX_UTF16: u64 = 2 << 30;
 const MAX_READS: usize = 10;
 /// Two changes within one tick of the kernel's clock leave the same time. A tick has 10 ms at most.
 const TICK: Duration = Duration::from_millis(20);
-/// The same on a file system that has whole seconds.
+/// The wait for the next modification time on a file system that has whole seconds.
 const COARSE_TICK: Duration = Duration::from_millis(1020);
 
 /// What any change of a file changes.
@@ -115,7 +115,7 @@ impl MapFile {
     }
 }
 
-/// Those of logins, for the map at `path`.
+/// The name rules of logins, for the map at `path`.
 pub(super) fn rules(config: &Config, path: &Path) -> Result<Rules, UserMapError> {
     homing_settings::files::names(config).map_err(|cause| UserMapError::new(path.display(), cause))
 }

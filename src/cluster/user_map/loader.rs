@@ -54,7 +54,7 @@ impl LoadedMap {
 
 struct MapRefusal {
     text: String,
-    /// Of the file before it was read. `None`: there was none.
+    /// The stamp of the file before it was read. `None`: there was none.
     stamp: Option<FileStamp>,
     holds_until: Mono,
 }
@@ -62,7 +62,7 @@ struct MapRefusal {
 #[derive(Default)]
 struct LoaderState {
     in_force: Option<LoadedMap>,
-    /// Of the last attempt.
+    /// Why the last attempt to load the map was refused.
     refusal: Option<MapRefusal>,
     /// The digest of a map that may change any number of lines.
     confirmed: Option<u64>,
@@ -107,7 +107,7 @@ pub struct PreparedMap {
 }
 
 impl UserMapLoader {
-    /// Without a map.
+    /// A loader that has no map yet.
     pub fn new(user_table: Arc<UserTable>, sessions: Arc<Registry>) -> Arc<UserMapLoader> {
         Arc::new(UserMapLoader {
             user_table,
@@ -440,7 +440,7 @@ impl UserMapLoader {
 }
 
 impl PreparedMap {
-    /// Puts it in force, and returns at once.
+    /// Puts the map in force, and returns at once.
     pub fn install(self) {
         let PreparedMap { map, turn } = self;
         let loader = Arc::clone(&turn.0);

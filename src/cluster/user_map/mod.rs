@@ -115,7 +115,7 @@ fn known_tags(config: &Config, snapshot: Option<&Snapshot>) -> KnownTags {
 /// For `homing check`: reads the file, or asks the socketmap once. Returns a sentence about a map that is usable.
 ///
 /// # Errors
-/// It is not.
+/// The map is not usable.
 pub fn check(config: &Config) -> Result<Option<String>, UserMapError> {
     if let Some(UserMapSource::Socketmap(server)) = &config.user_map {
         let reply = SocketmapConnection::new(server).ask(b"*", connection::deadline());
@@ -129,7 +129,8 @@ pub fn check(config: &Config) -> Result<Option<String>, UserMapError> {
     Ok(Some(file.to_string()))
 }
 
-/// For the answers of a socketmap. The table owns the map, which must not own the table in turn.
+/// Makes the function that finds tags for the answers of a socketmap. The table owns the map, which must not own the
+/// table in turn.
 fn tag_finder(user_table: &Arc<UserTable>) -> socketmap::FindTag {
     let user_table = Arc::downgrade(user_table);
     // With the generation of the snapshot that has them.

@@ -12,7 +12,8 @@ struct CachedHome {
     answered: Mono,
 }
 
-/// Only homes are kept. A name that the server did not know must not be rejected for good during an outage.
+/// A socketmap's answers, for use during an outage. Only homes are kept. A name that the server did not know must not
+/// be rejected for good during an outage.
 pub(super) struct OutageCache {
     /// How long an answer may be used, in nanoseconds.
     lifetime: u64,

@@ -14,7 +14,7 @@ fn text(digest: u64) -> String {
 }
 
 impl RefusedMap {
-    /// `None`: there is no `state_path`.
+    /// The file that records a refused map. `None`: there is no `state_path`.
     pub fn of(config: &Config) -> Option<RefusedMap> {
         let store = config.state_store()?;
         Some(RefusedMap(store.file(FileKind::REFUSED_MAP)))

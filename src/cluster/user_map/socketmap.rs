@@ -53,9 +53,9 @@ pub(super) struct SocketmapOptions {
 struct Lookup {
     mailbox: Vec<u8>,
     deadline: Mono,
-    /// [`Shared::replies`] when it was asked.
+    /// [`Shared::replies`] when the lookup was asked.
     replies_before: u64,
-    /// `None`: the status asks. Such a failure is that of no user, and is not counted.
+    /// Receives the result. `None`: the status asks. Such a failure is that of no user, and is not counted.
     done: Option<Box<dyn FnOnce(MapResult) + Send>>,
 }
 
@@ -76,7 +76,7 @@ struct Shared {
     is_down: AtomicBool,
 }
 
-/// Its threads end after it, when they have answered what waits.
+/// A client of a socketmap. Its threads outlive it until they have answered the waiting lookups.
 pub(super) struct SocketmapClient {
     shared: Arc<Shared>,
     queue: Sender<Lookup>,

@@ -6,21 +6,21 @@ use std::fmt;
 use super::{CanLogIn, NAMED, Objection, RING};
 use homing_wire::admin::topic::CERTIFICATE;
 
-/// What is wrong. Dates are written out.
+/// What is wrong with a certificate. Dates are written out.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub enum CertificateDefect {
-    /// Its validity is over.
+    /// The certificate's validity is over.
     #[error("{} expired on {on}: {}", or_it(.issuer.as_deref()), remedy(.issuer.is_some()))]
     Expired {
-        /// When.
+        /// The date of expiry.
         on: String,
         /// The intermediate, if it is that one's validity.
         issuer: Option<String>,
     },
-    /// Its validity has not begun.
+    /// The certificate's validity has not begun.
     #[error("it is not yet valid, only from {from}: check the clock")]
     NotYetValid {
-        /// When it begins.
+        /// The date on which the validity begins.
         from: String,
     },
     /// The file has a CRL for clients' certificates whose validity is over.
@@ -28,17 +28,17 @@ pub enum CertificateDefect {
         "the CRL of \"{issuer}\" expired on {on}, so clients of that CA are rejected: install the current one"
     )]
     ExpiredCrl {
-        /// When.
+        /// The date on which the CRL expired.
         on: String,
         /// The distinguished name of its CA.
         issuer: String,
     },
-    /// Neither its file nor this system has the issuer.
+    /// Neither the certificate's file nor this system has the issuer.
     #[error(
         "its chain lacks the intermediate or CA \"{issuer}\": add that certificate to the file, or use fullchain.pem"
     )]
     MissingIssuer {
-        /// Its distinguished name.
+        /// The issuer's distinguished name.
         issuer: String,
         /// Otherwise the issuer may be a root that clients have.
         is_certain: bool,

@@ -30,9 +30,9 @@ pub struct HomesFacts {
 /// Why a map that is in force gives no homes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MapOutage {
-    /// It requires home records, and they are missing for this reason.
+    /// The map requires home records, and they are missing for this reason.
     NoRecords(MissingRecords),
-    /// The same, but another proxy may have them.
+    /// The map requires home records that are missing here, but another proxy may have them.
     AwaitsRecords,
     /// The socketmap has failed its last lookup.
     Socketmap {

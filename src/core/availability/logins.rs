@@ -20,7 +20,7 @@ const FAILURES: &str = "homing why";
 pub struct WaitingLogins {
     /// The reason that they fail with if the wait does not end.
     pub reason: Reason,
-    /// How many they are.
+    /// The number of waiting logins.
     pub count: u64,
 }
 
@@ -58,7 +58,8 @@ pub(super) fn of_overdue_moves(count: usize) -> Option<Objection> {
     })
 }
 
-/// `None`: the failures are over, or a client can cause them. Somebody always mistypes a password.
+/// The objection for recent failed logins. `None`: the failures are over, or a client can cause them. Somebody always
+/// mistypes a password.
 pub(super) fn of_failures(recent: &Recent) -> Option<Objection> {
     let Recent { reason, count, ago } = *recent;
     if !reason.is_ours() || ago >= OVER {

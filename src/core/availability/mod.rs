@@ -48,9 +48,9 @@ const NAMED: usize = 3;
 pub enum CanLogIn {
     /// Nobody can, or no new user.
     No,
-    /// Some cannot, or may not.
+    /// Some users cannot, or may not.
     Partly,
-    /// Nothing speaks against it.
+    /// Nothing known keeps any user from logging in.
     Yes,
 }
 
@@ -58,7 +58,7 @@ impl CanLogIn {
     /// Every answer.
     pub const ALL: [CanLogIn; 3] = [CanLogIn::Yes, CanLogIn::Partly, CanLogIn::No];
 
-    /// In one word, for JSON and metrics.
+    /// The answer in one word, for JSON and metrics.
     pub fn word(self) -> &'static str {
         match self {
             CanLogIn::Yes => "yes",
@@ -71,42 +71,42 @@ impl CanLogIn {
 /// The backends of a tag.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tag {
-    /// Its name, empty for none.
+    /// The tag's name, empty for none.
     pub name: String,
-    /// Backends that have it.
+    /// The number of backends that have the tag.
     pub backends: u32,
-    /// Some have a weight: nobody has given the tag up.
+    /// Some backends have a weight: nobody has given the tag up.
     pub is_wanted: bool,
-    /// Those that take new users: they are up and have a weight.
+    /// The number of backends that take new users: they are up and have a weight.
     pub taking: u32,
-    /// Those among them that pass their health checks, or have none.
+    /// The number of backends that take new users and pass their health checks, or have none.
     pub passing: u32,
-    /// Its users.
+    /// The number of users of the tag.
     pub users: u64,
-    /// Those that live at backends that fail a check.
+    /// The number of users that live at backends that fail a check.
     pub stuck: u64,
 }
 
 /// The ring, as this proxy sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ring {
-    /// Its thread has answered just now.
+    /// The ring thread has answered just now.
     pub answers: bool,
-    /// It was complete at least once.
+    /// The ring was complete at least once.
     pub handshaked: bool,
     /// For how many seconds the proxies have not agreed on the backends; 0: they do.
     pub unsynced: u64,
     /// Proxies that there should be, this one included.
     pub proxies: u32,
-    /// Those of which nothing is heard.
+    /// The proxies from which nothing is heard.
     pub missing: Vec<String>,
-    /// Other proxies whose proxies refuse clients after `homing leave`.
+    /// Other proxies that refuse clients after `homing leave`.
     pub absent: Vec<String>,
     /// The others refuse this proxy's certificate.
     pub has_expired_certificate: bool,
     /// The neighbour that is reached only through other proxies.
     pub tunnel: Option<String>,
-    /// `None`: fencing is off, or the ring thread does not answer.
+    /// The state of fencing. `None`: fencing is off, or the ring thread does not answer.
     pub fencing: Option<FencingStatus>,
     /// The proxies that this one does not reach, or that reject it.
     pub split: Split,
@@ -116,28 +116,28 @@ pub struct Ring {
     pub overdue_moves: usize,
 }
 
-/// What is known.
+/// The facts from which availability is judged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Facts {
-    /// By tag.
+    /// The backends and users of each tag.
     pub tags: Vec<Tag>,
     /// The ring.
     pub ring: Ring,
-    /// This proxy's proxy refuses clients after `homing leave`.
+    /// This proxy refuses clients after `homing leave`.
     pub has_left: bool,
     /// Login processes of Dovecot are connected. `homing leave` does not concern their clients.
     pub serves_lookups: bool,
-    /// From [`of_standbys`].
+    /// The objections from [`of_standbys`].
     pub standbys: Vec<Objection>,
-    /// From [`of_locators`].
+    /// The objections from [`of_locators`].
     pub locators: Vec<Objection>,
-    /// From [`of_full_backends`].
+    /// The objections from [`of_full_backends`].
     pub full_backends: Vec<Objection>,
     /// Backends that are not fenced yet.
     pub fence_command: FenceCommandFacts,
     /// Failed backends cannot be taken down.
     pub no_quorum: Option<NoQuorum>,
-    /// Backends at which logins through this proxy's own proxy fail at once.
+    /// Backends at which logins through this proxy's mail threads fail at once.
     pub unreachable: Vec<UnreachableBackend>,
     /// What is wrong with the certificates for mail clients.
     pub certificates: Vec<CertificateWarning>,
@@ -145,7 +145,7 @@ pub struct Facts {
     pub map_refusal: Option<String>,
     /// Logins that have failed lately.
     pub failures: Vec<Recent>,
-    /// Logins at this proxy's own proxy that are stalled now.
+    /// Logins at this proxy's mail threads that are stalled now.
     pub waiting: Vec<WaitingLogins>,
     /// Why `state_path` cannot be written.
     pub state_fault: Option<StateFault>,
@@ -155,23 +155,23 @@ pub struct Facts {
     pub homes: HomesFacts,
 }
 
-/// What speaks against it.
+/// A reason why logins fail or may fail.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Objection {
-    /// How bad it is.
+    /// Whether everybody can log in despite this objection.
     pub everybody: CanLogIn,
-    /// In words.
+    /// The objection in words.
     pub text: String,
     /// The command that tells more.
     pub look: &'static str,
 }
 
-/// The answer, and why.
+/// Whether everybody can log in, and why not.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Availability {
-    /// The answer.
+    /// Whether everybody can log in.
     pub everybody: CanLogIn,
-    /// The worst first.
+    /// The objections, the worst first.
     pub objections: Vec<Objection>,
 }
 
@@ -190,7 +190,7 @@ impl fmt::Display for Availability {
     }
 }
 
-/// Judges.
+/// Judges whether everybody can log in.
 pub fn judge(facts: &Facts) -> Availability {
     let fencing = facts.ring.fencing.as_ref().and_then(of_fencing);
     let ring = split::objections(&facts.ring).chain(fencing);

@@ -16,7 +16,7 @@ pub fn spelling_warning(spellings: &NameSpellings) -> Option<String> {
     ))
 }
 
-/// It is only a warning, because all logins succeed.
+/// The objection to mixed spellings. It is only a warning, because all logins succeed.
 pub(super) fn objection(spellings: &NameSpellings) -> Option<Objection> {
     Some(Objection {
         everybody: CanLogIn::Yes,

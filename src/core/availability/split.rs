@@ -3,7 +3,8 @@
 use super::{CanLogIn, Objection, RING, Ring};
 use homing_wire::admin::topic::{EXCLUDED, NO_VOTE};
 
-/// They come first, since they are the cause of a lost lease and of a ring that is not joined.
+/// The objections about a split. They come first, since they are the cause of a lost lease and of a ring that is not
+/// joined.
 pub(super) fn objections(ring: &Ring) -> impl Iterator<Item = Objection> {
     let objection = |everybody, text| Objection {
         everybody,

@@ -13,7 +13,7 @@ pub struct StateFault {
 }
 
 impl StateFault {
-    /// It is only a warning, because logins do not need the disk.
+    /// The objection for this fault. It is only a warning, because logins do not need the disk.
     pub(super) fn objection(&self) -> Objection {
         let StateFault { path, error } = self;
         Objection {

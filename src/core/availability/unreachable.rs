@@ -1,4 +1,4 @@
-//! Backends that this proxy's own proxy cannot connect to, and whether other proxies have the same trouble.
+//! Backends that this proxy's mail threads cannot connect to, and whether other proxies have the same trouble.
 
 use super::{CanLogIn, HEALTH, Objection};
 use homing_wire::admin::topic::THIS_PROXY;
@@ -7,7 +7,7 @@ use homing_wire::identity::BackendId;
 /// A backend that this proxy cannot connect to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UnreachableBackend {
-    /// Its address.
+    /// The backend's id.
     pub id: BackendId,
     /// Other proxies whose health checks it passes.
     pub passes_elsewhere: u32,

@@ -22,7 +22,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// No SRV target is added beyond this many named backends. Targets whose names keep changing must not fill the list.
 const MAX_NAMED: usize = 1000;
 
-/// One lookup.
+/// One DNS lookup.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Query {
     /// The targets of the SRV records of this name.
@@ -43,7 +43,7 @@ pub enum Found {
 /// The ring's list of backends, as far as it matters here.
 #[derive(Clone, Debug, Default)]
 pub struct BackendList {
-    /// All proxies agree on it. No backend is added otherwise.
+    /// All proxies agree on the list. No backend is added otherwise.
     pub is_synced: bool,
     /// The named backends.
     pub named: BTreeSet<DnsName>,
@@ -66,13 +66,13 @@ pub enum Step {
 #[derive(Debug, Default)]
 struct Watch {
     is_running: bool,
-    /// When its last lookup ended; `None`: there was none.
+    /// When the query's last lookup ended; `None`: there was none.
     ended: Option<Mono>,
     /// A connection has failed since its last lookup began.
     is_urgent: bool,
-    /// Its last lookup got no answer.
+    /// The query's last lookup got no answer.
     is_failing: bool,
-    /// Its last answer was empty.
+    /// The query's last answer was empty.
     is_empty: bool,
 }
 

@@ -17,8 +17,8 @@ use homing_wire::ring::{Broadcast, Host};
 /// user entries keep the last value for themselves.
 pub const MAX_BACKENDS: usize = 65_534;
 
-/// Most virtual nodes of one backend. Dovecot's administrators can set 1000; what other proxies
-/// send has no limit there, and one line could make the ring take gigabytes.
+/// Most virtual nodes of one backend. Dovecot's administrators can set 1000; what other directors send has no limit
+/// there, and one line could make the ring take gigabytes.
 pub const MAX_WEIGHT: u32 = homing_wire::ring::MAX_WEIGHT;
 
 /// Most virtual nodes of all backends together, for the same reason: about 240 MiB while rings are
@@ -35,18 +35,18 @@ pub enum BackendError {
     /// [`Backends::add`] of an address that is in the list.
     #[error("backend {} is already in the list", ip_text(*.0))]
     Exists(BackendId),
-    /// A change to an address that is not in the list.
+    /// A change to a backend that is not in the list.
     #[error("backend {} is not in the list", ip_text(*.0))]
     Unknown(BackendId),
-    /// [`MAX_WEIGHT`].
+    /// The weight is above [`MAX_WEIGHT`].
     #[error("weight {weight} of backend {} is above {MAX_WEIGHT}", ip_text(*.backend))]
     WeightTooHigh {
         /// The backend.
         backend: BackendId,
-        /// What was asked for.
+        /// The weight that was asked for.
         weight: u32,
     },
-    /// [`MAX_POINTS`].
+    /// The sum of all weights would exceed [`MAX_POINTS`].
     #[error(
         "weight {weight} of backend {}: all backends together would have {total}, \
          more than {MAX_POINTS}",
@@ -55,15 +55,15 @@ pub enum BackendError {
     TooManyPoints {
         /// The backend.
         backend: BackendId,
-        /// What was asked for.
+        /// The weight that was asked for.
         weight: u32,
-        /// The sum it would make.
+        /// The sum of all weights after the change.
         total: u64,
     },
-    /// [`MAX_BACKENDS`].
+    /// There would be more than [`MAX_BACKENDS`] backends.
     #[error("no room for backend {}: {MAX_BACKENDS} are present or being forgotten", ip_text(*.0))]
     TooManyBackends(BackendId),
-    /// [`MAX_TAGS`].
+    /// There would be more than [`MAX_TAGS`] tags.
     #[error("no room for tag {:?}: {MAX_TAGS} tags were seen", String::from_utf8_lossy(.0))]
     TooManyTags(Vec<u8>),
     /// No HOST line could tell of the backend.
@@ -77,9 +77,9 @@ pub enum BackendError {
 /// One backend.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Backend {
-    /// Its identity.
+    /// The backend's identity.
     pub id: BackendId,
-    /// Host name it was configured by; never changes.
+    /// Host name the backend was configured by; never changes.
     pub name: Option<String>,
     /// Tag whose users it serves.
     pub tag: TagId,
@@ -99,7 +99,7 @@ pub struct Backend {
     pub ordered_before: Wall,
     /// How many such lines were rejected since the ring was last synced.
     rejections: u8,
-    /// When its users were last forgotten; 0: never.
+    /// When the backend's users were last forgotten; 0: never.
     pub emptied: Wall,
     /// What user entries and hash rings call it.
     pub slot: BackendSlot,
@@ -108,13 +108,13 @@ pub struct Backend {
 /// A backend to [`Backends::add`]: it starts up, with `last_updown_change` 0.
 #[derive(Clone, Copy, Debug)]
 pub struct NewBackend<'a> {
-    /// Address.
+    /// The backend's id.
     pub id: BackendId,
-    /// Host name it was configured by.
+    /// Host name the backend was configured by.
     pub name: Option<&'a str>,
     /// Tag, any bytes; empty for none.
     pub tag: &'a [u8],
-    /// 0..=[`MAX_WEIGHT`].
+    /// The weight, 0..=[`MAX_WEIGHT`].
     pub weight: u32,
 }
 
@@ -122,7 +122,7 @@ pub struct NewBackend<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum SlotState {
     Used(BackendId),
-    /// Its backend was removed; user entries may still name it.
+    /// The slot's backend was removed; user entries may still name it.
     Retired,
     Free,
 }
@@ -130,13 +130,13 @@ enum SlotState {
 /// All backends of all tags.
 #[derive(Clone, Debug)]
 pub struct Backends {
-    /// By [`ip_order`].
+    /// The backends, sorted by [`ip_order`].
     list: Vec<Backend>,
-    /// By slot number.
+    /// The state of each slot, by slot number.
     slots: Vec<SlotState>,
     /// The free ones among `slots`, last freed on top.
     free: Vec<BackendSlot>,
-    /// By [`TagId`]; the first is the empty tag.
+    /// The tags' names, by [`TagId`]; the first is the empty tag.
     tags: Vec<Box<[u8]>>,
     /// Sum of `weight` over `list`, at most [`MAX_POINTS`].
     points: u64,
@@ -293,7 +293,7 @@ impl Backends {
         self.list[index].changed = self.changes;
     }
 
-    /// How many changes there were, by lines and by orders; what the settings say is none. A proxy that agrees with
+    /// How many changes there were, by lines and by commands; what the settings say is none. A proxy that agrees with
     /// the present list knows all changes up to this one.
     pub fn changes(&self) -> u64 {
         self.changes
@@ -412,7 +412,7 @@ impl Backends {
         usable.map(|backend| (backend.id, backend.weight, backend.slot))
     }
 
-    /// The same for every tag, by `TagId.0`.
+    /// The usable backends of every tag, by `TagId.0`.
     pub fn all_usable(&self) -> Vec<Vec<Usable>> {
         let tags = (0..self.tags.len()).map(|tag| self.usable(TagId(tag as u16)).collect());
         tags.collect()

@@ -1,7 +1,7 @@
 //! Which of two states of a backend is the later one (docs/protocol/ring.md, between Homing proxies).
 //!
 //! Every backend knows when it was last ordered to be as it is, and every removed one is remembered for a
-//! while. So proxies that all start from files agree on the last order, no matter who has the older file.
+//! while. So proxies that all start from files agree on the last command, no matter who has the older file.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,7 @@ pub enum NewerSide {
     Ours,
     /// What the line says.
     Theirs,
-    /// Nobody can say.
+    /// Neither side is known to be newer.
     Neither,
 }
 
@@ -56,7 +56,7 @@ impl Gone {
 }
 
 impl Backends {
-    /// A backend was changed here, or by somebody who says no stamp: the latest order is this one, whatever
+    /// A backend was changed here, or by somebody who says no stamp: the latest command is this one, whatever
     /// the clock was when others were given.
     pub fn stamp(&mut self, backend: BackendId, now: Wall) {
         if let Ok(index) = self.position(backend) {
@@ -104,7 +104,7 @@ impl Backends {
     }
 
     /// Remembers that a backend was removed; it is not in the list any more. Without a stamp of its own that
-    /// is the latest order about it.
+    /// is the latest command about it.
     pub fn note_removal(&mut self, backend: BackendId, when: Wall, now: Wall) {
         debug_assert!(self.find(backend).is_none(), "who is buried is gone");
         self.gone.note_removal(backend, when, now);

@@ -10,16 +10,16 @@ pub enum State {
     /// Nothing yet: too few results.
     #[default]
     Unknown,
-    /// It works.
+    /// The backend works.
     Up,
-    /// It does not.
+    /// The backend does not work.
     Down,
 }
 
 /// Why a probe has failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// For the log and for operators.
+    /// The cause in words, for the log and for operators.
     pub why: String,
     /// The backend has neither greeted nor refused the connection, as when its listen queue waits for a free process.
     pub lacks_greeting: bool,
@@ -46,7 +46,7 @@ pub const SPAN: u64 = 60 * Mono::SECOND;
 const HISTORY: u32 = u64::BITS;
 
 impl Rhythm {
-    /// Of this many results the share of failures is taken.
+    /// The number of results over which the share of failures is taken.
     fn window(self) -> u32 {
         let probes = u32::try_from(SPAN / self.interval.max(1)).unwrap_or(HISTORY);
         probes.max(self.fall.saturating_mul(2)).clamp(1, HISTORY)
@@ -60,9 +60,9 @@ const JITTER_PARTS: u64 = 10;
 /// One check of one backend.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Watch {
-    /// What it says.
+    /// What the check says.
     pub state: State,
-    /// Since when; the beginning for [`State::Unknown`].
+    /// When the state last changed; the beginning for [`State::Unknown`].
     pub since: Wall,
     /// Results in a row that speak against `state`.
     pub against: u32,
@@ -70,11 +70,11 @@ pub struct Watch {
     pub error: Option<String>,
     /// Since when all probes have failed; `None`: the last one did not, or there was none.
     pub failing: Option<Mono>,
-    /// It is bad for its share of failures, not for those in a row.
+    /// The backend is bad for its share of failures, not for those in a row.
     pub by_share: bool,
     /// The last results, the latest in the lowest bit; 1: a failure.
     history: u64,
-    /// This many of them there were.
+    /// The number of results in the history.
     results: u32,
     /// The last failures, the latest in the lowest bit; 1: it was not a missing greeting.
     other_failures: u64,
@@ -95,7 +95,7 @@ pub struct Watch {
 }
 
 impl Watch {
-    /// One that has not been looked at. `random`: any number, by which the first probe is delayed, an
+    /// A watch without results. `random`: any number, by which the first probe is delayed, an
     /// interval at most.
     pub fn new(rhythm: Rhythm, random: u64, now: Mono, wall: Wall) -> Watch {
         Watch {
@@ -143,7 +143,7 @@ impl Watch {
         self.error = Some(why);
     }
 
-    /// What it says now. A backend that is good or bad and whose last probe says the opposite may be changing.
+    /// What the check says now. A backend that is good or bad and whose last probe says the opposite may be changing.
     pub fn says(&self) -> Verdict {
         match (self.state, self.failing) {
             (State::Up, None) => Verdict::Good,

@@ -23,22 +23,22 @@ type Capacities<'v> = BTreeMap<&'v [u8], Capacity>;
 /// Why a check that fails does not speak against a backend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Excuse {
-    /// It fails at too many.
+    /// The check fails at too many backends.
     Common,
-    /// It may still turn out to.
+    /// The check may still turn out to fail at too many backends.
     Early,
 }
 
 /// A check that fails at too many backends, or has until lately.
 #[derive(Clone, Copy, Debug)]
 struct WidespreadFailure {
-    /// When that was last so.
+    /// When the check last failed at too many backends.
     at: Mono,
     is_now: bool,
     /// Backends in service that fail the check, or all checks together.
     failing: u32,
     capacity: Capacity,
-    /// The log says so.
+    /// The widespread failure has been logged.
     logged: bool,
 }
 
@@ -62,9 +62,9 @@ pub(super) struct CommonFailures {
 /// Backends in service that a check concerns, as it sees them.
 #[derive(Default)]
 struct Seen {
-    /// They fail, and since when.
+    /// The backends that fail the check, and since when.
     failing: BTreeMap<BackendId, Mono>,
-    /// The others: when the last probe of each began; in order.
+    /// The backends that do not fail: when the last probe of each began; in order.
     probed: Vec<Option<Mono>>,
     /// The last error of one that would be taken down.
     why: Option<String>,

@@ -244,7 +244,7 @@ impl Health {
         }
     }
 
-    /// It is in service, and left to health.
+    /// Decides about a backend that is in service, and left to health.
     fn judge(
         &mut self,
         id: BackendId,
@@ -335,8 +335,8 @@ impl Health {
         }
     }
 
-    /// It has failed, and is not fenced. If it recovers it keeps its users, unless the command is running: that may
-    /// still switch it off.
+    /// Decides about a backend that has failed, and is not fenced. If it recovers it keeps its users, unless the
+    /// command is running: that may still switch it off.
     fn await_fence(
         &mut self,
         id: BackendId,
@@ -356,7 +356,8 @@ impl Health {
         }
     }
 
-    /// It is about to be taken down, and is still up. A fenced one goes down even if its last checks were good.
+    /// Decides about a backend that is about to be taken down, and is still up. A fenced one goes down even if its last
+    /// checks were good.
     fn fall(
         &mut self,
         id: BackendId,
@@ -375,7 +376,7 @@ impl Health {
         Decision::Falling
     }
 
-    /// It has recovered before it was taken down.
+    /// Keeps a backend in service that has recovered before it was taken down.
     fn keep_in_service(&mut self, backend: BackendId, now: Mono) -> Decision {
         let kind = match self.marks.get(backend).weight {
             Some(_) => Kind::Rising(0),
@@ -384,7 +385,7 @@ impl Health {
         self.begin(backend, kind, now)
     }
 
-    /// It is down. Users that it still has leave, and it comes back when it is good.
+    /// Handles a backend that is down. Users that it still has leave, and it comes back when it is good.
     fn keep_down(
         &mut self,
         id: BackendId,
@@ -412,7 +413,7 @@ impl Health {
         self.give_weight_back(id, backend, mark, now);
     }
 
-    /// It comes back.
+    /// Handles a backend that comes back into service.
     fn rise(
         &mut self,
         id: BackendId,
@@ -459,7 +460,7 @@ impl Health {
         // Without any weight it is being drained: the slow start goes on when it has one again.
     }
 
-    /// It is up, with the weight of its step.
+    /// Advances the slow start of a backend that is up with the weight of its step.
     fn climb(&mut self, id: BackendId, backend: &Backend, ramp: Ramp, now: Mono) {
         if ramp.step >= STEPS - 1 {
             let mark = Mark {

@@ -26,7 +26,7 @@ pub enum Obstacle {
 /// What was decided about a backend.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Decision {
-    /// There is nothing to do: it is in service.
+    /// There is nothing to do: the backend is in service.
     #[default]
     InService,
     /// The backend serves its sessions, and greets no new client.
@@ -34,27 +34,27 @@ pub enum Decision {
         /// The backend has kept its weight, for the floor or because nothing is ordered.
         gets_new_users: bool,
     },
-    /// It should be taken down, but for this.
+    /// The backend should be taken down, but for this obstacle.
     Kept(Obstacle),
-    /// It should be taken down, but too few of its tag would be left.
+    /// The backend should be taken down, but too few of its tag would be left.
     Floor {
         /// Backends of the tag that are in service.
         serving: u32,
-        /// This many must be.
+        /// The number of backends that must be left.
         needed: u32,
     },
-    /// It should be taken down, but too many of its tag fail at about the same time.
+    /// The backend should be taken down, but too many of its tag fail at about the same time.
     Together {
         /// Backends in service that fail.
         failing: u32,
         /// Backends of the tag that are in service.
         serving: u32,
-        /// This many must be.
+        /// The number of backends that must be left.
         needed: u32,
     },
-    /// It has failed, and keeps its users until the fence command has succeeded.
+    /// The backend has failed, and keeps its users until the fence command has succeeded.
     Unfenced(FenceStatus),
-    /// It is being taken down.
+    /// The backend is being taken down.
     Falling,
     /// Health has taken it down.
     Down,
@@ -62,13 +62,13 @@ pub enum Decision {
     Stays(Obstacle),
     /// Health has taken it down too often. It is good, and comes back if it stays so for this many seconds.
     Waits(u64),
-    /// It is a standby that was down when its primaries failed. It is good, and stays down.
+    /// The backend is a standby that was down when its primaries failed. It is good, and stays down.
     Behind,
-    /// It comes back: this many of a hundred of its weight.
+    /// The backend is in slow start, at this percentage of its weight.
     Rising(u32),
     /// An operator has set its state, and has not released it.
     Held,
-    /// It was taken down, and not by health.
+    /// The backend was taken down, and not by health.
     DownByHand,
 }
 
@@ -147,7 +147,7 @@ impl Decision {
         before.is_none_or(|before| before.word() != self.word() || stays(self) != stays(before))
     }
 
-    /// In one word, for metrics and scripts.
+    /// The decision in one word, for metrics and scripts.
     pub fn word(&self) -> &'static str {
         match self {
             Decision::InService => "in-service",

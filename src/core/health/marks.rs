@@ -17,7 +17,7 @@ pub struct Entry {
     pub version: u64,
     /// Who made the change; of two with one version the higher proxy's counts.
     pub by: MemberId,
-    /// Since when this proxy has it.
+    /// Since when this proxy has the mark.
     pub since: Mono,
 }
 

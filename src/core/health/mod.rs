@@ -1,8 +1,8 @@
 //! Health of backends: what this proxy's own probes say, what the other proxies say, and what is ordered
 //! because of it (docs/rules/failover.md).
 //!
-//! Pure: results of probes, lines of other proxies and the state of the ring go in, orders for the ring and
-//! lines for the log come out. It orders nothing by a way of its own: its orders are those of an operator.
+//! Pure: results of probes, lines of other proxies and the state of the ring go in, commands for the ring and
+//! lines for the log come out. It orders nothing by a way of its own: its commands are those of an operator.
 //!
 //! | module | what it is about |
 //! |---|---|
@@ -62,21 +62,21 @@ pub use votes::Votes;
 /// A check, as far as it is decided here. How it is made, the driver knows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
-    /// Its name, for logs and tables.
+    /// The check's name, for logs and tables.
     pub name: String,
     /// How often, and what counts.
     pub rhythm: Rhythm,
     /// The backends' port.
     pub port: u16,
-    /// Whether it needs a greeting. A bare connection does not show that a process works.
+    /// Whether the check needs a greeting. A bare connection does not show that a process works.
     pub awaits_greeting: bool,
     /// Backends of this tag; `None`: of all tags.
     pub tag: Option<Vec<u8>>,
-    /// But not the backends of these tags.
+    /// The tags whose backends are exempt from the check.
     pub except_tags: BTreeSet<Vec<u8>>,
-    /// These backends; empty: all.
+    /// The backends to check; empty: all.
     pub backends: BTreeSet<BackendId>,
-    /// Whether it has a part in votes. Otherwise it is only logged and shown.
+    /// Whether the check has a part in votes. Otherwise it is only logged and shown.
     pub failover: bool,
 }
 
@@ -104,9 +104,9 @@ pub struct Policy {
 /// A backend in the list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Backend {
-    /// Its tag.
+    /// The backend's tag.
     pub tag: Vec<u8>,
-    /// Its weight.
+    /// The backend's weight.
     pub weight: u32,
     /// Out of service.
     pub down: bool,
@@ -114,17 +114,17 @@ pub struct Backend {
     pub is_drained: bool,
     /// When `down` last changed; 0: never, or not known.
     pub changed: Wall,
-    /// Users that it has; may count some that have just expired.
+    /// Users that the backend has; may count some that have just expired.
     pub users: u64,
-    /// `None`: its tag has no standby.
+    /// The backend's role in its pair; `None`: its tag has no standby.
     pub role: Option<PairRole>,
-    /// It is a named backend that has left DNS. While it also fails a check it does not count for the floor.
+    /// The backend is a named one that has left DNS. While it also fails a check it does not count for the floor.
     pub is_missing_from_dns: bool,
-    /// It runs no mail server until it is promoted: see [`Health::probes_host_only`].
+    /// The backend runs no mail server until it is promoted: see [`Health::probes_host_only`].
     pub is_dormant: bool,
 }
 
-/// How things are.
+/// The state of the ring and its backends, as health sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct View {
     /// Who we are in the ring.
@@ -141,12 +141,12 @@ pub struct View {
     pub backends: BTreeMap<BackendId, Backend>,
 }
 
-/// What to do.
+/// An action that the driver must carry out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// To be asked of the ring. What came of it shows in the list of backends.
+    /// Send this request to the ring. What came of it shows in the list of backends.
     Ask(Request),
-    /// For the log.
+    /// Log this line.
     Say(Level, String),
     /// Start the fence command. [`Health::fence_ended`] must follow, and no second one starts before that.
     RunFence {
@@ -162,9 +162,9 @@ pub enum Step {
 /// A probe that must be made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Probe {
-    /// Of this backend.
+    /// The backend to probe.
     pub backend: BackendId,
-    /// By the check of this number in [`Policy::checks`].
+    /// The index of the check in [`Policy::checks`].
     pub check: usize,
 }
 
@@ -179,7 +179,7 @@ impl Probe {
 /// Most backends whose votes or marks of others are kept: more than there can be.
 pub const MAX_BACKENDS: usize = super::backends::MAX_BACKENDS;
 
-/// The machine. See the module's page.
+/// The state machine of health checks and failover. See the module's page.
 #[derive(Debug)]
 pub struct Health {
     policy: Policy,
@@ -211,7 +211,7 @@ pub struct Health {
 }
 
 impl Health {
-    /// Nothing is known.
+    /// A state machine that knows no backends and no proxies yet.
     pub fn new(policy: Policy) -> Health {
         Health {
             policy,

@@ -22,7 +22,7 @@ pub(super) struct Recalled {
 }
 
 impl Recalled {
-    /// It is not yet known who has set which state.
+    /// Whether it is not yet known who has set which state.
     pub(super) fn is_waiting(&self) -> bool {
         !self.marks.is_empty()
     }
@@ -32,7 +32,7 @@ impl Recalled {
         self.marks.iter().any(|line| line.backend == backend)
     }
 
-    /// Those that must be taken now.
+    /// The saved marks that must be taken now.
     fn due(&mut self, handshaked: bool, now: Mono) -> Vec<MarkLine> {
         if !handshaked || self.marks.is_empty() {
             self.since = None;
@@ -47,7 +47,7 @@ impl Recalled {
 }
 
 impl Health {
-    /// The same, with the marks of the state on disk.
+    /// Adds the marks of the state on disk.
     pub fn recalling(mut self, marks: Vec<MarkLine>) -> Health {
         self.recalled.marks = marks;
         self

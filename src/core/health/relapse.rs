@@ -11,11 +11,11 @@ const FIRST: u64 = 30 * Mono::SECOND;
 /// A backend that health has taken down lately.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Relapses {
-    /// So often it has failed again soon after it had come back.
+    /// How often the backend has failed again soon after it had come back.
     count: u32,
-    /// It is back, since then.
+    /// Since when the backend is back in service.
     back: Option<Mono>,
-    /// It is down, and good since then.
+    /// Since when the backend has been good while it is down.
     good: Option<Mono>,
 }
 

@@ -12,13 +12,13 @@ use homing_wire::identity::BackendId;
 pub struct Row {
     /// The backend.
     pub backend: BackendId,
-    /// Its tag; empty for none.
+    /// The backend's tag; empty for none.
     pub tag: Vec<u8>,
     /// Name of the check.
     pub check: String,
     /// What the check says here.
     pub state: State,
-    /// Since when.
+    /// Since when the check has had this state.
     pub since: Wall,
     /// Why the last probe failed.
     pub error: Option<String>,
@@ -28,17 +28,17 @@ pub struct Row {
     pub is_failing: bool,
     /// What all proxies say of the backend, by all of their checks, this one included.
     pub tally: Tally,
-    /// The same without this proxy.
+    /// The votes on the backend, without this proxy's.
     pub others: Tally,
     /// How many must agree.
     pub quorum: u32,
     /// What was decided about the backend.
     pub decision: Decision,
-    /// Who has set its state.
+    /// Who has set the backend's state.
     pub mark: Mark,
-    /// Its weight in the ring.
+    /// The backend's weight in the ring.
     pub weight: u32,
-    /// It is out of service.
+    /// The backend is out of service.
     pub down: bool,
 }
 
@@ -98,7 +98,7 @@ impl Health {
 }
 
 impl State {
-    /// Its name in tables.
+    /// The state's name in tables.
     pub fn word(self) -> &'static str {
         match self {
             State::Unknown => "unknown",

@@ -25,28 +25,28 @@ struct Peer {
     alive: BTreeSet<BackendId>,
     joined: bool,
     neighbours: Vec<(MemberId, bool)>,
-    /// Of its version of the protocol.
+    /// The minor number of the proxy's protocol version.
     minor: u32,
-    /// Whether it checks and acts; `None`: it has not said.
+    /// Whether the proxy checks and acts; `None`: it has not said.
     acts: Option<bool>,
-    /// What it has said last, on whichever connection.
+    /// Whether the proxy has a fence command, as it said last on any connection.
     has_fence_command: bool,
-    /// Its default checks, until the beat that completes them.
+    /// The proxy's default checks, until the beat that completes them.
     arriving_checks: Option<Vec<DefaultCheck>>,
 }
 
 /// A proxy whose votes count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Voter {
-    /// Who.
+    /// The proxy's id.
     pub id: MemberId,
-    /// It has checks, and orders what follows from them.
+    /// The proxy has checks, and orders what follows from them.
     pub acts: bool,
-    /// It has both neighbours.
+    /// The proxy has both neighbours.
     pub joined: bool,
-    /// Its version knows the fence command.
+    /// The proxy's version knows the fence command.
     pub knows_fence: bool,
-    /// It acts, and has a fence command.
+    /// The proxy acts, and has a fence command.
     pub has_fence_command: bool,
 }
 
@@ -59,7 +59,7 @@ impl Peer {
     }
 }
 
-/// All of them.
+/// The votes of all other proxies.
 #[derive(Clone, Debug, Default)]
 pub struct Votes {
     peers: BTreeMap<MemberId, Peer>,
@@ -72,9 +72,9 @@ pub struct Votes {
 /// How many proxies say what.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
-    /// It has failed.
+    /// Votes that the backend has failed.
     pub failed: u32,
-    /// It is good.
+    /// Votes that the backend is good.
     pub good: u32,
     /// The votes that the backend works, but is not accepting.
     pub not_accepting: u32,
@@ -247,7 +247,7 @@ impl Tally {
         self.failed + self.good + self.not_accepting > 0
     }
 
-    /// One more vote.
+    /// Counts one vote.
     pub fn add(&mut self, verdict: Verdict) {
         match verdict {
             Verdict::Failed => self.failed += 1,

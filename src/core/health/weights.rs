@@ -47,7 +47,7 @@ impl Health {
         weight > 0 && matches!(mark.kind, Kind::Rising(_)) || mark.withdrawn_weight().is_some()
     }
 
-    /// The order may have been refused or have to wait: what counts is the weight that the backend has. If it only
+    /// The command may have been refused or have to wait: what counts is the weight that the backend has. If it only
     /// comes to it step by step, it stays there, as the operator wanted.
     pub(super) fn heed_weights(&mut self, view: &View, now: Mono) {
         for (id, weight) in std::mem::take(&mut self.weighed) {

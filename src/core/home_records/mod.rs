@@ -65,7 +65,7 @@ impl HomeChange {
 /// Why a home is not recorded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum HomeRecordError {
-    /// No line could carry it.
+    /// No line could carry the record.
     #[error(
         "the name has more than {MAX_RECORD_KEY} bytes, the tag has more than {MAX_HOME_TAG}, or one has a NUL byte"
     )]
@@ -80,7 +80,7 @@ pub enum HomeRecordError {
 pub struct HomeRecord<'a> {
     /// The user's home.
     pub tag: &'a [u8],
-    /// When it was set.
+    /// When the record was set.
     pub since: Wall,
     /// The mailbox was mirrored to this home then, so the home before had no other mail. The stamp is odd.
     pub is_copied: bool,
@@ -98,7 +98,7 @@ struct UnsavedChange {
 pub struct HomeRecords {
     /// Empty until the first record.
     groups: Vec<Arc<Group>>,
-    /// By their numbers.
+    /// The tags' names, by their numbers.
     tags: Arc<Vec<Box<[u8]>>>,
     names: usize,
     in_force: usize,

@@ -20,7 +20,7 @@ pub struct StampFile {
 }
 
 impl StampFile {
-    /// For records that are on disk.
+    /// The stamp file for records that are on disk.
     pub fn of(records: &HomeRecords, created: u64) -> StampFile {
         StampFile {
             highest_stamp: records.highest_stamp,
@@ -28,7 +28,7 @@ impl StampFile {
         }
     }
 
-    /// `None`: the file is damaged.
+    /// Parses a stamp file. `None`: the file is damaged.
     pub fn parse(bytes: &[u8]) -> Option<StampFile> {
         let fields = str::from_utf8(bytes).ok()?.strip_prefix(MAGIC)?;
         let mut fields = fields.lines().next()?.strip_prefix('\t')?.split('\t');
@@ -39,7 +39,7 @@ impl StampFile {
         })
     }
 
-    /// They always have the same length, so the file can be rewritten in place.
+    /// The file's bytes. They always have the same length, so the file can be rewritten in place.
     pub fn to_bytes(self) -> Vec<u8> {
         let StampFile {
             highest_stamp,

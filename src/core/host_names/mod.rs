@@ -37,11 +37,11 @@ const MAX_KNOWN: usize = 4 * MAX_ADDRESSES;
 /// What is known of an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
-    /// The name has it, but for the last this many resolutions.
+    /// The name has the address, but for the last this many resolutions.
     Here { missed: u8 },
-    /// The name has got it. `drained`: it had been lost, and the backend may still be there.
+    /// The name has got the address. `drained`: it had been lost, and the backend may still be there.
     New { since: Mono, drained: bool },
-    /// The name has lost it.
+    /// The name has lost the address.
     Lost { since: Mono },
     /// The name has lost it, and it takes no new users since then; without any since `empty`.
     Drained { since: Mono, empty: Option<Mono> },
@@ -61,13 +61,13 @@ struct Name {
 /// A backend, as far as it matters here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Seen {
-    /// Its weight.
+    /// The backend's weight.
     pub weight: u32,
     /// Users that it has; may count some that have just expired.
     pub users: u64,
 }
 
-/// How things are.
+/// The state of the ring and its backends, as far as host names need it.
 #[derive(Clone, Debug, Default)]
 pub struct View {
     /// All proxies agree on the backends. Nothing is asked for else.
@@ -86,18 +86,18 @@ struct Address {
     backend: BackendId,
 }
 
-/// What to do.
+/// An action that the driver must carry out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// To be asked of the ring.
+    /// Send this command to the ring.
     Ask(TierCommand),
     /// The ring is to move all users of this backend elsewhere.
     Flush(BackendId),
-    /// For the log.
+    /// Log this line.
     Say(Level, String),
 }
 
-/// All names.
+/// The host names of backends, with their addresses.
 #[derive(Clone, Debug)]
 pub struct HostNames {
     list: Vec<Name>,
@@ -118,7 +118,7 @@ impl Default for HostNames {
 }
 
 impl HostNames {
-    /// `director_user_expire`, in nanoseconds.
+    /// Sets `director_user_expire`, in nanoseconds.
     pub fn expire_after(self, expire: u64) -> HostNames {
         let stay = STAY.min(expire);
         HostNames { stay, ..self }

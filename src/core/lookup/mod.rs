@@ -48,9 +48,9 @@ impl Socket {
 /// Where the client of a request connected to, as the request said.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Local {
-    /// Address.
+    /// The local address.
     pub ip: Option<IpAddr>,
-    /// Port.
+    /// The local port.
     pub port: Option<u32>,
     /// Address at which the connection has arrived, where a proxy in between (HAProxy) has named its own.
     pub real_ip: Option<IpAddr>,
@@ -190,7 +190,7 @@ impl Question {
             .unwrap_or_default()
     }
 
-    /// The same question of a client that has connected there.
+    /// Returns the question for a client that has connected to `local`.
     pub fn at(mut self, local: Local) -> Question {
         if let Some(maybe) = &mut self.maybe {
             maybe.local = local;
@@ -216,13 +216,13 @@ impl Question {
 /// How a reply is answered once the user's backend is known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// With the backend appended.
+    /// The reply goes on with the backend appended.
     Proxy,
-    /// With `proxy` and the backend appended, for auth thinks that the user logs in here.
+    /// The reply goes on with `proxy` and the backend appended, for auth thinks that the user logs in here.
     ProxyAdded,
-    /// As it is: the user logs in on this very server.
+    /// The reply goes on unchanged: the user logs in on this very server.
     Here,
-    /// With a temporary failure: the passdb's answer cannot work, and this is why.
+    /// The reply becomes a temporary failure: the passdb's answer cannot work, and this is why.
     Misconfigured(&'static str),
 }
 
@@ -258,7 +258,7 @@ const ADDED: usize = b"\tproxy\thostip=\tuser_director_hash=4294967295\n".len() 
 /// The longest address, of IPv6.
 const IP_MAX: usize = 39;
 
-/// Made once: finding with a prepared needle takes a quarter of the time.
+/// The searcher for `hostip`, made once: finding with a prepared needle takes a quarter of the time.
 static HOSTIP: LazyLock<memmem::Finder<'static>> =
     LazyLock::new(|| memmem::Finder::new("\thostip="));
 

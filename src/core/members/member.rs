@@ -12,13 +12,14 @@ use homing_wire::ring::MemberId;
 /// attempt up to the second value.
 const HOMING_BACK_OFF: u64 = SECOND;
 const HOMING_BACK_OFF_MAX: u64 = 4 * SECOND;
-/// So much is added to the pause, different for every pair of proxies: those that lost the same one do
-/// not all come at the same moment.
+/// The most that is added to the pause before a dial. The amount is different for every pair of proxies: those that
+/// lost the same one do not all come at the same moment.
 const JITTER: u64 = SECOND;
 /// Pause before the best right is dialled again while another one has its place.
 const PREFERRED_PAUSE: u64 = 30 * SECOND;
-/// The same for one that was lost a moment ago: most are being restarted. A Dovecot that is connected to by two others at
-/// once may not send the farther one away, and then the ring is open until that one dials the nearer one.
+/// Pause before the best right is dialled again if it was lost a moment ago: most are being restarted. A Dovecot that
+/// is connected to by two others at once may not send the farther one away, and then the ring is open until that one
+/// dials the nearer one.
 const RESTART_PAUSE: u64 = 5 * SECOND;
 /// Failures after which it counts as down, and not as being restarted.
 const RESTARTS: u32 = 2;
@@ -31,7 +32,7 @@ const WEAK_COPIES: u8 = 4;
 /// way at one time, unless thousands of users come near their end in one second.
 const WEAK_LINES: usize = 4096;
 
-/// Of this many times that a proxy has joined another one copies may still be under way.
+/// The number of a proxy's latest joins of which copies may still be under way.
 const JOINS: usize = 16;
 
 /// Most DIRECTOR lines about one proxy that are passed on in [`NAMED_PERIOD`]: two copies of each
@@ -46,17 +47,17 @@ const NAMED_PERIOD: u64 = 10 * SECOND;
 /// One proxy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Who it is.
+    /// The proxy's id.
     pub id: MemberId,
-    /// Where its ring listener is now. Unless it is named, its own connections come from the same host.
+    /// Where the proxy's ring listener is now. Unless it is named, its own connections come from the same host.
     pub(super) locator: SocketAddr,
     /// Highest sequence number taken from it; of this proxy, the last one given out.
     pub last_seq: u32,
     /// Which of the 64 numbers before it were here: the lowest bit is the one just before.
     earlier: u64,
-    /// Round of its last SYNC.
+    /// Round of the proxy's last SYNC.
     pub last_sync_seq: u32,
-    /// Its clock in that SYNC.
+    /// The proxy's clock in its last SYNC.
     pub last_sync_time: u64,
     /// How many copies of that SYNC came.
     pub last_sync_count: u32,
@@ -66,32 +67,33 @@ pub struct Member {
     pub desynced_hosts_hash: u32,
     /// [`crate::backends::Backends::changes`] when a SYNC of it last had our hosts hash.
     pub agreed: u64,
-    /// Its newest SYNC that could not be forwarded, as there is no right.
+    /// The proxy's newest SYNC that could not be forwarded, as there is no right.
     pub parked: Option<Parked>,
-    /// It is being removed from the ring.
+    /// The proxy is being removed from the ring.
     pub removed: bool,
-    /// When it was dialled last.
+    /// When the proxy was dialled last.
     pub last_dialled: Option<Mono>,
-    /// It was dialled, or could not be reached, in the present search for a right ([`super::Members::begin_search`]).
+    /// The proxy was dialled, or could not be reached, in the present search for a right
+    /// ([`super::Members::begin_search`]).
     pub(super) tried: bool,
-    /// It is a Homing proxy, as far as we know: it was one when it said VERSION last. One that has
+    /// The member is a Homing proxy, as far as we know: it was one when it said VERSION last. One that has
     /// not said it to us is taken for one while all that have are.
     pub homing: bool,
-    /// It has said VERSION to us.
+    /// The proxy has said VERSION to us.
     pub(super) met: bool,
-    /// When it could not be reached.
+    /// When the proxy could not be reached.
     network_failure: Option<Mono>,
     /// How often in a row.
     failures: u32,
     /// Spreads attempts of several proxies in time.
     jitter: u64,
-    /// When it sent garbage.
+    /// When the proxy sent garbage.
     protocol_failure: Option<Mono>,
     /// Copies of its USER-WEAK lines that were passed on, in order of their numbers.
     weak: VecDeque<(u32, u8)>,
     /// The last times that it joined a proxy, the newest first, by its own numbers.
     joined: VecDeque<u32>,
-    /// Its last questions about quiet sessions, the newest first.
+    /// The proxy's last questions about quiet sessions, the newest first.
     asked: VecDeque<u32>,
     /// Number of the last order of its operators that we know of.
     ordered: u32,
@@ -103,22 +105,22 @@ pub struct Member {
 /// Why a proxy that answers our dial does not become a neighbour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rejection {
-    /// It has proved who it is, and does not list us or rejects our certificate.
+    /// The proxy has proved who it is, and does not list us or rejects our certificate.
     RefusesUs,
-    /// It has not proved who it is: its secret is another one, its certificate is invalid, or it knows no names.
+    /// The proxy has not proved who it is: its secret is another one, its certificate is invalid, or it knows no names.
     Unauthenticated,
 }
 
 /// A SYNC that waits for a right.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Parked {
-    /// Round.
+    /// The number of the SYNC's round.
     pub seq: u32,
     /// Lowest minor version so far, ours included.
     pub minor: u32,
-    /// Its proxy's clock.
+    /// The clock of the proxy that issued the SYNC.
     pub time: u32,
-    /// Its proxy's hosts hash.
+    /// The hosts hash of the proxy that issued the SYNC.
     pub hosts_hash: u32,
 }
 
@@ -165,7 +167,7 @@ impl Member {
         self.rejection = rejection;
     }
 
-    /// Its next command has come, with this number.
+    /// Records that the proxy's next command has come, with this number.
     pub(super) fn take_next(&mut self, seq: u32) {
         let ahead = seq - self.last_seq;
         // The numbers that are left out have not been here, also those before the first one after a start: what was under
@@ -209,7 +211,7 @@ impl Member {
         self.highest_sync_seq > round
     }
 
-    /// It could not be connected to.
+    /// Records that the proxy could not be connected to.
     pub fn network_failed(&mut self, now: Mono) {
         self.network_failure = Some(now);
         self.failures = self.failures.saturating_add(1);
@@ -254,7 +256,7 @@ impl Member {
         network.max(protocol)
     }
 
-    /// It sent garbage.
+    /// Records that the proxy sent garbage.
     pub fn protocol_failed(&mut self, now: Mono) {
         self.protocol_failure = Some(now);
     }
@@ -268,14 +270,14 @@ impl Member {
         }
     }
 
-    /// It is there: forgets that it could not be reached.
+    /// Records that the proxy is there, and forgets that it could not be reached.
     pub fn reached(&mut self) {
         self.network_failure = None;
         self.failures = 0;
         self.tried = false;
     }
 
-    /// It is being dialled: one cannot know yet.
+    /// Records that the proxy is being dialled, with the result still unknown.
     pub fn dialled(&mut self, now: Mono) {
         self.network_failure = None;
         self.last_dialled = Some(now);
@@ -288,23 +290,23 @@ impl Member {
         self.tried = false;
     }
 
-    /// Whether it sent garbage less than a minute ago.
+    /// Whether the proxy sent garbage less than a minute ago.
     pub fn sent_garbage_lately(&self, now: Mono) -> bool {
         is_recent(self.protocol_failure, now)
     }
 
-    /// Whether it may be dialled.
+    /// Whether the proxy may be dialled.
     pub fn may_be_dialled(&self, now: Mono) -> bool {
         !self.removed && self.dialled_from().is_none_or(|from| from <= now)
     }
 
-    /// It has joined a proxy, with this number; `false`: that is known. Numbers are only compared, so that a clock may be
-    /// set back.
+    /// Records that the proxy has joined another, with this number; `false`: that is known. Numbers are only compared,
+    /// so that a clock may be set back.
     pub fn has_joined(&mut self, number: u32) -> bool {
         is_new(number, &mut self.joined)
     }
 
-    /// It asks who is quiet, with this number; `false`: the question was here before.
+    /// Records that the proxy asks who is quiet, with this number; `false`: the question was here before.
     pub fn has_asked(&mut self, number: u32) -> bool {
         is_new(number, &mut self.asked)
     }
@@ -316,13 +318,13 @@ impl Member {
         is_new
     }
 
-    /// The number of its next order. The clock is in it: a process that starts again goes on above the one before.
+    /// The number of its next command. The clock is in it: a process that starts again goes on above the one before.
     pub fn next_ordered(&mut self, now: Wall) -> u32 {
         self.ordered = CoarseStamp::after(self.ordered.into(), now).to_u32();
         self.ordered
     }
 
-    /// When it joined last.
+    /// When the proxy joined last.
     pub fn joined(&self) -> Option<u32> {
         self.joined.front().copied()
     }

@@ -36,18 +36,18 @@ const GRACE: u64 = 20 * SECOND;
 /// The sorted list of proxies, this one included.
 #[derive(Clone, Debug)]
 pub struct Members {
-    /// By [`MemberId`]'s order, without duplicates.
+    /// The members in [`MemberId`]'s order, without duplicates.
     list: Vec<Member>,
     me: MemberId,
     /// When the process began to look for the others, or else when it first found none.
     first_alone: Option<Mono>,
-    /// For the jitter of new members.
+    /// The seed for the jitter of new members.
     seed: u64,
-    /// By the address-shaped part of the ids.
+    /// The names of named proxies, by the address-shaped part of the ids.
     names: BTreeMap<IpAddr, DnsName>,
 }
 
-/// [`MAX_MEMBERS`].
+/// The list would have more than [`MAX_MEMBERS`] proxies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("no room for another proxy: {MAX_MEMBERS} are known")]
 pub struct TooManyMembers;
@@ -55,9 +55,9 @@ pub struct TooManyMembers;
 /// What the origin of a command says about it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Seen {
-    /// A new one of a known proxy: carry it out, forward it with its origin.
+    /// A new command of a known proxy: carry it out, forward it with its origin.
     New,
-    /// It was here before.
+    /// The command was here before.
     Duplicate,
     /// Nobody knows its issuer, or it was removed: carry it out, forward it as our own.
     NoOrigin,
@@ -66,24 +66,24 @@ pub enum Seen {
 /// Why the proxy that says ME is not taken as a neighbour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum MeRefused {
-    /// It says that it is this proxy.
+    /// The peer says that it is this proxy.
     #[error("it announces our own address and port")]
     Ourselves,
-    /// Its connection comes from another address.
+    /// The peer's connection comes from another address.
     #[error("it announces another address than it connects from")]
     WrongSource,
-    /// It is not in the list.
+    /// The peer is not in the list.
     #[error("it is not in the list of proxies")]
     Unlisted,
-    /// It sent garbage less than a minute ago.
+    /// The peer sent garbage less than a minute ago.
     #[error("it sent garbage less than a minute ago")]
     BackOff,
-    /// It has the secret or a certificate of the CA, but for no name of the list.
+    /// The peer has the secret or a certificate of the CA, but for no name of the list.
     #[error(
         "the name that it proves is not in the list of proxies: `homing proxy add name:HOST` adds one"
     )]
     UnlistedName,
-    /// Its certificate is that of another proxy.
+    /// The peer's certificate is that of another proxy.
     #[error("it announces another name than it proves")]
     OtherName,
     /// Two processes have its name, and it is not the one that its left has dialled.
@@ -156,7 +156,7 @@ impl Members {
         before.filter(|member| !member.removed).count()
     }
 
-    /// All, in order.
+    /// All members, in ring order.
     pub fn iter(&self) -> std::slice::Iter<'_, Member> {
         self.list.iter()
     }
@@ -166,7 +166,7 @@ impl Members {
         self.position(id).ok().map(|at| &self.list[at])
     }
 
-    /// The same, to be changed. Its identity stays.
+    /// What is known of a proxy, for changing it. Its identity stays.
     pub fn get_mut(&mut self, id: MemberId) -> Option<&mut Member> {
         self.position(id).ok().map(|at| &mut self.list[at])
     }
@@ -282,7 +282,7 @@ impl Members {
         }
     }
 
-    /// The effects of earlier orders are gone, so their numbers are forgotten too.
+    /// The effects of earlier commands are gone, so their numbers are forgotten too.
     pub fn forget_commands(&mut self) {
         let me = self.me;
         for member in self.list.iter_mut().filter(|member| member.id != me) {

@@ -8,21 +8,22 @@ const COPIES: u32 = 4;
 /// A SYNC with a lower number is an old one, unless its clock is ahead by this many seconds: then
 /// its proxy has started again and counts from the beginning.
 const RESTART_LEAD: u64 = 120;
-/// The same for a Homing proxy. Its numbers may have run ahead of the clock, from which its next process counts.
+/// The lead of the clock, in seconds, by which a SYNC with a lower number shows that a Homing proxy has restarted. Its
+/// numbers may have run ahead of the clock, from which its next process counts.
 const HOMING_RESTART_LEAD: u64 = 30;
 
 /// What to do with another proxy's SYNC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SyncVerdict {
-    /// An old one: drop it.
+    /// An old SYNC: drop it.
     Stale,
-    /// It was here too often: drop it.
+    /// The SYNC was here too often: drop it.
     TooOften,
     /// The backends agree: pass it on, or park it while there is no right.
     Forward,
     /// The backends differ for the first time: drop it, HOST lines will come.
     Differs,
-    /// They differ in the same way as before: drop it, and tell everybody all our backends.
+    /// The backends differ in the same way as before: drop it, and tell everybody all our backends.
     Repair,
 }
 
@@ -43,7 +44,7 @@ pub struct OwnRound {
 /// What our own SYNC means when it comes back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OwnSync {
-    /// Not our newest, or somebody's invention: ignore it.
+    /// The SYNC is not our newest, or is somebody's invention: ignore it.
     Ignore,
     /// Our backends have changed meanwhile: send it again, with the same number.
     SendAgain,

@@ -42,7 +42,7 @@ pub const MOVE_LIMIT: u64 = 30_000_000_000;
 pub enum State {
     /// Sessions here are being ended.
     Killing,
-    /// The same; the left's have ended already.
+    /// Sessions here are being ended; the left's have ended already.
     Notified,
     /// Sessions here have ended; the left's have not.
     WaitLeft,
@@ -50,7 +50,7 @@ pub enum State {
     WaitAll,
     /// All sessions have ended; the flush script runs.
     Flushing,
-    /// The same; backends are given some time to finish.
+    /// All sessions have ended; backends are given some time to finish.
     Delay,
 }
 
@@ -87,11 +87,11 @@ impl fmt::Display for State {
 /// The backend that a user had when its move began, as it was then.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Old {
-    /// Its address.
+    /// The backend's id.
     pub backend: BackendId,
-    /// Whether it was down.
+    /// Whether the backend was down when the move began.
     pub down: bool,
-    /// Its weight.
+    /// The backend's weight when the move began.
     pub weight: u32,
 }
 
@@ -100,13 +100,13 @@ pub struct Old {
 pub struct Begin {
     /// The user, under the tag of its new backend.
     pub key: UserKey,
-    /// This proxy issued it; `false`: another one did.
+    /// This proxy issued the move; `false`: another one did.
     pub ours: bool,
     /// The backend that the user had, be it the new one; `None`: it was unknown here.
     pub old: Option<Old>,
-    /// The backend that it has now.
+    /// The backend that the user has now.
     pub new: BackendId,
-    /// It may have sessions elsewhere: they must be ended. `false`: there is nothing to end, but
+    /// The user may have sessions elsewhere: they must be ended. `false`: there is nothing to end, but
     /// the user waits for the others all the same.
     pub kick: bool,
     /// The others know nothing of it, so they are not waited for: sessions are ended and the user goes
@@ -131,9 +131,9 @@ pub enum Effect {
     Flush {
         /// The user.
         key: UserKey,
-        /// Backend that it left.
+        /// Backend that the user left.
         old: Old,
-        /// Backend that it has now.
+        /// Backend that the user has now.
         new: BackendId,
     },
     /// The script is not waited for any more, and must not be answered.
@@ -143,7 +143,7 @@ pub enum Effect {
     Ended {
         /// The user.
         key: UserKey,
-        /// It has taken longer than [`Context::limit`], and this is how far it was.
+        /// The move has taken longer than [`Context::limit`], and this is how far it was.
         timed_out: Option<State>,
     },
 }
@@ -151,7 +151,7 @@ pub enum Effect {
 /// What a decision needs in addition to the event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Context {
-    /// Now.
+    /// The time of the event.
     pub now: Mono,
     /// There is a connection to the right.
     pub has_right: bool,
@@ -170,11 +170,11 @@ pub struct Context {
 pub struct Moving {
     /// The user.
     pub key: UserKey,
-    /// How far it is.
+    /// How far the move is.
     pub state: State,
-    /// This proxy issued it.
+    /// This proxy issued the move.
     pub ours: bool,
-    /// When it began.
+    /// When the move began.
     pub since: Mono,
     /// The backend that the user had then, be it the new one; `None`: it was unknown.
     pub old: Option<BackendId>,
@@ -199,7 +199,7 @@ pub struct Moves {
 /// began theirs after they had ended the last one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct JoinedMove {
-    /// Nobody waits longer.
+    /// The time after which no proxy waits for this move.
     until: Mono,
     /// The right has had a USER-KILLED since.
     killed: bool,
@@ -257,7 +257,7 @@ fn after(now: Mono, time: u64) -> Mono {
 }
 
 impl Moves {
-    /// No move.
+    /// An empty set of moves.
     pub fn new() -> Moves {
         Moves::default()
     }

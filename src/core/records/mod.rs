@@ -46,7 +46,7 @@ pub enum RecordKind {
 }
 
 impl RecordKind {
-    /// All of them, by their numbers.
+    /// All kinds, by their numbers.
     pub const ALL: [RecordKind; 5] = [
         RecordKind::Suspension,
         RecordKind::Failover,
@@ -55,7 +55,7 @@ impl RecordKind {
         RecordKind::Promotion,
     ];
 
-    /// `None`: a later release has added it.
+    /// The kind with this number. `None`: a later release has added it.
     pub fn of(number: u32) -> Option<RecordKind> {
         RecordKind::ALL.get(number as usize).copied()
     }
@@ -66,7 +66,7 @@ impl RecordKind {
 pub struct Record {
     /// Tells it from earlier and later records of its key.
     pub stamp: u64,
-    /// When it was set. A new text does not change that, unless it is a ban's.
+    /// When the record was set. A new text does not change that, unless it is a ban's.
     pub since: Wall,
     /// Who has set it, and why.
     pub text: Box<str>,
@@ -75,7 +75,7 @@ pub struct Record {
 /// Sets or lifts a record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordChange {
-    /// What it is about.
+    /// What the record is about.
     pub kind: RecordKind,
     /// The mailbox, the tag or the network.
     pub key: Vec<u8>,
@@ -86,7 +86,7 @@ pub struct RecordChange {
 /// Why a record is not set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum RecordError {
-    /// No line could carry it.
+    /// No line could carry the record.
     #[error("the name has a NUL byte, or more than {MAX_RECORD_KEY} bytes")]
     BadKey,
     /// [`MAX_RECORDS`] are in force.
@@ -129,7 +129,7 @@ impl Records {
         state.map_or(0, |state| state.stamp)
     }
 
-    /// Those of a kind that are in force, in the order of their keys.
+    /// The records of a kind that are in force, in the order of their keys.
     pub fn all(&self, kind: RecordKind) -> impl Iterator<Item = (&[u8], &Record)> {
         let keys = self.kinds[kind as usize].iter();
         keys.filter_map(|(key, state)| Some((key, state.record.as_ref()?)))

@@ -13,7 +13,7 @@ use homing_wire::ring::RecordLine;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct KeyState {
     pub stamp: u64,
-    /// `None`: it is lifted.
+    /// The key's record. `None`: it is lifted.
     pub record: Option<Record>,
     /// The [`super::Records::version`] that has brought this state.
     pub version: u64,
@@ -72,7 +72,7 @@ impl RecordsOfKind {
         self.keys.size()
     }
 
-    /// In the order of their keys.
+    /// All keys with their states, sorted by key.
     pub fn iter(&self) -> impl Iterator<Item = (&[u8], &KeyState)> {
         self.keys.iter().map(|(key, state)| (&**key, state))
     }

@@ -99,7 +99,7 @@ use tier::{TierState, settings};
 use users::{Feed, UserLines};
 use voters::Ballots;
 
-/// The machine. See the module's page.
+/// The ring's state machine. See the module's page.
 #[derive(Debug)]
 pub struct Ring {
     tier: TierState,
@@ -239,7 +239,7 @@ impl Ring {
         self.tier.mesh.next_connection_id()
     }
 
-    /// Something has happened.
+    /// Handles one input.
     pub fn handle<T: Table>(&mut self, input: Input<'_>, now: Now, table: &mut T) {
         self.tier.set_now(now);
         if let Input::Suspended(time) = input {

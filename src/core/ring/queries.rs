@@ -104,7 +104,7 @@ impl Queries {
         spread(query, None, mesh);
     }
 
-    /// QUERY.
+    /// Handles a received QUERY line.
     pub fn query_received(&mut self, id: ConnId, query: &Query, mesh: &mut Mesh) {
         let asker = query.id.asker;
         if asker != mesh.me()
@@ -137,7 +137,7 @@ impl Queries {
         }
     }
 
-    /// ANSWER.
+    /// Handles a received ANSWER line.
     pub fn answer_received(&mut self, id: ConnId, part: &AnswerPart, mesh: &mut Mesh) {
         if mesh.connection(id).is_some_and(reads_queries) && part.from != mesh.me() {
             self.route_answer(part.clone(), mesh);

@@ -18,12 +18,12 @@ use homing_wire::admin::{ConnKind, DirectorRow, RingStatus};
 use homing_wire::ring::MemberId;
 
 impl Ring {
-    /// Our left.
+    /// Our left neighbour.
     pub fn left(&self) -> Option<MemberId> {
         self.tier.mesh.left_member()
     }
 
-    /// Our right.
+    /// Our right neighbour.
     pub fn right(&self) -> Option<MemberId> {
         self.tier.mesh.right_member()
     }

@@ -218,8 +218,8 @@ impl Ring {
         self.interrupted.all()
     }
 
-    /// Takes the commands of the process before, and whether its proxy had left the tier. Before any input. The commands
-    /// wait for [`super::Input::Upgrading`].
+    /// Takes the commands of the process before, and whether its mail threads had left the tier. Before any input. The
+    /// commands wait for [`super::Input::Upgrading`].
     pub fn restore_commands(&mut self, commands: Vec<WaitingCommand>, has_left: bool) {
         self.interrupted.restore(commands);
         self.tier.follow_predecessor();
@@ -250,7 +250,8 @@ impl Ring {
         self.roll_calls.grants_mut().restore(&knowledge.grants);
     }
 
-    /// False: the new settings name this proxy differently, or list one that the old process has never looked for.
+    /// Whether the old process was in the same ring. False: the new settings name this proxy differently, or list one
+    /// that the old process has never looked for.
     fn is_same_ring(&self, knowledge: &RingKnowledge) -> bool {
         let mut proxies = self.members().iter().map(|member| address(member.id));
         knowledge.me == address(self.tier.mesh.me())

@@ -18,11 +18,11 @@ use homing_wire::ring::MemberId;
 /// What the ring knows of one user.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Whereabouts {
-    /// Its entry; `None`: it is unknown.
+    /// The user's entry; `None`: it is unknown.
     pub entry: Option<Entry>,
-    /// Who placed it, or moved it last; `None`: this proxy.
+    /// Who placed the user, or moved it last; `None`: this proxy.
     pub decider: Option<MemberId>,
-    /// Its move, and for how many seconds it has been under way.
+    /// The user's move, and for how many seconds it has been under way.
     pub moving: Option<(Moving, u64)>,
     /// The drain of its backend.
     pub drain: Option<Draining>,
@@ -31,7 +31,7 @@ pub struct Whereabouts {
 /// The ring as this proxy sees it, for the health of backends.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RingView {
-    /// Who we are.
+    /// This proxy's id.
     pub me: MemberId,
     /// All proxies that are not removed, this one included.
     pub proxies: BTreeSet<MemberId>,
@@ -55,7 +55,7 @@ pub struct RingView {
     pub joined: bool,
     /// The right, if it is reached through other proxies.
     pub tunnel: Option<MemberId>,
-    /// `None`: fencing is off.
+    /// The state of fencing. `None`: fencing is off.
     pub fencing: Option<FencingStatus>,
     /// The proxies that this one does not reach, or that reject it.
     pub split: Split,

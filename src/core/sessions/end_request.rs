@@ -19,15 +19,15 @@ const PAUSE: u64 = Mono::SECOND / 4;
 pub struct EndRequest {
     lines: Splitter,
     greeted: bool,
-    /// What it is told.
+    /// The request to send to the login process.
     bytes: Vec<u8>,
-    /// When: it has greeted us, and not been told yet.
+    /// When to send the request: set once the process has greeted, until the request is sent.
     say_at: Option<Mono>,
     /// An answer must have come by then.
     pub until: Mono,
 }
 
-/// How far it is.
+/// The progress of a request to end a session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Progress {
     /// More must come.
@@ -61,7 +61,7 @@ impl EndRequest {
         Some(std::mem::take(&mut self.bytes))
     }
 
-    /// Takes what it has said.
+    /// Takes what the login process has said.
     pub fn read(&mut self, bytes: &[u8], now: Mono) -> Progress {
         let (greeted, say_at, mut over) = (&mut self.greeted, &mut self.say_at, None);
         let cut = self.lines.feed(bytes, MAX_LINE, |line| {

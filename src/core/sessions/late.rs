@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use crate::ring::Kick;
 use crate::{Mono, UserHash};
 
-/// After the order, when its sessions are ended again. A login process gives a backend
+/// After the command, when its sessions are ended again. A login process gives a backend
 /// 30 s to let a user in.
 const AGAIN: [u64; 4] = [
     3 * Mono::SECOND,
@@ -25,9 +25,9 @@ const USERS_MAX: usize = 65_536;
 pub(super) struct Late {
     /// Users and when that was ordered, by how often they were looked after.
     rounds: [VecDeque<(Mono, UserHash)>; AGAIN.len()],
-    /// This many are being looked after.
+    /// The number of users that are being looked after.
     pub busy: usize,
-    /// It is asked where these are.
+    /// The users for whom a question about their sessions' backends is open.
     pub asked: VecDeque<UserHash>,
     /// What to do for those that were found.
     pub found: Vec<Kick>,
@@ -50,7 +50,7 @@ impl Late {
         self.rounds.iter().zip(&AGAIN).filter_map(first).min()
     }
 
-    /// One that is due. The longest that have waited come first, and one look makes up for all that are
+    /// Takes a user that is due. The longest that have waited come first, and one look makes up for all that are
     /// overdue: each may have a thousand processes wake up.
     pub fn take(&mut self, now: Mono) -> Option<UserHash> {
         for at in (0..AGAIN.len()).rev() {

@@ -1,6 +1,6 @@
 //! Sessions of master users (`ann*admin`) at the login processes of Dovecot 2.3.
 //!
-//! These hash the whole login name, while the proxy cuts it before `auth_master_user_separator`. So a kick of
+//! These hash the whole login name, while the director cuts it before `auth_master_user_separator`. So a kick of
 //! ann's hash does not find them. They are found in a list of all sessions, and ended by the hash that their login
 //! process computes. One list does for all kicks that were answered before it was asked for.
 
@@ -42,20 +42,20 @@ impl Names {
 #[derive(Debug)]
 struct Check {
     sent: Sent,
-    /// The list under way reports them.
+    /// The list under way reports the user's sessions.
     is_listed: bool,
     /// Hashes of such sessions, as their login processes compute them.
     found: BTreeSet<UserHash>,
     /// Kicks of these that are not answered.
     left: usize,
-    /// Why one of them has failed.
+    /// Why one of the kicks has failed.
     fault: Option<String>,
 }
 
 /// One more kick for a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct More {
-    /// The order.
+    /// The command.
     pub id: KickId,
     pub hash: UserHash,
     pub except: Option<BackendId>,
@@ -143,7 +143,7 @@ impl Masters {
         }
     }
 
-    /// The list is complete: what must be ended as well, and which orders are over.
+    /// The list is complete: what must be ended as well, and which commands are over.
     pub fn end_list(&mut self) -> (Vec<More>, Vec<Sent>) {
         self.listing = None;
         let (mut more, mut over, mut checks) = (Vec::new(), Vec::new(), Vec::new());
@@ -167,7 +167,7 @@ impl Masters {
         (more, over)
     }
 
-    /// One of these kicks was answered. Returns the order if that was the last, and why one of them has failed.
+    /// One of these kicks was answered. Returns the command if that was the last, and why one of them has failed.
     pub fn ended(&mut self, id: KickId, fault: Option<String>) -> Option<(Sent, Option<String>)> {
         let at = self.checks.iter().position(|check| check.sent.id == id)?;
         let check = &mut self.checks[at];
@@ -201,7 +201,7 @@ mod tests {
         names().template.hash(name.as_bytes(), &mut Vec::new())
     }
 
-    /// What was sent, and which orders are over.
+    /// What was sent, and which commands are over.
     fn did(machine: &mut Sessions, input: Input<'_>) -> (String, Vec<u64>) {
         machine.handle(input, NOW);
         let (mut sent, mut over) = (String::new(), Vec::new());

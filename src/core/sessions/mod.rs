@@ -1,7 +1,7 @@
 //! Ending sessions: what is said to the Dovecot whose login processes have them
 //! (docs/protocol/kicks.md, what Homing sends).
 //!
-//! Orders go in ([`Input::Command`]), each is over once ([`Output::Over`]), whatever came of it: a move
+//! Commands go in ([`Input::Command`]), each is over once ([`Output::Over`]), whatever came of it: a move
 //! must not hang because a session cannot be ended. Dovecot 2.3's ipc passes a command on to all
 //! processes, and answers in order. Dovecot 2.4's anvil knows who has which session, and takes one
 //! command at a time; processes that serve one connection each do not follow it, and are told
@@ -38,7 +38,7 @@ use late::Late;
 pub use end_request::{EndRequest, Progress};
 pub use masters::Names;
 
-/// Orders that may wait. Other proxies may order as many as they like; an operator moves a hundred
+/// Commands that may wait. Other proxies may order as many as they like; an operator moves a hundred
 /// users at a time.
 pub const WAITING_MAX: usize = 65_536;
 /// How long an answer may take before the connection is given up, the default of `kick_timeout`: a move
@@ -47,10 +47,10 @@ pub const REPLY_LIMIT: u64 = 10 * Mono::SECOND;
 /// How long nothing is tried after the service was not there, or was another one.
 pub const RETRY_PAUSE: u64 = Mono::SECOND;
 
-/// From here on numbers are those of our own orders, as many as one dump of anvil's does for.
+/// From here on numbers are those of our own commands, as many as one dump of anvil's does for.
 const OWN: u64 = u64::MAX - anvil::BATCH as u64;
 
-/// One order, by a number below the highest ones.
+/// One command, by a number below the highest ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct KickId(pub u64);
 
@@ -61,9 +61,9 @@ pub struct RequestId(pub u64);
 /// Who ends sessions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Service {
-    /// Dovecot 2.3's.
+    /// Dovecot 2.3's ipc service.
     Ipc,
-    /// Dovecot 2.4's.
+    /// Dovecot 2.4's anvil service.
     Anvil,
 }
 
@@ -80,7 +80,7 @@ pub struct Target {
     pub guid: Vec<u8>,
 }
 
-/// What can happen.
+/// An input of the state machine that ends sessions.
 #[derive(Clone, Debug)]
 pub enum Input<'a> {
     /// End these sessions.
@@ -89,7 +89,7 @@ pub enum Input<'a> {
     Abort(KickId),
     /// [`Output::Connect`] has found this service.
     Connected(Service),
-    /// It has found none, and this is why.
+    /// The attempt to connect has found no service, and this is why.
     Unreachable(String),
     /// Bytes from the service.
     Received(&'a [u8]),
@@ -103,12 +103,12 @@ pub enum Input<'a> {
     Tick,
 }
 
-/// What to do.
+/// An action that the driver must carry out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
     /// Connect to the service; [`Input::Connected`] or [`Input::Unreachable`] is the answer.
     Connect,
-    /// Send this to it.
+    /// Send these bytes to the service.
     Send(Vec<u8>),
     /// Close the connection; [`Input::Ended`] is not to come.
     Close,
@@ -116,7 +116,7 @@ pub enum Output {
     Find(UserHash),
     /// Ask a process to end a session; [`Input::Answered`] is the answer.
     Request(RequestId, Target),
-    /// The order was carried out, or cannot be. Not for one that was aborted.
+    /// The command was carried out, or cannot be. Not for one that was aborted.
     Over(KickId),
     /// For the log: how bad, a word for what it is about, and the line.
     Log(Level, &'static str, String),
@@ -128,9 +128,9 @@ enum ServiceConnection {
     Down,
     /// [`Output::Connect`] is not answered yet.
     Connecting,
-    /// To Dovecot 2.3.
+    /// Connected to Dovecot 2.3.
     Ipc(Ipc),
-    /// To Dovecot 2.4.
+    /// Connected to Dovecot 2.4.
     Anvil(Anvil),
 }
 
@@ -148,9 +148,9 @@ struct Sent {
 /// Figures since the start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Orders.
+    /// The number of commands to end sessions.
     pub orders: u64,
-    /// Orders that could not be carried out, or not completely.
+    /// Commands that could not be carried out, or not completely.
     pub failed: u64,
     /// Sessions ended, as far as the services say: ipc only reports one process.
     pub ended: u64,
@@ -172,7 +172,7 @@ struct SharedKickState {
     locators: Locators,
 }
 
-/// The machine. See the module's page.
+/// The state machine that ends sessions at Dovecot. See the module's page.
 #[derive(Debug)]
 pub struct Sessions {
     link: ServiceConnection,
@@ -183,7 +183,7 @@ pub struct Sessions {
 }
 
 impl Sessions {
-    /// With `kick_timeout`, nanoseconds.
+    /// A new state machine. `reply_limit`: `kick_timeout`, in nanoseconds.
     pub fn new(reply_limit: u64) -> Sessions {
         Sessions {
             link: ServiceConnection::Down,
@@ -212,7 +212,7 @@ impl Sessions {
         self.common.locators = locators;
     }
 
-    /// Something has happened.
+    /// Handles one input.
     pub fn handle(&mut self, input: Input<'_>, now: Mono) {
         match input {
             Input::Command(id, kick) => self.command(id, kick, now),
@@ -341,7 +341,7 @@ impl Sessions {
 
     fn ended(&mut self, now: Mono) {
         let why = "the connection has ended";
-        // Orders that wait are sent on a new one; but not for ever, if nobody ever answers.
+        // Commands that wait are sent on a new one; but not for ever, if nobody ever answers.
         let is_new = matches!(&self.link, ServiceConnection::Anvil(anvil) if anvil.is_new());
         self.lost(why);
         if is_new {

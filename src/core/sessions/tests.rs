@@ -44,7 +44,7 @@ impl Rig {
         }
     }
 
-    /// Connected, with one order that is sent; nothing is left to be done.
+    /// Connected, with one command that is sent; nothing is left to be done.
     fn of(service: Service) -> Rig {
         let mut rig = Rig::new();
         assert_eq!(rig.order(1, moved(7)), [Did::Connect]);

@@ -18,17 +18,17 @@ use homing_wire::health::{Kind, Mark, MarkLine, STEPS};
 use homing_wire::identity::BackendId;
 use homing_wire::ring::{Drain, MemberId, Stamps};
 
-/// Kind and length.
+/// The size of a section's head: kind and length.
 const SECTION_HEAD: usize = 8;
 const CRC: usize = 4;
 
 /// Why bytes are no state.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Fault {
-    /// Something else altogether.
+    /// The bytes are not a Homing state file.
     #[error("it is not a Homing state file")]
     Foreign,
-    /// Of another program.
+    /// The file has this format version, which this program does not read.
     #[error("it is of version {0}, and this program reads version {VERSION}")]
     Version(u32),
     /// The bytes are not those that were written.
@@ -36,13 +36,13 @@ pub enum Fault {
     Damaged {
         /// Where the section begins.
         from: u64,
-        /// The first byte behind it.
+        /// The first byte behind the section.
         to: u64,
     },
-    /// [`MAX_SECTION`].
+    /// A section is longer than [`MAX_SECTION`].
     #[error("it is damaged: a section at byte {0} is longer than any that is written")]
     TooLong(u64),
-    /// There is no end.
+    /// The file is truncated: its end is missing.
     #[error("it is truncated at byte {0}")]
     Cut(u64),
     /// The checksum is right and the content cannot be.
@@ -50,7 +50,7 @@ pub enum Fault {
     Wrong {
         /// Where the section begins.
         at: u64,
-        /// What is wrong with it.
+        /// What is wrong with the section.
         what: &'static str,
     },
     /// More than the reader wants.
@@ -97,7 +97,7 @@ impl Decoder {
         }
     }
 
-    /// The next bytes.
+    /// Decodes the next bytes.
     ///
     /// # Errors
     /// They are none of a state. More of them will not make it one.
@@ -120,10 +120,10 @@ impl Decoder {
         Ok(())
     }
 
-    /// There are no more bytes.
+    /// Ends the input, and returns the state.
     ///
     /// # Errors
-    /// There should be.
+    /// The state is incomplete.
     pub fn finish(self) -> Result<Saved, Fault> {
         match self.head {
             Some(head) if self.ended => Ok(Saved {
@@ -424,7 +424,7 @@ impl<'a> Payload<'a> {
                 ordered: self.u64()?,
                 emptied: self.u64()?,
             },
-            // Of the first release: the last order that is known of.
+            // Of the first release: the last command that is known of.
             false => Stamps {
                 ordered: last_updown_change.0,
                 emptied: 0,

@@ -11,13 +11,13 @@ use homing_wire::ring::Stamps;
 /// A backend of `director_mail_servers`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listed {
-    /// Address.
+    /// The backend's id.
     pub backend: BackendId,
     /// Host name, if it is listed by one; without blanks and control characters.
     pub name: Option<String>,
     /// Tag; empty for none.
     pub tag: Vec<u8>,
-    /// Its weight.
+    /// The backend's weight.
     pub weight: u32,
 }
 
@@ -28,11 +28,11 @@ pub enum Change {
     Added(BackendId),
     /// A backend is gone.
     Removed(BackendId),
-    /// It has this weight now.
+    /// The backend has this weight now.
     Weight(BackendId, u32),
-    /// It has another tag: its users are forgotten.
+    /// The backend has another tag: its users are forgotten.
     Tag(BackendId),
-    /// It has another host name.
+    /// The backend has another host name.
     Name(BackendId),
 }
 

@@ -69,16 +69,16 @@ const LAST: [u8; 4] = *b"LAST";
 const DOWN: u8 = 1;
 const MARKED: u8 = 2;
 const STAMPED: u8 = 4;
-/// Of a drain: the backend had no weight before.
+/// The saved weight of a drain whose backend had no weight before.
 const NO_DRAIN_WEIGHT: u32 = u32::MAX;
-/// Of a mark: the first step of a slow start, and no weight.
+/// The code of a mark at the first step of a slow start. `NO_WEIGHT` stands for a mark without a weight.
 const RISING: u8 = 4;
 const NO_WEIGHT: u32 = u32::MAX;
 
 /// When a state was made, and with which of the settings that decide what its users mean.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Head {
-    /// When.
+    /// When the state was made.
     pub created: Wall,
     /// `director_user_expire`, in seconds.
     pub expire_secs: u32,
@@ -91,7 +91,7 @@ pub struct Head {
 }
 
 impl Head {
-    /// The same of a state that is made at another time.
+    /// A copy of the head for a state that is made at another time.
     pub fn at(&self, created: Wall) -> Head {
         Head {
             created,
@@ -103,13 +103,13 @@ impl Head {
 /// A backend of a state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SavedBackend {
-    /// Address.
+    /// The backend's id.
     pub id: BackendId,
     /// Host name it was configured by; without blanks and control characters.
     pub name: Option<String>,
     /// Tag; empty for none.
     pub tag: Vec<u8>,
-    /// Its weight.
+    /// The backend's weight.
     pub weight: u32,
     /// Out of service.
     pub down: bool,
@@ -127,7 +127,7 @@ impl SavedBackend {
         self.mark.is_some_and(|line| line.mark.kind == Kind::Held)
     }
 
-    /// As other proxies would tell of it.
+    /// The backend as a HOST line of another proxy would give it.
     pub fn as_line(&self) -> HostLine<'_> {
         HostLine {
             id: self.id,
@@ -157,12 +157,12 @@ impl SavedUser {
         }
     }
 
-    /// Its hash; never 0 in a [`Saved`].
+    /// The user's hash; never 0 in a [`Saved`].
     pub fn hash(self) -> UserHash {
         UserHash(self.hash)
     }
 
-    /// When it was last refreshed.
+    /// When the user was last refreshed.
     pub fn stamp(self) -> Wall {
         Wall(u64::from(self.stamp))
     }
@@ -171,7 +171,7 @@ impl SavedUser {
 /// A whole state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Saved {
-    /// When it was made.
+    /// When the state was made, and with which settings.
     pub head: Head,
     /// All backends, in no order that means anything.
     pub backends: Vec<SavedBackend>,

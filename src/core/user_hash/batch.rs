@@ -12,7 +12,7 @@ const WORTH_IT: usize = 3;
 pub struct HashBatch {
     /// What is hashed of each name, one behind the other.
     text: Vec<u8>,
-    /// Where each ends.
+    /// Where each name ends in `text`.
     ends: Vec<usize>,
     hashes: Vec<UserHash>,
 }

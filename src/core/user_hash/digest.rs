@@ -5,7 +5,7 @@ use md5::Digest;
 use super::Value;
 use super::modifier::append_hex;
 
-/// Which function.
+/// The digest function.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Method {
     Md5,

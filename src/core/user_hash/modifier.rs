@@ -27,7 +27,7 @@ pub(super) enum Modifier {
     Hex,
     /// `H`: the ELF hash of the text, as a hexadecimal number
     OldHash,
-    /// `N`: the same with MD5
+    /// `N`: as `H`, but with MD5
     NewHash,
 }
 

@@ -29,7 +29,7 @@ pub enum TemplateError {
     /// The text ends within a variable.
     #[error("'%{0}' at the end is not complete: the variable is missing; %% is a percent sign")]
     Incomplete(String),
-    /// Behind a `|`.
+    /// A filter behind a `|` is unknown.
     #[error("unknown filter '{0}' in '%{{{1}}}': use lower, upper, username, domain")]
     UnknownFilter(String, String),
     /// `%{` without `}`.
@@ -257,7 +257,7 @@ fn plain_name(name: &str, env: Env<'_>) -> Option<Value> {
     })
 }
 
-/// `None`: not an option, or not a value for it.
+/// Applies one option. `None`: not an option, or not a value for it.
 fn set_option(spec: &mut DigestSpec, option: &str) -> Option<()> {
     match option.split_once('=')? {
         ("rounds", rounds) => {

@@ -8,15 +8,15 @@ use crate::{UserKey, Wall};
 /// What to announce.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Announce {
-    /// Nothing: it has expired meanwhile, or others are deciding about it.
+    /// Nothing: the user has expired meanwhile, or others are deciding about it.
     Nothing,
     /// Nothing, but a lookup waits for what has been settled meanwhile: it must be tried again.
     Settled,
     /// Another proxy must be asked.
     Ask,
-    /// USER, as it is stored.
+    /// USER, as the user is stored.
     User(Entry),
-    /// USER-WEAK: it was marked as weak, and waits for this line to come home.
+    /// USER-WEAK: the user was marked as weak, and waits for this line to come home.
     Weak(Entry),
 }
 

@@ -8,7 +8,7 @@ use homing_wire::identity::BackendId;
 /// Where a user lives, or would live.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Home {
-    /// There.
+    /// The user's backend is this one.
     At(BackendId),
     /// The user is being moved, or this proxy does not know yet where it lives.
     Wait(DelayReason),

@@ -26,9 +26,9 @@ pub struct Started {
 /// What an operator's command to move a user comes to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ordered {
-    /// It is being moved: try again later.
+    /// The user is being moved: try again later.
     Busy,
-    /// It is there already, has been refreshed, and is told to the others as USER.
+    /// The user is at that backend already, has been refreshed, and is told to the others as USER.
     There(Entry),
     /// Begin a move.
     Move,

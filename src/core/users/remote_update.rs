@@ -25,9 +25,9 @@ const ONE_FLUSH: u64 = 10;
 pub struct RemoteUpdate {
     /// The user.
     pub key: UserKey,
-    /// Where it lives, says the line.
+    /// Where the user lives, says the line.
     pub backend: BackendSlot,
-    /// When it was refreshed, says the line. Times of the future count as now.
+    /// When the user was refreshed, says the line. Times of the future count as now.
     pub stamp: Option<Wall>,
     /// The assignment is being confirmed.
     pub weak: bool,
@@ -37,7 +37,7 @@ pub struct RemoteUpdate {
     pub from: u16,
     /// Whether the line, or what is known here, may be of before a start.
     pub past: StaleSide,
-    /// It is part of a handshake, in which a proxy tells all that it knows.
+    /// The line is part of a handshake, in which a proxy tells all that it knows.
     pub handed: bool,
     /// When this proxy started: a user with an earlier time has not logged in since.
     pub started: Wall,
@@ -46,7 +46,7 @@ pub struct RemoteUpdate {
 /// Whose news of a user may be outdated, since that proxy is in no complete ring yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum StaleSide {
-    /// Nobody's.
+    /// Neither side is outdated.
     #[default]
     Neither,
     /// This proxy: what it remembers counts less than any line.
@@ -54,7 +54,7 @@ pub enum StaleSide {
     /// This proxy, which the others may have given up: all that it knows counts less than any line, also users whose
     /// sessions have refreshed them since.
     Outdated,
-    /// The line's: it counts less than what is known here.
+    /// The line's sender: the line counts less than what is known here.
     Theirs,
     /// Both: the later of two places counts.
     Both,
@@ -63,11 +63,11 @@ pub enum StaleSide {
 /// What became of a line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It was about a user whose time is over.
+    /// The line was about a user whose time is over.
     Expired,
     /// A new user, and no room for one.
     Refused(Refusal),
-    /// It said nothing new.
+    /// The line said nothing new.
     Unchanged,
     /// The user is new, or not as before, or the sender must hear what is known here.
     Changed,
@@ -76,7 +76,7 @@ pub enum Outcome {
 /// The effects of a line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UpdateResult {
-    /// What became of it.
+    /// What became of the line.
     pub outcome: Outcome,
     /// The line won against what was known here, or something newer is: everybody must hear the result, its
     /// sender too.
@@ -103,16 +103,16 @@ pub struct UpdateResult {
 pub enum Recipients {
     /// All but the proxy that the line came from.
     NotTheSender,
-    /// All.
+    /// All proxies, the sender included.
     Everybody,
 }
 
 /// What to announce about a user after a line about it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Announcement {
-    /// Nothing.
+    /// Nothing is announced.
     Nothing,
-    /// USER, as it is stored.
+    /// USER, as the user is stored.
     User(Recipients),
     /// USER-WEAK, with the line's origin or, if that is unknown, ours; with the stored backend.
     Weak(Recipients),

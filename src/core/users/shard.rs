@@ -27,7 +27,7 @@ pub enum Decision {
 /// What the ring core must learn about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Note {
-    /// Nothing.
+    /// The ring need not learn anything.
     None,
     /// The user was created or refreshed: tell the ring its stored state.
     Announce,
@@ -227,7 +227,7 @@ impl Shard {
         }
     }
 
-    /// Whether they may have one, under any tag.
+    /// Whether a user may have sessions that Homing does not see, under any tag.
     pub fn has_unseen_sessions(&self, user: UserHash, now: Wall, snapshot: &Snapshot) -> bool {
         let keys = snapshot.keys_of(user);
         let mut entries = keys.filter_map(|key| self.peek(key, now, snapshot));

@@ -10,7 +10,8 @@ use crate::tasks::{blocking, sleep};
 use homing_settings::ListenerKind;
 use homing_settings::bound_listener::BoundListener;
 
-/// Between two tries to make it: an operator who has made its directory should not have to wait.
+/// The pause between two tries to make the default admin socket: an operator who has made its directory should not have
+/// to wait.
 const PAUSE: Duration = Duration::from_secs(1);
 
 impl Shared {

@@ -13,20 +13,20 @@ use homing_settings::{ListenAddress, ListenerKind, listener_kinds, place_text};
 /// A listener that somebody else has made: systemd or Dovecot's master.
 #[derive(Debug)]
 pub struct Handed {
-    /// What it speaks.
+    /// What the listener speaks.
     pub kind: ListenerKind,
     /// The listening socket, or the FIFO.
     pub fd: OwnedFd,
-    /// Where it is.
+    /// Where the listener is.
     pub place: ListenAddress,
 }
 
 /// Which listener it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Which {
-    /// By its place in the keeper's list.
+    /// A listener, by its place in the keeper's list.
     Kept(usize),
-    /// By its place among those that others have made.
+    /// A listener, by its place among those that others have made.
     Handed(usize),
     /// The default admin socket. An upgrade hands it over last.
     DefaultAdmin,

@@ -14,7 +14,7 @@ use crate::tasks::sleep;
 const PAUSE: Duration = Duration::from_millis(20);
 /// Others than systemd may kill a process ten seconds after SIGTERM, and cannot be asked for more.
 const ALONE: Duration = Duration::from_secs(5);
-/// What systemd waits for in addition to them.
+/// What systemd waits for in addition to the time for mail clients.
 const REST: Duration = Duration::from_secs(20);
 
 impl Shared {

@@ -128,7 +128,7 @@ pub struct Origin {
     pub keeper: Option<Keeper>,
     /// The listeners given to the keeper, in its order.
     pub kept: Vec<Listener>,
-    /// What came of them.
+    /// The keeper's results for the listeners in `kept`.
     pub made: Vec<KeeperEvent>,
     /// In an upgrade `made` has the numbers of the old list, and this leads to the new one.
     pub change: Option<ListenerChange>,
@@ -136,7 +136,7 @@ pub struct Origin {
     pub handed: Vec<Handed>,
     /// The default admin socket, if the configuration has one.
     pub default_admin: Option<DefaultAdmin>,
-    /// Its descriptor, if it could be made.
+    /// The default admin socket's descriptor, if it could be made.
     pub default_admin_fd: Option<OwnedFd>,
     /// Connections that the process before this one has left with systemd.
     pub left: Vec<TransferredRelay>,
@@ -174,7 +174,7 @@ pub struct Control {
     pub http: Arc<ArcSwap<http_io::HttpCredentials>>,
     /// The port at which proxies exchange their votes on backends.
     pub health_port: Option<u16>,
-    /// For connections between proxies; `None`: they are plain.
+    /// The certificates for connections between proxies; `None`: they are plain.
     pub certificates: Option<Arc<Certificates>>,
     /// How mail clients are served; `None`: there are no listeners for them.
     pub mail: Option<ServiceBuilder>,
@@ -229,13 +229,13 @@ struct Shared {
     put_off: RefCell<VecDeque<Notice>>,
     /// How many listeners were accepted from: the number of the next one.
     listens: Cell<usize>,
-    /// Those of the keeper that are accepted from, by their place in its list.
+    /// The keeper's listeners that are accepted from, by their place in its list.
     listening: RefCell<HashMap<usize, Accepted>>,
     /// A descriptor of each listener, of the keeper's and of others.
     held: RefCell<BTreeMap<Which, OwnedFd>>,
-    /// Where those of others are.
+    /// The addresses of the listeners that the keeper has not made.
     places: RefCell<Vec<String>>,
-    /// Those that the ring has set aside for the next process.
+    /// The commands that the ring has set aside for the next process.
     waiting_commands: RefCell<CommandsToTransfer>,
     /// Connections to the admin listeners of the process before, until the admin thread gets them.
     transferred_operators: RefCell<Vec<TransferredOperator>>,
@@ -511,7 +511,7 @@ async fn look_after(
     ended.map_err(|why| ControlError::NoSuccessor(why.to_string()))
 }
 
-/// Until the end; `Some`: another process has taken over.
+/// Handles notices until the end; `Some`: another process has taken over.
 async fn take_notices(
     inputs: &mut ControlInputs,
     under_master: bool,

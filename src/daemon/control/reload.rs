@@ -18,9 +18,9 @@ use homing_settings::Config;
 pub struct Reloaded {
     /// Settings that need a restart still have their old values here.
     pub config: Arc<Config>,
-    /// For connections between proxies; `None`: they are plain.
+    /// The certificates for connections between proxies; `None`: they are plain.
     pub certificates: Option<Arc<Certificates>>,
-    /// For the mail proxy.
+    /// The files that the mail threads use.
     pub proxy_files: ProxyFiles,
     /// The differences that the log has named.
     pub changes: Vec<String>,

@@ -84,7 +84,7 @@ pub(super) enum UpgradeError {
 /// Another process serves now.
 pub(super) struct Successor {
     pub next: NewProcess,
-    /// It must end by [`RestingAdmin::transfer`]: a thread that woke up would accept an operator and then die.
+    /// Must end by [`RestingAdmin::transfer`]: a thread that woke up would accept an operator and then die.
     pub admin: RestingAdmin,
     /// The state on the disk is the new process's business, so this pause lasts until the process ends.
     _state: ManuallyDrop<Option<Paused>>,

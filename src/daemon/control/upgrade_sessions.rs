@@ -98,7 +98,7 @@ impl Shared {
         Ok(())
     }
 
-    /// This process was still the main one when it got them.
+    /// Passes pending signals to the new process. This process was still the main one when it got them.
     fn pass_signals_on(&self, pid: u32, source: &mut ControlSource) {
         self.is_told_to_end(source);
         for notice in self.put_off.take() {

@@ -56,7 +56,7 @@ pub struct Restrict {
 }
 
 impl Restrict {
-    /// That user; `None`: the master names none.
+    /// The account to run as; `None`: the master names none.
     pub fn account(&self) -> Option<Account> {
         Some(Account::of_ids(self.uid?, self.gid?, &self.groups))
     }
@@ -79,7 +79,7 @@ impl Restrict {
 /// What the master handed over.
 #[derive(Debug)]
 pub struct DovecotService {
-    /// In the master's order: unix sockets, FIFOs, TCP.
+    /// The listeners in the master's order: unix sockets, FIFOs, TCP.
     pub listeners: Vec<Inherited>,
     /// Most connections at once, from the service's `client_limit`.
     pub client_limit: u32,
@@ -102,11 +102,11 @@ pub struct DovecotService {
 pub struct Inherited {
     /// Name in Dovecot's configuration: last part of the path, or the inet_listener's name.
     pub name: String,
-    /// What it speaks, by its name.
+    /// What the listener speaks, by its name.
     pub kind: ListenerKind,
     /// The listening socket, or the FIFO; non-blocking and close-on-exec.
     pub fd: OwnedFd,
-    /// Where it is. For a FIFO only the name is known.
+    /// Where the listener is. For a FIFO only the name is known.
     pub place: ListenAddress,
 }
 

@@ -21,7 +21,7 @@ const DISCARD_MS: u16 = 5_000;
 
 /// A change that is ready for its commit. What was made for it is removed if it is dropped before.
 pub(super) struct PendingChange {
-    /// To the process that has asked. Its end without a commit withdraws the change.
+    /// The socket to the process that has asked. Its end without a commit withdraws the change.
     socket: OwnedFd,
     wanted: Vec<Listener>,
     added: Vec<Slot>,
@@ -68,7 +68,8 @@ impl PendingChange {
         Ok(())
     }
 
-    /// Its socket is readable: the process commits, or is gone. After a commit `slots` are the new list, in its order.
+    /// Ends the change once its socket is readable: the process commits, or is gone. After a commit `slots` are the new
+    /// list, in its order.
     pub fn conclude(mut self, slots: &mut Vec<Slot>) {
         if !receive(self.as_fd()).is_ok_and(|(word, _)| word == COMMIT.as_bytes()) {
             return;

@@ -21,7 +21,7 @@ use homing_settings as settings;
 /// The certificates and keys that the keeper reads for the main process.
 pub(super) struct Files {
     readable: Readable,
-    /// As the main process knows them.
+    /// The files as the main process knows them.
     last_sent: Vec<Mark>,
 }
 
@@ -81,7 +81,7 @@ fn send_contents(pairs: &[settings::Certificate], to: BorrowedFd<'_>) -> io::Res
 /// The main process's side: what the keeper has sent in this descriptor. `None`: it holds something else.
 ///
 /// # Errors
-/// It cannot be read.
+/// The descriptor cannot be read.
 pub fn read_certificates(fd: OwnedFd) -> io::Result<Option<Vec<Content>>> {
     let mut file = File::from(fd);
     let size = file.metadata()?.len();

@@ -82,7 +82,7 @@ pub fn encode_listeners(listeners: &[Listener]) -> Result<String, KeeperError> {
 /// The keeper's side of [`encode_listeners`].
 ///
 /// # Errors
-/// It is not what that wrote.
+/// The text is not what `encode_listeners` wrote.
 pub fn decode_listeners(text: &str) -> Result<Vec<Listener>, toml::de::Error> {
     let list: List = toml::from_str(text)?;
     let listener = |entry: Entry| Listener {
@@ -97,7 +97,7 @@ pub fn decode_listeners(text: &str) -> Result<Vec<Listener>, toml::de::Error> {
 /// Which files the keeper may be asked for.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Readable {
-    /// Says which ones they are later. `None`: always the same.
+    /// The configuration file, which says which files are readable later. `None`: always the same files.
     pub settings: Option<PathBuf>,
     /// Certificates and keys.
     pub certificate: Vec<Certificate>,
@@ -136,7 +136,7 @@ pub fn encode_problem(index: usize, error: &BindError) -> String {
 /// Asks for what is in the files of certificates; and the answer.
 pub(super) const FILES: &str = "files";
 
-/// The same, if it has changed since the last answer.
+/// Asks for what is in the files of certificates, if it has changed since the last answer.
 pub(super) const NEW_FILES: &str = "new files";
 
 /// Has the keeper look which files the settings name now.

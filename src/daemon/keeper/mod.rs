@@ -60,7 +60,7 @@ pub use request::{ChangeError, PreparedChange, preview_certificates};
 pub use rescue::rescue;
 pub use store::is_stored;
 
-/// As many as settings can have.
+/// Most listeners: as many as settings can have.
 pub const LISTENER_LIMIT: usize = MAX_LISTENERS;
 
 /// How long one message of the first round may take. A listener is made within a second, even when another
@@ -68,7 +68,7 @@ pub const LISTENER_LIMIT: usize = MAX_LISTENERS;
 /// that has ended is seen at once.
 const FIRST_ROUND_MS: u16 = 60_000;
 
-/// How long it may take to read files.
+/// How long the keeper may take to read files.
 const FILES_MS: u16 = 5_000;
 
 /// How long the keeper may take to leave once it is told to. It needs some milliseconds; on a machine
@@ -108,7 +108,7 @@ pub enum KeeperError {
     /// Could not be started.
     #[error("cannot start the keeper process: {0}")]
     Start(#[source] io::Error),
-    /// It ended: listeners are no longer remade, and the FIFO is held by this process alone.
+    /// The keeper ended: listeners are no longer remade, and the FIFO is held by this process alone.
     #[error("the keeper process ended; restart Homing")]
     Gone,
     /// More than [`LISTENER_LIMIT`], or a path that is no UTF-8.
@@ -123,7 +123,7 @@ pub enum KeeperError {
 #[derive(Debug)]
 pub struct Keeper {
     socket: Option<OwnedFd>,
-    /// `None`: an earlier main process has started it.
+    /// `None`: an earlier main process has started the keeper.
     child: Option<Child>,
 }
 
@@ -221,8 +221,8 @@ impl Keeper {
         let _ = messages::send(self.as_fd(), word.as_bytes(), &[]);
     }
 
-    /// The same, and waits for the answer; for start-up only. What else the keeper says goes to `others`. `None`: it does
-    /// not answer within five seconds.
+    /// Asks for what is in the files of certificates, and waits for the answer; for start-up only. What else the keeper
+    /// says goes to `others`. `None`: it does not answer within five seconds.
     pub fn files(&self, others: &mut Vec<KeeperEvent>) -> Option<OwnedFd> {
         if self.child.is_none() {
             // It knows the files of settings that another process had. One that takes nothing now is gone, or answers later.

@@ -43,7 +43,7 @@ pub struct PreparedChange(OwnedFd);
 /// Why the keeper does not change its listeners.
 #[derive(Debug, thiserror::Error)]
 pub enum ChangeError {
-    /// It is of a version that ignores the question, or it is gone.
+    /// The keeper is of a version that ignores the question, or it is gone.
     #[error("the keeper process cannot change listeners")]
     NoAnswer,
     /// A listener cannot be made, or the configuration file does not confirm it.

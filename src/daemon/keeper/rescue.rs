@@ -21,7 +21,7 @@ use super::store::name_of;
 use crate::sockets::FileId;
 use crate::systemd;
 
-/// How long systemd may take to receive them.
+/// How long systemd may take to receive the sockets.
 const HEARD: Duration = Duration::from_secs(5);
 
 /// Takes the listening sockets of a main process that does not know that systemd keeps them. Returns how many these

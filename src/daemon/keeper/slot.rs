@@ -15,7 +15,7 @@ use homing_settings::Listener;
 pub(super) struct Slot {
     pub listener: Listener,
     bound: Option<Bound>,
-    /// Its name with systemd, which keeps it for the next start.
+    /// The listener's name with systemd, which keeps it for the next start.
     stored: Option<String>,
     news: Option<News>,
     /// The last problem told, so that it is not told every second.
@@ -67,7 +67,7 @@ impl Slot {
         slot
     }
 
-    /// Its socket or FIFO, if that is made.
+    /// The listener's socket or FIFO, if that is made.
     pub fn descriptor(&self) -> Option<BorrowedFd<'_>> {
         self.bound.as_ref().map(Bound::as_fd)
     }

@@ -19,7 +19,7 @@ const PREFIX: &str = "homing-";
 /// A descriptor that systemd has kept, and its name.
 pub(super) type Stored = (String, OwnedFd);
 
-/// Whether this process put it there.
+/// Whether a name in systemd's store is that of a socket which the keeper has stored.
 pub fn is_stored(name: &str) -> bool {
     name.starts_with(PREFIX)
 }

@@ -23,16 +23,16 @@ use homing_settings::{Config, ListenAddress, Listener, ListenerKind};
 const PATH: &str = "/run/homing/admin";
 /// In the environment: another path, or an empty value for no such socket.
 const VARIABLE: &str = "HOMING_ADMIN_SOCKET";
-/// For its owner, and so for root.
+/// The socket's mode: for its owner, and so for root.
 const MODE: u32 = 0o600;
 
-/// Where it is, for daemon and commands alike. `None`: the environment switches it off.
+/// Where the default admin socket is, for daemon and commands alike. `None`: the environment switches it off.
 pub fn path() -> Option<PathBuf> {
     let path = std::env::var_os(VARIABLE).unwrap_or_else(|| PATH.into());
     (!path.is_empty()).then(|| path.into())
 }
 
-/// Whether a process with this configuration makes it.
+/// Whether a process with this configuration makes the default admin socket.
 pub fn is_wanted(settings: &Config) -> bool {
     let is_admin = |listener: &Listener| listener.kind == ListenerKind::Admin;
     serves_mail(settings) && !settings.listeners.iter().any(is_admin)
@@ -65,7 +65,7 @@ pub struct DefaultAdmin {
 }
 
 impl DefaultAdmin {
-    /// `None`: this configuration has none.
+    /// The default admin socket. `None`: this configuration has none.
     pub fn of(settings: &Config, file: &Path) -> Option<DefaultAdmin> {
         Some(DefaultAdmin {
             path: path().filter(|_| is_wanted(settings))?,
@@ -73,7 +73,7 @@ impl DefaultAdmin {
         })
     }
 
-    /// Where it is.
+    /// Where the default admin socket is.
     pub fn path(&self) -> &Path {
         &self.path
     }

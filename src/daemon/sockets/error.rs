@@ -54,7 +54,7 @@ impl BindClass {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{sentence}")]
 pub struct BindError {
-    /// What to do about it.
+    /// What to do about the error.
     pub class: BindClass,
     /// What, why and the fix, on one line.
     pub sentence: String,

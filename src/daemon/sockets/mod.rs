@@ -47,11 +47,11 @@ pub const FIFO_GRACE: Duration = Duration::from_millis(200);
 /// close-on-exec.
 #[derive(Debug)]
 pub struct Bound {
-    /// What it speaks.
+    /// What the listener speaks.
     pub kind: ListenerKind,
     /// The listening socket, or the FIFO.
     pub fd: OwnedFd,
-    /// Where it is.
+    /// Where the listener is.
     pub place: ListenAddress,
     /// The file in the file system. Held open, so that its inode number is not given to another
     /// file while we still compare against it.
@@ -202,11 +202,11 @@ pub fn remove_stale(listener: &Listener) {
 #[derive(Debug, PartialEq, Eq)]
 enum Occupant {
     Nothing,
-    /// Of the right kind, and nobody uses it.
+    /// A file of the right kind, and nobody uses it.
     Stale,
     /// Somebody listens or reads.
     InUse,
-    /// Of another kind.
+    /// A file of another kind.
     Other,
 }
 

@@ -15,9 +15,9 @@ use super::BindError;
 /// Which file it is, while it exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FileId {
-    /// Of its file system.
+    /// The device number of the file system.
     pub device: u64,
-    /// Its number there.
+    /// The inode number in that file system.
     pub inode: u64,
 }
 

@@ -13,7 +13,7 @@ use homing_settings::{self as settings, Config};
 pub(super) struct Adopted {
     /// Listeners of socket units.
     pub(super) handed: Vec<Handed>,
-    /// All others.
+    /// The listeners that no socket unit has made.
     pub(super) made_by_keeper: Vec<settings::Listener>,
     /// Sockets that a keeper has made before.
     pub(super) stored: Vec<(String, OwnedFd)>,

@@ -233,8 +233,8 @@ pub(super) fn read_again(args: &RunOptions, sockets: Sockets) -> ReadAgain {
     Arc::new(move || settings::load_with(&file, &SystemNetwork, &sockets))
 }
 
-/// The other half: takes over what can change, and says what needs a restart. `adjust` makes of a
-/// file's settings what they are in this process, as was done at the start.
+/// The second half of a reload: takes over what can change, and says what needs a restart. `adjust` makes of a file's
+/// settings what they are in this process, as was done at the start.
 fn apply(
     level: Level,
     http: Arc<ArcSwap<http_io::HttpCredentials>>,

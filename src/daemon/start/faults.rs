@@ -37,7 +37,7 @@ pub struct Fault {
 pub struct Subject<'s> {
     /// The configuration file.
     pub file: &'s Path,
-    /// What it says.
+    /// What the configuration file says.
     pub settings: &'s Config,
     /// Listeners that must be made; `None`: Dovecot's master hands them over.
     pub to_make: Option<&'s [Listener]>,

@@ -29,7 +29,7 @@ pub(super) struct SavedState {
     pub(super) saved: Option<SavedUsers>,
     /// Who has set which backend's state.
     pub(super) marks: Vec<MarkLine>,
-    /// How it is written from now on.
+    /// How the state is written from now on.
     pub(super) setup: Option<Setup>,
 }
 
@@ -180,7 +180,7 @@ fn carry_out(settings: &Config, backends: &mut Vec<SavedBackend>, before: Option
     }
 }
 
-/// What the log says of it.
+/// Logs what the saved state holds.
 fn tell(settings: &Config, saved: &Saved) {
     let backends = counted(saved.backends.len(), "backend");
     let users = counted(saved.user_count(), "user");

@@ -23,7 +23,7 @@ use homing_wire::admin::waiting_line;
 
 /// How soon a command or a signal is noticed.
 const POLL_MILLISECONDS: u16 = 50;
-/// Between two attempts.
+/// The pause between two attempts.
 const PAUSE: Duration = Duration::from_secs(1);
 /// Most causes that are named. DNS fails for all names alike.
 const MAX_CAUSES: usize = 3;

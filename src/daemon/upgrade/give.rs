@@ -63,10 +63,10 @@ pub enum TransferError {
     /// The exchange with it has failed, or it has refused.
     #[error(transparent)]
     Channel(#[from] ChannelError),
-    /// It has ended.
+    /// The new process has ended.
     #[error("the new process has ended ({0}); its own lines say why")]
     Exited(ExitStatus),
-    /// It has closed the channel, and still runs.
+    /// The new process has closed the channel, and still runs.
     #[error("the new process has hung up")]
     HungUp,
     /// This core of the old process does not stop.
@@ -79,7 +79,7 @@ pub enum TransferError {
 pub struct Program {
     path: PathBuf,
     args: Vec<OsString>,
-    /// Not the file at that path, but the one that runs.
+    /// The running executable is meant, not the file at its path.
     is_running: bool,
 }
 
@@ -165,7 +165,7 @@ fn path_of_start() -> io::Result<PathBuf> {
 /// What the new process learns of the listeners before anything stops.
 #[derive(Debug)]
 pub struct ListenerOffer {
-    /// Those that this process has.
+    /// The listeners that this process has.
     pub listeners: Offer,
     /// A copy of the keeper's socket, by which it asks for others.
     pub keeper: Option<OwnedFd>,
@@ -176,7 +176,7 @@ pub struct ListenerOffer {
 pub struct NewProcess {
     child: Child,
     serves: bool,
-    /// It reads the sessions of this process.
+    /// The new process reads the sessions of this process.
     takes_sessions: bool,
     channel: Arc<Mutex<Channel>>,
 }
@@ -186,7 +186,7 @@ impl NewProcess {
     /// process inherits them.
     ///
     /// # Errors
-    /// It will not. Nothing has changed.
+    /// The new process will not take over. Nothing has changed.
     pub fn start(program: &Program, offer: &ListenerOffer) -> Result<NewProcess, TransferError> {
         let cannot = |error| TransferError::Spawn(program.path.clone(), error);
         let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
@@ -205,7 +205,7 @@ impl NewProcess {
         Ok(next)
     }
 
-    /// Its number.
+    /// The new process's ID.
     pub fn pid(&self) -> u32 {
         self.child.id()
     }
@@ -300,11 +300,11 @@ impl NewProcess {
         sent
     }
 
-    /// Shows it everything, while no core does anything. It has everything when this returns, and has to be
-    /// told to go ([`NewProcess::go`]).
+    /// Shows the new process everything, while no core does anything. It has everything when this returns, and has to
+    /// be told to go ([`NewProcess::go`]).
     ///
     /// # Errors
-    /// It has not. The cores go on.
+    /// The new process has not received everything. The cores go on.
     pub fn show_all(&mut self, shown: &TransferredState<'_>) -> Result<End, TransferError> {
         // Before the cores stop, so that logins do not wait for it.
         let mut payloads = Vec::new();
@@ -360,10 +360,10 @@ impl NewProcess {
         Ok(all)
     }
 
-    /// The word: from now on it serves, and nobody else may.
+    /// The word: from now on the new process serves, and nobody else may.
     ///
     /// # Errors
-    /// It has ended before it could hear that, and has served nobody.
+    /// The new process has ended before it could hear that, and has served nobody.
     pub fn go(&mut self) -> Result<(), TransferError> {
         let mut channel = self.channel.lock();
         channel.allow(WORD_LIMIT);
@@ -372,7 +372,7 @@ impl NewProcess {
         Ok(())
     }
 
-    /// It has failed after [`NewProcess::go`]. Returns why, once it touches nothing any more.
+    /// Ends a new process that has failed after [`NewProcess::go`]. Returns why, once it touches nothing any more.
     pub fn end(&mut self, error: ChannelError) -> TransferError {
         let why = self.explain(error);
         self.kill();
@@ -427,7 +427,7 @@ pub struct TransferredState<'a> {
     pub(crate) parts: Parts<'a>,
     /// Listeners.
     pub listeners: Listeners,
-    /// Theirs, in the same order.
+    /// The listeners' descriptors, in the same order.
     pub descriptors: Vec<BorrowedFd<'a>>,
 }
 

@@ -16,9 +16,9 @@ use homing_wire::upgrade::{Fault, Kind, Offer};
 /// The listeners of the configuration, by who makes them.
 #[derive(Debug)]
 pub struct ListenerPlan {
-    /// The keeper's, in the order that it has after the commit.
+    /// The keeper's listeners, in the order that it has after the commit.
     pub kept: Vec<Listener>,
-    /// Those of socket units, in the order of the offer.
+    /// The listeners of socket units, in the order of the offer.
     pub handed: Vec<Listener>,
     /// What is left to do after the commit.
     pub change: ListenerChange,

@@ -38,7 +38,7 @@ pub struct OldProcess {
 #[derive(Debug)]
 pub struct ReceivedState {
     old: OldProcess,
-    /// Its sockets.
+    /// The old process's sockets.
     pub listeners: Descriptors,
     /// Connections.
     pub relays: Vec<TransferredRelay>,
@@ -78,7 +78,7 @@ impl OldProcess {
         Ok((decode(Kind::Offer, &frame.payload)?, keeper))
     }
 
-    /// Says why not. It may be gone.
+    /// Tells the old process why this one does not take over. The old one may be gone.
     pub fn refuse(&mut self, why: &str) {
         let _ = self.channel.send(Kind::Refused, why.as_bytes(), &[]);
     }
@@ -194,7 +194,7 @@ impl ReceivedState {
     /// again.
     ///
     /// # Errors
-    /// It goes on itself.
+    /// The old process goes on serving.
     pub fn wait_for_commit(&mut self) -> Result<(), ChannelError> {
         let channel = &mut self.old.channel;
         channel.allow(COMMIT_TIMEOUT);
@@ -216,12 +216,13 @@ pub struct LeavingProcess(Channel);
 pub struct Departure {
     /// What it has sent after the commit.
     pub(crate) restored: RestoredParts,
-    /// `Some`: it still has sessions of mail clients, and will tell of them.
+    /// `Some`: the old process still has sessions of mail clients, and will list them.
     pub sessions: Option<(Channel, Follows)>,
 }
 
 impl LeavingProcess {
-    /// Waits until it has. If it does not say so, it is gone or hangs, and the ring will see to that.
+    /// Waits until the old process has left the ring. If it does not say so, it is gone or hangs, and the ring will see
+    /// to that.
     pub fn wait(mut self) -> Departure {
         self.0.allow(LEAVE_LIMIT);
         let mut restored = RestoredParts::default();

@@ -64,7 +64,7 @@ pub struct DialOptions {
 pub struct Dialer<'a> {
     sources: &'a SourceAddresses,
     locators: &'a Locators,
-    /// `None`: the connections do not depend on the lease.
+    /// The permit to relay. `None`: the connections do not depend on the lease.
     permit: Option<&'a Permit>,
 }
 
@@ -83,7 +83,7 @@ impl<'a> Dialer<'a> {
         }
     }
 
-    /// For Homing's own checks, probes and kicks. A fenced proxy must still learn which backends are there.
+    /// A dialer for Homing's own checks, probes and kicks. A fenced proxy must still learn which backends are there.
     pub fn for_inquiries(sources: &'a SourceAddresses, locators: &'a Locators) -> Dialer<'a> {
         Dialer {
             sources,

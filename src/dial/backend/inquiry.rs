@@ -21,9 +21,9 @@ use super::upstream::{Opening, Upstream, UpstreamError};
 pub struct RunningInquiry<T> {
     /// The connection.
     pub upstream: Upstream,
-    /// What is said there.
+    /// The dialogue on the connection.
     pub inquiry: T,
-    /// When it has failed.
+    /// When the inquiry times out.
     pub deadline: Mono,
 }
 

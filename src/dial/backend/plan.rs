@@ -11,7 +11,7 @@ use homing_wire::identity::BackendService;
 /// All that the settings and the auth service have decided about one connection.
 #[derive(Clone, Debug)]
 pub struct DialPlan {
-    /// Which backend it is. Only the [`Dialer`](super::Dialer) makes an address of it.
+    /// The backend to connect to. Only the [`Dialer`](super::Dialer) makes an address of it.
     pub backend: BackendId,
     /// The port of the service there.
     pub port: u16,
@@ -39,7 +39,7 @@ impl DialPlan {
 /// What a backend is told before anything else.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProxyHeader {
-    /// Nothing: it expects no header.
+    /// Nothing: the backend expects no header.
     None,
     /// The connection is Homing's own.
     Local,
@@ -53,9 +53,9 @@ pub enum TlsPlan {
     /// The connection stays in plain text.
     #[default]
     Never,
-    /// When the dialogue has agreed on STARTTLS.
+    /// TLS begins when the dialogue has agreed on STARTTLS.
     OnRequest(UpstreamTls),
-    /// With the first byte behind the PROXY header.
+    /// TLS begins with the first byte behind the PROXY header.
     Implicit(UpstreamTls),
 }
 

@@ -7,12 +7,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 #[derive(Debug, Default)]
 pub struct SourceAddresses {
     all: Vec<IpAddr>,
-    /// How often one was chosen.
+    /// How often an address was chosen.
     chosen: AtomicUsize,
 }
 
 impl SourceAddresses {
-    /// Those of `login_source_ips`.
+    /// Takes the addresses of `login_source_ips`.
     pub fn new(all: Vec<IpAddr>) -> SourceAddresses {
         SourceAddresses {
             all,
@@ -20,7 +20,7 @@ impl SourceAddresses {
         }
     }
 
-    /// The next one of the same family as `peer`.
+    /// The next source address of the same family as `peer`.
     pub(super) fn next_for(&self, peer: IpAddr) -> Option<IpAddr> {
         let usable = self
             .all

@@ -49,9 +49,9 @@ pub enum Opening {
 
 /// What the bytes of a backend have brought.
 pub struct UpstreamInput {
-    /// They have completed the TLS handshake. The owner tells its dialogue so before it passes `plain` on.
+    /// The bytes have completed the TLS handshake. The owner tells its dialogue so before it passes `plain` on.
     pub is_secured: bool,
-    /// Their plain text, which may be empty.
+    /// The plain text of the bytes, which may be empty.
     pub plain: Result<Secret, TlsError>,
 }
 

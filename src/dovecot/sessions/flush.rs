@@ -52,9 +52,9 @@ pub(super) enum FlushError {
 struct Job {
     ticket: Ticket,
     flush: Flush,
-    /// With the addresses that the backends had when the script was asked for.
+    /// The script's arguments, with the addresses that the backends had when the script was asked for.
     arguments: Arguments,
-    /// With the variables replaced.
+    /// The script's URI, with the variables replaced.
     place: Result<FlushUri, FlushError>,
     /// How long it may run if nobody aborts it, since its user was forgotten: as long as a move, nanoseconds.
     limit: u64,

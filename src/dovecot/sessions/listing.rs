@@ -27,7 +27,7 @@ const SESSIONS_MAX: usize = 1_000_000;
 /// A session at one of Dovecot's login processes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DovecotSession {
-    /// Its user.
+    /// The session's user.
     pub user: User,
     /// The backend's locator, to which Dovecot has connected.
     pub backend: IpAddr,
@@ -36,9 +36,9 @@ pub struct DovecotSession {
 /// What is known of a session's user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum User {
-    /// Its hash, which Homing has told the login process.
+    /// The user's hash, which Homing has told the login process.
     Hash(u32),
-    /// Its login name, to be hashed.
+    /// The user's login name, to be hashed.
     Name(Vec<u8>),
 }
 
@@ -57,7 +57,7 @@ pub struct Listed<'a> {
 
 type SessionVisitor<'a> = &'a mut dyn FnMut(Listed<'_>);
 
-/// Asks Dovecot for its sessions; waits a second at most. Errors are logged, and leave sessions out: the proxy can
+/// Asks Dovecot for its sessions; waits a second at most. Errors are logged, and leave sessions out: the director can
 /// do without them.
 pub fn learn(config: &Config) -> Vec<DovecotSession> {
     let begun = clock::mono();

@@ -63,7 +63,7 @@ fn master_users(settings: &Config) -> Option<Names> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u64);
 
-/// What is over.
+/// A kick or flush script that has ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
     /// A command to end sessions, whatever came of it.
@@ -110,7 +110,7 @@ pub struct Sessions {
 }
 
 impl Sessions {
-    /// Starts it. `own`: the sessions of Homing's own proxy.
+    /// Starts the thread. `own`: the sessions of Homing's own proxy.
     ///
     /// # Errors
     /// Out of descriptors or threads.

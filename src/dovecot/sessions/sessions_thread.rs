@@ -44,7 +44,7 @@ struct Unfinished {
     ticket: Ticket,
     kick: Kick,
     left: Box<dyn KickedSessions>,
-    /// It is not waited for any longer. `None`: the ring takes back the kick of a move.
+    /// The deadline of the wait for the sockets. `None`: the ring takes back the kick of a move.
     until: Option<Mono>,
 }
 
@@ -136,7 +136,7 @@ impl Thread {
         }
     }
 
-    /// Once, at the start. A proxy may be started before its Dovecot, so it is no error.
+    /// Once, at the start. A director may be started before its Dovecot, so it is no error.
     fn say_if_nobody_is_there(&self) {
         let found = |name: &&&str| self.config.load().base_dir.join(name).exists();
         let names = names(kick_service(&self.config.load()));

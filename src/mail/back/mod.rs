@@ -73,7 +73,7 @@ impl BackendLogin {
         self
     }
 
-    /// For what only the session knows.
+    /// The login's context, for what only the session knows.
     pub(crate) fn context(&mut self) -> &mut LoginContext {
         &mut self.login
     }
@@ -230,7 +230,7 @@ impl BackendLogin {
         self.dialogue.answer(&mut self.login, &encode(message));
     }
 
-    /// Whether it goes on talking while the client has the word.
+    /// Whether the backend goes on talking while the client has the word.
     pub fn is_flooding(&self) -> bool {
         self.login.backend.input.len() > MAX_LINE
     }

@@ -452,7 +452,7 @@ fn a_first_message_may_have_to_wait_for_leave() {
     assert_eq!(asked, Outcome::Challenge(SERVER.into()));
 }
 
-/// Those of a backend that reads one command at a time.
+/// The quirks of a backend that reads one command at a time.
 fn stepwise() -> BackendQuirks {
     BackendQuirks {
         is_stepwise: true,

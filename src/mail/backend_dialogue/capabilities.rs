@@ -13,9 +13,9 @@ pub(crate) struct Capabilities {
     entries: Vec<u8>,
     /// The backend has begun a list, which may be empty.
     pub is_listed: bool,
-    /// Its greeting, or its answer to ID, names Dovecot.
+    /// The backend's greeting, or its answer to ID, names Dovecot.
     pub greets_as_dovecot: bool,
-    /// It has offered XCLIENT, in its greeting or in any list.
+    /// The backend has offered XCLIENT, in its greeting or in any list.
     pub has_offered_xclient: bool,
     /// IMAP: the alerts so far, as whole untagged responses for the client.
     pub alerts: Vec<u8>,

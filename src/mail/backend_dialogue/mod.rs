@@ -39,7 +39,7 @@ pub enum DialogueError {
     /// The backend has sent something else than the awaited response.
     #[error("{}", shown(line))]
     Response {
-        /// What was due.
+        /// The response that was due.
         awaited: Awaited,
         /// What the line means.
         response: Response,
@@ -71,7 +71,7 @@ pub enum DialogueError {
 
 /// A dialogue that asks a backend something and then ends: a health check, a capability probe or doveadm's `who`.
 pub trait Inquiry {
-    /// What it finds out.
+    /// The result of the inquiry.
     type Answer;
 
     /// Takes what the backend has sent. It is also called without bytes, whenever the connection becomes usable.
@@ -80,7 +80,7 @@ pub trait Inquiry {
     /// The backend does not speak as it should. The inquiry is over.
     fn receive(&mut self, bytes: &[u8]) -> Result<Progress<Self::Answer>, DialogueError>;
 
-    /// `None`: it needs no greeting and no capabilities.
+    /// The inquiry's dialogue with the backend. `None`: it needs no greeting and no capabilities.
     fn dialogue(&mut self) -> Option<&mut BackendDialogue>;
 
     /// The TLS handshake is done.
@@ -109,7 +109,7 @@ pub enum Progress<T> {
 }
 
 impl<T, E> Progress<Result<T, E>> {
-    /// For an inquiry with errors of its own, each of which is its last answer.
+    /// Converts a step for an inquiry with errors of its own, each of which is its last answer.
     pub(crate) fn or_failure(step: Result<Progress<T>, E>) -> Self {
         match step {
             Ok(Progress::Pending) => Progress::Pending,

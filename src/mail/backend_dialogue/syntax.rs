@@ -8,7 +8,7 @@ use crate::sasl::Credentials;
 /// How one protocol is spoken to a backend. Commands have their tag, and no line end.
 #[derive(Debug)]
 pub(crate) struct BackendSyntax {
-    /// As in settings, logs and metrics.
+    /// The protocol's name, as in settings, logs and metrics.
     pub name: &'static str,
     /// The usual port without TLS from the first byte.
     pub port: u16,
@@ -17,7 +17,7 @@ pub(crate) struct BackendSyntax {
     pub capabilities: CapabilitySource,
     /// What stands before SASL mechanisms in a capability.
     pub mechanism_prefixes: &'static [&'static str],
-    /// `None`: the protocol logs in by SASL alone.
+    /// The protocol's own login command. `None`: the protocol logs in by SASL alone.
     pub login_command: Option<LoginCommand>,
     /// The size of the literal that follows a line. It gets the response so far, and its last line without the end.
     pub literal: fn(&[u8], &[u8]) -> Option<usize>,
@@ -31,18 +31,18 @@ pub(crate) struct BackendSyntax {
     pub check_tag: &'static str,
     /// The commands of a health check, with a login if there are credentials.
     pub check: fn(Option<(&Credentials, LoginMethod)>) -> Vec<CheckCommand>,
-    /// `None`: a backend that trusts the proxy offers XCLIENT.
+    /// How to ask whether a backend trusts this proxy. `None`: a backend that trusts the proxy offers XCLIENT.
     pub trust_query: Option<TrustQuery>,
 }
 
 /// How a backend comes to list its capabilities.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum CapabilitySource {
-    /// They are its greeting, which it repeats after STARTTLS.
+    /// The capabilities are the backend's greeting, which it repeats after STARTTLS.
     Greeting,
-    /// They answer this command. Every client must send it, with its name, and again after STARTTLS.
+    /// The capabilities answer this command. Every client must send it, with its name, and again after STARTTLS.
     Hello(&'static str),
-    /// They answer this command. A login needs them.
+    /// The capabilities answer this command. A login needs them.
     Command(&'static str),
 }
 
@@ -70,9 +70,9 @@ pub enum Awaited {
 pub enum Response {
     /// The response goes on.
     Pending,
-    /// It is complete and positive.
+    /// The response is complete and positive.
     Ok,
-    /// It is complete and negative.
+    /// The response is complete and negative.
     Refused,
     /// The line cannot stand here.
     Unexpected,

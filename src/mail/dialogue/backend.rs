@@ -19,7 +19,7 @@ use crate::{Refusal, Secret};
 /// Whether TLS begins after the greeting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StartTls {
-    /// It is there already, or not wanted.
+    /// No STARTTLS: the connection has TLS already, or TLS is not wanted.
     Never,
     /// Where the backend offers it.
     IfOffered,
@@ -32,19 +32,19 @@ pub enum StartTls {
 pub struct BackendQuirks {
     /// The backend is told nothing of where the client comes from.
     pub is_stranger: bool,
-    /// It reads one command at a time.
+    /// The backend reads one command at a time.
     pub is_stepwise: bool,
-    /// It wants SASL where the protocol has a simpler command too.
+    /// The backend wants SASL where the protocol has a simpler command too.
     pub wants_sasl: bool,
-    /// It wants SASL's LOGIN where the protocol has no simpler command.
+    /// The backend wants SASL's LOGIN where the protocol has no simpler command.
     pub wants_login: bool,
     /// The auth service has named the mechanism, which is tried also without an offer.
     pub names_mechanism: bool,
-    /// It takes a master login as one name, with this byte between the mailbox and the master user.
+    /// The backend takes a master login as one name, with this byte between the mailbox and the master user.
     pub master_separator: Option<u8>,
     /// A submission backend that takes the user's name without a password.
     pub needs_no_login: bool,
-    /// The same for one that offers no AUTH.
+    /// A submission backend takes the user's name without a password if it offers no AUTH.
     pub may_need_no_login: bool,
 }
 
@@ -64,11 +64,11 @@ pub enum Outcome {
     NoMethod(BackendFailureKind, String),
     /// The connection is of no use: why, and whether another one may be.
     Failed {
-        /// What is wrong.
+        /// The kind of failure.
         trouble: BackendFailureKind,
-        /// The same in words, for the log.
+        /// The failure in words, for the log.
         why: String,
-        /// Whether it is worth another try.
+        /// Whether the login is worth another try.
         again: bool,
     },
 }
@@ -98,7 +98,7 @@ impl Outcome {
         self
     }
 
-    /// TLS cannot begin.
+    /// The failure of a login for which TLS cannot begin.
     pub(crate) fn without_tls(why: impl Into<String>, again: bool) -> Outcome {
         Outcome::failure(BackendFailureKind::NoTls, why, again)
     }

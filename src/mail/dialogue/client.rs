@@ -1,4 +1,4 @@
-//! What the dialogues with mail readers of all protocols have in common.
+//! What the dialogues with mail clients of all protocols have in common.
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -15,14 +15,14 @@ use crate::{Protocol, Refusal, Secret};
 /// Longest command with its literals, and longest message of a login. RFC 4954 asks for 12,288 bytes; tokens of some
 /// providers come near 8,192.
 pub const MAX_COMMAND: usize = 16 * 1024;
-/// Most that is said in answer to what has come at once: a reader that needs more does not read.
+/// Most that is said in answer to what has come at once: a client that needs more does not read.
 const MAX_SAID: usize = 64 * 1024;
 /// At this many bad commands the connection ends, as in Dovecot.
 const MAX_FAULTS: u8 = 3;
-/// The same for submission.
+/// At this many bad commands a submission connection ends.
 const MAX_FAULTS_IN_SMTP: u8 = 11;
 
-/// What the readers of one listener are offered.
+/// What the clients of one listener are offered.
 #[derive(Clone, Debug)]
 pub struct Offer {
     /// Our name, as SMTP has it.
@@ -56,7 +56,7 @@ pub enum UnlistedMechanism {
 /// How a connection is protected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Protection {
-    /// By TLS.
+    /// The connection is protected by TLS.
     pub tls: bool,
     /// Whether passwords may be told: by TLS, or because nobody can listen.
     pub private: bool,
@@ -64,7 +64,7 @@ pub struct Protection {
     pub is_trusted: bool,
 }
 
-/// What a reader wants that the dialogue cannot do by itself.
+/// What a client wants that the dialogue cannot do by itself.
 #[derive(Debug, PartialEq, Eq)]
 pub enum ClientRequest {
     /// Begin TLS once all output is sent. What has come behind the command belongs to TLS:
@@ -72,7 +72,7 @@ pub enum ClientRequest {
     StartTls,
     /// Log this user in. Nothing more is read until the login is refused or accepted.
     Login(Credentials),
-    /// The auth service has asked, and the reader does not go on. That was answered.
+    /// The auth service has asked, and the client does not go on. That was answered.
     Withdraw,
     /// Close once all output is sent.
     Close(End),
@@ -81,7 +81,7 @@ pub enum ClientRequest {
 /// Why a connection ends before a login.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
-    /// The reader has said goodbye.
+    /// The client has said goodbye.
     LoggedOut,
     /// Too many bad commands.
     TooManyFaults,
@@ -113,12 +113,12 @@ pub(crate) enum Fault {
     InvalidInitial,
     /// A later message is none.
     InvalidResponse,
-    /// The reader does not go on.
+    /// The client does not go on.
     Aborted,
 }
 
 impl Fault {
-    /// In Dovecot's words.
+    /// The text for the client, in Dovecot's words.
     pub fn words(self) -> &'static str {
         match self {
             Fault::Exposed => {
@@ -140,13 +140,13 @@ pub(crate) struct ClientContext {
     pub out: Vec<u8>,
     pub offer: Arc<Offer>,
     pub protection: Protection,
-    /// In the greeting of POP3, if readers may use APOP (RFC 1939): `<…@host>`.
+    /// In the greeting of POP3, if clients may use APOP (RFC 1939): `<…@host>`.
     pub timestamp: Option<String>,
     /// What a proxy has said of its client.
     pub forwarded: Option<Forwarded>,
     /// How many proxies may come from here on, this one among them, as a client says that may say nothing else.
     pub ttl: Option<u8>,
-    /// A login that waits for the reader's next message.
+    /// A login that waits for the client's next message.
     pub exchange: Option<Exchange>,
     /// Logins that wanted to tell a password where others can listen.
     pub exposures: u32,
@@ -229,7 +229,7 @@ impl ClientContext {
             .filter(|it| self.protection.private || !it.is_plain())
     }
 
-    /// Those that SASL can name, in addition to `PLAIN` and `LOGIN`.
+    /// The offered mechanisms that SASL can name, in addition to `PLAIN` and `LOGIN`.
     fn passed(&self) -> impl Iterator<Item = Mechanism> + '_ {
         let all = self.offer.mechanisms.iter().copied();
         all.filter(|it| *it != Mechanism::APOP)
@@ -282,7 +282,7 @@ impl ClientContext {
 pub(crate) trait Dialogue: Debug + Send {
     /// Answers what can be answered, up to the next wish. `None`: more must come.
     fn next_wish(&mut self, talk: &mut ClientContext) -> Option<ClientRequest>;
-    /// The login has failed. The reader may try again.
+    /// The login has failed. The client may try again.
     fn refuse(&mut self, talk: &mut ClientContext, why: &Refusal);
     /// The login has succeeded.
     fn accept(&mut self, talk: &mut ClientContext, welcome: &Welcome);
@@ -290,7 +290,7 @@ pub(crate) trait Dialogue: Debug + Send {
     fn challenge(&mut self, talk: &mut ClientContext, text: &[u8]);
     /// Says why there is no login by SASL.
     fn reject(&mut self, talk: &mut ClientContext, fault: Fault);
-    /// The same, and counts it.
+    /// Says why there is no login by SASL, and counts the refusal.
     fn turn_down(&mut self, talk: &mut ClientContext, fault: Fault) {
         talk.refusals += 1;
         self.reject(talk, fault);
@@ -305,7 +305,7 @@ pub(crate) trait Dialogue: Debug + Send {
     }
     /// TLS has begun, from the first byte or after [`ClientRequest::StartTls`].
     fn secured(&mut self, _: &mut ClientContext) {}
-    /// How the reader has introduced itself.
+    /// How the client has introduced itself.
     fn hello(&self, _: &ClientContext) -> Hello {
         Hello::default()
     }
@@ -378,7 +378,7 @@ pub(crate) trait Dialogue: Debug + Send {
         None
     }
 
-    /// Without credentials the reader is told what a wrong password is told.
+    /// Without credentials the client is told what a wrong password is told.
     fn log_in(
         &mut self,
         talk: &mut ClientContext,

@@ -6,11 +6,13 @@ pub mod client;
 /// What a backend has shown of itself during the login.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BackendExtensions {
-    /// IMAP: it has listed its capabilities for this user, and UNAUTHENTICATE is not among them.
+    /// IMAP: the backend has listed its capabilities for this user, and UNAUTHENTICATE is not among them.
     pub lacks_unauthenticate: bool,
-    /// Submission: it offers CHUNKING, so it reads the chunk of every BDAT, also of one that it refuses (RFC 3030).
+    /// Submission: the backend offers CHUNKING, so it reads the chunk of every BDAT, also of one that it refuses (RFC
+    /// 3030).
     pub has_chunking: bool,
-    /// Submission: it still does so after HELO, as Dovecot does. Other servers switch their extensions off there.
+    /// Submission: the backend still reads the chunk of every BDAT after HELO, as Dovecot does. Other servers switch
+    /// their extensions off there.
     pub has_chunking_after_helo: bool,
 }
 

@@ -8,7 +8,8 @@ use super::output::ClientOutput;
 use crate::routed::{Context, Peer, Target, UpstreamId};
 use homing_wire::identity::BackendService;
 
-/// From the dial to the end of the login, as for mail clients. The command itself has no limit: it may be silent for hours.
+/// The timeout from the dial to the end of the login, as for mail clients. The command itself has no limit: it may be
+/// silent for hours.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The backend's output cannot be read.
@@ -22,7 +23,7 @@ pub(super) enum OutputError {
 
 #[derive(Debug)]
 pub(super) enum CallStage {
-    /// Until this time at most.
+    /// The login at the backend is under way, with its deadline.
     LoggingIn(BackendLogin, Duration),
     /// The backend is asked only whether it knows the user, until this time at most.
     LookingUp(AnswerReader, Duration),

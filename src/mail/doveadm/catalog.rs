@@ -3,15 +3,15 @@
 /// Where a command runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Scope {
-    /// On the backend of its user.
+    /// The command runs on the backend of its user.
     User,
-    /// On each backend in turn. Their rows are joined.
+    /// The command runs on each backend in turn. Their rows are joined.
     AllBackends,
-    /// On the first backend that can be reached.
+    /// The command runs on the first backend that can be reached.
     AnyBackend,
-    /// The proxy answers it from its own sessions.
+    /// The proxy answers the command from its own sessions.
     Proxy,
-    /// It means one machine, so a proxy cannot route it.
+    /// The command means one machine, so a proxy cannot route it.
     OneMachine,
 }
 
@@ -20,7 +20,8 @@ pub(super) enum Scope {
 pub(super) struct Entry {
     pub name: &'static str,
     pub scope: Scope,
-    /// Its own short options, as getopt writes them. A leading `+` says that the first operand ends the options.
+    /// The command's own short options, as getopt writes them. A leading `+` says that the first operand ends the
+    /// options.
     pub options: &'static str,
     pub rows: Rows,
 }

@@ -115,7 +115,7 @@ impl Command {
         })
     }
 
-    /// For logs and the list of sessions.
+    /// The command's name, for logs and the list of sessions.
     pub fn name(&self) -> String {
         match self.entry.name {
             "" => shown(&self.words[0]),
@@ -142,12 +142,12 @@ impl Command {
         self.entry.name == "dsync-server"
     }
 
-    /// Whether it only sets an option of the connection, and has no answer.
+    /// Whether the command only sets an option of the connection, and has no answer.
     pub fn is_option(&self) -> bool {
         self.words[0] == b"OPTION"
     }
 
-    /// Makes it safe for a backend: the USER field alone says whose mail is opened.
+    /// Makes the command safe for a backend: the USER field alone says whose mail is opened.
     pub fn admit(&mut self, client_minor: u32) -> Result<(), CommandRefusal> {
         match (self.entry.scope, self.entry.name) {
             (Scope::OneMachine, "proxy" | "director") => return Err(CommandRefusal::OwnCommand),

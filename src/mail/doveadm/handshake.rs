@@ -29,7 +29,7 @@ pub struct DoveadmPasswords {
     pub client: Secret,
     /// What backends are told.
     pub backend: Secret,
-    /// The same for tags that have a password of their own.
+    /// The passwords for backends of tags that have their own.
     pub tags: BTreeMap<Box<str>, Secret>,
 }
 
@@ -87,7 +87,7 @@ pub(super) fn minor_version(line: &[u8], role: &[u8]) -> Option<u32> {
 /// Why a backend cannot be given a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BackendLoginError {
-    /// Its lines are not those of the handshake.
+    /// The backend's lines are not those of the handshake.
     #[error("it does not speak doveadm's protocol; check doveadm_backend_port")]
     NoDoveadm,
     /// The password is wrong.

@@ -46,7 +46,7 @@ impl Shared {
 #[derive(Debug)]
 pub(super) struct Job {
     command: Command,
-    /// It waits for the first line of its data, and has not begun.
+    /// The job waits for the first line of its data, and has not begun.
     awaits_data: bool,
     /// The user's place, while the command runs.
     hold: Option<HoldId>,
@@ -57,7 +57,7 @@ pub(super) struct Job {
     backends: Vec<Target>,
     /// `Some` until the client has sent all data of the command.
     data: Option<DotScanner>,
-    /// Of all backends so far.
+    /// The status of all backends so far.
     status: Option<Vec<u8>>,
     /// No backend has anything more to say.
     is_decided: bool,
@@ -449,7 +449,7 @@ impl Job {
         (self.status, self.is_decided) = (Some(status.to_vec()), true);
     }
 
-    /// For a command without a session, which would have its line in the log.
+    /// Logs the outcome for a command without a session, which would have its line in the log.
     fn log_call(&self, outcome: Outcome, words: &str, context: &mut Context) {
         let level = match outcome {
             Outcome::Failed | Outcome::InDoubt => Level::Error,

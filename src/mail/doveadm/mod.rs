@@ -46,7 +46,7 @@ pub use mask::{UnsafeKick, UserMask};
 use output::ClientOutput;
 pub use who::{Bystanders, UserList};
 
-/// From the connect to the right password. Programs log in at once.
+/// The timeout from the connect to the right password. Programs log in at once.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a client may be silent while no backend works for it. doveadm sends its next command at once.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
@@ -80,7 +80,7 @@ pub struct DoveadmDialogue {
 }
 
 impl DoveadmDialogue {
-    /// Before [`Event::Begin`].
+    /// A dialogue that awaits [`Event::Begin`].
     pub fn new(passwords: Arc<DoveadmPasswords>) -> DoveadmDialogue {
         DoveadmDialogue {
             shared: Shared {

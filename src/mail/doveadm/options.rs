@@ -16,7 +16,7 @@ pub(super) enum OptionError {
     /// `-S` or `--socket-path`.
     #[error("-S would make the backend pass the command on: remove it")]
     SocketPath,
-    /// It is not known whether an earlier option takes a value.
+    /// An earlier option is unknown, so it may or may not take a value.
     #[error(
         "an argument behind an unknown option could be -A, -F, -S or -u: put -u first, and use short options"
     )]
@@ -75,7 +75,7 @@ fn may_select(argument: &[u8]) -> bool {
 enum Next {
     /// Another option, or an operand.
     Known,
-    /// Perhaps its value.
+    /// The next word may be the option's value.
     Unknown,
 }
 

@@ -54,7 +54,7 @@ impl UserList {
 #[derive(Debug)]
 pub struct Bystanders<'l> {
     list: &'l UserList,
-    /// In lower case.
+    /// The users' names, in lower case.
     names: BTreeSet<Vec<u8>>,
     processes: BTreeSet<u32>,
 }
@@ -82,7 +82,7 @@ pub(super) struct WhoReader {
     column: usize,
     /// The start of the current value, escaped.
     value: Vec<u8>,
-    /// That of the current row.
+    /// The user name of the current row.
     name: Vec<u8>,
 }
 

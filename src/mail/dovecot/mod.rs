@@ -26,7 +26,7 @@ pub mod passdb;
 struct Listed {
     name: Vec<u8>,
     is_plain: bool,
-    /// Only for Dovecot's own processes.
+    /// The mechanism is only for Dovecot's own processes.
     is_private: bool,
 }
 
@@ -35,9 +35,9 @@ struct Listed {
 struct Open {
     protocol: Protocol,
     mechanism: Mechanism,
-    /// As the reader has typed it.
+    /// The user name as the client has typed it.
     user: Vec<u8>,
-    /// APOP: that of the greeting.
+    /// APOP: the timestamp of the greeting.
     timestamp: Option<Vec<u8>>,
     /// Waits for the list of mechanisms: auth hangs up on a client that names another one.
     line: Option<Secret>,
@@ -97,7 +97,7 @@ impl Client {
         id
     }
 
-    /// The reader's answer to a challenge.
+    /// The client's answer to a challenge.
     pub fn answer(&mut self, id: u32, message: &[u8]) {
         if !self.open.contains_key(&id) {
             return;
@@ -172,7 +172,7 @@ impl Client {
         format!("<{process:x}.{connection:x}.")
     }
 
-    /// What readers can be offered. `PLAIN` stands for `LOGIN` too.
+    /// What clients can be offered. `PLAIN` stands for `LOGIN` too.
     pub fn mechanisms(&self) -> Vec<Mechanism> {
         let plain = self.lists(Mechanism::Plain).then_some(Mechanism::Plain);
         let offered = self.listed.iter().filter(|it| !it.is_private);
@@ -240,7 +240,7 @@ impl Client {
             }
             b"CONT" | b"OK" | b"FAIL" => {
                 let id = parts.next().and_then(number);
-                // A reader that has gone away needs no answer.
+                // A client that has gone away needs no answer.
                 if let Some(id) = id.filter(|id| self.open.contains_key(id)) {
                     self.answered(id, word, line, parts.next().unwrap_or_default());
                 }
@@ -335,7 +335,7 @@ fn sendable(line: Result<Secret, UnsafeLine>) -> Result<Secret, Verdict> {
     }
 }
 
-/// What the reader sees, and then what differs from that in our own socket.
+/// What the client sees, and then what differs from that in our own socket.
 fn append_addresses(origin: &Origin, line: &mut Vec<u8>) {
     let fields = |client: SocketAddr, local: SocketAddr| {
         [
@@ -357,7 +357,8 @@ fn append_addresses(origin: &Origin, line: &mut Vec<u8>) {
     }
 }
 
-/// For a login that does not fit into a line. Auth would hang up on it, and on all other logins of this connection.
+/// The verdict for a login that does not fit into a line. Auth would hang up on it, and on all other logins of this
+/// connection.
 fn too_long() -> Verdict {
     Verdict::Refused(Box::new(Denial {
         user: Vec::new(),

@@ -18,7 +18,7 @@ const MAX_VALUE: usize = 255;
 /// 16,384 bytes, beside a login of up to 8,192.
 const MAX_FORWARD: usize = 64;
 const MAX_FORWARDED: usize = 4096;
-/// What ID calls them.
+/// The prefix of forwarded passdb fields in IMAP's ID.
 const FORWARD: &[u8] = b"x-forward-";
 
 /// What ID calls the fields of XCLIENT.
@@ -57,11 +57,11 @@ pub struct Forwarded {
 /// What became of such words.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Heard {
-    /// They count.
+    /// The forwarded fields are accepted.
     Taken,
     /// The client may not say so: they change nothing.
     Untrusted,
-    /// One of them cannot be right: none counts.
+    /// One of the forwarded fields is invalid, so none counts.
     Invalid,
 }
 

@@ -16,12 +16,12 @@ pub struct Front {
     talk: ClientContext,
     dialogue: Box<dyn Dialogue>,
     is_waiting: bool,
-    /// Of the backend that has accepted the login.
+    /// The extensions of the backend that has accepted the login.
     extensions: BackendExtensions,
 }
 
 impl Front {
-    /// Greets. `timestamp`: see [`Session::new`](super::session::Session::new).
+    /// Greets the client. `timestamp`: see [`Session::new`](super::session::Session::new).
     pub fn new(
         protocol: Protocol,
         offer: Arc<Offer>,
@@ -38,7 +38,7 @@ impl Front {
         }
     }
 
-    /// Takes what the reader has sent.
+    /// Takes what the client has sent.
     pub fn receive(&mut self, bytes: &[u8]) {
         self.talk.input.push(bytes);
     }
@@ -49,7 +49,7 @@ impl Front {
         self.talk.input.len()
     }
 
-    /// How the reader has introduced itself, where the protocol has that.
+    /// How the client has introduced itself, where the protocol has that.
     pub fn hello(&self) -> Hello {
         self.dialogue.hello(&self.talk)
     }
@@ -87,7 +87,7 @@ impl Front {
         self.dialogue.secured(&mut self.talk);
     }
 
-    /// The auth service asks the reader something, in base64. The answer is a [`ClientRequest::Login`] with a message.
+    /// The auth service asks the client something, in base64. The answer is a [`ClientRequest::Login`] with a message.
     pub fn challenge(&mut self, mechanism: Mechanism, text: &[u8]) {
         self.is_waiting = false;
         self.talk.exchange = Some(Exchange::passing(mechanism));
@@ -110,13 +110,13 @@ impl Front {
         self.talk.refusals
     }
 
-    /// The login has failed. The reader may try again.
+    /// The login has failed. The client may try again.
     pub fn refuse(&mut self, why: &Refusal) {
         self.is_waiting = false;
         self.dialogue.refuse(&mut self.talk, why);
     }
 
-    /// The login has succeeded. Gives what the reader has sent behind it, which belongs to the backend.
+    /// The login has succeeded. Gives what the client has sent behind it, which belongs to the backend.
     pub fn accept(&mut self, welcome: &Welcome) -> Secret {
         self.dialogue.accept(&mut self.talk, welcome);
         self.extensions = welcome.extensions;
@@ -144,7 +144,7 @@ impl Front {
         self.talk.input.take_all()
     }
 
-    /// What to send to the reader. The driver empties it.
+    /// What to send to the client. The driver empties it.
     pub fn out(&mut self) -> &mut Vec<u8> {
         &mut self.talk.out
     }

@@ -1,4 +1,4 @@
-//! What readers read, as they read it from Dovecot 2.4.
+//! What clients read, as they read it from Dovecot 2.4.
 
 use super::*;
 use crate::dialogue::client::End;

@@ -12,16 +12,17 @@ pub use crate::protocol::CheckProtocol as Protocol;
 use crate::sasl::{Credentials, Mechanism};
 use crate::text::shown;
 
-/// As many characters of a backend's words are shown.
+/// This many characters of a backend's words are shown.
 const MAX_QUOTED_CHARS: usize = 120;
 
 /// One check of one backend.
 #[derive(Debug)]
 pub struct HealthDialogue {
-    /// `None`: a connection is enough.
+    /// The dialogue with the backend. `None`: a connection is enough.
     backend: Option<BackendDialogue>,
     login: Option<Credentials>,
-    /// `None`: the backend is not ready for them, and its capabilities may still change.
+    /// The check's remaining commands. `None`: the backend is not ready for them, and its capabilities may still
+    /// change.
     commands: Option<std::vec::IntoIter<CheckCommand>>,
 }
 

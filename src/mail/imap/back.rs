@@ -11,7 +11,7 @@ use crate::text::{clean, code_and_text, push_ip, push_number, split_word};
 /// Bytes that ID usually takes at most.
 const USUAL_ID: usize = 320;
 
-/// The login.
+/// The login at an IMAP backend.
 #[derive(Debug, Default)]
 pub struct Imap {
     /// The login command is sent. Before that, only the answer to ID can be due.
@@ -22,7 +22,7 @@ pub struct Imap {
     offers_id: bool,
     /// ID is sent. It has the client's address, so it waits for TLS.
     is_identified: bool,
-    /// It has sent the list since the last line of the login, so that is the list for this user.
+    /// The backend has sent its capabilities since the last line of the login, so that is the list for this user.
     is_list_final: bool,
     /// Lines for the client, other than alerts, that came before the answer to its login.
     before: Vec<u8>,

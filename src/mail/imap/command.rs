@@ -18,7 +18,7 @@ pub struct Framing {
     from: usize,
 }
 
-/// What has come.
+/// The result of looking for a whole command in the input.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Framed {
     /// No whole command.
@@ -67,7 +67,7 @@ fn literal(line: &[u8]) -> Option<(usize, bool)> {
     announced_literal(line.strip_suffix(b"\r").unwrap_or(line))
 }
 
-/// The same for a line without its line end.
+/// The literal size that a line without its line end announces, and whether the client waits before it sends that.
 pub fn announced_literal(line: &[u8]) -> Option<(usize, bool)> {
     let line = line.strip_suffix(b"}")?;
     let (line, waits) = match line.strip_suffix(b"+") {
@@ -100,11 +100,11 @@ pub struct SyntaxError(pub &'static str);
 /// A command in its parts.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Command {
-    /// What its answer begins with.
+    /// The tag, which the command's answer begins with.
     pub tag: Vec<u8>,
-    /// In upper case.
+    /// The command's name, in upper case.
     pub name: Vec<u8>,
-    /// All of them. An error: they cannot be read.
+    /// The command's arguments. An error: they cannot be read.
     pub arguments: Result<Vec<Argument>, SyntaxError>,
 }
 
@@ -125,7 +125,7 @@ pub fn parse(command: &[u8]) -> Option<Command> {
     })
 }
 
-/// The same without a tag, as ManageSieve has it.
+/// Reads a whole command without a tag, as in ManageSieve.
 pub fn parse_untagged(command: &[u8]) -> Option<Command> {
     let end = command
         .iter()
@@ -246,7 +246,7 @@ pub fn text(rest: &[u8]) -> Result<(Secret, &[u8]), SyntaxError> {
         [b')', ..] => Err(SyntaxError("Unexpected ')'")),
         [b'\r', ..] => Err(SyntaxError("CR sent without LF")),
         _ => {
-            // Dovecot refuses more bytes here. Readers that send such a password without quotes can still log in.
+            // Dovecot refuses more bytes here. Clients that send such a password without quotes can still log in.
             let end = rest.iter().position(|byte| b" ()\r\n".contains(byte));
             match rest.split_at(end.unwrap_or(rest.len())) {
                 ([], _) | (_, [b'(', ..]) => Err(SyntaxError("Invalid characters in atom")),

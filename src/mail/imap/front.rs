@@ -7,7 +7,7 @@ use crate::forwarded::Heard;
 use crate::sasl::{Credentials, Mechanism};
 use crate::{Refusal, Secret};
 
-/// These come first where they are offered, in the order of Dovecot 2.4.
+/// The capabilities that come first where they are offered, in the order of Dovecot 2.4.
 const FIRST: [&str; 7] = [
     "IMAP4rev1",
     "LOGIN-REFERRALS",
@@ -23,20 +23,20 @@ const EXPOSED: &[u8] =
     b"* BAD [ALERT] cleartext authentication not allowed without SSL/TLS, but your client did \
 it anyway. If anyone was listening, the password was exposed.";
 
-/// The dialogue.
+/// The dialogue with an IMAP client before its login.
 #[derive(Debug, Default)]
 pub struct Imap {
     framing: Framing,
-    /// Of the login that is under way.
+    /// The tag of the login that is under way.
     tag: Vec<u8>,
-    /// The reader has asked what is offered though the greeting says it: it may not read the list in the answer to its
-    /// login either. After STARTTLS every reader has to ask, which says nothing.
+    /// The client has asked what is offered though the greeting says it: it may not read the list in the answer to its
+    /// login either. After STARTTLS every client has to ask, which says nothing.
     has_asked: bool,
     started_tls: bool,
 }
 
 impl Imap {
-    /// Says hello.
+    /// Sends the greeting.
     pub fn greet(talk: &mut ClientContext) -> Imap {
         let mut words = capabilities(talk);
         words.extend_from_slice(b"] ");

@@ -248,24 +248,24 @@ fn about(inventory: &MailInventory, folder: &Folder, what: &str) -> String {
 }
 
 impl Folder {
-    /// Whether it is a copy of that folder. The GUID counts where the original shows one.
+    /// Whether this folder is a copy of `original`. The GUID counts where the original shows one.
     pub fn mirrors(&self, original: &Folder) -> bool {
         (original.guid.is_none() || self.guid == original.guid)
             && self.uid_validity == original.uid_validity
     }
 
-    /// Whether it has never had a message.
+    /// Whether the folder has never had a message.
     pub fn is_unused(&self) -> bool {
         self.is_empty() && self.uid_next.is_none_or(|next| next == 1)
     }
 
-    /// Without a UIDNEXT only a higher UID shows that.
+    /// Whether the folder has expunged this UID. Without a UIDNEXT only a higher UID shows that.
     fn has_expunged(&self, uid: u64) -> bool {
         let highest = self.messages.keys().next_back().copied();
         uid < self.uid_next.or(highest).unwrap_or(0) && !self.messages.contains_key(&uid)
     }
 
-    /// At most one of each kind.
+    /// The differences from `original`, at most one of each kind.
     fn differences(&self, original: &Folder) -> Vec<(DifferenceKind, String)> {
         let mut all = Vec::new();
         let renumbering = self.renumbering(original);

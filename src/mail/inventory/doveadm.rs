@@ -10,7 +10,7 @@ use super::{
 };
 use crate::text::shown;
 
-/// Shows the folders whose names or patterns follow. Dovecot prints the values in a command of its own.
+/// Shows the folders whose names or patterns follow. Dovecot prints the values in an order of its own.
 pub const STATUS: [&str; 3] = ["mailbox status", "--", "messages uidnext uidvalidity guid"];
 /// The folders of all personal namespaces, as `fetch` finds them by `all`.
 ///
@@ -26,7 +26,7 @@ const SERVER_METADATA: &str = "vendor/vendor.dovecot/pvt/server/";
 /// What is read of each message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Detail {
-    /// Where it comes from, to find foreign mail.
+    /// Where the message comes from, to find foreign mail.
     Origins,
     /// What clients see of it, to find differences.
     States,
@@ -103,7 +103,7 @@ impl Properties {
 }
 
 impl MailInventory {
-    /// From answers to [`STATUS`], without the folders that fit a pattern of `exclude`.
+    /// Builds the inventory from answers to [`STATUS`], without the folders that fit a pattern of `exclude`.
     ///
     /// # Errors
     /// The answer has another form.

@@ -20,7 +20,7 @@ pub struct Namespace {
     pub prefix: String,
     /// The separator of levels.
     pub separator: char,
-    /// Otherwise it is shared or public.
+    /// Whether the namespace is personal, rather than shared or public.
     pub is_personal: bool,
 }
 
@@ -29,7 +29,7 @@ pub struct Namespace {
 pub struct Namespaces(Vec<Namespace>);
 
 impl Namespaces {
-    /// From the responses to NAMESPACE, which a server may lack, and to `LIST "" ""`.
+    /// Reads the namespaces from the responses to NAMESPACE, which a server may lack, and to `LIST "" ""`.
     ///
     /// # Errors
     /// A response has another form.
@@ -244,7 +244,7 @@ impl Properties {
 }
 
 impl Folder {
-    /// From the responses to EXAMINE.
+    /// Builds a folder from the responses to EXAMINE.
     ///
     /// # Errors
     /// The number of messages or UIDVALIDITY is missing.
@@ -306,7 +306,8 @@ fn internal_date(text: &str) -> Option<i64> {
 }
 
 impl MailInventory {
-    /// From the examined folders with their messages. A folder that an alias namespace shows again counts once.
+    /// Builds the inventory from the examined folders with their messages. A folder that an alias namespace shows again
+    /// counts once.
     ///
     /// # Errors
     /// The INBOX or messages are missing.

@@ -108,11 +108,11 @@ pub struct Folder {
     /// The UIDNEXT, if the server shows it.
     pub uid_next: Option<u64>,
     count: usize,
-    /// By UID.
+    /// The messages, by UID.
     messages: BTreeMap<u64, Message>,
 }
 
-/// By what dsync finds one folder.
+/// What identifies a folder for dsync.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct FolderId {
     /// The name, which leads to its namespace.
@@ -122,7 +122,7 @@ pub struct FolderId {
 }
 
 impl Folder {
-    /// `None`: it was read by IMAP.
+    /// The folder's identity for dsync. `None`: it was read by IMAP.
     pub fn id(&self) -> Option<FolderId> {
         Some(FolderId {
             name: self.name.clone(),
@@ -139,7 +139,7 @@ impl Folder {
         groups.into_values().filter(|uids| uids.len() > 1).collect()
     }
 
-    /// Whether it has no message now.
+    /// Whether the folder has no message now.
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }

@@ -14,10 +14,11 @@ const MODIFIED_BASE64: GeneralPurpose = GeneralPurpose::new(&IMAP_MUTF7, NO_PAD)
 /// How a backend spells folders.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Naming {
-    /// In UTF-8. doveadm tells neither prefix nor separator, so both usual separators count, and `INBOX` may be a prefix.
+    /// Folder names are in UTF-8. doveadm tells neither prefix nor separator, so both usual separators count, and
+    /// `INBOX` may be a prefix.
     #[default]
     Doveadm,
-    /// In modified UTF-7.
+    /// Folder names are in modified UTF-7.
     Imap {
         /// The prefix of the first personal namespace, with its separator.
         prefix: String,
@@ -87,7 +88,7 @@ impl Naming {
     }
 }
 
-/// `None`: the name is not modified UTF-7 (RFC 3501, 5.1.3).
+/// Decodes a folder name. `None`: the name is not modified UTF-7 (RFC 3501, 5.1.3).
 fn from_utf7(name: &str) -> Option<String> {
     let mut parts = name.split('&');
     let mut decoded = parts.next()?.to_owned();

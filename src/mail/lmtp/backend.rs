@@ -29,7 +29,7 @@ pub(super) struct Rcpt {
     pub hold: HoldId,
     pub address: Vec<u8>,
     pub orcpt: Option<Vec<u8>>,
-    /// For XRCPTFORWARD.
+    /// The value for XRCPTFORWARD.
     pub forward: Vec<u8>,
 }
 
@@ -39,7 +39,7 @@ enum Stage {
     Greeting,
     /// The answers to this many XCLIENT are due.
     Xclient(usize),
-    /// That to MAIL is.
+    /// The answer to MAIL is due.
     Mail,
     Recipients,
     /// MAIL was refused, which answers each recipient.
@@ -61,7 +61,7 @@ pub(super) struct Backend {
     pub target: Target,
     /// When the step that is under way has taken too long.
     pub deadline: Option<Duration>,
-    /// It has given [`Verdict::Overdue`].
+    /// This connection has given [`Verdict::Overdue`].
     pub is_overdue: bool,
     timeout: BackendTimeout,
     /// When the client has sent the end of its message.
@@ -71,11 +71,11 @@ pub(super) struct Backend {
     sender: Arc<Sender>,
     /// The name of the session for XCLIENT, until it is sent.
     session: Option<String>,
-    /// Not sent yet.
+    /// The recipients that are not sent yet.
     queued: VecDeque<Rcpt>,
     /// Sent, and not answered.
     asked: VecDeque<Rcpt>,
-    /// In the order of their answers to the message.
+    /// The accepted recipients, in the order of their answers to the message.
     accepted: VecDeque<HoldId>,
     /// No RCPT with ORCPT was refused for its syntax. Dovecot takes it without offering DSN, and Cyrus does not.
     takes_orcpt: bool,
@@ -404,13 +404,13 @@ impl Backend {
         }
     }
 
-    /// Whether it still owes this recipient an answer.
+    /// Whether the backend still owes this recipient an answer.
     pub fn knows(&self, hold: HoldId) -> bool {
         let mut open = self.asked.iter().chain(&self.queued);
         self.accepted.contains(&hold) || open.any(|it| it.hold == hold)
     }
 
-    /// Whether it has had the whole message, and owes answers.
+    /// Whether the backend has had the whole message, and owes answers.
     pub fn has_message(&self) -> bool {
         matches!(self.stage, Stage::Sent)
     }

@@ -30,7 +30,7 @@ impl<T: std::fmt::Display> From<T> for Fault {
 /// What MAIL says.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Sender {
-    /// Without brackets. Empty: a bounce.
+    /// The sender's address, without brackets. Empty: a bounce.
     pub address: Vec<u8>,
     pub body: Option<&'static str>,
     pub size: Option<u64>,
@@ -40,9 +40,9 @@ pub(super) struct Sender {
 /// What RCPT says.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Recipient {
-    /// Without brackets.
+    /// The recipient's address, without brackets.
     pub address: Vec<u8>,
-    /// In xtext, behind its type.
+    /// The original recipient, in xtext, behind its type.
     pub orcpt: Option<Vec<u8>>,
     /// XRCPTFORWARD of a trusted proxy, decoded.
     pub forward: Vec<u8>,

@@ -34,7 +34,7 @@ pub use probe::Utf8Probe;
 pub use server::Lmtp;
 pub use timeout::BackendTimeout;
 
-/// For a client that finds no room. It tries again later, or at another proxy.
+/// The reply for a client that finds no room. It tries again later, or at another proxy.
 pub const FULL: &str = "421 4.3.2 Service not available. Try again later.\r\n";
 
 const XCLIENT: &str =

@@ -10,7 +10,7 @@ use super::backend::Backend;
 use super::verdict::{Failure, Verdict, Verdicts};
 use crate::routed::{Action, Context, Event, HoldId, Outcome, Peer};
 
-/// Those of one client.
+/// One client's backend connections whose answers are overdue.
 #[derive(Debug, Default)]
 pub(super) struct Overdue {
     pub backends: Vec<Backend>,

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use crate::routed::Context;
 
 const DAYS: [&str; 7] = ["Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"];
-/// From March on, so that a leap day ends the year.
+/// The months from March on, so that a leap day ends the year.
 const MONTHS: [&str; 12] = [
     "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec", "Jan", "Feb",
 ];
@@ -44,7 +44,7 @@ pub(super) fn header(
     out
 }
 
-/// As in RFC 5322, in UTC.
+/// Formats a date as in RFC 5322, in UTC.
 fn date(seconds: u64) -> String {
     let (days, time) = (seconds / 86_400, seconds % 86_400);
     // Since 1 March of the year 0, in cycles of 400 years.

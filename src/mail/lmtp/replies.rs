@@ -17,7 +17,7 @@ pub(super) struct Replies {
     first: u64,
     /// Each with whether it says that a message is saved.
     waiting: VecDeque<Option<(Vec<u8>, bool)>>,
-    /// Nobody reads them: each saved message will come again.
+    /// Nobody reads the replies: each saved message will come again.
     pub is_unheard: bool,
 }
 

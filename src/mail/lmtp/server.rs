@@ -45,9 +45,9 @@ enum Mode {
         is_last: bool,
         refusal: Option<&'static str>,
     },
-    /// They wait until the message has its answers.
+    /// The client's bytes wait until the message has its answers.
     Delivering,
-    /// They belong to TLS.
+    /// The client's bytes belong to TLS.
     Handshake,
     Closed,
 }
@@ -59,11 +59,11 @@ struct Incoming {
     size: u64,
 }
 
-/// One client.
+/// The LMTP dialogue with one client.
 #[derive(Debug)]
 pub struct Lmtp {
     policy: Arc<Policy>,
-    /// It may send XCLIENT and XRCPTFORWARD.
+    /// The client may send XCLIENT and XRCPTFORWARD.
     is_trusted: bool,
     has_tls: bool,
     input: Input,
@@ -79,7 +79,7 @@ pub struct Lmtp {
     faults: u8,
     /// When the client has last sent something, or had all its answers.
     active: Duration,
-    /// It sends no more.
+    /// The client sends no more.
     has_finished: bool,
     is_retiring: bool,
 }

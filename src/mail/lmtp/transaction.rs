@@ -30,9 +30,9 @@ const MAX_REASON: usize = 400;
 const NOT_ABOUT_THE_MAIL: [&[u8]; 8] = [
     b"500", b"502", b"503", b"504", b"523", b"530", b"538", b"555",
 ];
-/// The same by enhanced code: a system that is incorrectly configured, and a routing loop (RFC 3463).
+/// Enhanced codes that bounce no mail: an incorrectly configured system, and a routing loop (RFC 3463).
 const MISCONFIGURED: [&[u8]; 2] = [b"5.3.5", b"5.4.6"];
-/// Those of [`NOT_ABOUT_THE_MAIL`] with which a backend also answers a malformed address or parameter.
+/// The codes of [`NOT_ABOUT_THE_MAIL`] with which a backend also answers a malformed address or parameter.
 const SYNTAX_ERRORS: [&[u8]; 2] = [b"500", b"555"];
 /// How long the spool's disk may take for the end of a message, which is a few blocks.
 const SEAL_TIMEOUT: Duration = Duration::from_mins(1);
@@ -41,7 +41,7 @@ const SEAL_TIMEOUT: Duration = Duration::from_mins(1);
 #[derive(Clone, Debug)]
 pub(super) struct Ending {
     pub outcome: Outcome,
-    /// With the enhanced code.
+    /// The reply code, with the enhanced code.
     pub code: String,
     /// What the client reads behind the address.
     pub text: Vec<u8>,
@@ -146,11 +146,11 @@ impl Ending {
 #[derive(Debug)]
 struct Entry {
     recipient: Recipient,
-    /// Its name in the logs.
+    /// The delivery's name in the logs.
     id: String,
     /// The answer that the client waits for: to RCPT, or to the message.
     slot: Option<Slot>,
-    /// It has failed after its 250 to RCPT. The client reads that behind the message.
+    /// The recipient has failed after its 250 to RCPT. The client reads that behind the message.
     ending: Option<Ending>,
 }
 
@@ -163,14 +163,14 @@ pub(super) struct Shared<'a> {
     pub overdue: &'a mut Overdue,
 }
 
-/// From MAIL to the last answer.
+/// One mail transaction, from MAIL to the last answer.
 #[derive(Debug)]
 pub(super) struct Transaction {
     policy: Arc<Policy>,
-    /// Its name in the logs.
+    /// The transaction's name in the logs.
     id: String,
     sender: Arc<Sender>,
-    /// Those that are accepted or under way, in the order of RCPT.
+    /// The recipients that are accepted or under way, in the order of RCPT.
     recipients: BTreeMap<HoldId, Entry>,
     /// All RCPT so far.
     count: u64,

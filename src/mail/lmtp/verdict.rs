@@ -30,7 +30,7 @@ pub(super) enum Failure {
 }
 
 impl Failure {
-    /// `None`: the backend or the user's place has caused it.
+    /// The source of the failure. `None`: the backend or the user's place has caused it.
     pub fn source(&self) -> Option<FailureSource> {
         match self {
             Failure::NoUtf8 | Failure::ClientLost => Some(FailureSource::Request),
@@ -39,7 +39,7 @@ impl Failure {
         }
     }
 
-    /// For the client, which must not see addresses and settings.
+    /// The failure's text for the client, which must not see addresses and settings.
     pub fn word(&self) -> &'static str {
         match self {
             Failure::Upstream(UpstreamFailure::Busy | UpstreamFailure::Hung) => "backend busy",
@@ -68,9 +68,9 @@ impl From<DialogueError> for Failure {
 #[derive(Clone, Debug)]
 pub(super) struct Answer {
     pub code: [u8; 3],
-    /// Empty: it has none.
+    /// The enhanced status code. Empty: the answer has none.
     pub enhanced: Vec<u8>,
-    /// Of all its lines, without control characters.
+    /// The text of all lines of the answer, without control characters.
     pub text: Vec<u8>,
 }
 

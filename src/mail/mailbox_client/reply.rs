@@ -91,7 +91,8 @@ impl ReplyFramer {
         self.is_list = is_list;
     }
 
-    /// `None`: more must come. Bytes behind a status count for the next reply.
+    /// Takes bytes, and returns the reply once it is whole. `None`: more must come. Bytes behind a status count for the
+    /// next reply.
     ///
     /// # Errors
     /// The reply exceeds its limit.

@@ -48,7 +48,7 @@ impl Value {
         }
     }
 
-    /// Whether it is this word, in any letter case.
+    /// Whether the value is this word, in any letter case.
     pub fn is(&self, word: &str) -> bool {
         matches!(self, Value::Atom(bytes) | Value::String(bytes) if bytes.eq_ignore_ascii_case(word.as_bytes()))
     }

@@ -17,11 +17,11 @@ enum Stage {
     /// The answer to XCLIENT.
     #[default]
     Origin,
-    /// That of AUTHENTICATE.
+    /// The answer to AUTHENTICATE.
     Login,
 }
 
-/// The dialogue.
+/// The login at a ManageSieve backend.
 #[derive(Debug, Default)]
 pub struct ManageSieve {
     stage: Stage,

@@ -1,4 +1,4 @@
-//! A reader that speaks ManageSieve, before its login.
+//! A client that speaks ManageSieve, before its login.
 
 use crate::Refusal;
 use crate::dialogue::Welcome;
@@ -9,7 +9,7 @@ use crate::imap::command::{
 };
 use crate::sasl::Mechanism;
 
-/// The dialogue.
+/// The dialogue with a ManageSieve client before its login.
 #[derive(Debug, Default)]
 pub struct ManageSieve {
     framing: Framing,
@@ -18,7 +18,7 @@ pub struct ManageSieve {
 }
 
 impl ManageSieve {
-    /// Says hello.
+    /// Sends the greeting.
     pub fn greet(talk: &mut ClientContext) -> ManageSieve {
         let greeting = talk.offer.greeting.clone();
         capabilities(talk, &greeting);

@@ -110,11 +110,11 @@ fn is_string(text: &[u8]) -> bool {
 /// The line that ends an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Status {
-    /// It is done.
+    /// The command has succeeded.
     Ok,
-    /// It is not.
+    /// The command has failed.
     No,
-    /// And the server hangs up.
+    /// The server closes the connection.
     Bye,
 }
 

@@ -44,7 +44,7 @@ enum FaultKind {
 /// The aliases of a site. All names are as [`Rules::mailbox`] makes them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Aliases {
-    /// By [`folded`]. `@example.org` stands for all names of a domain.
+    /// The target of each alias, by [`folded`]. `@example.org` stands for all names of a domain.
     targets: BTreeMap<Box<[u8]>, Box<[u8]>>,
     ignored: Vec<AliasLineFault>,
 }

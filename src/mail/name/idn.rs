@@ -25,7 +25,7 @@ pub fn home_key(name: &[u8]) -> Cow<'_, [u8]> {
     with_labels(&lower, decoded).unwrap_or(lower).into()
 }
 
-/// The same mailbox with its domain in the other spellings. Empty for a domain in plain ASCII.
+/// The given mailbox with its domain in the other spellings. Empty for a domain in plain ASCII.
 pub fn other_spellings(name: &[u8]) -> Vec<Vec<u8>> {
     let unicode = home_key(name);
     if unicode.is_ascii() {
@@ -65,7 +65,7 @@ fn adapt(delta: u32, points: u32, is_first: bool) -> u32 {
     step + BASE * delta / (delta + 38)
 }
 
-/// `None`: it is no Punycode of a label outside ASCII.
+/// Decodes a label. `None`: it is no Punycode of a label outside ASCII.
 fn decode(text: &str) -> Option<String> {
     let (basic, digits) = text.rsplit_once('-').unwrap_or(("", text));
     let mut label = Vec::from_iter(basic.chars());
@@ -96,7 +96,8 @@ fn decode(text: &str) -> Option<String> {
     Some(label.into_iter().collect())
 }
 
-/// `None`: the label is ASCII. It must have at most [`MAX_LABEL`] characters, or the numbers could overflow.
+/// Encodes a label in Punycode. `None`: the label is ASCII. It must have at most [`MAX_LABEL`] characters, or the
+/// numbers could overflow.
 fn encode(label: &str) -> Option<String> {
     let digit = |value: u32| char::from(b"abcdefghijklmnopqrstuvwxyz0123456789"[value as usize]);
     let codes = || label.chars().map(u32::from);

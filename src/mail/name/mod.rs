@@ -19,7 +19,8 @@ pub use idn::{home_key, other_spellings};
 pub struct Rules {
     /// Added to names without a domain. Empty: nothing is.
     pub default_domain: String,
-    /// Between a user and the master user who logs in for them, as `*` in `ann*admin`. `None`: there are none.
+    /// The separator between a user and the master user who logs in for them, as `*` in `ann*admin`. `None`: there are
+    /// none.
     pub master_separator: Option<char>,
     /// Each of these characters may stand between a user and a detail, as `+` in `ann+lists@example.org`. Empty: there
     /// are no details.
@@ -100,7 +101,7 @@ impl Rules {
 
     /// Translated, in lower case, with a domain, without blanks around it, master user and detail.
     ///
-    /// Only ASCII letters are lowered, as Dovecot's auth and proxy do it: lookups must lead to the same backend.
+    /// Only ASCII letters are lowered, as Dovecot's auth and director do it: lookups must lead to the same backend.
     pub(crate) fn plain(&self, typed: &[u8]) -> Vec<u8> {
         let mut name = without_blanks(self.cut_master(typed)).to_vec();
         if !self.translation.is_empty() {

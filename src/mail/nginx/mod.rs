@@ -20,7 +20,7 @@ use super::{Protocol, Refusal, Secret, denial};
 
 /// Longest head of an answer.
 pub const MAX_HEAD: usize = 16 * 1024;
-/// Most headers in it.
+/// Most headers in an auth server's answer.
 const MAX_HEADERS: usize = 64;
 /// `Auth-Status: WAIT` without a time is asked again no sooner.
 const LEAST_WAIT: Duration = Duration::from_secs(1);
@@ -74,7 +74,7 @@ pub fn merge_headers(common: &[u8], own: &[String]) -> Secret {
 /// An auth server.
 #[derive(Clone, Copy, Debug)]
 pub struct Server<'s> {
-    /// Its name.
+    /// The server's host name.
     pub host: &'s str,
     /// Path and query.
     pub path: &'s str,
@@ -171,7 +171,8 @@ fn secret_of(credentials: &Credentials) -> Option<&[u8]> {
     }
 }
 
-/// As nginx writes names and passwords: a percent sign and two digits for blanks, percent signs and control characters.
+/// Escapes text as nginx writes names and passwords: a percent sign and two digits for blanks, percent signs and
+/// control characters.
 fn escaped(text: &[u8]) -> Secret {
     const DIGITS: &[u8; 16] = b"0123456789ABCDEF";
     let mut out = Secret::new(Vec::with_capacity(3 * text.len()));
@@ -191,7 +192,7 @@ fn escaped(text: &[u8]) -> Secret {
 struct Said<'h> {
     status: Option<&'h [u8]>,
     wait: Option<Duration>,
-    /// For SMTP alone.
+    /// The error code, for SMTP only.
     code: Option<&'h [u8]>,
     server: Option<&'h [u8]>,
     port: Option<&'h [u8]>,

@@ -36,7 +36,8 @@ const MAX_SUM: Duration = Duration::from_mins(5);
 const MAX_PER_ADDRESS: usize = 32;
 /// Logins of one lane that are under way at a time: half of the 100 login processes that Dovecot has by default.
 pub const MAX_OPEN: usize = 50;
-/// The same for all known users of an address together. With the other two lanes an address stays below the 100.
+/// Logins under way at a time for all known users of an address together. With the other two lanes an address stays
+/// below the 100.
 pub const MAX_OPEN_KNOWN: usize = 30;
 /// A check that has no answer after this long delays the next one no more than a wrong password would have.
 pub const MAX_DELAY: Duration = Duration::from_secs(DELAYS[DELAYS.len() - 1]);
@@ -47,7 +48,7 @@ const MAX_REPEATED: usize = 15;
 /// One login, without its secrets. The hashes are keyed, so no client can make two of them equal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Attempt {
-    /// See [`network`].
+    /// The client's network: see [`network`].
     pub network: IpAddr,
     /// A hash of the name and the network. `None`: only the auth service can read the name.
     pub user: Option<u64>,

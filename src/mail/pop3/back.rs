@@ -17,13 +17,13 @@ enum Stage {
     /// The answer to XCLIENT.
     #[default]
     Origin,
-    /// That of USER.
+    /// The answer to USER.
     User,
-    /// That of PASS or AUTH.
+    /// The answer to PASS or AUTH.
     Login,
 }
 
-/// The dialogue.
+/// The login at a POP3 backend.
 #[derive(Debug, Default)]
 pub struct Pop3 {
     stage: Stage,
@@ -96,7 +96,7 @@ impl LoginDialogue for Pop3 {
         }
     }
 
-    /// The same for all mechanisms.
+    /// The dummy response, which is the same for all mechanisms.
     fn dummy(&self, _: Mechanism) -> &'static [u8] {
         b"AQ=="
     }

@@ -8,7 +8,7 @@ use crate::forwarded::Heard;
 use crate::sasl::{Credentials, Mechanism};
 use crate::text::split_word;
 
-/// The dialogue.
+/// The dialogue with a POP3 client before its login.
 #[derive(Debug, Default)]
 pub struct Pop3 {
     /// What USER has said.
@@ -16,7 +16,7 @@ pub struct Pop3 {
 }
 
 impl Pop3 {
-    /// Says hello.
+    /// Sends the greeting.
     pub fn greet(talk: &mut ClientContext) -> Pop3 {
         let greeting = talk.offer.greeting.clone();
         let xclient: &[u8] = match talk.protection.is_trusted {

@@ -21,9 +21,10 @@ use crate::routed::{
 use crate::text::{begins, shown};
 use request::MessageReader;
 
-/// For one request. An SMTP client waits meanwhile; Postfix itself would wait 100 s, and then defer the mail.
+/// The timeout for one request. An SMTP client waits meanwhile; Postfix itself would wait 100 s, and then defer the
+/// mail.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// Between requests: twice the time after which Postfix closes an idle connection.
+/// The timeout between requests: twice the time after which Postfix closes an idle connection.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
 const DUNNO: &[u8] = b"action=DUNNO\n\n";
@@ -43,7 +44,7 @@ pub struct QuotaStatusDialogue {
     requests: MessageReader,
     query: Option<Query>,
     last_number: u64,
-    /// Of the query, or else of the idle connection.
+    /// The deadline of the query, or else of the idle connection.
     deadline: Duration,
     /// The client sends no more. Requests that it has sent ahead are still answered.
     has_finished: bool,

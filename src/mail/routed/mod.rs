@@ -44,7 +44,7 @@ impl RoutedProtocol {
     /// Every protocol; each stands at its own number.
     pub const ALL: [RoutedProtocol; 3] = [Self::Lmtp, Self::Doveadm, Self::QuotaStatus];
 
-    /// As in settings, logs and metrics.
+    /// The protocol's name, as in settings, logs and metrics.
     pub fn name(self) -> &'static str {
         match self {
             Self::Lmtp => "lmtp",
@@ -79,7 +79,8 @@ pub enum Peer {
 /// Whose place is wanted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wanted {
-    /// As the client has sent it. The shell applies the rules for names, and asks Dovecot's auth if that is configured.
+    /// The user name as the client has sent it. The shell applies the rules for names, and asks Dovecot's auth if that
+    /// is configured.
     pub user: Vec<u8>,
     /// The name of a doveadm command, for the list of sessions.
     pub command: Option<String>,
@@ -90,7 +91,7 @@ pub struct Wanted {
 /// A backend, and how it is reached.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
-    /// With the port of this protocol.
+    /// The backend, with the port of this protocol.
     pub address: BackendService,
     /// Whether the dialogue asks for TLS after the greeting. The shell alone begins TLS from the first byte.
     pub starttls: StartTls,
@@ -177,7 +178,7 @@ pub enum SpoolError {
     File(String),
 }
 
-/// What has happened.
+/// An input from the shell to a dialogue.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Event<'a> {
     /// The first event: the client has connected.
@@ -215,18 +216,18 @@ pub enum Event<'a> {
     Tick,
     /// An upgrade, a stop, `homing leave` or a new password: finish the current request, begin no other, and close.
     Retire,
-    /// The last event: the time for that is over. The shell sends what follows from it, and closes everything.
+    /// The last event: the time to finish is over. The shell sends what follows from it, and closes everything.
     Stop,
 }
 
 /// How a request for one user has ended: `result` in metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// The backend has done it.
+    /// The backend has done the request.
     Ok,
-    /// The backend or the passdb has refused it.
+    /// The backend or the passdb has refused the request.
     Refused,
-    /// It has failed, and the backend has not done it.
+    /// The request has failed, and the backend has not done it.
     Failed,
     /// The backend had the whole request, and has not answered. It may have done it.
     InDoubt,
@@ -247,14 +248,15 @@ pub enum FailureSource {
 /// What the shell is to do. An action for a peer that is closed does nothing.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Send this. An upstream must be connected, and no handshake may be under way.
+    /// Send these bytes to the peer. An upstream must be connected, and no handshake may be under way.
     Send(Peer, Vec<u8>),
     /// Begin TLS behind what was sent. The bytes came behind the command, and belong to the handshake.
     StartTls(Peer, Vec<u8>),
     /// Close the sending side behind what was sent.
     Finish(Peer),
-    /// Close. The client still gets what was sent. The holds at an upstream's backend stay sessions until it has closed too.
-    /// The dialogue is over when the client and all upstreams are closed. Holds that are left count as cancelled.
+    /// Close the connection to the peer. The client still gets what was sent. The holds at an upstream's backend stay
+    /// sessions until it has closed too. The dialogue is over when the client and all upstreams are closed. Holds that
+    /// are left count as cancelled.
     Close(Peer),
     /// The upstream has had its goodbye, and counts as closed. The shell lets the backend close first, for a few
     /// seconds: the side that does so cannot use the pair of ports for a minute.
@@ -293,9 +295,9 @@ pub enum Action {
 /// Whether the shell reads from a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reading {
-    /// It does not, so it does not see the peer's end either.
+    /// The shell does not read, so it does not see the peer's end either.
     No,
-    /// It does.
+    /// The shell reads from the peer.
     Yes,
     /// Only while this peer takes what it is sent.
     For(Peer),
@@ -310,7 +312,7 @@ pub struct Context {
     pub wall: u64,
     /// The client. The dialogue changes it for XCLIENT, and the shell for TLS. A Unix socket counts as 127.0.0.1:0.
     pub origin: Origin,
-    /// Oldest first.
+    /// The actions for the shell, oldest first.
     pub actions: VecDeque<Action>,
     /// The names of backends, for the log.
     pub name_of: NameOf,

@@ -3,7 +3,7 @@
 use super::{Credentials, Mechanism, Proof, Secret, is_name, scram};
 use crate::text::{strip_prefix_ignore_case, without_blanks};
 
-/// Between the fields of a message.
+/// The separator between the fields of a message.
 const SEPARATOR: u8 = 1;
 
 impl Credentials {

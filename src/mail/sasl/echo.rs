@@ -65,7 +65,7 @@ fn is_usual_word(text: &[u8]) -> bool {
     words.any(|word| word.as_bytes().eq_ignore_ascii_case(text))
 }
 
-/// In quotes some characters have one before them.
+/// Removes backslashes. In quotes some characters have one before them.
 fn without_backslashes(text: &[u8]) -> Secret {
     let others = text.iter().copied().filter(|byte| *byte != b'\\');
     Secret::new(others.collect())

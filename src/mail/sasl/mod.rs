@@ -1,5 +1,5 @@
 //! SASL: the mechanisms that a password or a token can be told by (RFC 4616, RFC 7628, and LOGIN and XOAUTH2, which
-//! have none), and those by which a reader proves to its backend that it knows the password.
+//! have none), and those by which a client proves to its backend that it knows the password.
 
 use base64::engine::general_purpose::{GeneralPurpose, PAD, STANDARD};
 use base64::{Engine, alphabet};
@@ -22,26 +22,26 @@ pub enum Mechanism {
     XOauth2,
     /// A bearer token, in the standard's form.
     OauthBearer,
-    /// Reader and backend prove to each other that they know the password (RFC 5802).
+    /// Client and backend prove to each other that they know the password (RFC 5802).
     ScramSha1,
-    /// The same with a better hash (RFC 7677).
+    /// SCRAM with SHA-256: client and backend prove to each other that they know the password (RFC 7677).
     ScramSha256,
-    /// One that an auth service speaks with the reader. Homing only passes messages on.
+    /// One that an auth service speaks with the client. Homing only passes messages on.
     Passed(Passed),
 }
 
 /// See [`Mechanism::Passed`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Passed {
-    /// Its place in [`PASSED`]. Every session has a mechanism, so it is small.
+    /// The mechanism's place in [`PASSED`]. Every session has a mechanism, so it is small.
     index: u8,
     /// Somebody who listens learns a password or a token.
     is_plain: bool,
 }
 
-/// What Dovecot's auth can speak in addition to `PLAIN` and `LOGIN`. Those that are bound to a TLS connection would have to know
-/// ours, and EXTERNAL a certificate of the reader's: they are left out.
-/// Three more names follow them, which [`Passed::of`] does not take.
+/// What Dovecot's auth can speak in addition to `PLAIN` and `LOGIN`. Those that are bound to a TLS connection would
+/// have to know ours, and EXTERNAL a certificate of the client's: they are left out. Three more names follow them,
+/// which [`Passed::of`] does not take.
 const PASSED: [&str; 16] = [
     "XOAUTH2",
     "OAUTHBEARER",
@@ -62,7 +62,7 @@ const PASSED: [&str; 16] = [
 ];
 
 impl Passed {
-    /// `None`: Homing cannot pass it on.
+    /// The mechanism of this name. `None`: Homing cannot pass it on.
     pub fn of(name: &[u8], is_plain: bool) -> Option<Passed> {
         let mut known = (0..PASSED.len() as u8 - 3).zip(PASSED);
         let (index, _) = known.find(|(_, known)| known.as_bytes().eq_ignore_ascii_case(name))?;
@@ -71,7 +71,7 @@ impl Passed {
 }
 
 impl Mechanism {
-    /// POP3's own command, which only an auth service can check. No list for readers has it: the greeting shows it.
+    /// POP3's own command, which only an auth service can check. No list for clients has it: the greeting shows it.
     pub const APOP: Mechanism = Mechanism::Passed(Passed {
         index: PASSED.len() as u8 - 1,
         is_plain: false,
@@ -87,7 +87,7 @@ impl Mechanism {
         Mechanism::ScramSha256,
     ];
 
-    /// As it is written in protocols and logs.
+    /// The mechanism's name, as it is written in protocols and logs.
     pub fn name(self) -> &'static str {
         match self {
             Mechanism::Plain => "PLAIN",
@@ -108,7 +108,7 @@ impl Mechanism {
         }
     }
 
-    /// Whether the backend asks for a proof that only the reader can give, and that works once.
+    /// Whether the backend asks for a proof that only the client can give, and that works once.
     pub fn is_proof(self) -> bool {
         matches!(self, Mechanism::ScramSha1 | Mechanism::ScramSha256)
     }
@@ -158,7 +158,7 @@ pub struct Credentials {
     pub mailbox: Vec<u8>,
     /// The password or token.
     pub proof: Proof,
-    /// By which mechanism it came; for the log.
+    /// The mechanism that carried the credentials, for the log.
     pub mechanism: Mechanism,
 }
 
@@ -179,7 +179,8 @@ impl Credentials {
         }
     }
 
-    /// Of a name and a password. `None`: one of them has characters that no protocol can carry, or there is no name.
+    /// The credentials of a name and a password. `None`: one of them has characters that no protocol can carry, or
+    /// there is no name.
     ///
     /// Phones add blanks to names, and some backends drop them. So they are dropped here, for placement and backend alike.
     pub fn of_password(
@@ -208,7 +209,8 @@ impl Credentials {
         matches!(&self.proof, Proof::Password(password) if password.is_empty())
     }
 
-    /// Of POP3's APOP: the greeting's timestamp, a name, and MD5 of timestamp and password. `None`: the name is none.
+    /// The credentials of POP3's APOP: the greeting's timestamp, a name, and MD5 of timestamp and password. `None`: the
+    /// name is none.
     pub fn of_apop(timestamp: &str, user: &[u8], digest: [u8; 16]) -> Option<Credentials> {
         let message = [timestamp.as_bytes(), user, &digest].join(&0);
         is_name(user).then(|| Credentials {
@@ -273,8 +275,8 @@ impl Credentials {
     }
 }
 
-/// Whether it can be a user's name. A line feed would begin a new command at the backend, and backends disagree on blanks
-/// around a name.
+/// Whether `name` can be a user's name. A line feed would begin a new command at the backend, and backends disagree on
+/// blanks around a name.
 pub(crate) fn is_name(name: &[u8]) -> bool {
     !name.is_empty() && !name.iter().any(u8::is_ascii_control) && without_blanks(name) == name
 }
@@ -311,11 +313,11 @@ pub fn decode(text: &[u8]) -> Option<Secret> {
 pub enum Step {
     /// Send this, in base64, and wait for the next message.
     Challenge(&'static [u8]),
-    /// All is said.
+    /// The exchange is complete, with these credentials.
     Done(Credentials),
     /// No credentials can be made of it: the login fails like one with a wrong password.
     Invalid,
-    /// The reader wants the login bound to its TLS connection, which ends at this proxy.
+    /// The client wants the login bound to its TLS connection, which ends at this proxy.
     Unbound,
 }
 

@@ -1,5 +1,5 @@
 //! SCRAM, as far as a proxy reads it: the first message names the user (RFC 5802, section 7). The rest is between the
-//! reader and its backend, which prove to each other that they know the password.
+//! client and its backend, which prove to each other that they know the password.
 
 use super::{Credentials, Mechanism, Proof, Secret, Step, is_name};
 
@@ -35,7 +35,7 @@ fn named(message: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
         b"" => Vec::new(),
         given => name(given.strip_prefix(b"a=")?)?,
     };
-    // Some readers say their own name twice.
+    // Some clients say their own name twice.
     let mailbox = if mailbox == user { Vec::new() } else { mailbox };
     let is_right = matches!(binding, b"n" | b"y") && rest.starts_with(b"r=");
     let mut others = rest.split(|&byte| byte == b',');

@@ -36,7 +36,7 @@ pub(super) struct BdatLine {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Chunk {
     pub size: u32,
-    /// It ends the message.
+    /// The chunk ends the message.
     pub is_last: bool,
 }
 

@@ -13,7 +13,7 @@ use crate::Protocol;
 
 /// Any untagged line makes Thunderbird refresh its folder, and repeat a refresh that fails. BYE does not.
 const WAKE_UP: &[u8] = b"* OK Still here\r\n";
-/// The same as a stored block of deflate, which refers to no earlier byte.
+/// The untagged line that wakes a client, as a stored block of deflate, which refers to no earlier byte.
 const WAKE_UP_DEFLATED: &[u8] = b"\x00\x11\x00\xee\xff* OK Still here\r\n";
 /// A flush may end within a literal. A backend that has been silent for so long has ended its response.
 const DEFLATED_SILENCE: Duration = Duration::from_secs(2);
@@ -23,7 +23,7 @@ const DEFLATED_SILENCE: Duration = Duration::from_secs(2);
 enum Mode {
     #[default]
     Exact,
-    /// The same, and the backend has said BYE.
+    /// The session is followed exactly, and the backend has said BYE.
     Ending,
     /// Commands and responses have not matched. The last response has to tell whether a command is under way.
     Lost,
@@ -62,7 +62,8 @@ pub(super) struct Exchange {
     pending: Pending,
     /// Commands without an answer.
     open: u16,
-    /// IMAP: the sum of the hashes of their tags. POP3: one bit for each that asks for several lines, the newest lowest.
+    /// IMAP: the sum of the hashes of the open commands' tags. POP3: one bit for each that asks for several lines, the
+    /// newest lowest.
     summary: u32,
     /// The hash of the last command's tag.
     last_tag: u16,

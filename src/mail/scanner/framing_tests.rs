@@ -9,7 +9,7 @@ use crate::Protocol::{Imap, ManageSieve, Pop3, Submission};
 
 const LONG: Duration = Duration::from_secs(60);
 
-/// As the next process gets it.
+/// The scanner as the next process gets it.
 fn handed_over(scanner: &Scanner) -> Scanner {
     postcard::from_bytes(postcard::to_slice(scanner, &mut [0; 1024]).unwrap()).unwrap()
 }

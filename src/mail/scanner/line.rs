@@ -36,7 +36,7 @@ pub(super) struct LineScanner {
 }
 
 impl LineScanner {
-    /// At the start of a command. `is_tagged`: a tag stands before its name.
+    /// A scanner at the start of a command. `is_tagged`: a tag stands before its name.
     pub fn at_command(is_tagged: bool) -> LineScanner {
         LineScanner {
             part: match is_tagged {

@@ -20,9 +20,9 @@ pub(super) enum Position {
 /// A line that consists of a dot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum MessageEnd {
-    /// It ends the message at every server.
+    /// The line ends the message at every server.
     Certain,
-    /// It ends the message at some servers.
+    /// The line ends the message at some servers.
     Possible,
 }
 

@@ -60,7 +60,7 @@ pub enum Activity {
     /// A command, a response or a mail transaction is unfinished.
     #[default]
     Busy,
-    /// Nothing is. The client may be between two commands of one action.
+    /// Nothing is under way. The client may be between two commands of one action.
     Quiet,
     /// The last command seems to be answered, or the client is in a short visit. A silence of [`Protocol::pause`] decides.
     Answered,
@@ -119,7 +119,7 @@ impl Framing {
 }
 
 impl Scanner {
-    /// For a session whose login has just succeeded.
+    /// A scanner for a session whose login has just succeeded.
     pub fn new(protocol: Protocol, backend: BackendExtensions) -> Scanner {
         Scanner {
             framing: (protocol.descriptor().framing)(backend),

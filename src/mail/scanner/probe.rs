@@ -43,7 +43,7 @@ enum Step {
 /// What a probe makes of bytes from the backend.
 #[derive(Debug, Default)]
 pub struct Filtered {
-    /// For the session's [`Scanner`] and the client.
+    /// The bytes for the session's [`Scanner`] and the client.
     pub to_client: Secret,
     /// The probe's next command. The scanner must not see it.
     pub to_backend: Secret,

@@ -15,7 +15,7 @@ const FLUSH_END: u32 = 0x0000_ffff;
 /// What a whole response means for the open commands.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Response {
-    /// Nothing.
+    /// The response changes no open command.
     #[default]
     Data,
     /// IMAP's `+`.
@@ -26,7 +26,7 @@ pub(super) enum Response {
     Refused,
     /// The backend is about to close.
     Bye,
-    /// It fits no command, or is not of this protocol.
+    /// The response fits no command, or is not of this protocol.
     Unknown,
 }
 
@@ -43,14 +43,14 @@ enum Part {
     Text,
     /// The rest of a line that may announce one.
     Arguments,
-    /// Behind its `{`.
+    /// Behind a literal's `{`.
     Size,
-    /// Behind its `}`.
+    /// Behind a literal's `}`.
     Announced,
     Literal,
     /// POP3: the lines of a multi-line response.
     Body,
-    /// POP3: those, or the next response.
+    /// POP3: the lines of a multi-line response, or the next response.
     BodyOrStart,
 }
 

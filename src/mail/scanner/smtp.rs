@@ -27,7 +27,7 @@ const HEAD: usize = b"BDAT 999999999 LAST\r".len();
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Phase {
     Commands,
-    /// Nothing: its DATA has no reply yet.
+    /// The client sends nothing: its DATA has no reply yet.
     AwaitingReply,
     Message(Position),
     /// This many more bytes of a BDAT.

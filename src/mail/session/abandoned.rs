@@ -1,16 +1,16 @@
-//! Readers that go before their login has ended.
+//! Clients that go before their login has ended.
 
 use std::time::Duration;
 
 use super::{Event, Login, Session, Stage};
 use crate::log::Ended;
 
-/// A reader that goes sooner has changed its mind. One that goes later was not served.
+/// A client that goes sooner has changed its mind. One that goes later was not served.
 const LONG_WAIT: Duration = Duration::from_secs(3);
 
 impl Session {
-    /// The reader has closed its sending side, or both: TCP does not say which. A script closes right behind its
-    /// commands, and still gets their answers. A reader that has waited long, or waits for a penalty, counts as gone.
+    /// The client has closed its sending side, or both: TCP does not say which. A script closes right behind its
+    /// commands, and still gets their answers. A client that has waited long, or waits for a penalty, counts as gone.
     pub fn client_finished(&mut self, now: Duration) {
         if std::mem::replace(&mut self.is_half_closed, true) {
             return;
@@ -24,7 +24,7 @@ impl Session {
         }
     }
 
-    /// The reader has gone. A password that is being checked is checked to the end: somebody who guesses would not wait
+    /// The client has gone. A password that is being checked is checked to the end: somebody who guesses would not wait
     /// for the answer, and nobody would learn of it.
     pub fn client_lost(&mut self, now: Duration) {
         if matches!(self.stage, Stage::Over) || self.is_abandoned {
@@ -63,7 +63,7 @@ impl Session {
         }
     }
 
-    /// Ends a session whose reader has gone. Returns whether it has.
+    /// Ends a session whose client has gone. Returns whether it has.
     pub(super) fn leave(&mut self, now: Duration) -> bool {
         if self.is_abandoned {
             self.hang_up();

@@ -1,4 +1,4 @@
-//! What backends say during a login, and what their readers answer.
+//! What backends say during a login, and what their clients answer.
 
 use std::time::Duration;
 
@@ -79,7 +79,7 @@ impl Session {
         if !matches!(self.stage, Stage::Answering(_)) {
             return self.heed_backend(now);
         }
-        // It is read when the reader has answered.
+        // It is read when the client has answered.
         if back.is_flooding() {
             self.hang_up();
             let why = "it sent data while the client's response was due".to_owned();
@@ -157,7 +157,7 @@ impl Session {
                 self.back = None;
                 self.retry(why, trouble, now);
             }
-            // The reader has to answer the question first.
+            // The client has to answer the question first.
             Stage::Answering(lost @ None) => {
                 self.back = None;
                 *lost = Some(Box::new((why, trouble)));
@@ -179,8 +179,8 @@ impl Session {
         }
     }
 
-    /// The user lives here by now. A login that still waits for another backend begins again, unless its reader has had a
-    /// part in it.
+    /// The user lives here by now. A login that still waits for another backend begins again, unless its client has had
+    /// a part in it.
     pub fn relocate(&mut self, home: Destination) {
         let waits = matches!(self.stage, Stage::Connecting | Stage::LoggingIn);
         if !waits || self.is_abandoned || self.is_spent() || self.backend() == Some(home.address) {
@@ -214,7 +214,7 @@ impl Session {
         self.stage = Stage::Refusing(now, denial::master_login(self.policy.protocol));
     }
 
-    /// Whether the login cannot be repeated at a backend without its reader.
+    /// Whether the login cannot be repeated at a backend without its client.
     pub(super) fn is_spent(&self) -> bool {
         self.login
             .as_ref()
@@ -222,7 +222,7 @@ impl Session {
     }
 
     fn ask_client(&mut self, text: &[u8], now: Duration) {
-        // The reader's next message would be the proof, and never comes.
+        // The client's next message would be the proof, and never comes.
         if self.leave(now) {
             return;
         }
@@ -240,7 +240,7 @@ impl Session {
                 now,
             );
         }
-        // SCRAM's last word on a wrong proof. A reader who has read it would go without having been refused.
+        // SCRAM's last word on a wrong proof. A client who has read it would go without having been refused.
         let error = decode(text).filter(|text| text.starts_with(b"e="));
         if let Some(error) = error {
             self.hang_up();
@@ -251,7 +251,7 @@ impl Session {
         self.read(now);
     }
 
-    /// The reader has answered the backend. `lost`: how that was lost meanwhile.
+    /// The client has answered the backend. `lost`: how that was lost meanwhile.
     pub(super) fn answer_backend(
         &mut self,
         message: &[u8],
@@ -260,7 +260,7 @@ impl Session {
     ) {
         self.stage = Stage::LoggingIn;
         if let Some(login) = &mut self.login {
-            // A slow reader takes nothing of the backend's time.
+            // A slow client takes nothing of the backend's time.
             login.since = now;
         }
         match (lost, &mut self.back) {

@@ -12,15 +12,15 @@ use crate::sasl::{Credentials, Proof};
 use crate::text::{shown, without_password};
 use crate::{Refusal, Secret};
 
-/// As long as Dovecot makes those wait whose password is wrong.
+/// The delay after an empty password: as long as Dovecot makes those wait whose password is wrong.
 const EMPTY_PAUSE: Duration = Duration::from_secs(2);
 
 impl Session {
-    /// What came of [`Action::Authenticate`]. `stamp`: where and when, for a reader that reads of a failure.
+    /// What came of [`Action::Authenticate`]. `stamp`: where and when, for a client that reads of a failure.
     pub fn authenticated(&mut self, verdict: Verdict, stamp: &str, now: Duration) {
         match &mut self.stage {
             Stage::Checking => {}
-            // The service is gone, or has lost its patience. A reader that is asked something has to answer first.
+            // The service is gone, or has lost its patience. A client that is asked something has to answer first.
             Stage::Challenged(decided @ None) => {
                 *decided = Some(Box::new((verdict, stamp.to_owned())));
                 return;
@@ -83,7 +83,7 @@ impl Session {
         Some(&self.grant()?.route)
     }
 
-    /// By which name the user is placed.
+    /// The name by which the user is placed.
     pub fn mailbox(&self) -> &[u8] {
         self.login.as_ref().map_or(b"", |login| &login.mailbox)
     }
@@ -102,7 +102,7 @@ impl Session {
         self.login.as_ref()?.grant.as_deref()
     }
 
-    /// A reader has said who it is, or has answered the service.
+    /// A client has said who it is, or has answered the service.
     pub(super) fn log_in(&mut self, credentials: Credentials, now: Duration) {
         let message = |proof| match proof {
             Proof::Message(message) => message.unwrap_or_default(),
@@ -169,7 +169,7 @@ impl Session {
         self.stage = Stage::Refusing(now + EMPTY_PAUSE, Refusal::Credentials);
     }
 
-    /// The reader has not answered the service, or the backend.
+    /// The client has not answered the service, or the backend.
     pub(super) fn withdraw(&mut self, now: Duration) {
         match std::mem::replace(&mut self.stage, Stage::Reading) {
             Stage::Challenged(None) => {
@@ -232,7 +232,7 @@ impl Session {
         self.place(now);
     }
 
-    /// The reader goes without the answer that would have told it of a refusal: the log still has it.
+    /// The client goes without the answer that would have told it of a refusal: the log still has it.
     pub(super) fn note_decided(&mut self) {
         if let Stage::Challenged(decided) = &mut self.stage
             && let Some((Verdict::Refused(denial), _)) = decided.take().map(|decided| *decided)

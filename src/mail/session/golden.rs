@@ -16,11 +16,11 @@ use crate::sasl::Mechanism;
 /// A session, and both of its peers, who say and expect what a recording has.
 struct Replay<'a> {
     scenario: &'a str,
-    /// That of Dovecot's auth, and of the recording.
+    /// The version of Dovecot's auth, and of the recording.
     version: &'static str,
     session: Session,
     now: Duration,
-    /// What the reader was sent, and has not read.
+    /// What the client was sent, and has not read.
     to_client: Vec<u8>,
     /// What the backend was sent, and has not read.
     to_backend: Vec<u8>,
@@ -37,7 +37,7 @@ const VERSIONS: [(&str, &str); 2] = [("2.3", "VERSION\t1\t2\n"), ("2.4", "VERSIO
 /// What auth offers, as far as the recordings need it.
 const MECHANISMS: &str =
     "MECH\tPLAIN\tplaintext\nMECH\tXOAUTH2\tplaintext\nMECH\tOAUTHBEARER\tplaintext\nDONE\n";
-/// What a recording may begin with, to say who the reader is.
+/// What a recording may begin with, to say who the client is.
 const READERS: [&str; 3] = ["exposed", "trusted", "balancer "];
 /// Words that stand for a number of letters.
 const LETTERS: [(&str, usize); 3] = [("1000x", 1000), ("8100x", 8100), ("LONG", 2 * MAX_COMMAND)];
@@ -198,7 +198,7 @@ impl<'a> Replay<'a> {
         self.session.authenticated(verdict, "", self.now);
     }
 
-    /// The reader sends a line. As from a socket, a long one comes in parts.
+    /// The client sends a line. As from a socket, a long one comes in parts.
     fn hear_client(&mut self, text: &str) {
         for part in spelled(text).chunks(4096) {
             self.session.from_client(part, self.now);

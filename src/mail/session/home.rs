@@ -68,7 +68,7 @@ mod tests {
         HomeFailure { fault, why }
     }
 
-    /// Whether it asks for a penalty, and whether fail2ban would match its line.
+    /// Whether the session asks for a penalty, and whether fail2ban would match its line.
     fn counts_as_guess(session: &mut Session) -> (bool, bool) {
         let mut actions = std::iter::from_fn(|| session.next_action());
         let is_delayed = actions.any(|it| matches!(it, Action::Delay(_)));

@@ -29,7 +29,7 @@ use homing_wire::identity::BackendId;
 use homing_wire::identity::BackendService;
 pub use penalties::may_be_guess;
 
-/// Between two tries at a backend, as in Dovecot.
+/// The pause between two tries at a backend, as in Dovecot.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// How often the placement may change its mind during one login.
 const MAX_DETOURS: u8 = 3;
@@ -47,23 +47,23 @@ mod waiting;
 /// What all sessions of a listener have in common.
 #[derive(Clone, Debug)]
 pub struct Policy {
-    /// What is spoken.
+    /// The listener's protocol.
     pub protocol: Protocol,
-    /// What readers are offered.
+    /// What clients are offered.
     pub offer: Arc<Offer>,
     /// Which names are one mailbox.
     pub names: Rules,
     /// Whether a service checks passwords before a backend has them.
     pub is_checked: bool,
-    /// From the connect to the login.
+    /// The timeout from the connect to the login.
     pub login_timeout: Duration,
-    /// From the reader's password to the backend's answer, all tries together.
+    /// The timeout from the client's password to the backend's answer, all tries together.
     pub backend_timeout: Duration,
     /// How many more tries there are.
     pub reconnects: u8,
     /// How long a login waits for a backend that is absent. Zero: it gets the usual tries.
     pub backend_wait: Duration,
-    /// A reader that no backend can log in reads nothing: its connection is closed.
+    /// A client that no backend can log in reads nothing: its connection is closed.
     pub closes_on_failure: bool,
     /// A submission backend gets the name of a checked user by XCLIENT, and no password. [`BackendManner`] may exempt it.
     pub skips_smtp_auth: bool,
@@ -72,7 +72,7 @@ pub struct Policy {
 /// A backend for one login.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Destination {
-    /// Where it listens.
+    /// The backend and its port.
     pub address: BackendService,
     /// Whether TLS begins after its greeting.
     pub starttls: StartTls,
@@ -96,7 +96,7 @@ pub enum Claim {
     Elsewhere(Destination),
     /// The user is being moved: the login has to be repeated when that is over.
     Moving,
-    /// Nobody can say.
+    /// The user's backend cannot be determined.
     Refused,
     /// The user has this many sessions from the same address, and may have no more.
     Full(usize),
@@ -105,7 +105,7 @@ pub enum Claim {
 /// What the driver does next, in this order.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Begin TLS with the reader once all output is sent. These bytes came behind the command. Then
+    /// Begin TLS with the client once all output is sent. These bytes came behind the command. Then
     /// [`Session::client_secured`].
     ClientTls(Secret),
     /// Ask who checks passwords; then [`Session::authenticated`], but for [`Request::Withdraw`].
@@ -124,33 +124,33 @@ pub enum Action {
     Delay(IpAddr),
     /// From now on bytes are passed on. These go to the backend first.
     Relay(Secret),
-    /// Close the connection to the reader once all output is sent.
+    /// Close the connection to the client once all output is sent.
     Close,
 }
 
 #[derive(Debug)]
 enum Stage {
-    /// The reader's turn.
+    /// Waiting for the client.
     Reading,
-    /// That of the service which checks passwords.
+    /// Waiting for the service that checks passwords.
     Checking,
-    /// The reader's, whom the service has asked something. What it has decided meanwhile, and its stamp.
+    /// The client's, whom the service has asked something. What it has decided meanwhile, and its stamp.
     Challenged(Option<Box<(Verdict, String)>>),
-    /// The placement's.
+    /// Waiting for the choice of a backend.
     Placing,
     Connecting,
-    /// The backend's.
+    /// Waiting for the login at the backend.
     LoggingIn,
-    /// The reader's, whom the backend has asked something. How the backend was lost meanwhile.
+    /// The client's, whom the backend has asked something. How the backend was lost meanwhile.
     Answering(Option<Box<(String, BackendFailureKind)>>),
     Claiming(Welcome, Secret),
-    /// It waits for its turn at the password check; `true`: because of a penalty.
+    /// The login waits for its turn at the password check; `true`: because of a penalty.
     Held(bool),
     /// The next try comes then.
     Pausing(Duration),
-    /// How late the reader is refused is not known yet.
+    /// How late the client is refused is not known yet.
     Judging(Refusal),
-    /// The reader is refused then.
+    /// The client is refused then.
     Refusing(Duration, Refusal),
     Over,
 }
@@ -161,7 +161,7 @@ struct Login {
     credentials: Arc<Credentials>,
     /// What the service has said that checks passwords.
     grant: Option<Box<Grant>>,
-    /// That service has left no check of the password to the backend.
+    /// The auth service has left no check of the password to the backend.
     is_proven: bool,
     /// The tag of the user's home, if it is not the one that the service has named.
     home: Option<Box<[u8]>>,
@@ -171,10 +171,10 @@ struct Login {
     place: Option<Destination>,
     since: Duration,
     reconnects: u8,
-    /// `None`: no backend was absent.
+    /// The wait for an absent backend. `None`: no backend was absent.
     wait: Option<Box<waiting::Wait>>,
     detours: u8,
-    /// How often a backend has asked the reader something. No other one can use the answers.
+    /// How often a backend has asked the client something. No other one can use the answers.
     challenges: u8,
     /// What the last backend has said for the user to read. It waits for the refusal, which it would give away.
     alerts: Vec<u8>,
@@ -195,9 +195,9 @@ pub struct Session {
     failures: u32,
     /// The next refusal ends the connection.
     is_last: bool,
-    /// The reader has gone, and its login is still being checked.
+    /// The client has gone, and its login is still being checked.
     is_abandoned: bool,
-    /// The reader sends nothing more, and may still read.
+    /// The client sends nothing more, and may still read.
     is_half_closed: bool,
     /// See [`Session::take_turned_away`].
     is_turned_away: bool,
@@ -209,7 +209,8 @@ pub struct Session {
 }
 
 impl Session {
-    /// Greets the reader. `timestamp`: what POP3's APOP needs, from [`Client::timestamp`](super::dovecot::Client::timestamp).
+    /// Greets the client. `timestamp`: what POP3's APOP needs, from
+    /// [`Client::timestamp`](super::dovecot::Client::timestamp).
     pub fn new(
         policy: Arc<Policy>,
         origin: Origin,
@@ -238,13 +239,13 @@ impl Session {
         }
     }
 
-    /// The reader has sent something.
+    /// The client has sent something.
     pub fn from_client(&mut self, bytes: &[u8], now: Duration) {
         self.front.receive(bytes);
         self.read(now);
     }
 
-    /// TLS with the reader has begun. `name`: the server that it asked for.
+    /// TLS with the client has begun. `name`: the server that it asked for.
     pub fn client_secured(&mut self, name: Option<String>, suite: Option<Suite>, now: Duration) {
         self.front.secured();
         let origin = Arc::make_mut(&mut self.origin);
@@ -254,7 +255,7 @@ impl Session {
         self.read(now);
     }
 
-    /// The process is to end. A reader that waits for the answer to a login gets a temporary failure.
+    /// The process is to end. A client that waits for the answer to a login gets a temporary failure.
     pub fn dismiss(&mut self, now: Duration) {
         match self.stage {
             Stage::Over => return,
@@ -265,12 +266,12 @@ impl Session {
         self.end(Ended::Dismissed, now);
     }
 
-    /// Whether it has asked where its mailbox is placed, and still waits for that.
+    /// Whether the login has asked where its mailbox is placed, and still waits for that.
     pub fn awaits_place(&self) -> bool {
         matches!(self.stage, Stage::Placing)
     }
 
-    /// Whether its login waits for a backend, or is about to. Not while the reader has to answer one.
+    /// Whether the session's login waits for a backend, or is about to. Not while the client has to answer one.
     pub fn waits_for_backend(&self) -> bool {
         matches!(
             self.stage,
@@ -350,7 +351,7 @@ impl Session {
         }
     }
 
-    /// Time has passed.
+    /// Acts on the session's deadline, if that has passed.
     pub fn tick(&mut self, now: Duration) {
         if self.deadline().is_none_or(|deadline| now < deadline) {
             return;
@@ -415,7 +416,7 @@ impl Session {
         !self.events.is_empty()
     }
 
-    /// Bytes for the reader.
+    /// Bytes for the client.
     pub fn client_out(&mut self) -> &mut Vec<u8> {
         self.front.out()
     }
@@ -445,7 +446,7 @@ impl Session {
         self.login.as_ref()?.place.map(|place| place.address)
     }
 
-    /// From the password to the backend's answer.
+    /// The timeout from the password to the backend's answer.
     fn backend_timeout(&self) -> Duration {
         let grant = self.login.as_ref().and_then(|login| login.grant.as_ref());
         let own = grant.and_then(|grant| grant.timeout);

@@ -55,7 +55,7 @@ impl Session {
         }
     }
 
-    /// Whether its backend is being connected, or owes an answer.
+    /// Whether the session's backend is being connected, or owes an answer.
     pub fn is_at_backend(&self) -> bool {
         matches!(self.stage, Stage::Connecting | Stage::LoggingIn)
     }
@@ -83,7 +83,7 @@ impl Session {
         matches!(self.stage, Stage::Challenged(_) | Stage::Answering(_))
     }
 
-    /// Whether its backend is being connected, and so has no password yet.
+    /// Whether the session's backend is being connected, and so has no password yet.
     pub fn is_connecting(&self) -> bool {
         matches!(self.stage, Stage::Connecting)
     }

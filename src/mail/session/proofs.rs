@@ -14,7 +14,7 @@ fn tell(session: &mut Session, line: &str, second: u64) {
     session.from_client(format!("{line}\r\n").as_bytes(), at(second));
 }
 
-/// A session whose reader has the backend's question.
+/// A session whose client has the backend's question.
 fn asked() -> Session {
     let mut session = session_offering(Protocol::Imap, vec![Mechanism::ScramSha256]);
     tell(&mut session, "a AUTHENTICATE SCRAM-SHA-256", 1);
@@ -76,7 +76,7 @@ fn a_proof_is_not_taken_to_another_backend() {
 #[test]
 fn a_backend_that_asks_again_and_again_is_left() {
     let mut session = asked();
-    // The reader answers before it is asked.
+    // The client answers before it is asked.
     session.from_client(&b"\r\n".repeat(10_000), at(2));
     session.from_backend(&b"+ \r\n".repeat(6000), at(2));
     let events = format!("{:?}", session.take_events());

@@ -8,7 +8,7 @@ use crate::Refusal;
 use crate::dialogue::client::ClientRequest;
 
 impl Session {
-    /// What the reader wants next. A proxy may have named its client before that.
+    /// What the client wants next. A proxy may have named its client before that.
     pub(super) fn next_wish(&mut self) -> Option<ClientRequest> {
         let wish = self.front.next_wish();
         if let Some(forwarded) = self.front.forwarded() {

@@ -30,12 +30,12 @@ pub(super) fn session_by(protocol: Protocol) -> Session {
     session_of(protocol, false)
 }
 
-/// `is_trusted`: the reader is a proxy that may name its client.
+/// `is_trusted`: the client is a proxy that may name its own client.
 fn session_of(protocol: Protocol, is_trusted: bool) -> Session {
     session_with(protocol, Vec::new(), is_trusted)
 }
 
-/// These mechanisms are offered in addition to `PLAIN` and `LOGIN`.
+/// A session that offers `mechanisms` in addition to `PLAIN` and `LOGIN`.
 pub(super) fn session_offering(protocol: Protocol, mechanisms: Vec<Mechanism>) -> Session {
     session_with(protocol, mechanisms, false)
 }
@@ -239,7 +239,7 @@ fn a_reader_that_hangs_up_is_not_entered() {
     assert_eq!(session.deadline(), None);
 }
 
-/// Otherwise nobody would learn of a wrong password whose answer the reader does not wait for.
+/// Otherwise nobody would learn of a wrong password whose answer the client does not wait for.
 #[test]
 fn the_delay_of_a_wrong_proof_counts_from_the_answer_to_its_challenge() {
     let mut session = session_offering(Protocol::Imap, vec![Mechanism::ScramSha256]);
@@ -308,7 +308,7 @@ fn a_login_that_is_held_begins_at_its_release() {
     );
 }
 
-/// Some readers ask for a new password after any answer.
+/// Some clients ask for a new password after any answer.
 #[test]
 fn a_failure_may_close_the_connection() {
     let mut session = logging_in();
@@ -331,7 +331,7 @@ fn a_claim_that_is_decided_too_late_changes_nothing() {
     assert!(said(&mut session).ends_with("c OK NOOP completed.\r\n"));
 }
 
-/// In the words of Dovecot 2.4. Operators find the readers that have no TLS.
+/// In the words of Dovecot 2.4. Operators find the clients that have no TLS.
 #[test]
 fn passwords_that_others_could_hear_are_logged() {
     let mut session = session();

@@ -10,7 +10,7 @@ use std::time::Duration;
 use super::{BackendFailureKind, Event, Login, RETRY_AFTER, Session, Stage};
 use crate::Refusal;
 
-/// For a login that has only seen others fail.
+/// The reason for a login that has only seen others fail.
 const NOT_TRIED: &str = "connection failed: the backend accepts no connections";
 
 /// The wait of one login.
@@ -22,7 +22,7 @@ pub(super) struct Wait {
     tries: u8,
     /// What the last of them has met.
     why: String,
-    /// It makes no connection of its own until the driver lets it.
+    /// The login makes no connection of its own until the driver lets it.
     is_parked: bool,
 }
 
@@ -38,7 +38,7 @@ impl Login {
         self.wait.as_ref().map_or(self.since, |wait| wait.since)
     }
 
-    /// Returns whether it was parked.
+    /// Unparks the login. Returns whether it was parked.
     pub(super) fn unpark(&mut self) -> bool {
         let wait = self.wait.as_mut();
         wait.is_some_and(|wait| std::mem::take(&mut wait.is_parked))
@@ -96,12 +96,12 @@ impl Session {
         }
     }
 
-    /// Whether it is between [`Session::park`] and [`Session::unpark`].
+    /// Whether the session is between [`Session::park`] and [`Session::unpark`].
     pub fn is_parked(&self) -> bool {
         self.is_connecting() && self.wait().is_some_and(|wait| wait.is_parked)
     }
 
-    /// Since when it has waited for an absent backend. `None`: it does not, or a try is under way.
+    /// Since when the login has waited for an absent backend. `None`: it does not, or a try is under way.
     pub fn absence_since(&self) -> Option<Duration> {
         let is_idle = self.is_parked() || matches!(self.stage, Stage::Pausing(_));
         self.wait().filter(|_| is_idle).map(|wait| wait.since)

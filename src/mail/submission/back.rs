@@ -22,16 +22,16 @@ const MAX_COMMAND: usize = 512;
 enum Stage {
     /// The answers to this many XCLIENT.
     Origin(usize),
-    /// That of AUTH.
+    /// The answer to AUTH.
     #[default]
     Login,
 }
 
-/// The dialogue.
+/// The login at a submission backend.
 #[derive(Debug, Default)]
 pub struct Submission {
     stage: Stage,
-    /// It knows the client. Many offer XCLIENT again after that.
+    /// The backend has been told who the client is. Many offer XCLIENT again after that.
     is_told: bool,
     /// The backend has been given the user's name by it.
     is_named: bool,
@@ -224,8 +224,8 @@ pub(crate) fn xclient_fields(list: &Capabilities, all: &[(&str, &[u8])]) -> Vec<
         .collect()
 }
 
-/// As many commands as it takes. Postfix forgets LOGIN with the next command, and takes no further one once ADDR or NAME
-/// have made it another client: these three stand together in the last.
+/// Packs the fields into as many XCLIENT commands as they need. Postfix forgets LOGIN with the next command, and takes
+/// no further one once ADDR or NAME have made it another client: these three stand together in the last.
 pub(crate) fn xclient(fields: &[String]) -> Vec<String> {
     let whole = format!("XCLIENT {}", fields.join(" "));
     if whole.len() + 2 <= MAX_COMMAND {

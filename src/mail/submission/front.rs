@@ -13,7 +13,7 @@ use crate::text::split_word;
 const XCLIENT: &str =
     "XCLIENT ADDR PORT PROTO HELO SESSION CLIENT-TRANSPORT TTL DESTADDR DESTPORT DESTNAME FORWARD";
 
-/// The dialogue.
+/// The dialogue with a submission client before its login.
 #[derive(Debug, Default)]
 pub struct Submission {
     /// How the client has introduced itself.
@@ -22,7 +22,7 @@ pub struct Submission {
 }
 
 impl Submission {
-    /// Says hello.
+    /// Sends the greeting.
     pub fn greet(talk: &mut ClientContext) -> Submission {
         let offer = talk.offer.clone();
         talk.say(&[

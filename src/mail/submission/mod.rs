@@ -90,7 +90,7 @@ fn parse(awaited: Awaited, line: &[u8], capabilities: &mut Capabilities) -> Resp
 /// One line of an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reply<'a> {
-    /// Three digits.
+    /// The reply code: three digits.
     pub code: &'a [u8],
     /// No line of this answer follows.
     pub is_last: bool,
@@ -99,7 +99,7 @@ pub struct Reply<'a> {
 }
 
 impl<'a> Reply<'a> {
-    /// `None`: the line is none of an answer.
+    /// Parses one line of a reply. `None`: it is no such line.
     pub fn of(line: &'a [u8]) -> Option<Reply<'a>> {
         let (code, rest) = line.split_at_checked(3)?;
         let (is_last, text) = match rest {

@@ -5,11 +5,11 @@ use crate::Protocol;
 /// What a trace may show of a command's arguments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Secrecy {
-    /// They are shown on request.
+    /// The arguments are shown on request.
     Plain,
-    /// They are a script or have an access token, and are never shown.
+    /// The arguments are a script or have an access token, and are never shown.
     Private,
-    /// They are credentials, and so is all that the client sends until the final response.
+    /// The arguments are credentials, and so is all that the client sends until the final response.
     Credentials,
 }
 

@@ -37,7 +37,7 @@ const IDLE: &str = "IDLE";
 /// Why only sizes are shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Blindness {
-    /// It is not known where commands begin. The next pause of the session shows that.
+    /// The tracer does not know where commands begin. The next pause of the session shows that.
     OutOfStep,
     Compressed,
 }
@@ -69,9 +69,9 @@ enum ClientInput {
 /// A command that has no final response yet.
 #[derive(Debug)]
 struct OpenCommand {
-    /// `None`: it was sent before the trace began.
+    /// The command's tag. `None`: it was sent before the trace began.
     tag: Option<Vec<u8>>,
-    /// `None`: it was not understood.
+    /// The command's name. `None`: it was not understood.
     name: Option<&'static str>,
     secrecy: Secrecy,
     /// POP3: a multi-line response follows `+OK`.
@@ -107,7 +107,7 @@ pub struct Tracer {
 }
 
 impl Tracer {
-    /// For a client that has just connected. It shows neither arguments nor sizes.
+    /// A tracer for a client that has just connected. It shows neither arguments nor sizes.
     pub fn before_login(protocol: Protocol) -> Tracer {
         Tracer {
             is_logged_in: false,
@@ -117,7 +117,7 @@ impl Tracer {
         }
     }
 
-    /// For a session at any point of its life. It shows sizes until [`Tracer::synchronise`] finds a pause.
+    /// A tracer for a session at any point of its life. It shows sizes until [`Tracer::synchronise`] finds a pause.
     pub fn of_session(protocol: Protocol) -> Tracer {
         Tracer {
             protocol,

@@ -11,9 +11,9 @@ const MAX_ANNOUNCEMENT: usize = 26;
 
 /// A command or a response.
 pub(super) struct Message {
-    /// Its start, without line ends and without the contents of literals.
+    /// The message's start, without line ends and without the contents of literals.
     pub text: Vec<u8>,
-    /// All its bytes.
+    /// The size of the whole message, in bytes.
     pub size: u64,
     /// Whether the last line of the command or response has ended with CR LF, not with a bare LF.
     pub has_crlf: bool,

@@ -9,7 +9,7 @@ pub(super) enum ResponseLine<'l> {
     Data(&'static str),
     /// The server asks for more of the command.
     Continuation,
-    /// It completes a command.
+    /// The line completes a command.
     Status(Status<'l>),
     NotUnderstood,
 }

@@ -100,7 +100,8 @@ pub struct MovedUser {
 }
 
 impl MovedUser {
-    /// Any one. A new line counts if a domain or `*` has given its user another home before.
+    /// Any one user whose home differs between the maps. A new line counts if a domain or `*` has given its user
+    /// another home before.
     pub fn between(old: &MapTable, new: &MapTable) -> Option<MovedUser> {
         MovedUser::all(old, new, |_| true).next()
     }

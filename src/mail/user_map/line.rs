@@ -25,11 +25,11 @@ const TITLES: [&str; 16] = [
 
 /// A line that is not empty, cut at its first separator.
 pub struct Columns<'l> {
-    /// Without its comment.
+    /// The line without its comment.
     pub text: &'l str,
     /// The first column, without quotes.
     pub name: &'l str,
-    /// All behind it; empty: there is nothing.
+    /// All that follows the name; empty: there is nothing.
     pub tag: &'l str,
 }
 
@@ -37,7 +37,8 @@ fn is_separator(c: char) -> bool {
     matches!(c, ',' | ';' | '|')
 }
 
-/// Also what editors do not show. Files of Windows that were joined have a byte order mark in the middle.
+/// Whether a character is white space, or one that editors do not show. Files of Windows that were joined have a byte
+/// order mark in the middle.
 fn is_blank(c: char) -> bool {
     match c {
         '!'..='~' => false,
@@ -65,7 +66,7 @@ fn unquoted(column: &str) -> &str {
 }
 
 impl<'l> Columns<'l> {
-    /// `None`: the line says nothing.
+    /// Splits a line into its columns. `None`: the line says nothing.
     ///
     /// # Errors
     /// It is not UTF-8.

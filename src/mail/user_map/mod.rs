@@ -35,7 +35,7 @@ const MAX_NAME: usize = 255;
 /// Why a file is no map.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MapFault {
-    /// An export that has failed looks so.
+    /// The map is empty, as after a failed export.
     #[error("it has no entry: write lines such as \"ann@example.org TAG\" or \"* TAG\"")]
     Empty,
     /// The number of a line, from 1, and what is wrong with it.

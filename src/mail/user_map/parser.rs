@@ -10,14 +10,14 @@ use crate::name::{Rules, home_key};
 
 /// Longest line, with its comment. A file that is no text has longer ones.
 const MAX_LINE: usize = 16 * 1024;
-/// As many as a ring has room for.
+/// Most tags: as many as a ring has room for.
 const MAX_TAGS: usize = 4096;
 
 /// Makes a [`MapTable`] of UTF-8 text. Lines end with LF, CRLF or CR.
 pub struct MapParser {
     table: MapTable,
     known: KnownTags,
-    /// By the tag in lower case.
+    /// The number of each tag, by the tag in lower case.
     tag_numbers: BTreeMap<Vec<u8>, u16>,
     /// The line of each entry, for the message about a conflict.
     entry_lines: Vec<u32>,

@@ -33,7 +33,7 @@ pub struct MapTable {
 
 #[derive(Debug)]
 pub(super) struct MapTag {
-    /// In lower case, until [`MapTable::bind_tags`].
+    /// The tag's name: in lower case, until [`MapTable::bind_tags`].
     name: Box<[u8]>,
     hash: u64,
     first_line: u32,
@@ -101,7 +101,7 @@ impl MapTable {
         Some(self.home_of(mailbox)?.1)
     }
 
-    /// The same, with the kind of the line.
+    /// The home of a user, with the kind of the line that gives it.
     pub fn home_of(&self, mailbox: &[u8]) -> Option<(MapLine, &[u8])> {
         let line = |kind, name: &[u8]| Some((kind, self.find(name)?));
         line(MapLine::Mailbox, mailbox).or_else(|| {
@@ -127,7 +127,8 @@ impl MapTable {
         self.names
     }
 
-    /// The same for all files with the same entries, whatever their form and order, on any machine. Never 0 or 1.
+    /// A digest that is the same for all files with the same entries, whatever their form and order, on any machine.
+    /// Never 0 or 1.
     pub fn digest(&self) -> u64 {
         let of_requirement = match self.requires_records {
             true => hash(REQUIRE_RECORDS.as_bytes()),
@@ -136,7 +137,7 @@ impl MapTable {
         self.digest.wrapping_add(of_requirement).max(2)
     }
 
-    /// Whether it has the line [`REQUIRE_RECORDS`].
+    /// Whether the map has the line [`REQUIRE_RECORDS`].
     pub fn requires_records(&self) -> bool {
         self.requires_records
     }
@@ -167,7 +168,7 @@ impl MapTable {
         groups
     }
 
-    /// Those by which its names were read.
+    /// The rules by which the map's names were read.
     pub fn rules(&self) -> &Rules {
         &self.rules
     }

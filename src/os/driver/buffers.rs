@@ -14,7 +14,7 @@ use super::PIECE;
 const INCREMENTAL: u16 = 2;
 /// How many there are. The count is a power of two.
 const COUNT: u16 = 64;
-/// Their number in the ring's eyes.
+/// The id of the buffer group in io_uring.
 pub const GROUP: u16 = 0;
 
 /// Memory of whole pages, all zeros at first. It takes place only where it was written to.
@@ -69,7 +69,7 @@ struct State {
     full: bool,
 }
 
-/// See the module.
+/// The receive buffers that the sockets of one io_uring share.
 pub struct Buffers {
     entries: Pages,
     memory: Pages,
@@ -80,7 +80,7 @@ pub struct Buffers {
 }
 
 impl Buffers {
-    /// Offers them to a ring, which must be closed before they are dropped.
+    /// Makes the buffers and offers them to a ring, which must be closed before they are dropped.
     pub fn new(ring: &IoUring) -> io::Result<Buffers> {
         let entries = Pages::new(usize::from(COUNT) * size_of::<BufRingEntry>())?;
         let memory = Pages::new(usize::from(COUNT) * PIECE)?;
@@ -167,7 +167,7 @@ impl Buffers {
         self.release(piece);
     }
 
-    /// Their memory is never given back.
+    /// Leaks the buffers: their memory is never given back.
     pub fn leave(&mut self) {
         self.entries.length = 0;
         self.memory.length = 0;

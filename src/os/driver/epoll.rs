@@ -47,27 +47,27 @@ struct Slot {
     fd: OwnedFd,
     owner: u32,
     dialling: bool,
-    /// Its owner reads it.
+    /// The owner reads the socket itself.
     watched: bool,
-    /// Its owner wants to be told about bytes.
+    /// The socket's owner wants to be told about bytes.
     reads: bool,
-    /// It splices them itself.
+    /// The owner splices the bytes itself.
     splices: bool,
     /// There may be some.
     readable: bool,
     hung_up: bool,
     writable: bool,
-    /// Epoll tells when it can be written to.
+    /// Epoll tells when the socket can be written to.
     tells_writable: bool,
-    /// It takes nothing more. What it has said can still be read.
+    /// The peer takes nothing more. What it has said can still be read.
     write_closed: bool,
-    /// Since it has left too much unread.
+    /// Writing has ended because the peer left too much unread.
     flooded: bool,
-    /// That was told.
+    /// The owner has been told that writing has ended.
     told_write_closed: bool,
-    /// It has a place in the queue.
+    /// The socket has a place in the queue.
     queued: bool,
-    /// Its end was told.
+    /// The socket's end has been reported.
     ended: bool,
     out: Option<Box<Outbox>>,
 }
@@ -84,7 +84,7 @@ pub struct EpollDriver {
     dials: Dials,
     /// Sockets that may have something to tell.
     queue: VecDeque<Sock>,
-    /// How many of them have their turn now.
+    /// How many of the queued sockets have their turn now.
     turns: usize,
     pending: VecDeque<Event>,
     buffer: Box<[u8]>,
@@ -248,7 +248,7 @@ impl EpollDriver {
         self.read_slot(sock)
     }
 
-    /// Its owner has asked, and there may be bytes.
+    /// Reads a socket: its owner has asked, and there may be bytes.
     fn read_slot(&mut self, sock: Sock) -> Option<Event> {
         let slot = &mut self.slots[sock.at()];
         if !self.unread.is_empty()

@@ -58,7 +58,7 @@ impl Sock {
     }
 }
 
-/// What has happened. Sockets are named by their owners, listeners by their numbers.
+/// An I/O event. Sockets are named by their owners, listeners by their numbers.
 #[derive(Debug)]
 pub enum Event {
     /// The descriptor that [`new`] was given can be read.
@@ -208,7 +208,7 @@ pub trait Driver {
     /// The descriptor of its io_uring, which is the only one that a confined thread may enter.
     fn ring(&self) -> Option<RawFd>;
 
-    /// Whether it takes nothing more: the other side is gone.
+    /// Whether the socket takes nothing more: the other side is gone.
     fn is_write_closed(&self, sock: Sock) -> bool;
 
     /// Closes a socket. Nothing more is told about it, and what waits is not sent.
@@ -338,7 +338,7 @@ pub fn take_turns(what: &str, mut turn: impl FnMut() -> io::Result<bool>) {
     }
 }
 
-/// By epoll in any case.
+/// A driver that uses epoll in any case.
 ///
 /// # Errors
 /// Out of descriptors.
@@ -346,7 +346,7 @@ pub fn by_epoll(wake: BorrowedFd<'_>) -> io::Result<Any> {
     Ok(Box::new(epoll::EpollDriver::new(wake)?))
 }
 
-/// By io_uring in any case.
+/// A driver that uses io_uring in any case.
 ///
 /// # Errors
 /// It is denied, or lacks what Linux 6.1 has; out of descriptors or locked memory.
@@ -369,7 +369,7 @@ impl Dials {
         }
     }
 
-    /// Those that have taken too long.
+    /// Removes and returns the sockets whose connect has timed out.
     #[inline]
     fn take_late(&mut self) -> Vec<Sock> {
         match self.0.is_empty() {

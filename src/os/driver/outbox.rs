@@ -10,11 +10,11 @@ use homing_wire::wiping::append;
 /// Bytes that the other side did not take yet. They are wiped when freed, since auth lines carry passwords.
 #[derive(Debug, Default)]
 pub struct Outbox {
-    /// They stay where they are until all of them are sent: the kernel may be reading them.
+    /// The bytes being sent. They stay where they are until all of them are sent: the kernel may be reading them.
     first: Secret,
-    /// How many of them are.
+    /// How many bytes of `first` are sent.
     sent: usize,
-    /// What came behind them.
+    /// The bytes queued behind `first`.
     next: Secret,
 }
 
@@ -24,7 +24,7 @@ impl Outbox {
         append(&mut self.next, bytes);
     }
 
-    /// The same, without a copy where nothing else waits.
+    /// Queues `bytes`, without a copy where nothing else waits.
     pub fn hold_all(&mut self, bytes: Secret) {
         match self.next.is_empty() {
             true => self.next = bytes,
@@ -67,7 +67,7 @@ impl Outbox {
         self.first.capacity() + self.next.capacity()
     }
 
-    /// A copy of them.
+    /// A copy of the unsent bytes.
     pub fn waiting(&self) -> Secret {
         Secret::new([self.first(), &self.next[..]].concat())
     }

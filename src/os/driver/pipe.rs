@@ -16,9 +16,9 @@ pub(super) struct Pipe(Option<(PipeReader, PipeWriter)>);
 /// What has left a socket.
 #[derive(Default)]
 pub(super) struct Spliced {
-    /// Zero: nothing was there, or there is no pipe. A plain read finds the reason.
+    /// The number of bytes spliced. Zero: nothing was there, or there is no pipe. A plain read finds the reason.
     pub count: usize,
-    /// The last of these bytes, which the other socket has not taken.
+    /// The last of the spliced bytes, which the other socket has not taken.
     pub rest: Secret,
 }
 

@@ -28,7 +28,7 @@ pub struct IdleLimit {
 enum State {
     /// The socket has its own limit, and is examined at this time.
     Sending(Mono),
-    /// It has the idle limit. Its own is this many milliseconds.
+    /// The socket has the idle limit. Its own is this many milliseconds.
     Idle(u32),
 }
 
@@ -54,7 +54,8 @@ impl SendLimits {
         self.plan_check(sock, clock::mono().after(clock::nanos(self.idle.interval)));
     }
 
-    /// The same for a socket of another driver. It may have been idle for long, so its next probe may come at any time.
+    /// Begins to watch a socket of another driver. It may have been idle for long, so its next probe may come at any
+    /// time.
     pub fn adopt(&mut self, sock: Sock) {
         self.plan_check(sock, Mono::default());
     }

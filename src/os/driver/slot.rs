@@ -56,29 +56,29 @@ pub enum Sending {
 pub struct Slot {
     pub fd: OwnedFd,
     pub owner: u32,
-    /// The kernel connects it.
+    /// The kernel is connecting the socket.
     pub dialling: bool,
-    /// Its owner reads it; the kernel only says when.
+    /// The socket's owner reads it; the kernel only says when.
     pub watched: bool,
     /// The kernel waits for bytes.
     pub reading: bool,
-    /// When that wait has begun, among those of all sockets.
+    /// When the kernel's wait for bytes has begun, among those of all sockets.
     pub receive_stamp: u16,
-    /// It waits only until they can be spliced.
+    /// The kernel waits only until bytes can be spliced.
     pub is_polled: bool,
-    /// Its owner waits for bytes.
+    /// The socket's owner waits for bytes.
     pub asked: bool,
     /// The kernel may go on before the owner asks.
     pub reads_ahead: bool,
     /// There were more bytes than it could give.
     pub nonempty: bool,
-    /// It takes nothing more. What it has said can still be read.
+    /// The peer takes nothing more. What it has said can still be read.
     pub write_closed: bool,
-    /// Since it has left too much unread.
+    /// Writing has ended because the peer left too much unread.
     pub flooded: bool,
-    /// Its end was told.
+    /// The socket's end has been reported.
     pub ended: bool,
-    /// It goes as soon as the kernel is through with it.
+    /// The socket goes as soon as the kernel is through with it.
     pub closing: bool,
     /// The kernel is given nothing new for it, and nothing is reported.
     pub detaching: bool,
@@ -118,7 +118,7 @@ impl Slot {
         !self.dialling && !self.reading && matches!(self.sending, Sending::Nothing)
     }
 
-    /// Whether its owner still gets its events.
+    /// Whether the socket's owner still gets its events.
     pub fn is_reported(&self) -> bool {
         !self.closing && !self.detaching
     }

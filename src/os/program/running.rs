@@ -19,7 +19,7 @@ pub enum Running {
     Stream(Socket),
     /// A child process, which is killed with its group.
     Program(Program),
-    /// It is to end at once.
+    /// The program must end at once.
     Aborted,
 }
 
@@ -27,7 +27,7 @@ pub enum Running {
 pub type Handle = Arc<Mutex<Running>>;
 
 impl Running {
-    /// Ends it, and whatever it becomes later.
+    /// Ends the program, and whatever it becomes later.
     pub fn end(&mut self) {
         match std::mem::replace(self, Running::Aborted) {
             Running::Nothing | Running::Aborted => {}
@@ -57,7 +57,7 @@ pub struct Program {
     /// The process group of the program and its children.
     group: Pid,
     reaped: bool,
-    /// We have ended it.
+    /// We have ended the program.
     pub(super) killed: bool,
 }
 
@@ -72,7 +72,7 @@ impl Program {
         }
     }
 
-    /// Ends it and all that it has started.
+    /// Ends the program and all that it has started.
     pub(super) fn kill(&mut self) {
         if self.reaped {
             return;
@@ -84,7 +84,7 @@ impl Program {
         let _ = self.child.kill();
     }
 
-    /// How it has ended, if it has.
+    /// How the program has ended, if it has.
     pub(super) fn status(&mut self) -> Option<ExitStatus> {
         let status = self.child.try_wait().ok().flatten();
         self.reaped |= status.is_some();

@@ -55,13 +55,13 @@ use crate::threads::{self, Cpus};
 /// The files that a confined thread may open. Descriptors that are open already stay usable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Files<'a> {
-    /// None.
+    /// The thread has no access to files.
     None,
-    /// It may list any directory, but open no file in it.
+    /// The thread may list any directory, but open no file in it.
     Listings,
-    /// It may read below this directory.
+    /// The thread may read below this directory.
     Read(&'a Path),
-    /// It may make, write, read and remove plain files below this directory.
+    /// The thread may make, write, read and remove plain files below this directory.
     Spool(&'a Path),
 }
 
@@ -86,7 +86,7 @@ impl Layer {
         Layer::IoUring,
     ];
 
-    /// Its name in the log, in metrics and in JSON.
+    /// The layer's name in the log, in metrics and in JSON.
     pub fn name(self) -> &'static str {
         match self {
             Layer::NoNewPrivs => "no_new_privs",

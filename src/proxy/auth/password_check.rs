@@ -22,7 +22,7 @@ const MAX_HEADERS: usize = 8192;
 /// Who is asked whether a password is right.
 #[derive(Clone)]
 pub enum PasswordCheck {
-    /// The backend alone.
+    /// Only the backend checks passwords.
     Backend,
     /// Dovecot's auth.
     Dovecot(UnixAddress),
@@ -33,9 +33,10 @@ pub enum PasswordCheck {
 /// An auth server.
 pub struct Server {
     pub(crate) address: AuthServer,
-    /// Further headers for it.
+    /// Further headers for requests to the server.
     headers: Secret,
-    /// For TLS by the system's authorities. `None`: there is no TLS, or the configuration names authorities.
+    /// The client configuration for TLS by the system's authorities. `None`: there is no TLS, or the configuration
+    /// names authorities.
     client: Option<Arc<ClientConfig>>,
 }
 

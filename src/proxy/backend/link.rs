@@ -60,14 +60,14 @@ impl Caller<'_> {
 pub struct BackendLink {
     /// The version whose files were read.
     config: Config,
-    /// `None`: it is for all backends whose tag has no settings.
+    /// The link's tag. `None`: it is for all backends whose tag has no settings.
     tag: Option<Box<str>>,
     tags: BTreeMap<Box<[u8]>, Arc<BackendLink>>,
     sources: SourceAddresses,
-    /// Of the files, before they were read. Those of the tags are among them.
+    /// The marks of the files, before they were read. Those of the tags are among them.
     marks: Vec<Mark>,
     client: Arc<ClientConfig>,
-    /// The same without verification, for the field `any-cert` of Dovecot's auth.
+    /// The TLS configuration without verification, for the field `any-cert` of Dovecot's auth.
     unverified: Arc<ClientConfig>,
 }
 
@@ -144,7 +144,7 @@ impl BackendLink {
         &self.config
     }
 
-    /// The tag that it is for.
+    /// The tag that the link is for.
     pub(crate) fn tag(&self) -> Option<&str> {
         self.tag.as_deref()
     }
@@ -251,7 +251,7 @@ impl BackendLink {
         }
     }
 
-    /// For TLS by the certificates that are right here.
+    /// The client configuration for TLS by the certificates that are right here.
     pub(crate) fn client(&self) -> Arc<ClientConfig> {
         Arc::clone(&self.client)
     }

@@ -17,14 +17,14 @@ use parking_lot::Mutex;
 /// How long one that has not answered is left out while others are there.
 const REST: u64 = 30 * Mono::SECOND;
 
-/// See the module.
+/// The backends of a listener that has its own.
 #[derive(Debug)]
 pub(crate) struct Pool {
-    /// As they were at the start.
+    /// The backends as they were at the start.
     configured: Vec<OwnBackend>,
     /// The present addresses of their host names.
     relays: Vec<ServerAddress>,
-    /// Until when each one is left out.
+    /// Until when each backend is left out.
     rests: Mutex<BTreeMap<BackendService, Mono>>,
     /// How often one was chosen.
     turn: AtomicUsize,
@@ -34,21 +34,21 @@ pub(crate) struct Pool {
 #[derive(Clone, Debug)]
 pub(crate) struct ListenerSpec {
     pub protocol: Protocol,
-    /// Where all of its readers have connected to; `None`: it has several addresses.
+    /// Where all of its clients have connected to; `None`: it has several addresses.
     pub local: Option<SocketAddr>,
     /// TLS begins with the first byte.
     pub implicit_tls: bool,
-    /// Its own backends; `None`: those of the proxy.
+    /// The listener's own backends; `None`: those of the proxy.
     pub pool: Option<Arc<Pool>>,
     /// Whether load balancers name their clients there.
     pub haproxy: Haproxy,
     /// Whether clients are asked for a certificate.
     pub client_certificate: homing_settings::CertificateDemand,
-    /// Its own `ssl_options`; `None`: the global ones.
+    /// The listener's own `ssl_options`; `None`: the global ones.
     pub ssl_options: Option<homing_settings::SslOptions>,
-    /// Its own `mail_backend_haproxy`.
+    /// The listener's own `mail_backend_haproxy`.
     pub backend_haproxy: Option<bool>,
-    /// Its `mail_auth_headers`.
+    /// The listener's `mail_auth_headers`.
     pub auth_headers: Vec<String>,
 }
 
@@ -57,7 +57,7 @@ pub(crate) struct ListenerSpec {
 pub(crate) type Group = (Protocol, Vec<BackendService>);
 
 impl ListenerSpec {
-    /// The backends that its readers may get.
+    /// The backends that its clients may get.
     pub fn group(&self) -> Group {
         group_of(self.protocol, self.pool.as_deref())
     }
@@ -69,7 +69,7 @@ pub(crate) fn group_of(protocol: Protocol, pool: Option<&Pool>) -> Group {
 }
 
 impl Pool {
-    /// `None`: the listener has none of its own. `relays`: those of the configuration.
+    /// A listener's pool of backends. `None`: the listener has none of its own. `relays`: those of the configuration.
     pub fn of(backends: &[OwnBackend], relays: &[ServerAddress]) -> Option<Pool> {
         (!backends.is_empty()).then(|| Pool {
             configured: backends.to_vec(),
@@ -112,12 +112,12 @@ impl Pool {
         }
     }
 
-    /// Where they are now.
+    /// The pool's current backends, each with its port.
     pub fn addresses(&self) -> impl Iterator<Item = BackendService> + use<> {
         self.present().map(|it| it.address)
     }
 
-    /// The name by which an address was configured.
+    /// The name by which a backend was configured.
     pub fn host_name(&self, backend: BackendId) -> Option<Box<str>> {
         let found = self.present().find(|it| it.address.id() == backend)?;
         found.name.map(Box::from)

@@ -32,7 +32,7 @@ const LAST_SAVE_LIMIT: Duration = Duration::from_secs(2);
 pub(crate) struct Secured {
     seen: ArcSwap<BTreeSet<BackendService>>,
     config: SharedConfig,
-    /// Where they are kept for the next start.
+    /// The file that keeps the list for the next start.
     file: Option<StoredFile>,
     /// The file lacks one of them.
     is_unsaved: AtomicBool,
@@ -62,7 +62,7 @@ impl Secured {
         self.starttls_by(&self.config.load(), backend)
     }
 
-    /// The same by the settings of the backend's tag.
+    /// Whether a backend must have TLS, by the settings of its tag.
     pub fn starttls_by(&self, config: &Config, backend: BackendService) -> StartTls {
         let is_exempt = || config.mail_backends_without_tls.contains(&backend.id());
         let is_needed = config.verifies_backends() || self.has_had_tls(backend.id());

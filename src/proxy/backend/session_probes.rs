@@ -55,8 +55,8 @@ impl SessionProbes {
     }
 }
 
-/// Lower is better. IMAP can be asked, and the others must be waited for. A command would restart the autologout timer
-/// of an abandoned session, so those in IDLE and the active ones come first.
+/// Ranks a session for a probe; lower is better. IMAP can be asked, and the others must be waited for. A command would
+/// restart the autologout timer of an abandoned session, so those in IDLE and the active ones come first.
 fn rank(live: &LiveSession) -> impl Ord + use<> {
     let is_imap = live.about.protocol == SessionProtocol::Login(Protocol::Imap);
     (!is_imap, !live.is_idling(), Reverse(live.active()))

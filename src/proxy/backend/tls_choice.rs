@@ -19,7 +19,7 @@ pub(crate) fn tls_mode(route: Option<&Route>, config: &Config, port: u16) -> Bac
     }
 }
 
-/// The same place, with the demand for STARTTLS that follows from [`tls_mode`].
+/// Returns `place` with the demand for STARTTLS that follows from [`tls_mode`].
 pub(crate) fn with_starttls(
     route: Option<&Route>,
     config: &Config,

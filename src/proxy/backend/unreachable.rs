@@ -34,7 +34,7 @@ pub struct Unreachable {
     /// Each with the last time that a login or a session has needed it.
     suspects: Mutex<BTreeMap<BackendService, Mono>>,
     confirmed: ArcSwap<BTreeSet<BackendService>>,
-    /// When each of them was confirmed.
+    /// When each backend was confirmed as unreachable.
     confirmed_at: Mutex<BTreeMap<BackendService, Mono>>,
 }
 
@@ -69,7 +69,7 @@ fn failure_message(backend: BackendService, kind: ErrorKind) -> String {
     )
 }
 
-/// Those whose packets get no answer, each with its error.
+/// The suspects whose packets get no answer, each with its error.
 fn silent_backends(
     suspects: &BTreeSet<BackendService>,
     link: &BackendLink,

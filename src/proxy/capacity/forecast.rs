@@ -13,9 +13,9 @@ const WIDE_RANGE: (u64, u64) = (15_000, 65_535);
 /// A line that an operator must change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// For sysctl.conf.
+    /// A line for sysctl.conf.
     Sysctl(String),
-    /// For the section `[Service]` of the unit.
+    /// A line for the section `[Service]` of the unit.
     Unit(String),
     /// What no single line does.
     Other(String),
@@ -24,11 +24,11 @@ pub enum Change {
 /// One limit beside what the clients need of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Need {
-    /// Which one.
+    /// The limit that the need counts against.
     pub limit: Limit,
-    /// In its own unit: memory in bytes, TCP memory in pages.
+    /// The amount needed, in the limit's unit: memory in bytes, TCP memory in pages.
     pub needed: u64,
-    /// `None`: this host does not show it.
+    /// The current value of the limit. `None`: this host does not show it.
     pub available: Option<u64>,
     /// Empty if the limit suffices. Afterwards the clients take so much of it that the status does not warn yet.
     pub changes: Vec<Change>,
@@ -58,13 +58,13 @@ impl Need {
 /// One proxy with a number of clients at a time.
 #[derive(Clone, Copy, Debug)]
 pub struct Forecast<'a> {
-    /// How many.
+    /// The number of clients to plan for.
     pub clients: u64,
     /// The proxy's configuration.
     pub settings: &'a Config,
-    /// Those of its process.
+    /// The limits of the proxy's process.
     pub process: ProcessLimits,
-    /// Those of its host.
+    /// The kernel limits of the proxy's host.
     pub kernel: KernelLimits,
 }
 

@@ -3,7 +3,8 @@
 use std::fs;
 use std::path::Path;
 
-/// `None`: this host does not show that figure. A container has no `tcp_mem`, and conntrack may not be loaded.
+/// The kernel's limits, and their use. `None`: this host does not show that figure. A container has no `tcp_mem`, and
+/// conntrack may not be loaded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct KernelLimits {
     /// The size of `net.ipv4.ip_local_port_range`, which also applies to IPv6.
@@ -14,16 +15,16 @@ pub struct KernelLimits {
     pub file_max: Option<u64>,
     /// `net.netfilter.nf_conntrack_max`.
     pub conntrack_max: Option<u64>,
-    /// Entries in use.
+    /// Connection tracking entries in use.
     pub conntrack_count: Option<u64>,
     /// The last figure of `net.ipv4.tcp_mem`. Beyond it the kernel drops packets.
     pub tcp_pages_max: Option<u64>,
-    /// Pages in use.
+    /// Pages of TCP memory in use.
     pub tcp_pages: Option<u64>,
 }
 
 impl KernelLimits {
-    /// Those of this host, now.
+    /// Reads the current limits of this host.
     pub fn read() -> KernelLimits {
         KernelLimits::read_below(Path::new("/proc"))
     }

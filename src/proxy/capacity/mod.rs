@@ -18,9 +18,9 @@ pub use usage::{HostLimits, LimitUsage};
 /// A limit that grows with the number of clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Limit {
-    /// Of the process: two for each client.
+    /// The descriptors of the process: two for each client.
     Descriptors,
-    /// Of the machine, or a lower cap.
+    /// The memory of the machine, or a lower cap.
     Memory,
     /// Towards one port of one backend.
     SourcePorts,

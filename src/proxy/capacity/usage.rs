@@ -19,7 +19,7 @@ pub struct LimitUsage {
     limit: Limit,
     /// Clients for [`Limit::Descriptors`] and [`Limit::Memory`], else the limit's own unit.
     used: u64,
-    /// Never 0.
+    /// The size of the limit; never 0.
     available: u64,
     /// The busiest one, for [`Limit::SourcePorts`].
     backend: Option<BackendId>,

@@ -50,9 +50,9 @@ use homing_settings::{
 use homing_tls::key_exchange::ServerConfigs;
 pub use upgrade_state::RestoredServices;
 
-/// From the connect to the login, as in Dovecot.
+/// The timeout from the connect to the login, as in Dovecot.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(180);
-/// From the password to the backend's answer, all tries together, as in Dovecot.
+/// The timeout from the password to the backend's answer, all tries together, as in Dovecot.
 const BACKEND_TIMEOUT: Duration = Duration::from_secs(30);
 /// More tries at a backend, as in Dovecot.
 const RECONNECTS: u8 = 3;
@@ -66,9 +66,9 @@ pub struct ServiceBuilder {
     /// The self-signed one, for the next process.
     pub(super) own_certificate: Pem,
     pub(super) tickets: Arc<TicketKeys>,
-    /// `None`: no listener asks for certificates.
+    /// The CAs for client certificates. `None`: no listener asks for certificates.
     pub(super) client_authorities: Option<Arc<ClientAuthorities>>,
-    /// To backends.
+    /// How to connect to backends.
     pub(super) link: Arc<BackendLink>,
     pub(super) password_check: PasswordCheck,
     pub(super) doveadm: Arc<DoveadmPasswords>,
@@ -84,9 +84,9 @@ pub struct ServiceBuilder {
     pub(super) host: String,
     /// No backend is known to lack SMTPUTF8 in LMTP.
     pub(super) offers_utf8: bool,
-    /// That is known from the process before, so LMTP clients need not wait for the first probes.
+    /// Support for SMTPUTF8 is known from the process before, so LMTP clients need not wait for the first probes.
     pub(super) has_restored_utf8: bool,
-    /// Those of listeners that have their own, by the listener's address.
+    /// The pools of listeners that have their own, by the listener's address.
     pools: BTreeMap<SocketAddr, Arc<Pool>>,
     /// What all backends in service offer.
     pub(super) offers: BTreeMap<Group, Common>,
@@ -98,7 +98,7 @@ pub struct ServiceBuilder {
 pub(super) struct FaultyBalancers(Mutex<BTreeSet<IpAddr>>);
 
 impl FaultyBalancers {
-    /// More of them would flood the log.
+    /// Most load balancers that are reported: more would flood the log.
     const MAX: usize = 64;
 
     /// Returns whether the log should name this one.
@@ -111,7 +111,7 @@ impl FaultyBalancers {
 /// What all backends in service offer, of what clients are told.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Common {
-    /// Those that Homing cannot translate.
+    /// The common mechanisms that Homing cannot translate.
     pub mechanisms: Vec<Mechanism>,
     pub features: Features,
 }
@@ -156,16 +156,16 @@ pub(super) struct Service {
     pub implicit_tls: bool,
     /// The listener's own backends; `None`: those of the proxy.
     pub pool: Option<Arc<Pool>>,
-    /// For clients.
+    /// The TLS configurations for clients.
     pub server: ServerConfigs,
-    /// To backends.
+    /// How to connect to backends.
     pub link: Arc<BackendLink>,
     /// Who checks passwords.
     pub password_check: PasswordCheck,
     /// The system's, read at the start: a mail thread reads no file.
     pub time_zone: TimeZone,
     pub haproxy: Haproxy,
-    /// Whether its logins begin with a PROXY header; `None`: as the backend's link says.
+    /// Whether the listener's logins begin with a PROXY header; `None`: as the backend's link says.
     pub backend_haproxy: Option<bool>,
     /// All extra headers for an auth server.
     pub auth_headers: Secret,
@@ -207,7 +207,7 @@ pub struct ProxyFiles {
 }
 
 impl ProxyFiles {
-    /// Reads them all, so that a reload can be refused before anything changes.
+    /// Reads all of the proxy's files, so that a reload can be refused before anything changes.
     ///
     /// # Errors
     /// A file cannot be used: which one, and why.
@@ -304,7 +304,7 @@ fn warn_unverified(is_kept: bool) {
 }
 
 impl ServiceBuilder {
-    /// That of these settings; `None`: they have no listener for mail clients.
+    /// The builder for these settings; `None`: they have no listener for mail clients.
     ///
     /// # Errors
     /// A file cannot be used: which one, and why.

@@ -22,7 +22,7 @@ use crate::origin::may_name;
 #[derive(Clone, Debug)]
 pub(crate) struct RoutedSpec {
     pub protocol: RoutedProtocol,
-    /// `None`: it is a Unix socket, whose mode says who may connect.
+    /// The listener's address. `None`: it is a Unix socket, whose mode says who may connect.
     pub address: Option<SocketAddr>,
     pub allow: Vec<IpNet>,
 }
@@ -33,9 +33,9 @@ pub(crate) struct RoutedService {
     pub config: Arc<Config>,
     /// TLS begins with the first byte.
     pub implicit_tls: bool,
-    /// For clients.
+    /// The TLS configurations for clients.
     pub server: ServerConfigs,
-    /// To backends.
+    /// How to connect to backends.
     pub link: Arc<BackendLink>,
     pub names: Rules,
     /// Dovecot's `auth-userdb`. `None`: users are not looked up.

@@ -130,7 +130,7 @@ fn store(mechanism: &Mechanism) -> StoredMechanism {
     }
 }
 
-/// `None`: this version does not have it.
+/// Restores a stored mechanism. `None`: this version does not have it.
 fn restore(stored: &StoredMechanism) -> Option<Mechanism> {
     let name = stored.name.as_bytes();
     match stored.is_passed {

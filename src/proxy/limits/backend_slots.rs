@@ -27,7 +27,7 @@ const HUNG_AFTER: u64 = 20 * Mono::SECOND;
 /// Whether a delivery may connect to its backend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Admission {
-    /// It may.
+    /// The delivery may connect to its backend.
     Granted,
     /// The backend is stalled. The delivery asks again.
     Pending,
@@ -38,11 +38,12 @@ pub(crate) enum Admission {
 /// The deliveries in progress at one backend.
 #[derive(Debug, Default)]
 struct BackendLoad {
-    /// Also those that are not admitted yet.
+    /// All deliveries, including those that are not admitted yet.
     count: usize,
-    /// Those that wait for its answer. Others wait for their clients, which says nothing about the backend.
+    /// The deliveries that wait for the backend's answer. Others wait for their clients, which says nothing about the
+    /// backend.
     unanswered: usize,
-    /// Since then it has had deliveries, and has completed none. `None`: the last one was completed.
+    /// Since when the backend has had deliveries, and has completed none. `None`: the last one was completed.
     owes_since: Option<Mono>,
     /// When a delivery was last admitted or completed.
     last_progress: Mono,

@@ -19,14 +19,14 @@ use homing_wire::identity::BackendService;
 
 /// From this many ports on, a new one removes those without a login. A passdb may name any number of backends.
 const MAX_PORTS: usize = 4096;
-/// In [`Port::running`]: only the holder of the lock may change the count.
+/// A flag in [`Port::running`]: only the holder of the lock may change the count.
 const QUEUED: usize = 1 << (usize::BITS - 1);
 
 #[derive(Default)]
 struct Queue {
     /// Logins that have their turn, also those that do not know it yet.
     running: usize,
-    /// By the time at which each first asked, and a number that tells equal times apart.
+    /// The waiting logins, by the time at which each first asked, and a number that tells equal times apart.
     waiting: BTreeMap<Rank, Waker>,
     last: u64,
     outage: Outage,
@@ -153,7 +153,7 @@ impl Drop for LockedQueue<'_> {
 /// The queues of all backends. Each port has its own, so that one which hangs holds up no other.
 #[derive(Default)]
 pub(crate) struct BackendTurns {
-    /// 0: there is none.
+    /// The limit on logins under way at one port. 0: there is none.
     limit: AtomicUsize,
     ports: SharedMap<BackendService, Port>,
 }
@@ -196,7 +196,7 @@ impl BackendTurns {
 /// Where a login stands in the queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TurnState {
-    /// It may connect.
+    /// The login may connect.
     Running,
     /// The backend is busy.
     Queued,
@@ -217,7 +217,7 @@ pub(crate) enum Contact {
 pub(crate) struct BackendTurn {
     turns: Arc<BackendTurns>,
     port: Arc<Port>,
-    /// `None`: it is known to have its turn.
+    /// The login's rank in the queue. `None`: it is known to have its turn.
     rank: Option<Rank>,
     contact: Option<Contact>,
 }
@@ -250,7 +250,8 @@ impl BackendTurn {
         }
     }
 
-    /// Where it stands now. The queue has no timer: these calls of waiting logins let the first of them probe.
+    /// The current state of the turn. The queue has no timer: these calls of waiting logins let the first of them
+    /// probe.
     pub fn poll(&mut self, now: Mono) -> TurnState {
         let Some(rank) = self.rank else {
             return TurnState::Running;
@@ -266,7 +267,7 @@ impl BackendTurn {
         TurnState::Running
     }
 
-    /// The queue learns it when the turn ends.
+    /// Notes the result of the contact with the backend. The queue learns it when the turn ends.
     pub fn note(&mut self, contact: Contact) {
         self.contact = Some(contact);
     }

@@ -14,7 +14,7 @@ use homing_settings::SharedConfig;
 /// The bans that all mail threads read without a lock.
 #[derive(Debug, Default)]
 pub struct Banned {
-    /// With the version of their records.
+    /// The bans, with the version of their records.
     bans: ArcSwap<(u64, Bans)>,
     config: SharedConfig,
 }
@@ -47,7 +47,7 @@ impl Banned {
         }
     }
 
-    /// It changes with the bans. Clients that are connected may be banned then.
+    /// A number that changes with the bans. Clients that are connected may be banned then.
     pub(crate) fn version(&self) -> u64 {
         self.bans.load().0
     }

@@ -5,9 +5,9 @@
 
 /// What wide buffers count as until they are measured: 64 KB here, and 128 KB for each socket with room to grow.
 pub(crate) const WIDE_COST: usize = 512 * 1024;
-/// The same for deep buffers, which a fast transfer has.
+/// What the deep buffers of a fast transfer count as until they are measured.
 pub(crate) const DEEP_COST: usize = 2 * 1024 * 1024;
-/// The same for narrow buffers.
+/// What narrow buffers count as.
 pub(crate) const NARROW_COST: usize = 24 * 1024;
 
 /// What a connection counts as.

@@ -5,7 +5,7 @@ use homing_core::Mono;
 
 /// Connections in a row without a greeting, after which the backend counts as absent. A busy one drops single ones.
 const ABSENT_AFTER: u8 = 3;
-/// Between two probes.
+/// The time between two probes.
 const PROBE_INTERVAL: u64 = Mono::SECOND / 4;
 /// Logins that begin at once when the backend is back. It has no processes for more yet, and cold caches.
 const FIRST_WINDOW: usize = 8;
@@ -28,12 +28,12 @@ impl Outage {
         self.failures >= ABSENT_AFTER
     }
 
-    /// Whether it must be kept though no login is at the backend.
+    /// Whether this state must be kept though no login is at the backend.
     pub fn has_failures(&self) -> bool {
         self.failures > 0
     }
 
-    /// Whether it restricts no login, and learns nothing from one that succeeds.
+    /// Whether the outage restricts no login, and learns nothing from one that succeeds.
     pub fn is_over(&self) -> bool {
         self.failures == 0 && self.window.is_none()
     }

@@ -31,13 +31,13 @@ const CORE_MEMORY: u64 = 3 << 20;
 /// How many mail clients there may be at a time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SessionLimit {
-    /// This many.
+    /// The most mail clients at a time.
     pub most: usize,
     /// What allows no more, in the words of the log.
     pub set_by: &'static str,
-    /// As many as the descriptors alone would allow.
+    /// As many sessions as the descriptors alone would allow.
     pub(crate) by_descriptors: u64,
-    /// The same for memory.
+    /// As many sessions as the memory alone would allow.
     pub(crate) by_memory: u64,
     /// Bytes for sessions and buffers together. Idle sessions may take three quarters, or half under a cap.
     memory: u64,
@@ -46,7 +46,7 @@ pub struct SessionLimit {
 }
 
 impl SessionLimit {
-    /// For sessions without sockets.
+    /// No limit, for sessions without sockets.
     pub(crate) const NONE: SessionLimit = SessionLimit {
         most: usize::MAX,
         set_by: "a driver in memory",
@@ -56,7 +56,7 @@ impl SessionLimit {
         is_strict: false,
     };
 
-    /// Writes it to the log.
+    /// Writes the limit to the log.
     pub fn announce(&self) {
         let SessionLimit { most, set_by, .. } = self;
         tracing::info!("up to {most} mail clients at a time, as {set_by} allows");
@@ -76,11 +76,11 @@ impl SessionLimit {
 pub struct ProcessLimits {
     /// The hard limit, to which Homing raises its own.
     pub descriptors: u64,
-    /// In bytes.
+    /// The machine's memory, in bytes.
     pub machine_memory: u64,
-    /// In bytes: that of a control group, or `LimitDATA=`.
+    /// The cap on memory, in bytes: that of a control group, or `LimitDATA=`.
     pub memory_cap: u64,
-    /// CPUs that it can keep busy.
+    /// CPUs that the process can keep busy.
     pub cpus: usize,
 }
 
@@ -101,7 +101,7 @@ pub struct TooManyCores {
 }
 
 impl ProcessLimits {
-    /// Those of this process.
+    /// The limits of this process.
     pub fn own() -> ProcessLimits {
         let data = getrlimit(Resource::RLIMIT_DATA).map_or(u64::MAX, |(soft, _)| soft);
         ProcessLimits {

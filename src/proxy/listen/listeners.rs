@@ -37,14 +37,15 @@ pub(crate) struct Listeners {
 struct State {
     services: ServiceBuilder,
     listeners: BTreeMap<usize, Listener>,
-    /// From 1 on: 0 is a thread's own mailbox.
+    /// The next listener's number, from 1 on: 0 is a thread's own mailbox.
     next: usize,
     /// An operator has had the listeners closed. Says whether they are still meant to be.
     closed: Option<Arc<Mutex<bool>>>,
     is_retired: bool,
-    /// Their clients wait in the kernel's queue until [`Listeners::release`]: a greeting must say what is offered.
+    /// The groups whose clients wait in the kernel's queue until [`Listeners::release`]: a greeting must say what is
+    /// offered.
     held: BTreeSet<Group>,
-    /// The same for LMTP.
+    /// LMTP clients wait in the kernel's queue until it is known what is offered.
     is_lmtp_held: bool,
 }
 
@@ -91,7 +92,7 @@ impl Listeners {
         }
     }
 
-    /// Those of the threads, in their order.
+    /// The mailboxes of the threads, in their order.
     pub fn mailboxes(&self) -> &[CommandQueue] {
         &self.mailboxes
     }
@@ -317,7 +318,7 @@ impl Listeners {
         read(&self.state.lock().services)
     }
 
-    /// For sessions from the process before this one. Their listener may be gone.
+    /// The service for sessions from the process before this one. Their listener may be gone.
     pub fn service_for_sessions(&self, protocol: Protocol) -> Arc<Service> {
         Arc::new(self.state.lock().services.service(&ListenerSpec {
             protocol,

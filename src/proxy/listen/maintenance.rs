@@ -1,5 +1,5 @@
-//! An operator takes this proxy out of its tier for a while: nobody listens any more, so that load balancers send readers
-//! elsewhere, and sessions may end meanwhile.
+//! An operator takes this proxy out of its tier for a while: nobody listens any more, so that load balancers send
+//! clients elsewhere, and sessions may end meanwhile.
 
 use std::sync::{Arc, OnceLock};
 
@@ -66,7 +66,7 @@ impl Maintenance {
         listeners.close(until.map(ending))
     }
 
-    /// Whether mail readers are accepted; `None`: there is no mail proxy.
+    /// Whether mail clients are accepted; `None`: there is no mail proxy.
     pub fn is_open(&self) -> Option<bool> {
         self.listeners.get().map(|it| it.are_open())
     }
@@ -93,7 +93,7 @@ impl Transfer for Maintenance {
     }
 }
 
-/// Readers can log in again at once, through another proxy.
+/// Clients can log in again at once, through another proxy.
 fn ending(until: Mono) -> Retirement {
     Retirement {
         since: clock::mono(),

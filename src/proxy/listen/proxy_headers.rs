@@ -118,7 +118,7 @@ impl Arrivals {
         }
     }
 
-    /// Time has passed: some have waited for too long, others may have the rest of their header.
+    /// Ends the connections that have waited too long, and looks whether others have the rest of their header.
     pub fn tick(&mut self, now: Mono, io: &mut dyn Driver) {
         let late = |(key, arrival): (usize, &Arrival)| (now >= arrival.until).then_some(key);
         let late: Vec<usize> = self.waiting.iter().filter_map(late).collect();
@@ -133,7 +133,7 @@ impl Arrivals {
         }
     }
 
-    /// Whether none waits.
+    /// Whether no connection waits for its header.
     pub fn is_empty(&self) -> bool {
         self.waiting.is_empty()
     }

@@ -25,7 +25,7 @@ pub enum TestLoginError {
     Banned(&'static str),
 }
 
-/// The open announcements.
+/// The test logins that are announced and still open.
 #[derive(Debug, Default)]
 pub struct TestLogins {
     /// Spares every other connection the lock.

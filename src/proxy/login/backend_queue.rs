@@ -12,13 +12,13 @@ use crate::token::Token;
 /// Whether a login may connect to its backend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum BackendAdmission {
-    /// It may, and has not had to wait.
+    /// The login may connect, and has not had to wait.
     AtOnce,
-    /// It may, after a wait.
+    /// The login may connect, after a wait.
     AfterWait,
-    /// It waits. `is_first`: no wait of this login has ended with its turn before.
+    /// The login waits. `is_first`: no wait of this login has ended with its turn before.
     Waits { is_first: bool },
-    /// It waits, since the backend is absent.
+    /// The login waits, since the backend is absent.
     Parked,
 }
 
@@ -26,11 +26,11 @@ pub(super) enum BackendAdmission {
 #[derive(Default)]
 pub(super) struct BackendQueue {
     turn: Option<BackendTurn>,
-    /// Where it goes when its turn has come. `None`: it has not had to wait.
+    /// Where the login goes when its turn has come. `None`: it has not had to wait.
     waits_for: Option<Destination>,
-    /// When it first asked. It keeps that rank after a move, a failed try, or a wait for the password check.
+    /// When the login first asked. It keeps that rank after a move, a failed try, or a wait for the password check.
     since: Option<u64>,
-    /// It has waited, and its turn has come once.
+    /// The login has waited, and its turn has come once.
     has_had_turn: bool,
 }
 

@@ -82,7 +82,8 @@ impl Login {
         self.drive(context)
     }
 
-    /// Its timer has expired. The waits that the dialogue does not know of end first, so that the log names the cause.
+    /// Handles the expiry of the login's timer. The waits that the dialogue does not know of end first, so that the log
+    /// names the cause.
     pub fn tick(&mut self, context: &mut SessionContext<'_>) -> ControlFlow<LoginEnd> {
         // A failover sends no kick for a user who is not in the table yet.
         if self.session.is_parked() && self.is_misplaced(context) {
@@ -143,13 +144,13 @@ impl Login {
         self.drive(context)
     }
 
-    /// The process ends. A client that waits for an answer gets a temporary failure.
+    /// Ends the login, because the process ends. A client that waits for an answer gets a temporary failure.
     pub fn dismiss(&mut self, context: &mut SessionContext<'_>) -> ControlFlow<LoginEnd> {
         self.session.dismiss(context.time());
         self.drive(context)
     }
 
-    /// Its slot is needed for another client.
+    /// Ends the login, because its slot is needed for another client.
     pub fn evict(&mut self, context: &mut SessionContext<'_>) -> ControlFlow<LoginEnd> {
         context.link.counts().turn_away(TurnedAway::Evicted);
         let name = self.client.service.policy.protocol.process_name();

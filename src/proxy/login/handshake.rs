@@ -14,7 +14,7 @@ use homing_wire::wiping::append;
 pub(super) enum HandshakeFailure {
     #[error("{}", .0.explain(TlsPeer::Client))]
     Tls(#[from] TlsError),
-    /// It would take more memory than any client needs.
+    /// The handshake would take more memory than any client needs.
     #[error("the TLS handshake has a message of more than 16 KB")]
     TooLong,
     #[error("plaintext commands pipelined after STARTTLS")]
@@ -47,14 +47,14 @@ pub(super) struct Handshake {
     kept: Secret,
     /// The connection has a place in its thread's queue, and reads nothing until then.
     is_queued: bool,
-    /// Until the ClientHello is whole. The library has no connection before that.
+    /// Scans the input until the ClientHello is whole. The library has no connection before that.
     hello: Option<HelloScanner>,
     /// Bytes that came behind the ClientHello.
     later: usize,
 }
 
 impl Handshake {
-    /// With a client, which speaks first.
+    /// A handshake with a client, which speaks first.
     pub fn of_client() -> Handshake {
         Handshake {
             hello: Some(HelloScanner::default()),
@@ -67,7 +67,7 @@ impl Handshake {
         self.hello.is_some()
     }
 
-    /// Whether its bytes wait for the CPU.
+    /// Whether the handshake's bytes wait for the CPU.
     pub fn is_queued(&self) -> bool {
         self.is_queued
     }

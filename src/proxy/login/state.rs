@@ -72,13 +72,14 @@ pub(crate) struct Login {
     pub(super) received: usize,
     pub(super) password: PasswordState,
     pub search: PlaceSearch,
-    /// When it may ask a backend, among the logins of its user.
+    /// When the login may ask a backend, among the logins of its user.
     pub(super) user_turn: Turn,
     pub(super) queue: BackendQueue,
     pub(super) undecided: Option<Undecided>,
     /// Lets a move find it, from the choice of a backend until it leaves that. `None` too if the user is not placed.
     pub(super) pending: Option<LoginGuard>,
-    /// Its session, from the claim until the relay begins. That is one event, unless the next process decides the claim.
+    /// The login's session, from the claim until the relay begins. That is one event, unless the next process decides
+    /// the claim.
     pub(super) entered: Option<SessionGuard>,
     /// Counts it for the status while it has waited for its user's place for long.
     pub(super) stalled: Option<WaitingLoginGuard>,
@@ -161,17 +162,17 @@ impl Login {
             .is_some_and(Handshake::is_queued)
     }
 
-    /// Whether it waits for its turn at a backend. It is not evicted meanwhile.
+    /// Whether the login waits for its turn at a backend. It is not evicted meanwhile.
     pub fn is_in_backend_queue(&self) -> bool {
         self.queue.waits_for(&self.session).is_some()
     }
 
-    /// Whether it leaves its slot to others, since its backend is busy or absent.
+    /// Whether the login leaves its slot to others, since its backend is busy or absent.
     pub fn is_set_aside(&self) -> bool {
         self.is_in_backend_queue() || self.session.absence_since().is_some()
     }
 
-    /// What it waits for, which decides how soon it must make room.
+    /// What the login waits for, which decides how soon it must make room.
     pub fn waits_for(&self) -> WaitsFor {
         if self.is_queued(Side::Client) || self.is_queued(Side::Backend) {
             WaitsFor::Server

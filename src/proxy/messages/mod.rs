@@ -63,9 +63,9 @@ pub(crate) type CommandQueue = Arc<Mailbox<ThreadCommand>>;
 /// How threads end their sessions when the process is about to end.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Retirement {
-    /// Now.
+    /// When the retirement began.
     pub since: Mono,
-    /// Then the last sessions end.
+    /// When the last sessions end.
     pub until: Mono,
     /// Another process has taken over: clients can come back at once, and it looks after their users' places.
     pub can_reconnect: bool,

@@ -12,11 +12,11 @@ use crate::registry::{LiveSession, SessionGuard};
 
 /// A session between two processes. Nothing reads or writes its sockets, and dropping it closes them.
 pub(crate) struct Parcel {
-    /// It stays in the registry on its way, so that kicks find it.
+    /// The session stays in the registry on its way, so that kicks find it.
     pub entered: SessionGuard,
     /// All that its connection knows, with its TLS keys.
     pub state: Secret,
-    /// Those of the client and of the backend.
+    /// The sockets of the client and of the backend.
     pub sockets: [OwnedFd; 2],
 }
 

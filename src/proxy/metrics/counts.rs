@@ -38,7 +38,7 @@ const LOGIN_BOUNDS: [f64; 13] = [
     0.001, 0.002, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 15.0,
 ];
 
-/// Protocol and result.
+/// Counts of logins by protocol and result.
 pub type Logins = BTreeMap<(&'static str, &'static str), u64>;
 /// Protocol, and why a try at a backend failed.
 pub type Failures = BTreeMap<(&'static str, &'static str), u64>;
@@ -54,9 +54,9 @@ pub enum TurnedAway {
     Limit,
     /// The budget for buffers is used up.
     Memory,
-    /// It has waited too long for its greeting.
+    /// The client has waited too long for its greeting.
     Wait,
-    /// It has made room for another one, before its login.
+    /// The client has made room for another one, before its login.
     Evicted,
 }
 
@@ -72,7 +72,7 @@ pub struct ThreadLoad {
     pub waiting: usize,
     /// Bytes that buffers count as.
     pub buffers: usize,
-    /// Their budget.
+    /// The budget for buffers, in bytes.
     pub buffer_limit: usize,
 }
 
@@ -85,7 +85,7 @@ struct Counters {
     failures: Failures,
     refusals: Refusals,
     handshakes: Handshakes,
-    /// By protocol and kind.
+    /// Counts of TLS handshakes, by protocol and kind.
     secured: BTreeMap<(&'static str, &'static str), u64>,
     turned_away: [u64; TURNED_AWAY.len()],
     /// Sessions whose peer has not answered, by `side` in metrics.
@@ -190,7 +190,7 @@ impl Counts {
         self.trust.lock().clone()
     }
 
-    /// Backends were asked. `own`: our address, as they see it.
+    /// Records which backends trust this proxy. `own`: our address, as they see it.
     pub fn set_trust(&self, trust: BTreeMap<BackendId, Trust>, own: BTreeMap<BackendId, IpAddr>) {
         *self.own.lock() = own;
         *self.trust.lock() = trust;
@@ -240,7 +240,7 @@ impl Counts {
         self.loads.lock().insert(thread, load);
     }
 
-    /// That of each thread by its core, some seconds old at most.
+    /// The load of each thread by its core, some seconds old at most.
     pub fn loads(&self) -> BTreeMap<usize, ThreadLoad> {
         self.loads.lock().clone()
     }
@@ -405,7 +405,7 @@ impl Counts {
     }
 }
 
-/// One of [`FAILURES`].
+/// The label of a failure: one of [`FAILURES`].
 fn failure(kind: BackendFailureKind) -> &'static str {
     match kind {
         BackendFailureKind::Certificate => FAILURES[0],

@@ -10,7 +10,7 @@ const KEPT: usize = 100;
 
 #[derive(Debug)]
 pub(super) struct RecentTimes {
-    /// In nanoseconds, over and over from the first place on. 0: the place is not written yet.
+    /// The latest durations in nanoseconds, over and over from the first place on. 0: the place is not written yet.
     kept: [AtomicU64; KEPT],
     added: AtomicUsize,
 }
@@ -30,7 +30,7 @@ impl RecentTimes {
         self.kept[place].store(clock::nanos(took).max(1), Relaxed);
     }
 
-    /// `None`: there has been no login.
+    /// How long recent logins took. `None`: there has been no login.
     pub fn took(&self) -> Option<Took> {
         let (newer, older) = self.kept.split_at(self.added.load(Relaxed) % KEPT);
         let mut times = Times::default();

@@ -23,7 +23,7 @@ pub(crate) enum Closed {
     Refused(HomeFailure),
 }
 
-/// One search. It stays empty at a site without a map and without suspensions.
+/// One search for a user's home. It stays empty at a site without a map and without suspensions.
 #[derive(Default)]
 pub(crate) struct HomeGate {
     search: Option<Box<HomeSearch>>,
@@ -76,7 +76,7 @@ impl HomeGate {
         self.is_pending
     }
 
-    /// Whether it is pending because a migration has suspended the user.
+    /// Whether the search is pending because a migration has suspended the user.
     pub fn waits_for_migration(&self) -> bool {
         self.search
             .as_deref()

@@ -59,11 +59,11 @@ pub(super) struct Placement {
 
 /// Where a mailbox is.
 pub(super) enum UserBackend {
-    /// There.
+    /// The user belongs at this backend.
     At(Destination),
     /// The user is being moved, or this proxy does not know yet where it lives: ask again soon.
     Moving,
-    /// Nobody can say.
+    /// The user's backend cannot be determined.
     Nowhere,
 }
 
@@ -147,7 +147,7 @@ impl Placement {
         Destination { address, starttls }
     }
 
-    /// The same for one that is reached by `link`.
+    /// The destination for a backend that was not chosen here, and is reached by `link`.
     pub fn at_by(&self, link: &BackendLink, address: BackendService) -> Destination {
         let starttls = self.secured.starttls_by(link.config(), address);
         Destination { address, starttls }
@@ -296,7 +296,7 @@ impl Placement {
         self.renamed_left > 0
     }
 
-    /// Once a second.
+    /// Renews the budget for renamed sessions. Called once a second.
     pub fn begin_round(&mut self) {
         self.renamed_left = MOST_RENAMED;
     }

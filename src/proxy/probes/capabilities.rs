@@ -52,12 +52,12 @@ const RETRY_INTERVAL: u64 = 30 * Mono::SECOND;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Backends asked at a time.
 const MAX_CONCURRENT_PROBES: usize = 8;
-/// The same while clients wait at the start.
+/// Backends asked at a time while clients wait at the start.
 const MAX_FIRST_PROBES: usize = 64;
 /// How long clients wait at the start for all backends, and then for the first one of a group that has been silent.
 const FIRST_TIMEOUTS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(3)];
 
-/// The thread. It ends soon after this is dropped.
+/// The thread that asks backends for their capabilities. It ends soon after this is dropped.
 pub(crate) struct CapabilityProbes {
     _stop: Sender<()>,
 }
@@ -115,14 +115,14 @@ struct Worker {
     secured: Arc<Secured>,
     known: BTreeMap<(BackendId, u16), ProbedBackend>,
     tags: TagOffers,
-    /// By which `known` was asked.
+    /// The link by which `known` was asked.
     link: Arc<BackendLink>,
     /// How many backends of each group had answered at the last log line.
     counted: BTreeMap<Group, usize>,
     /// Files of authorities that cannot be used, as they were then.
     refused: Vec<Mark>,
     proxy: Arc<MailProxy>,
-    /// Those of Dovecot's auth.
+    /// What Dovecot's auth offers.
     offers: Offers,
     utf8: Utf8Offers,
 }

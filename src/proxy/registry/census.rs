@@ -75,7 +75,7 @@ impl AddressCounts {
         first.min(second)
     }
 
-    /// The same for a session that ends.
+    /// Counts a session that ends. Returns the address's count, with those of others in it.
     pub fn leave(&self, client: IpAddr) -> u32 {
         let [first, second] = self
             .counters_of(client)

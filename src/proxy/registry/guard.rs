@@ -30,7 +30,7 @@ impl SessionGuard {
         self.live.is_kicked()
     }
 
-    /// Where it is.
+    /// The session's backend.
     pub fn backend(&self) -> BackendId {
         self.live.about.backend
     }

@@ -106,7 +106,7 @@ struct Shard {
     /// Users with a session that has ended, but would not count as silent yet, and when that was last active.
     just_ended: ExpiringByUser<Mono>,
     busiest_users: Leaders<UserHash>,
-    /// By the logins of each address in all shards.
+    /// The busiest clients, by the logins of each address in all shards.
     busiest_clients: Leaders<IpAddr>,
 }
 
@@ -139,7 +139,7 @@ pub(crate) struct Naming {
     pub rules: Rules,
     /// Counts the changes of the rules.
     pub version: u32,
-    /// `None`: there is no mail proxy.
+    /// The template for user hashes. `None`: there is no mail proxy.
     template: Option<Arc<Template>>,
 }
 

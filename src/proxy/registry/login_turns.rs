@@ -10,10 +10,10 @@ use homing_core::{Mono, UserHash};
 use homing_mail::penalty::network;
 use parking_lot::{Mutex, MutexGuard};
 
-/// This many logins of one user from one network may wait for a backend. Readers of mail open fewer at once. Those count
-/// too whose readers have gone: a circle would go on by them.
+/// This many logins of one user from one network may wait for a backend. Mail clients open fewer at once. Those count
+/// too whose clients have gone: a circle would go on by them.
 const MOST: usize = 20;
-/// The same for a network without limits.
+/// This many logins of one user from a network without limits may wait for a backend.
 const MOST_OF_MANY: usize = 10 * MOST;
 /// If no backend answers any of them for so long, the log says so.
 const PATIENCE: u64 = 5 * Mono::SECOND;
@@ -30,9 +30,9 @@ struct Pending {
     last: u64,
     /// How many were answered since the first of these.
     answered: u64,
-    /// Since when that is so, while others wait.
+    /// The count of answers, and since when it has stood still while other logins wait.
     silent: Option<(u64, Mono)>,
-    /// The log has it.
+    /// The backend's silence has been logged.
     is_reported: bool,
 }
 
@@ -66,18 +66,19 @@ pub(crate) struct Turn(Option<Place>);
 struct Place {
     turns: Arc<LoginTurns>,
     source: Source,
-    /// Its number in the queue. `None`: it may ask a backend.
+    /// The login's number in the queue. `None`: it may ask a backend.
     waits: Option<u64>,
 }
 
 /// Whether a login may go on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Progress {
-    /// It goes to its backend.
+    /// The login goes to its backend.
     Begins,
-    /// It asks again soon.
+    /// The login waits, and asks again soon.
     Waits,
-    /// The same. This many wait for a backend, and none has been answered for long. It is said once.
+    /// The login waits, and asks again soon. This many wait for a backend, and none has been answered for long. It is
+    /// said once.
     Stuck(usize),
 }
 
@@ -111,12 +112,12 @@ impl Turn {
         }
     }
 
-    /// Whether it waits behind other logins of its user from its network.
+    /// Whether the login waits behind other logins of its user from its network.
     pub fn is_waiting(&self) -> bool {
         self.0.as_ref().is_some_and(|place| place.waits.is_some())
     }
 
-    /// It needs no backend any more.
+    /// Ends the turn: the login needs no backend any more.
     pub fn end(&mut self) {
         self.0 = None;
     }
@@ -205,7 +206,7 @@ mod tests {
         assert!(turns.0.iter().all(|it| it.lock().is_empty()));
     }
 
-    /// Those who come later are no faster, and one who goes leaves no gap.
+    /// Logins that come later are no faster, and one that goes leaves no gap.
     #[test]
     fn logins_have_their_turns_in_their_order() {
         let turns = Arc::default();

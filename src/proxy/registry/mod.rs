@@ -72,7 +72,7 @@ pub struct Registry {
     /// The process before this one.
     pub predecessor: Predecessor,
     next_number: AtomicU64,
-    /// By thread.
+    /// The mailbox of each thread.
     threads: OnceLock<Vec<CommandSender>>,
     user_table: OnceLock<Arc<UserTable>>,
     /// Logins in progress, by user.
@@ -167,7 +167,7 @@ impl Registry {
         );
     }
 
-    /// Only the first call counts.
+    /// Gives the registry the user table. Only the first call counts.
     pub(crate) fn attach_user_table(&self, user_table: &Arc<UserTable>) {
         let _ = self.user_table.set(Arc::clone(user_table));
     }

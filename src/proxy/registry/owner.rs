@@ -5,11 +5,11 @@ use crate::token::Token;
 /// Where the connections of a session are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SessionOwner {
-    /// In this mail thread, with the client of this token.
+    /// The session is in this mail thread, with the client of this token.
     Thread { thread: usize, client: Token },
-    /// In the process before this one, which knows the session by this number.
+    /// The session is in the process before this one, which knows the session by this number.
     Predecessor { number: u64 },
-    /// In the thread of a migration's copy.
+    /// The thread of a migration's copy.
     Copy,
 }
 
@@ -21,7 +21,7 @@ const NO_THREAD: u64 = u16::MAX as u64;
 const COPY_THREAD: u64 = NO_THREAD - 1;
 
 impl SessionOwner {
-    /// As one word, so that an upgrade can change it while other threads read it.
+    /// The owner as one word, so that an upgrade can change it while other threads read it.
     pub(super) fn pack(self) -> u64 {
         match self {
             SessionOwner::Thread { thread, client } => {

@@ -47,7 +47,7 @@ pub enum SessionProtocol {
 impl SessionProtocol {
     pub(super) const COUNT: usize = Protocol::ALL.len() + RoutedProtocol::ALL.len();
 
-    /// Those of sessions, in the order of their indexes.
+    /// The protocols of sessions, in the order of their indexes.
     pub(super) fn all() -> impl Iterator<Item = SessionProtocol> {
         let logins = Protocol::ALL.map(SessionProtocol::Login);
         logins
@@ -55,7 +55,7 @@ impl SessionProtocol {
             .chain(RoutedProtocol::ALL.map(SessionProtocol::Task))
     }
 
-    /// As in settings, logs and metrics.
+    /// The protocol's name, as in settings, logs and metrics.
     pub fn name(self) -> &'static str {
         match self {
             SessionProtocol::Login(protocol) | SessionProtocol::PendingLogin(protocol) => {
@@ -101,7 +101,7 @@ impl From<RoutedProtocol> for SessionProtocol {
 /// What does not change while a session lives.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SessionInfo {
-    /// What is spoken.
+    /// The session's protocol.
     pub protocol: SessionProtocol,
     /// The hash of its mailbox.
     pub hash: UserHash,
@@ -110,13 +110,13 @@ pub struct SessionInfo {
     pub tag: Option<Box<[u8]>>,
     /// The listener has backends of its own.
     pub is_relayed: bool,
-    /// Whose mailbox it is, as it was typed.
+    /// The name of the mailbox, as it was typed.
     pub user: Box<[u8]>,
     /// The rules for names have made the mailbox's name of that: new ones may make another.
     pub follows_rules: bool,
     /// Where the client is.
     pub client: IpAddr,
-    /// Its backend. With the port apart it takes half the room of a `SocketAddr`.
+    /// The id of the session's backend. With the port apart it takes half the room of a `SocketAddr`.
     pub backend: BackendId,
     /// The backend's port.
     pub port: u16,
@@ -145,7 +145,8 @@ impl SessionInfo {
 /// Where a session stands in lists. Sessions that begin or end move no other one. The default is before all.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ListPosition {
-    /// In seconds since 1970. It is computed once, or lists would differ by a second now and then.
+    /// When the session began, in seconds since 1970. It is computed once, or lists would differ by a second now and
+    /// then.
     began: u64,
     /// The session's name in the logs.
     pub id: Box<str>,
@@ -174,7 +175,7 @@ pub(crate) struct Extras<'a> {
     pub mailbox: Option<&'a [u8]>,
 }
 
-/// The same, behind one pointer.
+/// The owned form of `Extras`, behind one pointer.
 #[derive(Debug)]
 struct KeptExtras {
     command: Option<Box<str>>,
@@ -184,11 +185,11 @@ struct KeptExtras {
 /// A client that is logged in.
 #[derive(Debug)]
 pub struct LiveSession {
-    /// Whose it is.
+    /// The session's user, client and backend.
     pub about: SessionInfo,
-    /// Its place in lists.
+    /// The session's place in lists.
     pub position: ListPosition,
-    /// When it began.
+    /// When the session began.
     pub since: Mono,
     /// When bytes last went either way.
     active: AtomicU64,
@@ -198,7 +199,7 @@ pub struct LiveSession {
     pub(super) is_unwanted: AtomicBool,
     /// A kick is on its way to its thread, or has arrived.
     pub(super) is_kicked: AtomicBool,
-    /// That kick is graceful, for the [`GracefulEnd`] of this number. 0: it is not.
+    /// The session's kick is graceful, for the [`GracefulEnd`] of this number. 0: it is not.
     graceful_end: AtomicU8,
     /// The hash under which its name is indexed. It changes only under the lock of its shard.
     pub(super) name_hash: AtomicU32,
@@ -240,12 +241,12 @@ impl LiveSession {
         }
     }
 
-    /// Who ends it when it is kicked.
+    /// Who ends the session when it is kicked.
     pub(crate) fn owner(&self) -> SessionOwner {
         SessionOwner::unpack(self.owner.load(Ordering::SeqCst))
     }
 
-    /// It has another owner from now on. Either a kick sees that, or this returns the kick: whether it is graceful.
+    /// Gives the session another owner. Either a kick sees that, or this returns the kick: whether it is graceful.
     pub(crate) fn move_to(&self, owner: SessionOwner) -> Option<bool> {
         self.owner.store(owner.pack(), Ordering::SeqCst);
         let is_kicked = self.is_kicked.load(Ordering::SeqCst);
@@ -284,7 +285,7 @@ impl LiveSession {
         self.graceful_end.load(Ordering::Relaxed) != 0
     }
 
-    /// For the log: why it ends, if it was meant by the name of its mailbox.
+    /// For the log: why the session ends, if it was meant by the name of its mailbox.
     pub(crate) fn cause_by_name(&self) -> Option<&'static str> {
         match self.graceful_end.load(Ordering::Relaxed) {
             it if it == GracefulEnd::Suspension as u8 => Some("the user is suspended"),
@@ -351,7 +352,7 @@ impl LiveSession {
         self.is_idling() || is_answered && (!is_graceful || silence >= nanos(ACTION_PAUSE))
     }
 
-    /// Whether its client waits for news in IDLE, and for nothing else.
+    /// Whether the session's client waits for news in IDLE, and for nothing else.
     pub(crate) fn is_idling(&self) -> bool {
         self.under_way.load(Ordering::Relaxed) == Activity::Idle as u8
     }
@@ -380,7 +381,7 @@ impl LiveSession {
         (bytes[0], bytes[1])
     }
 
-    /// Its row in lists.
+    /// The session's row in lists.
     pub fn row(&self) -> MailSessionRow {
         let about = &self.about;
         let (to_backend, to_client) = self.bytes();
@@ -406,7 +407,7 @@ impl LiveSession {
         }
     }
 
-    /// For the process that has taken over.
+    /// The session's record for the process that has taken over.
     pub(crate) fn to_upgrade_record(&self) -> MailSession {
         let about = &self.about;
         MailSession {

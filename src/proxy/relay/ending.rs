@@ -133,7 +133,7 @@ impl Relay {
         Break(RelayEnd::IN_ORDER)
     }
 
-    /// `homing leave` ends it.
+    /// Ends the session for `homing leave`.
     pub fn kick_for_leave(&mut self, context: &mut SessionContext<'_>) -> ControlFlow<RelayEnd> {
         self.log_end(KICKED, Some(&"this proxy leaves its tier"), context.now);
         self.wake_client(context);
@@ -149,7 +149,7 @@ impl Relay {
         )
     }
 
-    /// The process ends.
+    /// Ends the session, because the process ends.
     pub fn end_of_service(&mut self, context: &mut SessionContext<'_>) -> ControlFlow<RelayEnd> {
         self.end_and_wake("Disconnected by proxy: Process shutting down", context)
     }

@@ -3,12 +3,12 @@
 /// What a session needs next on its way to a graceful end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum GracefulStep {
-    /// It ends now.
+    /// The session ends now.
     End,
     /// The time is nearly over: its new commands are held, and it ends with its open ones.
     Hold,
-    /// It ends when the other proxies have found its user silent too.
+    /// The session ends when the other proxies have found its user silent too.
     AwaitRing,
-    /// It goes on undisturbed.
+    /// The session goes on undisturbed.
     GoOn,
 }

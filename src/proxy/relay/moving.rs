@@ -26,7 +26,7 @@ use crate::token::Token;
 /// [`homing_wire::upgrade::SESSION_FORMAT`] goes up with any change of this, of [`Scanner`] or of [`Stream::export`].
 #[derive(Serialize, Deserialize)]
 struct MovedSession<'a> {
-    /// The client's, and the backend's.
+    /// The client's end, and the backend's.
     #[serde(borrow)]
     ends: [MovedEnd<'a>; 2],
     typed: Option<&'a [u8]>,
@@ -43,7 +43,7 @@ struct MovedSession<'a> {
 #[derive(Serialize, Deserialize)]
 struct MovedEnd<'a> {
     stream: &'a [u8],
-    /// As they are on the wire, so with TLS they are sealed.
+    /// The unread bytes as they are on the wire, so with TLS they are sealed.
     unread: &'a [u8],
     unsent: &'a [u8],
 }
@@ -69,7 +69,7 @@ impl Relay {
         self.will_move() && self.probe().is_none_or(SessionProbe::is_passive)
     }
 
-    /// Whether it can move now, or when its probe is over. One that is about to end stays.
+    /// Whether the session can move now, or when its probe is over. One that is about to end stays.
     pub fn will_move(&self) -> bool {
         !self.client.has_finished()
             && !self.ends_gracefully
@@ -189,7 +189,7 @@ impl<'a> MovedEnd<'a> {
 }
 
 impl Departing {
-    /// False: the kernel still works on a socket. Ask again after the next wait.
+    /// Takes both sockets out of the driver. False: the kernel still works on a socket. Ask again after the next wait.
     pub fn detach(&mut self, io: &mut dyn Driver) -> bool {
         for (end, stream) in self.ends.iter_mut().zip(self.relay.sockets().iter()) {
             if end.is_none() {
@@ -199,7 +199,8 @@ impl Departing {
         self.ends.iter().all(Option::is_some)
     }
 
-    /// After [`Departing::detach`]. `None`: a connection has failed meanwhile, and the session is over.
+    /// Packs the session for the new process, after [`Departing::detach`]. `None`: a connection has failed meanwhile,
+    /// and the session is over.
     pub fn pack(self, context: &mut SessionContext<'_>) -> Option<Parcel> {
         let relay = self.relay;
         let [Some(client), Some(backend)] = self.ends else {

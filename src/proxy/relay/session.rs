@@ -31,7 +31,8 @@ const PARTIAL_RECORD_LIMIT: Duration = SEND_LIMIT;
 pub(crate) struct AcceptedLogin {
     pub backend: Stream,
     pub entered: SessionGuard,
-    /// `None`: the user is not placed, since the auth service or the listener has named the backend.
+    /// The user's key in the user table. `None`: the user is not placed, since the auth service or the listener has
+    /// named the backend.
     pub user: Option<UserKey>,
     /// The name that has logged in, if it is not the mailbox's.
     pub typed: Option<Box<[u8]>>,
@@ -50,7 +51,7 @@ pub(super) enum BackendClose {
     InOrder,
     /// In order, but no further command reaches the backend: the user may be logged in at another one already.
     Superseded,
-    /// Without waiting: the backend has closed, or the connection is reset.
+    /// Close without waiting: the backend has closed, or the connection is reset.
     AtOnce,
 }
 
@@ -89,7 +90,7 @@ pub(super) enum ClientFlow {
 /// What is known of a session's place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum PlaceState {
-    /// Its user lives at its backend.
+    /// The session's user lives at its backend.
     Settled,
     /// The last check could not decide, or a graceful end is on its way. Each round checks again.
     Open,
@@ -124,20 +125,20 @@ impl RelayExtras {
 pub(crate) struct Relay {
     pub(super) client: ClientEnd,
     pub(super) backend: Stream,
-    /// Lets operators see it, and kicks find it.
+    /// Lets operators see the session, and kicks find it.
     pub(super) entered: SessionGuard,
     /// Sees all bytes before they pass.
     pub(super) scanner: Scanner,
     pub(super) client_flow: ClientFlow,
     pub(super) delivery: DeliveryWatch,
-    /// `None`: the user is not placed.
+    /// The user's key in the user table. `None`: the user is not placed.
     pub(super) user: Option<UserKey>,
     pub(super) place: PlaceState,
-    /// When its user was last refreshed, in seconds of the system clock, by which users expire.
+    /// When the session's user was last refreshed, in seconds of the system clock, by which users expire.
     pub(super) refreshed: u32,
     /// The version of the rules for names that it was last checked against.
     pub(super) names_seen: u32,
-    /// It ends when nothing is under way, and its thread looks after that.
+    /// The session ends when nothing is under way, and its thread looks after that.
     pub(super) ends_gracefully: bool,
     pub(super) extras: Option<Box<RelayExtras>>,
     pub(super) mechanism: Mechanism,
@@ -217,7 +218,7 @@ impl Relay {
         }
     }
 
-    /// Its timer has expired.
+    /// Handles the expiry of the session's timer.
     pub fn tick(&mut self, context: &mut SessionContext<'_>) -> ControlFlow<RelayEnd> {
         self.count_bytes(context);
         let sockets = Sockets {

@@ -54,19 +54,19 @@ enum State {
 
 /// A client with all its users and backends.
 pub(super) struct Client {
-    /// Its index in the thread's table.
+    /// The client's index in the thread's table.
     pub key: usize,
     pub service: Arc<RoutedService>,
     dialogue: Box<dyn Dialogue>,
     pub context: Context,
-    /// `None`: it is closed.
+    /// The client's connection. `None`: it is closed.
     pub stream: Option<Stream>,
     state: State,
     /// What is sent when all actions are done, in one write.
     out: Vec<u8>,
     /// Nothing more comes from it.
     has_finished: bool,
-    /// Its sending side is closed once all is sent.
+    /// The connection's sending side is closed once all is sent.
     is_finishing: bool,
     /// `Some` while [`MAX_WAITING`] bytes wait for it.
     stall: Option<Stall>,
@@ -83,7 +83,7 @@ pub(super) struct Client {
 }
 
 impl Client {
-    /// `None`: out of memory.
+    /// Makes the state of a new client. `None`: out of memory.
     pub fn new(
         fd: OwnedFd,
         key: usize,
@@ -450,7 +450,7 @@ impl Client {
             .map(|at| Mono(clock::nanos(at)))
     }
 
-    /// Its timer has expired.
+    /// Handles the expiry of the client's timer.
     pub fn tick(&mut self, env: &mut RoutedContext<'_>) {
         match (&mut self.state, &self.stream) {
             (State::Handshake { until, .. }, Some(_)) if env.now >= *until => {

@@ -15,7 +15,7 @@ use homing_settings::Config;
 /// How long the end of the process waits for the disk.
 const SAVE_LIMIT: Duration = Duration::from_secs(2);
 
-/// `None`: the process keeps no files.
+/// The path of the file. `None`: the process keeps no files.
 fn place(config: &Config) -> Option<StoredFile> {
     Some(config.mail_store()?.file(FileKind::DUPLICATES))
 }

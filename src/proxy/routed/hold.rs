@@ -41,14 +41,14 @@ pub(super) enum HoldState {
     /// The user is being moved, or its home is not known yet. It has waited since then.
     Waiting(Mono),
     Held(Box<Held>),
-    /// It has no place, or has lost the one at this backend.
+    /// The hold has no place, or has lost the one at this backend.
     Void(Option<BackendService>),
 }
 
 pub(super) struct Held {
     /// Shared by the client's holds for one mailbox.
     pub session: Arc<SessionGuard>,
-    /// `None`: the passdb has named the backend.
+    /// The user's key in the user table. `None`: the passdb has named the backend.
     pub key: Option<UserKey>,
     pub target: Target,
     pub entry: TableEntry,
@@ -85,7 +85,7 @@ impl Hold {
         self.gate.tag().unwrap_or(&self.found.tag)
     }
 
-    /// Why its request has failed.
+    /// Why the hold's request has failed.
     pub fn failure_reason(&self, names: &Rules, placement: &mut Placement) -> Reason {
         match (self.fault, self.source, &self.state) {
             (Some(fault), ..) => Reason::Home(fault),
@@ -102,7 +102,7 @@ impl Hold {
         self.held().map(|held| &held.target)
     }
 
-    /// Its session, if that is at this backend.
+    /// The hold's session, if that is at this backend.
     pub fn session_at(&self, backend: BackendService) -> Option<Arc<SessionGuard>> {
         let held = self.held().filter(|held| held.target.address == backend)?;
         Some(Arc::clone(&held.session))

@@ -20,23 +20,23 @@ const SHORT: usize = 16 * 1024;
 /// One connection to a backend.
 pub(super) struct RoutedLink {
     pub upstream: Upstream,
-    /// Its index in `RoutedResources::links`.
+    /// The link's index in `RoutedResources::links`.
     pub token: usize,
     /// The backend, and the port of the service.
     address: BackendService,
     /// What is sent when all actions are done, and the proxy may relay.
     out: Vec<Vec<u8>>,
-    /// Its share of `lmtp_backend_max_connections`.
+    /// The link's share of `lmtp_backend_max_connections`.
     pub slot: Option<BackendSlot>,
     /// The dialogue knows that it is connected.
     pub is_announced: bool,
     /// Nothing more comes from it.
     pub has_finished: bool,
-    /// Its sending side is closed once all is sent.
+    /// The link's sending side is closed once all is sent.
     is_finishing: bool,
     /// The dialogue has done with it. It is closed then at the latest.
     parts_by: Option<Mono>,
-    /// Its goodbye is read only when the thread is awake anyway. That spares a delivery two of nine wake-ups.
+    /// The backend's goodbye is read only when the thread is awake anyway. That spares a delivery two of nine wake-ups.
     pub is_left_unread: bool,
     /// Plain text that has come from it.
     pub received: u64,

@@ -84,8 +84,8 @@ impl RoutedClients {
         }
     }
 
-    /// What they count as against the limit of clients, each of which has two descriptors. A client's second one is for
-    /// its file in the spool.
+    /// What the routed connections count as against the limit of clients, each of which has two descriptors. A client's
+    /// second one is for its file in the spool.
     pub fn connections(&self) -> usize {
         self.clients.len() + self.common.links.len().div_ceil(2)
     }

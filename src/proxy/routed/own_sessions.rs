@@ -34,7 +34,7 @@ impl Client {
     }
 }
 
-/// Those of Dovecot 2.3: username, proto, src ip, dest ip, port.
+/// A session's columns, as in Dovecot 2.3: username, proto, src ip, dest ip, port.
 fn columns(live: &LiveSession) -> [String; 5] {
     let (row, port) = (live.row(), live.about.port);
     let (client, backend) = (row.client.to_string(), row.backend.to_string());

@@ -62,14 +62,14 @@ impl OpenLookup {
 /// Connects with the first lookup, and again after a failure. Lookups wait for a restart of auth as logins do.
 #[derive(Default)]
 pub(super) struct Passdb {
-    /// `None`: there has been no lookup yet.
+    /// The address of the passdb's socket. `None`: there has been no lookup yet.
     address: Option<UnixAddress>,
     sock: Option<Sock>,
     reconnect: Reconnect,
     /// The requests of open lookups that wait for a connection.
     unsent: Vec<Secret>,
     splitter: Splitter,
-    /// By their numbers.
+    /// The open lookups, by their numbers.
     open: BTreeMap<u32, OpenLookup>,
     last_number: u32,
     answers: VecDeque<PassdbAnswer>,

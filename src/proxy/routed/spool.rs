@@ -31,12 +31,12 @@ struct Replay {
 
 /// One client's message. It counts against `lmtp_spool_limit` until it fails or is dropped.
 pub(super) struct Message {
-    /// Names it to the spool's thread.
+    /// Names the message to the spool's thread.
     number: u64,
     share: SpoolShare,
     /// All of the message, or what is not yet given to the spool's thread.
     pieces: Vec<Vec<u8>>,
-    /// Their bytes.
+    /// The bytes of the message that are held in memory.
     held: usize,
     has_file: bool,
     /// Bytes that the spool's thread has still to write.
@@ -49,7 +49,8 @@ pub(super) struct Message {
 }
 
 impl Message {
-    /// What it counts as in the budget for buffers. A large one fills those of its `sockets` in the kernel too.
+    /// What the message counts as in the budget for buffers. A large one fills those of its `sockets` in the kernel
+    /// too.
     pub fn memory(&self, sockets: usize) -> usize {
         let buffers = (self.share.bytes() as usize).min(WIDE_COST / 2);
         self.held + self.unwritten + sockets * buffers

@@ -4,14 +4,14 @@ use homing_core::Mono;
 
 /// After this time without progress a client counts as lost, as in Dovecot's doveadm server.
 pub(super) const STALL_SECONDS: u64 = 60;
-/// How often its progress is checked.
+/// How often a stalled peer's progress is checked.
 const CHECK_INTERVAL: u64 = 5 * Mono::SECOND;
 
 /// A client for which too much waits.
 pub(super) struct Stall {
     /// The bytes that it had not taken at the last check.
     untaken: usize,
-    /// When it last took some.
+    /// When the peer last took some bytes.
     since: Mono,
     /// The next check.
     pub due: Mono,

@@ -12,7 +12,7 @@ use socket2::SockRef;
 /// an error each time.
 pub(crate) struct AcceptPause {
     fds: Vec<OwnedFd>,
-    /// Whether they are still meant to be shut.
+    /// Whether the sockets are still meant to be shut.
     is_wanted: Arc<Mutex<bool>>,
     /// Dropped after the sockets are shut, which ends the wait of the operator's command.
     _done: Sender<()>,

@@ -51,7 +51,7 @@ impl<'a> Sockets<'a> {
 /// The size of a connection's buffers in the kernel.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Width {
-    /// As the kernel and the listener have made them.
+    /// The buffers are as the kernel and the listener have made them.
     #[default]
     Initial,
     Deep,
@@ -77,14 +77,14 @@ pub(crate) struct Buffers {
     /// The count of passed bytes when the buffers were last measured.
     mark: u32,
     width: Width,
-    /// By [`Side`]: it has closed while it was held back.
+    /// By [`Side`]: that side has closed while it was held back.
     has_closed: [bool; 2],
     /// The charge is for partial TLS records alone, and says nothing of the traffic.
     is_for_records: bool,
 }
 
 impl Buffers {
-    /// For sockets of this width, which have passed this many bytes.
+    /// The buffers for sockets of this width, which have passed this many bytes.
     pub fn new(width: Width, passed: u64) -> Buffers {
         Buffers {
             width,
@@ -117,7 +117,7 @@ impl Buffers {
         self.charge.bytes > 0
     }
 
-    /// Whether it has sent or asked for far more than a login needs.
+    /// Whether the client has sent or asked for far more than a login needs.
     pub fn is_heavy_login(&self) -> bool {
         self.charge.is_login && self.charge.bytes > HEAVY_LOGIN
     }

@@ -26,13 +26,14 @@ const MUCH: u64 = 1024 * 1024;
 pub(crate) struct Lingering {
     /// The client was logged in.
     was_session: bool,
-    /// It is looked at again then.
+    /// When the client is next checked.
     due: Mono,
     /// What the client had not taken by then.
     left: usize,
-    /// When it had last taken something.
+    /// When the client last took some bytes.
     since: Mono,
-    /// It has been seen with more than [`FEW`] bytes to take, so it will not take the last ones in a moment either.
+    /// The client has been seen with more than [`FEW`] bytes to take, so it will not take the last ones in a moment
+    /// either.
     is_slow: Cell<bool>,
 }
 

@@ -33,7 +33,7 @@ pub(crate) struct Balance {
 }
 
 impl Balance {
-    /// For `count` threads, which together serve at most as many connections as the limit allows.
+    /// A balance for `count` threads, which together serve at most as many connections as the limit allows.
     pub fn new(count: usize, limit: SessionLimit) -> io::Result<Balance> {
         let member = |_| -> io::Result<CachePadded<Member>> {
             Ok(CachePadded::new(Member {

@@ -19,7 +19,7 @@ pub(crate) const BUSY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What a connection has from its accept to its close.
 pub(crate) struct ClientEnd {
-    /// What its listener served when it came.
+    /// What the client's listener served when it came.
     pub service: Arc<Service>,
     pub stream: Stream,
     pub buffers: Buffers,
@@ -31,7 +31,7 @@ pub(crate) struct ClientEnd {
 }
 
 impl ClientEnd {
-    /// For the connection with this `key` in its thread's table.
+    /// The client's end for the connection with this `key` in its thread's table.
     pub fn new(service: Arc<Service>, key: usize, stream: Stream, buffers: Buffers) -> ClientEnd {
         ClientEnd {
             service,
@@ -45,7 +45,7 @@ impl ClientEnd {
         }
     }
 
-    /// Its index in the thread's table of connections.
+    /// The connection's index in the thread's table of connections.
     pub fn key(&self) -> usize {
         self.key as usize
     }

@@ -20,7 +20,7 @@ const MAX_FOUND: usize = 10_000;
 /// What is in the files of a pair.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Content {
-    /// Where it was, without `*`.
+    /// The files that the content came from, without `*`.
     pub pair: Certificate,
     /// A pattern has found it: others count without it.
     pub found: bool,
@@ -29,7 +29,7 @@ pub struct Content {
 }
 
 impl Content {
-    /// Whether it belongs to this pair of the configuration, which may be a pattern.
+    /// Whether the content belongs to this pair of the configuration, which may be a pattern.
     pub(crate) fn is_of(&self, pair: &Certificate) -> bool {
         let pattern = star(&pair.cert).filter(|_| self.found);
         let cert = self.pair.cert.to_str().unwrap_or_default();
@@ -128,7 +128,7 @@ pub fn missing<'p>(pairs: &'p [Certificate], contents: &[Content]) -> Vec<&'p Ce
     pairs.iter().filter(is_missing).collect()
 }
 
-/// For another process.
+/// Encodes the files' contents for another process.
 pub fn encode(contents: &[Content]) -> Secret {
     homing_wire::upgrade::encode(&contents)
 }

@@ -38,7 +38,7 @@ pub struct CertificateStatus {
     pub expires: Option<Wall>,
     /// What is wrong with them.
     pub warnings: BTreeSet<CertificateWarning>,
-    /// The configured ones.
+    /// The configured certificates.
     pub files: Vec<CertificateFile>,
     /// The set that this is about, and how many of its dates had passed.
     basis: (Weak<CertificateSet>, usize),
@@ -47,7 +47,7 @@ pub struct CertificateStatus {
 /// A certificate for mail clients, as operators see it.
 #[derive(Clone, Debug)]
 pub struct CertificateFile {
-    /// Its file.
+    /// The certificate's file.
     pub file: PathBuf,
     /// The host names that it is for.
     pub names: Vec<String>,
@@ -68,7 +68,7 @@ fn system_roots() -> HashSet<String> {
     roots.filter_map(subject).collect()
 }
 
-/// What clients get.
+/// The certificates that clients are shown.
 #[derive(Debug)]
 pub struct Certificates {
     /// Serves until the configured files have been read, and if there are none.

@@ -37,7 +37,7 @@ type CrlDer = CertificateRevocationListDer<'static>;
 #[derive(Debug)]
 pub(crate) struct ClientAuthorities {
     trust: Arc<ClientTrust>,
-    /// Of the files, before they were read.
+    /// The marks of the files, before they were read.
     marks: Vec<Mark>,
     /// The file of each CRL, in the order in which `trust` has got them.
     crl_files: Vec<PathBuf>,
@@ -48,7 +48,7 @@ pub(crate) struct ClientAuthorities {
 pub struct CrlStatus {
     /// When the first of them expires. `None`: none is in use.
     pub expires: Option<Wall>,
-    /// Those that have expired.
+    /// Warnings about the CRLs that have expired.
     pub warnings: BTreeSet<CertificateWarning>,
 }
 

@@ -58,7 +58,7 @@ pub(crate) fn own_certificate(
     ))
 }
 
-/// `None`: there is none, or it is for another name.
+/// Reads the saved certificate. `None`: there is none, or it is for another name.
 fn read(name: &str, file: &Path) -> io::Result<Option<(CertificateSet, Pem)>> {
     let pem = match fs::read(file) {
         Ok(pem) => Zeroizing::new(pem),

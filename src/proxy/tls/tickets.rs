@@ -87,9 +87,9 @@ fn parse_secrets(text: &[u8]) -> Result<Vec<Secret>, SecretsError> {
 
 #[derive(Clone, Default)]
 struct Secrets {
-    /// Those of the file. The first one seals.
+    /// The secrets of the file. The first one seals.
     shared: Vec<Secret>,
-    /// By period. They still open their tickets after a reload has named a file.
+    /// Random secrets, by period. They still open their tickets after a reload has named a file.
     random: BTreeMap<u64, Secret>,
     /// The period in which a ticket was last sealed, and its key.
     sealing: Option<(u64, Arc<LessSafeKey>)>,

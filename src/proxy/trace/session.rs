@@ -22,7 +22,7 @@ pub(crate) struct SessionTrace {
 }
 
 impl SessionTrace {
-    /// `None`: nobody traces the user of this session.
+    /// The trace of a session. `None`: nobody traces the user of this session.
     pub fn of(
         live: &LiveSession,
         traces: &Arc<Traces>,

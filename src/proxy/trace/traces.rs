@@ -29,7 +29,7 @@ const MAX_LINES: usize = 500;
 pub struct TraceCommand {
     /// Random, and the same at all proxies.
     pub id: u64,
-    /// As it was typed.
+    /// The user name as it was typed.
     pub user: String,
     /// Whether lines have the arguments of commands.
     pub has_arguments: bool,
@@ -53,7 +53,7 @@ impl TraceCommand {
 /// What has happened since the last read.
 #[derive(Debug, Default)]
 pub struct TraceBatch {
-    /// The oldest first.
+    /// The trace's lines, oldest first.
     pub lines: Vec<TraceLine>,
     /// Lines that found no room.
     pub lost: u64,

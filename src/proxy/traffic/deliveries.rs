@@ -26,7 +26,7 @@ impl RecentDeliveries {
         self.0.push_back((name, row));
     }
 
-    /// Those with this hash, or all. The newest comes first.
+    /// The deliveries with this hash, or all. The newest comes first.
     pub fn of(&self, name: Option<UserHash>) -> impl Iterator<Item = &DeliveryRow> {
         let meant = self
             .0

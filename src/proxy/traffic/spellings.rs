@@ -18,7 +18,7 @@ const LIFETIME: u64 = 24 * 3600 * Mono::SECOND;
 /// The last mailbox of one spelling.
 #[derive(Debug, Default)]
 struct Example {
-    /// In monotonic nanoseconds.
+    /// When the example is next renewed, in monotonic nanoseconds.
     next_renewal: AtomicU64,
     mailbox: Mutex<Option<(Vec<u8>, Mono)>>,
 }

@@ -37,7 +37,7 @@ pub(super) struct Slice {
 #[derive(Debug)]
 pub(super) struct ThreadTraffic {
     totals: ByBackend,
-    /// The oldest first. A slice without traffic does not exist.
+    /// The time slices, oldest first. A slice without traffic does not exist.
     slices: VecDeque<Slice>,
 }
 

@@ -40,7 +40,8 @@ impl OpenQuestion {
         }
     }
 
-    /// `None`: the map or the ring has not answered yet, and will wake the thread of `link`.
+    /// Answers a question of the old process. `None`: the map or the ring has not answered yet, and will wake the
+    /// thread of `link`.
     pub fn answer(
         &mut self,
         placement: &mut Placement,

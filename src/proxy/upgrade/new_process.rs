@@ -34,14 +34,14 @@ use crate::registry::{
 };
 use crate::thread_link::ThreadLink;
 
-/// How often it is looked whether users have moved. With many sessions that takes at most a tenth of the time.
+/// How often to check whether users have moved. With many sessions that takes at most a tenth of the time.
 const ROUND: u64 = Mono::SECOND;
 /// How often the old process is sent the permit, which lasts 2 s at least.
 const RENEWAL: u64 = Mono::SECOND / 2;
 
 /// A session of the old process.
 struct PredecessorSession {
-    /// `None`: its user is not placed.
+    /// The key of the session's user. `None`: its user is not placed.
     key: Option<UserKey>,
     entered: SessionGuard,
     refreshed: Mono,
@@ -55,9 +55,9 @@ struct PredecessorSession {
 pub(crate) struct PredecessorSessions {
     channel: Channel,
     placement: Placement,
-    /// That of the last thread.
+    /// The link of the last thread.
     link: ThreadLink,
-    /// `None`: this process serves no mail, and has asked for no session.
+    /// The mail listeners. `None`: this process serves no mail, and has asked for no session.
     listeners: Option<Arc<Listeners>>,
     sessions: BTreeMap<u64, PredecessorSession>,
     /// The logins that it has at backends, by its numbers.
@@ -75,7 +75,7 @@ pub(crate) struct PredecessorSessions {
     sent_until: u64,
     /// The old process has listed all its tasks.
     knows_all: bool,
-    /// Users that operators have kicked before that.
+    /// Users that operators have kicked before the old process had listed all its tasks.
     kicked: Vec<Vec<u8>>,
 }
 
@@ -106,7 +106,7 @@ impl PredecessorSessions {
         }
     }
 
-    /// Until the old process has none, or `stop`.
+    /// Looks after the inherited sessions until the old process has none, or `stop`.
     pub fn look_after(mut self, stop: &AtomicBool) {
         sandbox::confine(Files::None, None);
         while !stop.load(Ordering::Relaxed) {

@@ -21,8 +21,8 @@ use crate::messages::upgrade::{Asker, Outgoing, Parcel, Successor};
 use crate::registry::{LiveSession, Registry};
 use crate::thread_link::ThreadLink;
 
-/// How often it looks which sessions have begun or ended. With many of them it looks more rarely, and spends at most a
-/// tenth of its time on that.
+/// How often the old process looks which sessions have begun or ended. With many of them it looks more rarely, and
+/// spends at most a tenth of its time on that.
 const LOOK: u64 = Mono::SECOND / 4;
 /// Sessions in a frame of the list.
 pub(super) const AT_ONCE: usize = 1000;

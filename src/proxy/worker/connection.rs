@@ -27,7 +27,7 @@ pub(crate) enum Connection {
     Login(Box<Login>),
     Relay(Relay),
     Closing(Box<ClosingClient>),
-    /// Its sockets are closed, and its thread removes it next.
+    /// The connection's sockets are closed, and its thread removes it next.
     Closed,
 }
 
@@ -57,7 +57,7 @@ impl Connection {
         }
     }
 
-    /// `None`: it is closed.
+    /// The client's end of the connection. `None`: it is closed.
     pub fn client_mut(&mut self) -> Option<&mut ClientEnd> {
         match self {
             Connection::Login(login) => Some(login.client_mut()),
@@ -146,7 +146,7 @@ impl Connection {
         self.notice_end_of_tls(side, context);
     }
 
-    /// Its turn at the CPU has come: does the work of the TLS handshakes whose bytes were kept.
+    /// The connection's turn at the CPU has come: does the work of the TLS handshakes whose bytes were kept.
     pub fn shake_hands(&mut self, context: &mut SessionContext<'_>) {
         for side in [Side::Client, Side::Backend] {
             if self.as_login().is_some_and(|login| login.is_queued(side)) {
@@ -224,7 +224,7 @@ impl Connection {
         }
     }
 
-    /// Its timer has expired.
+    /// Handles the expiry of the connection's timer.
     pub fn tick(&mut self, context: &mut SessionContext<'_>) {
         match self {
             Connection::Login(_) => self.update_login(context, Login::tick),
@@ -280,7 +280,7 @@ impl Connection {
         }
     }
 
-    /// The process ends.
+    /// Ends the connection, because the process ends.
     pub fn end_of_service(&mut self, context: &mut SessionContext<'_>) {
         match self {
             Connection::Login(_) => self.update_login(context, Login::dismiss),
@@ -288,7 +288,7 @@ impl Connection {
         }
     }
 
-    /// Whether its thread can close and remove it.
+    /// Whether the connection's thread can close and remove it.
     pub fn is_over(&self, io: &dyn Driver) -> bool {
         match self {
             Connection::Login(_) | Connection::Relay(_) => false,
@@ -302,7 +302,7 @@ impl Connection {
         }
     }
 
-    /// What it waits for, while it needs a login slot.
+    /// What the connection waits for, while it needs a login slot.
     pub fn waits_for(&self) -> Option<WaitsFor> {
         match self {
             Connection::Login(login) => Some(login.waits_for()),

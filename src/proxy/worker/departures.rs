@@ -31,7 +31,7 @@ pub(super) struct Departures {
 }
 
 impl Departures {
-    /// For a table with this many keys.
+    /// The departures for a table with this many keys.
     pub fn new(keys: usize) -> Departures {
         Departures {
             pass: 0..keys,

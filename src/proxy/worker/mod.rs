@@ -266,7 +266,8 @@ impl Worker {
         Ok((now, had_events))
     }
 
-    /// With the clients that wait for their greeting. Two closing backends have as many descriptors as one client.
+    /// The thread's connections, with the clients that wait for their greeting. Two closing backends have as many
+    /// descriptors as one client.
     #[inline]
     fn connections(&self) -> usize {
         let closing = self.thread.closing.len().div_ceil(2);
@@ -279,7 +280,7 @@ impl Worker {
             .count(self.thread.link.thread, self.load(), evictable);
     }
 
-    /// Its connections, and its share of the sessions that an upgrade still brings.
+    /// The thread's connections, and its share of the sessions that an upgrade still brings.
     fn load(&self) -> usize {
         let coming = self.thread.link.registry.predecessor.coming();
         match coming {
@@ -360,7 +361,7 @@ impl Worker {
         }
     }
 
-    /// False: the routed clients have nothing to do.
+    /// Does one chore of the routed clients. False: the routed clients have nothing to do.
     fn routed_chore(&mut self, now: Mono) -> bool {
         self.routed.has_work() && {
             self.heed_permit();
@@ -368,7 +369,7 @@ impl Worker {
         }
     }
 
-    /// False: no timer has expired.
+    /// Handles the next expired timer. False: no timer has expired.
     fn expire_next(&mut self, now: Mono) -> bool {
         let Some((owner, timer)) = self.thread.timers.pop(now) else {
             return false;
@@ -443,7 +444,8 @@ impl Worker {
         self.login_slots.connections().chain(unlimited).collect()
     }
 
-    /// It walks all connections in one turn, so it is only for fencing and for the time after a stall.
+    /// Calls `act` for each connection. This walks all connections in one turn, so it is only for fencing and for the
+    /// time after a stall.
     fn with_each(&mut self, now: Mono, act: impl Fn(&mut Connection, &mut SessionContext<'_>)) {
         for key in 0..self.keys_used {
             self.with_conn(key, now, &act);

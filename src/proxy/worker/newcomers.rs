@@ -11,7 +11,7 @@ use crate::timers::since;
 pub(super) struct Newcomer {
     pub client: Known,
     pub arrived: Mono,
-    /// Its socket has narrow buffers.
+    /// The client's socket has narrow buffers.
     pub is_narrow: bool,
 }
 

@@ -17,7 +17,7 @@ pub(super) enum ServiceState {
     Open,
     /// An operator has taken the proxy out of its tier. Unix sockets still bring clients, who are refused.
     OutOfTier {
-        /// `None`: the sessions go on.
+        /// The ending of sessions for `homing leave`. `None`: the sessions go on.
         leave: Option<Retiring>,
     },
     /// No more clients come, and the thread ends with the last one.
@@ -25,7 +25,7 @@ pub(super) enum ServiceState {
         exit: Retiring,
         /// A `homing leave` from before keeps its own deadline.
         leave: Option<Retiring>,
-        /// `None`: no other process takes the sessions.
+        /// The transfer of sessions in an upgrade. `None`: no other process takes the sessions.
         departures: Option<Box<Departures>>,
     },
     /// The loop ends, and closes all that is left.

@@ -11,9 +11,9 @@ use crate::relay::GracefulStep;
 
 /// A kicked session that ends when its user's action is complete.
 pub(crate) struct GracefulKick {
-    /// Its key in the thread's table.
+    /// The session's key in the thread's table.
     pub key: usize,
-    /// Its number in the registry, since the key may be another connection's by now.
+    /// The session's number in the registry, since the key may be another connection's by now.
     pub number: u64,
     pub grace: GracePeriod,
 }
@@ -31,7 +31,7 @@ pub(crate) struct Retiring {
     /// Sessions whose commands are held, or for which the ring is asked. They count as ended, and each tick visits them,
     /// however slow the pass is.
     held: BTreeSet<usize>,
-    /// Those that this tick has still to visit.
+    /// The held sessions that this tick has still to visit.
     due: Vec<usize>,
 }
 

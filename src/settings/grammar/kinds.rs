@@ -25,7 +25,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// Its name in the settings reference.
+    /// The kind's name in the settings reference.
     pub fn name(self) -> &'static str {
         match self {
             Kind::Time => "time",

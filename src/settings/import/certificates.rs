@@ -30,7 +30,7 @@ pub(super) fn import(import: &mut Import<'_>) {
     import.settings.push(("ssl_server_key_file", keys));
 }
 
-/// Those of the innermost of these sections, and of the blocks in it.
+/// Collects the certificates of the innermost of these sections, and of the blocks in it.
 fn collect(import: &mut Import<'_>, sections: &[&Section], found: &mut Vec<(String, String)>) {
     let [.., section] = sections else { return };
     for (cert, key) in PAIRS {

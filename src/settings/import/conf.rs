@@ -24,7 +24,7 @@ pub(super) struct Set {
     pub(super) value: String,
     /// `file:line`.
     pub(super) at: String,
-    /// The import has read it. Copies of a section share the mark.
+    /// The import has read the value. Copies of a section share the mark.
     is_read: Rc<Cell<bool>>,
 }
 
@@ -67,7 +67,7 @@ impl Section {
         self.setting(key).map(|set| set.value.as_str())
     }
 
-    /// The same for a caller that does not carry it over.
+    /// The value of a setting, for a caller that does not carry it over.
     pub(super) fn peek(&self, key: &str) -> Option<&str> {
         self.settings.get(key).map(|set| set.value.as_str())
     }

@@ -5,9 +5,9 @@
 pub(super) enum Physical<'t> {
     /// Empty, or only a comment. What `\` has joined so far is lost, in Dovecot too.
     Nothing,
-    /// The next line belongs to it.
+    /// A line that the next one continues.
     Joined(&'t str),
-    /// The last one, or the only one.
+    /// The last line of several, or the only one.
     Last(&'t str),
 }
 
@@ -23,9 +23,9 @@ pub(super) enum Line<'t> {
 /// The right side of a setting.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Value<'t> {
-    /// As it is.
+    /// Literal text.
     Text(String),
-    /// With `$name` in it.
+    /// Text with `$name` in it.
     Variables(&'t str),
     /// The content of a file.
     File(&'t str),

@@ -13,9 +13,9 @@ use crate::{ListenerKind, Transport};
 /// A listener of the new configuration file.
 pub(super) struct Found {
     pub(super) kind: ListenerKind,
-    /// What it was in Dovecot, e.g. `unix_listener login/director`.
+    /// What the listener was in Dovecot, e.g. `unix_listener login/director`.
     pub(super) was: String,
-    /// Its keys but for `type`, as lines of TOML.
+    /// The listener's keys but for `type`, as lines of TOML.
     pub(super) keys: String,
 }
 
@@ -90,7 +90,7 @@ pub(super) fn import(import: &mut Import<'_>) -> Vec<Found> {
     found
 }
 
-/// Those that need more than Dovecot's master hands over: a list of networks.
+/// The listeners that need more than Dovecot's master hands over: a list of networks.
 pub(super) fn with_networks(import: &mut Import<'_>) -> Vec<Found> {
     let mut found = Vec::new();
     let director = import.root.service("director");

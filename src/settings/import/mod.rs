@@ -118,10 +118,10 @@ pub enum ImportError {
     NotYetConsistent {
         /// `file:line`.
         at: String,
-        /// Its version.
+        /// Dovecot's version.
         version: String,
     },
-    /// The same, where a setting says which version it is.
+    /// A Dovecot 2.2 without consistent hashing, recognised by one of its settings.
     #[error(
         "{at}: director_doveadm_port is a setting of Dovecot 2.2, which has director_consistent_hashing = no unless it \
          is set, and users would be placed differently here. Set it to yes on the Dovecot directors first. Later \
@@ -141,7 +141,7 @@ pub enum ImportError {
         at: String,
         /// The setting.
         value: String,
-        /// What is wrong with it.
+        /// What is wrong with the setting.
         what: homing_core::user_hash::TemplateError,
     },
     /// Neither a setting nor a listener of a director.
@@ -161,7 +161,7 @@ pub enum ImportError {
         /// `file:line`.
         at: String,
     },
-    /// No login process of Dovecot runs with it.
+    /// No login process of Dovecot runs with the configuration.
     #[error(
         "{0}: there is no login process in it: no protocols = imap, and no service imap-login. Name the \
          dovecot.conf of a proxy, or the output of doveconf -n there"
@@ -172,27 +172,27 @@ pub enum ImportError {
 /// How Homing is to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Way {
-    /// By itself, with listeners of its own.
+    /// Homing runs by itself, with listeners of its own.
     Alone,
-    /// As a service of Dovecot's master, which has the listeners.
+    /// Homing runs as a service of Dovecot's master, which has the listeners.
     DovecotService,
-    /// By itself, also in the place of Dovecot's login processes.
+    /// Homing runs by itself, also in the place of Dovecot's login processes.
     Proxy,
 }
 
 /// Why `doveconf -n` has printed no configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum DoveconfError {
-    /// It cannot be started, read or waited for.
+    /// `doveconf` cannot be started, read or waited for.
     #[error(transparent)]
     Io(#[from] std::io::Error),
-    /// Its output is longer than this many bytes.
+    /// The output of `doveconf` is longer than this many bytes.
     #[error("it prints more than {0} bytes")]
     TooLong(u64),
-    /// It has not ended within this time.
+    /// `doveconf` has not ended within this time.
     #[error("no response in {} s", .0.as_secs())]
     TimedOut(std::time::Duration),
-    /// It refuses the file, in these words of its own.
+    /// `doveconf` refuses the file, in these words of its own.
     #[error("{0}")]
     Refused(String),
 }
@@ -205,8 +205,8 @@ pub fn import_dovecot(path: &Path) -> Result<Imported, ImportError> {
     import_with(path, Way::Alone, &|_| None)
 }
 
-/// The same, with the values that Dovecot itself makes of a configuration where its `doveconf` is there. The files are read
-/// all the same: they say on which line a value stands.
+/// Imports a file, with the values that Dovecot itself makes of a configuration where its `doveconf` is there. The
+/// files are read all the same: they say on which line a value stands.
 pub fn import_with(path: &Path, way: Way, doveconf: Doveconf<'_>) -> Result<Imported, ImportError> {
     let name = text_file::name(path).display().to_string();
     let read = conf::read_file(path);
@@ -246,7 +246,7 @@ const SERVICE: &str = "Homing takes the place of Dovecot's director, and every s
 /// Where a configuration has come from.
 #[derive(Clone, Copy)]
 enum Source<'s> {
-    /// Nothing else is known of it.
+    /// Nothing else is known of the configuration.
     Alone,
     /// From files that doveconf refuses.
     Refused(&'s DoveconfError),

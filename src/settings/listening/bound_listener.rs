@@ -24,11 +24,11 @@ impl Gate {
 pub struct BoundListener {
     /// The descriptor.
     pub fd: OwnedFd,
-    /// What it speaks.
+    /// What the listener speaks.
     pub kind: ListenerKind,
     /// Who may connect.
     pub gate: Gate,
-    /// It has no connections: it is read itself.
+    /// The listener has no connections: it is read itself.
     pub is_fifo: bool,
 }
 

@@ -35,7 +35,7 @@ const ONLY_FOR_MAIL: &str = "only for mail clients, as with type = \"imap\"";
 /// A listener, and the table that it was made from.
 pub(crate) struct Listed {
     pub(crate) listener: Listener,
-    /// The byte offset of its path or address.
+    /// The byte offset of the listener's path or address.
     pub(crate) at: usize,
     table: Table,
 }
@@ -57,7 +57,7 @@ impl Listed {
         }
     }
 
-    /// Its own backends as they were written, and where.
+    /// The listener's own backends as they were written, and where.
     pub(crate) fn own_backends(&self) -> Option<(&Listener, &[Written], usize)> {
         let at = self.table.place("backends")?;
         Some((&self.listener, &self.table.backends, at))

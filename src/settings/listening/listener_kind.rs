@@ -33,9 +33,9 @@ pub enum Transport {
     Tcp,
 }
 
-/// All kinds of listeners but those for mail clients: the kind, its name, who connects, the names for it in Dovecot's
-/// proxy service, and the field of the daemon's control with the threads that accept from it. `None`: Dovecot's own
-/// proxy has no such listener, and Homing in its place knows it by its own name.
+/// All kinds of listeners but those for mail clients. Each has the kind, its name, who connects, its names in Dovecot's
+/// director service, and the field of the daemon's control whose threads accept from it. `None`: Dovecot's own director
+/// has no such listener, and Homing in its place knows it by its own name.
 ///
 /// `$make` is a macro that makes something of the table.
 #[macro_export]
@@ -78,7 +78,7 @@ macro_rules! kinds {
         const IN_SERVICE: [ListenerKind; [$($name),*].len()] = [$($kind),*];
 
         impl ListenerKind {
-            /// Its name, who connects, and the names for it in Dovecot's director service.
+            /// The kind's name, who connects, and the names for it in Dovecot's director service.
             fn facts(self) -> (&'static str, Clients, Option<&'static [&'static str]>) {
                 match self {
                     $($kind => ($name, $clients, $words),)*
@@ -92,7 +92,7 @@ macro_rules! kinds {
 listener_kinds!(kinds);
 
 impl ListenerKind {
-    /// Its name in settings and messages.
+    /// The kind's name in settings and messages.
     pub fn name(self) -> &'static str {
         self.facts().0
     }
@@ -115,8 +115,8 @@ impl ListenerKind {
 
     /// The kind of a listener of Dovecot's director service (docs/protocol/configuration.md, listener classification).
     ///
-    /// `name` is the section's name: a path for unix sockets and FIFOs, any word or nothing for TCP. `is_ours`: Homing is
-    /// the proxy there, not Dovecot's own.
+    /// `name` is the section's name: a path for unix sockets and FIFOs, any word or nothing for TCP. `is_ours`: Homing
+    /// is the director there, not Dovecot's own.
     pub fn in_service(name: &str, transport: Transport, is_ours: bool) -> ListenerKind {
         let word = name.rsplit(['/', '-']).next().unwrap_or(name);
         let is_it = |kind: &ListenerKind| match kind.facts().2 {
@@ -131,7 +131,7 @@ impl ListenerKind {
         }
     }
 
-    /// Whether the mail threads serve it.
+    /// Whether the mail threads serve the listener.
     pub fn is_proxied(self) -> bool {
         matches!(self, Mail(_) | Routed(_))
     }

@@ -47,7 +47,7 @@ impl OwnBackend {
     }
 }
 
-/// One as it was written.
+/// A listener's own backend, as it was written.
 #[derive(Clone, Debug)]
 pub(crate) struct Written {
     host: String,

@@ -60,7 +60,7 @@ const FOREIGN_NAMES: &[(&[&str], &str)] = &[
     ),
 ];
 
-/// `None`: it is no known name of theirs.
+/// Homing's name for another program's setting. `None`: the name is not known.
 pub(super) fn foreign_name(name: &str) -> Option<&'static str> {
     FOREIGN_NAMES
         .iter()

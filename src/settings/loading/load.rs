@@ -103,7 +103,7 @@ pub fn listeners(path: &Path) -> Option<Vec<Listener>> {
 /// such.
 ///
 /// # Errors
-/// It cannot be read, is too long, or is no text.
+/// The file cannot be read, is too long, or is no text.
 pub fn read(path: &Path) -> Result<String, TextFault> {
     let text = text_file::read(path, MAX_FILE)?;
     Ok(text.replace(['\u{a0}', '\u{202f}'], " "))

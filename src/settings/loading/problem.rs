@@ -30,7 +30,7 @@ pub struct Problem {
 }
 
 impl Problem {
-    /// One that shows only outside of the file, e.g. in a file that it names.
+    /// A problem that shows only outside of the file, e.g. in a file that it names.
     pub fn of_file(file: &Path, key: String, what: String) -> Problem {
         Problem {
             file: file.to_owned(),
@@ -211,7 +211,7 @@ impl<'a> Problems<'a> {
         (line, column + 1)
     }
 
-    /// In order of the file; what concerns no line comes last.
+    /// Sorts the problems in the order of the file; what concerns no line comes last.
     pub(crate) fn sort(&mut self) {
         for list in [&mut self.errors, &mut self.warnings] {
             list.sort_by_key(|p| (p.line == 0, p.line, p.column));

@@ -17,7 +17,7 @@ pub enum TextFault {
     /// Not UTF-8, and not UTF-16; which byte, from 1.
     #[error("is not UTF-8 (byte {0})")]
     NoText(usize),
-    /// Neither.
+    /// The file begins as UTF-16, but is not valid UTF-16.
     #[error("{0}")]
     Broken(#[from] text::BrokenUtf16),
 }
@@ -33,17 +33,17 @@ pub fn name(path: &Path) -> &Path {
 /// Reads a file, or standard input where the path is `-`.
 ///
 /// # Errors
-/// It cannot be read, is too long, or is no text.
+/// The file cannot be read, is too long, or is no text.
 pub fn read(path: &Path, max: u64) -> Result<String, TextFault> {
     let bytes = bytes(path, max)?;
     String::from_utf8(bytes)
         .map_err(|fault| TextFault::NoText(fault.utf8_error().valid_up_to() + 1))
 }
 
-/// The same for files that may have other characters in places that nobody looks at, as comments.
+/// Reads files that may have other characters in places that nobody looks at, as comments.
 ///
 /// # Errors
-/// It cannot be read or is too long.
+/// The file cannot be read or is too long.
 pub fn read_lossy(path: &Path, max: u64) -> Result<String, TextFault> {
     Ok(String::from_utf8_lossy(&bytes(path, max)?).into_owned())
 }

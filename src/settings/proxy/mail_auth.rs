@@ -36,9 +36,9 @@ pub enum MailAuth {
 pub struct AuthServer {
     /// For messages: as it was written, but [`without_query`].
     pub url: String,
-    /// Where it is.
+    /// Where the server is.
     pub place: AuthServerAddress,
-    /// For its `Host` header, and its certificate.
+    /// For the server's `Host` header, and its certificate.
     pub host: String,
     /// Path and query. The query may be a key, so this is for the request alone.
     pub path: String,
@@ -51,9 +51,9 @@ pub enum AuthServerAddress {
     Unix(PathBuf),
     /// A host and a port.
     Tcp {
-        /// Its present addresses.
+        /// The server's present addresses.
         server: ServerAddress,
-        /// Whether it speaks TLS.
+        /// Whether the server speaks TLS.
         tls: bool,
     },
 }

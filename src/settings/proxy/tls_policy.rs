@@ -24,7 +24,7 @@ value::choice! {
 value::choice! {
     /// Whether a listener asks its clients for a certificate.
     CertificateDemand, "no, optional or required" {
-        /// It does not.
+        /// The listener asks for no certificate.
         No = "no",
         /// A client may show none.
         Optional = "optional",
@@ -48,7 +48,7 @@ value::choice! {
     UsernameField, "commonName, emailAddress, userId, serialNumber or x500UniqueIdentifier" {
         /// `CN`.
         CommonName = "commonName",
-        /// That of PKCS #9.
+        /// The e-mail address attribute of PKCS #9.
         EmailAddress = "emailAddress",
         /// `UID`.
         UserId = "userId",

@@ -15,11 +15,11 @@ use crate::tier::servers::{HEALTH_PORT, RING_PORT};
 
 /// A key of a `[[listener]]`, `[[health_check]]` or `[[tag]]` table.
 pub struct ListenerKey {
-    /// Its name.
+    /// The key's name.
     pub name: &'static str,
     /// What is accepted.
     pub accepts: &'static str,
-    /// What it governs.
+    /// What the key governs.
     pub about: &'static str,
 }
 

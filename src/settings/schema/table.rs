@@ -111,16 +111,16 @@ pub(crate) use declare_settings;
 /// When a changed value takes effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reload {
-    /// At the reload.
+    /// A change applies at the reload.
     Live,
-    /// After a restart.
+    /// A change applies after a restart.
     Restart,
     /// Never in a running proxy: the ring decides, commands change it.
     RingDecides,
 }
 
 impl Reload {
-    /// Its name in the settings reference.
+    /// The reload rule's name in the settings reference.
     pub fn name(self) -> &'static str {
         match self {
             Reload::Live => "live",
@@ -133,25 +133,25 @@ impl Reload {
 /// One setting.
 #[derive(Clone, Copy)]
 pub struct Spec {
-    /// Its key in the file, under which it was first released.
+    /// The setting's key in the file, under which it was first released.
     pub name: &'static str,
     /// The key that the manual uses. Most settings have only one.
     pub preferred_name: &'static str,
-    /// Its type.
+    /// The setting's type.
     pub kind: Kind,
-    /// Its default, as it would be written; empty for none.
+    /// The setting's default, as it would be written; empty for none.
     pub default: &'static str,
     /// Least value, in seconds, bytes or as a number. Unused for texts.
     pub min: u64,
     /// Greatest value, as above.
     pub max: u64,
-    /// What it governs.
+    /// What the setting governs.
     pub about: &'static str,
     reload: Reload,
     /// What is accepted, where the kind does not say enough. For a list: its items.
     accepted: Option<&'static str>,
     is_per_protocol: bool,
-    /// A `[[tag]]` table may have it too.
+    /// A `[[tag]]` table may have the setting too.
     pub(crate) is_per_tag: bool,
     /// The protocol of a row that [`Spec::port_per_protocol`] has made.
     pub(crate) protocol: Option<Protocol>,
@@ -211,7 +211,7 @@ impl Spec {
         Spec { kind, ..self }
     }
 
-    /// Gives it a better name. The declared one stays valid.
+    /// Gives the setting a better name. The declared one stays valid.
     pub(crate) const fn renamed(mut self, preferred_name: &'static str) -> Spec {
         self.preferred_name = preferred_name;
         self
@@ -262,7 +262,7 @@ impl Spec {
         self.reload
     }
 
-    /// Its value in a configuration, as it would be written.
+    /// The setting's value in a configuration, as it would be written.
     pub fn show(&self, config: &Config) -> String {
         (self.show)(config, self)
     }
@@ -318,7 +318,7 @@ impl Spec {
         }
     }
 
-    /// Its range in words, empty where there is none.
+    /// The setting's range in words, empty where there is none.
     pub fn range_text(&self) -> String {
         let show = |n: u64| match self.kind {
             Time => show_time(n),

@@ -111,7 +111,7 @@ macro_rules! choice {
             /// Every value, with its name in a file.
             pub const ALL: &[($type, &str)] = &[$(($type::$variant, $name)),*];
 
-            /// Its name in a file.
+            /// The value's name in a file.
             pub fn name(self) -> &'static str {
                 Self::ALL[self as usize].1
             }

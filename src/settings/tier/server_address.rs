@@ -51,7 +51,7 @@ impl ServerAddress {
         self.port
     }
 
-    /// The preferred one first. Empty: the name has not been found yet.
+    /// The current addresses, the preferred one first. Empty: the name has not been found yet.
     pub fn addresses(&self) -> Arc<Vec<SocketAddr>> {
         self.addresses.load_full()
     }
@@ -142,7 +142,7 @@ impl Config {
     /// Looks up one of [`Config::named_servers`] again, and blocks for that. Returns whether it has other addresses now.
     ///
     /// # Errors
-    /// It keeps its addresses.
+    /// After any error the server keeps its addresses.
     pub fn follow(
         &self,
         role: ServerRole,

@@ -24,7 +24,7 @@ pub const MAX_PROXIES: usize = 1_024;
 /// Virtual nodes of a backend at start.
 pub const START_WEIGHT: u32 = 100;
 
-/// The port that Dovecot's manual gives proxies.
+/// The port that Dovecot's manual gives directors.
 pub(crate) const RING_PORT: u16 = 9090;
 /// The port of a health listener without an address. The manual has 9091 for admin listeners.
 pub(crate) const HEALTH_PORT: u16 = 9092;
@@ -427,7 +427,7 @@ fn add_backend(
     found.insert((ip, tag.to_owned()), server);
 }
 
-/// Backends are told apart by address alone, in the ring and in orders. Of several tags the last one in the list
+/// Backends are told apart by address alone, in the ring and in commands. Of several tags the last one in the list
 /// counts, as in a ring of Dovecot's directors, unless that leaves a tag without any backend.
 fn one_tag_each(
     mut found: BTreeMap<(IpAddr, String), ConfiguredBackend>,

@@ -111,7 +111,7 @@ pub(crate) struct WrittenTag {
     promote_at: Option<usize>,
     /// The standby as it was written.
     standby_text: String,
-    /// Its values for global settings.
+    /// The tag's values for global settings.
     document: Document,
 }
 

@@ -30,7 +30,7 @@ pub enum UserMapSource {
 pub struct SocketmapServer {
     /// The setting as it was written.
     pub text: String,
-    /// Where it listens.
+    /// Where the server listens.
     pub address: SocketmapAddress,
     /// The name of the map.
     pub map: String,

@@ -24,7 +24,7 @@ impl Config {
         told.collect()
     }
 
-    /// The checks of this proxy after a proxy has `told` its default checks. Only a witness without
+    /// The checks of this proxy after another one has `told` its default checks. Only a witness without
     /// `[[health_check]]` tables takes them.
     pub fn checks_after(&self, told: &[DefaultCheck]) -> Vec<HealthCheck> {
         if told.is_empty() || !self.has_usual_checks || !self.is_voting_witness() {

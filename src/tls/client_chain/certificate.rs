@@ -55,12 +55,12 @@ pub(super) struct Certificate {
     basic_constraints: Option<BasicConstraints>,
     key_usage: Option<u8>,
     netscape_type: Option<u8>,
-    /// It has no extended key usage, or one with clientAuth.
+    /// The certificate has no extended key usage, or one with clientAuth.
     allows_client_auth: bool,
     /// `None` stands for one that cannot be decoded, such as a mail address that is not ASCII.
     pub alternative_names: Vec<Option<GeneralName>>,
     pub name_constraints: Option<NameConstraints>,
-    /// Those that can be decoded.
+    /// The CRL distribution points that can be decoded.
     pub distribution_points: Vec<DistributionPoint>,
 }
 
@@ -120,7 +120,7 @@ impl Certificate {
         &self.fields.key
     }
 
-    /// For the log.
+    /// The subject, cut short for the log.
     pub fn subject_text(&self) -> String {
         let text = distinguished(&self.fields.subject);
         text.chars().take(MAX_SUBJECT_TEXT).collect()
@@ -131,7 +131,7 @@ impl Certificate {
         self.subject == self.issuer
     }
 
-    /// Whether it says that its own key has signed it. The signature is not checked.
+    /// Whether the certificate says that its own key has signed it. The signature is not checked.
     pub fn is_root(&self) -> bool {
         self.is_self_issued() && !self.names_other_key_than(self)
     }
@@ -141,7 +141,7 @@ impl Certificate {
         matches!((&self.issuer_key_id, &ca.key_id), (Some(wanted), Some(id)) if wanted != id)
     }
 
-    /// Whether it says `CA:TRUE`.
+    /// Whether the certificate says `CA:TRUE`.
     pub fn is_ca(&self) -> bool {
         self.basic_constraints
             .as_ref()
@@ -177,7 +177,8 @@ impl Certificate {
         }
     }
 
-    /// Whether it may sign the certificates of clients. Only a trust anchor may do without basic constraints.
+    /// Whether this certificate may sign the certificates of clients. Only a trust anchor may do without basic
+    /// constraints.
     pub fn check_as_ca(&self, is_anchor: bool) -> Result<(), Defect> {
         self.check_extensions()?;
         let is_old_root = self.fields.is_version_1 && self.is_root();

@@ -64,9 +64,9 @@ impl CertificateFields {
 pub(super) struct CrlFields {
     pub algorithm: AlgorithmIdentifierOwned,
     pub issuer: Name,
-    /// In seconds since 1970.
+    /// When the CRL was issued, in seconds since 1970.
     pub this_update: u64,
-    /// In seconds since 1970.
+    /// When the next CRL is due, in seconds since 1970.
     pub next_update: u64,
     pub extensions: Extensions,
 }
@@ -125,7 +125,7 @@ impl Extension {
 pub(super) struct Extensions(Vec<Extension>);
 
 impl Extensions {
-    /// Those in the last of `fields`, if that has the tag `[number]`.
+    /// The extensions in the last of `fields`, if that has the tag `[number]`.
     fn among(fields: &[AnyRef<'_>], number: u32) -> der::Result<Extensions> {
         let mut lists = fields.iter().filter(|field| has_tag(field, number));
         let Some(list) = lists.next() else {
@@ -204,7 +204,7 @@ fn without_version<'a, 'b>(fields: &'a [AnyRef<'b>]) -> &'a [AnyRef<'b>] {
     }
 }
 
-/// Whether it has the context-specific tag `[number]`.
+/// Whether the element has the context-specific tag `[number]`.
 fn has_tag(element: &AnyRef<'_>, number: u32) -> bool {
     element.tag().is_context_specific() && element.tag().number() == TagNumber(number)
 }

@@ -108,7 +108,7 @@ impl Defect {
 /// The CAs and CRLs that the operator has named.
 #[derive(Debug)]
 pub struct ClientTrust {
-    /// In the order of the file.
+    /// The CAs, in the order of the file.
     cas: Vec<Certificate>,
     /// The subjects of the certificates that cannot be parsed. The CAs below them must not become trust anchors.
     malformed: Vec<CanonicalName>,
@@ -150,7 +150,7 @@ impl ClientTrust {
         self.revocations.in_use(now)
     }
 
-    /// For a listener. `is_mandatory`: the handshake fails without a certificate.
+    /// The verifier of client certificates for a listener. `is_mandatory`: the handshake fails without a certificate.
     pub fn verifier(self: &Arc<Self>, is_mandatory: bool) -> Arc<dyn ClientCertVerifier> {
         Arc::new(Verifier {
             trust: Arc::clone(self),
@@ -213,7 +213,8 @@ impl ClientCertVerifier for Verifier {
     }
 }
 
-/// By the parser that verifies chains, so that the key is the one which a CA has signed.
+/// Reads a certificate's public key by the parser that verifies chains, so that the key is the one which a CA has
+/// signed.
 fn public_key(der: &[u8]) -> Result<SubjectPublicKeyInfoDer<'static>, CertificateError> {
     let key = CertificateFields::parse(der).and_then(|fields| fields.key.to_der());
     key.map(Into::into)

@@ -40,13 +40,13 @@ fn canonical(field: &AttributeTypeAndValue) -> Vec<u8> {
 /// A name of a certificate, or the base of a constraint. Only those of one kind concern each other.
 enum TypedName {
     Directory(CanonicalName),
-    /// `None`: an address that cannot be compared.
+    /// A mail address. `None`: an address that cannot be compared.
     Mail(Option<String>),
     Host(String),
     Uri(String),
-    /// In a constraint the mask follows the address.
+    /// An IP address. In a constraint the mask follows the address.
     Address(Vec<u8>),
-    /// It cannot be compared. With the type of an otherName.
+    /// A name that cannot be compared. With the type of an otherName.
     Other(Option<ObjectIdentifier>),
 }
 
@@ -71,7 +71,7 @@ impl TypedName {
         }
     }
 
-    /// Whether it is in the subtree of `base`. `None`: that cannot be decided.
+    /// Whether the name is in the subtree of `base`. `None`: that cannot be decided.
     fn is_within(&self, base: &TypedName) -> Option<bool> {
         use TypedName::{Address, Directory, Host, Mail, Uri};
         match (self, base) {
@@ -98,7 +98,7 @@ impl TypedName {
         }
     }
 
-    /// It must be in one of the permitted subtrees of its kind, if there are any, and in no excluded one.
+    /// The name must be in one of the permitted subtrees of its kind, if there are any, and in no excluded one.
     fn is_allowed_by(&self, constraints: &NameConstraints) -> bool {
         let permitted = self.matches(constraints.permitted_subtrees.as_ref());
         let excluded = self.matches(constraints.excluded_subtrees.as_ref());

@@ -20,9 +20,9 @@ use super::{Defect, unix_time};
 pub struct Crl {
     /// The distinguished name of its CA, as RFC 4514 writes it.
     pub issuer_text: String,
-    /// Its `nextUpdate`, in seconds since 1970.
+    /// The CRL's `nextUpdate`, in seconds since 1970.
     pub expires: u64,
-    /// Its `thisUpdate`, in seconds since 1970.
+    /// The CRL's `thisUpdate`, in seconds since 1970.
     issued: u64,
     issuer: CanonicalName,
     issuer_key_id: Option<Vec<u8>>,
@@ -35,7 +35,8 @@ pub struct Crl {
 }
 
 impl Crl {
-    /// `None`: it is malformed, of version 1, a delta CRL or an indirect one, or has an unknown critical extension.
+    /// Parses a CRL. `None`: it is malformed, of version 1, a delta CRL or an indirect one, or has an unknown critical
+    /// extension.
     pub fn parse(bytes: &[u8]) -> Option<Crl> {
         // webpki knows which kinds need more than a list of serial numbers.
         let entries = webpki::BorrowedCertRevocationList::from_der(bytes).ok()?;
@@ -76,7 +77,7 @@ impl Crl {
         }
     }
 
-    /// Whether it would list this certificate of its CA, were that revoked.
+    /// Whether the CRL would list this certificate of its CA, were that revoked.
     fn covers(&self, certificate: &Certificate) -> bool {
         let Some(scope) = &self.scope else {
             return true;
@@ -133,7 +134,7 @@ impl Crl {
         )
     }
 
-    /// Whether it is of the same CA as `other`, and covers all that `other` covers.
+    /// Whether the CRL is of the same CA as `other`, and covers all that `other` covers.
     fn includes(&self, other: &Crl) -> bool {
         let is_same_key = match (&self.signer, &other.signer) {
             (None, None) => self.issuer_key_id == other.issuer_key_id,

@@ -9,7 +9,7 @@ use super::{Partial, Receiving, Records, Sending};
 /// All but a partial record.
 const FIXED: usize = 218;
 
-/// In the order of their numbers in the format.
+/// The ciphers, in the order of their numbers in the format.
 const CIPHERS: [Cipher; 3] = [
     Cipher::Aes128Gcm,
     Cipher::Aes256Gcm,
@@ -24,7 +24,7 @@ pub enum ImportError {
     /// Another release has written it.
     #[error("the state of a connection has the unknown version {0}")]
     Version(u8),
-    /// It is cut short, too long, or has a value that cannot be.
+    /// The exported state is cut short, too long, or has a value that cannot be.
     #[error("the state of a connection is damaged")]
     Damaged,
 }

@@ -86,7 +86,7 @@ impl Suite {
     }
 }
 
-/// One direction. Shorter secrets and keys are filled up with zeros.
+/// The keys of one direction. Shorter secrets and keys are filled up with zeros.
 pub(super) struct Keys {
     /// The traffic secret of TLS 1.3, from which the next keys come.
     pub secret: [u8; MAX_SECRET],

@@ -47,9 +47,9 @@ const CLOSE_NOTIFY: [u8; 2] = [WARNING, 0];
 
 /// The plain text of received bytes.
 pub enum Plain<'a> {
-    /// At the start of the buffer in which they came.
+    /// The plain bytes are at the start of the buffer in which they came.
     InPlace(&'a mut [u8]),
-    /// In a buffer of its own.
+    /// Plain text in a buffer of its own.
     Owned(Secret),
 }
 

@@ -12,7 +12,7 @@ const MAX_EMPTY_RECORDS: u8 = 32;
 const MAX_KEY_UPDATES: u8 = 32;
 /// Warning alerts in a session. No honest peer sends more than one or two.
 const MAX_WARNINGS: u8 = 4;
-/// Requests to renegotiate. The first is refused politely.
+/// Most requests to renegotiate. The first is refused politely.
 const MAX_RENEGOTIATIONS: u8 = 1;
 
 /// Types of handshake messages.

@@ -52,7 +52,7 @@ pub trait UserMap: Send + Sync {
     /// Equal for equal entries, whatever their form and order. A file's is above 1, and every socketmap's is 1.
     fn digest(&self) -> u64;
 
-    /// By the mailbox, then its domain, then `*`. `None`: only [`UserMap::ask`] can tell.
+    /// Looks up a home by the mailbox, then its domain, then `*`. `None`: only [`UserMap::ask`] can tell.
     fn look_up(&self, mailbox: &[u8]) -> Option<MapResult>;
 
     /// Which line gives that answer. `None`: there is none, or the map has no lines.
@@ -137,9 +137,9 @@ pub struct Homes {
     /// See [`Homes::confirm_map`].
     confirmations: AtomicU64,
     waiters: SnapshotWaiters,
-    /// The ring thread's.
+    /// Wakes the ring thread.
     wake_ring: OnceLock<Wake>,
-    /// That of the thread that writes the records.
+    /// Wakes the thread that writes the records.
     wake_writer: OnceLock<Wake>,
 }
 

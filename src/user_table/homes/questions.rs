@@ -23,7 +23,7 @@ pub(super) type AnswerSlot<T> = Arc<OnceLock<T>>;
 /// The last tag at which some proxy was about to begin a session of a user.
 struct Announced {
     tag: Vec<u8>,
-    /// [`Homes::announcements`] after it.
+    /// [`Homes::announcements`] after this announcement.
     number: u64,
     /// Until then no proxy has sessions of the user at another tag.
     clear_until: Mono,

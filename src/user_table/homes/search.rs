@@ -109,7 +109,7 @@ enum SearchStep {
 pub struct HomeSearch {
     mailbox: Box<[u8]>,
     hash: UserHash,
-    /// `None`: the user has no home.
+    /// The tag that was found. `None`: the user has no home.
     tag: Option<Box<[u8]>>,
     is_from_map: bool,
     step: SearchStep,
@@ -170,7 +170,7 @@ impl HomeSearch {
         status
     }
 
-    /// True: the tag holds. False: an answer is waited for.
+    /// Advances the search. True: the tag holds. False: an answer is waited for.
     fn advance(
         &mut self,
         table: &UserTable,

@@ -55,20 +55,20 @@ pub enum User {
     Name(TextArg),
 }
 
-/// Whose sessions.
+/// Selects the sessions to count.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Whose {
-    /// Of all with the user's hash.
+    /// The sessions of all with the user's hash.
     User {
         /// The user.
         user: User,
         /// Sessions at this backend do not count.
         except: Option<BackendId>,
     },
-    /// Of this login name.
+    /// The sessions of this login name.
     Name(TextArg),
-    /// At this backend, or all.
+    /// The sessions at this backend, or all.
     Backend(Option<BackendId>),
 }
 
@@ -76,15 +76,15 @@ pub enum Whose {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Weight {
-    /// Its address.
+    /// The backend's id.
     #[serde(rename = "ip")]
     pub backend: BackendId,
-    /// The name that `ip` stands for. Without it a named backend cannot be added.
+    /// The name that `backend` stands for. Without it a named backend cannot be added.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<DnsName>,
-    /// Its tag; `None`: not said. Never empty.
+    /// The backend's tag; `None`: not said. Never empty.
     pub tag: Option<TextArg>,
-    /// Its weight, however large; `None`: the one that it has, or the default.
+    /// The backend's weight, however large; `None`: the one that it has, or the default.
     #[serde(rename = "vhosts")]
     pub weight: Option<u32>,
 }
@@ -109,7 +109,7 @@ type Read<T> = Result<T, AdminError>;
 
 /// The arguments that are left of a line.
 pub(super) struct ArgumentReader<'a> {
-    /// For errors.
+    /// The command's name, for errors.
     pub(super) command: &'static str,
     /// `None`: no argument; empty: one empty argument.
     rest: Option<&'a [u8]>,
@@ -159,7 +159,7 @@ impl<'a> ArgumentReader<'a> {
         self.parsed(argument, number)
     }
 
-    /// It may be absent, but not empty.
+    /// Reads a number that may be absent, but not empty.
     pub(super) fn optional_number<T: FromStr>(&mut self, name: &'static str) -> Read<Option<T>> {
         self.rest.map(|_| self.number(name)).transpose()
     }
@@ -187,7 +187,7 @@ impl<'a> ArgumentReader<'a> {
         self.parsed("network", |text| str::from_utf8(text).ok()?.parse().ok())
     }
 
-    /// Any other word switches it off.
+    /// Reads a flag that `word` switches on. Any other word switches it off.
     pub(super) fn flag(&mut self, word: &str) -> Read<bool> {
         Ok(self.next().is_some_and(|value| *value == *word.as_bytes()))
     }

@@ -30,14 +30,14 @@ macro_rules! commands {
         }
 
         impl Command {
-            /// The first word of its line.
+            /// The first word of the command's line.
             pub fn word(&self) -> &'static str {
                 match self {
                     $(Command::$name { .. } => $word,)*
                 }
             }
 
-            /// Its line, without LF. The caller keeps it below [`super::MAX_LINE`].
+            /// The command's line, without LF. The caller keeps it below [`super::MAX_LINE`].
             pub fn line(&self) -> Vec<u8> {
                 let mut line = ArgumentWriter::new(self.word());
                 match self {
@@ -73,16 +73,16 @@ commands! {
     }
     /// Adds a proxy.
     "DIRECTOR-ADD" DirectorAdd {
-        /// Its address.
+        /// The proxy's address.
         ip: IpAddr = address(),
-        /// Its port; `None`: the same as ours.
+        /// The proxy's port; `None`: the same as ours.
         port: Option<u16> = port(),
     }
     /// Removes a proxy.
     "DIRECTOR-REMOVE" DirectorRemove {
-        /// Its address.
+        /// The proxy's address.
         ip: IpAddr = address(),
-        /// Its port; `None`: the first with that address.
+        /// The proxy's port; `None`: the first with that address.
         port: Option<u16> = port(),
     }
     /// Adds a backend, or changes its weight.
@@ -99,7 +99,7 @@ commands! {
     "HOST-FLUSH" HostFlush(backend: Option<BackendId> = host_or_all())
     /// Moves users to where they belong.
     "HOST-RESET-USERS" HostResetUsers {
-        /// Those of this backend; `None`: of all.
+        /// The users of this backend; `None`: of all.
         #[serde(rename = "host")]
         backend: Option<BackendId> = host_or_all(),
         /// Maximum number of concurrent moves; `None`: `director_max_parallel_moves`.
@@ -109,7 +109,7 @@ commands! {
     "USER-LOOKUP" UserLookup {
         /// The user.
         user: User = user_or_empty(),
-        /// Its tag, empty for none.
+        /// The user's tag, empty for none.
         #[serde(default)]
         tag: TextArg = text_or_empty(),
         /// Homing only: [`super::Fact`]s follow in the row. Dovecot ignores the argument.
@@ -134,11 +134,11 @@ commands! {
         #[serde(default)]
         nowait: bool = flag("nowait"),
     }
-    /// The same for users whose passdb field has a value.
+    /// Kicks the users whose passdb field has a value.
     "USER-KICK-ALT" UserKickAlt {
         /// The field.
         field: TextArg = text("field"),
-        /// Its value.
+        /// The field's value.
         value: TextArg = text("value"),
         /// Do not wait for other kicks.
         #[serde(default)]
@@ -155,7 +155,7 @@ commands! {
         /// Users a second.
         rate: NonZeroU32 = number("number of users a second"),
     }
-    /// They stay, and the backend gets its weight back.
+    /// Cancels a drain: the remaining users stay, and the backend gets its weight back.
     "HOMING-DRAIN-CANCEL" DrainCancel(backend: BackendId = host())
     /// The drains: [`super::DrainRow`]s.
     "HOMING-DRAIN-LIST" DrainList
@@ -163,7 +163,7 @@ commands! {
     "HOMING-GENTLY" Graceful {
         /// The longest wait.
         seconds: u32 = number("number of seconds"),
-        /// One of those that [`Command::can_be_graceful`].
+        /// A command that [`Command::can_be_graceful`].
         command: Box<Command> = graceful_command(),
     }
     /// Which proxies have not confirmed that the sessions of earlier commands are gone.
@@ -172,15 +172,15 @@ commands! {
     "HOMING-SESSIONS" Sessions(whose: Whose = whose())
     /// How many of the sessions that were remembered last are still there.
     "HOMING-SESSIONS-LEFT" SessionsLeft {
-        /// Counts only those that should have ended: an [`super::Misplaced`].
+        /// Counts only sessions that should have ended: a [`super::Misplaced`].
         #[serde(default)]
         astray: bool = sole_flag("astray"),
     }
     /// The sessions of the mail proxy: [`super::MailSessionRow`]s.
     "HOMING-MAIL-SESSIONS" MailSessions {
-        /// Of this login name; `None`: of all.
+        /// The sessions of this login name; `None`: of all.
         user: Option<TextArg> = optional_text(),
-        /// At this backend; `None`: at any.
+        /// The sessions at this backend; `None`: at any.
         #[serde(rename = "host")]
         backend: Option<BackendId> = host_or_all(),
     }
@@ -194,15 +194,15 @@ commands! {
     "HOMING-HEALTH" HealthList
     /// A backend stays as it is, whatever its health.
     "HOMING-HEALTH-HOLD" HealthHold(backend: BackendId = host())
-    /// It is left to health again.
+    /// Leaves a backend to its health checks again.
     "HOMING-HEALTH-RELEASE" HealthRelease(backend: BackendId = host())
     /// How long lookups took at this serving core, or at all: [`super::histograms::HistogramRow`]s.
     "HOMING-HISTOGRAMS" Histograms(core: Option<u32> = optional_number("number of a core"))
     /// The mail proxy turns clients away.
     "HOMING-BAN" Ban {
-        /// Their network.
+        /// The banned network.
         network: Network = network(),
-        /// For how long.
+        /// The duration of the ban, in seconds.
         seconds: u32 = number("number of seconds"),
         /// The reason, for the list of bans.
         #[serde(default)]
@@ -233,7 +233,7 @@ impl Command {
         }
     }
 
-    /// Whether it can stand in [`Command::Graceful`].
+    /// Whether the command can stand in [`Command::Graceful`].
     pub fn can_be_graceful(&self) -> bool {
         matches!(
             self,

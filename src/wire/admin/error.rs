@@ -12,7 +12,7 @@ pub enum AdminError {
     /// A line without a byte.
     #[error("empty line")]
     Empty,
-    /// Not a command.
+    /// The line is not a known command.
     #[error("unknown command {0}")]
     Unknown(String),
     /// An argument is missing.
@@ -20,7 +20,7 @@ pub enum AdminError {
     Missing {
         /// The command.
         command: &'static str,
-        /// Which argument.
+        /// The argument's name.
         argument: &'static str,
     },
     /// An argument is not what it should be.
@@ -28,9 +28,9 @@ pub enum AdminError {
     BadArgument {
         /// The command.
         command: &'static str,
-        /// Which argument.
+        /// The argument's name.
         argument: &'static str,
-        /// What it is.
+        /// The argument's value.
         value: String,
     },
 }
@@ -48,7 +48,7 @@ pub(super) fn shown(bytes: &[u8]) -> String {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("invalid {what} from the proxy: {line}")]
 pub struct Unexpected {
-    /// What it should have been.
+    /// What the line should have been.
     pub what: &'static str,
     /// The line.
     pub line: String,

@@ -167,7 +167,7 @@ impl<T: AddressShaped> JsonAddress for Option<T> {
 /// Writes an address, or an optional one, into JSON as [`ip_text`] does into lines.
 ///
 /// # Errors
-/// Those of the serializer.
+/// The errors of the serializer.
 pub fn ip_json<S: Serializer>(ip: &impl JsonAddress, serializer: S) -> Result<S::Ok, S::Error> {
     ip.text().serialize(serializer)
 }

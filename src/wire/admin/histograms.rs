@@ -17,7 +17,7 @@ pub enum HistogramRow {
     Cores {
         /// Serving cores of the proxy.
         total: u64,
-        /// Those whose lookups are counted in the rows that follow.
+        /// The cores whose lookups are counted in the rows that follow.
         counted: u64,
     },
     /// A histogram, or a part of it: rows of the same kind and name belong together.
@@ -45,7 +45,7 @@ impl HistogramRow {
         read(line).ok_or_else(|| Unexpected::new("row of HOMING-HISTOGRAMS", line))
     }
 
-    /// Appends it; long histograms become several rows.
+    /// Appends the row; long histograms become several rows.
     pub fn write(&self, out: &mut Vec<u8>) {
         match self {
             HistogramRow::Cores { total, counted } => {

@@ -1,5 +1,4 @@
-//! What `doveadm director`, poolmon and their like say to a proxy, and what it answers
-//! (docs/protocol/admin.md).
+//! What `doveadm director`, poolmon and their like say to a director, and what it answers (docs/protocol/admin.md).
 //!
 //! Lines are cut by [`super::line::Splitter`] with [`MAX_LINE`]. The first one must be a
 //! [`handshake`], each other one a command for [`parse`]. There is no reply that says "bad command":
@@ -65,7 +64,7 @@ pub const ATTACKS: &str = "attacks";
 pub enum Presence {
     /// Accept no more connections. Sessions end within this many seconds; `None`: they go on.
     Leave(Option<u32>),
-    /// Accept them again.
+    /// Accept mail clients again.
     Join,
 }
 

@@ -9,11 +9,11 @@ use super::field::FieldCodec;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum PairRole {
-    /// It serves, and the tag has not failed over.
+    /// The backend serves, and the tag has not failed over.
     Primary,
-    /// It gets no users until all primaries are down.
+    /// The backend gets no users until all primaries are down.
     Standby,
-    /// The tag has failed over to it. It alone serves.
+    /// The tag has failed over to the backend. It alone serves.
     ActiveStandby,
     /// The tag has failed over. It gets no users until a failback.
     InactivePrimary,
@@ -53,7 +53,7 @@ impl PairRole {
         matches!(self, PairRole::ActiveStandby | PairRole::InactivePrimary)
     }
 
-    /// As rows, tables and JSON have it.
+    /// The role as rows, tables and JSON have it.
     pub fn word(self) -> &'static str {
         match self {
             PairRole::Primary => "primary",

@@ -16,10 +16,10 @@ use crate::ring::MemberId;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Director")]
 pub struct Peer {
-    /// Its address; null: it has not said who it is.
+    /// The proxy's address; null: it has not said who it is.
     #[serde(serialize_with = "ip_json")]
     pub address: Option<IpAddr>,
-    /// Its port.
+    /// The proxy's port.
     pub port: Option<u16>,
     /// `self`, `left`, `right`, `in`, `out`, `removed`, or empty: no connection.
     #[serde(rename = "type")]
@@ -48,9 +48,9 @@ pub struct Peer {
     pub last_write: Option<u64>,
     /// Whether the connection is encrypted; null: there is none, or a Dovecot was asked.
     pub tls: Option<bool>,
-    /// Of this proxy: when the others will reject its certificate.
+    /// Only in this proxy's row: when the others will reject its certificate.
     pub certificate_ends: Option<u64>,
-    /// It rejects mail clients after `homing proxy drain`.
+    /// The proxy rejects mail clients after `homing proxy drain`.
     // The released row has no room for it.
     #[serde(default)]
     pub has_left: bool,
@@ -64,13 +64,13 @@ fn time_json<S: Serializer>(time: &Option<u64>, serializer: S) -> Result<S::Ok, 
 /// What a connection to a proxy is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConnKind {
-    /// It is the left.
+    /// The connection to the left neighbour.
     Left,
-    /// It is the right.
+    /// The connection to the right neighbour.
     Right,
-    /// Neither; the other one dialled.
+    /// An incoming connection that is neither left nor right.
     In,
-    /// Neither; we dialled.
+    /// An outgoing connection that is neither left nor right.
     Out,
 }
 
@@ -92,9 +92,9 @@ pub enum ConnStatus {
     Receiving(u64),
     /// We dialled, and have sent this many users.
     Sending(u64),
-    /// Its handshake is complete, and so is the ring.
+    /// The connection's handshake is complete, and so is the ring.
     Synced,
-    /// Its handshake is complete.
+    /// The connection's handshake is complete.
     Syncing,
 }
 
@@ -112,11 +112,11 @@ impl fmt::Display for ConnStatus {
 /// How the ring is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RingStatus {
-    /// It was never complete.
+    /// The ring was never complete.
     Handshaking,
     /// All proxies agree.
     Synced,
-    /// They have not for this many seconds.
+    /// The proxies have not agreed for this many seconds.
     Syncing(u64),
     /// This proxy serves alone, though its list has others.
     Alone,
@@ -138,7 +138,7 @@ impl fmt::Display for RingStatus {
 /// What a connection has seen. Times in seconds since 1970; 0: never.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Traffic {
-    /// How far it is.
+    /// The connection's state.
     pub status: ConnStatus,
     /// Last PING to its PONG, milliseconds.
     pub ping_ms: u64,
@@ -154,7 +154,7 @@ pub struct Traffic {
     pub last_read: u64,
     /// When something was last written.
     pub last_write: u64,
-    /// It is encrypted. [`DirectorRow::write`] does not say so.
+    /// The connection is encrypted. [`DirectorRow::write`] does not say so.
     pub tls: bool,
 }
 
@@ -166,20 +166,20 @@ pub struct Traffic {
 pub enum DirectorRow {
     /// A connection to a proxy.
     Connection {
-        /// Which.
+        /// The proxy's id.
         proxy: MemberId,
-        /// What it is to us.
+        /// What the connection is to us.
         kind: ConnKind,
-        /// See above.
+        /// The proxy's last failure, seconds since 1970; 0: never.
         last_failed: u64,
         /// What the connection has seen.
         traffic: Traffic,
     },
     /// This proxy.
     Ourselves {
-        /// Its name in the ring.
+        /// The proxy's name in the ring.
         proxy: MemberId,
-        /// See above.
+        /// The proxy's last failure, seconds since 1970; 0: never.
         last_failed: u64,
         /// How the ring is.
         ring: RingStatus,
@@ -188,11 +188,11 @@ pub enum DirectorRow {
     },
     /// A proxy without a connection.
     Unconnected {
-        /// Which.
+        /// The proxy's id.
         proxy: MemberId,
-        /// It was removed.
+        /// The proxy was removed.
         removed: bool,
-        /// See above.
+        /// The proxy's last failure, seconds since 1970; 0: never.
         last_failed: u64,
     },
     /// Somebody who has not said who it is.
@@ -276,7 +276,7 @@ impl Peer {
     /// Reads rows from JSON. A time that is null there becomes 0 again, if the row's form has that time.
     ///
     /// # Errors
-    /// Those of the deserializer.
+    /// The errors of the deserializer.
     pub fn deserialize_rows<'de, D: Deserializer<'de>>(json: D) -> Result<Vec<Peer>, D::Error> {
         let mut peers = Vec::<Peer>::deserialize(json)?;
         for peer in &mut peers {

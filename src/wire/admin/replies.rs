@@ -20,7 +20,7 @@ pub enum Reply {
     /// The ring was not synced in 30 s. Says nothing of whether the change was made: not, if the
     /// command still waited to run.
     SyncTimedOut,
-    /// [`super::MAX_WEIGHT`].
+    /// The weight is above [`super::MAX_WEIGHT`].
     #[serde(rename = "too_many_vhosts")]
     WeightTooHigh,
     /// The backend has another tag.
@@ -48,7 +48,7 @@ impl Reply {
         .find(|reply| reply.text().as_bytes() == line)
     }
 
-    /// Its text, without LF.
+    /// The reply's text, without LF.
     pub fn text(self) -> &'static str {
         match self {
             Reply::Ok => "OK",
@@ -74,7 +74,7 @@ impl Reply {
 pub struct LookupRow {
     /// Where the user is, and when it will be forgotten; `None`: it is unknown.
     pub current: Option<(BackendId, u64)>,
-    /// Where the hash ring would send it.
+    /// Where the hash ring would send the user.
     pub hashed: Option<BackendId>,
     /// Where the hash ring of the settings would.
     pub initial: Option<BackendId>,
@@ -119,7 +119,7 @@ impl LookupRow {
 /// Sessions that should have ended and have not.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Misplaced {
-    /// How many; `None`: nobody can list them, and nobody can end any.
+    /// The number of misplaced sessions; `None`: nobody can list them, and nobody can end any.
     pub count: Option<u64>,
     /// Why, as far as it is known; else empty.
     pub why: String,

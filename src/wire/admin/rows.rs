@@ -14,22 +14,22 @@ use crate::identity::BackendId;
 /// A backend: a row of HOST-LIST.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Host {
-    /// Its address.
+    /// The backend's id.
     #[serde(rename = "ip")]
     pub id: BackendId,
-    /// Its weight.
+    /// The backend's weight.
     #[serde(rename = "vhosts")]
     pub weight: u32,
-    /// Users on it now.
+    /// Users on the backend now.
     pub users: u64,
-    /// Its tag, empty for none.
+    /// The backend's tag, empty for none.
     #[serde(with = "bytes_json")]
     pub tag: Vec<u8>,
-    /// It gets no new users.
+    /// The backend gets no new users.
     pub down: bool,
     /// When that last changed, seconds since 1970; 0: never.
     pub last_updown_change: u64,
-    /// `None`: its tag has no standby.
+    /// `None`: the backend's tag has no standby.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<PairRole>,
     /// The name that `id` stands for; `None`: the backend is known by its address.
@@ -45,7 +45,7 @@ row_codec!(Host, "HOST-LIST": id, weight, users, tag, down = Flag("U", "D"), las
 /// A backend of the settings, or of an SRV set, that is not in the list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemovedHost {
-    /// Its address.
+    /// The backend's id.
     #[serde(rename = "ip")]
     pub id: BackendId,
     /// The name that `id` stands for; `None`: the backend is known by its address.
@@ -60,9 +60,9 @@ row_codec!(RemovedHost, "HOST-LIST-REMOVED": id; name);
 pub struct UserRow {
     /// User hash.
     pub hash: u32,
-    /// When it will be forgotten, seconds since 1970.
+    /// When the user will be forgotten, seconds since 1970.
     pub expires: u64,
-    /// Its backend.
+    /// The user's backend.
     #[serde(rename = "ip")]
     pub backend: BackendId,
 }
@@ -77,16 +77,16 @@ pub struct DrainRow {
     pub backend: BackendId,
     /// Users a second.
     pub rate: u32,
-    /// How it is, a word of docs/protocol/admin.md, drains.
+    /// The drain's state, a word of docs/protocol/admin.md, drains.
     pub state: String,
     /// Users that have left, or are leaving.
     pub moved: u64,
     /// The backend's weight before; `None`: it had none.
     #[serde(rename = "vhosts")]
     pub weight: Option<u32>,
-    /// When it began, seconds since 1970.
+    /// When the drain began, seconds since 1970.
     pub begun: u64,
-    /// The proxy that does it; `None`: the one that was asked, of the first release.
+    /// The proxy that does the drain; `None`: the one that was asked, of the first release.
     #[serde(rename = "director")]
     pub proxy: Option<SocketAddr>,
     /// Users leave when their sessions are quiet, and then in any case, seconds since 1970; `None`: they do not wait.
@@ -102,48 +102,48 @@ pub struct HealthRow {
     /// The backend.
     #[serde(rename = "address", serialize_with = "ip_json")]
     pub backend: BackendId,
-    /// Its tag, empty for none.
+    /// The backend's tag, empty for none.
     pub tag: String,
     /// Name of the check; empty for a backend that health has taken down and that no check concerns any more.
     pub check: String,
     /// What the check says here: `up`, `down`, or `unknown`.
     pub state: String,
-    /// Since when.
+    /// Since when the check has had this state.
     pub since: u64,
     /// Proxies that say that the backend has failed, by all of their checks.
     pub votes_failed: u32,
-    /// Proxies that say that it is good.
+    /// Proxies that say that the backend is good.
     pub votes_good: u32,
     /// Proxies that must agree.
     pub quorum: u32,
     /// `in-service`, `not-accepting`, `kept`, `floor`, `fence-pending`, `fence-failed`, `falling`, `down`, `rising`, `held` or `down-by-hand`.
     pub decision: String,
-    /// The same in words.
+    /// The decision, in words.
     pub reason: String,
     /// Who decides about the backend's state: `auto`, `health` or `hand`.
     pub set_by: String,
-    /// Its weight now.
+    /// The backend's weight now.
     #[serde(rename = "vhosts")]
     pub current_weight: u32,
-    /// The weight that an operator has given it.
+    /// The weight that an operator has given the backend.
     #[serde(rename = "weight")]
     pub full_weight: u32,
     /// Why the last probe failed.
     pub error: Option<String>,
     /// How long the last probe took, in microseconds; null: there was none, or an older proxy was asked.
     pub took_us: Option<u64>,
-    /// The 99th percentile.
+    /// The 99th percentile of the probe time, in microseconds.
     pub took_p99_us: Option<u64>,
     /// How long the last login at the backend took through Homing's own proxy; null: there was none.
     pub login_us: Option<u64>,
-    /// The 99th percentile.
+    /// The 99th percentile of the login time, in microseconds.
     pub login_p99_us: Option<u64>,
     /// The last change of the backend by an operator, as a line of the admin protocol; null: none since the asked
     /// proxy's start.
     pub order: Option<String>,
     /// Who sent that command.
     pub ordered_by: Option<String>,
-    /// When.
+    /// When an operator last sent a command for the backend.
     pub ordered_at: Option<u64>,
 }
 
@@ -156,7 +156,7 @@ row_codec!(HealthRow, "HOMING-HEALTH":
 pub struct MailSessionRow {
     /// The login name, as it was typed.
     pub user: String,
-    /// As in settings.
+    /// The protocol, as the settings name it.
     pub protocol: String,
     /// The client's address.
     #[serde(serialize_with = "ip_json")]
@@ -164,7 +164,7 @@ pub struct MailSessionRow {
     /// The backend.
     #[serde(serialize_with = "ip_json")]
     pub backend: BackendId,
-    /// Since when it lives, seconds since 1970.
+    /// Since when the session lives, seconds since 1970.
     pub since: u64,
     /// Seconds since the last byte.
     #[serde(rename = "idle_seconds")]
@@ -177,7 +177,7 @@ pub struct MailSessionRow {
     pub to_client: u64,
     /// Whether the client speaks TLS.
     pub tls: bool,
-    /// Its name in the logs.
+    /// The session's name in the logs.
     pub session: String,
     /// The auth service has named its backend, and moves leave it alone.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -211,7 +211,7 @@ row_codec!(TrustRow, "HOMING-MAIL-TRUST": backend, trust, own);
 pub struct LoginsRow {
     /// `yes`, `partly` or `no`: how bad it is.
     pub everybody: String,
-    /// In words.
+    /// The row's finding, in words.
     pub text: String,
     /// The command that tells more; empty: none.
     pub look: String,
@@ -225,26 +225,26 @@ row_codec!(LoginsRow, "HOMING-LOGINS": everybody, text, look);
 pub struct FailureRow {
     /// The login name.
     pub user: String,
-    /// Its tag, empty for none.
+    /// The user's tag, empty for none.
     pub tag: String,
-    /// Why, in one word.
+    /// The reason, in one word.
     pub reason: String,
-    /// The same in words.
+    /// The reason, in words.
     pub text: String,
     /// The words of the log.
     pub detail: String,
-    /// How often.
+    /// How often the login has failed.
     pub count: u64,
-    /// The first time.
+    /// The time of the first failure.
     pub first: u64,
-    /// The last time.
+    /// The time of the last failure.
     pub last: u64,
     /// `imap` and so on; empty where it is not known.
     pub protocol: String,
     /// Where the user connected from.
     #[serde(serialize_with = "ip_json")]
     pub client: Option<IpAddr>,
-    /// The address that it has connected to: which proxy it was.
+    /// The address that the client has connected to: which proxy it was.
     #[serde(serialize_with = "ip_json")]
     pub proxy: Option<IpAddr>,
     /// The backend that was tried last.
@@ -261,12 +261,12 @@ row_codec!(FailureRow, "HOMING-FAILURES":
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Ban")]
 pub struct BanRow {
-    /// Their network.
+    /// The banned network.
     #[schemars(with = "String")]
     pub network: Network,
-    /// Since when, seconds since 1970.
+    /// When the ban began, seconds since 1970.
     pub since: u64,
-    /// For how many seconds more.
+    /// Seconds until the ban expires.
     pub seconds_left: u64,
     /// Why, in the operator's words.
     pub why: String,

@@ -1,4 +1,4 @@
-//! The lines and rows that were recorded between Dovecot's own tools and its proxy.
+//! The lines and rows that were recorded between Dovecot's own tools and its director.
 
 use std::num::NonZeroU32;
 

@@ -11,7 +11,7 @@ use super::line::{fields, number, tab, unescape};
 /// Longest line of auth, LF included.
 pub const MAX_LINE: usize = 16384;
 
-/// A line from auth, as far as a proxy cares.
+/// A line from auth, as far as a director cares.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Reply<'a> {
     /// `OK` (login, authreply) or `PASS` (userdb).
@@ -168,7 +168,7 @@ pub struct Refused<'a> {
     pub user: Cow<'a, [u8]>,
     /// Why, in a word; mostly none is said, and the name or the password is wrong.
     pub code: &'a [u8],
-    /// The same in words.
+    /// The reason, in words.
     pub reason: Cow<'a, [u8]>,
 }
 
@@ -198,7 +198,7 @@ pub fn parse_refused(line: &[u8]) -> Option<Refused<'_>> {
     Some(refused)
 }
 
-/// A line from a client, as far as a proxy cares.
+/// A line from a client, as far as a director cares.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Request<'a> {
     /// `AUTH` or `PASS`: a request begins. `about` holds its fields up to, and never including,
@@ -252,7 +252,7 @@ pub struct About<'a> {
     pub lport: Option<u32>,
     /// Address at which the connection has arrived here, if a proxy in between has named another one.
     pub real_lip: &'a [u8],
-    /// Port at which it has arrived, as above.
+    /// Port at which the connection has arrived here, if a proxy in between has named another one.
     pub real_lport: Option<u32>,
 }
 

@@ -5,26 +5,26 @@ use super::{Fields, HealthError, cut, push, text};
 /// How a check uses TLS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CheckTls {
-    /// Not.
+    /// No TLS.
     No,
-    /// From the first byte on.
+    /// TLS from the first byte on.
     Yes,
-    /// After STARTTLS, or STLS.
+    /// TLS after STARTTLS, or STLS.
     StartTls,
 }
 
 /// A check that a proxy makes because of its listeners.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DefaultCheck {
-    /// As settings name it.
+    /// The protocol, as the settings name it.
     pub protocol: String,
     /// The backends' port.
     pub port: u16,
-    /// How it uses TLS.
+    /// How the check uses TLS.
     pub tls: CheckTls,
     /// Whether probes begin with a PROXY header.
     pub haproxy: bool,
-    /// `None`: it is for all tags that have no check of their own.
+    /// `None`: the check is for all tags that have no check of their own.
     pub tag: Option<String>,
 }
 
@@ -32,7 +32,7 @@ impl CheckTls {
     /// Every kind.
     pub const ALL: [CheckTls; 3] = [CheckTls::No, CheckTls::Yes, CheckTls::StartTls];
 
-    /// Its name in settings and lines.
+    /// The TLS mode's name in settings and lines.
     pub fn word(self) -> &'static str {
         match self {
             CheckTls::No => "no",

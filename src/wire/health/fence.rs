@@ -40,7 +40,7 @@ pub struct FenceResult {
     pub attempt: u32,
     /// The proxy that has made the attempt.
     pub by: MemberId,
-    /// How it has ended.
+    /// How the fence command has ended.
     pub outcome: FenceOutcome,
 }
 

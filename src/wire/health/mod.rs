@@ -47,27 +47,27 @@ pub const STEPS: u8 = 5;
 /// What a proxy says of a backend.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Verdict {
-    /// Nothing yet.
+    /// No verdict yet.
     #[default]
     Unknown,
-    /// All of its checks are good.
+    /// All of the backend's checks are good.
     Good,
-    /// One of its checks is bad.
+    /// One of the backend's checks is bad.
     Failed,
-    /// It greets no new client, but is known to work otherwise.
+    /// The backend greets no new client, but is known to work otherwise.
     NotAccepting,
 }
 
 /// Who has set the state of a backend, and what is under way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Health may take it down.
+    /// Health may take the backend down.
     Auto,
-    /// It stays as it is until it is released.
+    /// The backend stays as it is until it is released.
     Held,
-    /// Health has ordered it down.
+    /// Health has ordered the backend down.
     Falling,
-    /// Health has taken it down.
+    /// Health has taken the backend down.
     Down,
     /// Health brings it back, and is at this step of the slow start.
     Rising(u8),
@@ -80,12 +80,12 @@ pub struct Mark {
     pub kind: Kind,
     /// The weight that it is to have, where health has given it another one.
     pub weight: Option<u32>,
-    /// Since when it is up or down by health, as the ring has it, seconds since 1970; 0: not said.
+    /// Since when the backend is up or down by health, as the ring has it, seconds since 1970; 0: not said.
     pub at: u64,
 }
 
 impl Mark {
-    /// That of a backend of which nothing is remembered.
+    /// The mark of a backend of which nothing is remembered.
     pub const AUTO: Mark = Mark {
         kind: Kind::Auto,
         weight: None,
@@ -119,20 +119,20 @@ pub struct MarkLine {
 /// One line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Line {
-    /// The first one.
+    /// The first line of a connection.
     Hello {
         /// [`MINOR`] of the sender.
         minor: u32,
-        /// Who it is in the proxy ring.
+        /// Who the sender is in the proxy ring.
         me: MemberId,
     },
     /// What the sender says of a backend.
     Vote {
         /// The backend.
         backend: BackendId,
-        /// What.
+        /// The sender's verdict on the backend.
         verdict: Verdict,
-        /// Since when, seconds since 1970.
+        /// Since when the verdict holds, seconds since 1970.
         since: u64,
         /// Why it failed; empty otherwise.
         why: String,
@@ -145,9 +145,9 @@ pub enum Line {
     Mark(MarkLine),
     /// Where the sender stands in the proxy ring.
     Ring {
-        /// It has both neighbours, or there are no others.
+        /// The sender has both neighbours, or there are no others.
         joined: bool,
-        /// Its neighbours, and whether they have said that they are Homing: [`MAX_NEIGHBOURS`] at most.
+        /// The sender's neighbours, and whether they have said that they are Homing: [`MAX_NEIGHBOURS`] at most.
         neighbours: Vec<(MemberId, bool)>,
     },
     /// The sender has checks, and orders what follows from them; for those that have greeted with [`KNOWS_ACTS`].
@@ -160,7 +160,7 @@ pub enum Line {
     FenceResult(FenceResult),
     /// The sender's default checks follow, up to the next beat. They replace those that it has told before.
     Checks,
-    /// One of them.
+    /// One of the sender's default checks.
     Check(DefaultCheck),
     /// Everything that the sender has to say was said; to be answered by [`Line::Heard`].
     Beat(u64),
@@ -340,7 +340,7 @@ impl Verdict {
         Verdict::NotAccepting,
     ];
 
-    /// Its name in lines and in tables.
+    /// The verdict's name in lines and in tables.
     pub fn word(self) -> &'static str {
         match self {
             Verdict::Unknown => "unknown",

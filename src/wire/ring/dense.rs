@@ -41,7 +41,7 @@ impl<'a> HandUsers<'a> {
         HandUsers::within(Vec::with_capacity(FIRST_ROOM * USER), backend, since)
     }
 
-    /// The same, in the room of another one ([`HandUsers::into_room`]).
+    /// A line without users yet, in the buffer of another one ([`HandUsers::into_room`]).
     pub fn within(mut room: Vec<u8>, backend: BackendId, since: u32) -> HandUsers<'static> {
         room.clear();
         HandUsers {
@@ -51,7 +51,7 @@ impl<'a> HandUsers<'a> {
         }
     }
 
-    /// Its room, for another one.
+    /// The line's buffer, for reuse by another line.
     pub fn into_room(self) -> Vec<u8> {
         self.packed.into_owned()
     }
@@ -101,7 +101,7 @@ impl<'a> HandUsers<'a> {
             .map(|(hash, age)| (hash, self.since.saturating_add(age)))
     }
 
-    /// The same, to be written once more.
+    /// A borrowed copy of the line, to be written once more.
     pub fn borrowed(&self) -> HandUsers<'_> {
         HandUsers {
             backend: self.backend,

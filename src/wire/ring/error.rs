@@ -8,7 +8,7 @@ use thiserror::Error;
 pub enum Verdict {
     /// Garbage: a protocol failure is stamped, and the proxy is left alone for a minute.
     Garbage,
-    /// It speaks properly, but not with us. No stamp.
+    /// The peer speaks properly, but not with us. No stamp.
     Incompatible,
 }
 
@@ -38,7 +38,7 @@ pub enum RingError {
     /// Something between HOST-HAND-START and HOST-HAND-END.
     #[error("{0} in the block of hosts")]
     InHostBlock(String),
-    /// Hosts from the proxy that was dialled.
+    /// Backends from the proxy that was dialled.
     #[error("HOST-HAND-START from the side that was dialled")]
     WrongSide,
     /// Too few fields, or too many where the number is exact.
@@ -54,21 +54,21 @@ pub enum RingError {
     BadField {
         /// The command.
         command: &'static str,
-        /// Which field.
+        /// The field's name.
         field: &'static str,
-        /// What it is.
+        /// The field's value.
         value: String,
     },
     /// User hash 0, which no user has and on which a Dovecot director aborts.
     #[error("{0}: user hash 0")]
     ZeroHash(&'static str),
-    /// [`super::MAX_WEIGHT`].
+    /// The weight is above [`super::MAX_WEIGHT`].
     #[error("HOST: weight {0} is above {max}", max = super::MAX_WEIGHT)]
     WeightTooHigh(u32),
     /// A tag from a proxy whose tags mean something else.
     #[error("HOST with a tag from a director of minor version {minor}")]
     TaggedHost {
-        /// Its minor version.
+        /// The peer's minor version.
         minor: u32,
     },
     /// VERSION names another protocol.

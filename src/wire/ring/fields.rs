@@ -16,7 +16,7 @@ use crate::line::unescape;
 /// What is left of a line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Fields<'a> {
-    /// For errors.
+    /// The command's name, for errors.
     command: &'static str,
     /// `None`: no field; empty: one empty field.
     rest: Option<&'a [u8]>,

@@ -17,11 +17,11 @@ const IS_CHANGE: u32 = 2;
 /// A `HOME` line: the state of one user's home record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HomeLine {
-    /// At most [`MAX_RECORD_KEY`] bytes. Empty: the record that marks the set as initialised.
+    /// The user's name, at most [`MAX_RECORD_KEY`] bytes. Empty: the record that marks the set as initialised.
     pub name: Vec<u8>,
-    /// Of two lines about a name the one with the higher stamp is the later one.
+    /// Last writer wins: of two lines about a name the one with the higher stamp is the later one.
     pub stamp: u64,
-    /// At most [`MAX_HOME_TAG`] bytes. `None`: the record is removed.
+    /// The home tag, at most [`MAX_HOME_TAG`] bytes. `None`: the record is removed.
     pub tag: Option<Vec<u8>>,
     /// An operator has just made this change, so it is forwarded. Lines that answer [`HomeSums`] are not.
     pub is_change: bool,
@@ -43,7 +43,7 @@ pub struct HomeSums {
     pub subject: SumsOf,
     /// The group of the first sum.
     pub first: usize,
-    /// At most [`SUMS_PER_LINE`], and none beyond [`GROUPS`].
+    /// The checksums: at most [`SUMS_PER_LINE`], and none beyond [`GROUPS`].
     pub sums: Vec<u64>,
 }
 

@@ -18,9 +18,9 @@ pub const ROOM_FOR_QUESTIONS: usize = 780;
 pub struct RecordLine {
     /// What the record is about. A proxy ignores kinds that it does not know.
     pub kind: u32,
-    /// At most [`MAX_RECORD_KEY`] bytes.
+    /// The record's key, at most [`MAX_RECORD_KEY`] bytes.
     pub key: Vec<u8>,
-    /// Of two lines about a key the one with the higher stamp is the later one.
+    /// Last writer wins: of two lines about a key the one with the higher stamp is the later one.
     pub stamp: u64,
     /// When it was set, in seconds since 1970, and a text as [`RecordLine::text`] returns it. `None`: it is lifted.
     pub value: Option<(u64, String)>,
@@ -73,11 +73,11 @@ impl RecordLine {
 pub struct HomesRound {
     /// The proxy that reads the result.
     pub asker: MemberId,
-    /// Which of its rounds it is.
+    /// The number of the asker's round.
     pub number: u32,
     /// As in [`super::MayMove::turns`].
     pub turns: u32,
-    /// How often it was sent.
+    /// How often the line was sent.
     pub hops: u32,
     /// Proxies end the sessions that are in the way of a question. Otherwise they only report them.
     pub ends_sessions: bool,
@@ -89,7 +89,7 @@ pub struct HomesRound {
     pub lacks_state: Option<MemberId>,
     /// The first proxy that was met and does not know the line.
     pub is_old: Option<MemberId>,
-    /// They take [`ROOM_FOR_QUESTIONS`] at most.
+    /// The questions, which take [`ROOM_FOR_QUESTIONS`] at most.
     pub questions: Vec<HomeQuestion>,
 }
 
@@ -109,13 +109,13 @@ pub struct HomeQuestion {
 /// What a proxy has against a [`HomeQuestion`], the weakest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Objection {
-    /// Nothing.
+    /// No objection.
     None = 0,
-    /// It cannot know at the moment.
+    /// The proxy cannot know at the moment.
     Unsure = 1,
     /// The user has sessions at another tag.
     Busy = 2,
-    /// Its map gives the user another home.
+    /// The proxy's map gives the user another home.
     Disputed = 3,
 }
 

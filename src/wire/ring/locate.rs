@@ -13,30 +13,30 @@ use crate::ip_text::ip_text;
 pub struct LocatePoll {
     /// The proxy that reads the result.
     pub asker: MemberId,
-    /// Which of its polls it is.
+    /// The number of the asker's poll.
     pub number: u32,
     /// As in [`super::MayMove::turns`].
     pub turns: u32,
-    /// How often it was sent.
+    /// How often the line was sent.
     pub hops: u32,
     /// The backend whose locator the asker's DNS does not give.
     pub backend: BackendId,
     /// The answers so far.
     pub votes: LocateVotes,
-    /// The address that it gives instead. `None`: it gives none.
+    /// The address that the asker's DNS gives instead. `None`: it gives none.
     pub proposed: Option<IpAddr>,
 }
 
 /// How many proxies have given each answer to a [`LocatePoll`]. One without a DNS answer is only a voter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LocateVotes {
-    /// All that the line has passed.
+    /// All proxies that the line has passed.
     pub voters: u32,
-    /// Those whose DNS gives the backend its present locator.
+    /// The proxies whose DNS gives the backend its present locator.
     pub for_present: u32,
-    /// Those whose DNS gives it the proposed address instead.
+    /// The proxies whose DNS gives the backend the proposed address instead.
     pub for_proposed: u32,
-    /// Those whose DNS gives the proposed address to the other backend that has it now.
+    /// The proxies whose DNS gives the proposed address to the other backend that has it now.
     pub for_owner: u32,
 }
 

@@ -17,7 +17,7 @@ pub struct LoginLine {
     pub origin: MemberId,
     /// Higher than that of the origin's earlier lines.
     pub number: u64,
-    /// What it says.
+    /// What the line says.
     pub news: LoginNews,
 }
 
@@ -41,9 +41,9 @@ pub enum NewsKind {
     Wrong(WrongPassword),
     /// A login waits. Has the account lately logged in from there at another proxy?
     Ask,
-    /// It has.
+    /// The account has lately logged in from this address.
     Known,
-    /// It has just done so, which forgives its wrong passwords from there.
+    /// The account has just logged in from this address, which forgives its wrong passwords from there.
     Accepted,
 }
 
@@ -72,7 +72,7 @@ pub struct WrongPassword {
 const NO_FINGERPRINT: u32 = 256;
 
 impl NewsKind {
-    /// Its number in the line.
+    /// The kind's number in the line.
     pub fn number(self) -> usize {
         match self {
             NewsKind::Wrong(_) => 0,

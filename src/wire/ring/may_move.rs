@@ -14,12 +14,12 @@ const MAX_TEXT: usize = 100;
 pub struct MayMove {
     /// The proxy that asks, and reads the result.
     pub asker: MemberId,
-    /// Which of its questions it is.
+    /// The number of the asker's question.
     pub number: u32,
     /// How often the line has met a proxy that could not pass it on. It goes to the left after the first time, and to
     /// the right again after the second.
     pub turns: u32,
-    /// How often it was sent.
+    /// How often the line was sent.
     pub hops: u32,
     /// The users who may move, as far as the proxies so far know. At most [`MAX_MAY_MOVE`].
     pub users: Vec<Hash>,
@@ -30,11 +30,11 @@ pub struct MayMove {
 /// A delivery or command that is under way.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Task {
-    /// Where.
+    /// The proxy at which the task runs.
     pub proxy: MemberId,
-    /// Whose it is.
+    /// The hash of the task's user.
     pub hash: Hash,
-    /// For how long it has run.
+    /// For how long the task has run.
     pub seconds: u32,
     /// The protocol and the command, as [`Task::text`] returns them.
     pub activity: String,

@@ -117,7 +117,7 @@ pub enum Command<'a> {
         tls: bool,
         /// The sender has not been in a complete ring yet.
         joining: bool,
-        /// The sender serves alone since a while ago, from what it had saved: others may remember later orders.
+        /// The sender serves alone since a while ago, from what it had saved: others may remember later commands.
         recalls: bool,
     },
     /// Second line of both sides.
@@ -129,11 +129,11 @@ pub enum Command<'a> {
     },
     /// Handshake: the sender hashes consistently.
     Options,
-    /// Begins the block of hosts; whether the sender's ring was complete at least once.
+    /// Begins the block of backends; whether the sender's ring was complete at least once.
     HostHandStart(bool),
-    /// Ends the block of hosts.
+    /// Ends the block of backends.
     HostHandEnd(bool),
-    /// A host in the block.
+    /// A backend in the block.
     HandHost(Host<'a>),
     /// `U`, or USER of old peers: a user that the sender knows.
     HandUser(HandUser),
@@ -149,17 +149,17 @@ pub enum Command<'a> {
         /// Proxy tag; empty for none.
         tag: Cow<'a, [u8]>,
     },
-    /// Are you there?
+    /// Asks whether the peer is alive.
     Ping(Option<Load>),
-    /// Yes.
+    /// Answers a PING.
     Pong(Option<Load>),
     /// `SETTINGS`: what the sender has of the settings that must be the same everywhere.
     Settings(Settings),
-    /// `HOST-GONE`: a backend was removed then. Unlike HOST-REMOVE it does not count against a later order.
+    /// `HOST-GONE`: a backend was removed then. Unlike HOST-REMOVE it does not count against a later command.
     BackendGone {
         /// The backend.
         backend: BackendId,
-        /// When it was removed.
+        /// When the backend was removed.
         when: u64,
     },
     /// Go and connect to this proxy.
@@ -173,16 +173,16 @@ pub enum Command<'a> {
     Name(DnsName),
     /// `JOINED`: a proxy has joined the one that it dialled. The number is its own, another one each time.
     Joined {
-        /// Who has.
+        /// The proxy that has joined.
         proxy: MemberId,
-        /// Which time.
+        /// The proxy's own number for this join.
         number: u32,
     },
     /// `ORDERED`: an operator has given this proxy a command.
     Ordered {
-        /// Where.
+        /// The proxy that got the command.
         proxy: MemberId,
-        /// Higher with each order of that proxy.
+        /// Higher with each command of that proxy.
         number: u32,
         /// Who and what, for people.
         text: Cow<'a, [u8]>,
@@ -194,7 +194,7 @@ pub enum Command<'a> {
     Quiet {
         /// Who asks.
         proxy: MemberId,
-        /// Which of its questions it is.
+        /// The number of the asker's question.
         number: u32,
         /// What each user must pass.
         test: QuietTest,
@@ -205,7 +205,7 @@ pub enum Command<'a> {
     NotAsked {
         /// Who has asked.
         proxy: MemberId,
-        /// Which of its questions it is.
+        /// The number of the asker's question.
         number: u32,
         /// Who does not know the line.
         by: MemberId,
@@ -270,7 +270,7 @@ pub struct Moved {
     pub hash: Hash,
     /// Where the user was moved.
     pub backend: BackendId,
-    /// Of two moves of a user the one with the higher stamp is the later one.
+    /// Last writer wins: of two moves of a user the one with the higher stamp is the later one.
     pub stamp: u64,
     /// The user's logins still wait for a proxy that may have sessions elsewhere.
     pub is_held: bool,
@@ -282,17 +282,17 @@ pub struct Moved {
 pub struct Drain {
     /// The backend.
     pub backend: BackendId,
-    /// The proxy that does it.
+    /// The proxy that does the drain.
     pub proxy: MemberId,
     /// Higher with each line about this backend.
     pub number: u32,
-    /// How it is; 0: it was cancelled.
+    /// The drain's state; 0: it was cancelled.
     pub state: u32,
     /// Users a second.
     pub rate: u32,
     /// The backend's weight before; `None`: it had none.
     pub weight: Option<u32>,
-    /// When it began, seconds since 1970.
+    /// When the drain began, seconds since 1970.
     pub begun: u64,
     /// Users that have left.
     pub moved: u64,
@@ -307,7 +307,7 @@ pub enum Broadcast<'a> {
     UserWeak {
         /// User hash.
         hash: Hash,
-        /// Its backend.
+        /// The user's backend.
         backend: BackendId,
     },
     /// A backend is new or changed.
@@ -320,7 +320,7 @@ pub enum Broadcast<'a> {
     UserMove {
         /// User hash.
         hash: Hash,
-        /// Where to.
+        /// The user's new backend.
         backend: BackendId,
         /// As [`Moved::stamp`]. Lines of older proxies have none, and none is written to them.
         stamp: Option<u64>,
@@ -331,7 +331,7 @@ pub enum Broadcast<'a> {
     UserKickAlt {
         /// Name of the field.
         field: Cow<'a, [u8]>,
-        /// Its value.
+        /// The field's value.
         value: Cow<'a, [u8]>,
     },
     /// End the sessions of this user hash, but for those on one backend.
@@ -350,7 +350,7 @@ pub enum Broadcast<'a> {
 /// A backend in a HOST line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Host<'a> {
-    /// Its identity.
+    /// The backend's identity.
     pub id: BackendId,
     /// Weight, at most [`MAX_WEIGHT`].
     pub weight: u32,
@@ -362,7 +362,7 @@ pub struct Host<'a> {
     pub changed: u64,
     /// Host name; an empty one is none.
     pub name: Option<Cow<'a, [u8]>>,
-    /// Only between Homing proxies.
+    /// The backend's stamps; only between Homing proxies.
     pub stamps: Option<Stamps>,
 }
 
@@ -382,9 +382,9 @@ pub struct Settings {
 /// Which of two states of a backend is the later one. Seconds since 1970; 0: never.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stamps {
-    /// When it was last ordered to be as it is.
+    /// When the backend was last ordered to be as it is.
     pub ordered: u64,
-    /// When its users were last forgotten.
+    /// When the backend's users were last forgotten.
     pub emptied: u64,
 }
 
@@ -392,7 +392,7 @@ impl Host<'_> {
     /// Peers before [`MINOR_TAGS`] meant another thing by a tag.
     ///
     /// # Errors
-    /// `TaggedHost`. Not to be asked for hosts of a block that is ignored.
+    /// `TaggedHost`. Not to be asked for backends of a block that is ignored.
     pub fn check_tag(&self, peer_minor: u32) -> Result<(), RingError> {
         if !self.tag.is_empty() && peer_minor < MINOR_TAGS {
             return Err(RingError::TaggedHost { minor: peer_minor });
@@ -410,14 +410,14 @@ pub struct HandUser {
     pub backend: BackendId,
     /// When the user was refreshed.
     pub time: u32,
-    /// Its assignment is being confirmed.
+    /// The user's assignment is being confirmed.
     pub weak: bool,
 }
 
 /// What PING and PONG say of their sender; only for the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Load {
-    /// Its clock.
+    /// The sender's clock.
     pub time: u64,
     /// Bytes that wait in its output buffer for us.
     pub waiting: u64,

@@ -18,11 +18,11 @@ pub struct QueryId {
 /// A `QUERY` line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Query {
-    /// Which one it is.
+    /// The query's id.
     pub id: QueryId,
-    /// How many more proxies may forward it.
+    /// How many more proxies may forward the query.
     pub hops: u32,
-    /// As much as [`Segment::room_for`] allows.
+    /// The question: as much as [`Segment::room_for`] allows.
     pub question: Vec<u8>,
 }
 
@@ -37,7 +37,7 @@ pub struct AnswerPart {
     pub index: u32,
     /// No part follows.
     pub is_last: bool,
-    /// As much as [`Segment::room_for`] allows.
+    /// The part's bytes: as much as [`Segment::room_for`] allows.
     pub bytes: Vec<u8>,
 }
 

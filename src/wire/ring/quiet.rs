@@ -14,7 +14,7 @@ pub enum QuietTest {
     NoSession,
     /// The command's time is nearly over: the user's move or kick follows, and active sessions end within the rest of it.
     LastCall {
-        /// That rest.
+        /// The rest of the command's time, in seconds.
         seconds: u32,
     },
     /// As `Silence`, but logins do not count and no command follows. The asker is about to end a session of its own.

@@ -34,13 +34,13 @@ impl MemberId {
 /// What a roll call knows of one proxy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Attendance {
-    /// It has passed the line on, and is ending no sessions.
+    /// The proxy has passed the line on, and is ending no sessions.
     Present,
-    /// It has passed the line on, and is still ending sessions.
+    /// The proxy has passed the line on, and is still ending sessions.
     Busy,
-    /// It has not seen the line, and may still hold a lease.
+    /// The proxy has not seen the line, and may still hold a lease.
     Leased,
-    /// It is in the ring, but is too old for roll calls. The line has gone round it.
+    /// The proxy is in the ring, but is too old for roll calls. The line has gone round it.
     Older,
 }
 
@@ -66,7 +66,7 @@ pub enum Remark {
 pub struct RollEntry {
     /// Which proxy it is.
     pub proxy: Fingerprint,
-    /// Whether the line has passed it.
+    /// Whether the line has passed the proxy.
     pub attendance: Attendance,
     /// Older proxies drop it, together with [`RollFlags::has_remarks`].
     pub remark: Option<Remark>,
@@ -106,13 +106,13 @@ pub struct RollFlags {
 pub struct RollCall {
     /// The proxy that has sent it, and reads the result.
     pub caller: MemberId,
-    /// Which of its roll calls it is.
+    /// The number of the caller's roll call.
     pub number: u32,
     /// The caller's hosts hash.
     pub hosts_hash: u32,
     /// What the proxies so far have set.
     pub flags: RollFlags,
-    /// At most [`MAX_ROLL_PROXIES`].
+    /// The proxies' entries, at most [`MAX_ROLL_PROXIES`].
     pub proxies: Vec<RollEntry>,
     /// Users whose sessions a proxy is still ending; at most [`MAX_ROLL_USERS`].
     pub ending: Vec<Hash>,

@@ -5,9 +5,9 @@ use super::Command;
 /// Who began the connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// We did: the peer is our right, and sends no hosts or users.
+    /// This proxy has dialled: the peer is our right, and sends no hosts or users.
     Dialler,
-    /// The peer did.
+    /// The peer has dialled.
     Acceptor,
 }
 
@@ -20,7 +20,7 @@ pub enum Stage {
     Me,
     /// ME, but no DONE: handshake lines and all others.
     Handshake,
-    /// HOST-HAND-START: nothing but hosts up to HOST-HAND-END.
+    /// HOST-HAND-START: nothing but backends up to HOST-HAND-END.
     Hosts,
     /// DONE: no handshake line any more.
     Established,

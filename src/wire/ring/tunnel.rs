@@ -21,11 +21,11 @@ pub struct Segment<'a> {
     pub acceptor: MemberId,
     /// Which of the dialler's tunnels it is.
     pub number: u32,
-    /// It goes from the acceptor to the dialler.
+    /// The segment goes from the acceptor to the dialler.
     pub is_reply: bool,
-    /// How many more proxies may forward it.
+    /// How many more proxies may forward the segment.
     pub hops: u32,
-    /// What it says.
+    /// What the segment says.
     pub content: SegmentContent<'a>,
 }
 
@@ -51,7 +51,7 @@ impl<'a> Segment<'a> {
         bytes.iter().take_while(fits).count()
     }
 
-    /// The proxy that it is for.
+    /// The proxy that the segment is for.
     pub fn recipient(&self) -> MemberId {
         match self.is_reply {
             true => self.dialler,
@@ -59,7 +59,7 @@ impl<'a> Segment<'a> {
         }
     }
 
-    /// The proxy that it comes from.
+    /// The proxy that the segment comes from.
     pub fn sender(&self) -> MemberId {
         match self.is_reply {
             true => self.acceptor,

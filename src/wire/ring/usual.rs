@@ -76,7 +76,7 @@ mod tests {
     use super::super::{Context, Line, Role, Stage, parse};
     use super::*;
 
-    /// What the other reader says: it is asked in a stage that this one is not for.
+    /// What the other parser says: it is asked in a stage that this one is not for.
     fn thoroughly(line: &[u8]) -> Option<Command<'_>> {
         let context = Context {
             stage: Stage::Handshake,

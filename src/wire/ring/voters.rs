@@ -25,7 +25,7 @@ pub struct ProcessToken(pub NonZeroU32);
 /// One vote of a ring.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seat {
-    /// The named proxy that it belongs to.
+    /// The named proxy that the seat belongs to.
     #[serde(with = "stored_member")]
     pub member: MemberId,
     /// The only process that may cast it. `None`: no process has claimed it yet.
@@ -41,7 +41,7 @@ pub struct Voters {
     pub version: u64,
     /// For this many more seconds no proxy is added or removed.
     pub pause: u8,
-    /// In the order of their members, [`MAX_VOTERS`] at most.
+    /// The seats in the order of their members, [`MAX_VOTERS`] at most.
     pub seats: Vec<Seat>,
 }
 
@@ -81,7 +81,7 @@ pub struct Ballot {
     pub list: u32,
     /// The attempt.
     pub number: BallotNumber,
-    /// Proxies that it has passed.
+    /// Proxies that the line has passed.
     pub hops: u8,
     /// The round of a later attempt that a proxy knows of; 0: there is none.
     pub outbid_by: u32,
@@ -99,13 +99,13 @@ pub struct SavedVotes {
     /// The proxy that has saved it.
     #[serde(with = "stored_member")]
     pub member: MemberId,
-    /// Its process. `None`: that one may still run, so only `voters` count for the reader.
+    /// The process that has saved the votes. `None`: that one may still run, so only `voters` count for the reader.
     pub token: Option<ProcessToken>,
-    /// The latest voters that it knew.
+    /// The latest voters that the proxy knew.
     pub voters: Option<Voters>,
     /// The latest attempt to change them that it has promised to follow.
     pub promised: Option<BallotNumber>,
-    /// The latest change that it has accepted.
+    /// The latest change that the proxy has accepted.
     pub accepted: Option<Proposal>,
 }
 

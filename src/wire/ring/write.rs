@@ -70,7 +70,7 @@ impl Command<'_> {
     /// Appends the line with its LF. The text of a QUIT is shortened where it must be.
     ///
     /// # Errors
-    /// Long names of users, hosts or tags may not fit; `out` is then as it was.
+    /// Long names of users, backends or tags may not fit; `out` is then as it was.
     pub fn write(&self, versions: Versions, out: &mut Vec<u8>) -> Result<(), DoesNotFit> {
         let start = out.len();
         self.push(versions, out);
@@ -209,7 +209,7 @@ impl Broadcast<'_> {
                 hash,
                 backend: host,
             } => user_at(b"USER-WEAK", hash, host, out),
-            // A proxy that knows nothing of tags must not give its users to this host.
+            // A proxy that knows nothing of tags must not give its users to this backend.
             Broadcast::Host(host) if ring_minor < MINOR_TAGS && !host.tag.is_empty() => {
                 begin(b"HOST-REMOVE", out);
                 address(host.id.released_form(), out);
@@ -417,7 +417,7 @@ fn push_stamps(host: &Host<'_>, start: usize, versions: Versions, out: &mut Vec<
     }
 }
 
-/// In the block of hosts an old peer is told about tags too, and then decides by itself.
+/// In the block of backends an old peer is told about tags too, and then decides by itself.
 fn push_hand_host(host: &Host<'_>, peer_minor: u32, out: &mut Vec<u8>) {
     push_host(host, peer_minor >= MINOR_STATE, out);
     if peer_minor < MINOR_STATE && !host.tag.is_empty() {

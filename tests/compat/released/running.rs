@@ -158,7 +158,7 @@ fn begin(site: Site, environment: &[(&str, &str)]) -> (Homing, Network) {
     (Homing::start(site, command), network)
 }
 
-/// Has a director of the release leave its files: a state with users and orders, a dump, and a result of its load
+/// Has a director of the release leave its files: a state with users and commands, a dump, and a result of its load
 /// generator.
 fn leave_files(release: &Release) {
     let faketime = "/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1";

@@ -70,7 +70,7 @@ fn check(line: &[u8], command: &Command) {
     }
 }
 
-/// The same command with its first argument escaped again; whether that names the same user.
+/// Parses a command with its first argument escaped again; whether that names the same user.
 fn again(command: &Command, word: &str, argument: &[u8]) -> Option<bool> {
     let mut line = word.as_bytes().to_vec();
     if !argument.is_empty() || !word.contains('\t') {

@@ -1,4 +1,4 @@
-//! Any responses of an old mail server: a reply does not depend on how it is split, and an inventory equals itself.
+//! Any responses of an old backend: a reply does not depend on how it is split, and an inventory equals itself.
 
 #![no_main]
 

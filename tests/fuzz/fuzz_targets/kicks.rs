@@ -1,4 +1,4 @@
-//! Any bytes from ipc or anvil, cut anywhere, among orders and answers of login processes: every order
+//! Any bytes from ipc or anvil, cut anywhere, among commands and answers of login processes. Every command
 //! is over exactly once, nothing is told twice, and the machine comes to rest.
 
 #![no_main]
@@ -16,7 +16,7 @@ struct World {
     machine: Sessions,
     now: u64,
     last: u64,
-    /// Orders that are not over.
+    /// Commands that are not over.
     open: BTreeSet<KickId>,
     aborted: BTreeSet<KickId>,
     tells: BTreeSet<RequestId>,

@@ -92,7 +92,7 @@ fn answered_by_dovecot(about: &About, asked: &Credentials, pieces: &[&[u8]]) {
     all.iter().for_each(|(_, verdict)| check(verdict));
 }
 
-/// What goes on to a backend, to the reader and to the log.
+/// What goes on to a backend, to the client and to the log.
 fn check(verdict: &Verdict) {
     match verdict {
         Verdict::Accepted(grant) => {

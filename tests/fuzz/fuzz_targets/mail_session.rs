@@ -1,8 +1,8 @@
-//! A session of the mail proxy. Its reader, its backend, placement and an auth service say anything at any time, as
+//! A session of the mail proxy. Its client, its backend, placement and an auth service say anything at any time, as
 //! far as the driver lets them.
 //!
-//! Output is bounded, and so is input that waits. Nothing of the backend's mail reaches the reader before the login is
-//! accepted, and nothing of the reader's reaches the backend. Every session ends in time.
+//! Output is bounded, and so is input that waits. Nothing of the backend's mail reaches the client before the login is
+//! accepted, and nothing of the client's reaches the backend. Every session ends in time.
 
 #![no_main]
 
@@ -24,9 +24,9 @@ use homing_mail::{Protocol, nginx};
 use libfuzzer_sys::fuzz_target;
 
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(180);
-/// Most bytes for the reader at a time. A command has a few hundred bytes of answer.
+/// Most bytes for the client at a time. A command has a few hundred bytes of answer.
 const MOST_FOR_READER: usize = 128 * MAX_COMMAND;
-/// The same for the backend: a login, and where it comes from.
+/// Most bytes for the backend at a time: a login, and where it comes from.
 const MOST_FOR_BACKEND: usize = 8 * MAX_COMMAND;
 /// Stands in mail alone. No other text of the input has its first byte.
 const MAIL_OF_READER: &[u8] = b"\xfdmail of the reader";
@@ -67,9 +67,9 @@ struct Scene {
     session: Session,
     protocol: Protocol,
     now: Duration,
-    /// All of the reader's words, or all since TLS has begun.
+    /// All of the client's words, or all since TLS has begun.
     said: Vec<u8>,
-    /// TLS with the reader begins.
+    /// TLS with the client begins.
     is_securing: bool,
     link: BackendProgress,
     /// The backend's last line is not whole.
@@ -214,7 +214,7 @@ impl Scene {
         }
     }
 
-    /// A good answer, with words that the reader may have after the login alone.
+    /// A good answer, with words that the client may have after the login alone.
     fn backend_accepts(&mut self, number: u8) {
         let good: &[u8] = match self.protocol {
             Protocol::Imap if number > 0 => b"* OK ",

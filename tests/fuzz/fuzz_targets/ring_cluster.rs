@@ -1,5 +1,5 @@
-//! Three machines of the ring, joined by streams that are slow, cut and blocked, with logins, orders and
-//! restarts meanwhile: no panic, and when all is well again for two minutes the ring is whole and of
+//! Three machines of the ring, joined by streams that are slow, cut and blocked, with logins, commands and
+//! restarts meanwhile. Nothing panics, and when all is well again for two minutes the ring is whole and of
 //! one mind.
 
 #![no_main]

@@ -62,7 +62,7 @@ fn encode(saved: &Saved) -> Vec<u8> {
     out
 }
 
-/// The same with the right checksum behind every section.
+/// A copy of `data` with the right checksum behind every section.
 fn mended(data: &[u8]) -> Vec<u8> {
     let mut bytes = data.to_vec();
     let mut at = 12;

@@ -26,7 +26,7 @@ struct Backend {
     /// Within a message: the bytes of its chunk, or `None` behind DATA.
     message: Option<Option<usize>>,
     has_message: bool,
-    /// It has said what it was not asked, so the proxy may be ahead of it.
+    /// The backend has said what it was not asked, so the proxy may be ahead of it.
     has_lied: bool,
 }
 

@@ -10,7 +10,7 @@ use super::allocations::within;
 /// Reads commands, and panics at one that it must never get.
 struct Backend {
     protocol: Protocol,
-    /// Its bits decide in turn: whether a literal or a DATA is taken, and whether replies are late.
+    /// Bits that decide in turn: whether a literal or a DATA is taken, and whether replies are late.
     choices: u8,
     /// A dot between bare line feeds ends a message too.
     is_lenient: bool,

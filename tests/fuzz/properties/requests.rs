@@ -22,7 +22,7 @@ struct Shell<D> {
     /// What a backend says to the first and the second bytes that it gets.
     handshake: &'static [&'static [u8]],
     hold: Option<HoldId>,
-    /// With the number of its writes.
+    /// The upstream, with the number of its writes.
     upstream: Option<(UpstreamId, usize)>,
     used: BTreeSet<u64>,
     is_closed: bool,
@@ -41,7 +41,7 @@ fn target() -> Target {
     }
 }
 
-/// That of a client that has just connected.
+/// The context of a client that has just connected.
 pub(super) fn context() -> Context {
     let [client, local] = [([192, 0, 2, 7], 51322).into(), ([192, 0, 2, 1], 24).into()];
     let origin = Origin {

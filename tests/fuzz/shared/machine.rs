@@ -21,7 +21,7 @@ use homing::wire::ring::{HomeQuestion, LoginNews, MemberId, QuietTest, Role};
 
 use crate::Reader;
 
-/// Those of the defaults, but for a buffer and a number of kicks that a fuzzer can fill, and a flush
+/// The default limits, but for a buffer and a number of kicks that a fuzzer can fill, and a flush
 /// script.
 pub const LIMITS: Limits = Limits {
     ping_idle: Duration::from_secs(30),
@@ -207,7 +207,7 @@ impl Machine {
         }
     }
 
-    /// Something happens.
+    /// Handles one input.
     pub fn handle(&mut self, input: Input<'_>, now: Now) {
         match input {
             Input::Accepted { conn, .. } => {

@@ -14,7 +14,7 @@ pub fn auth() -> Client {
     client
 }
 
-/// Where a reader comes from. `ttl`: how many proxies may still follow.
+/// Where a client comes from. `ttl`: how many proxies may still follow.
 pub fn origin(ttl: u8) -> Origin {
     let [client, local] = [([192, 0, 2, 7], 51322).into(), ([192, 0, 2, 1], 143).into()];
     Origin {

@@ -23,7 +23,7 @@ impl Reader {
         }
     }
 
-    /// What came. Panics at a line that is too long, or that cannot be read where it stands; a user
+    /// Reads the bytes that came. Panics at a line that is too long, or that cannot be read where it stands; a user
     /// hash 0 cannot be.
     pub fn read(&mut self, bytes: &[u8]) {
         let context = &mut self.context;

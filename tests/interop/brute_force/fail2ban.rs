@@ -34,7 +34,7 @@ fn found(log: &str) -> Vec<String> {
     found
 }
 
-/// The same lines in a file of the journal.
+/// Writes the lines of `log` to a file of the journal.
 fn journal(log: &str, dir: &Path) -> String {
     let mut entries = String::new();
     for (at, line) in log.lines().enumerate() {

@@ -87,7 +87,7 @@ impl Clients {
         });
     }
 
-    /// Those who are there stay.
+    /// Stops new clients from coming. Those that are there stay.
     pub fn stop_coming(&self) {
         self.tally.phase.store(STAYING, Ordering::SeqCst);
     }

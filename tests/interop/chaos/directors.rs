@@ -25,12 +25,12 @@ const AGREED: Duration = Duration::from_secs(10);
 /// Has a process see another time of day.
 const FAKETIME: &str = "/usr/lib/x86_64-linux-gnu/faketime/libfaketime.so.1";
 
-/// Weight, and whether it is down.
+/// Each backend's weight, and whether it is down.
 pub type Backends = BTreeMap<Ipv4Addr, (u32, bool)>;
 
 /// Directors without mail listeners, each in a network namespace that can be cut off.
 pub struct Directors {
-    /// Its backends are in `servers`.
+    /// The tier's backends are in `servers`.
     tier: Tier<()>,
     pub network: Network,
     pub servers: Servers,
@@ -80,7 +80,7 @@ impl Directors {
         ])
     }
 
-    /// With further keys and their values.
+    /// Starts the directors with further keys and their values.
     pub fn start_with(more: &[(&str, &str)]) -> Directors {
         let network = Network::start(DIRECTORS);
         let servers = Servers::start(&network);
@@ -167,7 +167,7 @@ impl Directors {
         }
     }
 
-    /// Where orders are given.
+    /// Where commands are given.
     pub fn admin(&self, at: usize) -> PathBuf {
         self.path(at, "admin")
     }
@@ -181,7 +181,7 @@ impl Directors {
         admin::try_rows(&self.admin(at), command).unwrap_or_default()
     }
 
-    /// It is in the ring with all others, and agrees with them on the backends.
+    /// Whether a director is in the ring with all others, and agrees with them on the backends.
     fn is_synced(&self, at: usize) -> bool {
         let rows = self.rows(at, "DIRECTOR-LIST");
         let connected = |kind: &str| rows.iter().any(|row| row[2] == kind && row[4] == "synced");
@@ -245,7 +245,7 @@ impl Directors {
         }
     }
 
-    /// All directors have what was ordered, and every session is where they say that its user is.
+    /// All directors have what was commanded, and every session is where they say that its user is.
     pub fn agree(&mut self, deeds: &Deeds) {
         let begun = now();
         let mut last = String::new();

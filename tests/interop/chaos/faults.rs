@@ -1,4 +1,4 @@
-//! What goes wrong, and what operators order meanwhile.
+//! What goes wrong, and what operators command meanwhile.
 
 use std::collections::BTreeSet;
 use std::env;
@@ -25,7 +25,7 @@ impl Dice {
         Dice(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)
     }
 
-    /// From 0 to below `limit`.
+    /// A random number from 0 to below `limit`.
     pub fn below(&mut self, limit: usize) -> usize {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
@@ -65,7 +65,7 @@ pub struct Deeds {
     backends: Backends,
     /// Backends that were taken down or up at some time.
     touched: BTreeSet<Ipv4Addr>,
-    /// Those of this round that are still to come.
+    /// The faults of this round that are still to come.
     round: Vec<usize>,
 }
 
@@ -74,7 +74,7 @@ pub struct Deeds {
 enum Cut {
     /// Packets are lost, and nobody says so.
     Silent,
-    /// The same, only of what it sends.
+    /// Only the packets that the director sends are lost, without an error.
     OneWay,
     /// The kernel says at once that there is no way.
     Cable,
@@ -217,7 +217,7 @@ impl Deeds {
         self.touched.insert(ip);
     }
 
-    /// Until it is taken.
+    /// Repeats a command until it is accepted.
     fn keep_ordering(&self, tier: &Directors, at: usize, line: &str) {
         wait_until(&format!("{line} is taken"), 2 * PATIENCE, || {
             tier.order(at, line) == "OK"
@@ -274,8 +274,8 @@ impl Deeds {
         }
     }
 
-    /// From all others. Meanwhile it takes a backend down, of which the others know nothing: the same new users go to
-    /// different backends on both sides, as soon as it serves alone.
+    /// Cuts a director off from all others. Meanwhile it takes a backend down, of which the others know nothing: the
+    /// same new users go to different backends on both sides, as soon as it serves alone.
     fn cut(&mut self, tier: &Directors, victim: usize, cut: Cut) {
         let time = self.dice.seconds(7, 14);
         tier.sessions.part(time);

@@ -212,7 +212,7 @@ impl Door {
         Door::open_for(socket, ANSWER_LIMIT)
     }
 
-    /// For clients who wait so long.
+    /// Connects for clients whose read timeout is `limit`.
     pub fn open_for(socket: &Path, limit: Duration) -> std::io::Result<Door> {
         let mut stream = UnixStream::connect(socket)?;
         stream.set_read_timeout(Some(limit))?;

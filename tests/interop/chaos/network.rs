@@ -35,7 +35,7 @@ pub struct Way {
     pub rate: u32,
 }
 
-/// By sender and receiver.
+/// The ways of packets, by sender and receiver.
 type Ways = Vec<Vec<Way>>;
 
 pub struct Network {
@@ -70,7 +70,7 @@ impl Network {
         }
     }
 
-    /// In one direction between two only.
+    /// Changes the way between two hosts, in one direction only.
     pub fn change_one(&self, from: usize, to: usize, change: impl Fn(&mut Way)) {
         change(&mut self.ways.lock()[from][to]);
     }
@@ -100,7 +100,7 @@ impl Network {
         thread::scope(|scope| scope.spawn(work).join()).expect("work on a host")
     }
 
-    /// For nsenter.
+    /// The option for nsenter that names a host's network namespace.
     pub fn namespace(&self, director: usize) -> String {
         let fd = self.namespaces[director].as_raw_fd();
         format!("--net=/proc/{}/fd/{fd}", std::process::id())
@@ -228,7 +228,7 @@ impl Router {
     }
 }
 
-/// Of an IPv4 packet between hosts.
+/// The destination of an IPv4 packet between hosts.
 fn destination(packet: &[u8]) -> Option<usize> {
     match packet {
         [0x40..=0x4f, ..] => match packet.get(16..20)? {

@@ -1,4 +1,4 @@
-//! Directors that vanish without a word, with the settings that operators have: new users log in, and orders are
+//! Directors that vanish without a word, with the settings that operators have: new users log in, and commands are
 //! taken, within seconds.
 
 use std::thread;

@@ -100,7 +100,7 @@ fn what_cannot_be_restored_is_said(kind: DirectorKind) {
     let said = stand.fed(&["restore"], &one(&first, 100, "zz"));
     assert!(said.err.contains("a tag cannot be changed"), "{said:?}");
     said.failed(75);
-    // A ring may know backends with more vhosts than an administrator can give.
+    // A ring may know backends with a higher weight than an administrator can give.
     let said = stand.fed(&["restore"], &one(&fresh, 5000, ""));
     assert!(said.out.starts_with("failed: add"), "{said:?}");
     assert!(said.failed(75).contains("vhost count too large"));

@@ -17,7 +17,7 @@ use crate::interop::rig::plain_client::PlainClient;
 
 const USER: &str = "ann@example.org";
 const BACKEND_PORTS: Ports = Ports::at(10_000);
-/// Of the logins with the right password: IMAP has two ports.
+/// The number of the logins with the right password: IMAP has two ports.
 const LISTENERS: usize = 5;
 const PROTOCOLS: usize = 4;
 

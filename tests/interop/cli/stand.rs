@@ -58,11 +58,11 @@ pub struct Stand {
     _mute: Option<TcpListener>,
 }
 
-/// Of which director.
+/// Which director to start.
 struct Plan {
     kind: DirectorKind,
     backends: &'static [&'static str],
-    /// In a ring of two.
+    /// The director is in a ring of two.
     ring: bool,
 }
 
@@ -216,7 +216,7 @@ impl Stand {
         self.fed(words, "")
     }
 
-    /// The same with standard input.
+    /// Runs homing with `-a` on the director's socket, and with this standard input.
     pub fn fed(&self, words: &[&str], input: &str) -> Said {
         let socket = self.socket().display().to_string();
         homing(&[words, &["-a", &socket]].concat(), input)

@@ -13,7 +13,7 @@ use homing_kit::e2e::{Client, PATIENCE};
 /// Sends a message, with files in a directory of its own; the error is what the program has read.
 pub type Sender = fn(&Letter, &Path) -> Result<(), String>;
 
-/// All of them, by name.
+/// All senders, by name.
 pub const SENDERS: [(&str, Sender); 3] = [("swaks", swaks), ("msmtp", msmtp), ("smtplib", smtplib)];
 pub const MECHANISMS: [&str; 2] = ["PLAIN", "LOGIN"];
 
@@ -97,7 +97,7 @@ fn smtplib(letter: &Letter, _: &Path) -> Result<(), String> {
 }
 
 impl Letter {
-    /// For a [`Client`].
+    /// The command for a [`Client`].
     pub fn order(&self, action: &str) -> Value {
         json!({
             "do": action,

@@ -13,7 +13,7 @@ use homing_kit::e2e::{
     backend_ports, start_backends, wait_until,
 };
 
-/// Where `tests/setup.sh` unpacks it.
+/// Where `tests/setup.sh` unpacks the webmail software.
 const ROOT: &str = "/var/cache/homing/webmail";
 const LOGINS: usize = 10;
 

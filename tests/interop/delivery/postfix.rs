@@ -12,18 +12,18 @@ use homing_kit::e2e::{Dovecot, PostfixInstance, Site, Version};
 /// Connections that one client may have at a time where Postfix knows it.
 pub const CONNECTIONS: usize = 2;
 
-/// It is killed when this is dropped.
+/// A running Postfix, which is killed when this is dropped.
 pub struct Postfix {
     /// Knows the client of each proxy that it trusts.
     pub trusting: SocketAddr,
-    /// Trusts no proxy.
+    /// The address of the smtpd that trusts no proxy.
     pub other: SocketAddr,
     instance: PostfixInstance,
     _auth: Dovecot,
 }
 
 impl Postfix {
-    /// Starts it, with Dovecot's auth. It trusts the proxy at `proxy`, and sends mail to `relay`.
+    /// Starts Postfix, with Dovecot's auth. It trusts the proxy at `proxy`, and sends mail to `relay`.
     pub fn start(site: &Site, proxy: Ipv4Addr, relay: SocketAddr) -> Postfix {
         let [trusting, other] = [41, 42].map(|host| SocketAddr::from((site.address(host), 2587)));
         let (auth, socket) = start_auth(site);
@@ -59,7 +59,7 @@ smtpd_relay_restrictions = permit_sasl_authenticated, reject
         }
     }
 
-    /// Its log so far.
+    /// Postfix's log so far.
     pub fn log(&self) -> String {
         self.instance.log()
     }

@@ -37,7 +37,7 @@ fn homing(tier: &DirectorTier, words: &[&str]) -> Value {
     homing_ends(tier, words, 0)
 }
 
-/// The same, with this exit status.
+/// What one of Homing's commands says, as JSON. It must end with this exit status.
 fn homing_ends(tier: &DirectorTier, words: &[&str], status: i32) -> Value {
     let mut command = Command::new(HOMING);
     command.args(words).arg("--json");

@@ -46,13 +46,13 @@ mod a_storm_of_kicks_harms_nobody_else {
 
 /// Users whose sessions are to end.
 const MANY: usize = 200;
-/// The same where each session has a process of its own: Dovecot has 100 of a service.
+/// Users whose sessions are to end where each session has a process of its own: Dovecot has 100 of a service.
 const FEW: usize = 60;
 /// Users who stay.
 const STAYING: usize = 10;
 /// Users who come back.
 const BACK: usize = 20;
-/// For all sessions to end, or all orders to be taken. Nothing here is fast on a busy machine.
+/// For all sessions to end, or all commands to be taken. Nothing here is fast on a busy machine.
 const LIMIT_SECONDS: u32 = 60;
 /// What the log of a login process that has come to harm has, or that of its master. The last is said
 /// before most panics.
@@ -125,7 +125,7 @@ fn next(home: &str) -> &'static str {
     BACKENDS[(number(home) + 1) % BACKENDS.len()]
 }
 
-/// Gives the director all of the orders at once.
+/// Gives the director all of the commands at once.
 fn order(tier: &DirectorTier, orders: &[String]) {
     let mut stream = UnixStream::connect(tier.director.admin_socket()).expect("the admin socket");
     let limit = Duration::from_secs(LIMIT_SECONDS.into());

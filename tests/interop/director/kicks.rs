@@ -12,13 +12,13 @@ use homing_kit::e2e::{
     Heartbeat, PATIENCE, User, wait_until,
 };
 
-/// From the order to the client's end.
+/// The time limit from the command to the client's end.
 const KICK_LIMIT: Duration = Duration::from_secs(3);
 /// The ring comes together, and hears about a user.
 const RING_LIMIT: Duration = PATIENCE;
 
-/// In the columns of the matrix: Homing gets the orders from a Dovecot over the ring, Dovecot's own
-/// director from a Homing, or by doveadm itself.
+/// In the columns of the matrix: Homing gets the commands from a Dovecot over the ring, Dovecot's own director from a
+/// Homing, or by doveadm itself.
 mod moved_and_kicked_users_lose_their_sessions {
     use homing_kit::e2e::DirectorPlacement::{Standalone, SystemdLike};
 
@@ -104,7 +104,7 @@ pub(crate) fn number(backend: &str) -> usize {
     found.expect("a backend")
 }
 
-/// Until the director that takes the orders has the user on this backend.
+/// Until the director that takes the commands has the user on this backend.
 fn wait_until_known(tier: &DirectorTier, user: &str, home: &str) {
     let wanted = format!("Current: {} ", tier.backend(number(home)));
     wait_until("the ring knows the user", RING_LIMIT, || {

@@ -16,8 +16,8 @@ use homing_kit::e2e::{
 /// State of a connection that both sides know of.
 const ESTABLISHED: &str = "01";
 
-/// Not of Dovecot's director: such a session stays where it is, but for 2.3's login processes of many connections, which
-/// end it as a rule.
+/// This does not hold for Dovecot's director: such a session stays where it is, but for 2.3's login processes of many
+/// connections, which end it as a rule.
 mod a_login_under_way_does_not_stay_where_its_user_was {
     use homing_kit::e2e::DirectorPlacement::Standalone;
 

@@ -11,7 +11,7 @@ use homing_kit::e2e::{
     BACKENDS, Case, Client, DirectorTier, DirectorTierSpec, Heartbeat, PATIENCE, User,
 };
 
-/// From the order to the last client's end.
+/// From the command to the last client's end.
 const KICK_LIMIT: Duration = Duration::from_secs(3);
 /// Users with sessions; each has one in either client.
 const USERS: usize = 24;

@@ -99,7 +99,7 @@ fn same_answers(servers: &str, tags: &[&str]) {
     same_answers_after(servers, &[], tags);
 }
 
-/// Both directors get the same orders from doveadm before they are asked.
+/// Both directors get the same commands from doveadm before they are asked.
 fn same_answers_after(servers: &str, orders: &[&[&str]], tags: &[&str]) {
     let site = Site::new();
     StubAuth::start(&site.path().join("auth"));
@@ -149,8 +149,8 @@ fn start(site: &Site, kind: DirectorKind, name: &str, servers: &str) -> Director
     )
 }
 
-/// The same names in every run: mail addresses in both cases, short and long ones, UTF-8, blanks,
-/// and escaped tabs.
+/// Names that are the same in every run: mail addresses in both cases, short and long ones, UTF-8, blanks, and escaped
+/// tabs.
 fn random_names(count: usize) -> Vec<Vec<u8>> {
     const LETTERS: [&[u8]; 20] = [
         b"a",

@@ -85,13 +85,13 @@ fn process(case: Case) {
     assert!(!log.contains("director: Fatal"), "{log}");
 }
 
-/// What readers that log in again and again saw.
+/// What clients that log in again and again saw.
 struct Load {
     logins: usize,
     failures: Vec<Value>,
 }
 
-/// Runs `act` while two mail readers log in and out again without a pause.
+/// Runs `act` while two mail clients log in and out again without a pause.
 fn under_load(order: &Value, act: impl FnOnce()) -> Load {
     let (stop, count) = (AtomicBool::new(false), AtomicUsize::new(0));
     thread::scope(|scope| {

@@ -82,7 +82,7 @@ impl KickTier {
         })
     }
 
-    /// Without a mail listener.
+    /// Starts Homing without a mail listener.
     fn start_director(
         version: Version,
         settings: impl FnOnce(standalone::Site, &Site) -> standalone::Site,

@@ -61,7 +61,7 @@ fn script(tier: &MixedBackends) -> PlainClient {
     log_in(tier.doveadm(), &tier.site.password).expect("the password is right")
 }
 
-/// The same at a backend itself.
+/// A doveadm client that is logged in at a backend itself.
 fn direct(tier: &MixedBackends, backend: u8) -> PlainClient {
     let address = SocketAddr::from((tier.site.address(11 + backend), DOVEADM_PORT));
     log_in(address, &tier.site.password).expect("it has the same password")

@@ -70,13 +70,13 @@ pub fn freeze(dovecot: &Dovecot, frozen: bool) {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Mood {
-    /// It answers every line with OK.
+    /// The backend answers every line with OK.
     Good = 0,
-    /// It greets, and then says nothing.
+    /// The backend greets, and then says nothing.
     Wedged = 1,
-    /// It refuses anyone who comes.
+    /// The backend refuses anyone who comes.
     Busy = 2,
-    /// It greets later than a check waits.
+    /// The backend greets later than a check waits.
     Late = 3,
 }
 

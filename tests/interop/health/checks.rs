@@ -72,7 +72,7 @@ fn starttls(protocol: &str, port: u16, rest: &str) -> String {
     format!("protocol = \"{protocol}\"\nport = {port}\ntls = \"starttls\"\n{rest}")
 }
 
-/// Those with a dash log in.
+/// The names of the checks. Those with a dash log in.
 pub const CHECKS: [&str; 12] = [
     "tcp",
     "imap",

@@ -52,7 +52,7 @@ fn with_limit(version: Version, fall: u32) -> Builder<Dovecot> {
         ))
 }
 
-/// At the second proxy. The first one decides, and has no session that it could ask.
+/// Logs in at the second proxy. The first one decides, and has no session that it could ask.
 fn log_in(tier: &Tier<Dovecot>, user: &str) -> PlainClient {
     log_in_at(tier.imap(1), user, &tier.site.password)
 }

@@ -1,4 +1,4 @@
-//! A Dovecot director in the ring: health is told and orders nothing, and Dovecot hears about none of it.
+//! A Dovecot director in the ring: health is told and gives no command, and Dovecot hears about none of it.
 
 use std::thread::sleep;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Backends that fail together, one after the other and again; reloads and orders while they do.
+//! Backends that fail together, one after the other and again; reloads and commands while they do.
 
 use std::ops::Range;
 use std::time::Duration;

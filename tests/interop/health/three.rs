@@ -46,7 +46,7 @@ fn cut_from_backends(tier: &Tier<Mock>, at: usize, is_cut: bool) {
     }
 }
 
-/// And to the other directors.
+/// Cuts or restores a director's routes to the backends and to the other directors.
 fn cut_off(tier: &Tier<Mock>, at: usize, is_cut: bool) {
     cut_from_backends(tier, at, is_cut);
     for other in (0..3).filter(|other| *other != at) {

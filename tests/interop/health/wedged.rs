@@ -36,7 +36,7 @@ impl Between {
         Between(wedged)
     }
 
-    /// For connections from now on.
+    /// Sets whether new connections hang.
     fn wedge(&self, wedged: bool) {
         self.0.store(wedged, Ordering::SeqCst);
     }

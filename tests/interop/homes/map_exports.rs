@@ -16,7 +16,7 @@ use homing_kit::standalone::wait_until;
 const SERVERS: &str = "/var/cache/homing/directories";
 const NOBODY: u32 = 65_534;
 
-/// It is killed when this is dropped.
+/// A server process, which is killed when this is dropped.
 struct Server(Child);
 
 impl Drop for Server {

@@ -1,4 +1,4 @@
-//! What is ordered is done, and the log says by whom.
+//! What is commanded is done, and the log says by whom.
 
 use std::fs;
 use std::io::Write;

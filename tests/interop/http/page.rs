@@ -39,7 +39,7 @@ pub fn open(stage: &Stage, token: &str) -> Browser {
     open_at(stage.address(), token)
 }
 
-/// The same for the proxy with this HTTP listener.
+/// Opens the page of the proxy with this HTTP listener, and gives it a token.
 pub fn open_at(address: SocketAddr, token: &str) -> Browser {
     let browser = Browser::start();
     browser.look(DESK, false);

@@ -35,17 +35,17 @@ impl Stage {
         Stage::with("")
     }
 
-    /// The same with more settings.
+    /// The usual stage with more settings.
     pub fn with(settings: &str) -> Stage {
         Stage::at(|_| settings.to_owned())
     }
 
-    /// The same with a listener for mail clients. `port`: of IMAP at the backends.
+    /// The usual stage with a listener for mail clients. `port`: of IMAP at the backends.
     pub fn with_mail(port: u16) -> Stage {
         Stage::at(|site| as_proxy(site, 1, port, ""))
     }
 
-    /// The same with a `state_path`.
+    /// The usual stage with a listener for mail clients and a `state_path`.
     pub fn with_mail_and_state(port: u16) -> Stage {
         let state = |site: &Site| format!("state_path = {:?}\n", site.path().join("state"));
         Stage::at(|site| as_proxy(site, 1, port, &state(site)))
@@ -80,13 +80,13 @@ impl Stage {
         Stage::in_ring_of(3, settings)
     }
 
-    /// The same with this many directors.
+    /// The first of `count` directors in a ring, and the others.
     pub fn in_ring_of(count: u8, settings: &str) -> (Stage, Vec<Director>) {
         Stage::ring(count, |_, _| settings.to_owned())
     }
 
-    /// The same with a listener for mail clients at each. The first has no sockets for Dovecot. `port`: of IMAP at
-    /// the backends.
+    /// A ring of `count` proxies, with a listener for mail clients at each. The first has no sockets for Dovecot.
+    /// `port`: of IMAP at the backends.
     pub fn proxies(count: u8, port: u16, settings: &str) -> (Stage, Vec<Director>) {
         let (mut stage, others) =
             Stage::ring(count, |site, number| as_proxy(site, number, port, settings));

@@ -1,4 +1,4 @@
-//! Backends that learn a reader's address by a PROXY header, and in no other way.
+//! Backends that learn a client's address by a PROXY header, and in no other way.
 
 use crate::interop::login::mail_proxy::{BY_DEFAULT, BY_EPOLL, visit};
 use crate::interop::rig::cases::{ALL_23, ALL_24};

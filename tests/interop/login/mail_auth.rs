@@ -1,4 +1,4 @@
-//! Real auth services of Dovecot check the passwords of mail readers at Homing itself.
+//! Real auth services of Dovecot check the passwords of mail clients at Homing itself.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -31,7 +31,7 @@ fn auth_says_who_may_log_in_and_where_24() {
     decides(ALL_24);
 }
 
-/// A reader, line by line.
+/// A client, line by line.
 pub struct Talk(BufReader<TcpStream>);
 
 impl Talk {
@@ -41,7 +41,7 @@ impl Talk {
         Talk::over(stream, protocol)
     }
 
-    /// The same over a connection that is there.
+    /// Reads the greeting on an existing connection.
     pub fn over(stream: TcpStream, protocol: &str) -> Talk {
         stream.set_read_timeout(Some(PATIENCE)).unwrap();
         let mut talk = Talk(BufReader::new(stream));
@@ -77,7 +77,7 @@ impl Talk {
     }
 }
 
-/// Where Homing listens for mail readers.
+/// Where Homing listens for mail clients.
 pub fn homing(tier: &DirectorTier, protocol: &str) -> (Ipv4Addr, u16) {
     let port = match protocol {
         "imap" => 1143,
@@ -190,7 +190,7 @@ fn a_backend_is_reached_as_the_passdb_says(tier: &DirectorTier) {
     assert!(sockets.lines().any(is_ours), "{sockets}");
 }
 
-/// The reader and auth prove to each other that they know the password (RFC 5802, RFC 7677).
+/// The client and auth prove to each other that they know the password (RFC 5802, RFC 7677).
 fn scram_is_passed_on(tier: &DirectorTier) {
     let password = tier.site.password.as_bytes();
     wait_until("a login by SCRAM-SHA-256", PATIENCE, || {
@@ -232,7 +232,7 @@ fn scram_is_passed_on(tier: &DirectorTier) {
     });
 }
 
-/// The reader proves that it knows the password by MD5 of the greeting's timestamp and the password (RFC 1939).
+/// The client proves that it knows the password by MD5 of the greeting's timestamp and the password (RFC 1939).
 fn apop_is_passed_on(tier: &DirectorTier) {
     let log_in = |password: &str| {
         let stream = TcpStream::connect(homing(tier, "pop3")).expect("Homing listens");

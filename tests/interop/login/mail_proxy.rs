@@ -1,4 +1,4 @@
-//! Mail readers that connect to Homing itself, which logs them in to real backends.
+//! Mail clients that connect to Homing itself, which logs them in to real backends.
 
 use std::process::Command;
 
@@ -55,7 +55,7 @@ address = "@ADDRESS@:465"
         )
     };
 }
-/// By io_uring where the machine allows it.
+/// Settings that use io_uring where the machine allows it.
 pub const BY_DEFAULT: &str = settings!("auto");
 pub const BY_EPOLL: &str = settings!("epoll");
 
@@ -152,7 +152,7 @@ fn readers_that_finish_are_answered(tier: &DirectorTier, client: &mut Client) {
     assert_eq!(answer["ok"], true, "{answer}");
 }
 
-/// By SCRAM reader and backend see that the other one knows the password, which the proxy never hears.
+/// By SCRAM client and backend see that the other one knows the password, which the proxy never hears.
 fn backends_prove_themselves(tier: &DirectorTier, client: &mut Client) {
     let home = visit(tier, client, "imap.visit", 1143, "ben");
     for (protocol, action, port) in [

@@ -216,7 +216,7 @@ impl Talk {
         talk
     }
 
-    /// Empty: the connection has ended.
+    /// The next line. Empty: the connection has ended.
     fn line(&mut self) -> String {
         let mut line = String::new();
         self.0.read_line(&mut line).expect("a line in time");

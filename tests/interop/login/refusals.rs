@@ -1,4 +1,4 @@
-//! What mail readers read whom Dovecot's auth refuses: at Homing, and at Dovecot's own login processes.
+//! What mail clients read whom Dovecot's auth refuses: at Homing, and at Dovecot's own login processes.
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -10,8 +10,8 @@ use homing_kit::e2e::{DirectorTier, PATIENCE, Version, wait_until};
 /// As auth calls them, in the order of the columns below.
 pub const PROTOCOLS: [&str; 4] = ["imap", "pop3", "submission", "sieve"];
 
-/// What auth says, and what readers read then. `U` is the user, `T` a temporary failure with its place and time. Real auth
-/// services say each line: a passdb has its fields. In the last one auth is killed.
+/// What auth says, and what clients read then. `U` is the user, `T` a temporary failure with its place and time. Real
+/// auth services say each line: a passdb has its fields. In the last one auth is killed.
 const ANSWERS: [(&str, [&str; 4]); 23] = [
     ("FAIL", FAILED),
     ("FAIL code=never_heard", FAILED),
@@ -167,7 +167,7 @@ fn name(row: usize) -> String {
     format!("row{row}")
 }
 
-/// Those who have the right password, for the usual passdb.
+/// The users who have the right password, for the usual passdb.
 pub fn accepted() -> Vec<(String, String)> {
     users("OK")
 }
@@ -246,7 +246,7 @@ fn without_stamp(answer: &str) -> String {
     }
 }
 
-/// Auth is killed when four readers wait for its answer, and started again for the next one.
+/// Auth is killed when four clients wait for its answer, and started again for the next one.
 fn auth_may_go(tier: &DirectorTier) {
     let row = ANSWERS.len() - 1;
     let unknown = || {

@@ -21,7 +21,7 @@ use serde_json::Value;
 pub const SERVICE: &str = "_imap._tcp.dovecot.test";
 /// The port of IMAP, at proxies and backends.
 pub const IMAP: u16 = 10143;
-/// The same for LMTP and doveadm.
+/// The port of LMTP, at proxies and backends.
 pub const LMTP: u16 = 10024;
 pub const DOVEADM: u16 = 24245;
 /// How the id of every name begins.
@@ -80,7 +80,7 @@ impl World {
             .set("cores", "1")
     }
 
-    /// The same for one of the two proxies of a ring, at 21 and 22.
+    /// The settings for one of the two proxies of a ring, at 21 and 22.
     pub fn ring_settings(&self, host: u8, backends: &str) -> Site {
         let [own, first, second] = [host, 21, 22].map(|host| self.site.address(host));
         self.settings(host, backends)
@@ -102,7 +102,7 @@ impl World {
             ))
     }
 
-    /// The same with LMTP and doveadm too. The password of doveadm is `secret`.
+    /// Makes the proxy at `host` serve IMAP, LMTP and doveadm. The password of doveadm is `secret`.
     pub fn with_all_protocols(&self, settings: Site, host: u8) -> Site {
         let own = self.site.address(host);
         let listener = |kind, port| {
@@ -156,7 +156,7 @@ impl World {
         self.run(&proxy.command(words.split(' ')))
     }
 
-    /// The same for one that must succeed.
+    /// Runs a command of `homing` at a proxy. It must succeed.
     #[track_caller]
     pub fn command(&self, proxy: &Proxy, words: &str) -> String {
         let (status, output) = self.try_command(proxy, words);

@@ -39,7 +39,7 @@ pub fn address(host: u8) -> Ipv4Addr {
     Ipv4Addr::new(10, 88, 0, host)
 }
 
-/// The same host by IPv6.
+/// The IPv6 address of a host.
 pub fn address_v6(host: u8) -> Ipv6Addr {
     Ipv6Addr::new(0xfd88, 0, 0, 0, 0, 0, 0, host.into())
 }
@@ -66,7 +66,7 @@ fn shell(script: &str) {
 /// The bridge, the name server and the volumes that pods share.
 pub struct Cluster {
     pub dns: NameServer,
-    /// It has no proxies, since pods come and go.
+    /// The tier has no proxies, since pods come and go.
     tier: Tier<()>,
     pods_made: Cell<u32>,
 }

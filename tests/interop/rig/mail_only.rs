@@ -1,10 +1,10 @@
-//! A Homing that serves mail readers and nobody else.
+//! A Homing that serves mail clients and nobody else.
 
 use std::fs;
 
 use homing_kit::e2e::{Site, Supervised};
 
-/// Starts it and waits until it is ready. It is killed when this is dropped. Its log is `homing.log`.
+/// Starts Homing and waits until it is ready. It is killed when this is dropped. Its log is `homing.log`.
 pub fn start(site: &Site, settings: &str) -> Supervised {
     let file = site.path().join("homing.toml");
     fs::write(&file, settings).expect("settings");

@@ -22,7 +22,7 @@ use homing_kit::e2e::{Dovecot, HOMING, PATIENCE, Site, Version, make_mail_dir, w
 pub const VERSIONS: [Version; 2] = [Version::V23, Version::V24];
 /// One for each backend, in the order of [`VERSIONS`].
 pub const RESIDENTS: [&str; 2] = ["ann@example.org", "bob@example.org"];
-/// They live where the hash ring says.
+/// Users who live where the hash ring says.
 pub const OTHERS: [&str; 3] = ["cy@example.org", "di@example.org", "ed@example.org"];
 pub const DOVEADM_PORT: u16 = 24245;
 const QUOTA_PORT: u16 = 12340;

@@ -15,7 +15,7 @@ for_each_ring!(
 
 /// What Homing then says.
 const STAYED: &str = "closed: CONNECT requested, but it stayed";
-/// It takes 4 s from the third's handshake, and 10 s from CONNECT at most; a busy machine takes longer.
+/// The displacement takes 4 s from the third's handshake, and 10 s from CONNECT at most; a busy machine takes longer.
 const LIMIT: Duration = Duration::from_secs(60);
 
 /// The first member is a Homing. Its left is the second, until the third comes: then that one is, but the

@@ -40,7 +40,7 @@ struct Drain {
     /// The Homing that was told to.
     number: usize,
     from: Ipv4Addr,
-    /// Before it was told.
+    /// A moment before the drain command was given.
     begun: Instant,
     /// Users that the backend had then, and where they go.
     leaving: Vec<(String, Ipv4Addr)>,

@@ -34,7 +34,7 @@ fn near_expiry(members: &'static str) {
     assert!(in_time, "{TRIES} times too late");
 }
 
-/// Says whether it was in time.
+/// Logs users in shortly before they expire. Returns whether that was in time.
 fn log_in_near_expiry(members: &'static str) -> bool {
     let mut ring = prepare(members);
     let names = ring.users_away();

@@ -1,7 +1,7 @@
-//! Whichever member of a mixed ring is given the orders, Homing or Dovecot, all members do the same.
+//! Whichever member of a mixed ring is given the commands, Homing or Dovecot, all members do the same.
 //!
-//! Between two orders the ring settles. With two Dovecots in it that is needed: they undo changes of a
-//! backend that come while others still have theirs under way (docs/protocol/ring.md, changes in a row).
+//! Between two commands the ring settles. With two Dovecots in it that is needed: they undo changes of a backend that
+//! come while others still have theirs under way (docs/protocol/ring.md, changes in a row).
 
 use std::time::Duration;
 
@@ -50,7 +50,7 @@ fn backends_change(ring: &mut Ring) {
 
 /// A user of each backend goes to the next.
 fn users_move(ring: &mut Ring, number: usize) {
-    // Another one each time: a director takes no second order for a user that is being moved.
+    // Another one each time: a director takes no second command for a user that is being moved.
     let moves: Vec<_> = (1..=6)
         .map(|from| {
             let users = ring.users_of(backend(from));
@@ -73,7 +73,7 @@ fn users_are_kicked(ring: &Ring, members: &str, number: usize) {
     ring.doveadm(&["kick", name]);
     for (at, letter) in members.chars().enumerate() {
         if letter == 'D' && at != number {
-            // Between them is who ordered it.
+            // Between them is who gave the command.
             let is_kick = |line: &str| line.contains("input: USER-KICK\t") && line.ends_with(name);
             wait_until("a Dovecot hears of the kick", LIMIT, || {
                 ring.debug_of(at).lines().any(is_kick)
@@ -100,7 +100,7 @@ fn users_are_flushed(ring: &mut Ring) {
     assert_eq!(ring.users_away(), Vec::<String>::new());
 }
 
-/// Only a Homing knows whether something is under way in a session. The order names who does not.
+/// Only a Homing knows whether something is under way in a session. The command names who does not.
 #[test]
 fn a_graceful_move_is_refused_beside_a_dovecot() {
     let mut ring = Ring::start(RingSpec::of("HD"));

@@ -83,7 +83,7 @@ fn away_and_back(members: &'static str, end: impl Fn(&mut Ring, usize)) {
     ring.check_logs(&[]);
 }
 
-/// Its logins go on, in the place that it had.
+/// The logins of an upgraded Homing go on, in the place that it had in the ring.
 fn upgraded(members: &'static str) {
     let mut ring = Ring::start_skewed(RingSpec::of(members), USERS);
     let load = ring.load();

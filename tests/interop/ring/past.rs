@@ -19,7 +19,7 @@ fn wait_for_the_next_second() {
     wait_until("the next second", PATIENCE, || second() > last);
 }
 
-/// One director is off while the others have orders. Then the power is cut, and all start together.
+/// One director is off while the others have commands. Then the power is cut, and all start together.
 #[test]
 fn orders_that_one_director_has_missed_count_when_all_start() {
     let mut ring = Ring::start(RingSpec {

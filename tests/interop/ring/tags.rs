@@ -45,7 +45,7 @@ fn tags(members: &'static str) {
     ring.check_logs(&[]);
 }
 
-/// As every member says.
+/// Asserts that every member has each user at a backend of the user's tag.
 fn all_are_where_they_may_be(ring: &Ring) {
     let with_tag: Vec<Ipv4Addr> = WITH_TAG.iter().copied().map(backend).collect();
     for number in ring.up() {

@@ -46,7 +46,7 @@ pub fn self_signed(site: &Site, file: &str, key: &str) {
     );
 }
 
-/// The same of X.509 version 1.
+/// Makes `file.crt` and `file.key`, self-signed and of X.509 version 1.
 fn version_1(site: &Site, file: &str, key: &str, days: i32) {
     let files = format!("-keyout {file}.key -out {file}.csr");
     openssl(

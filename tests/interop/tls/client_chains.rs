@@ -36,7 +36,7 @@ impl Pki {
         command
     }
 
-    /// These files in one text. A name without an ending stands for a CA's certificate and its CRL.
+    /// The named files in one text. A name without an ending stands for a CA's certificate and its CRL.
     fn joined(&self, names: &str) -> String {
         let read = |file: &str| fs::read_to_string(self.0.path().join(file)).expect(file);
         let text = |name: &str| match name.contains('.') {

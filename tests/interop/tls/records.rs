@@ -16,7 +16,7 @@ use homing_kit::standalone::client::Client;
 use homing_kit::standalone::homing::end_with_us;
 use homing_kit::standalone::{Homing, SOON, Site, wait_until};
 
-/// By OpenSSL's options, and by GnuTLS's name.
+/// The ciphers, by OpenSSL's options, and by GnuTLS's name.
 const CIPHERS: [(&str, &str); 6] = [
     (
         "-tls1_3 -ciphersuites TLS_AES_128_GCM_SHA256",
@@ -54,7 +54,7 @@ struct Peer {
     child: Child,
     input: Arc<PipeWriter>,
     lines: Receiver<String>,
-    /// Since the last [`Peer::expect`] began.
+    /// The lines seen since the last [`Peer::expect`] began.
     seen: Vec<String>,
 }
 
@@ -116,7 +116,7 @@ impl Peer {
         self.expect(text);
     }
 
-    /// As a client. Returns whether Homing has sent a KeyUpdate before the answer, if it is OpenSSL.
+    /// Sends NOOP as a client. Returns whether Homing has sent a KeyUpdate before the answer, if it is OpenSSL.
     #[track_caller]
     fn noop(&mut self) -> bool {
         self.ask("b NOOP\r", "b OK done NOOP");

@@ -15,7 +15,7 @@ const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/clients/main.py");
 /// Longer than anything a client waits for by itself.
 const ANSWER_LIMIT: Duration = Duration::from_secs(100);
 
-/// A client process. It does one order at a time; a test may have several clients.
+/// A client process. It does one command at a time; a test may have several clients.
 pub struct Client {
     child: Child,
     orders: ChildStdin,

@@ -37,7 +37,7 @@ impl Ports {
         ]
     }
 
-    /// For the templates.
+    /// The ports as values for the templates.
     pub fn values(self) -> Vec<(&'static str, String)> {
         vec![
             ("PORT_IMAP", self.imap.to_string()),

@@ -54,11 +54,11 @@ pub struct Sockets {
     pub login: PathBuf,
     pub userdb: PathBuf,
     pub notify: PathBuf,
-    /// Optional.
+    /// The authreply socket, if there is one.
     pub authreply: Option<PathBuf>,
 }
 
-/// What to start.
+/// The description of a director to start.
 #[derive(Clone, Debug)]
 pub struct DirectorSpec {
     pub kind: DirectorKind,
@@ -74,7 +74,7 @@ pub struct DirectorSpec {
     pub auth_userdb: PathBuf,
     /// Further lines for its settings, of Homing before the listeners. Not for a lone Dovecot.
     pub director_settings: String,
-    /// Its place in a ring; without, it is alone.
+    /// The director's place in a ring; without, it is alone.
     pub seat: Option<Seat>,
 }
 
@@ -227,7 +227,7 @@ impl Director {
         }
     }
 
-    /// Where it logs.
+    /// The director's log file.
     pub fn log(&self) -> PathBuf {
         match &self.running {
             Running::Service(_, log) => log.clone(),
@@ -235,8 +235,8 @@ impl Director {
         }
     }
 
-    /// Waits until it has logged this text. What it logs of an event may come a moment after the event is seen
-    /// from outside.
+    /// Waits until the director has logged this text. What it logs of an event may come a moment after the event is
+    /// seen from outside.
     #[track_caller]
     pub fn wait_log(&self, text: &str) {
         wait_until(&format!("{text:?} in the log"), PATIENCE, || {
@@ -244,12 +244,12 @@ impl Director {
         });
     }
 
-    /// Its sockets.
+    /// The director's sockets.
     pub fn sockets(&self) -> &Sockets {
         &self.spec.sockets
     }
 
-    /// Starts it again after [`Self::stop`].
+    /// Starts the director again after [`Self::stop`].
     pub fn run(&mut self) {
         let (log, settings) = (self.log(), self.settings());
         let clock = with_clock(&self.site, self.spec.address);
@@ -288,7 +288,7 @@ impl Director {
         self.running = Running::Supervised(Some(started));
     }
 
-    /// Ends it in the orderly way.
+    /// Ends the director in the orderly way.
     pub fn stop(&mut self) {
         match &mut self.running {
             Running::Dovecot(dovecot) => dovecot.stop(),
@@ -310,7 +310,7 @@ impl Director {
         }
     }
 
-    /// How many users it has assigned now.
+    /// How many users the director has assigned now.
     pub fn users(&self) -> Users {
         match &self.running {
             _ if self.spec.kind == DirectorKind::Dovecot23 => {
@@ -398,9 +398,9 @@ impl Director {
     }
 }
 
-/// Where doveadm finds it.
+/// Where doveadm finds the director.
 impl Director {
-    /// Its admin socket.
+    /// The director's admin socket.
     pub fn admin_socket(&self) -> PathBuf {
         self.base().join("director-admin")
     }

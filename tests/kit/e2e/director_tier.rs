@@ -42,7 +42,7 @@ pub struct Case {
 }
 
 impl Case {
-    /// The same column with this director.
+    /// This column of the test matrix, with another director.
     pub const fn with(self, director: DirectorKind) -> Self {
         Self { director, ..self }
     }
@@ -65,7 +65,7 @@ impl Case {
     }
 }
 
-/// What to assemble.
+/// The description of a tier to assemble.
 #[derive(Clone, Debug)]
 pub struct DirectorTierSpec {
     pub case: Case,
@@ -86,11 +86,11 @@ pub struct DirectorTierSpec {
     pub stock_lmtp: bool,
     /// The proxy has the published file of its Dovecot, and nothing else about the director.
     pub published: bool,
-    /// The director is in a ring with one of the other kind, which takes an administrator's orders.
+    /// The director is in a ring with one of the other kind, which takes an administrator's commands.
     pub in_ring: bool,
     /// The last backend trusts no proxy.
     pub has_stranger: bool,
-    /// Backends expect PROXY headers from mail readers, and trust no proxy otherwise.
+    /// Backends expect PROXY headers from mail clients, and trust no proxy otherwise.
     pub backend_haproxy: bool,
 }
 
@@ -120,7 +120,7 @@ pub struct DirectorTier {
     pub director: Director,
     other: Option<Director>,
     pub proxy: Dovecot,
-    /// Its backends are those that are not the proxy itself.
+    /// The tier's backends are those that are not the proxy itself.
     tier: Tier<Dovecot>,
     /// Where the backends send what they are given to send.
     pub relay: Relay,
@@ -213,8 +213,7 @@ impl DirectorTier {
         ring(&self.site)
     }
 
-    /// The order that makes a client visit the proxy; `protocol` is `imap`, `pop3`, `sieve` or
-    /// `submission`.
+    /// The command that makes a client visit the proxy; `protocol` is `imap`, `pop3`, `sieve` or `submission`.
     pub fn order(&self, action: &str, user: &str) -> Value {
         let protocol = action.split('.').next().unwrap_or(action);
         let ports = PROXY_PORTS.by_protocol();

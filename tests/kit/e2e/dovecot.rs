@@ -77,17 +77,17 @@ impl Dovecot {
         dovecot
     }
 
-    /// Its `base_dir`.
+    /// The instance's `base_dir`.
     pub fn base(&self) -> PathBuf {
         self.site.join(&self.name)
     }
 
-    /// Its log.
+    /// The instance's log.
     pub fn log(&self) -> PathBuf {
         self.site.join(format!("{}.log", self.name))
     }
 
-    /// Its configuration file.
+    /// The instance's configuration file.
     pub fn config(&self) -> PathBuf {
         self.site.join(format!("{}.conf", self.name))
     }
@@ -101,7 +101,7 @@ impl Dovecot {
         ]
     }
 
-    /// Starts it (again).
+    /// Starts the instance (again).
     pub fn run(&mut self) {
         assert!(self.running.is_none(), "{} runs already", self.name);
         let starts = self.starts();
@@ -141,7 +141,7 @@ impl Dovecot {
         self.doveadm_reading(words, Stdio::null())
     }
 
-    /// The same with this standard input.
+    /// Runs `doveadm` in this instance with this standard input; what it printed, and its exit status.
     pub fn doveadm_reading(&self, words: &[&str], input: Stdio) -> (String, Option<i32>) {
         let (master, config) = (self.master().to_string(), self.config());
         let output = Command::new("nsenter")
@@ -167,13 +167,13 @@ impl Dovecot {
         assert_eq!(status, Some(0), "doveadm reload: {said}");
     }
 
-    /// What it has logged so far.
+    /// What the instance has logged so far.
     pub fn log_text(&self) -> String {
         let log = fs::read(self.log()).unwrap_or_default();
         String::from_utf8_lossy(&log).into_owned()
     }
 
-    /// Which Dovecot it is.
+    /// The instance's version of Dovecot.
     pub fn version(&self) -> Version {
         self.version
     }
@@ -186,7 +186,7 @@ impl Dovecot {
         }
     }
 
-    /// Stops and starts it.
+    /// Stops and starts the instance.
     pub fn restart(&mut self) {
         self.stop();
         self.run();

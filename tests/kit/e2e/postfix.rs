@@ -31,15 +31,15 @@ scache unix - - n - 1 scache
 postlog unix-dgram n - n - 1 postlogd
 ";
 
-/// It is killed when this is dropped.
+/// A running Postfix, which is killed when this is dropped.
 pub struct PostfixInstance {
     log: PathBuf,
     _master: Proc,
 }
 
 impl PostfixInstance {
-    /// Starts it with these further lines of `main.cf`. It looks up no names. Each of `servers` is an address of smtpd,
-    /// with its options.
+    /// Starts Postfix with these further lines of `main.cf`. It looks up no names. Each of `servers` is an address of
+    /// smtpd, with its options.
     pub fn start(site: &Site, name: &str, settings: &str, servers: &[(SocketAddr, &str)]) -> Self {
         let directory = |part: &str| {
             let path = site.path().join(name).join(part);
@@ -93,7 +93,7 @@ disable_dns_lookups = yes
         }
     }
 
-    /// Its log so far.
+    /// Postfix's log so far.
     pub fn log(&self) -> String {
         fs::read_to_string(&self.log).unwrap_or_default()
     }

@@ -60,7 +60,7 @@ impl Proc {
         self.successor = Some(Pid::from_raw(pid.cast_signed()));
     }
 
-    /// Whether it still runs.
+    /// Whether the process still runs.
     pub fn is_running(&mut self) -> bool {
         match self.successor {
             Some(successor) => {
@@ -71,7 +71,7 @@ impl Proc {
         }
     }
 
-    /// Its exit status, once it has ended; `None` also when a signal ended it.
+    /// The process's exit status, once it has ended; `None` also when a signal ended it.
     pub fn status(&mut self) -> Option<i32> {
         self.child.try_wait().ok().flatten()?.code()
     }
@@ -90,7 +90,7 @@ impl Proc {
         self.kill();
     }
 
-    /// Kills it without a warning and reaps it.
+    /// Kills the process without a warning and reaps it.
     pub fn kill(&mut self) {
         // Errors mean that it is gone already.
         let _ = self.child.kill();

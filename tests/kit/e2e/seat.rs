@@ -12,7 +12,7 @@ pub struct Seat {
     pub port: u16,
     /// `director_ping_idle_timeout` in seconds.
     pub ping_idle: u32,
-    /// They are at [`over_ipv6`] of their addresses.
+    /// The ring's members are at [`over_ipv6`] of their addresses.
     pub ipv6: bool,
 }
 
@@ -48,14 +48,14 @@ impl Seat {
         )
     }
 
-    /// Inside its service.
+    /// Dovecot's ring listener, which goes inside its director service.
     pub fn dovecot_listener(&self, address: Ipv4Addr) -> String {
         let place = self.place(address);
         let (address, port) = (place.ip(), place.port());
         format!("  inet_listener {{\n    address = {address}\n    port = {port}\n  }}")
     }
 
-    /// Before the listeners.
+    /// Homing's ring settings, which go before the listeners.
     pub fn homing_settings(&self) -> String {
         format!(
             "director_servers = \"{}\"\ndirector_ping_idle_timeout = \"{} s\"\n\
@@ -65,7 +65,7 @@ impl Seat {
         )
     }
 
-    /// Among the listeners.
+    /// Homing's ring listener, which goes among the listeners.
     pub fn homing_listener(&self, address: Ipv4Addr) -> String {
         let place = self.place(address);
         format!("\n[[listener]]\ntype = \"ring\"\naddress = \"{place}\"\n")

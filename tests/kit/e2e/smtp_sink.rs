@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 
 /// A relay that listens until the test program ends. It remembers what it is told.
 pub struct Relay {
-    /// Where it listens.
+    /// Where the relay listens.
     pub address: SocketAddr,
     lines: Arc<Mutex<Vec<String>>>,
 }
@@ -38,7 +38,7 @@ impl Relay {
     }
 }
 
-/// One session. The peer may go away at any time, which ends it.
+/// Serves one session. The peer may go away at any time, which ends it.
 fn serve(mut stream: &TcpStream, said: &Mutex<Vec<String>>) {
     let mut lines = BufReader::new(stream);
     let mut read = || {

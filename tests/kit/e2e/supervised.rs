@@ -46,7 +46,7 @@ pub struct Supervised {
 }
 
 impl Supervised {
-    /// Starts it; does not wait for anything. `directory`: where the readiness socket goes.
+    /// Starts Homing; does not wait for anything. `directory`: where the readiness socket goes.
     pub fn start(directory: &Path, settings: &Path, log: &Path) -> Self {
         let path = directory.join("systemd");
         // Left from an earlier start, whose socket is closed.
@@ -101,7 +101,7 @@ impl Supervised {
         self.process("homing")
     }
 
-    /// Its keeper.
+    /// Homing's keeper process.
     pub fn keeper(&self) -> u32 {
         self.process("homing-keeper")
     }

@@ -14,7 +14,7 @@ const MAIL_IDS: u32 = 65534;
 pub enum Home {
     /// On the backend that the director says.
     Proxied,
-    /// The same, with these further passdb fields.
+    /// On the backend that the director says, with these further passdb fields.
     ProxiedWith(&'static str),
     /// On a backend with this director tag.
     Tagged(&'static str),

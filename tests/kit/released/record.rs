@@ -9,7 +9,7 @@ use std::{env, fs};
 
 /// Names the directory of the programs that `tests/compat/released/record.sh` records.
 const RECORDED: &str = "HOMING_RECORD_RELEASE";
-/// The same for the directory that their records go to.
+/// Names the directory that the records of released programs go to.
 const INTO: &str = "HOMING_RECORD_INTO";
 /// Facts that were wrong and are corrected, each below its reason.
 const CORRECTED: &str = "corrected.txt";
@@ -88,7 +88,7 @@ impl Release {
         self.hold_all(&[(topic, today)]);
     }
 
-    /// The same for several topics, all of which are looked at.
+    /// Holds today's facts against those of the release, or records them. All topics are looked at.
     #[track_caller]
     pub fn hold_all(&self, topics: &[(&str, &Facts)]) {
         let mut all = Vec::new();

@@ -10,7 +10,7 @@ use std::thread;
 
 use super::{Peer, wait_for};
 
-/// What it says first.
+/// What auth says first.
 pub const GREETING: &str =
     "VERSION\t1\t2\nMECH\tPLAIN\tplaintext\nSPID\t7\nCUID\t1\nCOOKIE\t00\nDONE\n";
 

@@ -42,7 +42,7 @@ impl Client {
         (client, greeting)
     }
 
-    /// The same where TLS begins with the first byte.
+    /// Reads the greeting on a connection where TLS begins with the first byte.
     pub fn over_tls(socket: TcpStream, name: &str) -> (Client, String) {
         socket.set_read_timeout(Some(SOON)).unwrap();
         let stream: Box<dyn Stream> = Box::new(socket.try_clone().unwrap());
@@ -62,7 +62,7 @@ impl Client {
         self.begin_tls(name)
     }
 
-    /// The same after the server has agreed.
+    /// Begins TLS after the server has agreed. Also returns the certificate that it shows.
     pub fn begin_tls(mut self, name: &str) -> (Client, Vec<u8>) {
         let name = ServerName::try_from(name.to_owned()).unwrap();
         let mut tls = ClientConnection::new(Arc::new(trusting()), name).unwrap();

@@ -251,7 +251,7 @@ impl Homing {
         }
     }
 
-    /// Ends it without a warning.
+    /// Ends Homing without a warning.
     pub fn kill(&mut self) {
         self.child.kill().unwrap();
         self.child.wait().unwrap();

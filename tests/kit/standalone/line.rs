@@ -35,7 +35,7 @@ impl Line {
         line
     }
 
-    /// Starts it, and waits for nothing.
+    /// Starts Homing, and waits for nothing.
     pub fn begin(site: Site, mut command: Command) -> Line {
         // The process that takes over is a child of a process that ends, and then ours.
         nix::sys::prctl::set_child_subreaper(true).unwrap();
@@ -170,7 +170,7 @@ impl Line {
         });
     }
 
-    /// Asks for it in vain; returns why.
+    /// Asks for an upgrade in vain; returns why.
     pub fn upgrade_in_vain(&self) -> String {
         self.signal(Signal::SIGUSR2);
         let why = self.hear(GIVEN_UP);
@@ -202,7 +202,7 @@ impl Line {
         })
     }
 
-    /// Ends it as systemd would; its log.
+    /// Ends Homing as systemd would; its log.
     pub fn stop(self) -> String {
         self.signal(Signal::SIGTERM);
         wait_for("the end", || {

@@ -4,14 +4,14 @@ use super::{Peer, Site};
 
 /// What a reply has for such a user.
 pub const NOWHERE: &str = "director_tag=nowhere";
-/// And for another one.
+/// What a reply has for a user of the tag `never`.
 pub const NEVER: &str = "director_tag=never";
 
 const ADMIN: &str = "nowhere-admin";
 const BACKENDS: [(&str, &str); 2] = [("10.2.0.8", "never"), ("10.2.0.9", "nowhere")];
 
 impl Site {
-    /// With such tags, once [`Site::close_nowhere`] was called.
+    /// Adds tags whose users have no backend, once [`Site::close_nowhere`] was called.
     pub fn with_nowhere(self) -> Site {
         let path = self.path(ADMIN);
         let listener = format!("[[listener]]\ntype = \"admin\"\npath = {path:?}\n");

@@ -124,7 +124,7 @@ impl Member {
         }
     }
 
-    /// Ends it in the orderly way.
+    /// Ends the member in the orderly way.
     pub fn stop(&mut self) {
         match &mut self.running {
             Running::Homing(process) => process.stop(process.pid()),
@@ -132,7 +132,7 @@ impl Member {
         }
     }
 
-    /// What it answers to a command.
+    /// What the member answers to a command.
     pub fn order(&self, line: &str) -> String {
         order(&self.admin, line)
     }

@@ -73,7 +73,7 @@ fn released_todays_and_dovecots_directors_agree() {
         log_in(&members[number], names);
     }
     let mut homes = agree(&members, "all know who has logged in where");
-    // Each gives orders in its turn; all follow.
+    // Each gives commands in its turn; all follow.
     for (number, name) in names()[..9].iter().enumerate() {
         let home = &homes[number];
         let other = ring

@@ -23,7 +23,7 @@ pub fn put(program: &str, at: &Path) {
     std::fs::rename(new, at).unwrap();
 }
 
-/// Where everybody is.
+/// The backend of each user.
 fn places(login: &Path) -> Vec<String> {
     let mut client = Peer::login(login);
     let ask = |user| {
@@ -110,7 +110,7 @@ fn it_takes_over_and_no_login_fails() {
     assert_eq!(host(&half.line()), Some(&*homes[0]));
     enough.store(true, Ordering::SeqCst);
     logins.join().unwrap();
-    // It knows what was ordered, and anyone who takes over from it does as well.
+    // It knows what was commanded, and anyone who takes over from it does as well.
     assert_eq!(places(&line.login()), homes);
     line.upgrade();
     assert_eq!(places(&line.login()), homes);

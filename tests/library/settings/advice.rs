@@ -293,7 +293,7 @@ fn an_array_without_an_end_is_named_where_it_begins() {
     }
 }
 
-/// Then the array may well have its end.
+/// If a string lacks its end, the array around it may well have one.
 #[test]
 fn a_string_without_an_end_is_not_taken_for_an_open_array() {
     for line in [

@@ -465,7 +465,7 @@ fn the_printed_reference_is_the_one_of_the_code() {
     );
 }
 
-/// They look like blanks, and come with what is copied from a web page.
+/// No-break spaces look like blanks, and come with what is copied from a web page.
 #[test]
 fn blanks_that_do_not_break_are_blanks() {
     let dir = tempfile::tempdir().expect("a directory");

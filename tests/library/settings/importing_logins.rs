@@ -28,7 +28,7 @@ pub fn load(toml: &str) -> Loaded {
     loaded.unwrap_or_else(|problems| panic!("{toml}\n{problems:?}"))
 }
 
-/// Type and IPv4 address of each listener for mail readers. Those on IPv6 are the same.
+/// Type and IPv4 address of each listener for mail clients. Those on IPv6 are the same.
 fn listeners(toml: &str) -> Vec<(&'static str, String, Haproxy)> {
     let all = load(toml).settings.listeners;
     let all = all.into_iter().filter_map(|it| match (it.kind, it.place) {

@@ -94,7 +94,7 @@ fn a_wrong_table_is_named_with_line_cause_and_remedy() {
     assert!(told[0].starts_with("t.toml:4: tag.standby: state_path is not set"));
 }
 
-/// Its backends may have been added by a command.
+/// The tag's backends may have been added by a command.
 #[test]
 fn a_tag_without_backends_is_a_fault_that_does_not_stop_a_start() {
     let warnings = read("[[tag]]\nname = 'Old'").unwrap().warnings;

@@ -53,7 +53,7 @@ const TOML: &[&str] = &[
     "true",
 ];
 
-/// The same for Dovecot's configurations.
+/// Parts of Dovecot's configurations, to be put together at random.
 const DOVECOT: &[&str] = &[
     "service director {\n",
     "unix_listener login/director {\n",

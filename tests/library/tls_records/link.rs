@@ -17,7 +17,7 @@ pub const DECODE_ERROR: u8 = 50;
 pub struct TlsPair {
     pub setup: &'static Setup,
     pub ours: TlsSession,
-    /// The peer's.
+    /// The keys with which the peer seals.
     pub sends: Keys,
     pub hears: Keys,
     /// What Homing has sent, and the peer has not opened.
@@ -45,7 +45,7 @@ pub fn tls12(setup: &Setup) -> bool {
 }
 
 impl TlsPair {
-    /// Before the first byte.
+    /// A pair before the first byte.
     pub fn fresh(setup: &'static Setup) -> TlsPair {
         let mut ours = setup.session(None);
         ours.use_own_records();
@@ -66,7 +66,7 @@ impl TlsPair {
         link
     }
 
-    /// Behind the switch.
+    /// A pair after the switch to Homing's own record layer.
     pub fn new(setup: &'static Setup) -> TlsPair {
         let mut link = TlsPair::shaken(setup);
         link.takes(DATA, b"first");

@@ -223,7 +223,7 @@ mod interop {
         assert!(nix::unistd::geteuid().is_root(), "this test needs root");
     }
 
-    /// Its `user` is nobody, who may reach its files.
+    /// A site whose `user` is nobody, who may reach its files.
     fn of_nobody() -> Site {
         needs_root();
         let site = Site::new().set("user", "\"nobody\"");

@@ -30,7 +30,7 @@ fn refusal(site: &Site, command: Command, expected: i32) -> String {
     said[0].to_owned()
 }
 
-/// The same behind a shell that lowers a limit.
+/// The site's command, behind a shell that lowers a limit.
 fn limited(site: &Site, limit: &str) -> Command {
     site.write();
     let inner = site.command();
@@ -41,7 +41,7 @@ fn limited(site: &Site, limit: &str) -> Command {
     command
 }
 
-/// One with metrics.
+/// A site with metrics.
 fn measured() -> Site {
     let site = Site::new();
     let path = site.path("http");
@@ -57,7 +57,7 @@ fn metrics(site: &Site) -> String {
     text
 }
 
-/// It serves, and its log says why by epoll. The site is [`measured`].
+/// Asserts that Homing serves, and its log says why by epoll. The site is [`measured`].
 fn serves_by_epoll(site: Site, command: Command, why: &str) {
     EchoAuth::spawn(&site.path("auth-login"), false);
     let homing = Homing::start(site, command);

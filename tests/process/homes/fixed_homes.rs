@@ -151,7 +151,7 @@ impl Homes {
         }
     }
 
-    /// The same, and logins fail temporarily.
+    /// Asserts that this user's logins fail temporarily, and that nothing is refused for good or reaches a backend.
     #[track_caller]
     fn assert_unavailable(&self, user: &str, words: &str) {
         let seen = self.line.log().len();

@@ -28,7 +28,7 @@ for map; do
 done
 "#;
 const GOOD: &str = "sh enter map0 map1";
-/// The same once the file `go` is there, or after a minute.
+/// A script that enters the user in both maps once the file `go` is there, or after a minute.
 const SLOW: &str = "touch begun; for i in $(seq 3000); do [ -e go ] && break; sleep 0.02; done; sh enter map0 map1";
 
 /// Two proxies before the tags `old` and `new`. Their maps are the files `map0` and `map1` of the test's directory.
@@ -134,7 +134,7 @@ impl TwoTags {
         }
     }
 
-    /// The same with the line that requires home records.
+    /// Gives both proxies this map, with the line that requires home records.
     pub fn require_records(&self, text: &str) {
         self.expect(&["user", "home", "--init"], 0, "");
         self.set_maps(&format!("{text}require home records\n"));

@@ -74,7 +74,7 @@ impl Pair {
         self.tier.backends[backend].take().unwrap().close_port();
     }
 
-    /// Its host drops connection attempts until the result is dropped, since a listener's queue is full.
+    /// The backend's host drops connection attempts until the result is dropped, since a listener's queue is full.
     fn silence(&self, backend: usize) -> (Socket, Option<TcpStream>) {
         let address = SocketAddr::from((self.tier.backend_ip(backend), IMAP_BACKEND_PORT));
         let listener = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();

@@ -1,4 +1,4 @@
-//! Readers and backends of ill will: others are undisturbed, memory has a limit, and no password is in the log.
+//! Clients and backends of ill will: others are undisturbed, memory has a limit, and no password is in the log.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};

@@ -128,14 +128,14 @@ impl Proxy {
         assert_eq!(answers, exchange.answers, "{said:.2000}");
     }
 
-    /// In KiB.
+    /// The proxy's peak memory, in KiB.
     fn peak_memory(&self) -> usize {
         status_field(self.homing.pid(), "VmHWM:")[0]
             .parse()
             .unwrap()
     }
 
-    /// Of all threads. Clock ticks would be too coarse.
+    /// The CPU time of all threads. Clock ticks would be too coarse.
     fn cpu_time(&self) -> Duration {
         let tasks = std::fs::read_dir(format!("/proc/{}/task", self.homing.pid())).unwrap();
         let nanoseconds = tasks.flatten().filter_map(|task| {

@@ -59,7 +59,7 @@ fn who_opens_many_connections_and_is_silent_keeps_nobody_out() {
     assert!(is_open(&silent[SILENT - 1]), "the youngest");
 }
 
-/// One that has descriptors for 24 readers.
+/// One that has descriptors for 24 clients.
 pub fn start_small(site: Site, cores: usize) -> Homing {
     let site = lone(site)
         .set("cores", &cores.to_string())

@@ -8,7 +8,7 @@ use homing_kit::imap_backend::{Backend, OFFER};
 use homing_kit::standalone::client::Client;
 use homing_kit::standalone::wait_until;
 
-/// It waits for three probes, which are ten seconds apart.
+/// The test waits for three probes, which are ten seconds apart.
 #[test]
 fn a_failing_lmtp_port_raises_an_alert_and_moves_nobody() {
     let backend = |number, address: std::net::SocketAddr| {

@@ -55,7 +55,7 @@ fn a_burst_at_a_slow_backend_is_not_deferred() {
     assert_eq!(tier.backends[0].saved("ben").len(), 20);
 }
 
-/// It waits 20 s, until the backend counts as hung.
+/// The test waits 20 s, until the backend counts as hung.
 #[test]
 fn a_hung_backend_keeps_few_deliveries_and_delays_no_other_backend() {
     let tier = lmtp_tier(2).start();

@@ -93,7 +93,7 @@ impl Server {
         format!("\"unix:{}:/mail?from=homing\"", path.display())
     }
 
-    /// Its port on loopback.
+    /// Listens on TCP. Returns the port on loopback.
     pub fn on_tcp(&self, tls: Option<Arc<ServerConfig>>) -> u16 {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();

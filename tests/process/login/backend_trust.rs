@@ -1,4 +1,4 @@
-//! Backends that take a reader's address from the proxy, and others.
+//! Backends that take a client's address from the proxy, and others.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpListener};

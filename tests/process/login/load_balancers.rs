@@ -15,7 +15,7 @@ const CLIENT: &str = "192.0.2.9";
 /// A header of version 2 for a connection from 192.0.2.9 to 192.0.2.1, without what it says of TLS.
 const VERSION_2: &[u8] =
     b"\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x0c\xc0\0\x02\x09\xc0\0\x02\x01\x12\x67\0\x8f";
-/// The same, with TLS at the load balancer.
+/// A header of version 2 for a connection with TLS at the load balancer.
 const WITH_TLS: &[u8] =
     b"\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x14\xc0\0\x02\x09\xc0\0\x02\x01\x12\x67\0\x8f\x20\0\x05\x01\0\0\0\0";
 
@@ -194,7 +194,7 @@ mod interop {
     /// The port where TLS begins with the first byte.
     const TLS_PORT: u16 = 1993;
 
-    /// The same for any load balancer of this machine, with a second listener where TLS begins behind the header.
+    /// A stage for any load balancer of this machine, with a second listener where TLS begins behind the header.
     fn stage_with_tls() -> Stage {
         let ground = Ground::new(2, |at, address| Backend::start(address, OFFER, at));
         let own = ground.network.address(1);

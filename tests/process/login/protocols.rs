@@ -1,4 +1,4 @@
-//! Every protocol but IMAP: logins, and readers of ill will.
+//! Every protocol but IMAP: logins, and clients of ill will.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};

@@ -107,7 +107,7 @@ fn a_login_that_goes_in_a_circle_ends() {
             log.contains("proxies appear to be looping?")
         });
     };
-    // At the same time: each takes as long as a reader waits for a backend.
+    // At the same time: each takes as long as a client waits for a backend.
     thread::scope(|scope| {
         for spoken in ALL {
             scope.spawn(move || try_login(spoken));

@@ -76,7 +76,7 @@ fn users_stay_while_sessions_are_alive_and_go_when_not() {
     homing.stop();
 }
 
-/// Not even the keeper is left, as when a whole control group is killed: dist/homing.service has `homing clean` run then.
+/// The keeper is gone too, as when a whole control group is killed: dist/homing.service has `homing clean` run then.
 #[test]
 fn clean_frees_writers_that_wait_for_killed_processes() {
     let mut homing = start();

@@ -19,12 +19,12 @@ use homing_kit::tier::{Builder, LMTP_BACKEND_PORT, LMTP_PORT, Proxy, Tier};
 pub enum Fault {
     #[default]
     None,
-    /// It takes the message, and answers only when the fault is gone.
+    /// The backend takes the message, and answers only when the fault is gone.
     HangsAfterData,
     ClosesAfterData,
     /// Each recipient is over quota.
     Refuses,
-    /// It offers STARTTLS, and cannot begin it.
+    /// The backend offers STARTTLS, and cannot begin it.
     RejectsTls,
 }
 
@@ -38,7 +38,7 @@ struct Shared {
     was_reset: AtomicBool,
 }
 
-/// It refuses recipients that begin with `unknown`.
+/// A mock LMTP backend that refuses recipients that begin with `unknown`.
 pub struct LmtpBackend {
     pub address: SocketAddr,
     shared: Arc<Shared>,

@@ -16,7 +16,7 @@ use homing_kit::standalone::{Homing, Site};
 /// What the tests need to know of a protocol.
 #[derive(Clone, Copy)]
 pub struct Spoken {
-    /// Its name in settings.
+    /// The protocol's name in settings.
     pub name: &'static str,
     /// All that a backend says before it is asked.
     greeting: &'static str,
@@ -175,12 +175,12 @@ pub struct Served {
     pub homing: Homing,
     pub services: Vec<Service>,
     pub front: SocketAddr,
-    /// Its addresses are the test's as long as this lives.
+    /// The network's addresses are the test's as long as this lives.
     _network: Network,
 }
 
 impl Served {
-    /// With two backends.
+    /// Starts a proxy with two backends.
     pub fn start(spoken: Spoken) -> Served {
         Served::with(spoken, |[one, two], port| {
             let name = spoken.name;

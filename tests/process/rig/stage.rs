@@ -1,4 +1,4 @@
-//! A Homing with a listener for mail readers, and its backends.
+//! A Homing with a listener for mail clients, and its backends.
 
 use std::io::{Read, Write};
 use std::net::SocketAddr;
@@ -18,7 +18,7 @@ pub use homing_kit::standalone::homing::{open_to_all, without_root};
 
 pub const BACKEND_PORT: u16 = 10143;
 
-/// Settings for mail readers alone, who need neither Dovecot nor a user.
+/// Settings for mail clients alone, who need neither Dovecot nor a user.
 pub fn lone_site(network: &Network) -> Site {
     let imap = SocketAddr::from((network.address(1), 1143));
     let servers = format!("\"{}\"", network.address(11));
@@ -31,7 +31,7 @@ pub fn lone_site(network: &Network) -> Site {
         ))
 }
 
-/// Readers, operators and HTTP are all that there is.
+/// Clients, operators and HTTP are all that there is.
 pub fn lone(site: Site) -> Site {
     site.alone()
         .listen_unix("admin", "admin")

@@ -1,4 +1,4 @@
-//! Orders that wait until nothing is under way in a user's sessions.
+//! Commands that wait until nothing is under way in a user's sessions.
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -22,7 +22,7 @@ fn homes(stage: &Stage, name: &str) -> Vec<String> {
     sessions.iter().map(home).collect()
 }
 
-/// Gives a command, with which somebody's command is under way; it is finished while the order waits.
+/// Gives a command, with which somebody's command is under way; it is finished while the command waits.
 fn gracefully(
     stage: &Stage,
     words: &[&str],
@@ -192,7 +192,7 @@ fn sessions_that_are_never_quiet_end_with_every_command_answered_or_unsent() {
     }
 }
 
-/// It speaks while it reads: what nobody reads would have the kernel throw away the rest.
+/// The client speaks while it reads: what nobody reads would have the kernel throw away the rest.
 #[test]
 fn a_slow_reader_gets_all_that_a_backend_has_said_before_it_closed() {
     let stage = Stage::start(lone);

@@ -80,7 +80,7 @@ fn a_backend_that_finishes_ends_the_session_behind_its_last_byte() {
 mod interop {
     use super::*;
 
-    /// The kernel goes on counting the bytes that such a reader has never confirmed.
+    /// The kernel goes on counting the bytes that such a client has never confirmed.
     #[test]
     fn a_reader_that_goes_in_the_middle_of_an_answer_leaves_no_connection() {
         for finishes_first in [false, true] {

@@ -1,4 +1,4 @@
-//! Operators see the sessions of mail readers, and end exactly those that they mean.
+//! Operators see the sessions of mail clients, and end exactly those that they mean.
 
 use std::io::Read;
 use std::net::{Ipv4Addr, TcpStream};
@@ -15,7 +15,7 @@ use crate::process::rig::stage::{Stage, give, lone, order};
 use homing_kit::standalone::client::Client;
 use homing_kit::standalone::wait_until;
 
-/// Readers are all that there is: no Dovecot has sessions that would have to be ended.
+/// Clients are all that there is: no Dovecot has sessions that would have to be ended.
 fn stage() -> Stage {
     Stage::start(lone)
 }

@@ -1,4 +1,5 @@
-//! Maintenance under load: a thousand readers are at work while each backend is drained and each proxy of a ring leaves, gracefully.
+//! Maintenance under load: a thousand clients are at work while each backend is drained and each proxy of a ring
+//! leaves, gracefully.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -19,7 +20,7 @@ use homing_kit::tier::Tier;
 
 /// Two of each user. Every fifth one fetches or sends mail now and then; the others, a thousand, stay.
 const READERS: usize = 1250;
-/// Backends, and proxies.
+/// The number of backends, and of proxies.
 const EACH: usize = 3;
 const IMAP_PORT: u16 = 10_143;
 const POP3_PORT: u16 = 10_110;
@@ -31,10 +32,10 @@ const WORK: Duration = Duration::from_secs(3);
 const QUIET: Duration = Duration::from_secs(2);
 /// What the proxy itself sends to a backend.
 const LOGIN_COMMANDS: [&str; 7] = ["I ID", "L LOGIN", "CAPA", "USER", "PASS", "EHLO", "AUTH"];
-/// With this many threads none needs much.
+/// The stack size: with this many threads none needs much.
 const STACK: usize = 256 * 1024;
 
-/// What backends and readers know together.
+/// What backends and clients know together.
 #[derive(Default)]
 struct Ledger {
     /// Where users have sessions, and how many.
@@ -109,7 +110,7 @@ fn begin(work: impl FnOnce() + Send + 'static) -> JoinHandle<()> {
 
 /// A connection to a backend.
 struct Visit<'a> {
-    /// Which backend.
+    /// The backend's number.
     number: usize,
     ledger: &'a Arc<Ledger>,
     input: BufReader<&'a TcpStream>,
@@ -164,7 +165,7 @@ fn serve_all(address: SocketAddr, number: usize, serve: Serve, ledger: Arc<Ledge
     });
 }
 
-/// A POP3 server. Its sessions are short: readers say if one of them ends before its QUIT.
+/// A POP3 server. Its sessions are short: clients say if one of them ends before its QUIT.
 fn serve_pop3(visit: &mut Visit<'_>) -> io::Result<()> {
     let mut out = visit.out;
     write!(out, "+OK ready\r\n")?;
@@ -195,7 +196,7 @@ fn serve_pop3(visit: &mut Visit<'_>) -> io::Result<()> {
             }
         }
     }
-    // A login whose user was being moved is repeated elsewhere. Any other loss its reader reports.
+    // A login whose user was being moved is repeated elsewhere. Any other loss its client reports.
     drop(guest);
     Ok(())
 }
@@ -414,7 +415,7 @@ impl Worker {
     }
 }
 
-/// `false`: the session has ended too early. One whose reader is silent for two seconds may end: on a busy machine a
+/// `false`: the session has ended too early. One whose client is silent for two seconds may end: on a busy machine a
 /// thread may wait that long for its turn.
 fn talk(session: &mut Session, dialogue: &Dialogue) -> bool {
     let mut last = clock::now();
@@ -558,6 +559,6 @@ fn nobody_notices_maintenance_under_load() {
     let faults = ledger.faults.lock();
     let some = &faults[..faults.len().min(20)];
     assert!(faults.is_empty(), "{}: {some:#?}", faults.len());
-    // Each backend and each proxy has lost all of its readers once.
+    // Each backend and each proxy has lost all of its clients once.
     assert!(ledger.logins.load(Ordering::Relaxed) > 2 * READERS);
 }

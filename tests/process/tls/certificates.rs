@@ -1,4 +1,4 @@
-//! What readers see in TLS, from files that only root may read.
+//! What clients see in TLS, from files that only root may read.
 
 use std::fs::{self, Permissions};
 use std::net::SocketAddr;

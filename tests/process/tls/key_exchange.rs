@@ -28,7 +28,7 @@ fn provider(groups: &[&'static dyn SupportedKxGroup]) -> Arc<CryptoProvider> {
     })
 }
 
-/// It sends a key share for the first group.
+/// A client that sends a key share for the first group.
 fn client(
     groups: &[&'static dyn SupportedKxGroup],
     version: &'static SupportedProtocolVersion,
@@ -43,7 +43,7 @@ fn client(
     ClientConnection::new(Arc::new(config), NAME.try_into().unwrap()).unwrap()
 }
 
-/// That of a usual client.
+/// The ClientHello of a usual client.
 pub fn client_hello() -> Vec<u8> {
     let mut hello = Vec::new();
     let mut tls = client(

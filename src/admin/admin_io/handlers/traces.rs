@@ -48,7 +48,7 @@ impl Handle<StartTrace> for Handlers<'_> {
 }
 
 impl Handle<ReadTrace> for Handlers<'_> {
-    /// The order comes from this proxy's own record of the start, which is logged. So a read cannot widen it.
+    /// The trace command comes from this proxy's own record of the start, which is logged. So a read cannot widen it.
     fn handle(&self, request: ReadTrace) -> Handled<TraceReport> {
         let id = u64::from_str_radix(&request.id, 16).ok();
         let command = id.and_then(|id| self.setup.daemon.mail.traces.command(id, clock::mono()));

@@ -1,21 +1,22 @@
 //! The dashboard: files that are part of the program, with no build step and no request to
 //! anybody else.
 
-/// The document.
+/// The dashboard's HTML.
 pub const HTML: &str = include_str!("index.html");
-/// How it looks.
+/// The dashboard's style sheet.
 pub const CSS: &str = include_str!("page.css");
-/// What it does.
+/// The dashboard's scripts.
 pub const JS: &str = concat!(
     include_str!("page.js"),
     include_str!("tier.js"),
     include_str!("user.js"),
     include_str!("backends.js")
 );
-/// Its icon.
+/// The dashboard's icon.
 pub const ICON: &str = include_str!("favicon.svg");
 
-/// Only these files, and questions to this very server. No form is sent, no frame may hold the page.
+/// The content security policy: only these files, and questions to this very server. No form is sent, no frame may hold
+/// the page.
 pub const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
     connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 

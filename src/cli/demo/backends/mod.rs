@@ -29,7 +29,7 @@ use state::State;
 
 pub(super) use imap::MARK;
 
-/// After an accept that has failed, such as for want of descriptors.
+/// The pause after an accept that has failed, such as for want of descriptors.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Serves one connection. An error means that the other side has gone.
@@ -114,7 +114,7 @@ impl Backend {
         Ok(())
     }
 
-    /// Refuses new connections and closes all others without a word, as the death of a mail server's processes does.
+    /// Refuses new connections and closes all others without a word, as the death of a backend's processes does.
     pub(super) fn crash(&self) {
         for listener in self.listeners.lock().drain(..) {
             // Only a socket that does not listen fails here.

@@ -163,7 +163,7 @@ fn wait(mut client: Client, common: &AdminOptions, targets: &[BackendId]) -> Don
     }
 }
 
-/// For people; nothing when standard error goes to a file.
+/// A progress bar for people; nothing when standard error goes to a file.
 fn bar() -> Option<ProgressBar> {
     if !std::io::stderr().is_terminal() {
         return None;

@@ -11,7 +11,7 @@ use homing_wire::admin::{Command, LoginsRow};
 /// What begins every line but the first.
 const INDENT: &str = "  ";
 
-/// Says it to people at a terminal. Scripts find the titles of the table in the first line, as ever.
+/// Says at a terminal whether everybody can log in. Scripts find the titles of the table in the first line, as ever.
 pub(crate) fn tell(client: &mut Client) -> Result<(), Failure> {
     let Some(room) = output::terminal() else {
         return Ok(());

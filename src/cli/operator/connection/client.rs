@@ -27,7 +27,7 @@ use homing_os::{clock, known_names};
 use homing_wire::admin::{Command, Host, MAX_LINE, handshake, waiting_causes};
 use homing_wire::name_text::may_have_id;
 
-/// A proxy greets at once; one that is just being started by Dovecot's master, soon.
+/// A proxy greets at once; a director that is just being started by Dovecot's master, soon.
 const GREETING_LIMIT: Duration = Duration::from_secs(5);
 /// A command may wait 30 s to run and 30 s more for its OK (docs/protocol/admin.md, waiting).
 const REPLY_LIMIT: Duration = Duration::from_secs(70);
@@ -93,7 +93,7 @@ impl Client {
         Ok(client)
     }
 
-    /// Where it is connected to.
+    /// Where the client is connected to.
     pub(crate) fn place(&self) -> &Place {
         &self.place
     }

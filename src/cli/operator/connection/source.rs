@@ -20,7 +20,7 @@ use homing_settings::network::SystemNetwork;
 use homing_settings::{self as settings, Clients, Config, ListenerKind, Sockets};
 use homing_wire::admin::User;
 
-/// Dovecot's own place for it.
+/// Dovecot's default path of the admin socket.
 const DEFAULT_SOCKET: &str = "/run/dovecot/director-admin";
 /// The configuration file that is read when there is one.
 const DEFAULT_SETTINGS: &str = "/etc/homing/homing.toml";
@@ -106,7 +106,7 @@ impl<'a> Source<'a> {
         })
     }
 
-    /// Connects to it.
+    /// Connects to the proxy.
     pub(crate) fn connect(&self) -> Result<Client, Failure> {
         match Client::connect(self.place()?) {
             Err(failure) if self.common.socket_path.is_none() => self.connect_to_default(failure),

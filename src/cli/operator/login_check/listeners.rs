@@ -12,7 +12,7 @@ use homing_settings::{CertificateDemand, Config, ListenAddress, Listener, Listen
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct MailListener {
     pub protocol: Protocol,
-    /// Where this machine reaches it.
+    /// Where this machine reaches the listener.
     pub address: SocketAddr,
     /// TLS begins with the first byte, and not by STARTTLS.
     pub has_implicit_tls: bool,

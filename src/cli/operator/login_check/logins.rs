@@ -32,7 +32,7 @@ pub(super) struct Logins<'a> {
     right: Arc<Credentials>,
     /// One wrong password for all logins, since Homing and Dovecot count a repeated one as one guess.
     wrong: Arc<Credentials>,
-    /// Of each line so far.
+    /// The verdict of each line so far.
     pub verdicts: Vec<Verdict>,
     /// A session at a backend of the tier, as the proxy has listed it.
     pub last_session: Option<MailSessionRow>,

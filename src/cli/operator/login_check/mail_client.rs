@@ -19,7 +19,8 @@ use homing_os::clock;
 use homing_tls::key_exchange::all_groups;
 use homing_tls::{Tls, trust};
 
-/// For all of one connection. It is longer than the proxy's default patience with a backend, whose failure says more.
+/// The timeout for one whole connection. It is longer than the proxy's default patience with a backend, whose failure
+/// says more.
 const TIME_LIMIT: Duration = Duration::from_secs(45);
 const CONNECT_LIMIT: Duration = Duration::from_secs(10);
 /// Most bytes of the response to one command.
@@ -35,7 +36,7 @@ pub(super) enum MailError {
         CONNECT_LIMIT.as_secs()
     )]
     NoConnection,
-    /// With the proxy's words.
+    /// The proxy has refused, in these words.
     #[error("the response is \"{1}\"")]
     Refused(Refusal, String),
     #[error("{0}")]

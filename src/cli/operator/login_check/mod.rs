@@ -123,7 +123,7 @@ fn password(user: &str, file: Option<&Path>) -> Result<Secret, Failure> {
     }
 }
 
-/// With the right password, and with a random one.
+/// Credentials with the right password, and with a random one.
 fn credentials(user: &str, password: &[u8]) -> Result<[Credentials; 2], Failure> {
     let invalid = "--login: the name is empty, or it or the password has a control character";
     let with = |password: &[u8]| {

@@ -3,7 +3,7 @@
 use super::mail_client::MailError;
 use homing_mail::Refusal;
 
-/// The worst one is the greatest.
+/// The result of one check. The worst is the greatest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Verdict {
     Passed,
@@ -22,7 +22,7 @@ impl Verdict {
         }
     }
 
-    /// For an error with the right password.
+    /// The verdict for an error with the right password.
     pub fn of_error(error: &MailError) -> Verdict {
         match error {
             MailError::Timeout
@@ -34,8 +34,8 @@ impl Verdict {
         }
     }
 
-    /// For a login with a wrong password. A rejection for another reason, such as a limit, does not show that the
-    /// password was checked.
+    /// The verdict for a login with a wrong password. A rejection for another reason, such as a limit, does not show
+    /// that the password was checked.
     pub fn of_wrong_password(login: &Result<(), MailError>) -> Verdict {
         match login {
             Ok(()) => Verdict::Failed,

@@ -171,7 +171,7 @@ pub(crate) struct AddArgs {
     pub(crate) tag: Option<String>,
     /// Address, name:HOST, or a host name, which stands for its named backend or for all of its addresses.
     pub(crate) host: String,
-    /// Its weight [default: 100 for a new one, unchanged for a known one].
+    /// The backend's weight [default: 100 for a new one, unchanged for a known one].
     #[arg(value_name = "WEIGHT", value_parser = clap::value_parser!(u32).range(0..=MAX_SAID))]
     pub(crate) weight: Option<u32>,
 }
@@ -182,7 +182,7 @@ pub(crate) struct UpdateArgs {
     pub(crate) common: AdminOptions,
     /// Address, name:HOST, or a host name, which stands for its named backend or for all of its addresses.
     pub(crate) host: String,
-    /// Its new weight.
+    /// The new weight.
     #[arg(value_name = "WEIGHT", value_parser = clap::value_parser!(u32).range(0..=MAX_SAID))]
     pub(crate) weight: u32,
 }
@@ -384,10 +384,10 @@ pub(crate) struct CertificatesArgs {
 pub(crate) struct ProxyArgs {
     #[command(flatten)]
     pub(crate) common: AdminOptions,
-    /// Its address, or name:HOST[:PORT] in a ring of named proxies.
+    /// The proxy's address, or name:HOST[:PORT] in a ring of named proxies.
     pub(crate) ip: String,
-    /// Its ring port [default: to add, the same as that of the proxy that is asked; to remove, the
-    /// first that there is].
+    /// The proxy's ring port [default: to add, the same as that of the proxy that is asked; to remove, the first that
+    /// there is].
     #[arg(value_parser = clap::value_parser!(u16).range(1..))]
     pub(crate) port: Option<u16>,
 }

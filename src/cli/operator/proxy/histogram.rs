@@ -26,7 +26,7 @@ const PROTOCOL: &str = "protocol";
 /// One histogram of the proxy.
 #[derive(Clone, Debug)]
 struct Counted {
-    /// `None`: of all cores.
+    /// The serving core; `None`: all cores.
     core: Option<u32>,
     kind: String,
     name: String,
@@ -49,7 +49,7 @@ struct HistogramJson<'a> {
     counts: Vec<(u64, u64)>,
 }
 
-/// Shows them.
+/// Shows the histograms.
 pub(crate) fn run(args: &HistogramArgs) -> Done {
     let mut client = connect(&args.common)?;
     client.must_be_homing("counts how long lookups take", "")?;
@@ -146,7 +146,7 @@ fn since(mut now: Vec<Counted>, before: &[Counted]) -> Vec<Counted> {
     now
 }
 
-/// Those with one of these names; without names all.
+/// The histograms with one of these names; without names all.
 fn choose(all: Vec<Counted>, names: &[String]) -> Result<Vec<Counted>, Failure> {
     let has = |it: &Counted, name: &String| it.name == *name || format!("{}s", it.kind) == *name;
     if let Some(unknown) = names

@@ -112,7 +112,8 @@ impl From<ApiError> for Failure {
     }
 }
 
-/// The proxy that the operator means, if it has a mail proxy that takes commands. `does`: what others do not do.
+/// Connects to the proxy that the operator means, if it takes commands about mail clients. `does`: what others do not
+/// do.
 fn connect_to_proxy(common: &AdminOptions, does: &str) -> Result<Client, Failure> {
     let mut client = connect(common)?;
     match client.features()?.knows_logins {

@@ -1,4 +1,4 @@
-//! Whether backends take readers' addresses from the proxy, as the one that runs by these settings has found out.
+//! Whether backends take clients' addresses from the proxy, as the one that runs by these settings has found out.
 
 use std::path::Path;
 

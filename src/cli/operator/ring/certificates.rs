@@ -104,7 +104,7 @@ struct Authority {
 }
 
 impl Authority {
-    /// The one of a directory. A new one is made where there is neither certificate nor key.
+    /// The authority of a directory. A new one is made where there is neither certificate nor key.
     fn open(dir: &Path, now: Wall) -> Result<Authority, Failure> {
         let (cert, key_file) = (dir.join("ca.pem"), dir.join("ca.key"));
         let made = DirBuilder::new().recursive(true).mode(0o700).create(dir);
@@ -176,7 +176,7 @@ fn signing_key(file: &[u8]) -> Result<KeyPair, String> {
     })
 }
 
-/// Of the authority, whenever it was made: signatures need its name and its key.
+/// The parameters of the authority, whenever it was made: signatures need its name and its key.
 fn params_of_authority(now: Wall) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name = rcgen::DistinguishedName::new();
@@ -187,7 +187,7 @@ fn params_of_authority(now: Wall) -> CertificateParams {
     params
 }
 
-/// From yesterday on, since clocks differ.
+/// Sets the validity, from yesterday on, since clocks differ.
 fn last(params: &mut CertificateParams, days: u64, now: Wall) {
     let at = |seconds| date_time_ymd(1970, 1, 1) + Duration::from_secs(seconds);
     params.not_before = at(now.0.saturating_sub(DAY));

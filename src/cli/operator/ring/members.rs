@@ -18,7 +18,7 @@ use homing_wire::named_member::NamedMember;
 /// Behind the status of a proxy after `homing leave`. "left" alone is the type of a neighbour.
 const HAS_LEFT: &str = "has left the tier";
 
-/// One of the three.
+/// Runs a `ring` command.
 pub(crate) fn run(command: &RingCommand) -> Done {
     match command {
         RingCommand::Status(args) => status(args),
@@ -36,7 +36,8 @@ fn status(common: &AdminOptions) -> Done {
     Ok(Outcome::default())
 }
 
-/// A ring of addresses says `ring synced` also of a proxy that is alone, as Dovecot's does. People get the truth.
+/// A ring of addresses says `ring synced` also of a proxy that is alone, as Dovecot's director does. People get the
+/// truth.
 fn status_of(peer: &Peer, all: &[Peer]) -> String {
     let has_kind = |kinds: &[&str]| all.iter().any(|row| kinds.contains(&row.kind.as_str()));
     let is_alone = has_kind(&["", "in", "out"]) && !has_kind(&["left", "right"]);

@@ -74,7 +74,7 @@ impl BackendRow {
         }
     }
 
-    /// Its drain and the progress, in a sentence.
+    /// The backend's drain and the progress, in a sentence.
     pub(super) fn drain_text(&self) -> Option<String> {
         let drain = self.drain.as_ref()?;
         let (moved, left) = (

@@ -51,7 +51,8 @@ pub(crate) fn read(file: Option<&Path>, source: &Source<'_>) -> Result<Vec<Vec<u
     }
 }
 
-/// The login name of each session at a proxy, of backend `backend` or of all. `ring`: also of those that the other proxies name.
+/// The login name of each session at a proxy, at `backend` or at any. `ring`: also of those that the other proxies
+/// name.
 pub(crate) fn of_sessions(
     client: &mut Client,
     ring: bool,

@@ -26,7 +26,7 @@ use homing_os::clock;
 use homing_wire::admin::{Command, FAILED, FailureRow};
 use homing_wire::identity::BackendId;
 
-/// Tells it.
+/// Runs `homing why`.
 pub(crate) fn run(args: &WhyArgs) -> Done {
     match &args.user {
         Some(user) => of_user(args, user),
@@ -110,7 +110,7 @@ fn failure_table<'a>(all: impl Iterator<Item = (&'a FailureRow, &'a str)>) -> Ta
     table
 }
 
-/// The same at all proxies.
+/// Shows the failed logins of all proxies.
 fn failures_of_ring(args: &WhyArgs) -> Done {
     let mut outcome = Outcome::default();
     let request = RingWhy {

@@ -11,7 +11,6 @@ use homing_wire::upgrade_state::{NamedMembers, RawSection, SectionWriter, Transf
 /// Further requests are dropped. Their causes repeat themselves.
 const MAX_REQUESTS: usize = 256;
 
-/// One request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Request {
     /// A connection to a member at this address has failed or ended.

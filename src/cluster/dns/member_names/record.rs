@@ -17,10 +17,10 @@ const RETRY_PAUSE: Duration = Duration::from_secs(5);
 pub(super) struct Record {
     name: DnsName,
     is_own: bool,
-    /// The one that is dialled. It outlasts empty answers: a wrong address admits nobody, and a right one keeps the ring
-    /// together while DNS is down.
+    /// The address that is dialled. It outlasts empty answers: a wrong address admits nobody, and a right one keeps the
+    /// ring together while DNS is down.
     address: Option<IpAddr>,
-    /// Those of the last answer that had any.
+    /// The addresses of the last answer that had any.
     all: Vec<IpAddr>,
     asked_at: Option<Mono>,
     is_running: bool,

@@ -32,7 +32,7 @@ fn operators_are_replied_to_by_their_tickets() {
     rig.mailbox.send(Message::Report(second));
     rig.quiet();
     assert!(is_readable(&rig.replies));
-    // Orders are not overtaken, but lists wait for nobody.
+    // Commands are not overtaken, but lists wait for nobody.
     let listed = (second, Reply::Report(vec![row()]));
     assert_eq!(rig.replies.take(), [listed]);
     assert!(!is_readable(&rig.replies));

@@ -17,14 +17,14 @@ const MAX_NAME: usize = 255;
 /// apart a stamp loses seconds, so a crossing command may look like a repair. Its proxy would repeat it for ever.
 const MAX_REJECTIONS: u8 = 8;
 
-/// A HOST line, in a block of hosts or with an origin.
+/// A HOST line, in a block of backends or with an origin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HostLine<'a> {
     /// The backend.
     pub id: BackendId,
-    /// Its weight.
+    /// The backend's weight.
     pub weight: u32,
-    /// Its tag; empty for none.
+    /// The backend's tag; empty for none.
     pub tag: &'a [u8],
     /// Out of service.
     pub down: bool,
@@ -32,7 +32,7 @@ pub struct HostLine<'a> {
     pub changed: Wall,
     /// Host name, if it can be written into replies and logs.
     pub name: Option<&'a str>,
-    /// When it was ordered, if the line says so.
+    /// When the change was ordered, if the line says so.
     pub stamps: Option<Stamps>,
 }
 
@@ -69,9 +69,9 @@ pub enum Announcer {
 /// What a HOST line did.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Merged {
-    /// It said nothing new. It is not forwarded.
+    /// The line said nothing new. It is not forwarded.
     Unchanged,
-    /// It is older than what is known here, which everybody is told. Proxies that meet after all were off
+    /// The line is older than what is known here, which everybody is told. Proxies that meet after all were off
     /// bring what they remember, and a command may overtake a repair.
     Older,
     /// The backend is new or changed: publish a snapshot, tell the others what is stored now, begin a
@@ -81,7 +81,7 @@ pub enum Merged {
         announcer: Announcer,
         /// The backend was not known.
         created: bool,
-        /// It has another tag, so its users are forgotten: the slot that they were filed under, which
+        /// The backend has another tag, so its users are forgotten: the slot that they were filed under, which
         /// is retired.
         retired: Option<BackendSlot>,
     },

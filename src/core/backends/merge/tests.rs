@@ -29,7 +29,7 @@ fn down(line: HostLine<'_>, when: u64) -> HostLine<'_> {
     }
 }
 
-/// 10.0.0.1 and 10.0.0.10 with 100 vhosts each, in sync.
+/// 10.0.0.1 and 10.0.0.10 with weight 100 each, in sync.
 fn two() -> Backends {
     let mut backends = Backends::new();
     for last in [1, 10] {

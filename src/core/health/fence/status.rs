@@ -15,9 +15,9 @@ pub enum FenceStatus {
     Running(MemberId),
     /// The command has failed. This stays while it is repeated.
     Failed {
-        /// How often it has run.
+        /// How often the command has run.
         attempts: u32,
-        /// Where it has failed last.
+        /// Where the command has failed last.
         at: MemberId,
         /// The exit status and the output, or why it could not run.
         reason: String,

@@ -80,9 +80,9 @@ struct Node {
     sessions: BTreeSet<BackendId>,
     /// The second check fails at all backends.
     no_login: bool,
-    /// Its version of the protocol is 1.0.
+    /// The proxy's version of the protocol is 1.0.
     is_old: bool,
-    /// Its fence command does not end when it is killed.
+    /// The proxy's fence command does not end when it is killed.
     ignores_kills: bool,
     already_sent: BTreeMap<usize, AlreadySent>,
     news: u64,
@@ -91,7 +91,7 @@ struct Node {
     ring: u8,
     /// Proxies with another number cannot be reached.
     net: u8,
-    /// What it has ordered.
+    /// What the proxy has ordered.
     ordered: Vec<Request>,
     said: Vec<(Level, String)>,
 }
@@ -342,7 +342,7 @@ impl World {
         }
     }
 
-    /// It starts again, and joins the ring of another one.
+    /// A proxy starts again, and joins the ring of another one.
     fn start(&mut self, at: usize, beside: usize) {
         let policy = self.nodes[at].health.policy().clone();
         let (list, ring, net) = {

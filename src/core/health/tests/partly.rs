@@ -236,7 +236,7 @@ fn one_that_fails_two_probes_of_three_is_found() {
     }
 }
 
-/// It fails again at a step of its slow start, and is good before it was taken down.
+/// A backend fails again at a step of its slow start, and is good before it was taken down.
 #[test]
 fn a_slow_start_that_is_broken_off_ends_with_the_whole_weight() {
     let policy = Policy {
@@ -276,7 +276,7 @@ fn any_deed() -> impl Strategy<Value = Deed> {
 }
 
 /// This many seconds after it has died nobody is sent to a backend any more: three probes, those of others that may die
-/// with it, and the orders.
+/// with it, and the commands.
 const DETECTION: u64 = 12;
 
 proptest! {

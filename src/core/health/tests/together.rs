@@ -15,7 +15,7 @@ fn cut_off(world: &mut World, at: usize) {
     world.nodes[at].blind = (1..=10).map(ip).collect();
 }
 
-/// It comes back, and takes over the list of the others.
+/// A proxy comes back, and takes over the list of the others.
 fn bring_back(world: &mut World, at: usize, beside: usize) {
     let list = world.nodes[beside].list.clone();
     let node = &mut world.nodes[at];
@@ -85,7 +85,7 @@ fn a_proxy_that_is_cut_off_empties_nothing_and_the_others_go_on() {
     assert_eq!(world.down(0), [0u8; 0]);
 }
 
-/// It comes back, and the ring takes over what it has: up and down as they were, with the later of both times.
+/// A proxy comes back, and the ring takes over what it has: up and down as they were, with the later of both times.
 fn bring_back_old_news(world: &mut World, at: usize) {
     let old = world.nodes[at].list.clone();
     let others = world.nodes[(at + 1) % 3].list.clone();

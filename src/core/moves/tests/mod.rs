@@ -17,7 +17,7 @@ const USER: UserKey = UserKey {
     tag: TagId(0),
     hash: HASH,
 };
-/// The same hash under another tag: another user.
+/// Another user, with the hash of `USER` under another tag.
 const NAMESAKE: UserKey = UserKey {
     tag: TagId(9),
     hash: HASH,

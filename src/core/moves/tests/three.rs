@@ -189,7 +189,7 @@ fn a_move_begun_again_before_the_others_have_ended_goes_round() {
     }
 }
 
-/// The same, but the sessions at 11 take longer to end than the others wait: one has ended its move when
+/// A move is begun again, and the sessions at 11 take longer to end than the others wait. One has ended its move when
 /// USER-KILLED comes, and another one that had ended it before takes part as in any move.
 #[test]
 fn a_move_begun_again_as_the_others_end_goes_round() {

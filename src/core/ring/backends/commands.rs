@@ -19,7 +19,7 @@ pub(crate) struct SetWeight<'a> {
     pub name: Option<&'a DnsName>,
     /// The tag of a new backend. A known one must have it.
     pub tag: Option<&'a [u8]>,
-    /// `None`: as it is.
+    /// The new weight; `None` leaves it as it is.
     pub weight: Option<u32>,
     /// A backend that is not there is added.
     pub may_add: bool,

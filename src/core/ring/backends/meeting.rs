@@ -13,7 +13,7 @@ use homing_wire::identity::BackendId;
 use homing_wire::ring::{Host, RingLevel};
 
 impl BackendLines {
-    /// HOST-HAND-START. Returns whether the peer's backends replace ours.
+    /// Handles a received HOST-HAND-START line. Returns whether the peer's backends replace ours.
     pub fn block_begins(&self, id: ConnId, is_theirs_complete: bool, tier: &mut TierState) -> bool {
         let is_ours_complete = tier.mesh.speaks_for_a_ring(id);
         let replaces_ours = is_theirs_complete && !is_ours_complete;
@@ -50,7 +50,7 @@ impl BackendLines {
         pass_on(merged, host.id, None, tier.mesh.member_at(id), tier);
     }
 
-    /// HOST-HAND-END. Returns whether the peer's backends have replaced ours.
+    /// Handles a received HOST-HAND-END line. Returns whether the peer's backends have replaced ours.
     pub fn block_ends(&mut self, id: ConnId, tier: &mut TierState) -> bool {
         let unnamed = tier.mesh.end_backend_block(id);
         let has_replaced = unnamed.is_some();
@@ -61,7 +61,8 @@ impl BackendLines {
         has_replaced
     }
 
-    /// HOST-GONE. A proxy that joins a complete ring brings a later command forward when it has joined.
+    /// Handles a received HOST-GONE line. A proxy that joins a complete ring brings a later command forward when it has
+    /// joined.
     pub fn gone_received(
         &mut self,
         id: ConnId,

@@ -30,7 +30,7 @@ const SWEEPS: u8 = 2;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fate {
     Removed,
-    /// It stays in the list.
+    /// The backend stays in the list.
     Emptied,
 }
 

@@ -9,9 +9,9 @@ use homing_wire::ring::Stamps;
 /// Whether users that were saved are taken in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Recall {
-    /// Perhaps a complete ring is found.
+    /// Wait: a complete ring may still be found.
     NotYet,
-    /// Nobody knows better.
+    /// Take the saved users in: no proxy knows better.
     Now,
     /// A complete ring was found: what it does not know was forgotten for a reason.
     Never,
@@ -60,7 +60,7 @@ pub(super) fn as_saved(backends: &Backends) -> Vec<SavedBackend> {
     saved.collect()
 }
 
-/// Whether a backend was ordered to be otherwise than the ring has it, and that is the last order. Of two that
+/// Whether a backend was ordered to be otherwise than the ring has it, and that is the last command. Of two that
 /// say no time the saved one counts, but not against a complete ring.
 fn is_later(list: &Backends, saved: &SavedBackend, has_met_ring: bool, now: Wall) -> bool {
     let ordered = Wall(saved.stamps.ordered);

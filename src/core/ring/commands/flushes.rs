@@ -177,7 +177,6 @@ struct Findings {
     is_checked: bool,
 }
 
-/// One flush.
 #[derive(Debug)]
 struct BackendFlush {
     ticket: Ticket,

@@ -65,7 +65,7 @@ impl GracePeriod {
         (now < self.nearly_over).then_some(self.nearly_over)
     }
 
-    /// The same period, but nearly over earlier by `lead`. Its first half always waits for silence.
+    /// Returns a period that is nearly over earlier by `lead`. Its first half always waits for silence.
     pub(crate) fn with_lead(self, lead: Duration) -> GracePeriod {
         let earlier = self.nearly_over - lead;
         GracePeriod {

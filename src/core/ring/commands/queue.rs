@@ -18,7 +18,7 @@ pub const MAX_REQUESTS: usize = 1024;
 pub(crate) enum Admission {
     RunsNow,
     Queued,
-    /// It would have to wait, and may not.
+    /// The command would have to wait, and may not.
     Busy,
 }
 

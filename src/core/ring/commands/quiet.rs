@@ -195,7 +195,7 @@ impl QuietQuestions {
         None
     }
 
-    /// QUIET or QUIET-IF. Returns the answer if it is ours.
+    /// Handles a received QUIET or QUIET-IF line. Returns the answer if it is ours.
     pub fn received<T: Table>(
         &mut self,
         id: ConnId,

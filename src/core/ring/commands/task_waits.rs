@@ -246,7 +246,7 @@ impl TaskWaits {
         }
     }
 
-    /// MAY-MOVE.
+    /// Handles a received MAY-MOVE line.
     pub fn received<T: Table>(&mut self, question: &MayMove, tier: &mut TierState, table: &mut T) {
         if tier.mesh.is_home(question.asker, question.turns) {
             self.question_is_home(question, tier);

@@ -17,12 +17,13 @@ const MAX_WAITING: usize = 2000;
 /// queues, which are sorted by time.
 #[derive(Debug, Default)]
 pub(super) struct Waitlist {
-    /// With the time from which the user stays. `None`: it is asked for once, and leaves the list if it is busy.
+    /// Each user, with the time from which the user stays. `None`: it is asked for once, and leaves the list if it is
+    /// busy.
     users: BTreeMap<UserKey, Option<Mono>>,
     unasked: Vec<UserKey>,
-    /// With the time of the next question.
+    /// Busy users, with the time of the next question.
     busy: VecDeque<(Mono, UserKey)>,
-    /// With the time until which they may move.
+    /// Free users, with the time until which they may move.
     free: VecDeque<(Mono, UserKey)>,
     /// With the time at which their wait ran out.
     staying: VecDeque<(Mono, UserKey)>,

@@ -40,7 +40,8 @@ impl Ring {
         }
     }
 
-    /// HOST-HAND-START. If the peer is in a complete ring and this proxy is not, what this one remembers gives way.
+    /// Handles a received HOST-HAND-START line. If the peer is in a complete ring and this proxy is not, what this one
+    /// remembers gives way.
     pub(super) fn backends_begin<T: Table>(
         &mut self,
         id: ConnId,
@@ -68,7 +69,7 @@ impl Ring {
         tier.mesh.members_mut().forget_commands();
     }
 
-    /// HOST-HAND-END.
+    /// Handles a received HOST-HAND-END line.
     pub(super) fn backends_end<T: Table>(&mut self, id: ConnId, table: &mut T) {
         if self.backend_lines.block_ends(id, &mut self.tier) {
             self.moves.repeat_held(&mut self.tier, table);

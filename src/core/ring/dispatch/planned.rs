@@ -13,8 +13,8 @@ use homing_wire::identity::BackendId;
 const MAX_SINGLE_MOVES: usize = 1024;
 
 impl Ring {
-    /// False: this process is being upgraded, or fencing does not know that the ring is a majority. The upgrade of any
-    /// proxy opens the ring for a moment.
+    /// Whether a planned move may begin. False: this process is being upgraded, or fencing does not know that the ring
+    /// is a majority. The upgrade of any proxy opens the ring for a moment.
     pub(super) fn may_begin_move(&self) -> bool {
         !self.interrupted.is_upgrading() && self.tier.require_majority().is_ok()
     }

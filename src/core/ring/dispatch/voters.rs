@@ -58,7 +58,7 @@ impl Ring {
         }
     }
 
-    /// BALLOT.
+    /// Handles a received BALLOT line.
     pub(super) fn ballot_received<T: Table>(&mut self, id: ConnId, ballot: Ballot, table: &T) {
         if self.tier.mesh.is_named()
             && let Some(voters) = self.ballots.received(id, ballot, &mut self.tier)

@@ -24,7 +24,7 @@ const STATES: [DrainState; 6] = [
 pub enum DrainState {
     /// Users leave at the rate that was asked for.
     Draining,
-    /// They leave as others arrive: `director_max_parallel_moves` users are moving.
+    /// Users leave as others arrive: `director_max_parallel_moves` users are moving.
     Full,
     /// The ring is not synced: nobody leaves.
     Unsynced,
@@ -45,15 +45,15 @@ pub struct Draining {
     pub backend: BackendId,
     /// Users a second.
     pub rate: NonZeroU32,
-    /// How it is.
+    /// The state of the drain.
     pub state: DrainState,
     /// Users that have left, or are leaving.
     pub moved: u64,
     /// The backend's weight before; `None`: it had none then.
     pub weight: Option<u32>,
-    /// When it began.
+    /// When the drain began.
     pub begun: Wall,
-    /// The proxy that does it.
+    /// The proxy that carries the drain out.
     pub proxy: MemberId,
     /// Users leave when their sessions are quiet, and then in any case; `None`: they do not wait.
     pub until: Option<Wall>,
@@ -67,13 +67,14 @@ pub(super) struct Drain {
     pub number: u32,
     /// When the last line about it came, or was written.
     pub last_line: Mono,
-    /// It was cancelled, or its backend has gone or has a weight again. It is kept, so that older lines are recognised.
+    /// The drain was cancelled, or its backend has gone or has a weight again. It is kept, so that older lines are
+    /// recognised.
     pub is_over: bool,
     /// The backend's weight has been 0 since this proxy learnt of the drain.
     pub has_no_weight: bool,
     /// Others do not know yet that it is done.
     pub is_unannounced: bool,
-    /// When this proxy goes on with it. `None`: it is over, or another proxy carries it out.
+    /// When this proxy goes on with the drain. `None`: it is over, or another proxy carries it out.
     pub next_turn: Option<Mono>,
     /// When the next user may leave.
     pub next_user: Mono,
@@ -84,7 +85,7 @@ pub(super) struct Drain {
     pub backlog: Backlog,
     /// Some users were found since the first shard.
     pub is_occupied: bool,
-    /// It is done. This proxy only checks whether a user has come back, or is known to no other proxy.
+    /// The drain is done. This proxy only checks whether a user has come back, or is known to no other proxy.
     pub only_checks: bool,
 }
 
@@ -107,7 +108,7 @@ impl Drain {
         }
     }
 
-    /// `None`: no proxy that we know writes this line.
+    /// The drain that a DRAIN line describes. `None`: no proxy that we know writes this line.
     pub fn from_line(line: &DrainLine, now: Mono) -> Option<Drain> {
         let state = match line.state.checked_sub(1) {
             None => DrainState::Done,
@@ -147,7 +148,7 @@ impl Drain {
         }
     }
 
-    /// This proxy carries it out from the first user on, at this time.
+    /// This proxy carries the drain out from the first user on, at this time.
     pub fn begin(&mut self, at: Mono) {
         self.next_user = at;
         self.next_turn = Some(at);

@@ -81,7 +81,8 @@ impl Drains {
         }
     }
 
-    /// DRAIN. The line with the higher number counts, and the sender of an older one is sent ours.
+    /// Handles a received DRAIN line. The line with the higher number counts, and the sender of an older one is sent
+    /// ours.
     pub fn received(&mut self, id: ConnId, line: &DrainLine, backends: &Backends, mesh: &mut Mesh) {
         let now = mesh.now();
         let Some(mut news) = Drain::from_line(line, now.mono) else {

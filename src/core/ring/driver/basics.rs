@@ -9,9 +9,9 @@ pub struct ConnId(pub u64);
 /// The two clocks, read once for each input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Now {
-    /// For timeouts.
+    /// The monotonic clock, for timeouts.
     pub mono: Mono,
-    /// For the time stamps of users.
+    /// The wall clock, for the time stamps of users.
     pub wall: Wall,
 }
 
@@ -22,13 +22,13 @@ pub enum Permission {
     Always,
     /// The driver feeds [`crate::ring::Input::Stalled`] if `stall` nanoseconds pass between two of its turns.
     Watched {
-        /// The proxy may go on for so long from the beginning of the driver's turn.
+        /// The mail threads may go on for so long from the beginning of the driver's turn.
         stall: u64,
-        /// It must wait instead: the proxy is catching up.
+        /// The mail threads must wait, because the ring thread is catching up.
         is_paused: bool,
     },
     /// With fencing: until the lease expires. `None`: there is none.
     Leased(Option<Mono>),
-    /// Not at all: an authenticated majority refuses this named proxy.
+    /// No relaying and no logins: an authenticated majority refuses this named proxy.
     Excluded,
 }

@@ -19,7 +19,7 @@ use homing_wire::ring::{MemberId, Task};
 pub enum TierCommand {
     /// Adds a backend, or gives a known one another weight.
     SetBackend {
-        /// Its address.
+        /// The backend's id.
         backend: BackendId,
         /// Tag of a new one; a known one keeps its tag, which must be this one if it is given.
         tag: Option<Vec<u8>>,
@@ -28,18 +28,18 @@ pub enum TierCommand {
     },
     /// Adds a backend of a host name; nothing happens if it is known.
     AddNamed {
-        /// Its address.
+        /// The backend's id.
         backend: BackendId,
         /// The host name.
         name: String,
-        /// Its tag; empty for none.
+        /// The backend's tag; empty for none.
         tag: Vec<u8>,
-        /// Its weight.
+        /// The backend's weight.
         weight: u32,
     },
     /// [`TierCommand::SetBackend`] for a backend that is known by its DNS name.
     SetNamed {
-        /// Its name.
+        /// The backend's name.
         name: DnsName,
         /// Tag of a new one; a known one keeps its tag, which must be this one if it is given.
         tag: Option<Vec<u8>>,
@@ -50,14 +50,14 @@ pub enum TierCommand {
     Discover {
         /// The targets.
         names: Vec<DnsName>,
-        /// Their tag; empty for none.
+        /// The targets' tag; empty for none.
         tag: Vec<u8>,
     },
     /// Gives a known backend another weight.
     UpdateBackend {
-        /// Its address.
+        /// The backend's id.
         backend: BackendId,
-        /// Must be its tag if it is given.
+        /// A tag that the backend must have, if one is given.
         tag: Option<Vec<u8>>,
         /// Weight; `None`: as it is, but the others are told about it.
         weight: Option<u32>,
@@ -127,7 +127,7 @@ pub enum CommandError {
     /// The backend is not in the list, or does not fit.
     #[error(transparent)]
     Backend(#[from] BackendError),
-    /// [`MAX_WEIGHT`].
+    /// The weight is above [`MAX_WEIGHT`].
     #[error("weight {0} is above {MAX_WEIGHT}")]
     WeightTooHigh(u32),
     /// The last change of this backend is still on its way round the ring.
@@ -148,7 +148,7 @@ pub enum CommandError {
     /// There is no such proxy.
     #[error("proxy is not in the ring")]
     UnknownProxy,
-    /// [`crate::members::MAX_MEMBERS`].
+    /// There would be more than [`crate::members::MAX_MEMBERS`] proxies.
     #[error("no room for another proxy")]
     TooManyProxies,
     /// An address cannot join a ring of named proxies.
@@ -177,7 +177,7 @@ pub enum CommandError {
     /// There is no drain of this backend.
     #[error("backend {} is not being drained", ip_text(*.0))]
     NotDraining(BackendId),
-    /// [`crate::ring::MAX_DRAINS`].
+    /// There would be more than [`crate::ring::MAX_DRAINS`] drains.
     #[error("too many backends are being drained")]
     TooManyDrains,
     /// A proxy of the ring does not know [`homing_wire::ring::Command::Quiet`].
@@ -192,7 +192,7 @@ pub enum CommandError {
         "the other proxies do not say which sessions are quiet: look at `homing ring status`, and try again"
     )]
     Unanswered,
-    /// A graceful order was not carried out, since a later one is about the same user.
+    /// A graceful command was not carried out, since a later one is about the same user.
     #[error(
         "another command for this user came meanwhile: `homing user show USER` shows where the user is; repeat this \
          command if it is still wanted"
@@ -234,7 +234,7 @@ pub enum CommandError {
         "no majority has confirmed the change yet: check the list in `homing ring status`, and repeat the command"
     )]
     VotersUndecided,
-    /// [`homing_wire::ring::MAX_VOTERS`].
+    /// There would be more than [`homing_wire::ring::MAX_VOTERS`] voters.
     #[error(
         "a ring of names with director_fencing has {} proxies at most: remove one first",
         homing_wire::ring::MAX_VOTERS
@@ -248,9 +248,9 @@ pub enum CommandError {
 /// Users who have not moved, because their tasks did not end in time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Staying {
-    /// How many.
+    /// The number of users who have not moved.
     pub count: usize,
-    /// The task of one of them.
+    /// The task of one such user.
     pub task: Task,
 }
 

@@ -11,17 +11,19 @@ pub(crate) const NOWHERE: BackendId = BackendId::new(IpAddr::V4(Ipv4Addr::UNSPEC
 /// Whose sessions end.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Kick {
-    /// Those of a user hash, because it moves. [`crate::ring::Input::Kicked`] is the answer, whatever came of it.
+    /// The sessions of a user hash, because it moves. [`crate::ring::Input::Kicked`] is the answer, whatever came of
+    /// it.
     Moved(UserKey),
-    /// Those of a user hash on all backends but this one.
+    /// The sessions of a user hash on all backends but this one.
     Hash(UserHash, BackendId),
-    /// Those of a login name.
+    /// The sessions of a login name.
     User(Vec<u8>),
-    /// Those of a mailbox that Dovecot's login processes relay. Homing's own proxy ends its sessions gracefully instead.
+    /// The sessions of a mailbox that Dovecot's login processes relay. Homing's own proxy ends its sessions gracefully
+    /// instead.
     AtDovecot(Vec<u8>),
-    /// Those whose passdb field has a value.
+    /// The sessions whose passdb field has a value.
     Alt(Vec<u8>, Vec<u8>),
-    /// Those that Dovecot's login processes relay to the former address of a named backend.
+    /// The sessions that Dovecot's login processes relay to the former address of a named backend.
     AtAddress {
         /// The backend's name, by which Dovecot 2.3 finds them.
         name: String,
@@ -35,13 +37,13 @@ pub enum Kick {
 pub struct Flush {
     /// The user.
     pub key: UserKey,
-    /// Backend that it left.
+    /// Backend that the user left.
     pub old: BackendId,
-    /// Whether that one was down when the move began.
+    /// Whether the old backend was down when the move began.
     pub old_down: bool,
-    /// Weight that it had then.
+    /// The old backend's weight when the move began.
     pub old_weight: u32,
-    /// Backend that it goes to.
+    /// Backend that the user goes to.
     pub new: BackendId,
     /// Host name of that one, if it has one.
     pub new_name: Option<String>,
@@ -52,6 +54,6 @@ pub struct Flush {
 pub enum FlushResult {
     /// The user's backend processes are gone: no delay is needed.
     Succeeded,
-    /// They may be there still, or the script could not be run.
+    /// The user's backend processes may be there still, or the script could not be run.
     Failed,
 }

@@ -73,9 +73,9 @@ pub enum Event {
     Closed {
         /// Who was at the other end; `None`: it never said.
         proxy: Option<MemberId>,
-        /// Where it came from, or was dialled.
+        /// Where the connection came from, or was dialled.
         address: IpAddr,
-        /// Why.
+        /// Why the connection was closed.
         why: String,
         /// Our neighbours did as they should, or it was they who are at fault.
         level: Level,
@@ -84,9 +84,9 @@ pub enum Event {
     Lost {
         /// Who was at the other end.
         proxy: Option<MemberId>,
-        /// Where it came from, or was dialled.
+        /// Where the connection came from, or was dialled.
         address: IpAddr,
-        /// It was left or right.
+        /// The peer was our left or right neighbour.
         neighbour: bool,
     },
     /// A peer says why it closes.
@@ -97,7 +97,7 @@ pub enum Event {
     Refused(IpAddr, &'static str),
     /// All proxies agree; nanoseconds since the round began.
     Synced(u64),
-    /// They may not.
+    /// The proxies may disagree on the backends.
     NotSynced,
     /// Nobody else can be reached, or nobody wants us: this one ended the connection before it said a word.
     Alone(Option<MemberId>),
@@ -105,9 +105,9 @@ pub enum Event {
     TwoBackends {
         /// The user.
         hash: UserHash,
-        /// Where it was there.
+        /// The user's backend at the other proxy.
         theirs: BackendId,
-        /// Where it is now.
+        /// The user's backend now.
         winner: BackendId,
     },
     /// A proxy's backends are others than ours, twice the same: all are told about again.
@@ -158,7 +158,7 @@ pub enum Event {
 /// The source of a command.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Asker {
-    /// By whatever tool.
+    /// An operator, by whatever tool.
     #[default]
     Operator,
     /// The health of backends.
@@ -185,24 +185,24 @@ pub enum Change {
     Weight {
         /// The backend.
         backend: BackendId,
-        /// Its weight before, or what a new one would have had.
+        /// The backend's weight before, or what a new one would have had.
         from: u32,
-        /// Its weight now.
+        /// The backend's weight now.
         to: u32,
-        /// Who wants that.
+        /// The source of the command.
         by: Asker,
     },
     /// A backend is put into service, or taken out.
     UpDown {
         /// The backend.
         backend: BackendId,
-        /// It is down now.
+        /// The backend is down now.
         down: bool,
-        /// Its weight.
+        /// The backend's weight.
         weight: u32,
         /// When that changed before; 0: never.
         since: Wall,
-        /// Who wants that.
+        /// The source of the command.
         by: Asker,
     },
     /// A backend is being drained, or at another rate: users a second.
@@ -299,7 +299,7 @@ impl fmt::Display for Change {
 }
 
 impl Event {
-    /// How much it matters.
+    /// How much the event matters.
     pub fn level(&self) -> Level {
         match self {
             Event::Left(_)

@@ -18,9 +18,9 @@ pub enum Input<'a> {
     Start,
     /// Somebody connected to the ring listener. `conn` is from [`crate::ring::Ring::next_conn`].
     Accepted {
-        /// Its number from now on.
+        /// The connection's number from now on.
         conn: ConnId,
-        /// Where it comes from.
+        /// Where the connection comes from.
         source: IpAddr,
     },
     /// A connection of [`crate::ring::Output::Dial`] is there.
@@ -69,8 +69,8 @@ pub enum Input<'a> {
     Promoted(&'a [u8], Result<(), &'a str>),
     /// An operator asks for something; [`crate::ring::Output::Answer`] will be the answer.
     Request(Ticket, &'a Request),
-    /// The same for several: lookups see what they change, and the others are told about it, in one go. The hash rings
-    /// of a thousand backends take as long to make as ten thousand lookups.
+    /// Several requests at once: lookups see what they change, and the others are told about it, in one go. The hash
+    /// rings of a thousand backends take as long to make as ten thousand lookups.
     Requests(&'a [(Ticket, Request)]),
     /// An operator has given this proxy a command: who and what, for the logs of others.
     Audit(&'a AuditEntry),
@@ -98,7 +98,7 @@ pub enum Input<'a> {
     /// True: commands that wait are set aside for the next process ([`crate::ring::Ring::waiting_commands`]). False: they go
     /// on here, because the upgrade has failed or this is the new process.
     Upgrading(bool),
-    /// The process will end soon: graceful orders about single users that wait here are carried out now.
+    /// The process will end soon: graceful commands about single users that wait here are carried out now.
     Hurry,
     /// The process is about to end. The last input; nobody is accepted any more.
     Leave,

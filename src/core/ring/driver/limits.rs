@@ -5,11 +5,11 @@ use std::time::Duration;
 /// Whether connections to other proxies are encrypted and authenticated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tls {
-    /// Never.
+    /// TLS is never used.
     Off,
-    /// Where the other side offers it too; Dovecot never does.
+    /// TLS is used where the other side offers it too; Dovecot never does.
     Offered,
-    /// Always: others are refused.
+    /// TLS is always used: peers without it are refused.
     Required,
 }
 

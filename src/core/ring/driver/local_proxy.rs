@@ -13,7 +13,7 @@ pub struct LocalTask {
     pub user: Vec<u8>,
     /// The protocol and the command.
     pub activity: String,
-    /// For how long it has run.
+    /// For how long the task has run.
     pub seconds: u32,
 }
 

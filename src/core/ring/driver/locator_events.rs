@@ -14,16 +14,16 @@ pub enum LocatorEvent {
     Changed {
         /// The backend.
         backend: BackendId,
-        /// Its address before.
+        /// The backend's address before.
         from: Option<IpAddr>,
-        /// Its address now.
+        /// The backend's address now.
         to: Option<IpAddr>,
     },
     /// The change is over at this proxy.
     Confirmed {
         /// The backend.
         backend: BackendId,
-        /// Its new address.
+        /// The backend's new address.
         address: IpAddr,
     },
     /// DNS here has long given an address that the ring does not accept.
@@ -32,14 +32,14 @@ pub enum LocatorEvent {
         backend: BackendId,
         /// The address.
         address: IpAddr,
-        /// The other backend that has it.
+        /// The other backend that has the address.
         owner: Option<BackendId>,
     },
     /// DNS here does not give the address from before the start.
     Unverified {
         /// The backend.
         backend: BackendId,
-        /// That address.
+        /// The backend's address from before the start.
         address: IpAddr,
     },
     /// This neighbour cannot dial named backends.

@@ -4,12 +4,12 @@ use std::fmt;
 
 use homing_wire::ring::MemberId;
 
-/// Such an event.
+/// A log event about this proxy's own place in the ring.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Notice {
     /// The process has stood still for this many seconds, and joins the ring again.
     Stalled(u64),
-    /// It serves again.
+    /// The process serves again.
     CaughtUp,
     /// A majority has granted a lease, and there was none.
     LeaseGranted,
@@ -29,7 +29,7 @@ pub enum Notice {
     NoVote(VoteObstacle),
     /// An authenticated majority refuses this named proxy.
     Excluded,
-    /// It does so no more.
+    /// The majority has stopped refusing this named proxy.
     NotExcluded,
 }
 

@@ -28,20 +28,20 @@ pub enum Output {
     AbortKick(UserKey),
     /// Run the flush script.
     Flush(Flush),
-    /// Its result is no longer waited for.
+    /// Stop waiting for the result of this user's flush script.
     AbortFlush(UserKey),
     /// Run a tag's `promote_command`. [`crate::ring::Input::Promoted`] is the answer.
     Promote(Box<Promote>),
     /// Lookups of this user that wait must be tried again. After a new snapshot all are anyway.
     Wake(UserKey),
-    /// For who asked ([`crate::ring::Input::Request`]).
+    /// The answer to a request ([`crate::ring::Input::Request`]).
     Answer(Ticket, Answer),
-    /// For the thread that asks and answers queries.
+    /// An event for the thread that asks and answers queries.
     Query(Box<QueryEvent>),
     /// Keep this for the next process, in place of the one before. After [`crate::ring::Ring::save_votes_on_disk`],
     /// [`crate::ring::Input::VotesSaved`] with the serial is the answer.
     SaveVotes(u64, Box<SavedVotes>),
-    /// For the log.
+    /// An event for the log.
     Event(Event),
 }
 

@@ -72,17 +72,17 @@ impl fmt::Display for HomesEvent {
 /// What the log says of a tag.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TagEvent {
-    /// It has failed over. The text is the record's.
+    /// The tag has failed over. The text is the record's.
     FailedOver(String),
-    /// Its record was lifted, or its `standby` setting has changed.
+    /// The tag's record was lifted, or its `standby` setting has changed.
     PrimariesServe,
     /// The switch is over at this proxy.
     Switched,
-    /// It should fail over, but for this reason.
+    /// The tag should fail over, but for this reason.
     CannotFailOver(String),
-    /// This proxy runs its `promote_command` for this backend.
+    /// This proxy runs the tag's `promote_command` for this backend.
     Promoting(BackendId),
-    /// That has failed in these words.
+    /// The tag's `promote_command` has failed with this message.
     PromotionFailed(String),
 }
 

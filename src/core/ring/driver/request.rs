@@ -22,10 +22,10 @@ pub(crate) const SYNC_LIMIT: Duration = Duration::from_secs(30);
 pub struct Ticket(pub u64);
 
 impl Ticket {
-    /// Those from here on belong to the health of backends.
+    /// Tickets from here on belong to the health of backends.
     pub const FIRST_OF_HEALTH: Ticket = Ticket(0b11 << 62);
 
-    /// Those from here on belong to the host names of backends, or to health.
+    /// Tickets from here on belong to the host names of backends, or to health.
     pub const FIRST_OF_HOST_NAMES: Ticket = Ticket(1 << 63);
 
     pub(crate) fn asker(self) -> Asker {
@@ -53,9 +53,9 @@ pub enum Request {
     },
     /// The users of all backends are forgotten. Ends no sessions.
     ForgetAll,
-    /// A kick that does not wait for others; any other order as [`Request::Command`] has it.
+    /// A kick that does not wait for others; any other command as [`Request::Command`] has it.
     KickNoWait(TierCommand),
-    /// One that waits for quiet sessions. It is answered when it is carried out; a drain when it has begun.
+    /// A request that waits for quiet sessions. It is answered when it is carried out; a drain when it has begun.
     Graceful(Graceful),
     /// Which proxies have not ended the sessions of the moves and kicks before? [`Answer::Unconfirmed`] comes when all
     /// that can be reached have, or after `move_timeout`.
@@ -77,7 +77,7 @@ pub enum Request {
 pub struct FailoverRequest {
     /// The tag.
     pub tag: Vec<u8>,
-    /// Also if its standby is down, and so behind.
+    /// Also if the tag's standby is down, and so behind.
     pub force: bool,
 }
 
@@ -97,18 +97,18 @@ pub struct Graceful {
     pub request: Box<Request>,
     /// The user, if it is about one.
     pub user: UserHash,
-    /// Then it is carried out in any case, in seconds from now.
+    /// The timeout in seconds from now, after which the request is carried out in any case.
     pub seconds: u32,
 }
 
 /// What came of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// It was carried out.
+    /// The request was carried out.
     Done,
-    /// To [`Request::Confirmations`]: these have not confirmed.
+    /// Answers [`Request::Confirmations`]: these proxies have not confirmed.
     Unconfirmed(Vec<MemberId>),
-    /// Not, or one does not know.
+    /// The request was not carried out, or its result is unknown.
     Failed(RequestError),
 }
 
@@ -121,7 +121,7 @@ impl From<Result<(), RequestError>> for Answer {
 /// Why a request is not done.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum RequestError {
-    /// It was not carried out, and nothing was changed.
+    /// The request was not carried out, and nothing was changed.
     #[error(transparent)]
     Command(#[from] CommandError),
     /// The ring was not synced in time. Either it was not carried out, or it was and others may not have
@@ -145,28 +145,28 @@ pub enum RequestError {
 /// Why a failback, or an operator's failover, is not done.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum FailbackError {
-    /// There is nothing to lift.
+    /// The tag has not failed over.
     #[error("it has not failed over: `homing status` shows the role of each backend")]
     NotFailedOver,
-    /// It would fail over again at once, or have no backend.
+    /// The tag would fail over again at once, or have no backend.
     #[error(
         "no primary is up with a weight: repair one, and wait until `homing status` shows it as up. After `homing \
          backend disable` run `homing backend enable`"
     )]
     NoPrimary,
-    /// Not all proxies could keep the change.
+    /// Some proxy could not keep the change.
     #[error("{0}")]
     Unsupported(Unsupported),
     /// The record was set again before the switch was over.
     #[error("it has failed over again, because its primaries went down")]
     FailedOverAgain,
-    /// There is nothing to set.
+    /// The tag has failed over already.
     #[error("it has failed over already")]
     HasFailedOver,
-    /// The settings name none, or it is no backend.
+    /// The settings name no standby, or it is no backend.
     #[error("it has no standby: `homing status` shows the role of each backend")]
     NoStandby,
-    /// It may lack mail.
+    /// The standby may lack mail.
     #[error(
         "its standby is down or has no weight, and lacks the mail since then. Repair the primary if you can. With \
          --force the standby serves all the same"
@@ -196,7 +196,7 @@ impl Request {
         matches!(self, Request::Command(command) | Request::KickNoWait(command) if command.is_kick())
     }
 
-    /// Whether it runs in a synced ring only. That a proxy is removed may be what the ring waits for.
+    /// Whether the request runs in a synced ring only. That a proxy is removed may be what the ring waits for.
     pub(crate) fn needs_sync(&self) -> bool {
         match self {
             Request::Command(order) | Request::KickNoWait(order) => {

@@ -64,7 +64,7 @@ struct Lease {
     restored: Option<Mono>,
     /// Until then the kernel may still send what was written under an earlier lease, or by an earlier process.
     leftovers_until: Mono,
-    /// That lease has expired in this process, so no held move may wait for its sessions any more.
+    /// The earlier lease has expired in this process, so no held move may wait for its sessions any more.
     has_expired: bool,
     /// Roll calls before this serial were sent with other neighbours or proxies.
     ring_since: u64,
@@ -168,7 +168,7 @@ impl Leases {
         }
     }
 
-    /// `None`: fencing is off.
+    /// The state of fencing. `None`: fencing is off.
     pub fn status(&self, held_moves: usize, mesh: &Mesh) -> Option<FencingStatus> {
         let lease = self.0.as_ref()?;
         let now = mesh.now().mono;

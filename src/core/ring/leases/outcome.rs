@@ -9,7 +9,7 @@ use homing_wire::ring::{Attendance, Fingerprint, Hash, RollCall, RollEntry};
 #[derive(Debug)]
 pub(crate) struct EndingSessions {
     pub users: Vec<Hash>,
-    /// There are some whose users are not known.
+    /// Some ending sessions belong to users that are not known.
     pub has_others: bool,
 }
 

@@ -37,7 +37,7 @@ pub(crate) struct RollCalls {
     grants: Grants,
     /// Ours that found no other proxy to pass. It is home at the next tick.
     returned: Option<RollCall>,
-    /// Those of others that wait for what they must not overtake, the newest of each.
+    /// The roll calls of other proxies that wait for what they must not overtake, the newest of each.
     parked: BTreeMap<MemberId, RollCall>,
     /// This proxy has left its tier.
     has_left: bool,
@@ -168,7 +168,7 @@ impl RollCalls {
         self.returned.take()
     }
 
-    /// ROLL. Returns it if it is ours, and home.
+    /// Handles a received ROLL line. Returns it if it is ours, and home.
     pub fn received(&mut self, id: ConnId, call: &RollCall, mesh: &mut Mesh) -> Option<RollCall> {
         let from = match call.flags.cut_short || call.detour.is_some() {
             true => mesh.right(),

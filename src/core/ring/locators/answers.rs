@@ -18,7 +18,7 @@ const MAX_ADDRESSES: usize = 32;
 /// The last answer for one name.
 #[derive(Debug)]
 pub(super) struct DnsAnswer {
-    /// The preferred one first.
+    /// The name's addresses, the preferred one first.
     pub addresses: Vec<IpAddr>,
     /// Since when the name has had these addresses.
     pub since: Mono,
@@ -42,7 +42,7 @@ impl DnsAnswer {
 pub(super) struct DnsAnswers(BTreeMap<BackendId, DnsAnswer>);
 
 impl DnsAnswers {
-    /// `None`: DNS has not answered lately.
+    /// The last DNS answer for a backend. `None`: DNS has not answered lately.
     pub fn of(&self, backend: BackendId, now: Mono) -> Option<&DnsAnswer> {
         self.0.get(&backend).filter(|answer| answer.counts(now))
     }

@@ -78,7 +78,7 @@ impl LocatorKeeper {
         }
     }
 
-    /// LOCATE.
+    /// Handles a received LOCATE line.
     pub fn poll_received(&mut self, poll: LocatePoll, tier: &mut TierState) {
         tier.follow_locator_records();
         self.polls.received(poll, &self.answers, tier);

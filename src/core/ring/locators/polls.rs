@@ -81,7 +81,7 @@ impl Polls {
         }
     }
 
-    /// LOCATE.
+    /// Handles a received LOCATE line.
     pub fn received(&mut self, mut poll: LocatePoll, answers: &DnsAnswers, tier: &mut TierState) {
         let is_ours = poll.asker == tier.mesh.me();
         if !tier.mesh.may_go_on(poll.hops, poll.turns) {

@@ -19,7 +19,7 @@ pub(super) struct LocatorRecord {
     /// When the backend last got an address.
     pub since: Wall,
     pub address: Option<IpAddr>,
-    /// The latest first.
+    /// The backend's former addresses, the latest first.
     pub former: Vec<IpAddr>,
 }
 

@@ -32,7 +32,7 @@ pub(super) type OneLine = (Option<MemberId>, HandUsers<'static>);
 #[derive(Debug)]
 pub(super) struct Announcements {
     news: Vec<News>,
-    /// Which hashes are among them, nearly: two lines about one user must not change places.
+    /// An approximate set of the hashes that wait: two lines about one user must not change places.
     marks: Box<[u64]>,
     lines: Vec<OneLine>,
     /// Where lines were written that are gone.
@@ -40,7 +40,7 @@ pub(super) struct Announcements {
 }
 
 impl News {
-    /// Its time as lines of many users have it.
+    /// The time of the news, as lines of many users have it.
     fn seconds(&self) -> u32 {
         u32::try_from(self.time.0).unwrap_or(u32::MAX)
     }

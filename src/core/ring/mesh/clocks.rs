@@ -47,9 +47,9 @@ fn correction(ahead: i64) -> i64 {
     }
 }
 
-/// What is added to the time of a command about a backend, and to that at which it was taken up or down. Of two such orders
-/// the later one counts, and both proxies must find the same one later: so what one adds the other takes away. No slack
-/// is needed, since a line that changes nothing leaves the time as it was.
+/// What is added to the time of a command about a backend, and to that at which it was taken up or down. Of two such
+/// commands the later one counts, and both proxies must find the same one later: so what one adds the other takes away.
+/// No slack is needed, since a line that changes nothing leaves the time as it was.
 ///
 /// The times of users are corrected by the same. Any slack would add up from proxy to proxy, until a user with
 /// sessions has expired at one of them. [`without_gain`] keeps users from living for ever.
@@ -63,14 +63,14 @@ fn whole_correction(ahead: i64) -> i64 {
 /// What is added to times that a peer says.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Correction {
-    /// To those of flushes and removals.
+    /// The correction for the times of flushes and removals.
     pub cautious: i64,
-    /// To those of users, and of orders about backends.
+    /// The correction for the times of users, and of commands about backends.
     pub whole: i64,
 }
 
 impl Correction {
-    /// For a clock that is so much ahead.
+    /// The correction for a clock that is ahead by `ahead`.
     fn of(ahead: i64) -> Correction {
         Correction {
             cautious: correction(ahead),

@@ -65,7 +65,7 @@ impl Mesh {
         }
     }
 
-    /// QUIT.
+    /// Handles a received QUIT line.
     pub fn quit_received(&mut self, id: ConnId, text: &[u8]) {
         let text = String::from_utf8_lossy(text).replace(char::is_control, "");
         if MeRefused::is_exclusion(&text) && self.is_authenticated(id) {

@@ -118,7 +118,8 @@ impl Mesh {
         }
     }
 
-    /// VERSION. Returns whether the handshake goes on now: TLS may begin first, or the peer is rejected.
+    /// Handles a received VERSION line. Returns whether the handshake goes on now: TLS may begin first, or the peer is
+    /// rejected.
     pub fn version_received(&mut self, id: ConnId, version: PeerVersion, offers_tls: bool) -> bool {
         if self.is_before_proof(id) {
             self.version_before_proof(id, version.level);
@@ -164,7 +165,7 @@ impl Mesh {
         matches!(step, TlsStep::Greet | TlsStep::Continue)
     }
 
-    /// ME.
+    /// Handles a received ME line.
     pub fn me_received(&mut self, id: ConnId, who: MemberId, time: Option<u64>) {
         if self.is_before_proof(id) {
             return self.me_before_proof(id, who);
@@ -220,7 +221,7 @@ impl Mesh {
         }
     }
 
-    /// DONE. Returns which side of the connection this proxy is.
+    /// Handles a received DONE line. Returns which side of the connection this proxy is.
     pub fn establish(&mut self, id: ConnId) -> Option<Role> {
         let peer = self.connections.get_mut(id)?;
         if let Some(member) = peer.member().and_then(|who| self.members.get_mut(who)) {

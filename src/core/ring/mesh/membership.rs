@@ -156,7 +156,7 @@ impl Mesh {
         }
     }
 
-    /// JOINED.
+    /// Handles a received JOINED line.
     pub fn joined_received(&mut self, id: ConnId, who: MemberId, number: u32) {
         let Some(peer) = self.connection(id) else {
             return;
@@ -217,7 +217,7 @@ impl Mesh {
                 .is_some_and(|member| member.pass_name(self.now.mono))
     }
 
-    /// DIRECTOR.
+    /// Handles a received DIRECTOR line.
     pub fn director_received(&mut self, id: ConnId, named: MemberId) {
         if named == self.me() || self.is_only_listed(id, named) {
             return;

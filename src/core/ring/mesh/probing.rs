@@ -91,12 +91,12 @@ impl Mesh {
         }
     }
 
-    /// PING.
+    /// Handles a received PING line.
     pub fn ping_received(&mut self, id: ConnId) {
         self.send(id, &Command::Pong(Some(self.load(id))));
     }
 
-    /// PONG.
+    /// Handles a received PONG line.
     pub fn pong_received(&mut self, id: ConnId, load: Option<Load>) {
         let Some(peer) = self.connections.get_mut(id) else {
             return;

@@ -58,7 +58,7 @@ impl Mesh {
         }
     }
 
-    /// PROCESS.
+    /// Handles a received PROCESS line.
     pub fn token_received(&mut self, id: ConnId, token: ProcessToken) {
         if let Some(peer) = self.connections.get_mut(id) {
             peer.token_received(token);

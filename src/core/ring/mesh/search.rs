@@ -152,8 +152,8 @@ impl Mesh {
         }
     }
 
-    /// Not with fencing, not beside a majority that refuses this proxy, and not apart from a left that is alive: a
-    /// tunnel can close the ring through it.
+    /// Whether this proxy may serve alone. Not with fencing, not beside a majority that refuses this proxy, and not
+    /// apart from a left that is alive: a tunnel can close the ring through it.
     pub fn may_serve_alone(&self) -> bool {
         !self.standing.needs_majority() && !self.left_can_carry() && !self.is_refused_by_majority()
     }

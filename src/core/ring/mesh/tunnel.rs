@@ -96,7 +96,8 @@ impl Mesh {
         }
     }
 
-    /// VIA. A segment for us waits for [`Mesh::take_segments`], behind the other lines of its carrier's read.
+    /// Handles a received VIA line. A segment for us waits for [`Mesh::take_segments`], behind the other lines of its
+    /// carrier's read.
     pub fn segment_received(&mut self, id: ConnId, segment: &Segment<'_>) {
         if !self.can_carry(id) {
             return;

@@ -9,11 +9,11 @@ use homing_wire::identity::BackendId;
 /// What became of one user who should leave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MoveStart {
-    /// It is on its way.
+    /// The user is on its way.
     Moves,
-    /// It is not there any more, or its move is under way.
+    /// The user is not there any more, or its move is under way.
     Passed,
-    /// No backend can take it.
+    /// No backend can take the user.
     Nowhere,
     /// All proxies are asked whether its sessions are quiet, or its tasks have ended.
     Asked,

@@ -36,7 +36,8 @@ impl LoggedMove {
         backend.emptied > FineStamp::second_of(self.stamp)
     }
 
-    /// `Greater`: this one counts. Of two with one stamp the lower address does.
+    /// Compares two moves, so that the last writer wins. `Greater`: this one counts. Of two with one stamp the lower
+    /// address does.
     pub fn against(self, other: LoggedMove) -> Ordering {
         let by_stamp = self.stamp.cmp(&other.stamp);
         by_stamp.then_with(|| ip_order(other.backend, self.backend))

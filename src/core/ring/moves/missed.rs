@@ -18,9 +18,9 @@ struct AdoptedMove {
     key: UserKey,
     slot: BackendSlot,
     logged: LoggedMove,
-    /// Its old sessions may still exist, so it must wait for a roll call.
+    /// The move's old sessions may still exist, so it must wait for a roll call.
     is_held: bool,
-    /// `None`: this proxy has decided it.
+    /// The proxy that has reported the move. `None`: this proxy has decided it.
     sender: Option<MemberId>,
 }
 
@@ -158,7 +158,7 @@ impl UserMoves {
         line.to
     }
 
-    /// MOVED.
+    /// Handles a received MOVED line.
     pub fn moved_received<T: Table>(
         &mut self,
         id: ConnId,

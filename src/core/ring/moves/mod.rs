@@ -39,7 +39,7 @@ pub(crate) struct MoveLine {
     pub to: BackendId,
     /// Older proxies send none.
     pub stamp: Option<u64>,
-    /// `None`: its issuer is unknown, or this proxy.
+    /// The origin of the line. `None`: its issuer is unknown, or this proxy.
     pub origin: Option<Origin>,
 }
 
@@ -83,7 +83,7 @@ impl UserMoves {
         }
     }
 
-    /// USER-MOVE.
+    /// Handles a received USER-MOVE line.
     pub fn move_received<T: Table>(
         &mut self,
         id: ConnId,
@@ -272,7 +272,7 @@ impl UserMoves {
         });
     }
 
-    /// USER-KILLED. It may come from either side.
+    /// Handles a received USER-KILLED line. It may come from either side.
     pub fn killed_received<T: Table>(&mut self, hash: Hash, tier: &mut TierState, table: &mut T) {
         let user = UserHash(hash.get());
         self.step(tier, table, |moves, context, effects| {

@@ -112,7 +112,7 @@ pub(crate) fn change<T: Table>(
     Ok(())
 }
 
-/// HOME.
+/// Handles a received HOME line.
 pub(crate) fn take<T: Table>(
     line: &HomeLine,
     sender: Option<MemberId>,

@@ -64,7 +64,7 @@ pub(crate) struct HomeRounds {
     /// The log has said that the maps differ.
     is_difference_logged: bool,
     paused: VecDeque<PausedLogin>,
-    /// By mailbox.
+    /// The kicks, by mailbox.
     kicked: BTreeMap<Vec<u8>, HomeKick>,
     records: RecordComparison,
     /// Since the start, a round has found the same records at all proxies, or there is no other.
@@ -181,7 +181,7 @@ impl HomeRounds {
         tier.show_homes(state);
     }
 
-    /// HOME-SUMS.
+    /// Handles a received HOME-SUMS line.
     pub fn sums_received(&mut self, id: ConnId, sums: &HomeSums, tier: &mut TierState) {
         match (sums.subject, tier.mesh.member_at(id)) {
             (SumsOf::Records, _) => home_sync::sums_received(id, sums, tier),
@@ -210,7 +210,7 @@ impl HomeRounds {
         self.pass_on(round, tier, table);
     }
 
-    /// HOMES.
+    /// Handles a received HOMES line.
     pub fn received<T: Table>(&mut self, round: &HomesRound, tier: &mut TierState, table: &mut T) {
         if tier.mesh.is_home(round.asker, round.turns) {
             self.round_is_home(round, tier, table);

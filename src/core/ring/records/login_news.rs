@@ -42,7 +42,7 @@ impl LoginNewsRelay {
         }
     }
 
-    /// LOGIN. The copy from the other direction has a number that is known.
+    /// Handles a received LOGIN line. The copy from the other direction has a number that is known.
     pub fn received<T: Table>(
         &mut self,
         id: ConnId,

@@ -13,9 +13,9 @@ use homing_wire::ring::{Command, HomeSums, MemberId, SumsOf};
 /// The checksums of this proxy's map file, and of its neighbours' since they differed.
 #[derive(Debug, Default)]
 pub(super) struct MapDisputes {
-    /// Empty without a map file.
+    /// The checksums of this proxy's map. Empty without a map file.
     own: Vec<u64>,
-    /// By group.
+    /// Each neighbour's checksums, by group.
     theirs: BTreeMap<MemberId, BTreeMap<usize, u64>>,
 }
 

@@ -36,7 +36,7 @@ struct PendingSwitch {
 }
 
 impl PendingSwitch {
-    /// `None`: it is not over.
+    /// The result of the switch. `None`: it is not over.
     fn result(&self, tier: &TierState) -> Option<Result<(), FailbackError>> {
         let records = tier.records();
         let is_new = records.stamp(RecordKind::Promotion, &self.tag) != self.promotion;

@@ -1,4 +1,4 @@
-//! Orders that wait for quiet sessions (docs/protocol/ring.md, between Homing proxies).
+//! Commands that wait for quiet sessions (docs/protocol/ring.md, between Homing proxies).
 
 use std::num::NonZeroU32;
 

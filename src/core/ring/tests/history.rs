@@ -91,7 +91,7 @@ fn a_proxy_that_restarts_takes_the_hosts_of_the_ring() {
         .map(|it| (it.id, it.weight, it.down))
         .collect();
     assert_eq!(list, [(backend(2), 30, true), (backend(9), 100, false)]);
-    // That its own hosts are gone is told to nobody.
+    // That its own backends are gone is told to nobody.
     let told = s.sent(right);
     assert!(
         told.iter().all(|line| line.starts_with("HOST\t")),
@@ -99,7 +99,7 @@ fn a_proxy_that_restarts_takes_the_hosts_of_the_ring() {
     );
 }
 
-/// A command that came over the right before the ring's hosts did is undone by them; its copy from the left
+/// A command that came over the right before the ring's backends did is undone by them; its copy from the left
 /// is carried out. What was heard about users stays: it comes only once.
 #[test]
 fn an_order_that_is_gone_with_our_hosts_is_followed_when_it_comes_again() {
@@ -214,7 +214,7 @@ fn within_a_batch_the_ring_is_not_synced_either() {
 #[test]
 fn a_confirmation_that_never_comes_is_given_up_after_30_seconds() {
     let (mut s, left, right) = between();
-    // A host that the hash ring would not choose.
+    // A backend that the hash ring would not choose.
     let hash = 1_669_653_170;
     let near = s.user(hash, 3, 56);
     s.say(left, &near);

@@ -53,7 +53,7 @@ pub(super) struct Users {
     pub(super) misses_tasks: bool,
     /// The arguments of [`LocalProxy::stop_new_tasks`].
     pub(super) stopped: Vec<UserHash>,
-    /// Those of them that [`LocalProxy::allow_new_tasks`] has not named since.
+    /// The stopped users whom [`LocalProxy::allow_new_tasks`] has not named since.
     pub(super) still_stopped: BTreeSet<UserHash>,
     /// How often all sessions were ended.
     pub(super) fenced: u32,
@@ -235,7 +235,7 @@ pub(super) struct World {
     pub(super) lines: Vec<(usize, usize, String)>,
     /// VERSION says nothing of Homing on its way.
     pub(super) plain: bool,
-    /// This one and the others take each other for Homings of before.
+    /// A node that takes the others for an older Homing, and is taken for one by them.
     pub(super) older: Option<usize>,
     /// Pairs of nodes whose connection went over to TLS.
     pub(super) secured: Vec<(usize, usize)>,

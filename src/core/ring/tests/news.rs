@@ -153,7 +153,7 @@ fn what_is_repeated_is_looked_at_again_after_a_change() {
     assert_eq!(told, [line], "it is passed on again");
 }
 
-/// They are followed together, whatever the form of their lines.
+/// Lines about one user are followed together, whatever their form.
 #[test]
 fn of_lines_about_one_user_the_last_counts() {
     let (mut s, left, right) = between();

@@ -18,9 +18,9 @@ pub(super) const OPTIONS: &str = "OPTIONS\tconsistent-hashing";
 pub(super) struct Setup {
     /// Last byte of our address.
     pub(super) us: u8,
-    /// Those of all proxies.
+    /// The last address bytes of all proxies.
     pub(super) proxies: Vec<u8>,
-    /// Those of the backends.
+    /// The last address bytes of the backends.
     pub(super) hosts: Vec<u8>,
     /// `director_user_expire`.
     pub(super) expire: u32,
@@ -52,7 +52,7 @@ pub(super) struct Scripted {
     begins: u64,
     /// What was written to each connection and was not read yet.
     written: BTreeMap<ConnId, String>,
-    /// Those whose PINGs are answered.
+    /// The connections whose PINGs are answered.
     alive: BTreeSet<ConnId>,
     pub(super) dials: VecDeque<(ConnId, u8)>,
     pub(super) closed: Vec<ConnId>,
@@ -327,7 +327,7 @@ impl Scripted {
         self.input(Input::Ended(conn));
     }
 
-    /// It answers PINGs no more.
+    /// Stops answering PINGs on a connection.
     pub(super) fn silent(&mut self, conn: ConnId) {
         self.alive.remove(&conn);
     }
@@ -338,14 +338,14 @@ impl Scripted {
         text.lines().map(str::to_owned).collect()
     }
 
-    /// The same without PINGs and PONGs.
+    /// What was written to a connection since the last look, without PINGs and PONGs.
     pub(super) fn read(&mut self, conn: ConnId) -> Vec<String> {
         let mut lines = self.all(conn);
         lines.retain(|line| !is_ping(line));
         lines
     }
 
-    /// The same without SYNC either.
+    /// What was written to a connection since the last look, without PING, PONG and SYNC.
     pub(super) fn sent(&mut self, conn: ConnId) -> Vec<String> {
         let mut lines = self.read(conn);
         lines.retain(|line| !line.starts_with("SYNC\t"));
@@ -379,7 +379,7 @@ impl Scripted {
         assert!(self.ring.standing().synced, "our SYNC is home");
     }
 
-    /// The same, after which another one may begin.
+    /// Brings our SYNC home over the left, after which another round may begin.
     pub(super) fn round_begun(&mut self, left: ConnId, right: ConnId) {
         let sync = self.own_sync(right).expect("a SYNC went out");
         self.say(left, &sync);
@@ -405,17 +405,17 @@ impl Scripted {
         self.ring.members().get(d(n)).expect("it is in the list")
     }
 
-    /// It counts as not reached, or sent garbage.
+    /// Whether proxy `n` counts as not reached, or sent garbage.
     pub(super) fn avoids(&self, n: u8) -> bool {
         !self.member(n).may_be_dialled(self.now().mono)
     }
 
-    /// It sent garbage.
+    /// Whether proxy `n` sent garbage.
     pub(super) fn garbage(&self, n: u8) -> bool {
         self.member(n).sent_garbage_lately(self.now().mono)
     }
 
-    /// It counts as not reached.
+    /// Whether proxy `n` counts as not reached.
     pub(super) fn unreached(&self, n: u8) -> bool {
         self.avoids(n) && !self.garbage(n)
     }

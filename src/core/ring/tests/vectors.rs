@@ -277,7 +277,7 @@ fn recorded() -> Scripted {
 /// A Homing proxy says one field more.
 const OWN_VERSION: &str = "VERSION\tdirector\t1\t9\thoming=12\tjoining";
 
-/// The block of hosts, as both proxies write it.
+/// The block of backends, as both proxies write it.
 const BLOCK: [&str; 5] = [
     "HOST-HAND-START\t0",
     "HOST\t10.0.0.1\t100\t\tU0\t",
@@ -296,7 +296,7 @@ fn the_recorded_handshake() {
         "DIRECTOR\t127.77.0.22\t17790",
     ];
     assert_eq!(s.all(right), [&[OWN_VERSION, me], &proxies[..]].concat());
-    // The recorded proxy counts its rounds from 0, of which two hosts made two.
+    // The recorded proxy counts its rounds from 0, of which two backends made two.
     *s.ring.tier.sync_seq_mut() = 2;
     let peer = "ME\t127.77.0.22\t17790\t1795459389";
     s.say(right, VERSION);

@@ -98,7 +98,7 @@ impl TierState {
             .may_change(self.backends().find(backend), &self.mesh)
     }
 
-    /// SYNC. Returns whether the ring has become synced by it.
+    /// Handles a received SYNC line. Returns whether the ring has become synced by it.
     #[must_use]
     pub fn sync_received<T: Table>(&mut self, sync: Sync, table: &mut T) -> bool {
         // Logins go by what it is about before it goes on.

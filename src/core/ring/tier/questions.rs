@@ -82,7 +82,6 @@ pub(crate) struct PollSubject {
     pub stamp: u64,
 }
 
-/// One question.
 #[derive(Debug)]
 pub(crate) struct OpenQuestion<S> {
     /// Counts the questions of its kind. The line has the lower 32 bits.
@@ -170,13 +169,13 @@ impl<S> RoundTrips<S> {
 /// All open questions.
 #[derive(Debug)]
 pub(crate) struct OpenQuestions {
-    /// At most one.
+    /// The open QUIET questions: at most one.
     pub quiet: RoundTrips<Vec<Proposal>>,
     pub may_move: RoundTrips<MayMoveSubject>,
     pub homes: RoundTrips<HomesSubject>,
     /// At most one for each backend. A lost one needs no timer, since the next DNS answer begins another.
     pub polls: RoundTrips<PollSubject>,
-    /// These are never given up for their age, since a slow ring must grant leases too.
+    /// The open roll calls. They are never given up for their age, since a slow ring must grant leases too.
     pub roll_calls: RoundTrips<()>,
     /// A roll call is sent at the end of this input.
     is_roll_call_urgent: bool,

@@ -39,7 +39,7 @@ struct FurtherRounds {
     left: u8,
     /// Changes of backends up to this one are then known to be over everywhere.
     upto: u64,
-    /// Nobody waits longer for them.
+    /// The deadline of the wait for these rounds.
     until: Mono,
 }
 
@@ -54,14 +54,14 @@ struct LastRepair {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Repair {
     First,
-    /// The same backends were sent before, in vain.
+    /// Identical backends were sent before, in vain.
     Repeated,
 }
 
 /// What follows from another proxy's SYNC.
 pub(super) struct PassedSync {
     pub repair: Option<Repair>,
-    /// It shows that the ring is closed, so a SYNC of ours that was lost may be sent again.
+    /// The SYNC shows that the ring is closed, so a SYNC of ours that was lost may be sent again.
     pub lets_resend: bool,
 }
 
@@ -363,7 +363,7 @@ impl Rounds {
         })
     }
 
-    /// `None`: the same backends were sent a moment ago.
+    /// Begins a repair. `None`: the same backends were sent a moment ago.
     fn begin_repair(&mut self, hosts_hash: u32, now: Mono) -> Option<Repair> {
         let repair = match self
             .last_repair

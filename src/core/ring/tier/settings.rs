@@ -38,7 +38,7 @@ pub(crate) fn send(id: ConnId, tier: &mut TierState) {
         .send(id, &Command::Settings(digest(&tier.builder)));
 }
 
-/// SETTINGS.
+/// Handles a received SETTINGS line.
 pub(crate) fn received(id: ConnId, theirs: &Settings, tier: &mut TierState) {
     let ours = digest(&tier.builder);
     let Some(member) = tier.mesh.member_at(id) else {

@@ -26,7 +26,7 @@ pub(super) struct Confirming {
 
 #[derive(Clone, Copy, Debug)]
 struct Unconfirmed {
-    /// It is given up then.
+    /// When the wait for confirmation times out.
     until: Mono,
     /// This proxy asks: it has asked before, or the one that did has had time to ask again.
     asks: bool,

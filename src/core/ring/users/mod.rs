@@ -47,7 +47,7 @@ struct Placed {
 }
 
 impl Placed {
-    /// `None`: the backend is unknown, and the line is ignored.
+    /// The placement that a line states. `None`: the backend is unknown, and the line is ignored.
     fn new(hash: Hash, id: BackendId, stamp: Option<Wall>, tier: &TierState) -> Option<Placed> {
         let backend = tier.backends().find(id)?;
         Some(Placed {
@@ -216,7 +216,7 @@ impl UserLines {
         self.batch = batch;
     }
 
-    /// `U`.
+    /// Handles a received `U` line.
     pub fn hand_user_received<T: Table>(&mut self, user: &HandUser, line: &mut LineContext<'_, T>) {
         line.tier.mesh.count_users(line.id, 1);
         let time = ours(user.time.into(), line.tier.mesh.correction(line.id).whole);
@@ -231,7 +231,7 @@ impl UserLines {
         pass_on_handed(&result, &source, line.tier);
     }
 
-    /// USER-WEAK.
+    /// Handles a received USER-WEAK line.
     pub fn weak_received<T: Table>(&mut self, weak: WeakLine, line: &mut LineContext<'_, T>) {
         let copy = WeakCopy::of(weak.seen, weak.origin.proxy == line.tier.mesh.me());
         let Some(mut placed) = Placed::new(weak.hash, weak.backend, None, line.tier) else {

@@ -20,9 +20,9 @@ pub(super) struct LineSource {
     pub is_handshake: bool,
     /// The sender's clock is behind, and its times were made later.
     pub is_behind: bool,
-    /// When it connected, by the earlier of both clocks, as far as they may differ.
+    /// When the sender connected, by the earlier of both clocks, as far as they may differ.
     since: Wall,
-    /// It was in no complete ring when it connected.
+    /// The sender was in no complete ring when it connected.
     is_joining: bool,
     /// This proxy speaks for a complete ring.
     is_our_ring_complete: bool,

@@ -2,7 +2,7 @@
 
 use homing_wire::ring::{Ballot, BallotNumber, BallotPhase, Proposal};
 
-/// It is reset with each version.
+/// The state of the Paxos acceptor, which is reset with each version of the voters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Acceptor {
     pub promised: Option<BallotNumber>,

@@ -189,7 +189,7 @@ impl Ballots {
         }
     }
 
-    /// BALLOT. Returns the voters that it has decided, if it is ours and home.
+    /// Handles a received BALLOT line. Returns the voters that it has decided, if it is ours and home.
     pub fn received(
         &mut self,
         id: ConnId,

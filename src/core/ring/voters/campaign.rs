@@ -13,7 +13,7 @@ const LOST_AFTER: Duration = Duration::from_secs(1);
 /// The first pause before a line is repeated that lacks signatures. It doubles each time.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 
-/// One attempt.
+/// One attempt to change the voters.
 #[derive(Debug)]
 pub(super) struct Campaign {
     /// The line as it leaves.

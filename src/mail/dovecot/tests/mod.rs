@@ -1,4 +1,4 @@
-//! Whole logins that a scripted auth decides. What readers read is what Dovecot's login processes say.
+//! Whole logins that a scripted auth decides. What clients read is what Dovecot's login processes say.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +25,7 @@ COOKIE\t0123456789abcdef0123456789abcdef\nDONE\n";
 const STAMP: &str = "proxy:2026-12-20 07:41:37";
 const NOW: Duration = Duration::ZERO;
 
-/// A reader and auth.
+/// A client and auth.
 struct Scene {
     session: Session,
     client: Client,
@@ -37,7 +37,7 @@ impl Scene {
         Scene::of(protocol, false)
     }
 
-    /// `is_trusted`: the reader is a proxy that may name its client.
+    /// `is_trusted`: the client is a proxy that may name its own client.
     fn of(protocol: Protocol, is_trusted: bool) -> Scene {
         let mut client = Client::new(4711);
         client.receive(GREETING.as_bytes()).unwrap();
@@ -91,7 +91,7 @@ impl Scene {
         String::from_utf8(self.client.out().split_off(0)).unwrap()
     }
 
-    /// The reader says this. What auth is sent for it.
+    /// The client says this. What auth is sent for it.
     fn says(&mut self, text: &str) -> String {
         self.session.from_client(text.as_bytes(), NOW);
         let about = About {
@@ -123,19 +123,19 @@ impl Scene {
         }
     }
 
-    /// What the reader reads.
+    /// What the client reads.
     fn read(&mut self) -> String {
         String::from_utf8(std::mem::take(self.session.client_out())).unwrap()
     }
 
-    /// What the reader reads when the next verdict has come.
+    /// What the client reads when the next verdict has come.
     fn verdict(&mut self) -> String {
         let (_, verdict) = self.client.next_verdict().unwrap();
         self.session.authenticated(verdict, STAMP, NOW);
         self.read()
     }
 
-    /// Auth answers. What the reader reads then.
+    /// Auth answers. What the client reads then.
     fn hears(&mut self, line: &str) -> String {
         self.client.receive(format!("{line}\n").as_bytes()).unwrap();
         while let Some((_, verdict)) = self.client.next_verdict() {
@@ -191,7 +191,8 @@ fn auth_is_told_what_the_passdb_of_a_proxy_in_front_says() {
     );
 }
 
-/// What auth says, and what readers read then by each protocol, in the order of [`Protocol::ALL`]; `T`: a temporary failure.
+/// What auth says, and what clients read then by each protocol, in the order of [`Protocol::ALL`]; `T`: a temporary
+/// failure.
 const REFUSALS: [(&str, [&str; 4]); 24] = [
     (
         "FAIL\t1\tuser=ann",

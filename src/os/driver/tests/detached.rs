@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// Bytes in a command that shows a loss or a repetition.
+/// Bytes in an order that shows a loss or a repetition.
 fn pattern(length: usize) -> Vec<u8> {
     (0..length).map(|at| (at % 251) as u8).collect()
 }

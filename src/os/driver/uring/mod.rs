@@ -66,28 +66,28 @@ pub struct UringDriver {
     /// How long events gather in each wait, in microseconds. 0: the first one ends it.
     gathers: u32,
     dials: Dials,
-    /// Where they go to, until the kernel has read it.
+    /// The addresses of connects, kept until the kernel has read them.
     #[expect(clippy::vec_box, reason = "the kernel knows where each of them is")]
     addresses: Vec<Box<SockAddr>>,
-    /// They want to read, and found no buffer. They come before all others.
+    /// Sockets that want to read, and found no buffer. They come before all others.
     starved: Vec<Sock>,
-    /// They want to read from the next turn on.
+    /// Sockets that want to read from the next turn on.
     asking: Vec<Sock>,
     receives: ReceiveCount,
-    /// From [`Driver::prepare_upgrade`] on.
+    /// The state of parking, from [`Driver::prepare_upgrade`] on.
     parking: Option<Parking>,
     /// The kernel can read ahead, as far as is known.
     can_read_ahead: bool,
     /// What came before it was asked for.
     early: HashMap<Sock, VecDeque<Early>>,
-    /// Sockets of which it is wanted now.
+    /// Sockets whose early input is wanted now.
     ready: VecDeque<Sock>,
     /// What the kernel could not take yet.
     later: VecDeque<Entry>,
     pending: VecDeque<Event>,
     /// All that was to be sent is with the kernel, which is still to be told.
     sent: VecDeque<Sock>,
-    /// Their ends are still to be told.
+    /// Sockets whose end is still to be reported.
     dying: VecDeque<Sock>,
     /// Completions of this turn.
     done: VecDeque<cqueue::Entry>,
@@ -96,14 +96,14 @@ pub struct UringDriver {
     /// An owner waits for the end of one of them.
     is_awaited: Cell<bool>,
     piece: Option<Piece>,
-    /// The same, of what came early.
+    /// The bytes last received, if they came before they were asked for.
     own: Secret,
     most_waiting: usize,
     pipe: Pipe,
 }
 
 impl UringDriver {
-    /// It belongs to the thread that waits first.
+    /// Makes a driver, which belongs to the thread that waits first.
     pub fn new(wake: BorrowedFd<'_>) -> io::Result<UringDriver> {
         let ring = IoUring::builder()
             .setup_single_issuer()

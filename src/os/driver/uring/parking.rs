@@ -19,7 +19,7 @@ const CANCELS: usize = 16;
 const WAKES: usize = 256;
 
 pub(super) struct Parking {
-    /// It reports each socket once. So an entry may outlive its socket, and is never removed.
+    /// This epoll instance reports each socket once. So an entry may outlive its socket, and is never removed.
     epoll: Epoll,
     /// The ring waits for an event of `epoll`.
     is_watched: bool,
@@ -28,7 +28,7 @@ pub(super) struct Parking {
 }
 
 impl UringDriver {
-    /// [`Driver::prepare_upgrade`](super::Driver::prepare_upgrade).
+    /// Implements [`Driver::prepare_upgrade`](super::Driver::prepare_upgrade).
     pub(super) fn park_some(&mut self) -> bool {
         if self.parking.is_none() {
             self.parking = self.begin_parking();
@@ -45,7 +45,7 @@ impl UringDriver {
         false
     }
 
-    /// `None`: no descriptor is left, and the receives stay where they are.
+    /// Begins to park receives. `None`: no descriptor is left, and the receives stay where they are.
     fn begin_parking(&mut self) -> Option<Parking> {
         Some(Parking {
             epoll: Epoll::new(EpollCreateFlags::EPOLL_CLOEXEC).ok()?,

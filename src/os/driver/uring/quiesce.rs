@@ -49,7 +49,7 @@ impl UringDriver {
             && SockRef::from(&slot.fd).shutdown(Shutdown::Read).is_ok()
     }
 
-    /// [`Driver::detach`]. What a cancelled receive still brings is kept, since nobody asks for it.
+    /// Implements [`Driver::detach`]. What a cancelled receive still brings is kept, since nobody asks for it.
     pub(super) fn take_out(&mut self, sock: Sock) -> Option<Detached> {
         let slot = &mut self.slots[sock.at()];
         slot.asked = false;

@@ -30,7 +30,7 @@ pub enum Early {
 }
 
 impl UringDriver {
-    /// Its owner wants the next piece.
+    /// Notes that the socket's owner wants the next piece.
     pub(super) fn ask(&mut self, sock: Sock) {
         let slot = &mut self.slots[sock.at()];
         if slot.asked || slot.ended || slot.dialling || slot.detaching {
@@ -233,7 +233,7 @@ impl UringDriver {
         (all, has_failed)
     }
 
-    /// Its owner wants nothing more from it.
+    /// Notes that the socket's owner wants nothing more from it.
     pub(super) fn stop_asking(&mut self, sock: Sock) {
         self.early.remove(&sock);
         self.slots[sock.at()].asked = false;

@@ -8,8 +8,8 @@ use io_uring::types::Fd;
 use super::{Driver, Event, Operation, Sock, UringDriver};
 
 impl UringDriver {
-    /// [`Driver::await_splice`]. If `from` had more than was taken, it waits for room at `to`: bytes that find none
-    /// would have to be copied.
+    /// Implements [`Driver::await_splice`]. If `from` had more than was taken, it waits for room at `to`: bytes that
+    /// find none would have to be copied.
     pub(super) fn poll_for_splice(&mut self, from: Sock, to: Sock) {
         let slot = &self.slots[from.at()];
         let is_busy = slot.asked || slot.reading || self.has_early(from);
@@ -33,7 +33,7 @@ impl UringDriver {
         std::mem::take(&mut slot.asked).then_some(Event::Readable(slot.owner))
     }
 
-    /// [`Driver::splice`].
+    /// Implements [`Driver::splice`].
     pub(super) fn splice_now(&mut self, from: Sock, to: Sock, most: usize) -> usize {
         let (source, target) = (&self.slots[from.at()], &self.slots[to.at()]);
         let is_behind = target.waiting() > 0 || source.reading || self.has_early(from);

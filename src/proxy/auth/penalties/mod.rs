@@ -87,12 +87,12 @@ pub(crate) struct SharedPenalties {
     shards: Box<[CachePadded<Mutex<Shard>>]>,
     accounts: Box<[CachePadded<Mutex<AccountShard>>]>,
     outbox: OnceLock<Arc<NewsOutbox>>,
-    /// For the warning that another proxy does not slow attacks.
+    /// The rate limit for the warning that another proxy does not slow attacks.
     mismatches: Mutex<LogLimit>,
-    /// Random. An upgrade carries it over with the hashes.
+    /// The random key of the hashes. An upgrade carries it over with the hashes.
     key: [u64; 2],
     config: SharedConfig,
-    /// By thread.
+    /// The detectors of unnamed proxies, by thread.
     detectors: [CachePadded<Mutex<ProxyDetector>>; SHARDS],
     has_found_proxy: AtomicBool,
 }

@@ -35,7 +35,7 @@ static UNSHARED: Counter = Counter::new(
 #[derive(Debug, Default)]
 struct Queued {
     news: Vec<LoginNews>,
-    /// For [`Rate`], by [`NewsKind::number`].
+    /// The state for [`Rate`], by [`NewsKind::number`].
     schedules: [Mono; 4],
 }
 
@@ -58,12 +58,12 @@ impl NewsOutbox {
         let _ = self.wake_ring.set(wake);
     }
 
-    /// All that waits.
+    /// Takes all queued news.
     pub fn take(&self) -> Vec<LoginNews> {
         std::mem::take(&mut self.queued.lock().news)
     }
 
-    /// False: there is too much of this kind.
+    /// Queues news. False: there is too much of this kind.
     fn put(&self, kind: NewsKind, news: impl FnOnce() -> LoginNews, now: Duration) -> bool {
         let mut queued = self.queued.lock();
         let next =

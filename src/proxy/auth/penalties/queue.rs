@@ -16,20 +16,20 @@ pub(super) struct QueueNumber {
 /// Where one login stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Position {
-    /// It has not asked yet.
+    /// The login has not asked yet.
     New,
-    /// The same, and it lets all others pass.
+    /// The login has not asked yet, and lets all others pass.
     Suspect,
     Waiting(QueueNumber),
     Running,
-    /// It is open at a backend or an auth service, and waits for its client or for an overdue answer.
+    /// The login is open at a backend or an auth service, and waits for its client or for an overdue answer.
     Challenged,
 }
 
 #[derive(Default)]
 pub(super) struct Queue {
     running: usize,
-    /// Those that run, and those that have run and are challenged.
+    /// The logins that run, and those that have run and are challenged.
     open: usize,
     waiting: BTreeMap<QueueNumber, Waker>,
     last: u64,

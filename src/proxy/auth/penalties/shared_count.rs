@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use homing_mail::penalty::AdditionCount;
 
-/// It orders nothing else: a shard that reads an older count only keeps its entries a moment longer.
+/// A count that all shards share. It orders nothing else: a shard that reads an older count only keeps its entries a
+/// moment longer.
 #[derive(Clone, Debug, Default)]
 pub(super) struct SharedCount(Arc<AtomicU64>);
 

@@ -29,7 +29,7 @@ const FIRST_REPEAT: Duration = Duration::from_millis(500);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TurnAnswer {
     Granted,
-    /// It waits for other logins of its address or its account; `is_penalty`: because of a wrong password.
+    /// The login waits for other logins of its address or its account; `is_penalty`: because of a wrong password.
     Waits {
         is_penalty: bool,
     },
@@ -38,17 +38,17 @@ pub(crate) enum TurnAnswer {
 /// The account whose password a login has.
 #[derive(Debug, Default)]
 struct Account {
-    /// As the ring can carry it. Empty: only the auth service can read it.
+    /// The account's name, as the ring can carry it. Empty: only the auth service can read it.
     name: Vec<u8>,
     is_master: bool,
     /// A keyed hash of the password, and the fingerprint that all proxies share.
     password: Option<(u32, u8)>,
     /// The key of the account's queue, and the place there.
     place: Option<(u64, Position)>,
-    /// When it has joined that queue, or got its turn.
+    /// When the login has joined its account's queue, or got its turn.
     since: Duration,
     had_turn: bool,
-    /// It has waited longer than [`ANSWER_TIME`].
+    /// The login has waited longer than [`ANSWER_TIME`].
     was_slowed: bool,
 }
 
@@ -79,9 +79,9 @@ pub(crate) struct PasswordTurn {
     pub(super) attempt: Attempt,
     account: Account,
     place: Option<(Lane, Position)>,
-    /// Since when it runs, or is challenged.
+    /// Since when the login runs, or is challenged.
     since: Duration,
-    /// It has got a turn while its address was penalised.
+    /// The login has got a turn while its address was penalised.
     had_turn: bool,
     /// When the other proxies were last asked whether they know its address, and the pause after that.
     asked_ring: Option<(Duration, Duration)>,
@@ -201,7 +201,7 @@ impl PasswordTurn {
         TurnAnswer::Granted
     }
 
-    /// Whether its account has room for it: it has the turn there, or needs none.
+    /// Whether the login's account has room for it: it has the turn there, or needs none.
     fn passes_account(&mut self, now: Duration, waker: impl Fn() -> Waker) -> bool {
         if let Some((_, Position::Running)) = self.account.place {
             if now < self.account.since + MAX_DELAY || !self.is_waiting() {
@@ -278,7 +278,7 @@ impl PasswordTurn {
         }
     }
 
-    /// Whether it has asked, and has no turn yet.
+    /// Whether the login has asked, and has no turn yet.
     pub fn is_waiting(&self) -> bool {
         let positions = [self.place.map(|it| it.1), self.account.place.map(|it| it.1)];
         positions
@@ -308,7 +308,7 @@ impl PasswordTurn {
         }
     }
 
-    /// Whether its challenge has been open for long, and its address has no room for another login.
+    /// Whether the login's challenge has been open for long, and its address has no room for another login.
     pub fn is_in_the_way(&self, now: Duration) -> bool {
         matches!(self.place, Some((lane, Position::Challenged))
             if now >= self.since + CHALLENGE_TIMEOUT && !self.lock().has_room((self.attempt.network, lane)))

@@ -13,7 +13,7 @@ use super::{SHARDS, SharedPenalties};
 /// The shards that the process before this one has sent.
 #[derive(Default)]
 pub struct RestoredPenalties {
-    /// `None`: it has sent none.
+    /// The key of the old process's hashes. `None`: it has sent none.
     key: Option<[u64; 2]>,
     shards: BTreeMap<usize, RestoredShard>,
     attacks: Vec<Attack>,

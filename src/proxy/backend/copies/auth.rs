@@ -14,7 +14,7 @@ use homing_settings::mail_auth::MailAuth;
 
 use super::CopyError;
 
-/// As for the lookup of a delivery.
+/// The timeout of the lookup, as for the lookup of a delivery.
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Auth sends its handshake and one answer.
 const MAX_RECEIVED: u64 = 64 * 1024;

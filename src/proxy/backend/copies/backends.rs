@@ -23,9 +23,9 @@ pub(super) struct CopyBackend {
     pub tag: Box<[u8]>,
     pub address: IpAddr,
     pub logins_need_tls: bool,
-    /// `None`: its tag has no doveadm port, or no password for it.
+    /// The backend's doveadm port. `None`: its tag has no doveadm port, or no password for it.
     pub doveadm: Option<DoveadmPort>,
-    /// `None`: its tag has no `migration_password_file`.
+    /// The backend's login for migrations. `None`: its tag has no `migration_password_file`.
     pub login: Option<MigrationLogin>,
 }
 

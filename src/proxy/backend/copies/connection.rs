@@ -13,9 +13,9 @@ use homing_tls::TlsPeer;
 use super::CopyError;
 use super::backends::Caller;
 
-/// Between two renewals of the holds.
+/// The time between two renewals of the holds.
 const RENEWAL: Duration = Duration::from_millis(100);
-/// From the dial to the end of a login. A server may delay a rejection by 15 s.
+/// The timeout from the dial to the end of a login. A server may delay a rejection by 15 s.
 const LOGIN_LIMIT: Duration = Duration::from_secs(45);
 
 /// Why an answer has not come.

@@ -40,7 +40,7 @@ impl PlaceHold {
         Err(CopyError::Failed(text.to_owned()))
     }
 
-    /// `None`: it may succeed in a moment.
+    /// Tries to take the hold. `None`: it may succeed in a moment.
     fn try_take(
         tier: &Tier,
         mailbox: &str,

@@ -26,7 +26,7 @@ impl MigrationLogin {
         }))
     }
 
-    /// `None`: no protocol can carry the name.
+    /// The credentials that log in for `user`. `None`: no protocol can carry the name.
     pub fn credentials(&self, user: &str) -> Option<Credentials> {
         let name = self.master_user.as_deref().unwrap_or(user);
         Credentials::of_password(

@@ -79,10 +79,10 @@ impl CopyError {
 struct CopyJob {
     /// The key of the mailbox that is being copied.
     mailbox: Option<Vec<u8>>,
-    /// Without the listed users.
+    /// The job's status, without the listed users.
     status: CopyStatus,
     users: Vec<String>,
-    /// When it has ended, or was last read.
+    /// When the job has ended, or was last read.
     touched: Mono,
 }
 

@@ -11,7 +11,7 @@ pub(super) enum PortTls {
     Never,
     /// Homing can use that, but dsync cannot.
     StartTls,
-    /// With the first byte.
+    /// TLS begins with the first byte.
     Implicit,
 }
 

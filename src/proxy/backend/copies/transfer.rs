@@ -22,7 +22,7 @@ pub(super) struct Transfer<'a> {
     method: CopyMethod,
     /// The source's is used only for dsync, and neither for an operator's command.
     doveadm: [DoveadmView<'a>; 2],
-    /// `None`: there are no logins for migrations.
+    /// Source and target as a mail client sees them. `None`: there are no logins for migrations.
     clients: Option<[ClientView<'a>; 2]>,
 }
 

@@ -38,7 +38,7 @@ pub(in crate::backend) struct DoveadmDial<'a> {
 }
 
 impl DoveadmAccess {
-    /// `None`: no backend has a doveadm port, or a login for migrations.
+    /// Sets up the access to backends. `None`: no backend has a doveadm port, or a login for migrations.
     pub fn new(
         link: &Arc<BackendLink>,
         passwords: &Arc<DoveadmPasswords>,
@@ -51,7 +51,7 @@ impl DoveadmAccess {
         })
     }
 
-    /// For a proxy without mail listeners. A file that cannot be used is logged.
+    /// Reads the doveadm settings for a proxy without mail listeners. A file that cannot be used is logged.
     pub fn read(config: &Config) -> Option<DoveadmAccess> {
         if !administers_backends(config) {
             return None;

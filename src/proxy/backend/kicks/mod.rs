@@ -48,13 +48,13 @@ enum KickRequest {
 /// The way to the thread, which starts when a doveadm port is first configured.
 #[derive(Default)]
 pub struct BackendKicks {
-    /// `None`: no backend has a doveadm port, or another process has taken over.
+    /// The access to backends by doveadm. `None`: no backend has a doveadm port, or another process has taken over.
     access: ArcSwapOption<DoveadmAccess>,
     requests: OnceLock<Arc<Mailbox<KickRequest>>>,
 }
 
 impl BackendKicks {
-    /// `None`: no backend has a doveadm port, or another process has taken over.
+    /// The access to backends by doveadm. `None`: no backend has a doveadm port, or another process has taken over.
     pub(super) fn access(&self) -> Option<Arc<DoveadmAccess>> {
         self.access.load_full()
     }

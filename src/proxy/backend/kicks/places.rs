@@ -15,9 +15,9 @@ use crate::registry::{ListPosition, LiveSession, Registry};
 /// Where a user lives whom a backend has listed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ListedPlace {
-    /// At this backend, or at least at no other.
+    /// The user lives at this backend, or at least at no other.
     Here,
-    /// At another backend.
+    /// The user lives at another backend.
     Elsewhere,
     /// The user table does not have the user, and the next login would go to another backend.
     WouldBeElsewhere,

@@ -26,14 +26,14 @@ const MAX_LEAVING_USERS: usize = 10_000;
 const MAX_STUCK_USERS: usize = 50;
 /// A user who is still listed is kicked again after this time.
 const KICK_INTERVAL: Duration = Duration::from_secs(2);
-/// Between two rounds. Each costs the backend a new process and a list of all its sessions.
+/// The pause between two rounds. Each costs the backend a new process and a list of all its sessions.
 const ROUND_PAUSE: Duration = Duration::from_millis(200);
 /// After a failed round the pause doubles from [`ROUND_PAUSE`] up to this.
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(30);
 
 /// A user whose move waits for the backend.
 struct LeavingUser {
-    /// Never empty. They keep the move from being confirmed.
+    /// The user's sessions; never empty. They keep the move from being confirmed.
     sessions: Vec<Arc<LiveSession>>,
     /// When the last of them came. Only a later `who` shows that its process is gone.
     since: Mono,
@@ -49,10 +49,10 @@ struct KickTimes {
 
 /// The users who must leave one backend, and the state of their kicks.
 pub(super) struct KickQueue {
-    /// By mailbox, in lower case.
+    /// The leaving users, by mailbox, in lower case.
     leaving: BTreeMap<Vec<u8>, LeavingUser>,
     sweep: Option<Sweep>,
-    /// By the name in the backend's list.
+    /// When users were kicked, by the name in the backend's list.
     kicked: BTreeMap<Vec<u8>, KickTimes>,
     /// Whom the current round has still to kick.
     planned: VecDeque<UserMask>,

@@ -15,7 +15,7 @@ use super::places::Places;
 use super::queue::KickQueue;
 use homing_dial::backend::{RunningInquiry, UpstreamError};
 
-/// From the dial to the end of the list. Dovecot lists 100,000 users in about a second.
+/// The timeout from the dial to the end of the list. Dovecot lists 100,000 users in about a second.
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 /// No kick begins later than this after the list, and none is awaited for longer. Users who leave meanwhile need a new
 /// list, and Dovecot 2.4 waits for a stuck process that serves several sessions.
@@ -66,7 +66,7 @@ pub(super) struct Round {
 }
 
 impl Round {
-    /// Dials. The events of `token` belong to [`Round::handle`].
+    /// Connects to the backend. The events of `token` belong to [`Round::handle`].
     pub fn start(
         access: &DoveadmAccess,
         places: &Places<'_>,
@@ -90,7 +90,7 @@ impl Round {
         })
     }
 
-    /// When its owner must end it, with [`Round::overdue_result`].
+    /// When the round's owner must end it, with [`Round::overdue_result`].
     pub fn deadline(&self) -> Mono {
         self.running.deadline
     }

@@ -26,7 +26,7 @@ pub(super) struct Sweep {
     until: Option<Mono>,
     /// The users of the first list who had no entry. Later ones have logged in since the return.
     expired: BTreeSet<Vec<u8>>,
-    /// How many users it has kicked.
+    /// How many users the sweep has kicked.
     pub kicked: usize,
 }
 

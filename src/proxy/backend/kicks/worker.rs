@@ -77,9 +77,9 @@ impl Tier {
 /// A backend at which there is work.
 struct BackendWork {
     backend: BackendId,
-    /// It is kept, since the backend may have been removed.
+    /// The backend's tag. It is kept, since the backend may have been removed.
     tag: Box<[u8]>,
-    /// That of the socket of each round.
+    /// The token of the socket of each round.
     token: u32,
     queue: KickQueue,
     round: Option<Round>,

@@ -21,9 +21,9 @@ use homing_tls::Stream;
 use homing_tls::TlsPeer;
 use homing_wire::wiping::append;
 
-/// For one address to answer the connection.
+/// The connect timeout for one address.
 const DIAL_LIMIT: u64 = 10 * Mono::SECOND;
-/// For the answer, as in nginx: servers may take their time over wrong passwords.
+/// The timeout for the answer, as in nginx: servers may take their time over wrong passwords.
 const LIMIT: u64 = 60 * Mono::SECOND;
 
 /// One question, from the first connection to the verdict.

@@ -16,7 +16,7 @@ use homing_os::driver::{Driver, Event, Sock};
 use homing_os::io::UnixAddress;
 use homing_os::random::seed;
 
-/// For all that auth says first, as in Dovecot.
+/// The timeout for all that auth says first, as in Dovecot.
 const HANDSHAKE_LIMIT: Duration = Duration::from_secs(30);
 /// A connection that nobody needs is closed then, as in Dovecot.
 const IDLE: u64 = 60 * Mono::SECOND;
@@ -78,7 +78,7 @@ impl AuthConnection {
         self.flush(io);
     }
 
-    /// Has it ready for the next question.
+    /// Connects if necessary, to be ready for the next request.
     pub fn connect(&mut self, io: &mut dyn Driver, now: Mono) {
         self.used = now;
         if self.sock.is_none() {
@@ -86,7 +86,7 @@ impl AuthConnection {
         }
     }
 
-    /// For a greeting of POP3: see [`Client::timestamp`].
+    /// The timestamp for a greeting of POP3: see [`Client::timestamp`].
     pub fn timestamp(&self, host: &str) -> Option<String> {
         self.sock?;
         let nonce = u128::from(seed()) << 64 | u128::from(seed());

@@ -37,7 +37,7 @@ pub(crate) struct Ticket {
     number: u64,
 }
 
-/// Who is asked.
+/// A connection to a service that checks passwords.
 enum Peer {
     Link(Box<AuthConnection>),
     Call(Call),
@@ -54,11 +54,11 @@ impl Peer {
 
 type Verdicts = VecDeque<(Ticket, Verdict)>;
 
-/// See the module.
+/// The password checks of one mail thread.
 #[derive(Default)]
 pub(crate) struct Checks {
     peers: Slab<Peer>,
-    /// Which of them each question went to.
+    /// The peer that each open request went to.
     open: HashMap<u64, usize>,
     verdicts: Verdicts,
     next: u64,
@@ -113,7 +113,7 @@ impl Checks {
         }
     }
 
-    /// For a greeting of POP3 whose readers may use APOP.
+    /// The timestamp for a greeting of POP3 whose clients may use APOP.
     pub fn timestamp(&self, service: &Service) -> Option<String> {
         let address = service.apop()?;
         let link = self
@@ -169,7 +169,7 @@ impl Checks {
         self.settle(key, io);
     }
 
-    /// Time has passed.
+    /// Handles the timeouts of all peers.
     pub fn tick(&mut self, io: &mut dyn Driver, now: Mono) {
         let keys: Vec<usize> = self.peers.iter().map(|(key, _)| key).collect();
         for key in keys {
@@ -213,7 +213,7 @@ impl Checks {
     }
 }
 
-/// For a connection to Dovecot's auth, which takes each number once at a time.
+/// A request number for a connection to Dovecot's auth, which takes each number once at a time.
 pub(crate) fn number() -> u32 {
     LEAST_NUMBER | seed() as u32 >> 2
 }

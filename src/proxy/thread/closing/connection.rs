@@ -33,9 +33,9 @@ pub(crate) struct EndedConnection {
     pub sessions: Vec<Arc<SessionGuard>>,
     /// What follows its commands. `None`: it has no login, or its sending side is being closed already.
     pub scanner: Option<Scanner>,
-    /// False: TLS has had its close_notify, or must end without one as the client's has.
+    /// Whether to send close_notify. False: TLS has had its close_notify, or must end without one as the client's has.
     pub sends_close_notify: bool,
-    /// Its user may be logged in at another backend already.
+    /// The connection's user may be logged in at another backend already.
     pub is_superseded: bool,
 }
 
@@ -45,7 +45,7 @@ pub(super) enum Progress {
     Open,
     /// The backend has closed it.
     Closed,
-    /// It must be reset.
+    /// The connection must be reset.
     Reset(ResetReason),
 }
 

@@ -23,7 +23,7 @@ pub(crate) struct ServerCertificate {
     pub key: Arc<CertifiedKey>,
     /// The servers that it is for, in lower case.
     pub names: Vec<String>,
-    /// When it or one of its intermediates expires.
+    /// When the certificate or one of its intermediates expires.
     pub expires: Wall,
     not_before: Wall,
     /// The intermediate, if that expires first.
@@ -70,7 +70,7 @@ impl ServerCertificate {
         self.missing_issuer.clone()
     }
 
-    /// Whether it must not replace `old`.
+    /// Whether this certificate must not replace `old`.
     fn is_worse_than(&self, old: &ServerCertificate, now: Wall) -> bool {
         old.is_valid(now) && (!self.is_valid(now) || self.has_lost_chain_of(old))
     }
@@ -110,7 +110,7 @@ fn names(key: &CertifiedKey) -> Vec<String> {
     names.map(str::to_lowercase).collect()
 }
 
-/// As `2027-01-31 12:00 UTC`.
+/// Formats a time as `2027-01-31 12:00 UTC`.
 pub(crate) fn date(time: Wall) -> String {
     homing_tls::certificate_date(time.0)
 }
@@ -120,7 +120,7 @@ pub(crate) fn date(time: Wall) -> String {
 pub struct CertificateSet {
     /// The first is for clients that ask for no server, or for an unknown one.
     all: Vec<Arc<ServerCertificate>>,
-    /// By name; `*.example.org` is `.example.org`.
+    /// The indexes of the certificates, by name; `*.example.org` is `.example.org`.
     by_name: HashMap<String, Vec<usize>>,
     /// Certificates that stay in use although their files have changed, and what is wrong with those.
     kept: Vec<(Arc<ServerCertificate>, Renewal)>,
@@ -134,8 +134,8 @@ enum Renewal {
 }
 
 impl CertificateSet {
-    /// Those that can be used, and what is wrong with the others. A certificate of `before` stays if its file is worse
-    /// now. `roots` gives the names of the CAs that this system trusts.
+    /// The certificates that can be used, and what is wrong with the others. A certificate of `before` stays if its
+    /// file is worse now. `roots` gives the names of the CAs that this system trusts.
     pub fn of(
         contents: &[Content],
         before: &CertificateSet,
@@ -206,12 +206,12 @@ impl CertificateSet {
         self.all.is_empty()
     }
 
-    /// In the order of the files.
+    /// The certificates, in the order of the files.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Arc<ServerCertificate>> {
         self.all.iter()
     }
 
-    /// Those for a server, its own before a wildcard's.
+    /// The certificates for a server, its own before a wildcard's.
     fn named(&self, server: &str) -> impl Iterator<Item = &Arc<ServerCertificate>> {
         let domain = server.find('.').map_or("", |at| &server[at..]);
         let all = [self.by_name.get(server), self.by_name.get(domain)];

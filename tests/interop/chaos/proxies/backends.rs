@@ -29,9 +29,9 @@ pub enum Protocol {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum State {
     Serving,
-    /// It reads and answers nothing. Its kernel still accepts and acknowledges.
+    /// The backend reads and answers nothing. Its kernel still accepts and acknowledges.
     Stalled,
-    /// It has reset its sessions, and closes new connections at once.
+    /// The backend has reset its sessions, and closes new connections at once.
     Dead,
 }
 
@@ -75,7 +75,7 @@ impl Backend {
         });
     }
 
-    /// Waits while it is stalled. `false`: it is dead.
+    /// Waits while the backend is stalled. `false`: it is dead.
     fn may_go_on(&self) -> bool {
         let mut state = self.state.0.lock();
         self.state

@@ -66,7 +66,7 @@ impl Crowd {
     }
 }
 
-/// One session.
+/// Runs one session.
 fn work(
     user: &str,
     proxy: SocketAddr,

@@ -31,7 +31,7 @@ enum Fault {
     Kill,
     OneLink,
     Pause,
-    /// From the other directors.
+    /// A proxy is cut off from the other directors.
     CutOff,
     /// From the other directors and the backends, so that its kernel retransmits afterwards.
     Isolated,

@@ -29,7 +29,7 @@ pub const CLIENTS: usize = 6;
 const PROGRAM: &str = "HOMING_CHAOS_PROGRAM";
 /// Switches off a guard of S1 in a test build.
 const WITHOUT_GUARD: &str = "HOMING_TEST_KEEP_MOVED_SESSIONS=1";
-/// For a command of `homing`. Each of its own waits is over after a minute.
+/// The timeout for a command of `homing`. Each of its own waits is over after a minute.
 const COMMAND_LIMIT: &str = "180s";
 /// The system calls in which a mail thread waits for events.
 const WAITING_CALLS: &[libc::c_long] = &[
@@ -58,7 +58,7 @@ pub struct Spec {
 pub enum Health {
     /// The directors exchange no votes, and take no backend down.
     Off,
-    /// With a check every 2 s.
+    /// Health checks run every 2 s.
     On,
 }
 
@@ -233,7 +233,7 @@ impl Rig {
         self.run_with(proxy, &self.admin_listener(proxy));
     }
 
-    /// The same with other listeners in place of the admin socket. Returns the process that the proxy had before.
+    /// Starts a proxy with other listeners in place of the admin socket. Returns the process that the proxy had before.
     pub fn run_with(&self, proxy: usize, listeners: &str) -> Option<Proc> {
         let settings = self.settings(proxy, self.spec) + listeners;
         self.run_program(proxy, &self.program, &settings)
@@ -391,7 +391,7 @@ impl Rig {
         }
     }
 
-    /// The same for a command that must succeed.
+    /// Runs `homing` with a proxy's admin socket. The command must succeed.
     #[track_caller]
     pub fn command(&self, proxy: usize, words: &str) -> Said {
         let said = self.try_command(proxy, words);
@@ -463,7 +463,7 @@ impl Rig {
         )
     }
 
-    /// The same for a user of this backend, whose name begins with `prefix`.
+    /// Opens an IMAP session for a user of this backend, whose name begins with `prefix`.
     #[track_caller]
     pub fn log_in_at(&self, proxy: usize, backend: usize, prefix: &str) -> (Client, Login) {
         let mut sessions = (0..100).map(|number| self.log_in(proxy, &format!("{prefix}{number}")));

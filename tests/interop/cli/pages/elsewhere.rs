@@ -61,7 +61,7 @@ const ELSEWHERE: [(&str, &str); 21] = [
     ),
 ];
 
-/// The same for commands whose words stand one by one in a test: what is there.
+/// Commands whose words stand one by one in a test: the command, the file, and the text that is there.
 const WORD_BY_WORD: [(&str, &str, &str); 27] = [
     ("homing demo", ".ci/run", "--release -- demo"),
     (

@@ -273,7 +273,7 @@ fn with_a_quick_drain(text: &str) -> String {
     }
 }
 
-/// Runs them on this machine.
+/// Runs the commands on this machine.
 fn all_work(shown: &[Shown]) {
     wait_until("a director", PATIENCE, || {
         run("homing status").status.success()

@@ -1,4 +1,4 @@
-//! A director alone, to be ordered about.
+//! A director alone, to take commands.
 
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;

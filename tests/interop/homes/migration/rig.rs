@@ -166,7 +166,7 @@ pub struct Running {
 }
 
 impl Running {
-    /// Its exit status, and what it has printed.
+    /// Waits for the command. Returns its exit status, and what it has printed.
     pub fn finish(mut self) -> (i32, String) {
         let status = wait_for("the command ends", RUN_LIMIT, || {
             self.child.try_wait().expect("a child")

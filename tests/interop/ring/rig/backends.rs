@@ -16,7 +16,7 @@ pub const TAGGED: &str = "tagged-";
 pub struct Weight {
     pub weight: u32,
     pub up: bool,
-    /// It has [`TAG`], and takes users that have it, and no others.
+    /// The backend has [`TAG`], and takes users that have it, and no others.
     pub tagged: bool,
 }
 

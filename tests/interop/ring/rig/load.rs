@@ -39,7 +39,7 @@ pub struct Load {
     heartbeat: Heartbeat,
 }
 
-/// What has happened.
+/// The outcomes of the logins.
 #[derive(Debug, Default)]
 pub struct Tally {
     pub logins: u64,

@@ -25,7 +25,7 @@ pub struct Member {
     pub state: Option<PathBuf>,
     spec: DirectorSpec,
     director: Option<Director>,
-    /// Odd while it is down, as [`Plate`] tells.
+    /// Odd while the member is down, as [`Plate`] tells.
     generation: Arc<AtomicU32>,
 }
 
@@ -119,7 +119,7 @@ impl Member {
         self.spec.kind
     }
 
-    /// Its process, if it is a Homing.
+    /// The member's process, if it is a Homing.
     pub fn homing_pid(&self) -> Option<u32> {
         (self.kind() == DirectorKind::Homing).then(|| self.director().pid())
     }
@@ -128,7 +128,7 @@ impl Member {
         self.director.as_ref().expect("it was started")
     }
 
-    /// For [`super::Load`].
+    /// The member's login socket and generation, for [`super::Load`].
     pub fn plate(&self) -> Plate {
         Plate {
             socket: self.spec.sockets.login.clone(),

@@ -1,4 +1,4 @@
-//! Orders by the admin socket, faster than doveadm is started.
+//! Commands by the admin socket, faster than doveadm is started.
 
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::UnixStream;

@@ -41,9 +41,9 @@ pub struct Ring {
     backends: Backends,
     users: BTreeMap<String, Ipv4Addr>,
     probes: usize,
-    /// Orders that were given by doveadm.
+    /// Commands that were given by doveadm.
     turn: AtomicUsize,
-    /// The only member that is given orders; none: all by turns.
+    /// The only member that is given commands; none: all by turns.
     ordered: Option<usize>,
     /// Members that the test has cut off: others may complain about them.
     cut: BTreeSet<Ipv4Addr>,
@@ -425,7 +425,7 @@ impl Ring {
         self.users.insert(name.to_owned(), to);
     }
 
-    /// From now on this member is given all orders.
+    /// From now on this member is given all commands.
     pub fn order_at(&mut self, number: usize) {
         self.ordered = Some(number);
     }
@@ -448,8 +448,8 @@ impl Ring {
         self.users.retain(|_, at| *at != backend);
     }
 
-    /// `doveadm director …` at the members that are up by turns, or at the one that is given all orders,
-    /// which must succeed; what it says.
+    /// `doveadm director …` at the members that are up by turns, or at the one that is given all commands, which must
+    /// succeed; what it says.
     pub fn doveadm(&self, words: &[&str]) -> String {
         let up = self.up();
         let turn = self.turn.fetch_add(1, Ordering::Relaxed);
@@ -457,7 +457,7 @@ impl Ring {
         self.doveadm_at(number, &[], words)
     }
 
-    /// The same at one of them, with options for doveadm itself.
+    /// Runs `doveadm director …` at one member, with options for doveadm itself.
     pub fn doveadm_at(&self, number: usize, options: &[&str], words: &[&str]) -> String {
         let member = &self.members[number];
         let words = [options, &["director"], words].concat();
@@ -474,7 +474,7 @@ impl Ring {
         said
     }
 
-    /// The same for a command that may fail: what it says, and its exit status.
+    /// Runs a command of `homing` that may fail, at one member: what it says, and its exit status.
     pub fn try_homing_at(&self, number: usize, words: &[&str]) -> (String, Option<i32>) {
         let output = Command::new(HOMING)
             .args(words)

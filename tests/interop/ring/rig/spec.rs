@@ -20,7 +20,7 @@ pub fn named(number: u8) -> Ipv4Addr {
     Ipv4Addr::new(10, 0, 1, number)
 }
 
-/// What to start.
+/// The description of a ring to start.
 #[derive(Clone, Copy, Debug)]
 pub struct RingSpec {
     /// A letter for each member: Dovecot or Homing.

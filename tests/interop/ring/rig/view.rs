@@ -15,7 +15,7 @@ pub struct Expected<'a> {
     pub backends: &'a Backends,
     /// Backends by user hash.
     pub users: &'a BTreeMap<u32, Ipv4Addr>,
-    /// Its left and right neighbour; none when it is alone.
+    /// The member's left and right neighbour; none when it is alone.
     pub neighbours: Option<(Ipv4Addr, Ipv4Addr)>,
 }
 
@@ -63,7 +63,7 @@ pub fn address(text: &str) -> Option<Ipv4Addr> {
     }
 }
 
-/// `HOST-LIST` rows: address, vhosts, users, tag, state.
+/// `HOST-LIST` rows: address, weight, users, tag, state.
 pub fn backends(rows: &[Vec<String>]) -> Backends {
     let backend = |row: &Vec<String>| {
         let weight = Weight {

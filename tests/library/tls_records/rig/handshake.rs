@@ -190,9 +190,9 @@ pub struct Setup {
     pub is_client: bool,
     /// All that the peer sends in the handshake, and its tickets.
     pub handshake: Vec<u8>,
-    /// With which the peer seals.
+    /// The keys with which the peer seals.
     pub sends: Keys,
-    /// With which the peer opens.
+    /// The keys with which the peer opens.
     pub hears: Keys,
 }
 

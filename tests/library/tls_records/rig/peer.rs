@@ -39,7 +39,7 @@ pub struct Keys {
     secret: Option<Vec<u8>>,
     key: Vec<u8>,
     iv: Vec<u8>,
-    /// Of the next record.
+    /// The sequence number of the next record.
     pub sequence: u64,
 }
 
@@ -108,7 +108,7 @@ impl Keys {
         (key, nonce, Aad::from(aad))
     }
 
-    /// One record.
+    /// Seals one record.
     pub fn seal(&mut self, kind: u8, content: &[u8]) -> Vec<u8> {
         self.seal_padded(kind, content, 0)
     }

@@ -12,7 +12,7 @@ use super::{ALERT, DATA, HANDSHAKE, Keys, all_setups, key_update, message, ticke
 const MAX_STEPS: usize = 100;
 const MAX_MESSAGES: usize = 20_000;
 
-/// The same session after an export and an import.
+/// The session after an export and an import.
 pub fn moved(session: TlsSession) -> TlsSession {
     let mut bytes = Secret::default();
     session.export(&mut bytes).expect("it is movable");
@@ -45,7 +45,7 @@ impl Outcome {
 
 struct Twins<'a> {
     script: std::slice::Iter<'a, u8>,
-    /// Only `None` while it is moved.
+    /// Homing's session. Only `None` while it is moved.
     ours: Option<TlsSession>,
     rustls: TlsSession,
     peer: Keys,
@@ -162,7 +162,7 @@ impl Twins<'_> {
         self.deliver()
     }
 
-    /// False: both have failed.
+    /// Runs one step of the script. False: both have failed.
     fn step(&mut self) -> bool {
         match self.byte() % 24 {
             0..6 => {

@@ -9,7 +9,8 @@ fn decision(stand: &Stand) -> String {
     row["decision"].as_str().expect("a word").to_owned()
 }
 
-/// Its backends are on the loopback interface, where nobody listens on port 1; that is only told.
+/// A proxy with a health check. Its backends are on the loopback interface, where nobody listens on port 1; that is
+/// only told.
 fn checked() -> Stand {
     let site = Site::new()
         .set("director_mail_servers", "\"127.99.0.1-127.99.0.4\"")

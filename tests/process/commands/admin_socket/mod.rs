@@ -92,7 +92,7 @@ impl Stand {
         serde_json::from_str(&text).unwrap_or_else(|error| panic!("{error}: {text}"))
     }
 
-    /// Vhosts and users of a backend.
+    /// Weight and users of a backend.
     fn backend(&self, ip: &str) -> (u64, u64) {
         let hosts = self.json(&["status"]);
         let mut hosts = hosts.as_array().expect("a list").iter();

@@ -14,7 +14,7 @@ use homing_kit::standalone::{EchoAuth, Homing, Peer, Site, clock, wait_until};
 
 /// Three times as many as a proxy may say at once.
 const ORDERS: u32 = 300_000;
-/// That they may take at least: ten thousand a second may go on, and some are in the kernel's buffers.
+/// The least time that the flood may take: ten thousand a second may go on, and some are in the kernel's buffers.
 const ALLOWED: Duration = Duration::from_secs(8);
 
 /// Two Homings with the bad one between them: the first dials it, and it dials the second.
@@ -56,8 +56,8 @@ impl Trio {
         Trio { ring, homings, bad }
     }
 
-    /// It is cut off at both sides, for this reason; anyone who asks the two that are left is answered, and they
-    /// agree.
+    /// Asserts that the bad proxy is cut off at both sides, for this reason; anyone who asks the two that are left is
+    /// answered, and they agree.
     fn must_be_cut_off(self, why: &str) {
         let text = format!("proxy {}:{PORT}: closed: {why}", self.ring.other);
         for homing in &self.homings {
@@ -66,7 +66,7 @@ impl Trio {
         self.lives_on();
     }
 
-    /// It is gone at both sides.
+    /// Asserts that the bad proxy is gone at both sides.
     fn lives_on(self) {
         let [one, two] = &self.homings;
         let pair = |own: &Homing, other: IpAddr| {

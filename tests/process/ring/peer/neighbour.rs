@@ -13,11 +13,11 @@ use homing_kit::standalone::{Homing, SOON, clock, wait_for};
 
 pub const PORT: u16 = 19_190;
 
-/// Who is who.
+/// The addresses of the ring's members.
 pub struct Ring {
     pub homing: IpAddr,
     pub other: IpAddr,
-    /// Of a ring of three.
+    /// The third member of a ring of three.
     pub third: IpAddr,
     #[cfg_attr(not(feature = "interop"), expect(dead_code))]
     pub stranger: IpAddr,
@@ -111,9 +111,9 @@ impl Line {
 
 /// The proxy with both its connections.
 pub struct Neighbour {
-    /// Homing dialled it.
+    /// The connection that Homing dialled.
     from_homing: Line,
-    /// It dialled Homing.
+    /// The connection that the neighbour dialled to Homing.
     to_homing: Line,
     lines: Vec<String>,
 }
@@ -124,7 +124,7 @@ impl Neighbour {
         Neighbour::between(ring, ring.homing)
     }
 
-    /// The same with two: one dials it, and it dials the other one.
+    /// Shakes hands with two Homings: one dials the neighbour, which dials the other one.
     pub fn between(ring: &Ring, right: IpAddr) -> Neighbour {
         let stream = ring.dialled();
         let stream_to = connect_from(ring.other, right).unwrap();
@@ -163,7 +163,7 @@ impl Neighbour {
         }
     }
 
-    /// Until both its connections are Homing's neighbours.
+    /// Waits until both its connections are Homing's neighbours.
     pub fn until_neighbour(&mut self, ring_line: impl Fn() -> String) {
         let end = clock::now() + SOON;
         while ring_line().contains("none") {
@@ -209,7 +209,7 @@ impl Neighbour {
         }
     }
 
-    /// Until a line comes.
+    /// Waits until a wanted line comes.
     pub fn until(&mut self, what: &str, wanted: impl Fn(&str) -> bool) {
         if !self.lines.iter().any(|line| wanted(line)) {
             self.wait(what, wanted);

@@ -1,4 +1,4 @@
-//! Those who should take over and do not: the running process goes on, and nobody notices.
+//! New processes that should take over and do not: the running process goes on, and nobody notices.
 
 use std::process::Command;
 
@@ -46,7 +46,7 @@ impl Stand {
         }
     }
 
-    /// Everything is as it was.
+    /// Asserts that everything is as it was.
     fn goes_on(&mut self) {
         self.next += 1;
         let reply = self.client.ask(self.next, "user=ann|proxy");
@@ -57,7 +57,7 @@ impl Stand {
         assert_eq!(self.line.total("parked"), 1);
     }
 
-    /// And at last somebody takes over.
+    /// Ends the test with an upgrade that succeeds.
     fn end(mut self) {
         self.line.upgrade();
         self.goes_on();

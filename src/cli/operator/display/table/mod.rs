@@ -25,16 +25,16 @@ const WORDS: [(&str, &str); 2] = [("vhosts", "weight"), ("vhosts before", "weigh
 enum Kind {
     /// May be cut where there is no room.
     Text,
-    /// Of no use when cut: an address, a time.
+    /// A value of no use when cut: an address, a time.
     Whole,
-    /// The same, on the right.
+    /// A number: never cut, and aligned to the right.
     Number,
 }
 
 struct Column {
     title: &'static str,
     kind: Kind,
-    /// Programs do not get it.
+    /// Programs do not get the column.
     is_for_people: bool,
 }
 
@@ -163,7 +163,7 @@ impl Table {
         text
     }
 
-    /// These columns, each with its width.
+    /// Renders the columns in `laid`, each with its width.
     fn lines<'a>(
         &self,
         laid: &[(usize, usize)],

@@ -23,7 +23,7 @@ const TRIAL_USERS: usize = 3;
 /// The results of the checks.
 pub(super) struct BackendChecks<'a> {
     args: &'a MigrateArgs,
-    /// By the old and the new tag.
+    /// The results of the checks, by the old and the new tag.
     tags: BTreeMap<[String; 2], CopyStatus>,
     /// What each old backend has no service for.
     unserved: BTreeMap<BackendId, Vec<DifferenceKind>>,

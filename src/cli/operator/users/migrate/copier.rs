@@ -19,7 +19,7 @@ pub(super) enum RunningCopy {
     AtProxy(ProxyCopy),
     Command {
         command: CopyCommand,
-        /// It is killed then.
+        /// When the command is killed.
         deadline: Mono,
     },
 }
@@ -40,7 +40,7 @@ pub(super) enum CopyEnd {
 #[derive(Clone, Copy, Default)]
 pub(super) struct MessageCount {
     pub copied: u64,
-    /// 0: it is not known.
+    /// The total number of messages; 0: not known.
     pub total: u64,
 }
 
@@ -69,7 +69,7 @@ impl ProxyCopy {
         })
     }
 
-    /// `None`: it still runs. The proxy ends it at its time limit.
+    /// How the copy has ended. `None`: it still runs. The proxy ends it at its time limit.
     pub(super) fn poll(&mut self, link: &mut ReconnectingClient<'_>) -> Option<CopyEnd> {
         let question = ShowCopy {
             id: self.id.clone(),
@@ -102,7 +102,7 @@ impl ProxyCopy {
 }
 
 impl RunningCopy {
-    /// `None`: it still runs.
+    /// How the copy has ended. `None`: it still runs.
     pub(super) fn poll(&mut self, link: &mut ReconnectingClient<'_>) -> Option<CopyEnd> {
         let (command, is_late) = match self {
             RunningCopy::AtProxy(copy) => return copy.poll(link),

@@ -77,7 +77,7 @@ impl CopyCommand {
         self.0.id().cast_signed()
     }
 
-    /// Lets it run.
+    /// Lets the command run.
     pub(super) fn release(&mut self) {
         if let Some(mut gate) = self.0.stdin.take() {
             // If the shell was killed, its exit status says so.
@@ -85,13 +85,13 @@ impl CopyCommand {
         }
     }
 
-    /// Kills it with its children. [`CopyCommand::status`] shows the end.
+    /// Kills the command with its children. [`CopyCommand::status`] shows the end.
     pub(super) fn kill(&self) {
         // It may have ended just now.
         let _ = killpg(Pid::from_raw(self.session()), Signal::SIGKILL);
     }
 
-    /// `None`: it still runs.
+    /// The command's exit status. `None`: it still runs.
     pub(super) fn status(&mut self) -> Option<io::Result<ExitStatus>> {
         self.0.try_wait().transpose()
     }

@@ -60,13 +60,13 @@ impl<'a> Shared<'a> {
 enum Stage {
     /// Nothing is known, or it is asked again.
     Checking,
-    /// It needs a copy, and waits for room.
+    /// The user needs a copy, and waits for room.
     Queued,
     /// The command of an earlier run has this session, and still runs.
     Orphan(i32),
     /// The proxy makes the first copy, while the user works.
     Preparing(ProxyCopy, Route),
-    /// That has succeeded, and the job keeps its room.
+    /// The first copy has succeeded, and the job keeps its room.
     Prepared,
     /// The suspension is sent, and the copy waits for its confirmation. `None`: the proxy copies.
     Suspending(Option<CopyCommand>, Route),
@@ -75,7 +75,7 @@ enum Stage {
     Unchecked(Route),
     /// The copy has succeeded.
     Copied(Route),
-    /// It has failed, in these words.
+    /// The copy has failed, in these words.
     NotCopied(Ending),
     /// The copy is in doubt for this reason, which the note must say before the job ends.
     Doubtful(String),
@@ -93,12 +93,12 @@ pub(super) enum Step {
 }
 
 pub(super) struct Job {
-    /// As it was typed, and after the first report as the proxies name it.
+    /// The user's name as it was typed, and after the first report as the proxies name it.
     pub(super) user: String,
     pub(super) tag: String,
-    /// When it was last asked about.
+    /// When the job was last asked about.
     pub(super) asked: Mono,
-    /// Since when it waits in this stage.
+    /// Since when the job waits in this stage.
     pub(super) waits_since: Option<Mono>,
     pub(super) membership: Membership,
     stage: Stage,
@@ -162,7 +162,7 @@ impl Job {
         }
     }
 
-    /// Whether it counts for `--parallel`.
+    /// Whether the job counts for `--parallel`.
     pub(super) fn is_busy(&self) -> bool {
         match self.stage {
             Stage::Checking | Stage::Queued => false,
@@ -183,7 +183,7 @@ impl Job {
         matches!(self.stage, Stage::Queued)
     }
 
-    /// Whether its next step needs a report.
+    /// Whether the job's next step needs a report.
     pub(super) fn needs_report(&self) -> bool {
         match self.stage {
             Stage::Orphan(_) | Stage::Preparing(..) | Stage::Running(..) => false,
@@ -387,7 +387,7 @@ impl Job {
             .unwrap_or_default()
     }
 
-    /// Whether any proxy has it.
+    /// Whether any proxy has this job's own suspension.
     fn has_own_suspension(&self, report: &HomesReport, index: usize) -> bool {
         let own = Some(self.own_reason());
         report.user(index).any(|it| it.1.suspension == own)

@@ -13,7 +13,7 @@ pub(super) enum LinkError {
     /// The request was not carried out.
     #[error(transparent)]
     Refused(ApiError),
-    /// It may have been.
+    /// The request may have been carried out.
     #[error("{}", .0.text)]
     Lost(Failure),
 }

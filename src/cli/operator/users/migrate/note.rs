@@ -12,11 +12,11 @@ const HOST_BYTES: usize = 40;
 /// What is left of the run that has made a note.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Owner {
-    /// It ran on another machine.
+    /// `homing migrate` ran on another machine.
     Unknown,
     /// `homing migrate` runs, as this process.
     Running(i32),
-    /// Only its command does.
+    /// Only the copy command of `homing migrate` still runs.
     Command(i32),
     Gone,
 }

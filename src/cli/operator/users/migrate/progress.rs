@@ -95,7 +95,7 @@ impl Ending {
         }
     }
 
-    /// Its words, or these if it has none.
+    /// The ending's text, or `other` if it has none.
     pub(super) fn or<'a>(&'a self, other: &'a str) -> &'a str {
         match self.detail.is_empty() {
             true => other,
@@ -117,11 +117,11 @@ struct Row {
 
 pub(super) struct Progress<'a> {
     common: &'a AdminOptions,
-    /// Only where standard error is a terminal.
+    /// The progress bar, only where standard error is a terminal.
     bar: Option<ProgressBar>,
     total: usize,
     counts: [usize; VERDICTS.len()],
-    /// Only for JSON.
+    /// The result rows, only for JSON.
     rows: Vec<Row>,
     report: Option<Report>,
     outcome: Outcome,

@@ -134,7 +134,7 @@ impl PeerConnection {
         self.all_users_sent = Some(now);
     }
 
-    /// DONE. Returns which side of the connection this proxy is.
+    /// Handles a received DONE line. Returns which side of the connection this proxy is.
     pub fn establish(&mut self, now: Mono) -> Role {
         self.established = Some(now);
         self.exchange.ignores_backends = false;

@@ -86,7 +86,7 @@ pub(crate) enum Dial {
 #[derive(Debug)]
 pub(crate) struct PeerConnection {
     role: Role,
-    /// Where it comes from or goes to.
+    /// Where the connection comes from or goes to.
     address: IpAddr,
     /// The proxy at the other end: the one that was dialled, or the one that ME names.
     member: Option<MemberId>,
@@ -95,10 +95,10 @@ pub(crate) struct PeerConnection {
     clock: PeerClock,
     tally: Tally,
     meter: Meter,
-    /// When it was dialled or accepted.
+    /// When the connection was dialled or accepted.
     since: Mono,
     last_input: Mono,
-    /// TCP is through.
+    /// The TCP connection is established.
     is_connected: bool,
     /// TLS protects the lines.
     is_secure: bool,
@@ -106,7 +106,7 @@ pub(crate) struct PeerConnection {
     is_synced: bool,
     /// What a named dialler has said in PROCESS.
     token: Option<ProcessToken>,
-    /// `None`: it has a socket.
+    /// The tunnel that carries the connection; `None`: it has a socket.
     tunnel: Option<Tunnel>,
     /// The named members that the peer may claim to be.
     proven: Vec<MemberId>,
@@ -122,7 +122,7 @@ pub(crate) struct PeerConnection {
     out: Vec<u8>,
     /// Bytes that the driver has taken and not written yet.
     unsent: usize,
-    /// When its handshake was complete.
+    /// When the connection's handshake was complete.
     established: Option<Mono>,
     /// How many bytes had been queued for the peer at its last input.
     queued_at_input: u64,
@@ -138,7 +138,7 @@ pub(crate) struct PeerConnection {
     knocks_for: Option<ConnId>,
     /// The peer is being pinged because another proxy wants its place.
     is_challenged: bool,
-    /// When it was sent CONNECT. What it sends is discarded from then on.
+    /// When the peer was sent CONNECT. What it sends is discarded from then on.
     sent_away: Option<Mono>,
     /// When the connection is closed because the peer has sent CONNECT.
     close_at: Option<Mono>,
@@ -218,17 +218,17 @@ impl PeerConnection {
         !matches!(self.stage, Stage::Version | Stage::Me)
     }
 
-    /// Whether its handshake is complete.
+    /// Whether the connection's handshake is complete.
     pub fn is_established(&self) -> bool {
         self.established.is_some()
     }
 
-    /// Whether its lines are followed: it was not told to leave, and is not about to begin TLS.
+    /// Whether the connection's lines are followed: it was not told to leave, and is not about to begin TLS.
     pub fn is_heard(&self) -> bool {
         self.sent_away.is_none() && !self.is_securing
     }
 
-    /// Whether this proxy has dialled it.
+    /// Whether this proxy has dialled the connection.
     pub fn is_dialler(&self) -> bool {
         self.role == Role::Dialler
     }

@@ -16,7 +16,7 @@ pub(crate) struct Tunnel {
     /// The connection over which its segments leave.
     carrier: ConnId,
     peer: MemberId,
-    /// The dialler's number for it.
+    /// The dialler's number for the tunnel.
     number: u32,
     /// Bytes that were sent.
     sent: u64,

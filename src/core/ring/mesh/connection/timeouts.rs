@@ -69,11 +69,11 @@ pub(crate) enum Due {
     Tunnel,
     /// Check whether its host is there.
     Knock,
-    /// Close it if a better left waits for its place.
+    /// Close the connection if a better left waits for its place.
     Displaced,
-    /// Close it with this text. Its proxy counts as not reached.
+    /// Close the connection with this text. Its proxy counts as not reached.
     GiveUp(&'static str),
-    /// Close it with this text, without blaming its proxy.
+    /// Close the connection with this text, without blaming its proxy.
     Close(&'static str),
 }
 

@@ -280,7 +280,7 @@ fn who_is_alone_because_nobody_knows_it_says_so() {
     assert!(text.contains("in its setting proxies?"), "{text}");
 }
 
-/// Alone since its grace is over.
+/// A proxy that is alone since its grace is over.
 fn alone() -> Scripted {
     let mut s = Scripted::started(&Setup::default());
     for _ in 0..30 {

@@ -72,7 +72,7 @@ fn in_the_block_of_hosts_there_are_only_hosts() {
         let conn = s.met(31);
         s.batch(conn, &["HOST-HAND-START\t1", "HOST\t10.0.0.1\t100"]);
         assert!(!s.is_closed(conn));
-        // There a HOST line has no origin: this one names a host 127.77.0.31.
+        // There a HOST line has no origin: this one names a backend 127.77.0.31.
         let is_host = line.starts_with("HOST\t");
         s.say(conn, if is_host { "USER\t5\t10.0.0.1" } else { line });
         assert!(s.is_closed(conn) && s.garbage(31), "{line}");

@@ -217,7 +217,7 @@ fn an_unknown_proxies_sync_goes_no_further() {
     assert_eq!(syncs(&mut s, right), Vec::<String>::new());
 }
 
-/// Not synced, and the ring has been rewired since our SYNC went out.
+/// A ring that is not synced, and has been rewired since our SYNC went out.
 fn rewired() -> (Scripted, ConnId, ConnId) {
     let (mut s, left, right) = between();
     s.say(left, &from("HOST", 31, 1, "10.0.0.9\t100"));

@@ -21,7 +21,7 @@ fn fail(shared: &Arc<SharedPenalties>, user: &str, password: &str, now: u64) {
     login.refused(Duration::from_secs(now), Duration::from_secs(now));
 }
 
-/// The same with the right password.
+/// A login from [`OFFICE`] with the right password, which must not have to wait.
 fn log_in(shared: &Arc<SharedPenalties>, user: &str, now: u64) {
     let mut login = turn(shared, OFFICE, user, "secret");
     assert_eq!(

@@ -21,7 +21,7 @@ pub(in crate::backend::copies) struct ClientView<'a> {
     pub namespaces: Namespaces,
     /// The IMAP port has TLS.
     pub has_tls: bool,
-    /// In upper case.
+    /// The server's capabilities, in upper case.
     capabilities: BTreeSet<String>,
 }
 
@@ -49,7 +49,7 @@ impl<'a> ClientView<'a> {
         })
     }
 
-    /// From the reply to EXAMINE. Courier tells UIDNEXT only by STATUS.
+    /// Builds a folder from the reply to EXAMINE. Courier tells UIDNEXT only by STATUS.
     fn examined(
         &self,
         session: &mut MailSession<'_>,

@@ -253,7 +253,7 @@ fn status(session: &mut DoveadmSession<'_>, patterns: &[&str]) -> Result<Vec<u8>
     }
 }
 
-/// `None`: doveadm cannot set that.
+/// Applies one correction. `None`: doveadm cannot set that.
 fn correct(
     session: &mut DoveadmSession<'_>,
     correction: &Correction,

@@ -80,7 +80,8 @@ impl Arguments {
 }
 
 impl<'a> Mirror<'a> {
-    /// From the IMAP and POP3 ports of the source. UIDLs cost the headers of the whole INBOX, in both protocols.
+    /// A mirror that copies from the IMAP and POP3 ports of the source. UIDLs cost the headers of the whole INBOX, in
+    /// both protocols.
     pub fn by_imapc(
         clients: &'a [ClientView<'a>; 2],
         target: &'a DoveadmView<'a>,

@@ -33,7 +33,7 @@ const MAX_RESTARTS: usize = 1000;
 const LOCK_WAIT: &str = "1";
 /// A name that no folder has, and no setting takes.
 const PROBE: &str = "homing-probe-5f1c9a7e";
-/// Between two counts of the messages that have arrived.
+/// The time between two counts of the messages that have arrived.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Dovecot 2.3.19 runs out of memory when it translates a nested name.
@@ -93,7 +93,7 @@ pub(super) struct Mirror<'a> {
 }
 
 impl<'a> Mirror<'a> {
-    /// From the doveadm port of the source.
+    /// A mirror that copies from the doveadm port of the source.
     pub fn by_dsync([original, target]: &'a [DoveadmView<'a>; 2]) -> Result<Mirror<'a>, CopyError> {
         let source = original.account;
         Ok(Mirror {

@@ -11,7 +11,7 @@ use crate::backend::copies::account::{ClientView, DoveadmView};
 /// The options of dsync for each namespace of the target that gets folders. Between two Dovecots there are none.
 #[derive(Default)]
 pub(super) struct NamespaceOptions {
-    /// For the namespace of the INBOX.
+    /// The options for the namespace of the INBOX.
     pub main: Vec<String>,
     /// Each further prefix, with its options.
     further: Vec<(String, Vec<String>)>,

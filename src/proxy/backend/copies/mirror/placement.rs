@@ -83,7 +83,7 @@ fn personal_prefix(
     Ok(None)
 }
 
-/// `None`: no namespace takes the name.
+/// The directory of a folder. `None`: no namespace takes the name.
 fn directory(session: &mut DoveadmSession<'_>, name: &str) -> Result<Option<String>, CopyError> {
     Ok(column(
         &session

@@ -21,7 +21,7 @@ pub fn recipients(mail: usize) -> Vec<String> {
     (0..count).map(|at| user(mail + 7 * at)).collect()
 }
 
-/// With lines that begin with a dot. Each 50th is too large for a proxy's memory.
+/// A mail's body, with lines that begin with a dot. Each 50th is too large for a proxy's memory.
 fn body(mail: usize) -> String {
     let lines = if mail.is_multiple_of(50) { 5000 } else { 20 };
     let line = |at| format!("{mail:035}{at:035}\n");

@@ -35,7 +35,7 @@ const MAILS: &str = "HOMING_MAILS";
 const MEANWHILE: usize = 30;
 /// Senders at a time, half of them at each MTA.
 const SENDERS: usize = 6;
-/// They wait while this many recipients have not reached a backend.
+/// The senders wait while this many recipients have not reached a backend.
 const BACKLOG: usize = 60;
 
 #[test]
@@ -248,7 +248,7 @@ fn kill_proxy(path: &mut MailPath, proxy: usize) -> Kill {
 
 /// Senders at both MTAs, and an IMAP client for each user. They end when this is dropped.
 struct Load {
-    /// Those that were begun.
+    /// The mails that were begun.
     mails: Arc<AtomicUsize>,
     is_over: Arc<AtomicBool>,
     senders: Vec<JoinHandle<()>>,

@@ -24,7 +24,7 @@ pub struct Attempt {
     pub mail: usize,
     pub user: String,
     pub backend: usize,
-    /// The proxy.
+    /// The proxy that the attempt came through.
     pub via: IpAddr,
     pub at: Instant,
 }
