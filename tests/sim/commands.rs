@@ -29,7 +29,7 @@ pub struct PendingCommand {
     weighs: Option<(BackendId, u32)>,
     /// The backend that it sets down, or up.
     downs: Option<(BackendId, bool)>,
-    /// It moves all users, perhaps one after the other.
+    /// Whether the command moves all users, perhaps one after the other.
     many: bool,
     /// Whether the request is a flush, of one backend or of all.
     pub is_flush: bool,
