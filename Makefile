@@ -44,7 +44,7 @@ MINUTES ?= 60
 ROUNDS ?= 10
 NICE ?= 0
 
-.PHONY: all help demo unit test test-interop test-driver test-optimised lint lint-scripts deny test-all test-epoll test-properties fuzz sim sim-digests sim-size chaos old-program test-deliveries test-migration test-migration-sites test-migration-load test-upgrades test-user-map test-brute-force test-parsers test-newcomer test-released test-newest test-other-servers test-imaptest test-thunderbird test-nfs test-kubernetes test-platforms bench bench-counts bench-proxy bench-storm bench-sessions bench-scale bench-long-link bench-migration soak pictures screenshots site deb rpm oci package-test image-test install-test reproducible advisories release release-test release-check
+.PHONY: all help demo unit test test-interop test-driver test-optimised lint doc lint-scripts deny test-all test-epoll test-properties fuzz sim sim-digests sim-size chaos old-program test-deliveries test-migration test-migration-sites test-migration-load test-upgrades test-user-map test-brute-force test-parsers test-newcomer test-released test-newest test-other-servers test-imaptest test-thunderbird test-nfs test-kubernetes test-platforms bench bench-counts bench-proxy bench-storm bench-sessions bench-scale bench-long-link bench-migration soak pictures screenshots site deb rpm oci package-test image-test install-test reproducible advisories release release-test release-check
 
 ## Every day
 
@@ -60,14 +60,16 @@ demo: ## the tour of three proxies
 unit: ## the unit tests; some of them by ONLY=moves
 	$(CARGO) test --workspace --lib $(ONLY)
 
-lint: ## rustfmt, clippy, rustdoc and the linters of scripts
+lint: ## rustfmt, clippy and the linters of scripts
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --features interop --all-targets --test beside -- -D warnings
-	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps
 	$(CARGO) fmt --manifest-path tests/fuzz/Cargo.toml --check
 	$(CARGO) clippy --manifest-path tests/fuzz/Cargo.toml --target-dir $(or $(CARGO_TARGET_DIR),target) -- -D warnings
 	$(MAKE) lint-scripts
 	if command -v helm >/dev/null; then helm lint --strict dist/helm/homing --set backends.service=dovecot; fi
+
+doc: ## the code's documentation, in target/doc; fails at a broken link
+	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps
 
 lint-scripts: ## shellcheck, ruff and mypy, on all scripts but those of tests/lint/exempt.txt
 	sh tests/setup.sh linters
