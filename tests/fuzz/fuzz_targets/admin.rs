@@ -53,7 +53,7 @@ fn check(line: &[u8], command: &Command) {
     match command {
         Command::HostSet(weight) | Command::HostUpdate(weight) => {
             assert!(weight.tag.as_ref().is_none_or(|tag| !tag.is_empty()));
-            let ip = weight.ip;
+            let ip = weight.backend;
             again(command, &format!("HOST-SET\t{ip}"), b"");
         }
         Command::UserLookup {
@@ -85,7 +85,7 @@ fn again(command: &Command, word: &str, argument: &[u8]) -> Option<bool> {
             None
         }
         (Command::HostSet(a) | Command::HostUpdate(a), Command::HostSet(b)) => {
-            assert_eq!(a.ip, b.ip);
+            assert_eq!(a.backend, b.backend);
             None
         }
         (_, other) => panic!("{command:?} became {other:?}"),
@@ -129,9 +129,9 @@ fn rows(data: &[u8]) {
     for reply in replies {
         one_line(1, |out| reply.write(out));
     }
-    one_line(1, |out| RemovedHost { ip, name: None }.write(out));
+    one_line(1, |out| RemovedHost { id: ip, name: None }.write(out));
     let host = Host {
-        ip,
+        id: ip,
         weight: small,
         users: number,
         tag: data.to_vec(),
@@ -151,7 +151,7 @@ fn rows(data: &[u8]) {
     let user = UserRow {
         hash: small,
         expires: number,
-        ip,
+        backend: ip,
     };
     one_line(3, |out| user.write(out));
     proxies(&bytes, MemberId::new(address, small as u16), number);

@@ -82,12 +82,12 @@ fn run(session: &mut Session, head: u8) -> usize {
 }
 
 fn answer(choice: u8) -> Answer {
-    let ip: BackendId = [10, 0, 0, 1].into();
+    let backend: BackendId = [10, 0, 0, 1].into();
     let order = match choice % 6 {
         0 => return Answer::Done,
         1 => return Answer::Failed(RequestError::TimedOut),
         2 => return Answer::Failed(RequestError::Busy),
-        3 => BackendError::Unknown(ip).into(),
+        3 => BackendError::Unknown(backend).into(),
         4 => BackendError::TooManyTags(b"a\nb\r".to_vec()).into(),
         _ => CommandError::TooLong,
     };

@@ -31,7 +31,7 @@ static SNAPSHOT: LazyLock<Snapshot> = LazyLock::new(|| Snapshot {
     username_hash: Arc::new(Template::parse("%Lu", &|_| None).expect("a valid template")),
     master_user_separator: Some(b'*'),
     backends: [Some(BackendView {
-        ip: [127, 0, 0, 1].into(),
+        id: [127, 0, 0, 1].into(),
         locator: Some([127, 0, 0, 1].into()),
         name: Some("vm".into()),
         suffix: suffix("127.0.0.1", Some("vm"), 900),

@@ -39,7 +39,7 @@ fuzz_target!(|data: &[u8]| {
         assert!(out.len() <= MAX_LINE && out.pop() == Some(b'\n') && !out.contains(&b'\n'));
         assert_eq!(Line::parse(&out), Ok(Some(line.clone())));
         if let Line::Mark(mark) = &line {
-            backends.insert(mark.ip);
+            backends.insert(mark.backend);
         }
         health.heard(from, &line, Mono(now));
     });

@@ -79,7 +79,7 @@ fn dump(data: &[u8]) {
         return;
     };
     let host = |last: u8| Host {
-        ip: [10, 0, 0, last].into(),
+        id: [10, 0, 0, last].into(),
         weight: 100,
         users: 0,
         tag: Vec::new(),

@@ -199,7 +199,7 @@ impl World {
         let now = self.now();
         let order = match script.below(9) {
             0 => TierCommand::SetBackend {
-                ip: host,
+                backend: host,
                 tag: None,
                 weight: Some(script.below(4) as u32),
             },
@@ -212,7 +212,7 @@ impl World {
             _ => {
                 self.note(|| format!("{node} resets all users"));
                 let reset = Request::ResetUsers {
-                    host: None,
+                    backend: None,
                     max: Some(2),
                 };
                 if let Some(machine) = &mut self.nodes[node] {
@@ -522,7 +522,7 @@ impl World {
         let hosts = |node: usize| {
             let backends = self.machine(node).ring.backends();
             let all = backends.iter();
-            all.map(|it| (it.ip, it.weight, it.down))
+            all.map(|it| (it.id, it.weight, it.down))
                 .collect::<Vec<_>>()
         };
         for node in 1..NODES {

@@ -235,7 +235,7 @@ impl World<'_> {
         let now = self.now();
         let order = match self.script.below(16) {
             12 => TierCommand::UpdateBackend {
-                ip: host,
+                backend: host,
                 tag: self.script.bool().then(|| self.script.bytes().to_vec()),
                 weight: self.script.bool().then(|| self.script.below(200) as u32),
             },
@@ -246,7 +246,7 @@ impl World<'_> {
                 return self.machine.request(&kick, now);
             }
             0 => TierCommand::SetBackend {
-                ip: host,
+                backend: host,
                 tag: self.script.bool().then(|| self.script.bytes().to_vec()),
                 weight: self.script.bool().then(|| self.script.below(200) as u32),
             },
@@ -265,7 +265,7 @@ impl World<'_> {
                 let max = Some(max);
                 return self
                     .machine
-                    .request(&Request::ResetUsers { host, max }, now);
+                    .request(&Request::ResetUsers { backend: host, max }, now);
             }
         };
         self.machine.request(&Request::Command(order), now);
@@ -337,7 +337,7 @@ impl World<'_> {
             4 => Command::HandHost(self.told_host(host, number)),
             5 => Command::HandUser(HandUser {
                 hash,
-                host,
+                backend: host,
                 time,
                 weak: number & 1 == 1,
             }),
@@ -388,22 +388,25 @@ impl World<'_> {
             14 | 15 => Command::Sync(self.sync(id, number)),
             16 => Command::User {
                 hash,
-                host,
+                backend: host,
                 time: Some(time.into()),
             },
             17 => Command::User {
                 hash,
-                host,
+                backend: host,
                 time: None,
             },
             18 => Command::UserKilled(hash),
-            19 => order(Line::UserWeak { hash, host }),
+            19 => order(Line::UserWeak {
+                hash,
+                backend: host,
+            }),
             20 => order(Line::Host(self.told_host(host, number))),
             21 => order(Line::HostRemove(host)),
             22 => order(Line::HostFlush(host)),
             23 => order(Line::UserMove {
                 hash,
-                host,
+                backend: host,
                 stamp: None,
             }),
             24 => order(Line::UserKick(self.name().into())),
@@ -424,7 +427,7 @@ impl World<'_> {
             _ => Vec::new(),
         };
         Host {
-            ip: backend,
+            id: backend,
             weight: number,
             tag: tag.into(),
             down: self.script.bool(),

@@ -179,7 +179,7 @@ impl Machine {
             hasher: ahash::RandomState::with_seeds(1, 2, 3, 4),
         };
         let seed = |n| Seed {
-            ip: backend(n),
+            backend: backend(n),
             name: None,
             tag: if n == 3 { "east" } else { "" },
             weight: 2,
@@ -333,7 +333,7 @@ impl Machine {
         };
         let snapshot = self.ring.snapshot();
         let entry = self.users.shards[shard_of(hash)].peek(key, wall, snapshot)?;
-        Some(snapshot.backend(entry.backend())?.ip)
+        Some(snapshot.backend(entry.backend())?.id)
     }
 
     /// Panics where the user table contradicts itself.
