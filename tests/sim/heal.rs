@@ -53,7 +53,7 @@ const HANDSHAKE: u64 = 40 * SECOND;
 const DIAL: u64 = 5 * SECOND;
 /// S3: from one command to the next. A command waits up to 30 s for a synced ring.
 const COMMAND_TAKEN: u64 = 35 * SECOND;
-/// The same with slow connections. Three weights in a row are three rounds, and each takes up to 25 s there.
+/// The limit with fencing or slow connections. On the latter three weights are three rounds, of up to 25 s each.
 const COMMAND_TAKEN_SLOWLY: u64 = 90 * SECOND;
 /// When, after the orders, a proxy of a strict ring starts again with the backends of its settings, and
 /// when that must have changed nothing.
@@ -177,7 +177,7 @@ impl World {
                 self.command_given_at = self.now;
             }
             self.give_next_command();
-            let most = match self.has_slow_connections() {
+            let most = match self.has_slow_connections() || self.options.fencing {
                 true => COMMAND_TAKEN_SLOWLY,
                 false => COMMAND_TAKEN,
             };

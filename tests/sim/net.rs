@@ -46,8 +46,6 @@ pub struct Pipe {
     /// Whatever is sent vanishes.
     pub dead: bool,
     pub armed: bool,
-    /// How much of the level in a VERSION the delivered bytes end with.
-    pub level_matched: usize,
 }
 
 /// A connection; side 0 has dialled.
@@ -192,29 +190,6 @@ impl World {
         self.after(moment, Event::Written(id, side));
     }
 
-    /// Adds delivered bytes to the digest. Level 12 counts as the number that the recorded digests have in its place.
-    fn trace_delivery(&mut self, id: LinkId, from: usize, bytes: &[u8]) {
-        const LEVEL: &[u8] = b"homing=12";
-        let Some(link) = self.links.get_mut(&id).filter(|_| !self.options.has_homes) else {
-            return self.trace.bytes(bytes);
-        };
-        let has_names = self.options.has_pods || self.options.named;
-        let matched = &mut link.pipes[from].level_matched;
-        let mut recorded = bytes.to_vec();
-        for byte in &mut recorded {
-            *matched = if *byte == LEVEL[*matched] {
-                *matched + 1
-            } else {
-                0
-            };
-            if *matched == LEVEL.len() {
-                *byte = if has_names { b'1' } else { b'0' };
-                *matched = 0;
-            }
-        }
-        self.trace.bytes(&recorded);
-    }
-
     fn spoil(&mut self, bug: Bug, id: LinkId, side: usize, bytes: Vec<u8>) -> Vec<u8> {
         let Some(link) = self.links.get(&id) else {
             return bytes;
@@ -357,7 +332,7 @@ impl World {
         let Some(conn) = conn else {
             return;
         };
-        self.trace_delivery(id, from, bytes);
+        self.trace.bytes(bytes);
         say!(
             self,
             "[{}] {conn:?} reads {}",
