@@ -45,7 +45,7 @@ impl Operation for LocateUser {
             .as_ref()
             .map_or(self.user.clone(), |home| User::Hash(home.hash));
         let tag = self.tag.as_deref();
-        let places = places_at_home(proxy, (&user, home.as_ref()), (tag, &backends), false).await?;
+        let places = places_at_home(proxy, &user, home.as_ref(), tag, &backends, false).await?;
         Ok(Located { home, places })
     }
 
@@ -123,8 +123,10 @@ pub(super) async fn home<C: Conversation>(
 /// As [`places`], under one `tag`, or else under those where the user may live by its `home`.
 pub(super) async fn places_at_home<C: Conversation>(
     proxy: &mut C,
-    (user, home): (&User, Option<&UserTag>),
-    (tag, backends): (Option<&str>, &[Host]),
+    user: &User,
+    home: Option<&UserTag>,
+    tag: Option<&str>,
+    backends: &[Host],
     why: bool,
 ) -> Result<Vec<Found>, C::Fault> {
     let mut tags = tag.map_or_else(|| tags(backends), |tag| vec![tag.into()]);

@@ -36,8 +36,7 @@ impl Operation for ExplainUser {
         let whom = User::Hash(hash);
         let backends = proxy.hosts().await?;
         let home = home(proxy, user).await?;
-        let mut found =
-            places_at_home(proxy, (&whom, home.as_ref()), (tag, &backends), true).await?;
+        let mut found = places_at_home(proxy, &whom, home.as_ref(), tag, &backends, true).await?;
         let has_no_tag = found.is_empty() && home.is_some();
         if has_no_tag {
             // Only for its failed logins.
