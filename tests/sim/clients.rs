@@ -74,6 +74,18 @@ fn client_seeds() {
     assert!(occurs(|seed| seed.graceful_ends));
 }
 
+/// No backend is in service. A delayed USERS line brings a user back while the flush waits for another one.
+#[test]
+fn a_flush_kicks_a_user_who_has_arrived_during_its_pass() {
+    assert_eq!(run(676, false).violation, None);
+}
+
+/// The backend gets its weight back between two passes of a graceful flush.
+#[test]
+fn a_flush_forgets_nobody_on_a_backend_that_is_in_service_again() {
+    assert_eq!(run(926, false).violation, None);
+}
+
 /// A calm ring whose only user logs in, or gets mail, several times a second.
 fn with_busy_user() -> World {
     let options = Options {

@@ -1,7 +1,7 @@
 //! Flushes: the users of a backend are moved to where the hash ring would place them, a bounded number at a time
 //! (docs/protocol/ring.md, moves).
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use super::grace::{Backlog, GracePeriod};
@@ -187,7 +187,8 @@ struct BackendFlush {
     max_moves: usize,
     begun: Mono,
     until: Option<Mono>,
-    /// [`crate::backends::Backends::changes`] at the beginning of this pass.
+    /// [`crate::backends::Backends::changes`] at the beginning of this pass, or of the one that found the first of
+    /// `stranded`.
     changes_before: u64,
     /// The next shard to be looked through.
     shard: usize,
@@ -422,7 +423,7 @@ impl BackendFlush {
     }
 
     fn find_users<T: Table>(&mut self, backend: BackendId, mover: &mut Mover<'_, T>) {
-        if self.shard == 0 {
+        if self.shard == 0 && self.stranded.is_empty() {
             self.changes_before = mover.tier.backends().changes();
         }
         let snapshot = mover.tier.fresh(mover.table);
@@ -484,7 +485,7 @@ impl BackendFlush {
             });
             return;
         }
-        let stranded = std::mem::take(&mut self.stranded);
+        let mut stranded = std::mem::take(&mut self.stranded);
         if !stranded.is_empty() && self.changes_before != tier.backends().changes() {
             // Others may have stayed while the backend could take users, and would be forgotten with their sessions. So
             // all are looked at once more.
@@ -499,6 +500,7 @@ impl BackendFlush {
             // With fencing the users stay: one that is forgotten would be placed again without waiting for its sessions.
             // The same holds for a user with a task.
             if !tier.has_fencing() && staying == 0 {
+                add_late_users(&mut stranded, backend, tier, mover.table);
                 lines.drop_backend(backend, Fate::Emptied, None, None, tier);
             }
             for user in stranded {
@@ -544,6 +546,23 @@ impl BackendFlush {
         });
         true
     }
+}
+
+/// Adds the users who have come to `backend` since the pass looked through their shard, up to [`MAX_STRANDED`].
+/// HOST-FLUSH forgets them too, so their sessions must end with it.
+fn add_late_users<T: Table>(
+    stranded: &mut Vec<UserHash>,
+    backend: BackendId,
+    tier: &mut TierState,
+    table: &mut T,
+) {
+    let mut listed = BTreeSet::from_iter(stranded.iter().copied());
+    let late = (0..SHARDS)
+        .flat_map(|shard| users_of(backend, shard, |_, _| true, tier, table))
+        .map(|key| key.hash)
+        .filter(|user| listed.insert(*user))
+        .take(MAX_STRANDED - stranded.len());
+    stranded.extend(late);
 }
 
 /// Ends all sessions of a user hash, at all proxies.
