@@ -15,6 +15,7 @@
 //! | [`response`] | what a proxy answers, as a value and as lines |
 //! | [`ring_report`] | what all proxies say to one question |
 //! | [`tier`] | the traffic, events, configuration and traces of all proxies |
+//! | [`verdict`] | whether the users of the tier are served |
 //! | [`process`] | reloads and upgrades |
 //! | [`command_line`] | a command as an operator types it |
 //! | [`home_records`] | the homes that Homing has changed |
@@ -68,6 +69,7 @@ pub mod shares;
 pub mod test_login;
 pub mod tier;
 pub mod user_tag;
+pub mod verdict;
 
 pub use context::Context;
 pub use response::Response;

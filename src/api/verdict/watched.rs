@@ -1,0 +1,69 @@
+//! What a proxy watches so that the verdict can warn before an outage.
+
+use serde::{Deserialize, Serialize};
+
+use homing_wire::identity::BackendId;
+
+/// The certificates, TLS checks and configured backends of one proxy.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Watched {
+    /// Certificates in any order, with at most [`Watched::MAX_CUSTOMERS`] of single customers.
+    pub certificates: Vec<WatchedCertificate>,
+    /// Backends whose health checks fail only because of TLS.
+    pub tls_failures: Vec<TlsCheckFailure>,
+    /// Backends of this proxy's configuration that the ring lacks, as `homing backend add` takes them.
+    pub missing_backends: Vec<String>,
+}
+
+impl Watched {
+    /// Most certificates of single customers in a report: those that expire first. A hoster may have 100,000.
+    pub const MAX_CUSTOMERS: usize = 5;
+}
+
+/// What a certificate is for, which decides who suffers when it expires.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CertificateUse {
+    /// Served to the mail clients of the whole site.
+    Mail,
+    /// Served only for the host names of one customer. The verdict lists it, and keeps its answer.
+    Customer,
+    /// Shown by the proxy to other proxies, to backends or to HTTP clients.
+    Internal,
+    /// A CA or a CRL by which the proxy verifies its peers.
+    Trusted,
+    /// Shown by a backend.
+    Backend {
+        /// The backend that has shown the certificate.
+        backend: BackendId,
+        /// Whether logins verify the certificate. If not, the verdict only lists it.
+        is_verified: bool,
+    },
+}
+
+/// A certificate, and how long it is valid.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WatchedCertificate {
+    /// What the certificate is for.
+    pub used_for: CertificateUse,
+    /// The file, or the subject of a backend's certificate.
+    pub name: String,
+    /// When the validity begins, seconds since 1970; 0: unknown. A short-lived certificate gets a shorter warning.
+    pub valid_from: u64,
+    /// When the first certificate of the chain expires, seconds since 1970.
+    pub expires: u64,
+    /// Why peers reject the certificate, if not for its dates.
+    pub defect: Option<String>,
+}
+
+/// A backend that responds to its health check, but fails in TLS as logins use it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TlsCheckFailure {
+    /// The backend that is checked.
+    pub backend: BackendId,
+    /// When the check first failed so, seconds since 1970.
+    pub since: u64,
+    /// The failure in a few words, such as "its certificate has expired".
+    pub why: String,
+}
