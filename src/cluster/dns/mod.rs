@@ -7,6 +7,7 @@
 //! | `named_backends` | backends that keep their identity at a new address, and SRV sets |
 //! | `member_names` | named proxies |
 //! | `named_servers` | the auth server, the socketmap and relays |
+//! | `ring_question` | asks the ring thread without waiting for it |
 //! | `resolver_files` | saves the search domains and addresses of host names for the next start |
 
 mod host_names;
@@ -14,12 +15,12 @@ mod member_names;
 mod named_backends;
 mod named_servers;
 mod resolver_files;
+mod ring_question;
 mod scheduler;
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use crossbeam::channel::{Sender, bounded, never, unbounded};
+use crossbeam::channel::{Sender, never, unbounded};
 
 pub use member_names::{MemberNames, read_saved};
 
@@ -34,9 +35,6 @@ use named_backends::BackendWatcher;
 use named_servers::ServerWatcher;
 use resolver_files::ResolverFile;
 use scheduler::Scheduler;
-
-/// How long the ring thread may take to answer a question.
-const RING_LIMIT: Duration = Duration::from_secs(1);
 
 /// Control's handle on the DNS lookups, which end when it is dropped. A proxy without names has no thread for them.
 pub struct Dns {
@@ -115,11 +113,4 @@ impl Dns {
             }
         }
     }
-}
-
-/// Waits for the ring thread's answer to a question. `None`: there is none within [`RING_LIMIT`].
-fn ask_ring<T>(ring: &Mailbox<Message>, question: fn(Sender<T>) -> Message) -> Option<T> {
-    let (sender, answer) = bounded(1);
-    ring.send(question(sender));
-    answer.recv_timeout(RING_LIMIT).ok()
 }

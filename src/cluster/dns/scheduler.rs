@@ -17,8 +17,8 @@ pub(super) const IDLE: Duration = Duration::from_secs(3600);
 
 /// One kind of names: when each is looked up, and what follows from an answer.
 ///
-/// A turn calls the methods in the order of their declaration. All kinds share a thread, so none may wait for DNS or
-/// for a disk.
+/// A turn calls the methods in the order of their declaration. All kinds share a thread, so none may wait for DNS,
+/// for a disk or for the ring thread.
 pub(super) trait Watcher: Send + 'static {
     /// Tells a lookup from the others of its kind.
     type Key: Clone + Send;
@@ -44,6 +44,9 @@ pub(super) trait Watcher: Send + 'static {
 
     /// The longest wait for the next turn.
     fn pause(&self, now: Mono) -> Duration;
+
+    /// Adds the watcher's own channels whose messages begin a turn.
+    fn register<'a>(&'a self, _select: &mut Select<'a>) {}
 }
 
 /// A blocking call of the resolver.
@@ -129,6 +132,12 @@ struct Scheduled<W: Watcher> {
 }
 
 impl<W: Watcher> Scheduled<W> {
+    fn has_message(&self) -> bool {
+        let mut select = Select::new();
+        self.register(&mut select);
+        select.try_ready().is_ok()
+    }
+
     fn begin_lookups(&mut self, now: Mono) {
         while self.running < W::MAX_RUNNING
             && let Some((key, lookup)) = self.watcher.next_lookup(now)
@@ -148,7 +157,7 @@ impl<W: Watcher> Scheduled<W> {
 impl<W: Watcher> Task for Scheduled<W> {
     fn poll(&mut self) -> Mono {
         let now = clock::mono();
-        if now < self.next_turn && self.answers.is_empty() && self.events.is_empty() {
+        if now < self.next_turn && !self.has_message() {
             return self.next_turn;
         }
         for (key, answer) in self.answers.try_iter() {
@@ -159,8 +168,6 @@ impl<W: Watcher> Task for Scheduled<W> {
             self.watcher.handle(event, now);
         }
         self.watcher.update(now);
-        // The update may have waited for the ring thread.
-        let now = clock::mono();
         self.begin_lookups(now);
         self.next_turn = now + self.watcher.pause(now);
         self.next_turn
@@ -169,5 +176,6 @@ impl<W: Watcher> Task for Scheduled<W> {
     fn register<'a>(&'a self, select: &mut Select<'a>) {
         select.recv(&self.answers);
         select.recv(&self.events);
+        self.watcher.register(select);
     }
 }

@@ -7,7 +7,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::ask_ring;
+use crossbeam::channel::Select;
+
+use super::ring_question::RingQuestion;
 use super::scheduler::{IDLE, Lookup, Watcher};
 use crate::messages::ring::Message;
 use homing_core::Mono;
@@ -39,6 +41,7 @@ pub(super) struct HostNameWatcher {
     network: Arc<dyn Network + Send + Sync>,
     user_table: Arc<UserTable>,
     ring: Arc<Mailbox<Message>>,
+    rank: RingQuestion<usize>,
     hosts: Vec<String>,
     /// When the next round begins; `None`: never.
     next_round: Option<Mono>,
@@ -75,6 +78,8 @@ impl Watcher for HostNameWatcher {
         self.give_up(now);
         if self.names.is_busy() {
             self.look(now);
+        } else {
+            self.rank.cancel();
         }
     }
 
@@ -92,6 +97,10 @@ impl Watcher for HostNameWatcher {
         let next = [look, self.next_round].into_iter().flatten().min();
         next.map_or(IDLE, |next| Duration::from_nanos(next.since(now)))
     }
+
+    fn register<'a>(&'a self, select: &mut Select<'a>) {
+        self.rank.register(select);
+    }
 }
 
 impl HostNameWatcher {
@@ -108,6 +117,7 @@ impl HostNameWatcher {
             network,
             user_table: Arc::clone(user_table),
             ring: Arc::clone(ring),
+            rank: RingQuestion::new(Message::Rank),
             next_round: None,
             waiting: VecDeque::new(),
             running: BTreeMap::new(),
@@ -175,9 +185,9 @@ impl HostNameWatcher {
         say!(level, text, more);
     }
 
-    /// `None`: the ring thread does not answer.
-    fn view(&self) -> Option<View> {
-        let rank = ask_ring(&self.ring, Message::Rank)?;
+    /// `None`: the ring thread has not answered yet.
+    fn view(&mut self) -> Option<View> {
+        let rank = self.rank.poll(&self.ring)?;
         let user_table = &self.user_table;
         let snapshot = user_table.snapshot();
         let users = user_table.counted_per_backend(snapshot.backends.len());

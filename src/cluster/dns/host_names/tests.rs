@@ -183,6 +183,14 @@ fn lookups_that_hang_hold_up_no_other_watcher() {
 }
 
 #[test]
+fn lookups_go_on_while_the_ring_owes_its_one_answer() {
+    let mut stage = Stage::new(OFTEN);
+    stage.gate = None;
+    wait_until("lookups go on", || stage.begun() > 5 * HOSTS.len());
+    assert!(matches!(stage.ring.take()[..], [Message::Rank(_)]));
+}
+
+#[test]
 fn a_reload_changes_how_often() {
     let mut stage = Stage::new(Duration::ZERO);
     stage.gate = None;
@@ -193,7 +201,6 @@ fn a_reload_changes_how_often() {
     wait_until("lookups go on", || stage.begun() > 3 * HOSTS.len());
     stage.config.store(every(Duration::ZERO));
     stage.dns.reloaded();
-    // It may be waiting for the ring to say where we stand.
     wait_until("lookups end", || {
         let before = stage.begun();
         sleep(1500);

@@ -16,10 +16,12 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use crossbeam::channel::Select;
+
 pub use handle::MemberNames;
 pub use saved::read_saved;
 
-use super::ask_ring;
+use super::ring_question::RingQuestion;
 use super::scheduler::{Lookup, Watcher};
 use crate::messages::ring::Message;
 use handle::Request;
@@ -45,6 +47,7 @@ pub(super) struct MemberWatcher {
     handle: Arc<MemberNames>,
     config: SharedConfig,
     ring: Arc<Mailbox<Message>>,
+    view: RingQuestion<RingView>,
     records: BTreeMap<MemberId, Record>,
     /// `None`: there is no `state_path`.
     file: Option<BackgroundWriter>,
@@ -84,13 +87,13 @@ impl Watcher for MemberWatcher {
             Request::LookUp(member) => {
                 self.records.entry(member).and_modify(Record::want_lookup);
             }
-            // Each turn reads the list.
-            Request::ListChanged => {}
+            // An answer that is on its way may have the old list.
+            Request::ListChanged => self.view.cancel(),
         }
     }
 
     fn update(&mut self, _: Mono) {
-        if let Some(view) = ask_ring(&self.ring, Message::RingView) {
+        if let Some(view) = self.view.poll(&self.ring) {
             self.follow(&view);
             self.prolong_start(&view);
             self.save();
@@ -110,6 +113,10 @@ impl Watcher for MemberWatcher {
     fn pause(&self, _: Mono) -> Duration {
         TURN
     }
+
+    fn register<'a>(&'a self, select: &mut Select<'a>) {
+        self.view.register(select);
+    }
 }
 
 impl MemberWatcher {
@@ -125,6 +132,7 @@ impl MemberWatcher {
             handle: Arc::clone(handle),
             config: config.clone(),
             ring: Arc::clone(ring),
+            view: RingQuestion::new(Message::RingView),
             records: BTreeMap::new(),
             file: store.map(|store| BackgroundWriter::new(store.file(FileKind::MEMBERS))),
             catches_up_until: clock::mono() + CATCH_UP,
