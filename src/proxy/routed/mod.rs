@@ -274,16 +274,7 @@ impl RoutedClients {
         let Some(client) = self.clients.get_mut(key) else {
             return;
         };
-        let env = &mut RoutedContext {
-            io: &mut *thread.io,
-            placement: &mut thread.placement,
-            budget: &mut thread.budget,
-            closing: &mut thread.closing,
-            timers: &mut thread.timers,
-            link: &thread.link,
-            common: &mut self.common,
-            now,
-        };
+        let env = &mut thread.context_with(&mut self.common, now);
         act(client, env);
         if client.settle(env) {
             self.clients.remove(key);

@@ -26,6 +26,15 @@ pub(crate) struct ThreadResources {
 
 impl ThreadResources {
     pub fn context(&mut self, now: Mono) -> SessionContext<'_> {
+        self.context_with((), now)
+    }
+
+    /// A context that also lends what the connections of one kind have in common.
+    pub fn context_with<Common>(
+        &mut self,
+        common: Common,
+        now: Mono,
+    ) -> SessionContext<'_, Common> {
         SessionContext {
             io: &mut *self.io,
             placement: &mut self.placement,
@@ -35,6 +44,7 @@ impl ThreadResources {
             closing: &mut self.closing,
             timers: &mut self.timers,
             link: &self.link,
+            common,
             now,
         }
     }
@@ -54,7 +64,7 @@ impl ThreadResources {
 }
 
 /// [`ThreadResources`], lent to one connection for one event.
-pub(crate) struct SessionContext<'w> {
+pub(crate) struct SessionContext<'w, Common = ()> {
     pub io: &'w mut dyn Driver,
     pub placement: &'w mut Placement,
     pub checks: &'w mut Checks,
@@ -63,10 +73,12 @@ pub(crate) struct SessionContext<'w> {
     pub closing: &'w mut ClosingBackends,
     pub timers: &'w mut TimerQueue,
     pub link: &'w ThreadLink,
+    /// What only the connections of one kind share.
+    pub common: Common,
     pub now: Mono,
 }
 
-impl SessionContext<'_> {
+impl<Common> SessionContext<'_, Common> {
     /// The time of the event, as the pure dialogues count it.
     pub fn time(&self) -> Duration {
         since(self.now)
