@@ -49,7 +49,7 @@ pub fn in_quotes(word: &[u8]) -> Option<&[u8]> {
 /// # Errors
 /// UTF-16 that is broken.
 pub fn utf8(bytes: &[u8]) -> Result<Cow<'_, [u8]>, BrokenUtf16> {
-    let Some((command, mark)) = order(bytes) else {
+    let Some((byte_order, mark)) = order(bytes) else {
         let text = without_mark(bytes);
         if !has_bare_returns(text) {
             return Ok(Cow::Borrowed(text));
@@ -62,7 +62,7 @@ pub fn utf8(bytes: &[u8]) -> Result<Cow<'_, [u8]>, BrokenUtf16> {
     let (units, []) = text.as_chunks::<2>() else {
         return Err(BrokenUtf16);
     };
-    let units = units.iter().map(|&unit| match command {
+    let units = units.iter().map(|&unit| match byte_order {
         Order::Little => u16::from_le_bytes(unit),
         Order::Big => u16::from_be_bytes(unit),
     });

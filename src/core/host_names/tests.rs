@@ -50,15 +50,15 @@ impl Rig {
         self.names.decide(&self.view, at(seconds))
     }
 
-    fn orders(&mut self, seconds: u64) -> Vec<TierCommand> {
-        let orders = self
+    fn commands(&mut self, seconds: u64) -> Vec<TierCommand> {
+        let commands = self
             .steps(seconds)
             .into_iter()
             .filter_map(|step| match step {
                 Step::Ask(command) => Some(command),
                 Step::Say(..) | Step::Flush(_) => None,
             });
-        orders.collect()
+        commands.collect()
     }
 
     fn lines(&mut self, seconds: u64) -> Vec<String> {
@@ -107,8 +107,8 @@ fn a_new_address_gets_tag_and_greatest_weight_of_the_others_once() {
     rig.list(2, 300, 0);
     rig.found(&[1, 2, 3], 0);
     assert!(rig.names.is_busy());
-    assert_eq!(rig.orders(0), [add(3, 300)]);
-    assert_eq!(rig.orders(10), []);
+    assert_eq!(rig.commands(0), [add(3, 300)]);
+    assert_eq!(rig.commands(10), []);
     rig.list(3, 300, 0);
     assert_eq!(rig.steps(11), []);
     assert!(!rig.names.is_busy());
@@ -118,9 +118,9 @@ fn a_new_address_gets_tag_and_greatest_weight_of_the_others_once() {
 fn a_request_that_shows_no_effect_is_made_again() {
     let mut rig = Rig::new(&[1]);
     rig.found(&[1, 2], 0);
-    assert_eq!(rig.orders(0), [add(2, 100)]);
-    assert_eq!(rig.orders(69), []);
-    assert_eq!(rig.orders(70), [add(2, 100)]);
+    assert_eq!(rig.commands(0), [add(2, 100)]);
+    assert_eq!(rig.commands(69), []);
+    assert_eq!(rig.commands(70), [add(2, 100)]);
 }
 
 #[test]
@@ -133,7 +133,7 @@ fn each_proxy_waits_for_those_before_it() {
         if rank > 0 {
             assert_eq!(rig.steps(due - 1), []);
         }
-        assert_eq!(rig.orders(due), [add(2, 100)]);
+        assert_eq!(rig.commands(due), [add(2, 100)]);
 
         let mut rig = Rig::new(&[1]);
         rig.view.rank = rank + 1;
@@ -151,7 +151,7 @@ fn nothing_is_asked_for_before_all_agree() {
     rig.found(&[1, 2], 0);
     assert_eq!(rig.steps(60), []);
     rig.view.synced = true;
-    assert_eq!(rig.orders(61), [add(2, 100)]);
+    assert_eq!(rig.commands(61), [add(2, 100)]);
 }
 
 #[test]
@@ -164,7 +164,7 @@ fn an_address_missing_three_times_is_drained_and_removed_when_it_is_empty() {
     }
     rig.found(&[2], 100);
     assert_eq!(rig.steps(104), []);
-    assert_eq!(rig.orders(105), [weigh(1, 0)]);
+    assert_eq!(rig.commands(105), [weigh(1, 0)]);
     rig.list(1, 0, 3);
     assert_eq!(rig.steps(106), []);
     assert_eq!(rig.steps(160), []);
@@ -176,13 +176,13 @@ fn an_address_missing_three_times_is_drained_and_removed_when_it_is_empty() {
     rig.list(1, 0, 0);
     assert_eq!(rig.steps(166), []);
     assert_eq!(rig.steps(170), []);
-    assert_eq!(rig.orders(171), [TierCommand::Remove(ip(1))]);
+    assert_eq!(rig.commands(171), [TierCommand::Remove(ip(1))]);
     rig.view.backends.remove(&ip(1));
     assert_eq!(rig.steps(172), []);
     assert!(!rig.names.is_busy());
     // It comes back as any new one.
     rig.found(&[1, 2], 1000);
-    assert_eq!(rig.orders(1005), [add(1, 100)]);
+    assert_eq!(rig.commands(1005), [add(1, 100)]);
 }
 
 /// Where nothing is left each try to log in renews a user's place, so that it never gets empty by itself.
@@ -190,7 +190,7 @@ fn an_address_missing_three_times_is_drained_and_removed_when_it_is_empty() {
 fn users_do_not_stay_for_ever_at_an_address_that_its_name_has_lost() {
     let mut rig = Rig::new(&[1, 2]);
     (0..3).for_each(|n| rig.found(&[2], n));
-    assert_eq!(rig.orders(3), [weigh(1, 0)]);
+    assert_eq!(rig.commands(3), [weigh(1, 0)]);
     rig.list(1, 0, 3);
     rig.steps(4);
     let flushes = |rig: &mut Rig, seconds| {
@@ -203,7 +203,7 @@ fn users_do_not_stay_for_ever_at_an_address_that_its_name_has_lost() {
     assert!(!flushes(&mut rig, 65));
     assert!(flushes(&mut rig, 140));
     rig.list(1, 0, 0);
-    assert_eq!(rig.orders(141), [TierCommand::Remove(ip(1))]);
+    assert_eq!(rig.commands(141), [TierCommand::Remove(ip(1))]);
 }
 
 #[test]
@@ -255,7 +255,7 @@ fn what_an_operator_has_done_stays() {
         rig.list(1, 100, 3);
         rig.found(&[2], round);
     }
-    assert_eq!(rig.orders(3), [weigh(1, 0)]);
+    assert_eq!(rig.commands(3), [weigh(1, 0)]);
     rig.list(1, 0, 3);
     rig.steps(4);
     rig.list(1, 40, 3);
@@ -272,11 +272,11 @@ fn an_address_that_comes_back_while_it_is_drained_gets_its_weight_again() {
     for round in 0..3 {
         rig.found(&[2], round);
     }
-    assert_eq!(rig.orders(2), [weigh(1, 0)]);
+    assert_eq!(rig.commands(2), [weigh(1, 0)]);
     rig.list(1, 0, 3);
     assert_eq!(rig.steps(3), []);
     rig.found(&[1, 2], 60);
-    assert_eq!(rig.orders(60), [weigh(1, 100)]);
+    assert_eq!(rig.commands(60), [weigh(1, 100)]);
     rig.list(1, 100, 3);
     assert_eq!(rig.steps(61), []);
     assert!(!rig.names.is_busy());

@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn an_order_that_was_taken_back_is_not_answered() {
+    fn a_command_that_was_taken_back_is_not_answered() {
         let mut machine = machine(vec![moved("ann")]);
         did(&mut machine, Input::Connected(Service::Ipc));
         did(&mut machine, Input::Received(b"+1\n"));

@@ -149,7 +149,7 @@ struct Sent {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     /// The number of commands to end sessions.
-    pub orders: u64,
+    pub commands: u64,
     /// Commands that could not be carried out, or not completely.
     pub failed: u64,
     /// Sessions ended, as far as the services say: ipc only reports one process.
@@ -262,7 +262,7 @@ impl Sessions {
     }
 
     fn command(&mut self, id: KickId, kick: Kick, now: Mono) {
-        self.common.counts.orders += 1;
+        self.common.counts.commands += 1;
         match &kick {
             Kick::Moved(key) => self.common.late.begin(key.hash, now),
             Kick::Hash(hash, _) if id.0 < OWN => self.common.late.begin(*hash, now),

@@ -47,7 +47,7 @@ impl Rig {
     /// Connected, with one command that is sent; nothing is left to be done.
     fn of(service: Service) -> Rig {
         let mut rig = Rig::new();
-        assert_eq!(rig.order(1, moved(7)), [Did::Connect]);
+        assert_eq!(rig.command(1, moved(7)), [Did::Connect]);
         rig.feed(Input::Connected(service));
         if service == Service::Anvil {
             rig.said("VERSION\tanvil-server\t2\t0\n");
@@ -80,7 +80,7 @@ impl Rig {
         outputs.map(each).collect()
     }
 
-    fn order(&mut self, id: u64, kick: Kick) -> Vec<Did> {
+    fn command(&mut self, id: u64, kick: Kick) -> Vec<Did> {
         self.feed(Input::Command(KickId(id), kick))
     }
 
@@ -106,9 +106,9 @@ impl Rig {
 #[test]
 fn a_login_process_that_ends_before_it_answers_has_no_sessions_left() {
     let mut rig = Rig::new();
-    rig.order(1, moved(7));
+    rig.command(1, moved(7));
     rig.feed(Input::Connected(Service::Ipc));
-    rig.order(2, moved(8));
+    rig.command(2, moved(8));
     let gone = "-IPC: 'proxy' PID 13 server connection: Connection closed\n";
     assert_eq!(rig.said(gone), [Did::Over(1)]);
     let reset = "-IPC: 'proxy' PID 14 server connection: Connection closed: read(size=8135) failed: \
@@ -120,19 +120,22 @@ fn a_login_process_that_ends_before_it_answers_has_no_sessions_left() {
 #[test]
 fn ipc_answers_in_the_order_in_which_it_was_asked() {
     let mut rig = Rig::new();
-    assert_eq!(rig.order(1, moved(7)), [Did::Connect]);
+    assert_eq!(rig.command(1, moved(7)), [Did::Connect]);
     assert_eq!(
-        rig.order(2, Kick::Hash(UserHash(8), "10.0.0.2".parse().unwrap())),
+        rig.command(2, Kick::Hash(UserHash(8), "10.0.0.2".parse().unwrap())),
         []
     );
     let both = "proxy\t*\tKICK-DIRECTOR-HASH\t7\nproxy\t*\tKICK-DIRECTOR-HASH\t8\t10.0.0.2\n";
     assert_eq!(rig.feed(Input::Connected(Service::Ipc)), [send(both)]);
     assert_eq!(
-        rig.order(3, Kick::User(b"joe".to_vec())),
+        rig.command(3, Kick::User(b"joe".to_vec())),
         [send("proxy\t*\tKICK\tjoe\n")]
     );
     let alt = Kick::Alt(b"user_x".to_vec(), b"y".to_vec());
-    assert_eq!(rig.order(4, alt), [send("proxy\t*\tKICK-ALT\tuser_x\ty\n")]);
+    assert_eq!(
+        rig.command(4, alt),
+        [send("proxy\t*\tKICK-ALT\tuser_x\ty\n")]
+    );
     assert_eq!(rig.said("+2\n+(nu"), [Did::Over(1)]);
     let failed = log("sessions of user joe could not be ended: Unknown command");
     assert_eq!(
@@ -141,7 +144,7 @@ fn ipc_answers_in_the_order_in_which_it_was_asked() {
     );
     assert_eq!(rig.said("+\n"), [Did::Over(4)]);
     let counts = Counts {
-        orders: 4,
+        commands: 4,
         failed: 1,
         ended: 2,
     };
@@ -163,7 +166,7 @@ fn what_waits_is_sent_when_there_is_room() {
         did.iter().map(lines).sum()
     };
     let first: usize = (2..=100)
-        .map(|n| sent(&rig.order(n, moved(n as u32))))
+        .map(|n| sent(&rig.command(n, moved(n as u32))))
         .sum();
     assert_eq!(first, 63, "one is under way already");
     assert_eq!(sent(&rig.said(&"+0\n".repeat(10))), 10);
@@ -176,7 +179,7 @@ fn what_waits_is_sent_when_there_is_room() {
 fn a_lost_connection_ends_what_was_sent_and_not_what_waits() {
     let mut rig = Rig::of(Service::Ipc);
     for n in 2..=65 {
-        rig.order(n, moved(n as u32));
+        rig.command(n, moved(n as u32));
     }
     let did = rig.feed(Input::Ended);
     assert_eq!(
@@ -190,10 +193,10 @@ fn a_lost_connection_ends_what_was_sent_and_not_what_waits() {
 }
 
 #[test]
-fn with_nobody_there_orders_are_over_at_once_and_nobody_is_called_for_a_second() {
+fn with_nobody_there_commands_are_over_at_once_and_nobody_is_called_for_a_second() {
     let mut rig = Rig::new();
-    rig.order(1, moved(7));
-    rig.order(2, moved(8));
+    rig.command(1, moved(7));
+    rig.command(2, moved(8));
     let why = |hash| {
         log(&format!(
             "sessions of user hash {hash} could not be ended: no socket"
@@ -201,9 +204,9 @@ fn with_nobody_there_orders_are_over_at_once_and_nobody_is_called_for_a_second()
     };
     let did = rig.feed(Input::Unreachable("no socket".to_owned()));
     assert_eq!(did, [why(7), Did::Over(1), why(8), Did::Over(2)]);
-    assert_eq!(rig.order(3, moved(9)), [Did::Over(3)]);
+    assert_eq!(rig.command(3, moved(9)), [Did::Over(3)]);
     rig.now = rig.now.after(RETRY_PAUSE);
-    assert_eq!(rig.order(4, moved(9)), [Did::Connect]);
+    assert_eq!(rig.command(4, moved(9)), [Did::Connect]);
 }
 
 #[test]
@@ -216,7 +219,7 @@ fn another_time_for_answers_counts_for_what_is_sent_afterwards() {
         assert_eq!(rig.machine.next_deadline(), before);
         let mut rig = Rig::new();
         rig.machine.set_reply_limit(2 * Mono::SECOND);
-        rig.order(1, moved(7));
+        rig.command(1, moved(7));
         rig.feed(Input::Connected(service));
         if service == Service::Anvil {
             rig.said("VERSION\tanvil-server\t2\t0\n");
@@ -236,7 +239,7 @@ fn a_service_that_does_not_answer_is_given_up() {
     }
     // Dovecot 2.3's anvil does not even greet.
     let mut rig = Rig::new();
-    rig.order(1, moved(7));
+    rig.command(1, moved(7));
     rig.feed(Input::Connected(Service::Anvil));
     let did = rig.wait();
     assert_eq!((&did[0], did.last()), (&Did::Close, Some(&Did::Over(1))));
@@ -269,14 +272,14 @@ fn nonsense_ends_the_connection_and_not_the_order_of_answers() {
         );
     }
     let mut rig = Rig::new();
-    rig.order(1, moved(7));
+    rig.command(1, moved(7));
     rig.feed(Input::Connected(Service::Anvil));
     let did = rig.said("VERSION\tanvil-server\t3\t0\n");
     assert_eq!((&did[0], did.last()), (&Did::Close, Some(&Did::Over(1))));
 }
 
 #[test]
-fn an_aborted_order_is_not_answered_and_not_sent_any_more() {
+fn an_aborted_command_is_not_answered_and_not_sent_any_more() {
     for service in [Service::Ipc, Service::Anvil] {
         let mut rig = Rig::of(service);
         assert_eq!(rig.feed(Input::Abort(KickId(1))), []);
@@ -288,7 +291,7 @@ fn an_aborted_order_is_not_answered_and_not_sent_any_more() {
         assert_eq!(rig.said(answer), []);
     }
     let mut rig = Rig::new();
-    rig.order(1, moved(7));
+    rig.command(1, moved(7));
     rig.feed(Input::Abort(KickId(1)));
     assert_eq!(rig.feed(Input::Connected(Service::Ipc)), []);
 }
@@ -296,14 +299,14 @@ fn an_aborted_order_is_not_answered_and_not_sent_any_more() {
 #[test]
 fn anvil_does_one_thing_at_a_time() {
     let mut rig = Rig::new();
-    rig.order(1, moved(7));
+    rig.command(1, moved(7));
     let hello = "VERSION\tanvil-client\t2\t0\n\n";
     assert_eq!(rig.feed(Input::Connected(Service::Anvil)), [send(hello)]);
     let kick = "KICK-ALT-USER\tuser_director_hash\t7\n";
     assert_eq!(rig.said("VERSION\tanvil-server\t2\t0\n"), [send(kick)]);
-    assert_eq!(rig.order(2, Kick::User(b"joe".to_vec())), []);
+    assert_eq!(rig.command(2, Kick::User(b"joe".to_vec())), []);
     assert_eq!(
-        rig.order(3, Kick::Hash(UserHash(8), "10.0.0.2".parse().unwrap())),
+        rig.command(3, Kick::Hash(UserHash(8), "10.0.0.2".parse().unwrap())),
         []
     );
     assert_eq!(rig.said("0\n"), [Did::Over(1), send("KICK-USER\tjoe\n")]);
@@ -315,8 +318,8 @@ fn anvil_does_one_thing_at_a_time() {
 #[test]
 fn what_a_kick_has_left_over_is_told_to_its_processes() {
     let mut rig = Rig::of(Service::Anvil);
-    rig.order(2, moved(8));
-    rig.order(3, Kick::Hash(UserHash(9), "10.0.0.2".parse().unwrap()));
+    rig.command(2, moved(8));
+    rig.command(3, Kick::Hash(UserHash(9), "10.0.0.2".parse().unwrap()));
     rig.said("2\n");
     assert_eq!(rig.said("1\n"), [send("CONNECT-DUMP\n")]);
     let dump = "user_x\tuser_director_hash\n\
@@ -346,7 +349,7 @@ fn what_a_kick_has_left_over_is_told_to_its_processes() {
     assert_eq!(
         rig.machine.counts(),
         Counts {
-            orders: 3,
+            commands: 3,
             failed: 1,
             ended: 4
         }
@@ -363,7 +366,7 @@ fn kicks_go_on_while_processes_are_told_and_a_later_dump_tells_nobody_twice() {
     let request = Did::Request(1, "imap-login/21 ann aa".to_owned());
     assert_eq!(rig.said(&dump), [request]);
     let kick = "KICK-ALT-USER\tuser_director_hash\t8\n";
-    assert_eq!(rig.order(2, moved(8)), [send(kick)]);
+    assert_eq!(rig.command(2, moved(8)), [send(kick)]);
     assert_eq!(rig.said("1\n"), [send("CONNECT-DUMP\n")]);
     assert_eq!(rig.said(&dump), [Did::Over(2)]);
     assert_eq!(rig.answered(1, Ok(1)), [Did::Over(1)]);
@@ -373,10 +376,10 @@ fn kicks_go_on_while_processes_are_told_and_a_later_dump_tells_nobody_twice() {
 fn a_name_that_anvil_could_not_read_is_refused_here() {
     let mut rig = Rig::of(Service::Anvil);
     rig.said("0\n");
-    let did = rig.order(2, Kick::User(vec![b'x'; 1100]));
+    let did = rig.command(2, Kick::User(vec![b'x'; 1100]));
     assert!(matches!(&did[..], [Did::Log(_), Did::Over(2)]), "{did:?}");
     assert_eq!(
-        rig.order(3, Kick::User(b"y".to_vec())),
+        rig.command(3, Kick::User(b"y".to_vec())),
         [send("KICK-USER\ty\n")]
     );
 }
@@ -391,7 +394,7 @@ fn users_are_looked_after_until_no_login_can_be_under_way() {
     assert_eq!(rig.said("+1\n"), [Did::Over(1), Did::Find(7)]);
     let again = "proxy\t*\tKICK-DIRECTOR-HASH\t7\t10.0.0.2\n";
     assert_eq!(rig.feed(Input::Found(Some(home))), [send(again)]);
-    // Nobody has ordered that.
+    // Nobody has asked for that.
     assert_eq!(rig.said("+1\n"), []);
     for seconds in [8, 18] {
         assert_eq!(rig.wait(), [Did::Find(7)]);
@@ -413,8 +416,8 @@ fn users_are_looked_after_until_no_login_can_be_under_way() {
 #[test]
 fn one_dump_of_anvil_does_for_all_users_that_are_due() {
     let mut rig = Rig::of(Service::Anvil);
-    rig.order(2, moved(8));
-    rig.order(3, moved(9));
+    rig.command(2, moved(8));
+    rig.command(3, moved(9));
     for _ in 0..3 {
         rig.said("0\n");
     }
@@ -436,10 +439,10 @@ fn one_dump_of_anvil_does_for_all_users_that_are_due() {
 #[test]
 fn several_users_are_looked_after_one_by_one_and_after_a_pause() {
     let mut rig = Rig::new();
-    rig.order(1, moved(7));
-    rig.order(2, Kick::Hash(UserHash(8), "10.0.0.2".parse().unwrap()));
+    rig.command(1, moved(7));
+    rig.command(2, Kick::Hash(UserHash(8), "10.0.0.2".parse().unwrap()));
     // Anyone who is kicked by name may be anywhere.
-    rig.order(3, Kick::User(b"joe".to_vec()));
+    rig.command(3, Kick::User(b"joe".to_vec()));
     let why = "sessions of user hash";
     let gone = rig.feed(Input::Unreachable("no".to_owned()));
     assert!(matches!(&gone[0], Did::Log(text) if text.starts_with(why)));

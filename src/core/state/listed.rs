@@ -139,7 +139,7 @@ mod tests {
     const NOW: Wall = Wall(1_790_000_000);
 
     #[test]
-    fn what_was_changed_in_the_settings_is_carried_out_and_what_was_ordered_stays() {
+    fn what_was_changed_in_the_settings_is_carried_out_and_commands_stay() {
         let before = [1, 2, 3, 4, 5].map(|n| listed(n, 100));
         let mut backends: Vec<_> = before.iter().map(|it| added(it, Wall(5))).collect();
         // By command: 1 is down, 2 has another weight, 3 is removed, 9 was added.

@@ -25,7 +25,7 @@ pub struct Started {
 
 /// What an operator's command to move a user comes to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ordered {
+pub enum MoveNeed {
     /// The user is being moved: try again later.
     Busy,
     /// The user is at that backend already, has been refreshed, and is told to the others as USER.
@@ -43,15 +43,15 @@ impl Shard {
         backend: BackendSlot,
         now: Wall,
         snapshot: &Snapshot,
-    ) -> Ordered {
+    ) -> MoveNeed {
         match self.live(key, now, snapshot) {
-            Some(entry) if entry.is_killing() => Ordered::Busy,
+            Some(entry) if entry.is_killing() => MoveNeed::Busy,
             Some(entry) if entry.backend() == backend => {
                 entry.set_remembered(false);
                 entry.set_stamp(now);
-                Ordered::There(*entry)
+                MoveNeed::There(*entry)
             }
-            _ => Ordered::Move,
+            _ => MoveNeed::Move,
         }
     }
 

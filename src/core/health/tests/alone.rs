@@ -11,7 +11,7 @@ fn world(backends: u8) -> World {
 fn a_backend_that_fails_is_taken_down_emptied_and_brought_back() {
     let mut world = world(4);
     world.run(5);
-    assert_eq!(world.orders(), 0);
+    assert_eq!(world.request_count(), 0);
     world.fail(2);
     world.run(SOON);
     assert_eq!(world.down(0), [2]);
@@ -20,14 +20,14 @@ fn a_backend_that_fails_is_taken_down_emptied_and_brought_back() {
         backend: Some(ip(2)),
         max: None,
     };
-    assert_eq!(world.nodes[0].ordered, [down, flush], "in this order");
+    assert_eq!(world.nodes[0].requests, [down, flush], "in this order");
     assert_eq!(world.decision(0, 2), "down by health");
     world.mend(2);
     world.run(SOON);
     assert_eq!(world.down(0), [0u8; 0]);
     assert_eq!(world.decision(0, 2), "in service");
     assert_eq!(world.nodes[0].health.marks().get(ip(2)).kind, Kind::Auto);
-    assert_eq!(world.orders(), 3);
+    assert_eq!(world.request_count(), 3);
 }
 
 #[test]
@@ -39,20 +39,20 @@ fn one_that_only_stumbles_is_left_alone() {
         world.mend(1);
         world.run(2);
     }
-    assert_eq!(world.orders(), 0);
+    assert_eq!(world.request_count(), 0);
 }
 
 #[test]
-fn users_that_stay_are_ordered_to_leave_again() {
+fn users_that_stay_are_told_to_leave_again() {
     let mut world = world(4);
     world.fail(1);
     world.run(SOON);
-    assert_eq!(world.orders(), 2);
+    assert_eq!(world.request_count(), 2);
     world.nodes[0].list.get_mut(&ip(1)).unwrap().users = 3;
     world.run(1);
-    assert_eq!(world.orders(), 2, "not at once");
+    assert_eq!(world.request_count(), 2, "not at once");
     world.run(5);
-    assert_eq!(world.orders(), 3);
+    assert_eq!(world.request_count(), 3);
 }
 
 #[test]
@@ -130,7 +130,7 @@ fn what_was_set_by_hand_stays_until_it_is_released() {
     world.nodes[0].health.hold(ip(1));
     world.fail(1);
     world.run(4 * SOON);
-    assert_eq!(world.orders(), 0);
+    assert_eq!(world.request_count(), 0);
     assert_eq!(world.decision(0, 1), "manual override");
     world.nodes[0].health.release(ip(1));
     world.run(SOON);
@@ -172,7 +172,7 @@ fn one_that_was_found_down_is_not_touched_before_it_is_released() {
     let mut world = world(4);
     world.nodes[0].list.get_mut(&ip(3)).unwrap().down = true;
     world.run(30);
-    assert_eq!((world.orders(), world.down(0)), (0, vec![3]));
+    assert_eq!((world.request_count(), world.down(0)), (0, vec![3]));
     assert_eq!(world.decision(0, 3), "down by manual override");
     world.nodes[0].health.release(ip(3));
     world.run(SOON);
@@ -222,7 +222,7 @@ fn slow_start_gives_the_weight_back_in_steps() {
         "never up with more than a step"
     );
     assert_eq!(world.nodes[0].health.marks().get(ip(1)).weight, None);
-    let first = world.nodes[0].ordered.iter().position(|it| {
+    let first = world.nodes[0].requests.iter().position(|it| {
         matches!(
             it,
             Request::Command(TierCommand::UpdateBackend {
@@ -232,7 +232,7 @@ fn slow_start_gives_the_weight_back_in_steps() {
         )
     });
     let up = world.nodes[0]
-        .ordered
+        .requests
         .iter()
         .position(|it| *it == Request::Command(TierCommand::Up(ip(1))));
     assert!(first < up, "the weight is small before it is up");
@@ -243,10 +243,10 @@ fn a_weight_given_during_a_slow_start_is_the_operators_and_ends_it() {
     let mut world = coming_back(1, 40);
     world.run(15);
     assert!((20..100).contains(&world.weight(1)));
-    let before = world.orders();
+    let before = world.request_count();
     world.nodes[0].list.get_mut(&ip(1)).unwrap().weight = 50;
     world.run(60);
-    assert_eq!((world.weight(1), world.orders()), (50, before));
+    assert_eq!((world.weight(1), world.request_count()), (50, before));
     assert_eq!(world.decision(0, 1), "in service");
 }
 
@@ -256,11 +256,11 @@ fn an_operators_weight_may_be_that_of_a_step() {
     world.run(15);
     let step = world.weight(1);
     assert!((20..100).contains(&step));
-    let before = world.orders();
+    let before = world.request_count();
     world.nodes[0].health.weighed(ip(1), 0);
     world.nodes[0].health.weighed(ip(1), step);
     world.run(60);
-    assert_eq!((world.weight(1), world.orders()), (step, before));
+    assert_eq!((world.weight(1), world.request_count()), (step, before));
     assert_eq!(world.decision(0, 1), "in service");
 }
 
@@ -324,7 +324,7 @@ fn without_leave_to_act_it_only_tells() {
     world.run(2);
     world.fail(1);
     world.run(60);
-    assert_eq!(world.orders(), 0);
+    assert_eq!(world.request_count(), 0);
     assert_eq!(world.decision(0, 1), "should be down: health_act is off");
     let told = |what: &str| {
         let said = &world.nodes[0].said;
@@ -345,13 +345,13 @@ fn a_slow_start_ends_with_the_operators_weight_when_acting_is_switched_off() {
         let mut world = coming_back(proxies, 400);
         world.run(SOON);
         assert_eq!(world.weight(1), 20);
-        let before = world.orders();
+        let before = world.request_count();
         for node in &mut world.nodes {
             node.health.set_policy(only_tells.clone());
         }
         world.run(SOON);
         assert_eq!((world.weight(1), world.down(0)), (100, vec![]));
-        assert_eq!(world.orders(), before + 1);
+        assert_eq!(world.request_count(), before + 1);
         let mark = world.nodes[0].health.marks().get(ip(1));
         assert_eq!((mark.kind, mark.weight), (Kind::Auto, None));
     }

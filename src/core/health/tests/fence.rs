@@ -103,7 +103,7 @@ impl World {
 fn nothing_changes_in_the_ring_before_the_command_has_succeeded() {
     let mut world = hanging();
     world.all_say(1, "not fenced: the fence command runs at 10.0.0.41:9090");
-    assert_eq!(world.orders(), 0);
+    assert_eq!(world.request_count(), 0);
     assert_eq!(world.nodes[2].health.unfenced_backends(world.now), [ip(1)]);
     world.let_fence_succeed(1);
     world.run(3);
@@ -140,7 +140,7 @@ fn a_command_that_fails_is_repeated_at_one_proxy_after_the_other() {
     world.let_fence_fail(1);
     world.run(24);
     assert_eq!(world.runners(), [0, 1, 2, 0]);
-    assert_eq!(world.orders(), 0);
+    assert_eq!(world.request_count(), 0);
     world.all_say(
         1,
         "not fenced: the fence command has failed 4 times, last at 10.0.0.41:9090: no route",
@@ -177,7 +177,7 @@ fn overruling_in_advance_counts_for_nothing() {
     world.nodes[0].health.overrule_fence(ip(1), world.now);
     world.fail(1);
     world.run(SOON);
-    assert_eq!((world.runners(), world.orders()), (vec![0], 0));
+    assert_eq!((world.runners(), world.request_count()), (vec![0], 0));
 }
 
 #[test]
@@ -187,7 +187,7 @@ fn a_hold_kills_the_command() {
     world.run(2);
     assert!(world.commands.running.is_none());
     world.run(60);
-    assert_eq!((world.runners(), world.orders()), (vec![0], 0));
+    assert_eq!((world.runners(), world.request_count()), (vec![0], 0));
 }
 
 #[test]
@@ -199,7 +199,7 @@ fn a_backend_that_recovers_keeps_its_users_once_the_command_has_failed() {
     world.let_fence_fail(1);
     world.run(60);
     world.all_say(1, "in service");
-    assert_eq!((world.runners(), world.orders()), (vec![0], 0));
+    assert_eq!((world.runners(), world.request_count()), (vec![0], 0));
 }
 
 #[test]
@@ -210,7 +210,7 @@ fn a_fenced_backend_goes_down_although_its_last_checks_were_good() {
     world.let_fence_succeed(1);
     world.run(1);
     assert_eq!(
-        world.nodes[0].ordered[0],
+        world.nodes[0].requests[0],
         Request::Command(TierCommand::Down(ip(1)))
     );
 }
@@ -245,7 +245,7 @@ fn a_success_that_is_noticed_after_a_stall_counts_for_nothing() {
     world.now = world.now.after(10 * LIMIT * Mono::SECOND);
     world.nodes[0].health.fence_ended(Ok(()), world.now);
     world.run(2);
-    assert_eq!(world.orders(), 0);
+    assert_eq!(world.request_count(), 0);
     assert!(
         world
             .decision(0, 1)
@@ -276,7 +276,7 @@ fn a_success_lapses_if_the_backend_cannot_be_taken_down_in_time() {
     world.nodes[1].net = 0;
     world.run(2 * SOON);
     assert!(world.runners().len() > 1);
-    assert_eq!(world.orders(), 0);
+    assert_eq!(world.request_count(), 0);
 }
 
 #[test]
@@ -398,7 +398,7 @@ fn proxies_without_the_command_wait_for_one_that_has_it() {
     world.let_fence_succeed(1);
     world.fail(1);
     world.run(60);
-    assert_eq!(world.orders(), 0);
+    assert_eq!(world.request_count(), 0);
     world.all_say(1, "not fenced: no proxy with health_fence_command");
     world.start(2, 1);
     world.run(SOON);
@@ -414,11 +414,11 @@ fn proxies_of_an_older_version_only_vote() {
     world.run(5);
     world.fail(1);
     world.run(2 * SOON);
-    assert_eq!((world.runners(), world.orders()), (vec![2], 0));
+    assert_eq!((world.runners(), world.request_count()), (vec![2], 0));
     world.let_fence_succeed(1);
     world.run(3);
     assert_eq!((world.down(0), world.users(1)), (vec![1], 0));
-    assert_eq!(world.orders(), world.nodes[2].ordered.len());
+    assert_eq!(world.request_count(), world.nodes[2].requests.len());
 }
 
 #[test]
@@ -427,7 +427,7 @@ fn a_reload_lets_the_command_go_on_unless_all_proxies_lose_it() {
     world.nodes[0].health.set_policy(policy());
     world.run(3);
     assert!(world.commands.running.is_some());
-    assert_eq!(world.orders(), 0);
+    assert_eq!(world.request_count(), 0);
     for node in &mut world.nodes {
         node.health.set_policy(policy());
     }
@@ -463,7 +463,7 @@ proptest! {
         }
         world.cut_links.clear();
         world.run(SOON);
-        prop_assert_eq!(world.orders(), 0);
+        prop_assert_eq!(world.request_count(), 0);
         world.let_fence_succeed(1);
         world.let_fence_succeed(2);
         world.run(3 * LIMIT);

@@ -52,7 +52,7 @@ fn a_full_backend_loses_only_its_weight_and_starts_slowly() {
         ..slow(20)
     });
     world.run(120);
-    assert_eq!(world.orders(), 1);
+    assert_eq!(world.request_count(), 1);
     for at in 0..3 {
         assert_eq!(world.decision(at, 2), NOT_ACCEPTING);
         assert_eq!(world.nodes[at].health.unfenced_backends(world.now), []);
@@ -126,7 +126,7 @@ fn an_upgrade_of_the_proxy_with_the_sessions_is_no_failover() {
     world.run(1);
     world.start(2, 0);
     world.run(SOON);
-    assert_eq!((world.orders(), world.down(0)), (1, vec![]));
+    assert_eq!((world.request_count(), world.down(0)), (1, vec![]));
 
     world.kill(2);
     world.run(4 * SOON);
@@ -151,7 +151,7 @@ fn one_other_failure_among_missing_greetings_is_no_failover() {
     world.run_ticks(3);
     world.mend(2);
     world.run(SOON);
-    assert_eq!(world.orders(), 1);
+    assert_eq!(world.request_count(), 1);
 }
 
 #[test]
@@ -163,7 +163,7 @@ fn the_floor_keeps_the_weight_of_further_full_backends() {
     }
     assert_eq!([1, 2, 3, 4].map(|it| world.weight(it)), [0, 0, 100, 100]);
     assert_eq!(world.decision(0, 4), KEEPS_WEIGHT);
-    assert_eq!(world.orders(), 2);
+    assert_eq!(world.request_count(), 2);
 }
 
 #[test]
@@ -192,7 +192,10 @@ fn a_full_primary_is_not_replaced_by_its_standby() {
     world.run(4);
     world.fill(1);
     world.run(60);
-    assert_eq!((world.orders(), &*world.decision(0, 1)), (0, KEEPS_WEIGHT));
+    assert_eq!(
+        (world.request_count(), &*world.decision(0, 1)),
+        (0, KEEPS_WEIGHT)
+    );
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Proxies that check the same backends: what they order, alone and together.
+//! Proxies that check the same backends: what they request, alone and together.
 //!
 //! [`World`] has any number of proxies, each a real [`Health`]. Links, rings and what probes see are switches;
 //! a command changes the lists of all proxies that are in one ring with the proxy that gave it.
@@ -91,8 +91,8 @@ struct Node {
     ring: u8,
     /// Proxies with another number cannot be reached.
     net: u8,
-    /// What the proxy has ordered.
-    ordered: Vec<Request>,
+    /// What the proxy has requested.
+    requests: Vec<Request>,
     said: Vec<(Level, String)>,
 }
 
@@ -142,7 +142,7 @@ impl World {
             alive: true,
             ring: 0,
             net: 0,
-            ordered: Vec::new(),
+            requests: Vec::new(),
             said: Vec::new(),
         };
         World {
@@ -291,11 +291,11 @@ impl World {
                     backend: id,
                     max: None,
                 } => (id.unwrap(), Box::new(|it| it.users = 0)),
-                other => panic!("health orders {other:?}"),
+                other => panic!("health requests {other:?}"),
             };
             change(node.list.get_mut(&backend).unwrap());
         }
-        self.nodes[at].ordered.push(request);
+        self.nodes[at].requests.push(request);
     }
 
     /// Everything that a proxy has to say to the others.
@@ -387,8 +387,8 @@ impl World {
         .collect()
     }
 
-    fn orders(&self) -> usize {
-        self.nodes.iter().map(|node| node.ordered.len()).sum()
+    fn request_count(&self) -> usize {
+        self.nodes.iter().map(|node| node.requests.len()).sum()
     }
 
     fn decision(&self, at: usize, backend: u8) -> String {

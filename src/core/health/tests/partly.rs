@@ -4,12 +4,12 @@ use super::*;
 use homing_wire::identity::BackendId;
 
 fn flushes(world: &World) -> Vec<BackendId> {
-    let ordered = world.nodes.iter().flat_map(|node| &node.ordered);
+    let requests = world.nodes.iter().flat_map(|node| &node.requests);
     let host = |request: &Request| match request {
         Request::ResetUsers { backend: host, .. } => *host,
         _ => None,
     };
-    ordered.filter_map(host).collect()
+    requests.filter_map(host).collect()
 }
 
 fn told(world: &World, what: &str) -> usize {
@@ -55,7 +55,7 @@ fn when_all_fail_together_nobody_is_moved() {
             (1..=6).for_each(|n| world.mend(n));
             world.run(20);
             let what = format!("{proxies} directors, fall {fall}, {seconds} s, random {random}");
-            assert_eq!(world.orders(), 0, "{what}");
+            assert_eq!(world.request_count(), 0, "{what}");
             if seconds > 5 {
                 let said = told(&world, "6 of 6 backends fail at about the same time");
                 assert_eq!(said, proxies, "once at each: {what}");
@@ -71,7 +71,7 @@ fn four_of_six_that_fail_together_stay_until_there_are_fewer() {
     world.run(4);
     (1..=4).for_each(|n| world.fail(n));
     world.run(60);
-    assert_eq!(world.orders(), 0);
+    assert_eq!(world.request_count(), 0);
     let reason = "should be down: 4 of 6 fail together, 3 must serve (health_floor)";
     assert_eq!(world.decision(0, 3), reason);
     assert_eq!(world.decision(0, 5), "in service");
@@ -92,7 +92,7 @@ fn a_login_that_fails_everywhere_hides_no_dead_backend() {
     world.run(4);
     world.nodes[0].no_login = true;
     world.run(30);
-    assert_eq!(world.orders(), 0);
+    assert_eq!(world.request_count(), 0);
     world.fail(2);
     world.run(SOON);
     assert_eq!(world.down(0), [2]);
@@ -117,7 +117,7 @@ fn a_check_without_failover_is_shown_and_decides_nothing() {
         world.run(4);
         world.nodes[0].no_login = true;
         world.run(30);
-        assert_eq!(world.orders(), 0);
+        assert_eq!(world.request_count(), 0);
         assert_eq!(world.decision(0, 2), "in service");
         let rows = world.nodes[0].health.rows(world.now);
         let row = rows
@@ -146,9 +146,9 @@ fn many_go_down_first_and_then_their_users_leave() {
             (1..=6).for_each(|n| world.fail(n));
             world.run(2 * SOON);
             assert_eq!(world.down(0), [1, 2, 3, 4, 5, 6]);
-            let ordered = &world.nodes[0].ordered;
+            let requests = &world.nodes[0].requests;
             let is_down = |it: &Request| matches!(it, Request::Command(TierCommand::Down(_)));
-            assert!(ordered[..6].iter().all(is_down), "{ordered:?}");
+            assert!(requests[..6].iter().all(is_down), "{requests:?}");
             assert_eq!(flushes(&world).len(), 6);
             assert!(world.misled.is_empty(), "{:?}", world.misled);
         }

@@ -34,8 +34,8 @@ fn the_lowest_proxy_that_checks_and_acts_decides() {
             world.fail(2);
             world.run(SOON);
             assert_eq!(world.down(0), [2], "{:?} {is_old:?}", idle.act);
-            assert!(world.nodes[0].ordered.is_empty());
-            assert_eq!(world.nodes[1].ordered.len(), 2);
+            assert!(world.nodes[0].requests.is_empty());
+            assert_eq!(world.nodes[1].requests.len(), 2);
             assert_eq!(world.decision(1, 2), "down by health");
         }
     }

@@ -60,7 +60,7 @@ fn an_active_standby_is_the_last_backend_whatever_its_primary_does() {
     let mut world = world(1, 2, true);
     world.fail(2);
     world.run(2 * SOON);
-    assert_eq!(world.orders(), 0);
+    assert_eq!(world.request_count(), 0);
     assert!(world.decision(0, 2).contains("1 serve, 1 must"));
     world.fail(1);
     world.run(SOON);

@@ -31,8 +31,8 @@ fn the_lowest_decides_and_nobody_else() {
     for at in 0..3 {
         assert_eq!(world.down(at), [2]);
     }
-    assert_eq!(world.nodes[0].ordered.len(), 2);
-    assert_eq!(world.orders(), 2);
+    assert_eq!(world.nodes[0].requests.len(), 2);
+    assert_eq!(world.request_count(), 2);
     assert_eq!(world.decision(2, 2), "down by health");
 }
 
@@ -41,7 +41,7 @@ fn one_proxy_of_three_sees_a_backend_fail_and_nothing_happens() {
     let mut world = three();
     world.nodes[0].blind.insert(ip(1));
     world.run(60);
-    assert_eq!(world.orders(), 0);
+    assert_eq!(world.request_count(), 0);
     let rows = world.nodes[1].health.rows(world.now);
     assert_eq!(
         (rows[0].tally.failed, rows[0].tally.good, rows[0].quorum),
@@ -62,7 +62,7 @@ fn a_proxy_that_is_cut_off_empties_nothing_and_the_others_go_on() {
     let mut world = three();
     cut_off(&mut world, 0);
     world.run(60);
-    assert_eq!(world.orders(), 0);
+    assert_eq!(world.request_count(), 0);
     assert_eq!(
         world.decision(0, 1),
         "should be down: only 1 proxy heard, 2 must agree"
@@ -71,7 +71,7 @@ fn a_proxy_that_is_cut_off_empties_nothing_and_the_others_go_on() {
     world.fail(3);
     world.run(SOON);
     assert_eq!((world.down(1), world.down(0)), (vec![3], vec![]));
-    assert!(world.nodes[0].ordered.is_empty());
+    assert!(world.nodes[0].requests.is_empty());
     bring_back(&mut world, 0, 1);
     world.nodes[0].blind.insert(ip(3));
     world.run(SOON);
@@ -131,7 +131,7 @@ fn one_without_a_way_to_the_backends_is_outvoted() {
     let mut world = three();
     world.nodes[0].blind = (1..=4).map(ip).collect();
     world.run(60);
-    assert_eq!(world.orders(), 0);
+    assert_eq!(world.request_count(), 0);
 }
 
 #[test]
@@ -141,7 +141,7 @@ fn two_without_a_way_to_the_backends_see_that_too_many_fail() {
         world.nodes[at].blind = (1..=4).map(ip).collect();
     }
     world.run(60);
-    assert_eq!(world.orders(), 0);
+    assert_eq!(world.request_count(), 0);
     // They find out what the third one sees all the time.
     world.fail(2);
     for at in 0..2 {
@@ -280,7 +280,7 @@ fn a_hand_at_any_proxy_counts_everywhere() {
     world.run(2);
     world.fail(1);
     world.run(60);
-    assert_eq!(world.orders(), 0);
+    assert_eq!(world.request_count(), 0);
     world.nodes[1].health.release(ip(1));
     world.run(SOON);
     assert_eq!(world.down(0), [1]);
@@ -293,7 +293,7 @@ fn with_a_dovecot_in_the_ring_it_is_only_told() {
     world.run(5);
     world.fail(1);
     world.run(60);
-    assert_eq!(world.orders(), 0);
+    assert_eq!(world.request_count(), 0);
     assert_eq!(
         world.decision(1, 1),
         "should be down: proxy 10.0.0.241:9090 has no vote"
@@ -310,7 +310,7 @@ fn of_two_both_must_agree_unless_the_settings_say_otherwise() {
     world.kill(1);
     world.fail(1);
     world.run(60);
-    assert_eq!(world.orders(), 0);
+    assert_eq!(world.request_count(), 0);
     let mut world = World::new(
         2,
         4,
@@ -352,7 +352,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 12, ..ProptestConfig::default() })]
 
     /// At most one proxy is cut off at a time. Whatever else happens: enough backends stay in service, no
-    /// proxy orders anything alone, and when all is well again all backends serve that nobody holds.
+    /// proxy requests anything alone, and when all is well again all backends serve that nobody holds.
     #[test]
     fn whatever_happens_enough_backends_serve(
         deeds in prop::collection::vec(any_deed(), 1..25),
@@ -390,10 +390,10 @@ proptest! {
                 prop_assert!(world.down(at).len() <= 2, "three of five must serve");
             }
             if let Some(at) = away {
-                let before = world.nodes[at].ordered.len();
+                let before = world.nodes[at].requests.len();
                 world.run(1);
                 // What it had begun may have been on its way.
-                prop_assert!(world.nodes[at].ordered.len() <= before + 5);
+                prop_assert!(world.nodes[at].requests.len() <= before + 5);
             }
         }
         if let Some(at) = away {

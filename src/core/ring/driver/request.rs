@@ -199,10 +199,10 @@ impl Request {
     /// Whether the request runs in a synced ring only. That a proxy is removed may be what the ring waits for.
     pub(crate) fn needs_sync(&self) -> bool {
         match self {
-            Request::Command(order) | Request::KickNoWait(order) => {
-                !order.is_kick()
-                    && !order.removes_proxy()
-                    && !matches!(order, TierCommand::Move(..))
+            Request::Command(command) | Request::KickNoWait(command) => {
+                !command.is_kick()
+                    && !command.removes_proxy()
+                    && !matches!(command, TierCommand::Move(..))
             }
             Request::ForgetAll | Request::Failback(_) | Request::Failover(_) => true,
             Request::ResetUsers { .. }
@@ -210,7 +210,7 @@ impl Request {
             | Request::Homes(_)
             | Request::Record(_)
             | Request::Resolved(_) => false,
-            Request::Graceful(order) => order.request.needs_sync(),
+            Request::Graceful(graceful) => graceful.request.needs_sync(),
         }
     }
 

@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn both_proxies_find_the_same_of_two_orders_later() {
+    fn both_proxies_find_the_same_of_two_commands_later() {
         for (ahead, later) in [(30, 5), (30, -5), (-25, 20), (3600, 1), (12, -1)] {
             // Ours is ahead of theirs by so much, and theirs was ordered so much later than ours.
             let mine = (100_000 + ahead) as u64;

@@ -19,7 +19,7 @@ use super::timers::Timer;
 use crate::backends::{Backend, BackendError};
 use crate::moves::{Begin, Context, Effect, Moves, Old};
 use crate::registry::EndSessions;
-use crate::users::Ordered;
+use crate::users::MoveNeed;
 use crate::{BackendSlot, UserHash, UserKey};
 use homing_wire::identity::BackendId;
 use homing_wire::ring::{Broadcast, Command, Hash, MemberId, Origin};
@@ -134,9 +134,9 @@ impl UserMoves {
             shard.command_move(key, slot, now, snapshot)
         });
         match ordered {
-            Ordered::Busy => return Err(CommandError::Moving),
-            Ordered::There(entry) => tier.announce_user(&entry, None),
-            Ordered::Move => self.start(key, to, tier, table),
+            MoveNeed::Busy => return Err(CommandError::Moving),
+            MoveNeed::There(entry) => tier.announce_user(&entry, None),
+            MoveNeed::Move => self.start(key, to, tier, table),
         }
         Ok(())
     }

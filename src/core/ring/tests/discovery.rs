@@ -19,7 +19,7 @@ fn discover(world: &mut World, node: usize) {
         names: vec![name()],
         tag: Vec::new(),
     };
-    world.order(node, command).unwrap();
+    world.command(node, command).unwrap();
     world.pass(1);
 }
 
@@ -36,7 +36,7 @@ fn after_removal() -> World {
     world.pass(5);
     discover(&mut world, 1);
     assert_eq!(listed(&world), [true; NODES]);
-    world.order(2, TierCommand::Remove(target())).unwrap();
+    world.command(2, TierCommand::Remove(target())).unwrap();
     world.pass(5);
     world
 }
@@ -51,7 +51,7 @@ fn a_removed_target_returns_only_by_a_command() {
         tag: None,
         weight: None,
     };
-    world.order(0, add).unwrap();
+    world.command(0, add).unwrap();
     world.pass(5);
     assert_eq!(listed(&world), [true; NODES]);
 }

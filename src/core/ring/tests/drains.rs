@@ -145,7 +145,7 @@ fn a_drain_is_cancelled_and_resumed() {
         tag: None,
         weight: Some(weight),
     };
-    s.order(update(0)).unwrap();
+    s.command(update(0)).unwrap();
     s.ask(4, &drain(1, 100));
     assert_eq!(shown(&s).weight, None);
     s.pass_ms(200);
@@ -153,12 +153,12 @@ fn a_drain_is_cancelled_and_resumed() {
     assert_eq!(weight(&s, 1), 0);
     // Somebody else gives it a weight: that ends the drain.
     s.ask(6, &drain(1, 1));
-    s.order(update(7)).unwrap();
+    s.command(update(7)).unwrap();
     assert_eq!(s.ring.drains(), []);
     let ended = |event: &Event| matches!(event, Event::DrainEnded(..));
     assert_eq!(s.events.iter().filter(|event| ended(event)).count(), 1);
     s.ask(7, &drain(1, 1));
-    s.order(TierCommand::Remove(backend(1))).unwrap();
+    s.command(TierCommand::Remove(backend(1))).unwrap();
     assert_eq!(s.ring.drains(), []);
 }
 
@@ -170,18 +170,18 @@ fn no_session_ends_when_nobody_can_take_its_user() {
     s.pass_ms(600);
     let left = on(&mut s, 1);
     for &id in &all[1..] {
-        s.order(TierCommand::Down(id)).unwrap();
+        s.command(TierCommand::Down(id)).unwrap();
     }
     s.kicks.clear();
     s.pass(5);
     assert_eq!(shown(&s).state, DrainState::Nowhere);
     assert_eq!((on(&mut s, 1), s.kicks.len()), (left, 0));
-    s.order(TierCommand::Up(all[1])).unwrap();
+    s.command(TierCommand::Up(all[1])).unwrap();
     s.pass(50);
     assert_eq!(shown(&s).state, DrainState::Done);
     // And it is not begun then.
     s.ask(2, &cancel(1));
-    s.order(TierCommand::Down(all[1])).unwrap();
+    s.command(TierCommand::Down(all[1])).unwrap();
     s.answered_to();
     s.ask(3, &drain(1, 1));
     s.ask(4, &drain(99, 1));

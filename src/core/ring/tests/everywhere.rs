@@ -1,4 +1,4 @@
-//! What all proxies of a ring know although one of them was asked: its drains, and who has ordered what.
+//! What all proxies of a ring know although one of them was asked: its drains, and who gave which command.
 
 use std::num::NonZeroU32;
 
@@ -24,7 +24,7 @@ fn draining() -> World {
 fn drain(world: &mut World, node: usize, rate: u32) {
     let rate = NonZeroU32::new(rate).unwrap();
     world
-        .order(node, TierCommand::Drain(backend(1), rate))
+        .command(node, TierCommand::Drain(backend(1), rate))
         .unwrap();
 }
 
@@ -52,7 +52,7 @@ fn all_proxies_know_a_drain_and_any_of_them_ends_it() {
         assert_eq!(drain.state, DrainState::Draining);
     }
     world
-        .order(2, TierCommand::CancelDrain(backend(1)))
+        .command(2, TierCommand::CancelDrain(backend(1)))
         .unwrap();
     world.pass(1);
     let stay = left(&world, 0);
@@ -99,7 +99,7 @@ fn another_proxy_goes_on_with_it() {
     world.pass(30);
     assert_eq!(shown(&world, 0).unwrap().proxy, id(1));
     world
-        .order(0, TierCommand::CancelDrain(backend(1)))
+        .command(0, TierCommand::CancelDrain(backend(1)))
         .unwrap();
     world.pass(2);
     assert_eq!([0, 1, 2].map(|node| weight(&world, node)), [100; 3]);
@@ -113,7 +113,7 @@ fn what_was_saved_goes_on_and_an_old_memory_does_not() {
     world.kill(0);
     world.pass(30);
     world
-        .order(1, TierCommand::CancelDrain(backend(1)))
+        .command(1, TierCommand::CancelDrain(backend(1)))
         .unwrap();
     world.pass(30);
     let (mono, stay) = (world.mono, left(&world, 1));
@@ -127,7 +127,7 @@ fn what_was_saved_goes_on_and_an_old_memory_does_not() {
 }
 
 #[test]
-fn who_has_ordered_what_is_in_the_logs_of_all() {
+fn who_gave_which_command_is_in_the_logs_of_all() {
     let mut world = World::new(4, 3);
     (0..4).for_each(|node| world.start(node));
     world.pass(5);

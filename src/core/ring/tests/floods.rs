@@ -102,12 +102,12 @@ fn what_changes_nothing_costs_five_points_and_news_of_users_nothing() {
 }
 
 #[test]
-fn an_order_costs_its_proxy_more_and_who_passes_it_on_a_quarter() {
+fn a_command_costs_its_proxy_more_and_who_passes_it_on_a_quarter() {
     for (origin, part) in [(31, 1), (33, 4), (99, 1)] {
         let (mut s, left, _) = between();
         // A PONG would cost something too.
         s.silent(left);
-        for (at, (order, rest, points)) in [
+        for (at, (command, rest, points)) in [
             ("HOST", "10.0.0.1\t7", 100),
             ("HOST-FLUSH", "10.0.0.1", 100),
             ("HOST-FLUSH", "10.0.0.77", 100),
@@ -123,7 +123,7 @@ fn an_order_costs_its_proxy_more_and_who_passes_it_on_a_quarter() {
         .into_iter()
         .enumerate()
         {
-            let line = from(order, origin, at as u32 + 1, rest);
+            let line = from(command, origin, at as u32 + 1, rest);
             let wanted = u64::div_ceil(points, part);
             assert_eq!(price(&mut s, left, &[&line]), wanted, "{line}");
         }

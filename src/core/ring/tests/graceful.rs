@@ -150,7 +150,7 @@ fn users_who_are_never_silent_all_leave_within_the_time() {
                 tag: None,
                 weight,
             };
-            world.order(0, update).unwrap();
+            world.command(0, update).unwrap();
             world.pass(3);
         }
         let is_left = |world: &World, user| {
@@ -201,13 +201,13 @@ fn it_is_refused_while_a_proxy_does_not_know_the_question() {
         assert_eq!(
             answers(&mut world, 0),
             [Answer::Done],
-            "the plain order works"
+            "the plain command works"
         );
     }
 }
 
 #[test]
-fn a_later_order_counts() {
+fn a_later_command_counts() {
     let mut world = ring(2);
     let (old, new) = (world.home(0, ANN).unwrap(), elsewhere(&world));
     let to = |backend| Request::Command(TierCommand::Move(UserHash(ANN), backend));
@@ -246,7 +246,7 @@ fn no_more_quiet_users_move_at_a_time_than_may() {
         tag: None,
         weight: Some(0),
     };
-    world.order(0, down).unwrap();
+    world.command(0, down).unwrap();
     let flush = Request::ResetUsers {
         backend: Some(backend(1)),
         max: Some(2),
@@ -302,7 +302,7 @@ fn a_backend_is_drained_and_flushed_user_by_user() {
                 tag: None,
                 weight: Some(0),
             };
-            world.order(1, down).unwrap();
+            world.command(1, down).unwrap();
             world.pass(3);
         }
         world.request(0, 1, &gracefully(request, 120));

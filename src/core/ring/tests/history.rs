@@ -102,13 +102,13 @@ fn a_proxy_that_restarts_takes_the_hosts_of_the_ring() {
 /// A command that came over the right before the ring's backends did is undone by them; its copy from the left
 /// is carried out. What was heard about users stays: it comes only once.
 #[test]
-fn an_order_that_is_gone_with_our_hosts_is_followed_when_it_comes_again() {
+fn a_command_that_is_gone_with_our_hosts_is_followed_when_it_comes_again() {
     let mut s = Scripted::started(&Setup::default());
     let left = s.met(31);
     let right = s.reached(33);
     s.introduce(right, 33);
-    let order = from("HOST-REMOVE", 33, 9, "10.0.0.2");
-    s.say(right, &order);
+    let command = from("HOST-REMOVE", 33, 9, "10.0.0.2");
+    s.say(right, &command);
     let user = s.user(77, 1, 0);
     s.say(right, &user);
     let is_there = |s: &Scripted| s.ring.backends().find(backend(2)).is_some();
@@ -124,7 +124,7 @@ fn an_order_that_is_gone_with_our_hosts_is_followed_when_it_comes_again() {
     );
     assert!(is_there(&s));
     assert_eq!(s.known(77).map(|it| it.0), Some(backend(1)));
-    s.say(left, &order);
+    s.say(left, &command);
     assert!(!is_there(&s));
     assert_eq!(s.known(77).map(|it| it.0), Some(backend(1)));
 }
@@ -320,7 +320,7 @@ fn who_is_alone_may_change_a_host_twice() {
             tag: None,
             weight: Some(weight),
         };
-        assert_eq!(s.order(command), Ok(()));
+        assert_eq!(s.command(command), Ok(()));
         assert!(s.synced());
     }
 }
@@ -328,11 +328,11 @@ fn who_is_alone_may_change_a_host_twice() {
 #[test]
 fn a_host_whose_change_is_on_its_way_is_not_changed_again() {
     let (mut s, left, right) = between();
-    s.order(TierCommand::Down(backend(1))).unwrap();
-    let again = s.order(TierCommand::Up(backend(1)));
+    s.command(TierCommand::Down(backend(1))).unwrap();
+    let again = s.command(TierCommand::Up(backend(1)));
     assert_eq!(again, Err(CommandError::Updating(backend(1))));
     s.round(left, right);
-    s.order(TierCommand::Up(backend(1))).unwrap();
+    s.command(TierCommand::Up(backend(1))).unwrap();
 }
 
 #[test]
@@ -451,7 +451,7 @@ fn only_who_began_a_move_runs_the_flush_script() {
     assert_eq!(s.flushes, []);
 
     let (mut s, left, _) = with_script();
-    s.order(TierCommand::Move(UserHash(500), backend(2)))
+    s.command(TierCommand::Move(UserHash(500), backend(2)))
         .unwrap();
     s.input(Input::Kicked(key(500)));
     s.say(left, "USER-KILLED\t500");
@@ -465,7 +465,7 @@ fn only_who_began_a_move_runs_the_flush_script() {
 #[test]
 fn a_script_that_takes_longer_than_30_seconds_is_not_waited_for() {
     let (mut s, left, _) = with_script();
-    s.order(TierCommand::Move(UserHash(500), backend(2)))
+    s.command(TierCommand::Move(UserHash(500), backend(2)))
         .unwrap();
     s.input(Input::Kicked(key(500)));
     s.pass(10);
@@ -482,7 +482,7 @@ fn a_script_that_takes_longer_than_30_seconds_is_not_waited_for() {
 #[test]
 fn others_are_told_again_of_a_user_whose_move_takes_longer_than_users_live() {
     let (mut s, left, right) = with_script();
-    s.order(TierCommand::Move(UserHash(500), backend(2)))
+    s.command(TierCommand::Move(UserHash(500), backend(2)))
         .unwrap();
     s.input(Input::Kicked(key(500)));
     s.say(left, "USER-KILLED\t500");
@@ -498,7 +498,7 @@ fn others_are_told_again_of_a_user_whose_move_takes_longer_than_users_live() {
 fn user_move_is_out_before_user_killed() {
     let (mut s, left, right) = between();
     // There is nothing to end here, so both are said at once.
-    s.order(TierCommand::Move(UserHash(600), backend(2)))
+    s.command(TierCommand::Move(UserHash(600), backend(2)))
         .unwrap();
     let words: Vec<String> = s
         .sent(right)

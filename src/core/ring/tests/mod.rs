@@ -352,10 +352,14 @@ impl World {
         ring.handle(input, now, users);
     }
 
-    pub(super) fn order(&mut self, node: usize, command: TierCommand) -> Result<(), CommandError> {
+    pub(super) fn command(
+        &mut self,
+        node: usize,
+        command: TierCommand,
+    ) -> Result<(), CommandError> {
         let now = self.now();
         let Node { ring, users, .. } = &mut self.nodes[node];
-        let done = ring.order(&command, now, users);
+        let done = ring.command(&command, now, users);
         self.settle();
         done
     }
@@ -564,7 +568,7 @@ impl World {
 
 impl Ring {
     /// Carries out a command whether or not it would have to wait.
-    pub(super) fn order<T: Table>(
+    pub(super) fn command<T: Table>(
         &mut self,
         command: &TierCommand,
         now: Now,

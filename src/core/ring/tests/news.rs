@@ -192,7 +192,7 @@ fn lookups_wait_for_the_ring_while_it_is_not_whole_and_users_are_confirmed_or_mo
 
 /// Each of them has new hash rings made, unless they are looked at together.
 #[test]
-fn orders_that_come_together_are_shown_and_told_together() {
+fn commands_that_come_together_are_shown_and_told_together() {
     let weights: Vec<_> = (1..=2)
         .map(|n| {
             let command = TierCommand::UpdateBackend {

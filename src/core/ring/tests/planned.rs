@@ -60,7 +60,7 @@ fn emptied(world: &mut World, users: u32) -> BackendId {
     (1..=users).for_each(|user| _ = world.login(0, user.wrapping_mul(0x9e37_79b9)));
     let (backend, tag, weight) = (home(world), None, Some(0));
     world
-        .order(
+        .command(
             0,
             TierCommand::UpdateBackend {
                 backend,
@@ -281,7 +281,7 @@ fn nobody_waits_to_leave_a_backend_that_is_down() {
             world.pass(3);
             assert_eq!(home(&world), old);
         }
-        world.order(1, TierCommand::Down(old)).unwrap();
+        world.command(1, TierCommand::Down(old)).unwrap();
         if is_down_before {
             world.request(0, 1, &request);
         }
@@ -380,7 +380,7 @@ fn a_flush_of_all_empties_a_dead_backend_before_it_waits_for_a_task() {
             world.request(0, 2, &flush_all);
             world.pass(3);
         }
-        world.order(1, TierCommand::Down(backend(3))).unwrap();
+        world.command(1, TierCommand::Down(backend(3))).unwrap();
         if is_down_before {
             world.request(0, 2, &flush_all);
         }
@@ -440,7 +440,7 @@ fn a_flush_that_an_upgrade_has_interrupted_still_names_the_user_who_stays() {
     ring.flushes.begin(command, 0, &mut ring.tier.mesh).unwrap();
     // A user on the second backend keeps the flush busy after it has given Ann up.
     let ben = UserHash(ANN + 1);
-    world.order(0, TierCommand::Move(ben, second)).unwrap();
+    world.command(0, TierCommand::Move(ben, second)).unwrap();
     world.nodes[1].users.tasks.as_mut().unwrap().insert(ben);
     world.pass(40);
     world.input(0, Input::Upgrading(true));

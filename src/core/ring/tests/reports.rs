@@ -199,7 +199,7 @@ fn a_whole_ring_and_a_change_that_is_on_its_way() {
     assert_eq!(kinds(&s), both(ConnStatus::Synced));
     assert_eq!(rows(&s)[1], ourselves(RingStatus::Synced, 0));
     s.pass(1);
-    s.order(TierCommand::Down(backend(1))).unwrap();
+    s.command(TierCommand::Down(backend(1))).unwrap();
     s.pass_ms(5_250);
     assert_eq!(kinds(&s), both(ConnStatus::Syncing));
     assert_eq!(rows(&s)[1], ourselves(RingStatus::Syncing(5), 0));
@@ -233,7 +233,7 @@ fn what_a_slow_reader_has_not_read_waits() {
     let now = s.now();
     let name = "x".repeat(400);
     let kick = TierCommand::KickUser(name.into());
-    s.ring.order(&kick, now, &mut s.users).unwrap();
+    s.ring.command(&kick, now, &mut s.users).unwrap();
     let mut line = 0;
     for (conn, bytes) in s.ring.unwritten() {
         if conn == right {

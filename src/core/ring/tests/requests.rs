@@ -8,12 +8,12 @@ const NONE: Vec<String> = Vec::new();
 const TIMED_OUT: Answer = Answer::Failed(RequestError::TimedOut);
 const BUSY: Answer = Answer::Failed(RequestError::Busy);
 
-fn order(command: TierCommand) -> Request {
+fn command(command: TierCommand) -> Request {
     Request::Command(command)
 }
 
 fn down(n: u8) -> Request {
-    order(TierCommand::Down(backend(n)))
+    command(TierCommand::Down(backend(n)))
 }
 
 fn kick(name: &str) -> TierCommand {
@@ -33,7 +33,7 @@ fn is_down(s: &Scripted, n: u8) -> bool {
 }
 
 fn remove(n: u8) -> Request {
-    order(TierCommand::Remove(backend(n)))
+    command(TierCommand::Remove(backend(n)))
 }
 
 fn is_there(s: &Scripted, n: u8) -> bool {
@@ -83,7 +83,7 @@ fn without_others_nobody_waits() {
         proxies: vec![32],
         ..Setup::default()
     });
-    for (ticket, request) in [down(1), order(set(9, None, None)), Request::ForgetAll]
+    for (ticket, request) in [down(1), command(set(9, None, None)), Request::ForgetAll]
         .iter()
         .enumerate()
     {
@@ -96,7 +96,7 @@ fn without_others_nobody_waits() {
 fn a_backend_of_a_host_name_is_added_with_it_and_only_once() {
     let (mut s, left, right) = between();
     let add = |weight| {
-        order(TierCommand::AddNamed {
+        command(TierCommand::AddNamed {
             backend: backend(9),
             name: "mail.example.com".to_owned(),
             tag: Vec::new(),
@@ -173,10 +173,10 @@ fn the_wait_for_an_answer_has_a_time_of_its_own() {
 #[test]
 fn what_changes_nothing_is_done_at_once() {
     let (mut s, left, right) = between();
-    s.ask(1, &order(TierCommand::Up(backend(1))));
-    s.ask(2, &order(TierCommand::Up(backend(9))));
-    s.ask(3, &order(TierCommand::AddProxy(d(33))));
-    s.ask(4, &order(TierCommand::AddProxy(d(32))));
+    s.ask(1, &command(TierCommand::Up(backend(1))));
+    s.ask(2, &command(TierCommand::Up(backend(9))));
+    s.ask(3, &command(TierCommand::AddProxy(d(33))));
+    s.ask(4, &command(TierCommand::AddProxy(d(32))));
     let expected = [
         (1, Answer::Done),
         (2, not_found(9)),
@@ -191,21 +191,21 @@ fn what_changes_nothing_is_done_at_once() {
 #[test]
 fn an_added_proxy_is_not_waited_for_and_a_removed_one_is() {
     let (mut s, left, right) = between();
-    s.ask(1, &order(TierCommand::AddProxy(d(40))));
+    s.ask(1, &command(TierCommand::AddProxy(d(40))));
     assert_eq!(s.answered_to(), [(1, Answer::Done)]);
     assert_eq!(s.read(right), [naming("DIRECTOR", 40)]);
     s.ask(
         2,
-        &order(TierCommand::RemoveProxyAt(d(40).default_locator().ip())),
+        &command(TierCommand::RemoveProxyAt(d(40).default_locator().ip())),
     );
     assert_eq!(s.answered_to(), []);
     assert_eq!(s.all(right)[0], naming("DIRECTOR-REMOVE", 40));
-    s.ask(3, &order(TierCommand::AddProxy(d(41))));
+    s.ask(3, &command(TierCommand::AddProxy(d(41))));
     s.ask(
         4,
-        &order(TierCommand::RemoveProxyAt(d(99).default_locator().ip())),
+        &command(TierCommand::RemoveProxyAt(d(99).default_locator().ip())),
     );
-    s.ask(5, &order(TierCommand::RemoveProxy(d(98))));
+    s.ask(5, &command(TierCommand::RemoveProxy(d(98))));
     // That a proxy is removed may be what the ring waits for.
     let nobody = failed(CommandError::UnknownProxy);
     let expected = [(4, nobody.clone()), (5, nobody)];
@@ -213,20 +213,20 @@ fn an_added_proxy_is_not_waited_for_and_a_removed_one_is() {
     s.pass(6);
     s.round(left, right);
     assert_eq!(s.answered_to(), [(2, Answer::Done), (3, Answer::Done)]);
-    let ordered: Vec<String> = s.events.iter().map(Event::to_string).collect();
-    assert!(ordered.contains(&"an operator adds proxy 127.77.0.40:17790 to the ring".into()));
-    assert!(ordered.contains(&"an operator removes proxy 127.77.0.40:17790 from the ring".into()));
+    let logged: Vec<String> = s.events.iter().map(Event::to_string).collect();
+    assert!(logged.contains(&"an operator adds proxy 127.77.0.40:17790 to the ring".into()));
+    assert!(logged.contains(&"an operator removes proxy 127.77.0.40:17790 from the ring".into()));
 }
 
 #[test]
 fn without_a_port_the_first_proxy_of_the_address_goes() {
     let (mut s, _, _) = between();
     let sibling = |port| MemberId::new(d(40).default_locator().ip(), port);
-    s.ask(1, &order(TierCommand::AddProxy(sibling(9))));
-    s.ask(2, &order(TierCommand::AddProxy(sibling(8))));
+    s.ask(1, &command(TierCommand::AddProxy(sibling(9))));
+    s.ask(2, &command(TierCommand::AddProxy(sibling(8))));
     s.ask(
         3,
-        &order(TierCommand::RemoveProxyAt(d(40).default_locator().ip())),
+        &command(TierCommand::RemoveProxyAt(d(40).default_locator().ip())),
     );
     assert!(s.ring.members().get(sibling(8)).unwrap().removed);
     assert!(!s.ring.members().get(sibling(9)).unwrap().removed);
@@ -237,10 +237,10 @@ fn moves_and_kicks_wait_for_no_ring() {
     let (mut s, _, right) = between();
     s.ask(1, &down(1));
     s.forget();
-    s.ask(2, &order(TierCommand::Move(UserHash(500), backend(2))));
-    s.ask(3, &order(TierCommand::Move(UserHash(500), backend(3))));
-    s.ask(4, &order(TierCommand::Move(UserHash(500), backend(9))));
-    s.ask(5, &order(kick("joe")));
+    s.ask(2, &command(TierCommand::Move(UserHash(500), backend(2))));
+    s.ask(3, &command(TierCommand::Move(UserHash(500), backend(3))));
+    s.ask(4, &command(TierCommand::Move(UserHash(500), backend(9))));
+    s.ask(5, &command(kick("joe")));
     let expected = [
         (2, Answer::Done),
         (3, failed(CommandError::Moving)),
@@ -257,11 +257,11 @@ fn moves_and_kicks_wait_for_no_ring() {
 fn kicks_wait_for_others_in_the_order_of_their_arrival() {
     let (mut s, left, right) = narrow();
     s.say(left, &from("USER-KICK", 31, 1, "one"));
-    s.ask(1, &order(kick("two")));
-    s.ask(2, &order(kick("three")));
+    s.ask(1, &command(kick("two")));
+    s.ask(2, &command(kick("three")));
     s.ask(
         3,
-        &order(TierCommand::KickAlt(b"field".into(), b"four".into())),
+        &command(TierCommand::KickAlt(b"field".into(), b"four".into())),
     );
     s.ask(4, &Request::KickNoWait(kick("five")));
     assert_eq!(s.answered_to(), [(1, Answer::Done), (4, BUSY)]);
@@ -286,7 +286,7 @@ fn kicks_wait_for_others_in_the_order_of_their_arrival() {
         s.input(Input::KickOver);
     }
     for ticket in 6..9 {
-        s.ask(ticket, &order(kick("eight")));
+        s.ask(ticket, &command(kick("eight")));
     }
     assert_eq!(s.answered_to(), [(6, Answer::Done), (7, Answer::Done)]);
 }
@@ -295,11 +295,11 @@ fn kicks_wait_for_others_in_the_order_of_their_arrival() {
 fn more_kicks_at_a_time_after_a_reload() {
     let (mut s, _, _) = narrow();
     for ticket in 1..=4 {
-        s.ask(ticket, &order(kick("joe")));
+        s.ask(ticket, &command(kick("joe")));
     }
     assert_eq!(s.answered_to().len(), 2);
     s.ring.set_limits(limits(0));
-    s.ask(5, &order(kick("late")));
+    s.ask(5, &command(kick("late")));
     let done: Vec<u64> = s.answered_to().iter().map(|answer| answer.0).collect();
     assert_eq!(done, [3, 4, 5]);
 }
@@ -324,11 +324,11 @@ fn what_is_not_done_is_said_in_the_right_order() {
         (kick(&"x".repeat(2000)), failed(CommandError::TooLong)),
     ];
     for (ticket, (asked, answer)) in (1..).zip(cases) {
-        s.ask(ticket, &order(asked));
+        s.ask(ticket, &command(asked));
         assert_eq!(s.answered_to(), [(ticket, answer)]);
     }
     assert_eq!((s.read(left), s.read(right)), (NONE, NONE));
-    s.ask(20, &order(set(1, Some(""), Some(1000))));
+    s.ask(20, &command(set(1, Some(""), Some(1000))));
     s.round(left, right);
     assert_eq!(s.answered_to(), [(20, Answer::Done)]);
 }
@@ -336,7 +336,7 @@ fn what_is_not_done_is_said_in_the_right_order() {
 #[test]
 fn a_weight_that_is_not_given_stays_and_is_told_again() {
     let (mut s, left, right) = between();
-    s.ask(1, &order(update(1, None, None)));
+    s.ask(1, &command(update(1, None, None)));
     assert!(s.all(right)[0].contains("\t10.0.0.1\t100\t"));
     assert!(!s.synced());
     assert_eq!(s.events, [Event::NotSynced]);
@@ -360,7 +360,7 @@ fn changes_of_backends_are_logged_with_what_was_before() {
         TierCommand::Down(backend(1)),
         TierCommand::Up(backend(1)),
     ]) {
-        s.ask(ticket, &order(asked));
+        s.ask(ticket, &command(asked));
     }
     let said: Vec<String> = s.events.iter().map(Event::to_string).collect();
     let weight = "an operator changes the weight of backend 10.0.0";
@@ -408,7 +408,7 @@ fn a_reset_is_answered_when_all_users_were_looked_at() {
     for hash in 1..=60 {
         s.login(hash * 70_000_003);
     }
-    s.ask(1, &order(set(1, None, Some(0))));
+    s.ask(1, &command(set(1, None, Some(0))));
     s.round(left, right);
     s.forget();
     s.answered_to();
@@ -474,10 +474,10 @@ fn no_more_than_a_number_of_requests_waits() {
     assert_eq!(s.answered_to(), []);
     s.ask(2000, &down(3));
     s.ask(2001, &reset);
-    s.ask(2002, &order(TierCommand::Move(UserHash(5), backend(2))));
-    s.ask(2003, &order(kick("one")));
-    s.ask(2004, &order(kick("two")));
-    s.ask(2005, &order(kick("three")));
+    s.ask(2002, &command(TierCommand::Move(UserHash(5), backend(2))));
+    s.ask(2003, &command(kick("one")));
+    s.ask(2004, &command(kick("two")));
+    s.ask(2005, &command(kick("three")));
     let expected = [
         (2000, BUSY),
         (2002, Answer::Done),
@@ -522,7 +522,7 @@ fn in_a_real_ring_a_storm_of_changes_is_answered_and_reaches_all() {
     for ticket in 1..=9 {
         let node = (ticket % 3) as usize;
         let asked = set(10 + ticket as u8, None, Some(ticket as u32));
-        world.input(node, Input::Request(Ticket(ticket), &order(asked)));
+        world.input(node, Input::Request(Ticket(ticket), &command(asked)));
     }
     world.settle();
     for node in 0..3 {
@@ -539,9 +539,9 @@ fn in_a_real_ring_a_storm_of_changes_is_answered_and_reaches_all() {
 fn among_dovecots_a_second_change_waits_for_the_rounds_of_the_others() {
     let (mut s, left, right) = between();
     let weight = |s: &Scripted| s.ring.backends().find(backend(1)).unwrap().weight;
-    s.ask(1, &order(set(1, None, Some(13))));
+    s.ask(1, &command(set(1, None, Some(13))));
     s.round(left, right);
-    s.ask(2, &order(set(1, None, Some(16))));
+    s.ask(2, &command(set(1, None, Some(16))));
     // Two rounds of a synced ring, then the change's own.
     for _ in 0..2 {
         assert!(s.synced());
@@ -552,14 +552,14 @@ fn among_dovecots_a_second_change_waits_for_the_rounds_of_the_others() {
     s.round(left, right);
     assert_eq!(s.answered_to(), [(1, Answer::Done), (2, Answer::Done)]);
     // Another backend's does not wait, nor does one that has been quiet.
-    s.ask(3, &order(set(2, None, Some(20))));
+    s.ask(3, &command(set(2, None, Some(20))));
     s.round(left, right);
     s.pass(10);
-    s.ask(4, &order(set(1, None, Some(30))));
+    s.ask(4, &command(set(1, None, Some(30))));
     assert_eq!(weight(&s), 30);
     s.round(left, right);
     // A round that does not come home is not waited for.
-    s.ask(5, &order(set(1, None, Some(31))));
+    s.ask(5, &command(set(1, None, Some(31))));
     s.pass_ms(4_999);
     assert_eq!(weight(&s), 30);
     s.pass_ms(1);
@@ -574,7 +574,7 @@ fn of_changes_in_a_row_the_last_one_counts() {
         (0..3).for_each(|node| world.start(node));
         world.settle();
         for (ticket, weight) in [13, 16, 19].into_iter().enumerate() {
-            world.request(0, ticket as u64, &order(set(1, None, Some(weight))));
+            world.request(0, ticket as u64, &command(set(1, None, Some(weight))));
         }
         world.pass(20);
         assert_eq!(world.nodes[0].answers.len(), 3);

@@ -108,7 +108,7 @@ fn one_that_joins_hears_of_all_users_and_hosts() {
     world.pass(80);
     world.assert_whole();
     world
-        .order(
+        .command(
             0,
             TierCommand::SetBackend {
                 backend: backend(9),
@@ -163,9 +163,9 @@ fn a_ring_heals_when_one_dies_and_returns() {
 #[test]
 fn backends_change_everywhere() {
     let mut world = ring(3);
-    world.order(1, TierCommand::Down(backend(2))).unwrap();
+    world.command(1, TierCommand::Down(backend(2))).unwrap();
     world
-        .order(
+        .command(
             1,
             TierCommand::SetBackend {
                 backend: backend(1),
@@ -174,7 +174,7 @@ fn backends_change_everywhere() {
             },
         )
         .unwrap();
-    world.order(2, TierCommand::Remove(backend(3))).unwrap();
+    world.command(2, TierCommand::Remove(backend(3))).unwrap();
     world.pass(1);
     world.assert_whole();
     for node in 0..3 {
@@ -192,7 +192,7 @@ fn a_user_near_its_end_is_confirmed() {
         let hash = 3_000_000_001;
         world.login(0, hash);
         let home = world.home(0, hash).unwrap();
-        world.order(0, TierCommand::Down(home)).unwrap();
+        world.command(0, TierCommand::Down(home)).unwrap();
         world.pass(880);
         assert_eq!(waits(world.login(0, hash)), Some(DelayReason::Weak));
         assert!(world.nodes[0].wakes.contains(&key(hash)));
@@ -212,7 +212,7 @@ fn a_move_goes_round_and_ends() {
         let home = world.home(0, hash).unwrap();
         let to = (1..=3).map(backend).find(|id| *id != home).unwrap();
         world
-            .order(0, TierCommand::Move(UserHash(hash), to))
+            .command(0, TierCommand::Move(UserHash(hash), to))
             .unwrap();
         assert_eq!(waits(world.login(0, hash)), Some(DelayReason::Killing));
         world.pass(3);
@@ -243,7 +243,7 @@ fn a_quiet_ring_says_nothing_but_ping() {
 #[test]
 fn a_proxy_that_is_removed_is_left_and_forgotten() {
     let mut world = ring(4);
-    world.order(0, TierCommand::RemoveProxy(id(2))).unwrap();
+    world.command(0, TierCommand::RemoveProxy(id(2))).unwrap();
     world.nodes[2].up = false;
     world.pass(5);
     world.assert_whole();
@@ -373,7 +373,7 @@ fn a_backend_is_emptied_a_few_users_at_a_time() {
     let before = there(&world, 0);
     assert!(before > 50);
     world
-        .order(
+        .command(
             0,
             TierCommand::SetBackend {
                 backend: from,
@@ -408,7 +408,7 @@ fn users_without_a_usable_backend_are_forgotten_everywhere() {
         world.login(1, hash * 80_000_023);
     }
     for n in 1..=3 {
-        world.order(0, TierCommand::Down(backend(n))).unwrap();
+        world.command(0, TierCommand::Down(backend(n))).unwrap();
         world.pass(1);
     }
     let all = Request::ResetUsers {
@@ -528,7 +528,7 @@ fn a_lookup_that_waits_for_a_confirmation_hears_that_none_is_needed() {
     let hash = 3_000_000_001;
     world.login(0, hash);
     let home = world.home(0, hash).unwrap();
-    world.order(0, TierCommand::Down(home)).unwrap();
+    world.command(0, TierCommand::Down(home)).unwrap();
     world.pass(880);
     // The lookup notes that it waits; before the note is read another proxy refreshes the user.
     let now = world.now();

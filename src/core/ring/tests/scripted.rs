@@ -147,9 +147,9 @@ impl Scripted {
         self.pump();
     }
 
-    pub(super) fn order(&mut self, command: TierCommand) -> Result<(), CommandError> {
+    pub(super) fn command(&mut self, command: TierCommand) -> Result<(), CommandError> {
         let now = self.now();
-        let done = self.ring.order(&command, now, &mut self.users);
+        let done = self.ring.command(&command, now, &mut self.users);
         self.pump();
         done
     }

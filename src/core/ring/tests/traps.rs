@@ -207,9 +207,9 @@ fn t13_the_time_of_a_new_host_that_is_up_is_dropped() {
 fn t14_no_kick_is_longer_than_a_line() {
     let (mut s, left, right) = between();
     let kick = |length| TierCommand::KickUser(vec![b'\t'; length]);
-    assert_eq!(s.order(kick(500)), Err(CommandError::TooLong));
+    assert_eq!(s.command(kick(500)), Err(CommandError::TooLong));
     assert_eq!((s.sent(left), s.sent(right)), (NONE, NONE));
-    s.order(kick(450)).unwrap();
+    s.command(kick(450)).unwrap();
     assert_eq!(s.sent(right).len(), 1);
     s.forget();
     // It fits as it comes, and not in our name: it is carried out, and not passed on.
@@ -245,8 +245,8 @@ fn t16_an_me_must_be_of_its_own_address_and_listed() {
 fn t17_a_removed_proxy_does_not_shut_its_sibling_out() {
     let (mut s, ..) = between();
     let sibling = MemberId::new(d(31).default_locator().ip(), 17_791);
-    s.order(TierCommand::AddProxy(sibling)).unwrap();
-    s.order(TierCommand::RemoveProxy(d(31))).unwrap();
+    s.command(TierCommand::AddProxy(sibling)).unwrap();
+    s.command(TierCommand::RemoveProxy(d(31))).unwrap();
     let conn = s.accept(31);
     s.batch(conn, &[VERSION, "ME\t127.77.0.31\t17791", "DONE"]);
     assert!(!s.is_closed(conn));
@@ -302,7 +302,7 @@ fn t20_in_a_ring_of_version_6_the_place_of_the_tag_is_empty() {
     let home = s.own_sync(right).unwrap().replace("\t9\t", "\t6\t");
     s.say(left, &home);
     assert_eq!(s.ring.standing().min_version, 6);
-    s.order(TierCommand::Down(backend(9))).unwrap();
+    s.command(TierCommand::Down(backend(9))).unwrap();
     let line = &s.sent(left)[0];
     let time = s.clock();
     assert!(
@@ -389,8 +389,11 @@ fn t29_what_is_said_twice_is_done_once() {
     assert_eq!(twice(&mut s, &host), (vec![host], vec![]));
     let remove = from("HOST-REMOVE", 31, 2, "10.0.0.9");
     assert_eq!(twice(&mut s, &remove), (vec![remove], vec![]));
-    let order = from("USER-MOVE", 31, 3, "500\t10.0.0.2");
-    assert_eq!(twice(&mut s, &order), (vec![order.clone()], vec![order]));
+    let command = from("USER-MOVE", 31, 3, "500\t10.0.0.2");
+    assert_eq!(
+        twice(&mut s, &command),
+        (vec![command.clone()], vec![command])
+    );
     assert_eq!(s.kicks, [], "the first has ended its sessions");
     assert_eq!(s.known(500).map(|it| it.0), Some(backend(2)));
     let kick = from("USER-KICK", 31, 4, "alice");

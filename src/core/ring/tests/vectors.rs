@@ -269,7 +269,7 @@ fn recorded() -> Scripted {
             tag: Some(tag.into()),
             weight: None,
         };
-        s.order(command).unwrap();
+        s.command(command).unwrap();
     }
     s
 }

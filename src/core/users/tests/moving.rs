@@ -174,14 +174,14 @@ fn an_operator_moves_a_user_that_is_neither_there_nor_moving() {
     refreshed.set_stamp(Wall(NOW));
     let killing = with(stored(HOST_2, 5), |entry| entry.set_killing(true));
     let cases = [
-        (None, Ordered::Move),
-        (Some(stored(HOST_1, 5)), Ordered::Move),
-        (Some(stored(HOST_2, 900)), Ordered::Move),
-        (Some(stored(HOST_2, 5)), Ordered::There(refreshed)),
-        (Some(killing), Ordered::Busy),
+        (None, MoveNeed::Move),
+        (Some(stored(HOST_1, 5)), MoveNeed::Move),
+        (Some(stored(HOST_2, 900)), MoveNeed::Move),
+        (Some(stored(HOST_2, 5)), MoveNeed::There(refreshed)),
+        (Some(killing), MoveNeed::Busy),
         (
             Some(with(killing, |e| e.set_backend(HOST_1))),
-            Ordered::Busy,
+            MoveNeed::Busy,
         ),
     ];
     for (before, wanted) in cases {
@@ -189,11 +189,11 @@ fn an_operator_moves_a_user_that_is_neither_there_nor_moving() {
         if let Some(entry) = before {
             shard.insert(entry);
         }
-        let ordered = shard.command_move(USER, HOST_2, Wall(NOW), &snapshot);
-        assert_eq!(ordered, wanted, "{before:?}");
-        let after = match ordered {
-            Ordered::There(entry) => Some(entry),
-            Ordered::Busy | Ordered::Move => before,
+        let need = shard.command_move(USER, HOST_2, Wall(NOW), &snapshot);
+        assert_eq!(need, wanted, "{before:?}");
+        let after = match need {
+            MoveNeed::There(entry) => Some(entry),
+            MoveNeed::Busy | MoveNeed::Move => before,
         };
         assert_eq!(shard.table.get(USER).copied(), after);
     }

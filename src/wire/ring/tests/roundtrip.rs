@@ -560,7 +560,7 @@ proptest! {
     }
 
     #[test]
-    fn an_order_that_fits_can_be_forwarded_by_anybody(
+    fn a_command_that_fits_can_be_forwarded_by_anybody(
         origin in an_origin(),
         name in bytes(700),
         ring in 0..=MINOR,

@@ -26,7 +26,7 @@ fn the_walk_is_dialled_in_its_order_until_somebody_answers() {
 #[test]
 fn the_removed_and_those_that_failed_are_passed_over() {
     let mut s = Scripted::started(&five(33));
-    s.order(TierCommand::RemoveProxy(d(35))).unwrap();
+    s.command(TierCommand::RemoveProxy(d(35))).unwrap();
     s.refused(34);
     let right = s.reached(31);
     s.say(right, "GARBAGE");

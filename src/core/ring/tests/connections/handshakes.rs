@@ -28,7 +28,7 @@ fn only_addresses_of_the_list_are_accepted() {
 #[test]
 fn the_address_of_a_removed_proxy_is_refused() {
     let (mut s, ..) = between();
-    s.order(TierCommand::RemoveProxy(d(31))).unwrap();
+    s.command(TierCommand::RemoveProxy(d(31))).unwrap();
     let conn = s.accept(31);
     assert!(s.is_closed(conn) && s.all(conn).is_empty());
 }
@@ -156,15 +156,15 @@ fn no_command_goes_to_a_peer_whose_version_is_not_known_yet() {
     let (mut s, left, right) = between();
     let silent = s.accept(31);
     s.forget();
-    let order = from("HOST-FLUSH", 33, 1, "10.0.0.1");
-    s.say(left, &order);
-    assert_eq!(s.sent(right), [order]);
+    let command = from("HOST-FLUSH", 33, 1, "10.0.0.1");
+    s.say(left, &command);
+    assert_eq!(s.sent(right), [command]);
     assert_eq!(s.sent(silent), [""; 0], "it would lack its stamp");
     s.say(silent, VERSION);
     s.forget();
-    let order = from("HOST-FLUSH", 33, 2, "10.0.0.1");
-    s.say(left, &order);
-    assert_eq!(s.sent(silent), [order], "ME is not needed");
+    let command = from("HOST-FLUSH", 33, 2, "10.0.0.1");
+    s.say(left, &command);
+    assert_eq!(s.sent(silent), [command], "ME is not needed");
 }
 
 /// Before VERSION the line would have no time, and an old entry would count as a login of now.
@@ -222,7 +222,7 @@ fn a_version_before_tags_is_refused_where_there_are_tags() {
             tag: Some(b"east".to_vec()),
             weight: Some(weight),
         };
-        s.order(command).unwrap();
+        s.command(command).unwrap();
         let conn = s.accept(31);
         s.say(conn, "VERSION\tdirector\t1\t6");
         assert_eq!(s.is_closed(conn), refused, "{weight} vhosts");

@@ -105,7 +105,7 @@ fn a_removed_proxy_is_forgotten_after_30_seconds_at_the_latest() {
 #[test]
 fn an_operator_who_removes_us_changes_nothing_here() {
     let (mut s, left, right) = between();
-    s.order(TierCommand::RemoveProxy(d(32))).unwrap();
+    s.command(TierCommand::RemoveProxy(d(32))).unwrap();
     let line = naming("DIRECTOR-REMOVE", 32);
     assert_eq!(
         (s.sent(left), s.sent(right)),
@@ -117,7 +117,7 @@ fn an_operator_who_removes_us_changes_nothing_here() {
 #[test]
 fn an_operator_who_adds_a_proxy_begins_no_round() {
     let (mut s, left, right) = between();
-    s.order(TierCommand::AddProxy(d(40))).unwrap();
+    s.command(TierCommand::AddProxy(d(40))).unwrap();
     let line = naming("DIRECTOR", 40);
     assert_eq!(
         (s.read(left), s.read(right)),

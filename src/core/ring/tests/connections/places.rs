@@ -290,7 +290,7 @@ fn a_connect_that_leads_to_nothing_better_ends_its_connection_after_a_second() {
 #[test]
 fn a_connect_to_a_removed_proxy_is_not_followed() {
     let (mut s, _, right) = with(32, 35);
-    s.order(TierCommand::RemoveProxy(d(34))).unwrap();
+    s.command(TierCommand::RemoveProxy(d(34))).unwrap();
     s.say(right, &naming("CONNECT", 34));
     assert!(s.dials.is_empty());
     s.pass(1);
