@@ -97,7 +97,7 @@ use records::{HomeRounds, LoginNewsRelay, RecordKeeper};
 use standbys::{Failovers, Promotions};
 use tier::{TierState, settings};
 use users::{Feed, UserLines};
-use voters::Ballots;
+use voters::{Ballots, Votes};
 
 /// The ring's state machine. See the module's page.
 #[derive(Debug)]
@@ -109,6 +109,7 @@ pub struct Ring {
     feed: Feed,
     roll_calls: RollCalls,
     receipts: Receipts,
+    votes: Votes,
     ballots: Ballots,
     records: RecordKeeper,
     homes: HomeRounds,
@@ -159,6 +160,7 @@ impl Ring {
             feed: Feed::default(),
             roll_calls: RollCalls::default(),
             receipts: Receipts::default(),
+            votes: Votes::default(),
             ballots: Ballots::default(),
             records: RecordKeeper::default(),
             homes: HomeRounds::default(),
@@ -193,7 +195,8 @@ impl Ring {
 
     /// Takes drains that were saved. Before [`Input::Start`]. What the ring says of them counts more.
     pub fn recall_drains(&mut self, saved: &[DrainLine]) {
-        self.tier.drains.recall(saved, &mut self.tier.mesh);
+        let (drains, mesh) = self.tier.change_drains();
+        drains.recall(saved, mesh);
     }
 
     /// Whether users that were saved are taken in.
@@ -213,7 +216,7 @@ impl Ring {
 
     /// A login process has a session of this user at a backend that does not serve. The next input ends it.
     pub fn end_stray_session(&mut self, key: UserKey) {
-        self.tier.switches.add_stray(key, &mut self.tier.mesh);
+        self.tier.add_stray(key);
     }
 
     /// A proxy is at `locator` now: it is dialled there and, unless it is named, admitted only from that host. Its id,
@@ -261,7 +264,7 @@ impl Ring {
                 self.users.set_started(tier.now().wall);
                 self.homes.look(tier, table);
                 tier.close_pairs();
-                tier.votes.start();
+                self.votes.start();
                 self.begin_with_knowledge(table);
             }
             Input::Accepted { conn, source } => tier.mesh.accepted(conn, source),
@@ -306,7 +309,7 @@ impl Ring {
             Input::QuietInquiries => self.quiet.note_inquiries(),
             Input::RecordsSaved(version) => tier.change_records().set_saved(version),
             Input::HomesSaved(version) => tier.change_home_records().set_saved(version),
-            Input::VotesSaved(serial) => tier.votes.note_saved(serial),
+            Input::VotesSaved(serial) => self.votes.note_saved(serial),
             Input::HasLeft(has_left) => self.roll_calls.set_has_left(has_left),
             Input::Stalled(time) => self.stalled(Duration::from_nanos(time), table),
             // It has counted before the lease was checked.

@@ -35,7 +35,7 @@ impl Ring {
 
     /// All drains of the ring, by address.
     pub fn drains(&self) -> Vec<Draining> {
-        self.tier.drains.shown(&self.tier.mesh)
+        self.tier.drains().shown(&self.tier.mesh)
     }
 
     /// Where this proxy stands.
@@ -68,10 +68,10 @@ impl Ring {
             tunnel: mesh.tunnelled_right(),
             fencing: self.tier.leases().status(self.moves.held(), mesh),
             split: self.split(),
-            vote_obstacle: self.tier.votes.obstacle(mesh).filter(|_| needs_vote),
+            vote_obstacle: self.votes.obstacle(mesh).filter(|_| needs_vote),
             overdue_moves: self.moves.held_longer_than(LONG_WAIT, mesh.now().mono),
             other_standbys: other_standbys(&self.tier),
-            drained: self.tier.drains.backends().collect(),
+            drained: self.tier.drains().backends().collect(),
             names: named.collect(),
         }
     }

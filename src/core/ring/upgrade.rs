@@ -142,6 +142,8 @@ impl Ring {
             flushes: _,
             records: _,
             locators: _,
+            // The driver has them from `Output::SaveVotes`, and passes them on.
+            votes: _,
             // The new process begins these afresh when it joins the ring.
             backend_lines: _,
             moves: _,

@@ -297,7 +297,10 @@ fn wake(plan: Plan, tier: &mut TierState) {
     let now = tier.now().mono;
     match plan {
         Plan::Flush(..) => tier.mesh.timers_mut().set(Timer::Flushes, now),
-        Plan::Drain(backend) => tier.drains.wake(backend, &mut tier.mesh),
+        Plan::Drain(backend) => {
+            let (drains, mesh) = tier.change_drains();
+            drains.wake(backend, mesh);
+        }
         Plan::Move(_) => {}
     }
 }

@@ -20,7 +20,7 @@ impl Ring {
                 MeshEvent::MembersChanged => {
                     self.tier.doubt_majority();
                     if !self.tier.has_fencing() {
-                        self.tier.votes.forget_if_unlike_list(&self.tier.mesh);
+                        self.votes.forget_if_unlike_list(&self.tier.mesh);
                     }
                 }
                 MeshEvent::Alone => {
@@ -53,7 +53,7 @@ impl Ring {
         // A lease must not prolong sessions that a record of the same read has outdated.
         tier.follow_locator_records();
         let ending = self.moves.ending_sessions(tier, table);
-        let Some(outcome) = self.roll_calls.close(call, &ending, tier) else {
+        let Some(outcome) = self.roll_calls.close(call, &ending, &self.votes, tier) else {
             return;
         };
         let renewal = tier.renew_lease(&outcome, &ending);
@@ -66,9 +66,6 @@ impl Ring {
         self.moves.roll_call_is_home(&outcome, renewal, tier, table);
         self.receipts
             .roll_call_is_home(&outcome, renewal, &tier.mesh);
-        tier.switches
-            .roll_call_is_home(&outcome, renewal, &tier.mesh);
-        tier.locators
-            .roll_call_is_home(&outcome, renewal, !ending.is_empty(), &tier.mesh);
+        tier.confirm_closures(&outcome, renewal, !ending.is_empty());
     }
 }

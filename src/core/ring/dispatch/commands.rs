@@ -51,7 +51,9 @@ impl Ring {
         if let Request::Command(tier_command) | Request::KickNoWait(tier_command) = request
             && let Some(change) = self.voter_change(tier_command)
         {
-            let begun = self.ballots.command(ticket, change, &self.tier);
+            let begun = self
+                .ballots
+                .command(ticket, change, &self.votes, &self.tier);
             return self.answer_if_failed(ticket, begun.map_err(RequestError::Command));
         }
         let begun = match request {

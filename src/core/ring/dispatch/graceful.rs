@@ -188,7 +188,8 @@ impl Ring {
                 if mover.waits_for_tasks(backend) {
                     mover.ask_to_leave(backend, key, None);
                 } else if mover.leave(backend, key) == MoveStart::Moves {
-                    self.tier.drains.count_moved(backend);
+                    let (drains, _) = self.tier.change_drains();
+                    drains.count_moved(backend);
                 }
             }
             QuietPurpose::Flush(ticket, backend)

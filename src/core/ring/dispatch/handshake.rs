@@ -26,7 +26,7 @@ impl Ring {
             return tier.mesh.close(id, why, Level::Error);
         }
         settings::send(id, tier);
-        tier.votes.offer(id, &mut tier.mesh);
+        self.votes.offer(id, &mut tier.mesh);
         tier.mesh.send_joined(id);
         tier.offer_records(id);
         if tier
@@ -36,7 +36,7 @@ impl Ring {
         {
             tier.offer_backends(id);
             self.feed.begin(id, &mut tier.mesh);
-            tier.drains.offer(id, &mut tier.mesh);
+            tier.offer_drains(id);
         }
     }
 

@@ -91,7 +91,7 @@ impl Ring {
             Plan::Flush(ticket, backend) => self.flushes.is_at(ticket, backend),
             Plan::Drain(backend) => {
                 self.task_waits.applies_to(backend, &self.tier)
-                    && self.tier.drains.is_active(backend)
+                    && self.tier.drains().is_active(backend)
             }
         }
     }

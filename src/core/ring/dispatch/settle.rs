@@ -121,10 +121,11 @@ impl Ring {
         self.receipts.answer(&self.moves, &mut self.tier, table);
         self.tier.announce_gap();
         self.roll_calls
-            .release_parked(&self.moves, &mut self.tier, table);
+            .release_parked(&self.moves, &self.votes, &mut self.tier, table);
         self.roll_calls.call(
             self.receipts.is_awaited(),
             &self.moves,
+            &self.votes,
             &mut self.tier,
             table,
         );
@@ -174,6 +175,7 @@ impl Ring {
             promotions: _,
             locators: _,
             feed: _,
+            votes: _,
             ballots: _,
             queries: _,
             login_news: _,
@@ -217,8 +219,7 @@ impl Ring {
             || is_moving
             || asks_for_homes
             || tier.homes().awaits_records
-            || tier.switches.awaits_roll_call()
-            || tier.locators.awaits_roll_call()
+            || tier.awaits_roll_call()
     }
 
     /// Panics where the machine contradicts itself. Debug builds only.

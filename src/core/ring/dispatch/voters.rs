@@ -8,7 +8,7 @@ use homing_wire::ring::{Ballot, Command, MemberId, SavedVotes, Voters};
 impl Ring {
     /// The driver writes [`crate::ring::Output::SaveVotes`] to a disk, and answers it. Before any input.
     pub fn save_votes_on_disk(&mut self) {
-        self.tier.votes.use_disk();
+        self.votes.use_disk();
     }
 
     /// Takes what an earlier process of this name has saved or handed over. With its token this process takes its vote
@@ -22,21 +22,21 @@ impl Ring {
         }
         let tier = &mut self.tier;
         if let Some(voters) = saved.voters.as_ref().filter(|voters| voters.is_valid()) {
-            tier.votes.adopt(voters, &mut tier.mesh);
+            self.votes.adopt(voters, &mut tier.mesh);
         }
         if saved.token.is_some() {
-            tier.votes.recall_promises(saved);
+            self.votes.recall_promises(saved);
         }
         match tier.has_fencing() {
             true => self.list_voters(),
-            false => tier.votes.forget_if_unlike_list(&tier.mesh),
+            false => self.votes.forget_if_unlike_list(&tier.mesh),
         }
     }
 
     /// What [`Ring::recall_votes`] takes in the next process. `None`: this is a ring of addresses.
     pub fn saved_votes(&self) -> Option<SavedVotes> {
         let mesh = &self.tier.mesh;
-        mesh.is_named().then(|| self.tier.votes.to_saved(mesh))
+        mesh.is_named().then(|| self.votes.to_saved(mesh))
     }
 
     /// The change of the voters that a command asks for. `None`: it needs no ballot.
@@ -61,7 +61,9 @@ impl Ring {
     /// Handles a received BALLOT line.
     pub(super) fn ballot_received<T: Table>(&mut self, id: ConnId, ballot: Ballot, table: &T) {
         if self.tier.mesh.is_named()
-            && let Some(voters) = self.ballots.received(id, ballot, &mut self.tier)
+            && let Some(voters) = self
+                .ballots
+                .received(id, ballot, &mut self.votes, &mut self.tier)
         {
             self.voters_decided(voters, None, table);
         }
@@ -75,8 +77,8 @@ impl Ring {
         table: &T,
     ) {
         let tier = &mut self.tier;
-        let was_seated = tier.votes.is_seated(&tier.mesh);
-        if !tier.mesh.is_named() || !tier.votes.adopt(&voters, &mut tier.mesh) {
+        let was_seated = self.votes.is_seated(&tier.mesh);
+        if !tier.mesh.is_named() || !self.votes.adopt(&voters, &mut tier.mesh) {
             return;
         }
         self.ballots.reset();
@@ -85,7 +87,7 @@ impl Ring {
         if !tier.has_fencing() {
             return;
         }
-        if was_seated != tier.votes.is_seated(&tier.mesh) && tier.own_seat_changed() {
+        if was_seated != self.votes.is_seated(&tier.mesh) && tier.own_seat_changed(&self.votes) {
             self.roll_calls.presume_earlier_grants(&tier.mesh);
         }
         self.list_voters();
@@ -95,7 +97,7 @@ impl Ring {
 
     /// With fencing the list of proxies is that of the voters, whatever settings and lines say.
     fn list_voters(&mut self) {
-        if let Some(voters) = self.tier.votes.members()
+        if let Some(voters) = self.votes.members()
             && self.tier.mesh.fix_list(&voters)
             && self.tier.is_handshaked()
         {
@@ -108,10 +110,10 @@ impl Ring {
         if !self.tier.mesh.is_named() {
             return;
         }
-        if let Some((ticket, result)) = self.ballots.take_answer(&self.tier) {
+        if let Some((ticket, result)) = self.ballots.take_answer(&self.votes, &self.tier) {
             self.answer(ticket, result);
         }
-        self.ballots.advance(&mut self.tier);
-        self.tier.votes.save(&mut self.tier.mesh);
+        self.ballots.advance(&mut self.votes, &mut self.tier);
+        self.votes.save(&mut self.tier.mesh);
     }
 }

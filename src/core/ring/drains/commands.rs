@@ -27,9 +27,10 @@ pub(crate) fn begin(
     tier.end_void_drains();
     let now = tier.now();
     let me = tier.mesh.me();
-    let known = tier.drains.position(id);
+    let (drains, mesh) = tier.change_drains();
+    let known = drains.position(id);
     if let Some(drain) = known
-        .map(|at| &mut tier.drains.0[at])
+        .map(|at| &mut drains.0[at])
         .filter(|drain| !drain.is_done())
     {
         drain.shown.rate = rate;
@@ -42,14 +43,13 @@ pub(crate) fn begin(
             drain.shown.state = DrainState::Draining;
             drain.begin(now.mono);
         }
-        tier.mesh
-            .log(Event::Ordered(Change::Drains { backend: id, rate }));
-        announce(drain, &mut tier.mesh);
-        tier.drains.arm(&mut tier.mesh);
+        mesh.log(Event::Ordered(Change::Drains { backend: id, rate }));
+        announce(drain, mesh);
+        drains.arm(mesh);
         return Ok(());
     }
-    let earlier = known.map(|at| tier.drains.0.remove(at));
-    if earlier.is_none() && !tier.drains.make_room() {
+    let earlier = known.map(|at| drains.0.remove(at));
+    if earlier.is_none() && !drains.make_room() {
         return Err(CommandError::TooManyDrains);
     }
     if weight > 0 {
@@ -74,9 +74,10 @@ pub(crate) fn begin(
     let mut drain = Drain::new(shown, earlier.map_or(0, |drain| drain.number), now.mono);
     drain.has_no_weight = true;
     drain.begin(now.mono);
-    announce(&mut drain, &mut tier.mesh);
-    tier.drains.0.push(drain);
-    tier.drains.arm(&mut tier.mesh);
+    let (drains, mesh) = tier.change_drains();
+    announce(&mut drain, mesh);
+    drains.0.push(drain);
+    drains.arm(mesh);
     Ok(())
 }
 
@@ -99,20 +100,21 @@ pub(crate) fn cancel(
     tier: &mut TierState,
 ) -> Result<(), CommandError> {
     tier.end_void_drains();
-    let at = tier
-        .drains
+    let drains = tier.drains();
+    let at = drains
         .0
         .iter()
         .position(|drain| drain.shown.backend == backend && !drain.is_over);
     let at = at.ok_or(CommandError::NotDraining(backend))?;
-    let weight = tier.drains.0[at].shown.weight;
+    let weight = drains.0[at].shown.weight;
     if weight.is_some() {
         check_changeable(backend, tier)?;
     }
+    let (drains, mesh) = tier.change_drains();
     // Before the weight: the proxy that carries it out would take that for another command.
-    let drain = &mut tier.drains.0[at];
+    let drain = &mut drains.0[at];
     drain.end();
-    announce(drain, &mut tier.mesh);
+    announce(drain, mesh);
     if let Some(weight) = weight {
         give_weight(backend, weight, by, tier)?;
     }

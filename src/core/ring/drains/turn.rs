@@ -31,7 +31,8 @@ pub(crate) fn advance<T: Table>(is_upgrading: bool, mover: &mut Mover<'_, T>) {
         return;
     }
     mover.tier.end_void_drains();
-    let mut drains = std::mem::take(&mut mover.tier.drains);
+    let (drains, _) = mover.tier.change_drains();
+    let mut drains = std::mem::take(drains);
     let mut shards = SHARDS_PER_TURN;
     for drain in drains
         .0
@@ -49,8 +50,9 @@ pub(crate) fn advance<T: Table>(is_upgrading: bool, mover: &mut Mover<'_, T>) {
         // Another one comes first in the next turn.
         drains.0.rotate_left(1);
     }
-    drains.arm(&mut mover.tier.mesh);
-    mover.tier.drains = drains;
+    let (place, mesh) = mover.tier.change_drains();
+    drains.arm(mesh);
+    *place = drains;
 }
 
 impl Drain {

@@ -16,6 +16,7 @@ use crate::ring::driver::{ConnId, Table};
 use crate::ring::mesh::Mesh;
 use crate::ring::moves::UserMoves;
 use crate::ring::tier::TierState;
+use crate::ring::voters::Votes;
 use homing_wire::ring::{
     Attendance, MAX_ROLL_PROXIES, MAX_ROLL_USERS, MemberId, Remark, RollCall, RollEntry, RollFlags,
 };
@@ -94,8 +95,7 @@ impl RollCalls {
 
     /// When our next roll call is due. `None`: nobody needs one, or there is no way.
     fn next_call(&self, has_receipts: bool, moves: &UserMoves, tier: &TierState) -> Option<Mono> {
-        let is_awaited =
-            has_receipts || tier.switches.awaits_roll_call() || tier.locators.awaits_roll_call();
+        let is_awaited = has_receipts || tier.awaits_roll_call();
         let is_needed = is_awaited || moves.held() > 0 || tier.has_fencing() || self.has_left;
         // They show who is in a ring of names, and by which process.
         let is_needed = is_needed || tier.mesh.is_named();
@@ -116,6 +116,7 @@ impl RollCalls {
         &mut self,
         has_receipts: bool,
         moves: &UserMoves,
+        votes: &Votes,
         tier: &mut TierState,
         table: &mut T,
     ) {
@@ -147,7 +148,7 @@ impl RollCalls {
             ending: Vec::new(),
             detour: None,
             process: is_named.then(|| tier.mesh.token()),
-            voters: (is_named && tier.has_fencing()).then(|| tier.votes.version()),
+            voters: (is_named && tier.has_fencing()).then(|| votes.version()),
         };
         self.pass_on(call, &mut tier.mesh);
     }
@@ -216,6 +217,7 @@ impl RollCalls {
     pub fn release_parked<T: Table>(
         &mut self,
         moves: &UserMoves,
+        votes: &Votes,
         tier: &mut TierState,
         table: &mut T,
     ) {
@@ -228,7 +230,14 @@ impl RollCalls {
         for call in std::mem::take(&mut self.parked).into_values() {
             let mut signed = call.clone();
             let has_way = can_call_roll(&tier.mesh) || call.flags.has_remarks;
-            if has_way && self.sign(&mut signed, &moves.ending_sessions(tier, table), tier) {
+            if has_way
+                && self.sign(
+                    &mut signed,
+                    &moves.ending_sessions(tier, table),
+                    votes,
+                    tier,
+                )
+            {
                 self.grants.grant(&call, tier.now().mono);
                 self.pass_on(signed, &mut tier.mesh);
             } else {
@@ -242,27 +251,34 @@ impl RollCalls {
         &mut self,
         mut call: RollCall,
         ending: &EndingSessions,
+        votes: &Votes,
         tier: &mut TierState,
     ) -> Option<RollOutcome> {
         let question = tier.questions.close_roll_call(call.number)?;
-        self.sign(&mut call, ending, tier);
+        self.sign(&mut call, ending, votes, tier);
         Some(RollOutcome {
             serial: question.serial,
             sent: question.sent,
             home: tier.now().mono,
-            may_get_lease: tier.votes.may_get_lease(&call, &tier.mesh),
+            may_get_lease: votes.may_get_lease(&call, &tier.mesh),
             call,
         })
     }
 
     /// Adds what this proxy has to say. Returns false if the line has no room for it.
-    fn sign(&mut self, call: &mut RollCall, ending: &EndingSessions, tier: &TierState) -> bool {
+    fn sign(
+        &mut self,
+        call: &mut RollCall,
+        ending: &EndingSessions,
+        votes: &Votes,
+        tier: &TierState,
+    ) -> bool {
         let own = RollEntry {
-            proxy: match tier.votes.counts_in(call, &tier.mesh) {
+            proxy: match votes.counts_in(call, &tier.mesh) {
                 true => fingerprint(tier.mesh.me()),
                 false => guest_fingerprint(&tier.mesh),
             },
-            attendance: match ending.is_empty() && !tier.switches.has_unsaved(tier.records()) {
+            attendance: match ending.is_empty() && !tier.switches().has_unsaved(tier.records()) {
                 true => Attendance::Present,
                 false => Attendance::Busy,
             },
@@ -271,7 +287,7 @@ impl RollCalls {
         let now = tier.now().mono;
         self.grants.sign(call, own, now);
         if call.voters.is_some() {
-            for (proxy, wait) in tier.votes.predecessors(now) {
+            for (proxy, wait) in votes.predecessors(now) {
                 self.grants.list_predecessor(proxy, wait, call, now);
             }
         }
@@ -283,7 +299,7 @@ impl RollCalls {
         call.flags.has_lasting_sessions |= has_unlisted;
         call.ending.truncate(MAX_ROLL_USERS);
         call.flags.backends_differ |= call.hosts_hash != tier.backends().hosts_hash();
-        call.flags.switching |= tier.switches.is_under_way() || tier.locators.is_under_way();
+        call.flags.switching |= tier.switches().is_under_way() || tier.locators().is_under_way();
         tier.leases().sign(&mut call.flags, &tier.mesh);
         call.proxies.len() <= MAX_ROLL_PROXIES
     }

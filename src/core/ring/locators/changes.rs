@@ -10,30 +10,44 @@ use super::record::LocatorRecord;
 use crate::Mono;
 use crate::locators::{LocatorState, Locators};
 use crate::records::RecordKind;
-use crate::ring::driver::{Event, LocatorEvent};
-use crate::ring::leases::{Barrier, BarrierStart, Renewal, RollOutcome, Rule};
+use crate::registry::EndSessions;
+use crate::ring::driver::{Event, LocalProxy, LocatorEvent, Table};
+use crate::ring::leases::{Barrier, BarrierStart, LOOK, Renewal, RollOutcome, Rule, Situation};
 use crate::ring::mesh::Mesh;
+use crate::ring::tier::questions::OpenQuestions;
+use crate::ring::timers::Timer;
 use crate::snapshot_builder::SnapshotBuilder;
 use homing_wire::identity::BackendId;
 
 /// A backend whose logins wait at this proxy.
 #[derive(Debug)]
-pub(super) struct Closure {
-    pub barrier: Barrier,
+struct Closure {
+    barrier: Barrier,
     /// False: this proxy has only joined the ring, and its locator is the ring's.
-    pub has_changed: bool,
+    has_changed: bool,
     /// Sessions at this proxy must still be told to end.
-    pub has_sessions: bool,
+    has_sessions: bool,
     /// The address at which Dovecot's login processes must still be told to end theirs.
-    pub former: Option<IpAddr>,
+    former: Option<IpAddr>,
 }
 
-/// See the module's page.
+/// What DNS says of the addresses from before this process.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Verification {
+    /// DNS gives this backend's address, here or at another proxy.
+    Confirmed(BackendId),
+    /// DNS here does not give this backend's address.
+    Contradicted(BackendId),
+    /// DNS seems to be down, so all addresses are used that it has not contradicted.
+    TimedOut,
+}
+
+/// The addresses of named backends, and the backends that are closed for a change.
 #[derive(Debug, Default)]
 pub(crate) struct LocatorChanges {
     /// The address of each named backend that has one.
     pub(super) addresses: BTreeMap<BackendId, IpAddr>,
-    pub(super) closed: BTreeMap<BackendId, Closure>,
+    closed: BTreeMap<BackendId, Closure>,
     /// Backends whose address is from before this process, and may belong to another server by now. True: DNS here
     /// does not give it.
     pub(super) unverified: BTreeMap<BackendId, bool>,
@@ -75,11 +89,7 @@ impl LocatorChanges {
     }
 
     /// Goes on where the process before an upgrade was, whose records are here already.
-    pub(super) fn restore(
-        &mut self,
-        states: &BTreeMap<BackendId, LocatorState>,
-        start: BarrierStart,
-    ) {
+    pub fn restore(&mut self, states: &BTreeMap<BackendId, LocatorState>, start: BarrierStart) {
         *self = LocatorChanges::default();
         for (&backend, &state) in states {
             let address = match state {
@@ -97,6 +107,10 @@ impl LocatorChanges {
             self.addresses
                 .extend(address.map(|address| (backend, address)));
         }
+    }
+
+    pub(super) fn has_closed(&self) -> bool {
+        !self.closed.is_empty()
     }
 
     pub fn awaits_roll_call(&self) -> bool {
@@ -199,6 +213,78 @@ impl LocatorChanges {
             if closure.barrier.rule() == Rule::Switch || has_joined {
                 closure.barrier.roll_call_is_home(outcome, renewal, mesh);
             }
+        }
+    }
+
+    /// Has the mail proxy end its sessions at the closed backends. Returns the former addresses, at which Dovecot's
+    /// login processes must end theirs.
+    pub fn end_sessions<T: Table>(&mut self, table: &mut T) -> Vec<(BackendId, IpAddr)> {
+        let mut former = Vec::new();
+        for (&backend, closure) in &mut self.closed {
+            if !closure.has_sessions {
+                continue;
+            }
+            // The process before an upgrade may list more sessions. So this is read first.
+            closure.has_sessions = !table.proxy().knows_all_tasks();
+            table.proxy().end_sessions(EndSessions::Relocated(backend));
+            former.extend(closure.former.take().map(|address| (backend, address)));
+        }
+        former
+    }
+
+    /// Opens the backends whose change is over, and plans the next look at the others. Returns whether any was opened.
+    pub fn open(
+        &mut self,
+        situation: &Situation,
+        questions: &mut OpenQuestions,
+        mesh: &mut Mesh,
+    ) -> bool {
+        let now = mesh.now().mono;
+        let mut opened: Vec<BackendId> = Vec::new();
+        for (&backend, closure) in &mut self.closed {
+            let barrier = &mut closure.barrier;
+            if barrier.advance(situation) {
+                questions.urge_roll_call();
+            }
+            if barrier.is_clear() && !closure.has_sessions {
+                opened.push(backend);
+            } else if situation.has_nobody_to_ask || closure.has_sessions {
+                mesh.timers_mut().advance(Timer::Locators, now + LOOK);
+            } else if let Some(until) = barrier.deadline() {
+                mesh.timers_mut().advance(Timer::Locators, until);
+            }
+        }
+        for &backend in &opened {
+            let closure = self.closed.remove(&backend);
+            let is_news = closure.is_some_and(|closure| closure.has_changed);
+            if let Some(&address) = self.addresses.get(&backend).filter(|_| is_news) {
+                let event = LocatorEvent::Confirmed { backend, address };
+                mesh.log(Event::Locator(event));
+            }
+        }
+        !opened.is_empty()
+    }
+
+    /// Ends or hardens the doubt about stored addresses. A contradiction is logged once.
+    pub fn verify(&mut self, verification: Verification, mesh: &mut Mesh) {
+        match verification {
+            Verification::Confirmed(backend) => {
+                self.unverified.remove(&backend);
+            }
+            Verification::Contradicted(backend) => {
+                if let Some(&address) = self.addresses.get(&backend)
+                    && let Some(is_contradicted) = self.unverified.get_mut(&backend)
+                    && !std::mem::replace(is_contradicted, true)
+                {
+                    mesh.log(Event::Locator(LocatorEvent::Unverified {
+                        backend,
+                        address,
+                    }));
+                }
+            }
+            Verification::TimedOut => self
+                .unverified
+                .retain(|_, is_contradicted| *is_contradicted),
         }
     }
 

@@ -8,13 +8,13 @@
 //! | `answers` | what DNS says at this proxy |
 //! | `polls`, `verdict` | what it says at the others; whether the record changes |
 //! | `changes` | the addresses in use, and the backends that are closed for a change |
-//! | `changing` | how their sessions end, and when they open again |
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
 use super::driver::{Event, LocatorEvent, Resolved, Table};
+use super::leases::Situation;
 use super::moves::UserMoves;
 use super::records::RecordKeeper;
 use super::tier::TierState;
@@ -29,13 +29,12 @@ use homing_wire::upgrade_state::{StoredLocator, StoredLocatorState};
 
 mod answers;
 mod changes;
-mod changing;
 mod polls;
 mod record;
 mod verdict;
 
 use answers::DnsAnswers;
-pub(crate) use changes::LocatorChanges;
+pub(crate) use changes::{LocatorChanges, Verification};
 use polls::Polls;
 use record::LocatorRecord;
 
@@ -118,13 +117,13 @@ impl LocatorKeeper {
             }
             // A backend may be new in the list, or have a new locator.
             self.unread.extend(self.answers.backends());
-            self.unread.extend(tier.locators.unverified.keys());
+            self.unread.extend(tier.locators().unverified.keys());
         }
         self.read_answers(may_decide, tier);
         while let Some(poll) = self.polls.take_returned(&self.answers, tier) {
             has_changed = true;
             if poll.votes.for_present > 0 {
-                tier.locators.unverified.remove(&poll.backend);
+                tier.verify_locators(Verification::Confirmed(poll.backend));
             }
             if may_decide {
                 self.polls.judge(&poll, &self.answers, records, tier);
@@ -133,11 +132,15 @@ impl LocatorKeeper {
         }
         has_changed |= self.trust_stored(tier);
         has_changed |= self.find_older_proxy(tier);
-        if has_changed || !tier.locators.closed.is_empty() {
+        if has_changed || tier.locators().has_closed() {
             self.publish(tier, table);
         }
-        changing::end_sessions(tier, table);
-        if changing::open_backends(moves, tier, table) {
+        if !tier.locators().has_closed() {
+            return;
+        }
+        tier.end_relocated_sessions(table);
+        let situation = Situation::of(tier, || moves.ending_sessions(tier, table).is_empty());
+        if tier.open_backends(&situation) {
             self.publish(tier, table);
         }
     }
@@ -151,31 +154,24 @@ impl LocatorKeeper {
     fn read_answers(&mut self, may_decide: bool, tier: &mut TierState) {
         let now = tier.now().mono;
         for backend in std::mem::take(&mut self.unread) {
-            let is_unverified = tier.locators.unverified.contains_key(&backend);
+            let is_unverified = tier.locators().unverified.contains_key(&backend);
             let Some(answer) = self.answers.of(backend, now) else {
                 if may_decide && is_unverified {
                     self.polls.begin(backend, None, tier);
                 }
                 continue;
             };
-            let locator = tier.locators.addresses.get(&backend).copied();
+            let locator = tier.locators().addresses.get(&backend).copied();
             if answer.has(locator) {
                 self.answers.agree(backend, locator);
-                tier.locators.unverified.remove(&backend);
+                tier.verify_locators(Verification::Confirmed(backend));
                 continue;
             }
-            if let Some(address) = locator.filter(|_| is_unverified)
-                && tier.locators.unverified.insert(backend, true) == Some(false)
-            {
-                tier.mesh.log(Event::Locator(LocatorEvent::Unverified {
-                    backend,
-                    address,
-                }));
-            }
+            tier.verify_locators(Verification::Contradicted(backend));
             let is_taken = |address: &&IpAddr| {
                 tier.backends().find(BackendId::new(**address)).is_some()
                     || tier
-                        .locators
+                        .locators()
                         .addresses
                         .values()
                         .any(|other| other == *address)
@@ -191,13 +187,13 @@ impl LocatorKeeper {
 
     /// Uses the stored addresses of which DNS says nothing, once it seems to be down. Returns whether there are any.
     fn trust_stored(&self, tier: &mut TierState) -> bool {
-        let unverified = &mut tier.locators.unverified;
+        let unverified = &tier.locators().unverified;
         if unverified.values().all(|is_contradicted| *is_contradicted) {
             return false;
         }
         let is_over = self.dns_wait_ends <= tier.mesh.now().mono;
         match is_over {
-            true => unverified.retain(|_, is_contradicted| *is_contradicted),
+            true => tier.verify_locators(Verification::TimedOut),
             false => tier
                 .mesh
                 .timers_mut()
@@ -246,8 +242,7 @@ impl LocatorKeeper {
             };
             states.extend(state.map(|state| (locator.backend, state)));
         }
-        tier.locators.restore(&states, tier.barrier_start());
-        tier.follow_locators();
+        tier.restore_locators(&states);
         self.publish(tier, table);
     }
 }
@@ -259,7 +254,7 @@ fn withdraw_addresses(records: &mut RecordKeeper, tier: &mut TierState) {
     for (backend, record) in all {
         if tier.backends().gone_since(backend).is_some() {
             records.take(&record.lifted(backend), None, tier);
-        } else if record.address.is_some() && !tier.locators.addresses.contains_key(&backend) {
+        } else if record.address.is_some() && !tier.locators().addresses.contains_key(&backend) {
             let line = record.followed_by(None).line(backend);
             records.take(&line, None, tier);
         }

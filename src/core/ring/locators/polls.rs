@@ -30,7 +30,7 @@ pub(super) struct Polls {
 
 /// The other backend that has this address.
 fn owner(address: Option<IpAddr>, backend: BackendId, tier: &TierState) -> Option<BackendId> {
-    let mut all = tier.locators.addresses.iter();
+    let mut all = tier.locators().addresses.iter();
     let found = all.find(|(other, at)| **other != backend && Some(**at) == address);
     found.map(|(owner, _)| *owner)
 }
@@ -41,7 +41,7 @@ fn vote(poll: &mut LocatePoll, answers: &DnsAnswers, tier: &TierState) {
         let answer = answers.of(backend, tier.now().mono);
         answer.is_some_and(|answer| answer.has(address))
     };
-    let present = tier.locators.addresses.get(&poll.backend).copied();
+    let present = tier.locators().addresses.get(&poll.backend).copied();
     let is_for_present = says(poll.backend, present);
     let is_for_proposed = !is_for_present && says(poll.backend, poll.proposed);
     let owner = owner(poll.proposed, poll.backend, tier);
@@ -152,7 +152,7 @@ impl Polls {
         let steady_for = now.mono.duration_since(answer.since);
         // A change before this process has only the time of another clock, which may be ahead.
         let by_record = Duration::from_secs(now.wall.0.saturating_sub(record.since.0));
-        let changed = tier.locators.changed.get(&backend);
+        let changed = tier.locators().changed.get(&backend);
         let proposal = Proposal {
             votes: poll.votes,
             proxies: tier.mesh.listed().count(),

@@ -78,8 +78,8 @@ impl UserMoves {
         EndingSessions {
             users: users.filter_map(|hash| Hash::new(hash.0)).collect(),
             has_others: tier.is_kicking()
-                || tier.switches.has_sessions()
-                || tier.locators.has_sessions(),
+                || tier.switches().has_sessions()
+                || tier.locators().has_sessions(),
         }
     }
 

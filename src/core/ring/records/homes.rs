@@ -80,7 +80,7 @@ impl HomeRounds {
     /// The map or the settings may have changed, or logins have questions.
     pub fn look<T: Table>(&mut self, tier: &mut TierState, table: &mut T) {
         let before = std::mem::replace(&mut self.local, table.proxy().local_homes());
-        tier.switches.set_has_state_path(self.local.has_state_path);
+        tier.set_has_state_path(self.local.has_state_path);
         if self.local != before && (self.local.is_used || before.is_used) {
             self.doubt_maps(MapAgreement::Unknown, tier);
             let now = tier.now().mono;

@@ -46,7 +46,7 @@ impl PendingSwitch {
                 true => FailbackError::FailedBack,
                 false => FailbackError::FailedOverAgain,
             },
-            _ if !tier.switches.by_tag.contains_key(&self.tag) => return Some(Ok(())),
+            _ if !tier.switches().by_tag.contains_key(&self.tag) => return Some(Ok(())),
             Promotion::Failed(why) if is_new => FailbackError::PromotionFailed(why.to_owned()),
             Promotion::Running(_) if is_late => FailbackError::Promoting,
             _ if is_late => FailbackError::Unconfirmed,

@@ -80,7 +80,7 @@ fn set(tag: &[u8], state: Promotion<'_>, records: &mut RecordKeeper, tier: &mut 
 impl Promotions {
     /// Takes the steps that are due for the tags that are ready for their promotion.
     pub fn advance(&mut self, records: &mut RecordKeeper, tier: &mut TierState) {
-        let closed = tier.switches.by_tag.iter();
+        let closed = tier.switches().by_tag.iter();
         let ready = closed.filter(|(tag, switch)| switch.is_ready && is_awaited(tag, tier));
         let ready = Vec::from_iter(ready.map(|(tag, _)| tag.clone()));
         self.waits.retain(|tag, _| ready.contains(tag));

@@ -6,25 +6,31 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::backends::{Backend, Backends};
 use crate::promotion::Promotion;
 use crate::records::{RecordKind, Records};
-use crate::ring::driver::{Event, Table, TagEvent};
-use crate::ring::leases::{Barrier, BarrierStart, Renewal, RollOutcome, Rule};
+use crate::registry::EndSessions;
+use crate::ring::driver::{Event, LocalProxy, Table, TagEvent};
+use crate::ring::leases::{Barrier, BarrierStart, LOOK, Renewal, RollOutcome, Rule, Situation};
 use crate::ring::mesh::Mesh;
+use crate::ring::tier::questions::OpenQuestions;
 use crate::ring::timers::Timer;
 use crate::snapshot::Snapshot;
 use crate::snapshot_builder::SnapshotBuilder;
 use crate::users::SHARDS;
 use crate::{Mono, UserKey};
 
+/// Deliveries and commands at a backend that is up may finish for this long. All logins of the tag wait meanwhile.
+const TASK_LIMIT: Duration = Duration::from_secs(5);
+
 /// A tag that is closed at this proxy.
 #[derive(Debug)]
 pub(super) struct Switch {
-    pub barrier: Barrier,
+    barrier: Barrier,
     /// Sessions at the other side must still be ended, from this time on.
-    pub end_sessions: Option<Mono>,
+    end_sessions: Option<Mono>,
     /// All old sessions have ended, at all proxies. Only a promotion may still be waited for.
     pub is_ready: bool,
 }
@@ -44,7 +50,7 @@ impl Switch {
 pub(crate) struct Switches {
     pub(super) by_tag: BTreeMap<Box<[u8]>, Switch>,
     /// Users that Dovecot's login processes may still relay to a backend that does not serve.
-    pub(super) strays: BTreeSet<UserKey>,
+    strays: BTreeSet<UserKey>,
     /// This proxy saves its records.
     has_state_path: bool,
 }
@@ -82,7 +88,7 @@ impl Switches {
     }
 
     /// A proxy without `state_path` may join after a failover. It follows the others, and has nothing to wait for.
-    pub(super) fn is_unsaved(&self, tag: &[u8], records: &Records) -> bool {
+    fn is_unsaved(&self, tag: &[u8], records: &Records) -> bool {
         self.has_state_path && !records.is_saved(RecordKind::Failover, tag)
     }
 
@@ -163,6 +169,69 @@ impl Switches {
         self.strays.insert(key);
         let now = mesh.now().mono;
         mesh.timers_mut().set(Timer::Switches, now);
+    }
+
+    pub fn take_stray(&mut self) -> Option<UserKey> {
+        self.strays.pop_first()
+    }
+
+    /// Ends this proxy's sessions at the side of a tag that does not serve. Tasks that it spares get another look.
+    pub fn end_sessions<T: Table>(
+        &mut self,
+        tag: &[u8],
+        backends: &Backends,
+        snapshot: &Snapshot,
+        mesh: &Mesh,
+        table: &mut T,
+    ) {
+        let now = mesh.now().mono;
+        let switch = self.by_tag.get_mut(tag);
+        let Some(switch) = switch.filter(|switch| switch.end_sessions.is_some_and(|at| at <= now))
+        else {
+            return;
+        };
+        let is_early = now.duration_since(switch.barrier.begun())
+            < TASK_LIMIT.min(mesh.limits().move_limit / 2);
+        let mut has_tasks = false;
+        for backend in backends_of(tag, backends) {
+            if !snapshot.serves(backend.slot) {
+                let spared = table.proxy().end_sessions(EndSessions::Switched {
+                    backend: backend.id,
+                    spares_tasks: is_early && !backend.down,
+                });
+                has_tasks |= spared > 0;
+            }
+        }
+        switch.end_sessions = has_tasks.then(|| now + LOOK);
+    }
+
+    /// Marks a tag as ready if its switch is over, and returns the switch's rule. Otherwise plans the next look.
+    pub fn advance(
+        &mut self,
+        tag: &[u8],
+        situation: &Situation,
+        records: &Records,
+        questions: &mut OpenQuestions,
+        mesh: &mut Mesh,
+    ) -> Option<Rule> {
+        let now = mesh.now().mono;
+        let is_unsaved = self.is_unsaved(tag, records);
+        let switch = self.by_tag.get_mut(tag)?;
+        if switch.barrier.advance(situation) {
+            questions.urge_roll_call();
+        }
+        if !switch.barrier.is_clear() || is_unsaved || switch.end_sessions.is_some() {
+            let alone = situation.has_nobody_to_ask.then(|| now + LOOK);
+            let waits = [alone, switch.barrier.deadline()]
+                .into_iter()
+                .filter(|_| !switch.barrier.is_clear());
+            for look in waits.chain([switch.end_sessions]).flatten() {
+                mesh.timers_mut().advance(Timer::Switches, look);
+            }
+            return None;
+        }
+        switch.is_ready = true;
+        Some(switch.barrier.rule())
     }
 
     /// Notes which proxies have confirmed each switch, and whether any is still waited for.

@@ -8,6 +8,7 @@ use super::rounds::{Repair, Rounds};
 use crate::Mono;
 use crate::ring::driver::{CommandError, ConnId, Event, Notice, Table};
 use crate::ring::leases::{EndingSessions, Leases, Renewal, RollOutcome};
+use crate::ring::voters::Votes;
 use crate::users::Shard;
 use homing_wire::identity::BackendId;
 use homing_wire::ring::{MemberId, Origin, Sync};
@@ -159,7 +160,8 @@ impl TierState {
         let was_synced = self.is_synced();
         self.rounds.complete(&mut self.mesh);
         if !was_synced {
-            self.drains.check_drained_again(&mut self.mesh);
+            let (drains, mesh) = self.change_drains();
+            drains.check_drained_again(mesh);
         }
         self.builder.mark_backends().all_synced();
     }
@@ -257,11 +259,11 @@ impl TierState {
     /// This process has got the seat of its name, or has lost it. Returns whether it follows another holder.
     ///
     /// However long it has run, it then knows neither what that holder has granted nor what it was told.
-    pub fn own_seat_changed(&mut self) -> bool {
-        if let Some(obstacle) = self.votes.obstacle(&self.mesh) {
+    pub fn own_seat_changed(&mut self, votes: &Votes) -> bool {
+        if let Some(obstacle) = votes.obstacle(&self.mesh) {
             self.mesh.log(Event::Notice(Notice::NoVote(obstacle)));
         }
-        let is_successor = self.votes.own_wait(&self.mesh).is_some();
+        let is_successor = votes.own_wait(&self.mesh).is_some();
         if is_successor {
             self.leases.count_as_new(self.now().mono);
         }

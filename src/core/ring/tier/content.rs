@@ -9,7 +9,9 @@ use crate::home_records::HomeRecords;
 use crate::homes::HomesState;
 use crate::pairs::Standbys;
 use crate::records::Records;
+use crate::ring::drains::Drains;
 use crate::ring::driver::ConnId;
+use crate::ring::mesh::Mesh;
 use crate::{BackendSlot, Wall};
 use homing_wire::identity::BackendId;
 use homing_wire::ring::{Broadcast, Command, Drain, Host, MemberId, Origin, Stamps};
@@ -100,49 +102,38 @@ impl TierState {
         }
     }
 
+    pub fn drains(&self) -> &Drains {
+        &self.drains
+    }
+
+    /// Lends the drains for a change that [`TierState::show_drains`] will find, and the mesh that announces it.
+    pub fn change_drains(&mut self) -> (&mut Drains, &mut Mesh) {
+        self.has_changed_drains = true;
+        (&mut self.drains, &mut self.mesh)
+    }
+
+    /// Puts changed drains into the next snapshot.
     pub fn show_drains(&mut self) {
-        self.is_stale |= self.drains.show(&mut self.builder);
-    }
-
-    /// `older_proxy`: a neighbour that cannot dial named backends.
-    pub fn show_locators(&mut self, older_proxy: Option<MemberId>) {
-        let shown = self.locators.shown().beside(older_proxy);
-        self.is_stale |= self.builder.set_locators(shown);
-    }
-
-    /// Closes the named backends to which the records and the list give another address by now.
-    pub fn follow_locators(&mut self) {
-        let start = self.barrier_start();
-        self.locators.begin(start, &self.builder, &mut self.mesh);
-    }
-
-    /// As [`TierState::follow_locators`], if the records of locators have changed.
-    pub fn follow_locator_records(&mut self) {
-        if self.locators.is_outdated(&self.builder) {
-            self.follow_locators();
+        if std::mem::take(&mut self.has_changed_drains) {
+            self.is_stale |= self.drains.show(&mut self.builder);
         }
     }
 
-    /// Closes all tags that have a standby. A proxy that starts or rejoins may have missed the beginning of a switch.
-    pub fn close_pairs(&mut self) {
-        let start = self.barrier_start();
-        self.is_stale |= self.switches.close_all(start, &mut self.builder);
-    }
-
-    /// Lets logins into a tag whose switch is over.
-    pub fn open_tag(&mut self, tag: &[u8]) {
-        self.switches.open(tag, &mut self.builder);
-        self.is_stale = true;
+    /// Sends all drains to a proxy that has been sent the backends.
+    pub fn offer_drains(&mut self, id: ConnId) {
+        self.drains.offer(id, &mut self.mesh);
     }
 
     /// DRAIN.
     pub fn drain_received(&mut self, id: ConnId, line: &Drain) {
+        self.has_changed_drains = true;
         self.drains
             .received(id, line, self.builder.backends(), &mut self.mesh);
     }
 
     /// Ends the drains whose backend has gone, or has a weight again.
     pub fn end_void_drains(&mut self) {
+        self.has_changed_drains = true;
         self.drains
             .end_void(self.builder.backends(), &mut self.mesh);
     }

@@ -6,6 +6,7 @@
 //! | module | what it is about |
 //! |---|---|
 //! | `content` | changes of backends, records and all else that a snapshot shows |
+//! | `closures` | tags and named backends whose logins wait for a change |
 //! | `agreement` | what a change of the ring means for SYNC and for the lease |
 //! | `entries` | changes of the user table |
 //! | `rounds` | SYNC: whether all proxies agree |
@@ -22,7 +23,6 @@ use super::leases::{BarrierStart, Leases};
 use super::locators::LocatorChanges;
 use super::mesh::Mesh;
 use super::standbys::Switches;
-use super::voters::Votes;
 use crate::backends::Backend;
 use crate::pairs::PairRole;
 use crate::snapshot::{RingState, Snapshot};
@@ -32,6 +32,7 @@ use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
 
 mod agreement;
+mod closures;
 mod content;
 mod entries;
 pub(crate) mod questions;
@@ -45,16 +46,16 @@ use rounds::Rounds;
 
 /// The state that all parts of the ring share.
 ///
-/// The public fields are parts that guard their own state. The private ones must change together, so only methods
-/// change them: no change is missing in the next snapshot, and no cached line outlives its user's entry.
+/// All that a snapshot shows is private, and changes only by methods: no change is missing in the next snapshot, and no
+/// cached line outlives its user's entry. `mesh` and `questions` are how each part talks to other proxies. Both guard
+/// their own state.
 #[derive(Debug)]
 pub(crate) struct TierState {
     pub mesh: Mesh,
     pub questions: OpenQuestions,
-    pub votes: Votes,
-    pub drains: Drains,
-    pub switches: Switches,
-    pub locators: LocatorChanges,
+    drains: Drains,
+    switches: Switches,
+    locators: LocatorChanges,
     builder: SnapshotBuilder,
     rounds: Rounds,
     leases: Leases,
@@ -66,6 +67,8 @@ pub(crate) struct TierState {
     snapshot: Arc<Snapshot>,
     /// The snapshot may no longer show what is.
     is_stale: bool,
+    /// The drains may differ from those of the next snapshot.
+    has_changed_drains: bool,
     /// In the snapshot some backend is down or has no weight.
     has_idle_backend: bool,
     /// Users were forgotten with their backend, perhaps in the middle of a move.
@@ -86,7 +89,6 @@ impl TierState {
             rounds: Rounds::new(now),
             questions,
             leases: Leases::default(),
-            votes: Votes::default(),
             drains: Drains::default(),
             switches: Switches::default(),
             locators,
@@ -94,6 +96,7 @@ impl TierState {
             deciders: Vec::new(),
             recent_lines: RecentLines::default(),
             is_stale: false,
+            has_changed_drains: false,
             has_idle_backend: false,
             has_lost_users: false,
         }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::campaign::Campaign;
 use super::seats::Seats;
-use super::votes::digest;
+use super::votes::{Votes, digest};
 use crate::Mono;
 use crate::ring::driver::{CommandError, ConnId, RequestError, Ticket};
 use crate::ring::leases::is_majority;
@@ -76,15 +76,13 @@ impl Ballots {
         &mut self,
         ticket: Ticket,
         change: VoterChange,
+        votes: &Votes,
         tier: &TierState,
     ) -> Result<(), CommandError> {
         if self.command.is_some() {
             return Err(CommandError::VotersChanging);
         }
-        let is_done = tier
-            .votes
-            .seats()
-            .is_some_and(|seats| change.is_done(seats));
+        let is_done = votes.seats().is_some_and(|seats| change.is_done(seats));
         match change {
             VoterChange::Add(_) if is_done => {}
             VoterChange::Remove(_) if is_done => return Err(CommandError::UnknownProxy),
@@ -99,9 +97,13 @@ impl Ballots {
     }
 
     /// Takes the command if it is done, or has waited too long.
-    pub fn take_answer(&mut self, tier: &TierState) -> Option<(Ticket, Result<(), RequestError>)> {
+    pub fn take_answer(
+        &mut self,
+        votes: &Votes,
+        tier: &TierState,
+    ) -> Option<(Ticket, Result<(), RequestError>)> {
         let command = self.command?;
-        let seats = tier.votes.seats();
+        let seats = votes.seats();
         let result = if seats.is_some_and(|seats| command.change.is_done(seats)) {
             Ok(())
         } else if command.until <= tier.now().mono {
@@ -128,11 +130,11 @@ impl Ballots {
     }
 
     /// The next version of the voters, if this proxy wants one.
-    fn wish(&self, tier: &TierState) -> Option<Voters> {
+    fn wish(&self, votes: &Votes, tier: &TierState) -> Option<Voters> {
         let mesh = &tier.mesh;
-        let Some(seats) = tier.votes.seats() else {
+        let Some(seats) = votes.seats() else {
             let may_found = tier.has_fencing() && mesh.listed().count() <= MAX_VOTERS;
-            return may_found.then(|| Seats::found(tier.votes.has_disk(), mesh));
+            return may_found.then(|| Seats::found(votes.has_disk(), mesh));
         };
         if !seats.is_held_by_us(mesh) {
             return seats.has(mesh.me()).then(|| seats.claimed(mesh));
@@ -147,20 +149,20 @@ impl Ballots {
 
     /// Begins a campaign if one is needed, and sends its line when that is due. A change that is accepted here and not
     /// decided needs one too, since its proposer may be gone.
-    pub fn advance(&mut self, tier: &mut TierState) {
+    pub fn advance(&mut self, votes: &mut Votes, tier: &mut TierState) {
         let now = tier.now().mono;
-        let is_possible = tier.votes.has_started() && tier.mesh.has_both_neighbours();
-        let is_needed = is_possible && (tier.votes.is_undecided() || self.wish(tier).is_some());
-        let is_current = |own: &Campaign| tier.votes.is_subject_of(own.ballot(), &tier.mesh);
+        let is_possible = votes.has_started() && tier.mesh.has_both_neighbours();
+        let is_needed = is_possible && (votes.is_undecided() || self.wish(votes, tier).is_some());
+        let is_current = |own: &Campaign| votes.is_subject_of(own.ballot(), &tier.mesh);
         self.campaign.take_if(|own| !is_needed || !is_current(own));
         if is_needed && self.campaign.is_none() && self.yields_until <= now {
-            self.campaign = Some(Campaign::new(self.first_ballot(tier), now));
+            self.campaign = Some(Campaign::new(self.first_ballot(votes, tier), now));
         }
         if let Some(campaign) = &mut self.campaign
             && let Some(mut ballot) = campaign.take_due(now)
         {
             // Without our own promise on disk the next process might use this number for other voters.
-            match tier.votes.sign_ballot(&mut ballot, &tier.mesh) {
+            match votes.sign_ballot(&mut ballot, &tier.mesh) {
                 true => pass_on(ballot, tier),
                 false => campaign.repeat_soon(now),
             }
@@ -172,11 +174,11 @@ impl Ballots {
         tier.mesh.timers_mut().set(Timer::Ballots, next);
     }
 
-    fn first_ballot(&self, tier: &TierState) -> Ballot {
-        let last_round = tier.votes.promised_round().max(self.outbid_by);
+    fn first_ballot(&self, votes: &Votes, tier: &TierState) -> Ballot {
+        let last_round = votes.promised_round().max(self.outbid_by);
         Ballot {
-            base: tier.votes.version(),
-            list: digest(&tier.votes.electorate(&tier.mesh)),
+            base: votes.version(),
+            list: digest(&votes.electorate(&tier.mesh)),
             number: BallotNumber {
                 round: last_round.saturating_add(1),
                 proposer: tier.mesh.token(),
@@ -194,17 +196,18 @@ impl Ballots {
         &mut self,
         id: ConnId,
         mut ballot: Ballot,
+        votes: &mut Votes,
         tier: &mut TierState,
     ) -> Option<Voters> {
         if tier.mesh.left() != Some(id) {
             return None;
         }
         if ballot.number.proposer == tier.mesh.token() {
-            return self.is_home(ballot, tier);
+            return self.is_home(ballot, votes, tier);
         }
-        tier.votes.sign_ballot(&mut ballot, &tier.mesh);
+        votes.sign_ballot(&mut ballot, &tier.mesh);
         let is_ours_later = |own: &Campaign| own.ballot().number > ballot.number;
-        if tier.votes.is_subject_of(&ballot, &tier.mesh)
+        if votes.is_subject_of(&ballot, &tier.mesh)
             && !self.campaign.as_ref().is_some_and(is_ours_later)
         {
             self.stand_back(tier);
@@ -213,11 +216,11 @@ impl Ballots {
         None
     }
 
-    fn is_home(&mut self, ballot: Ballot, tier: &TierState) -> Option<Voters> {
+    fn is_home(&mut self, ballot: Ballot, votes: &Votes, tier: &TierState) -> Option<Voters> {
         let now = tier.now().mono;
-        let wish = self.wish(tier);
+        let wish = self.wish(votes, tier);
         let campaign = self.campaign.as_mut().filter(|own| own.awaits(&ballot))?;
-        let electorate = tier.votes.electorate(&tier.mesh);
+        let electorate = votes.electorate(&tier.mesh);
         let has_quorum = is_majority(ballot.holders.count_ones() as usize, electorate.len())
             || ballot.signers.count_ones() as usize == electorate.len();
         match ballot.phase {
