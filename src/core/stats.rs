@@ -238,16 +238,6 @@ impl Stats {
             self.parked,
         )
     }
-
-    /// Refusals by cause, for the log.
-    pub fn refusals(&self) -> impl Iterator<Item = (Refusal, u64)> {
-        Refusal::ALL.into_iter().zip(self.refused)
-    }
-
-    /// Timeouts by reason, for the log.
-    pub fn timeouts(&self) -> impl Iterator<Item = (DelayReason, u64)> {
-        DelayReason::ALL.into_iter().zip(self.timed_out)
-    }
 }
 
 fn add(mine: &mut [u64], theirs: &[u64]) {

@@ -7,7 +7,7 @@
 
 use std::ops::Range;
 
-use homing_wire::wiping::wipe_all;
+use homing_wire::wiping::{append, wipe_all};
 
 use super::login_process::LoginConnection;
 use super::lookups::answer_found;
@@ -16,7 +16,6 @@ use super::{ConnId, Context};
 use homing_core::lookup::LookupRequest;
 use homing_core::snapshot::Snapshot;
 use homing_core::user_hash::HashBatch;
-use homing_wire::wiping::append;
 
 /// Lookups answered together. More than a processor can wait for at once, and few enough that what
 /// was fetched first is still there.

@@ -25,10 +25,9 @@ use super::schema::value::{ProtocolPorts, SettingType};
 use super::tier::user_map::{self, UserMapSource};
 use super::tier::{named_backends, named_proxies};
 use super::{
-    BackendTls, BruteForce, MinProtocol, SslOptions, TagSettings, TlsList, TlsRecords,
-    UsernameField,
+    BackendTls, BruteForce, ConfiguredBackend, FlushUri, HealthCheck, IoDriver, KickService,
+    Listener, LogFormat, MinProtocol, SslOptions, TagSettings, TlsList, TlsRecords, UsernameField,
 };
-use super::{ConfiguredBackend, FlushUri, HealthCheck, IoDriver, KickService, Listener, LogFormat};
 use homing_wire::identity::BackendId;
 
 const FLUSH_TARGETS: &str = "unix:PATH, tcp:HOST:PORT or exec:PROGRAM";

@@ -248,6 +248,29 @@ pub fn number(text: &[u8]) -> Option<u32> {
     u32::try_from(value).ok()
 }
 
+/// The first field of a line, and those behind it.
+#[inline]
+pub(crate) fn split_word(line: &[u8]) -> (&[u8], Option<&[u8]>) {
+    match memchr(b'\t', line) {
+        Some(end) => (&line[..end], Some(&line[end + 1..])),
+        None => (line, None),
+    }
+}
+
+/// A peer's bytes for the log: printable, and not many.
+pub(crate) fn shown(bytes: &[u8]) -> String {
+    const MOST: usize = 64;
+    let cut = &bytes[..bytes.len().min(MOST)];
+    let dots = if cut.len() < bytes.len() { "..." } else { "" };
+    format!("\"{}\"{dots}", cut.escape_ascii())
+}
+
+/// Appends a TAB and a number in decimal.
+pub(crate) fn push_field(number: impl Into<u64>, out: &mut Vec<u8>) {
+    out.push(b'\t');
+    push_number(number.into(), out);
+}
+
 /// Appends a number in decimal.
 pub fn push_number(mut value: u64, out: &mut Vec<u8>) {
     let mut digits = [0u8; 20];

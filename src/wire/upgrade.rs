@@ -7,8 +7,7 @@ use std::fmt;
 use std::net::IpAddr;
 
 use crate::home::HomeFailure;
-use crate::identity::BackendId;
-use crate::identity::BackendService;
+use crate::identity::{BackendId, BackendService};
 use crate::wiping::Secret;
 use serde::{Deserialize, Serialize};
 

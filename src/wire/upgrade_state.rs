@@ -12,8 +12,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::audit::AdminClient;
-use crate::identity::BackendId;
-use crate::identity::BackendService;
+use crate::identity::{BackendId, BackendService};
 use crate::upgrade::{Feature, Features, encode};
 use crate::wiping::{Secret, append};
 

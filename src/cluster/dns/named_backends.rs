@@ -7,12 +7,11 @@ use std::time::Duration;
 
 use super::scheduler::{Lookup, Watcher};
 use crate::messages::ring::Message;
-use homing_core::Mono;
 use homing_core::backend_lookups::{BackendList, BackendLookups, Found, Query, Step};
 use homing_core::log_limit::LogLimit;
 use homing_core::ring::Ticket;
-use homing_core::say;
 use homing_core::snapshot::{BackendView, Snapshot};
+use homing_core::{Mono, say};
 use homing_os::known_names;
 use homing_os::mailbox::Mailbox;
 use homing_os::resolver::{self, LookupError};

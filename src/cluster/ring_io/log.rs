@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use homing_core::Mono;
 use homing_core::log_limit::{AUDIT, LogLimit, left_out};
 use homing_core::ring::{Event, Level};
-use homing_core::say;
+use homing_core::{Mono, say};
 use homing_os::known_names::with_names;
 use homing_wire::ring::MemberId;
 

@@ -63,11 +63,10 @@ use homing_core::ring::{Change, ConnId, Event as RingEvent, Input, Now, Output, 
 use homing_core::{Mono, UserKey};
 use homing_dovecot::cores::Cores;
 use homing_dovecot::sessions::DovecotSession;
-use homing_os::clock;
 use homing_os::driver::{self as sockets, Event, Sock};
 use homing_os::io::{Read, receive};
 use homing_os::mailbox::Mailbox;
-use homing_os::socket;
+use homing_os::{clock, socket};
 use homing_user_table::notes::Notes;
 use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;

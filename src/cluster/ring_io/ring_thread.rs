@@ -25,12 +25,11 @@ use homing_core::ring::{Input, QueryInput, Request, RingView, Ticket, TierComman
 use homing_core::users::SHARDS;
 use homing_dovecot::cores::Cores;
 use homing_dovecot::sessions::{self, DovecotSession, Sessions};
-use homing_os::clock;
 use homing_os::driver::{self, Event, take_turns};
-use homing_os::executor;
 use homing_os::mailbox::Mailbox;
 use homing_os::sandbox::{self, Files};
 use homing_os::threads::cpu_of_ring;
+use homing_os::{clock, executor};
 use homing_proxy::MailProxy;
 use homing_settings::bound_listener::{BoundListener, Service};
 use homing_user_table::notes::Notes;

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use super::{BACK_OFF, SECOND, SHORT_LIVED};
 use crate::stamp::CoarseStamp;
 use crate::{Mono, Wall};
-use homing_wire::ring::MemberId;
+use homing_wire::ring::{MemberId, Sync};
 
 /// Pause before a Homing proxy that could not be reached is dialled again; it doubles with every
 /// attempt up to the second value.
@@ -68,7 +68,7 @@ pub struct Member {
     /// [`crate::backends::Backends::changes`] when a SYNC of it last had our hosts hash.
     pub agreed: u64,
     /// The proxy's newest SYNC that could not be forwarded, as there is no right.
-    pub parked: Option<Parked>,
+    pub parked: Option<Sync>,
     /// The proxy is being removed from the ring.
     pub removed: bool,
     /// When the proxy was dialled last.
@@ -109,19 +109,6 @@ pub enum Rejection {
     RefusesUs,
     /// The proxy has not proved who it is: its secret is another one, its certificate is invalid, or it knows no names.
     Unauthenticated,
-}
-
-/// A SYNC that waits for a right.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Parked {
-    /// The number of the SYNC's round.
-    pub seq: u32,
-    /// Lowest minor version so far, ours included.
-    pub minor: u32,
-    /// The clock of the proxy that issued the SYNC.
-    pub time: u32,
-    /// The hosts hash of the proxy that issued the SYNC.
-    pub hosts_hash: u32,
 }
 
 impl Member {

@@ -17,7 +17,7 @@ mod names;
 mod order;
 mod sync;
 
-pub use member::{Member, Parked, Rejection};
+pub use member::{Member, Rejection};
 pub use order::Walk;
 pub use sync::{OwnRound, OwnSync, SyncVerdict};
 

@@ -155,7 +155,7 @@ impl Ring {
         Ok(Ring {
             tier: TierState::new(mesh, builder, first_number),
             backend_lines: BackendLines::new(has_others),
-            moves: UserMoves::new(),
+            moves: UserMoves::default(),
             users: UserLines::default(),
             feed: Feed::default(),
             roll_calls: RollCalls::default(),

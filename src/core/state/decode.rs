@@ -6,11 +6,9 @@ use std::net::IpAddr;
 use thiserror::Error;
 
 use super::{
-    BACKENDS, DOWN, DRAINS, FLUSHING, GONE, HEAD, Head, LAST, LISTED, Listed, MAGIC, MARKED, Saved,
-};
-use super::{
-    MAX_SECTION, NO_DRAIN_WEIGHT, NO_WEIGHT, RISING, STAMPED, SavedBackend, SavedUser, USERS,
-    VERSION,
+    BACKENDS, DOWN, DRAINS, FLUSHING, GONE, HEAD, Head, LAST, LISTED, Listed, MAGIC, MARKED,
+    MAX_SECTION, NO_DRAIN_WEIGHT, NO_WEIGHT, RISING, STAMPED, Saved, SavedBackend, SavedUser,
+    USERS, VERSION,
 };
 use crate::Wall;
 use crate::backends::{MAX_BACKENDS, MAX_GONE};

@@ -4,9 +4,9 @@ use std::net::IpAddr;
 
 use super::{
     BACKENDS, DOWN, DRAINS, FLUSHING, GONE, HEAD, Head, LAST, LISTED, Listed, MAGIC, MARKED,
-    SavedBackend,
+    MAX_SECTION, NO_DRAIN_WEIGHT, NO_WEIGHT, RISING, STAMPED, SavedBackend, SavedUser, USERS,
+    VERSION,
 };
-use super::{MAX_SECTION, NO_DRAIN_WEIGHT, NO_WEIGHT, RISING, STAMPED, SavedUser, USERS, VERSION};
 use crate::Wall;
 use homing_wire::health::{Kind, MarkLine};
 use homing_wire::identity::BackendId;

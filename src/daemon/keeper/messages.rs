@@ -25,8 +25,7 @@ use serde::{Deserialize, Serialize};
 use super::{KeeperError, KeeperEvent, LISTENER_LIMIT};
 use crate::sockets::{BindClass, BindError};
 use homing_os::descriptors;
-use homing_settings::Certificate;
-use homing_settings::{ListenAddress, Listener, ListenerKind};
+use homing_settings::{Certificate, ListenAddress, Listener, ListenerKind};
 
 /// Largest packet in bytes: 64 listeners of a path, names and a few words; well below what a
 /// socket buffer takes at once.

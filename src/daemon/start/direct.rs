@@ -22,14 +22,12 @@ use homing_cluster::user_map::UserMapLoader;
 use homing_dovecot::lookup_service::{LookupService, check_auth_paths};
 use homing_dovecot::sessions;
 use homing_os::known_names::with_names;
-use homing_os::privileges;
-use homing_os::{random, sandbox};
+use homing_os::{privileges, random, sandbox};
 use homing_proxy::MailProxy;
 use homing_proxy::config::{ProxyFiles, ServiceBuilder};
 use homing_settings::network::SystemNetwork;
-use homing_settings::table;
 use homing_settings::{
-    self as settings, Clients, Config, ListenAddress, ListenerKind, SharedConfig, Sockets,
+    self as settings, Clients, Config, ListenAddress, ListenerKind, SharedConfig, Sockets, table,
 };
 
 /// The command line wins.

@@ -10,10 +10,9 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, Registry, fmt};
 
 use super::log_filter::LogFilter;
-use crate::dovecot_log;
-use crate::journal;
 use crate::log_queue::{self, LogQueue};
 use crate::text_log::{TextLayer, Utc};
+use crate::{dovecot_log, journal};
 use homing_core::log_limit::AUDIT;
 use homing_os::executor;
 use homing_settings::{LogFormat, log_level};

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use homing_core::say;
+use homing_core::{Mono, say};
 use homing_mail::Secret;
 use homing_os::known_names::with_names;
 
@@ -17,7 +17,6 @@ use super::{
     Answer, Answers, CurrentLocators, Homes, KickedSessions, Message, OwnKicks, Ticket,
     flush_script, kick_service, master_users,
 };
-use homing_core::Mono;
 use homing_core::log_limit::LogLimit;
 use homing_core::ring::{Kick, Level};
 use homing_core::sessions::{

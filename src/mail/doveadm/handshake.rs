@@ -6,10 +6,9 @@ use std::fmt;
 use homing_wire::line::{fields, number};
 use subtle::ConstantTimeEq;
 
-use crate::Secret;
 use crate::dialogue::backend::StartTls;
 use crate::input::Input;
-use crate::sasl;
+use crate::{Secret, sasl};
 
 /// Longest line of a handshake: a password of 1 KB in base64 fits twice.
 pub(super) const MAX_HANDSHAKE_LINE: usize = 4096;

@@ -6,13 +6,12 @@ use super::{
     Action, BackendFailureKind, BackendManner, Cause, Destination, Event, MAX_DETOURS, Session,
     Stage,
 };
-use crate::Refusal;
 use crate::back::BackendLogin;
-use crate::denial;
 use crate::dialogue::backend::{Outcome, StartTls};
 use crate::sasl::decode;
 use crate::scanner::Scanner;
 use crate::text::shown;
+use crate::{Refusal, denial};
 
 /// Questions of a backend in one login. SCRAM has two or three.
 const MAX_CHALLENGES: u8 = 8;

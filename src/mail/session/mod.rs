@@ -25,8 +25,7 @@ use super::origin::{Origin, Suite};
 use super::sasl::Credentials;
 use super::text::shown;
 use super::{Protocol, Refusal, Secret};
-use homing_wire::identity::BackendId;
-use homing_wire::identity::BackendService;
+use homing_wire::identity::{BackendId, BackendService};
 pub use penalties::may_be_guess;
 
 /// The pause between two tries at a backend, as in Dovecot.

@@ -2,10 +2,9 @@
 
 use std::os::fd::BorrowedFd;
 
-use homing_wire::wiping::Secret;
+use homing_wire::wiping::{Secret, append};
 
 use crate::io::write;
-use homing_wire::wiping::append;
 
 /// Bytes that the other side did not take yet. They are wiped when freed, since auth lines carry passwords.
 #[derive(Debug, Default)]

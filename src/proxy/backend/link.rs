@@ -18,14 +18,14 @@ use homing_settings::{BackendTls, Config};
 use homing_tls::trust::certificates;
 
 use super::tls_choice::tls_mode;
-use homing_dial::backend::tls_client;
-use homing_dial::backend::{DialPlan, Dialer, ProxyHeader, SourceAddresses, TlsPlan, UpstreamTls};
+use homing_dial::backend::{
+    DialPlan, Dialer, ProxyHeader, SourceAddresses, TlsPlan, UpstreamTls, tls_client,
+};
 use homing_mail::origin::Origin;
 use homing_os::files::{Mark, mark};
 use homing_settings::files::SetupError;
 use homing_user_table::permit::Permit;
-use homing_wire::identity::BackendId;
-use homing_wire::identity::BackendService;
+use homing_wire::identity::{BackendId, BackendService};
 
 /// Most files of a directory that are read. Debian's has some three hundred.
 const MAX_FILES: usize = 10_000;

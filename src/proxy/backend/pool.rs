@@ -10,8 +10,7 @@ use homing_mail::log::{BackendFailureKind, Event};
 
 use homing_core::Mono;
 use homing_settings::{Haproxy, OwnBackend, ServerAddress};
-use homing_wire::identity::BackendId;
-use homing_wire::identity::BackendService;
+use homing_wire::identity::{BackendId, BackendService};
 use parking_lot::Mutex;
 
 /// How long one that has not answered is left out while others are there.

@@ -11,14 +11,12 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use homing_core::Mono;
 use homing_mail::dialogue::backend::StartTls;
-use homing_os::sandbox;
-use homing_os::threads;
+use homing_os::{sandbox, threads};
 use homing_settings::{Config, SharedConfig};
 use parking_lot::Mutex;
 
 use homing_os::store::StoredFile;
-use homing_wire::identity::BackendId;
-use homing_wire::identity::BackendService;
+use homing_wire::identity::{BackendId, BackendService};
 
 /// Most backends that are remembered, with each protocol.
 const MAX: usize = 100_000;

@@ -18,8 +18,7 @@ use parking_lot::Mutex;
 
 use crate::backend::link::BackendLink;
 use homing_dial::backend::{DialPlan, UpstreamError, inquire_all};
-use homing_wire::identity::BackendId;
-use homing_wire::identity::BackendService;
+use homing_wire::identity::{BackendId, BackendService};
 
 /// The time for a probe's connection: the first packet, and two retransmissions.
 const PROBE_LIMIT: Duration = Duration::from_millis(3500);

@@ -14,8 +14,7 @@ use parking_lot::{Mutex, MutexGuard};
 use super::Waker;
 use super::outage::Outage;
 use crate::shared_map::SharedMap;
-use homing_wire::identity::BackendId;
-use homing_wire::identity::BackendService;
+use homing_wire::identity::{BackendId, BackendService};
 
 /// From this many ports on, a new one removes those without a login. A passdb may name any number of backends.
 const MAX_PORTS: usize = 4096;

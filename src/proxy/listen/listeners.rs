@@ -18,12 +18,10 @@ use crate::backend::link::BackendLink;
 use crate::backend::pool::{Group, ListenerSpec, Pool};
 use crate::config::routed_service::{RoutedService, RoutedSpec};
 use crate::config::{Served, Service, ServiceBuilder};
-use crate::messages::Retirement;
-use crate::messages::{CommandQueue, ThreadCommand};
+use crate::messages::{CommandQueue, Retirement, ThreadCommand};
 use crate::sockets::accept_pause::{AcceptPause, shut};
 use homing_core::Mono;
-use homing_os::BACKLOG;
-use homing_os::clock;
+use homing_os::{BACKLOG, clock};
 
 /// How long threads may take to learn about the end. A turn takes some milliseconds.
 const RETIRE_LIMIT: u64 = 2 * Mono::SECOND;

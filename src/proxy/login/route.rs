@@ -5,8 +5,7 @@ use homing_mail::Protocol;
 use homing_mail::check::{Route, RouteTls};
 use homing_mail::session::{Destination, Session};
 use homing_settings::{BackendTls, Config};
-use homing_wire::identity::BackendId;
-use homing_wire::identity::BackendService;
+use homing_wire::identity::{BackendId, BackendService};
 
 use crate::backend::link::BackendLink;
 use crate::backend::tls_choice::with_starttls;

@@ -37,8 +37,7 @@ use homing_dial::backend::Dialer;
 use homing_os::clock;
 use homing_user_table::permit::{Lapse, Permit};
 use homing_user_table::{SnapshotCache, UserTable};
-use homing_wire::identity::BackendId;
-use homing_wire::identity::BackendService;
+use homing_wire::identity::{BackendId, BackendService};
 use homing_wire::upgrade::PlaceAnswer;
 
 /// Sessions that end in a round because their mailboxes have other names or homes. All at once would hold up the others of

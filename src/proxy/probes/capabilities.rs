@@ -14,8 +14,7 @@ use crossbeam::channel::{Receiver, RecvTimeoutError, Sender, TryRecvError, bound
 use homing_mail::Protocol;
 use homing_mail::capability_probe::{CapabilityProbe, Offered, Trust};
 use homing_os::known_names::named;
-use homing_wire::identity::BackendId;
-use homing_wire::identity::BackendService;
+use homing_wire::identity::{BackendId, BackendService};
 use homing_wire::words::counted;
 
 use super::auth_offers::Offers;
@@ -37,8 +36,7 @@ use homing_dial::backend::{InquiryResult, UpstreamError, inquire_all};
 use homing_os::clock;
 use homing_os::sandbox::{self, Files};
 use homing_os::threads::{self, Cpus};
-use homing_settings::BackendTls;
-use homing_settings::OwnBackend;
+use homing_settings::{BackendTls, OwnBackend};
 use homing_tls::TlsPeer;
 use homing_user_table::{SnapshotCache, UserTable};
 

@@ -12,8 +12,7 @@ use homing_os::clock;
 use crate::backend::link::Caller;
 use crate::listen::listeners::Listeners;
 use homing_dial::backend::inquire_all;
-use homing_wire::identity::BackendId;
-use homing_wire::identity::BackendService;
+use homing_wire::identity::{BackendId, BackendService};
 
 /// A backend is asked again after this time, or after the second if it has not answered.
 const INTERVALS: [u64; 2] = [600 * Mono::SECOND, 30 * Mono::SECOND];

@@ -45,8 +45,7 @@ use homing_os::clock;
 use homing_user_table::UserTable;
 use homing_user_table::homes::Wake;
 use homing_wire::audit::AuditEntry;
-use homing_wire::identity::BackendId;
-use homing_wire::identity::MemberId;
+use homing_wire::identity::{BackendId, MemberId};
 use parking_lot::Mutex;
 
 pub(crate) use command::{CommandSender, KickCommand, SessionCommand};

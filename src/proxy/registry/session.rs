@@ -6,15 +6,13 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
 
 use homing_core::registry::{GracefulEnd, Manner, Registered};
 use homing_core::{Mono, UserHash};
-use homing_mail::ACTION_PAUSE;
-use homing_mail::Protocol;
 use homing_mail::name::Rules;
 use homing_mail::routed::RoutedProtocol;
 use homing_mail::scanner::Activity;
+use homing_mail::{ACTION_PAUSE, Protocol};
 use homing_os::clock::{self, nanos};
 use homing_wire::admin::MailSessionRow;
-use homing_wire::identity::BackendId;
-use homing_wire::identity::BackendService;
+use homing_wire::identity::{BackendId, BackendService};
 use homing_wire::upgrade::MailSession;
 
 use super::owner::SessionOwner;

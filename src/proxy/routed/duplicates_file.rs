@@ -7,9 +7,8 @@ use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};
 use std::time::Duration;
 
-use homing_os::sandbox;
 use homing_os::store::{FileKind, StoredFile};
-use homing_os::threads;
+use homing_os::{sandbox, threads};
 use homing_settings::Config;
 
 /// How long the end of the process waits for the disk.

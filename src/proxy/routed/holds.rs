@@ -16,8 +16,7 @@ use homing_mail::session::Destination;
 use homing_os::clock::nanos;
 use homing_os::known_names::{name_of, with_names};
 use homing_user_table::homes::MIGRATION_WAIT;
-use homing_wire::identity::BackendId;
-use homing_wire::identity::BackendService;
+use homing_wire::identity::{BackendId, BackendService};
 use homing_wire::upgrade::PlaceAnswer;
 
 use super::client::Client;

@@ -11,8 +11,7 @@ use homing_mail::routed::{
 use homing_os::clock::nanos;
 use homing_os::{driver, tcp};
 use homing_tls::TlsPeer;
-use homing_wire::identity::BackendId;
-use homing_wire::identity::BackendService;
+use homing_wire::identity::{BackendId, BackendService};
 
 use super::client::Client;
 use super::context::RoutedContext;

@@ -6,10 +6,9 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::sync::Arc;
 use std::time::Duration;
 
-use homing_core::Mono;
 use homing_core::failures::Reason;
 use homing_core::log_limit::left_out;
-use homing_core::say;
+use homing_core::{Mono, say};
 use homing_mail::login_slots::{LoginSlots, Urgency};
 use homing_os::io::{has_hung_up, unread, write};
 use homing_os::wiping_allocator::make_slot;

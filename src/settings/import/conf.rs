@@ -6,9 +6,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::rc::Rc;
 
-use super::ImportError;
-use super::files;
 use super::line::{self, Line, Physical, Value, WHITE};
+use super::{ImportError, files};
 use crate::text_file;
 
 /// Deepest nesting of files and of sections; real ones have three of each.

@@ -6,8 +6,7 @@ use std::net::SocketAddr;
 use toml::de::DeValue;
 
 use crate::grammar::address::{parse_address, split_host_port};
-use crate::grammar::kinds;
-use crate::grammar::ranges;
+use crate::grammar::{kinds, ranges};
 use crate::loading::problem::Problems;
 use crate::schema::keys;
 use crate::schema::value::InvalidValue;

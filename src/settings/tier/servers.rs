@@ -9,11 +9,10 @@ use crate::grammar::address::{parse_address, split_host_port, warn_if_unusual};
 use crate::grammar::kinds;
 use crate::grammar::ranges::{self, ends_of_range};
 use crate::grammar::written::configured_backend;
-use crate::key;
 use crate::loading::document::Item;
 use crate::loading::problem::{Problem, Problems};
 use crate::schema::table::Spec;
-use crate::{ConfiguredBackend, Listener, ListenerKind};
+use crate::{ConfiguredBackend, Listener, ListenerKind, key};
 use homing_wire::identity::{BackendId, MemberId};
 use homing_wire::named_member::NamedMember;
 

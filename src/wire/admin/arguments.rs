@@ -8,13 +8,12 @@ use std::str::FromStr;
 use memchr::memchr;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use super::error::shown;
 use super::field::{address, bytes_json, number};
 use super::{AdminError, Command, Network, parse};
 use crate::dns_name::DnsName;
 use crate::identity::BackendId;
 use crate::ip_text::ip_text;
-use crate::line::{escape_into, unescape};
+use crate::line::{escape_into, shown, split_word, unescape};
 use crate::name_text::{PREFIX, prefixed_name};
 
 /// In HOST-SET and HOST-UPDATE this weight is none.
@@ -118,12 +117,12 @@ pub(super) struct ArgumentReader<'a> {
 impl<'a> ArgumentReader<'a> {
     /// The first word of a line, and its arguments.
     pub(super) fn after_word(line: &'a [u8]) -> (&'a [u8], ArgumentReader<'a>) {
-        let ((word, rest), command) = (split(line), "");
+        let ((word, rest), command) = (split_word(line), "");
         (word, ArgumentReader { command, rest })
     }
 
     fn next(&mut self) -> Option<TextArg> {
-        let (field, rest) = split(self.rest?);
+        let (field, rest) = split_word(self.rest?);
         self.rest = rest;
         Some(TextArg::from(&unescape(field)))
     }
@@ -255,14 +254,6 @@ fn backend(field: &[u8]) -> Option<BackendId> {
 
 fn backend_name(field: &[u8]) -> Option<DnsName> {
     prefixed_name(str::from_utf8(field).ok()?)?.ok()
-}
-
-/// The first field of a line, and those behind it.
-fn split(line: &[u8]) -> (&[u8], Option<&[u8]>) {
-    match memchr(b'\t', line) {
-        Some(end) => (&line[..end], Some(&line[end + 1..])),
-        None => (line, None),
-    }
 }
 
 /// A line that is being written. Absent arguments are empty, and are left out at its end.

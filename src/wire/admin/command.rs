@@ -9,10 +9,10 @@ use memchr::memchr;
 use serde::{Deserialize, Serialize};
 
 use super::arguments::{Argument, ArgumentReader, ArgumentWriter, TextArg, User, Weight, Whose};
-use super::error::shown;
 use super::field::number;
 use super::{AdminError, Network};
 use crate::identity::BackendId;
+use crate::line::shown;
 
 /// A row has the first word of the line, the variant, and for each argument the method of [`ArgumentReader`] that
 /// reads it. The type of an argument says how it is written.

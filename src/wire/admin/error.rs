@@ -2,6 +2,8 @@
 
 use thiserror::Error;
 
+use crate::line::shown;
+
 /// Why a line was refused. The connection is closed without a reply, as tools expect. The client's
 /// words are cut short and escaped for the log.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -33,14 +35,6 @@ pub enum AdminError {
         /// The argument's value.
         value: String,
     },
-}
-
-/// A client's bytes for the log: printable, and not many.
-pub(super) fn shown(bytes: &[u8]) -> String {
-    const MOST: usize = 64;
-    let cut = &bytes[..bytes.len().min(MOST)];
-    let dots = if cut.len() < bytes.len() { "..." } else { "" };
-    format!("\"{}\"{dots}", cut.escape_ascii())
 }
 
 /// A line of a proxy that is not what the command's answer should be. The proxy is at fault, or

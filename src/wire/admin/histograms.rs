@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Unexpected;
 use super::field::{number as digits, text};
-use crate::line::{escape_into, fields, push_number};
+use crate::line::{escape_into, fields, push_field, push_number};
 
 /// Most values of a row, so that a row stays far below what a client reads.
 const VALUES_PER_ROW: usize = 128;
@@ -50,8 +50,8 @@ impl HistogramRow {
         match self {
             HistogramRow::Cores { total, counted } => {
                 out.extend_from_slice(b"cores");
-                number(*total, out);
-                number(*counted, out);
+                push_field(*total, out);
+                push_field(*counted, out);
                 out.push(b'\n');
             }
             HistogramRow::Counts(row) => {
@@ -63,7 +63,7 @@ impl HistogramRow {
                     out.push(b'\t');
                     escape_into(row.name.as_bytes(), out);
                     for &(nanos, count) in part {
-                        number(nanos, out);
+                        push_field(nanos, out);
                         out.push(b':');
                         push_number(count, out);
                     }
@@ -72,11 +72,6 @@ impl HistogramRow {
             }
         }
     }
-}
-
-fn number(number: u64, out: &mut Vec<u8>) {
-    out.push(b'\t');
-    push_number(number, out);
 }
 
 fn read(line: &[u8]) -> Option<HistogramRow> {

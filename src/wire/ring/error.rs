@@ -109,11 +109,3 @@ impl RingError {
         }
     }
 }
-
-/// A peer's bytes for the log: printable, and not many.
-pub(super) fn shown(bytes: &[u8]) -> String {
-    const MOST: usize = 64;
-    let cut = &bytes[..bytes.len().min(MOST)];
-    let dots = if cut.len() < bytes.len() { "..." } else { "" };
-    format!("\"{}\"{dots}", cut.escape_ascii())
-}

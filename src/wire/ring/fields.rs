@@ -5,13 +5,12 @@ use std::net::IpAddr;
 
 use memchr::{memchr, memchr_iter};
 
-use super::error::shown;
 use super::usual::ipv4;
 use super::{Hash, MemberId, Origin, RingError};
 use crate::dns_name::DnsName;
 use crate::identity::BackendId;
 use crate::ip_text::parse_lenient;
-use crate::line::unescape;
+use crate::line::{shown, split_word, unescape};
 
 /// What is left of a line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,14 +19,6 @@ pub(super) struct Fields<'a> {
     command: &'static str,
     /// `None`: no field; empty: one empty field.
     rest: Option<&'a [u8]>,
-}
-
-/// The first field of a line, and those behind it.
-pub(super) fn split_word(line: &[u8]) -> (&[u8], Option<&[u8]>) {
-    match memchr(b'\t', line) {
-        Some(end) => (&line[..end], Some(&line[end + 1..])),
-        None => (line, None),
-    }
 }
 
 impl<'a> Fields<'a> {

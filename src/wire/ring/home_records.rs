@@ -1,9 +1,10 @@
 //! `HOME` and `HOME-SUMS` (docs/protocol/ring.md, home records).
 
 use super::fields::Fields;
-use super::query::{push_field, push_text};
+use super::query::push_text;
 use super::{MAX_RECORD_KEY, RingError};
 use crate::home::GROUPS;
+use crate::line::push_field;
 
 /// Most bytes of a recorded tag. With the longest name, and every byte escaped, the line still fits.
 pub const MAX_HOME_TAG: usize = 128;
@@ -69,7 +70,7 @@ impl HomeLine {
         let flags =
             (u32::from(self.tag.is_some()) * HAS_TAG) | (u32::from(self.is_change) * IS_CHANGE);
         out.extend_from_slice(b"HOME");
-        push_field(flags.into(), out);
+        push_field(flags, out);
         push_field(self.stamp, out);
         push_text(&self.name, out);
         push_text(self.tag.as_deref().unwrap_or_default(), out);

@@ -3,8 +3,9 @@
 use serde::{Deserialize, Serialize};
 
 use super::fields::{Fields, u64_of};
-use super::query::{push_field, push_proxy, push_text};
+use super::query::{push_proxy, push_text};
 use super::{MemberId, RingError};
+use crate::line::push_field;
 
 /// Most bytes of a record's key: the longest mail address.
 pub const MAX_RECORD_KEY: usize = 320;
@@ -58,7 +59,7 @@ impl RecordLine {
 
     pub(super) fn push(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(b"RECORD");
-        push_field(self.kind.into(), out);
+        push_field(self.kind, out);
         push_text(&self.key, out);
         push_field(self.stamp, out);
         if let Some((since, text)) = &self.value {
@@ -154,7 +155,7 @@ impl HomeQuestion {
         let flags = self.objection as u32
             | (u32::from(self.tag.is_some()) * HAS_TAG)
             | (u32::from(self.is_from_map) * FROM_MAP);
-        push_field(flags.into(), out);
+        push_field(flags, out);
         push_text(&self.mailbox, out);
         push_text(self.tag.as_deref().unwrap_or_default(), out);
     }
@@ -197,7 +198,7 @@ impl HomesRound {
         out.extend_from_slice(b"HOMES");
         push_proxy(self.asker, out);
         for number in [self.number, self.turns, self.hops] {
-            push_field(number.into(), out);
+            push_field(number, out);
         }
         match self.digest {
             Some(digest) => push_field(digest, out),
@@ -207,7 +208,7 @@ impl HomesRound {
         let bits = named.iter().zip([1, 2, 4]).filter(|it| it.0.is_some());
         let flags =
             bits.map(|it| it.1).sum::<u32>() + u32::from(self.ends_sessions) * ENDS_SESSIONS;
-        push_field(flags.into(), out);
+        push_field(flags, out);
         for proxy in named.into_iter().flatten() {
             push_proxy(proxy, out);
         }

@@ -3,10 +3,11 @@
 use std::net::IpAddr;
 
 use super::fields::Fields;
-use super::query::{push_field, push_proxy, push_text};
+use super::query::{push_proxy, push_text};
 use super::{MemberId, RingError};
 use crate::identity::BackendId;
 use crate::ip_text::ip_text;
+use crate::line::push_field;
 
 /// A `LOCATE` line. It passes all proxies, and each adds what its DNS says of a named backend.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,7 +67,7 @@ impl LocatePoll {
         out.extend_from_slice(b"LOCATE");
         push_proxy(self.asker, out);
         for number in [self.number, self.turns, self.hops] {
-            push_field(number.into(), out);
+            push_field(number, out);
         }
         push_text(ip_text(self.backend).as_bytes(), out);
         let votes = self.votes;
@@ -76,7 +77,7 @@ impl LocatePoll {
             votes.for_proposed,
             votes.for_owner,
         ] {
-            push_field(count.into(), out);
+            push_field(count, out);
         }
         if let Some(address) = self.proposed {
             push_text(ip_text(address).as_bytes(), out);

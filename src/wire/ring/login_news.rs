@@ -3,9 +3,10 @@
 use std::net::IpAddr;
 
 use super::fields::Fields;
-use super::query::{push_field, push_proxy, push_text};
+use super::query::{push_proxy, push_text};
 use super::{MemberId, RingError};
 use crate::ip_text::ip_text;
+use crate::line::push_field;
 
 /// Most bytes of an account's name. With every byte escaped the line still fits.
 pub const MAX_ACCOUNT: usize = 320;
@@ -107,7 +108,7 @@ impl WrongPassword {
             | (u32::from(self.origin_slows) << 4);
         let fingerprint = self.fingerprint.map_or(NO_FINGERPRINT, u32::from);
         for number in [self.age, self.delay, fingerprint, flags] {
-            push_field(number.into(), out);
+            push_field(number, out);
         }
     }
 }
@@ -148,7 +149,7 @@ impl LoginLine {
         push_field(self.number, out);
         push_text(ip_text(news.network).as_bytes(), out);
         push_text(&news.account, out);
-        push_field(news.is_master.into(), out);
+        push_field(news.is_master, out);
         push_field(news.kind.number() as u64, out);
         if let NewsKind::Wrong(wrong) = news.kind {
             wrong.push(out);

@@ -1,8 +1,9 @@
 //! `MAY-MOVE`: is a delivery or command under way for these users? (docs/protocol/ring.md, deliveries and commands)
 
 use super::fields::Fields;
-use super::query::{push_field, push_proxy, push_text};
+use super::query::{push_proxy, push_text};
 use super::{Hash, MemberId, RingError};
+use crate::line::push_field;
 
 /// Most users of a line. With the longest addresses, numbers and texts it still fits.
 pub const MAX_MAY_MOVE: usize = 50;
@@ -90,12 +91,12 @@ impl MayMove {
         push_proxy(self.asker, out);
         let head = [self.number, self.turns, self.hops, self.users.len() as u32];
         for number in head.into_iter().chain(self.users.iter().map(|it| it.get())) {
-            push_field(number.into(), out);
+            push_field(number, out);
         }
         if let Some(task) = &self.task {
             push_proxy(task.proxy, out);
-            push_field(task.hash.get().into(), out);
-            push_field(task.seconds.into(), out);
+            push_field(task.hash.get(), out);
+            push_field(task.seconds, out);
             push_text(task.activity.as_bytes(), out);
             push_text(task.user.as_bytes(), out);
         }

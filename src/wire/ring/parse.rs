@@ -4,16 +4,15 @@ use std::borrow::Cow;
 
 use memchr::memchr;
 
-use super::error::shown;
-use super::fields::{Fields, split_word, text, time_of, u64_of};
+use super::fields::{Fields, text, time_of, u64_of};
 use super::{
     AnswerPart, Broadcast, CONSISTENT_HASHING, Command, Context, Drain, HOMING_FIELD, HandUser,
     HandUsers, HomesRound, Host, JOINING_FIELD, Load, MAJOR, MAX_LINE, MAX_WEIGHT, MINOR_USER_TIME,
     MayMove, Moved, Origin, PROTOCOL, Query, RECALLS_FIELD, RecordLine, RingError, Role, RollCall,
-    Segment, Settings, Stage, Stamps, Sync, TLS_FIELD,
+    Segment, Settings, Stage, Stamps, Sync, TLS_FIELD, quiet, usual,
 };
-use super::{quiet, usual};
 use crate::identity::BackendId;
+use crate::line::{shown, split_word};
 
 /// A line, read as far as it is safe to read it at once.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,7 +4,7 @@
 use super::fields::Fields;
 use super::{MemberId, RingError, Segment};
 use crate::ip_text::ip_text;
-use crate::line::{escape_into, push_number};
+use crate::line::{escape_into, push_field};
 
 /// Tells a query from all others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,7 +66,7 @@ impl Query {
 
     pub(super) fn push(&self, out: &mut Vec<u8>) {
         self.id.push(b"QUERY", out);
-        push_field(self.hops.into(), out);
+        push_field(self.hops, out);
         push_text(&self.question, out);
     }
 }
@@ -86,8 +86,8 @@ impl AnswerPart {
     pub(super) fn push(&self, out: &mut Vec<u8>) {
         self.id.push(b"ANSWER", out);
         push_proxy(self.from, out);
-        push_field(self.index.into(), out);
-        push_field(self.is_last.into(), out);
+        push_field(self.index, out);
+        push_field(self.is_last, out);
         push_text(&self.bytes, out);
     }
 }
@@ -101,11 +101,6 @@ fn read_payload(fields: &mut Fields<'_>) -> Result<Vec<u8>, RingError> {
     }
 }
 
-pub(super) fn push_field(number: u64, out: &mut Vec<u8>) {
-    out.push(b'\t');
-    push_number(number, out);
-}
-
 pub(super) fn push_text(text: &[u8], out: &mut Vec<u8>) {
     out.push(b'\t');
     escape_into(text, out);
@@ -114,5 +109,5 @@ pub(super) fn push_text(text: &[u8], out: &mut Vec<u8>) {
 pub(super) fn push_proxy(proxy: MemberId, out: &mut Vec<u8>) {
     out.push(b'\t');
     out.extend_from_slice(ip_text(proxy.released_form().ip()).as_bytes());
-    push_field(proxy.released_form().port().into(), out);
+    push_field(proxy.released_form().port(), out);
 }

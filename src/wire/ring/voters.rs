@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::fields::Fields;
 use super::{MemberId, RingError};
 use crate::dns_name::id_of_hash;
-use crate::line::push_number;
+use crate::line::push_field;
 
 /// Most voters of a ring. The longest [`Ballot`] with this many still fits into a line.
 pub const MAX_VOTERS: usize = 24;
@@ -266,11 +266,6 @@ impl Ballot {
             }
         }
     }
-}
-
-fn push_field(number: impl Into<u64>, out: &mut Vec<u8>) {
-    out.push(b'\t');
-    push_number(number.into(), out);
 }
 
 #[cfg(test)]

@@ -1,17 +1,16 @@
 //! Operators' commands: what each waits for, and which part carries it out.
 
 use crate::backends::{BackendError, NewBackend};
-use crate::ring::Ring;
 use crate::ring::backends::Fate;
 use crate::ring::backends::commands::{SetWeight, add_named, discover, set_down, set_weight};
 use crate::ring::commands::{Admission, FlushCommand};
-use crate::ring::drains;
 use crate::ring::driver::{
     Asker, Change, CommandError, Event, Kick, Request, RequestError, Table, Ticket, TierCommand,
 };
 use crate::ring::moves::UserMoves;
 use crate::ring::records::home_sync;
 use crate::ring::tier::questions::SingleMove;
+use crate::ring::{Ring, drains};
 use crate::{Mono, UserHash};
 use homing_wire::identity::BackendId;
 use homing_wire::ring::{Broadcast as FloodedLine, Command, Hash, MemberId};

@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use crate::backends::BackendError;
-use crate::ring::Ring;
 use crate::ring::commands::{GracePeriod, GracefulCommand, Mover, QuietAnswer, is_quiet};
-use crate::ring::drains;
 use crate::ring::driver::{
     CommandError, Graceful, LocalProxy, Request, RequestError, Table, Ticket, TierCommand,
 };
 use crate::ring::moves::leaving::MoveStart;
 use crate::ring::tier::questions::{Plan, Proposal, QuietPurpose, SingleMove};
+use crate::ring::{Ring, drains};
 use crate::{Mono, TagId, UserKey, Wall};
 
 /// Questions that one input may begin: enough for all inquiries that a proxy queues.

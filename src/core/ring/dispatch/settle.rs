@@ -1,12 +1,11 @@
 //! What the ring does at the end of every input, and when it wants the next one.
 
 use crate::Mono;
-use crate::ring::Ring;
 use crate::ring::commands::Mover;
-use crate::ring::drains;
 use crate::ring::driver::{RequestError, Table};
 use crate::ring::records::home_sync;
 use crate::ring::standbys::switching;
+use crate::ring::{Ring, drains};
 use homing_wire::ring::MAX_LINE;
 
 impl Ring {

@@ -44,7 +44,7 @@ pub(crate) struct MoveLine {
 }
 
 /// All moves that this proxy takes part in.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct UserMoves {
     running: Moves,
     log: MoveLog,
@@ -55,15 +55,6 @@ pub(crate) struct UserMoves {
 }
 
 impl UserMoves {
-    pub fn new() -> UserMoves {
-        UserMoves {
-            running: Moves::new(),
-            log: MoveLog::default(),
-            held: BTreeMap::new(),
-            joiner_moves: BTreeMap::new(),
-        }
-    }
-
     /// The moves whose sessions are being ended, or that wait for other proxies' USER-KILLED.
     pub fn running(&self) -> &Moves {
         &self.running

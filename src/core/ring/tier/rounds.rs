@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use crate::backends::{Backend, Backends};
-use crate::members::{OwnRound, OwnSync, Parked, SyncVerdict};
+use crate::members::{OwnRound, OwnSync, SyncVerdict};
 use crate::ring::driver::{ConnId, Event, Now, Table};
 use crate::ring::mesh::{Mesh, PeerConnection};
 use crate::ring::timers::Timer;
@@ -387,12 +387,7 @@ impl Rounds {
         }
         self.has_parked = true;
         if let Some(member) = mesh.members_mut().get_mut(sync.proxy) {
-            member.parked = Some(Parked {
-                seq: sync.seq,
-                minor: sync.minor,
-                time: sync.time.unwrap_or(0),
-                hosts_hash: sync.hosts_hash,
-            });
+            member.parked = Some(sync);
         }
     }
 
@@ -405,14 +400,7 @@ impl Rounds {
         let proxies: Vec<MemberId> = mesh.members().iter().map(|member| member.id).collect();
         for proxy in proxies {
             let member = mesh.members_mut().get_mut(proxy);
-            if let Some(parked) = member.and_then(|member| member.parked.take()) {
-                let sync = Sync {
-                    proxy,
-                    seq: parked.seq,
-                    minor: parked.minor,
-                    time: Some(parked.time),
-                    hosts_hash: parked.hosts_hash,
-                };
+            if let Some(sync) = member.and_then(|member| member.parked.take()) {
                 self.forward(sync, mesh, table);
             }
         }

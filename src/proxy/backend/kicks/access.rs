@@ -18,8 +18,7 @@ use crate::backend::secured::Secured;
 use crate::backend::tls_choice::{logins_need_tls, with_starttls};
 use homing_core::snapshot::Snapshot;
 use homing_dial::backend::{DialPlan, Dialer, TlsPlan, UpstreamTls};
-use homing_wire::identity::BackendId;
-use homing_wire::identity::BackendService;
+use homing_wire::identity::{BackendId, BackendService};
 
 /// The ports, passwords and TLS of all backends, in one version of the configuration.
 pub(crate) struct DoveadmAccess {

@@ -3,10 +3,9 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use homing_mail::Secret;
 use homing_mail::check::{About, RefusalPolicy, Verdict};
-use homing_mail::nginx;
 use homing_mail::sasl::Credentials;
+use homing_mail::{Secret, nginx};
 
 use super::{Ticket, ended};
 use crate::auth::password_check::Server;
@@ -17,8 +16,7 @@ use homing_os::clock::nanos;
 use homing_os::driver::{Driver, Event};
 use homing_os::io::UnixAddress;
 use homing_settings::mail_auth::AuthServerAddress;
-use homing_tls::Stream;
-use homing_tls::TlsPeer;
+use homing_tls::{Stream, TlsPeer};
 use homing_wire::wiping::append;
 
 /// The connect timeout for one address.
