@@ -1,6 +1,5 @@
 //! The machine of the ring together with what it works on: the table that serving cores share.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -9,10 +8,9 @@ use crate::ring_tls::Certificates;
 use crate::state::{SavedUsers, VoteFile};
 use homing_core::pairs::{Standby, Standbys};
 use homing_core::ring::{
-    ConnId, Draining, Event, Input, Limits, Now, Output, Permission, Recall, Report,
-    RestoredRecords, Ring, RingState, RingView, Tls, Whereabouts,
+    ConnId, Event, Input, Limits, Now, Output, Recall, Report, RestoredRecords, Ring, RingState,
+    Tls, Whereabouts,
 };
-use homing_core::split::Split;
 use homing_core::user_hash::cut_master_user;
 use homing_core::{Mono, UserHash, UserKey};
 use homing_dovecot::sessions::{DovecotSession, User};
@@ -21,10 +19,8 @@ use homing_proxy::MailProxy;
 use homing_settings::{Config, TagSettings};
 use homing_user_table::UserTable;
 use homing_wire::audit::AuditEntry;
-use homing_wire::dns_name::DnsName;
-use homing_wire::identity::BackendId;
-use homing_wire::ring::{MemberId, SavedVotes};
-use homing_wire::upgrade_state::{RingKnowledge, WaitingCommand};
+use homing_wire::ring::MemberId;
+use homing_wire::upgrade_state::WaitingCommand;
 use homing_wire::words::counted;
 
 /// The configuration in the units of the ring's state machine, which cannot read [`Config`] itself.
@@ -73,6 +69,12 @@ fn tls(config: &Config) -> Tls {
 
 /// What [`super::RingIo`] needs of the machine, so that sockets can be tested with another one.
 pub trait Machine {
+    /// The state of the ring, for questions.
+    fn ring(&self) -> &Ring;
+
+    /// The state of the ring, for an upgrade to save and restore.
+    fn ring_mut(&mut self) -> &mut Ring;
+
     /// Handles one input.
     fn handle(&mut self, input: Input<'_>, now: Now);
 
@@ -88,21 +90,11 @@ pub trait Machine {
     /// Whether somebody may be waiting for what other proxies say.
     fn is_awaited(&self) -> bool;
 
-    /// What the mail threads may do.
-    fn permission(&self) -> Permission {
-        Permission::Always
-    }
-
     /// A number for a connection that was accepted.
     fn next_conn(&mut self) -> ConnId;
 
     /// The certificates for new connections; `None`: they are plain.
     fn certificates(&self) -> Option<Arc<Certificates>>;
-
-    /// The names of the proxies. Empty in a ring of addresses.
-    fn member_names(&self) -> BTreeMap<MemberId, DnsName> {
-        BTreeMap::new()
-    }
 
     /// Sessions that were there at the start; false: it is too early to place their users.
     fn learn(&mut self, learnt: &[DovecotSession], now: Now) -> bool;
@@ -122,41 +114,8 @@ pub trait Machine {
     /// One line for the log.
     fn summary(&self) -> String;
 
-    /// Our place among the proxies by address, from 0.
-    fn rank(&self) -> usize;
-
-    /// Whether there is such a backend.
-    fn has_backend(&self, backend: BackendId) -> bool;
-
-    /// The ring as this proxy sees it.
-    fn ring_view(&self) -> RingView;
-
     /// The rows of DIRECTOR-LIST.
     fn report(&self, now: Now) -> Report;
-
-    /// The rows of HOMING-DRAIN-LIST.
-    fn drains(&self) -> Vec<Draining>;
-
-    /// The commands that are set aside for the next process.
-    fn waiting_commands(&self) -> &[WaitingCommand] {
-        &[]
-    }
-
-    /// See [`Ring::restore_knowledge`].
-    fn restore_knowledge(&mut self, _knowledge: RingKnowledge) {}
-
-    /// See [`Ring::recall_votes`].
-    fn recall_votes(&mut self, _votes: SavedVotes) {}
-
-    /// See [`Ring::split`].
-    fn split(&self) -> Split {
-        Split::default()
-    }
-
-    /// See [`Ring::save_for_upgrade`].
-    fn save_for_upgrade(&mut self) -> Option<RingKnowledge> {
-        None
-    }
 
     /// What is known of a user under a tag.
     fn whereabouts(&mut self, hash: UserHash, tag: &[u8], now: Now) -> Option<Whereabouts>;
@@ -228,11 +187,6 @@ impl Driver {
         self.ring.restore_commands(commands, has_left);
     }
 
-    /// The machine, to be asked.
-    pub fn ring(&self) -> &Ring {
-        &self.ring
-    }
-
     /// The log names a command as the cause of the sessions that it ends.
     fn note_command(&self, entry: &AuditEntry, elsewhere: Option<MemberId>) {
         let mail = &self.table.mail;
@@ -249,6 +203,14 @@ fn who(id: Option<MemberId>) -> String {
 }
 
 impl Machine for Driver {
+    fn ring(&self) -> &Ring {
+        &self.ring
+    }
+
+    fn ring_mut(&mut self) -> &mut Ring {
+        &mut self.ring
+    }
+
     fn handle(&mut self, input: Input<'_>, now: Now) {
         if let Input::Audit(entry) = input {
             self.note_command(entry, None);
@@ -293,20 +255,12 @@ impl Machine for Driver {
         self.ring.is_awaited()
     }
 
-    fn permission(&self) -> Permission {
-        self.ring.permission()
-    }
-
     fn next_conn(&mut self) -> ConnId {
         self.ring.next_conn()
     }
 
     fn certificates(&self) -> Option<Arc<Certificates>> {
         self.certificates.clone()
-    }
-
-    fn member_names(&self) -> BTreeMap<MemberId, DnsName> {
-        self.ring.member_names()
     }
 
     fn take_published(&mut self) -> bool {
@@ -400,44 +354,8 @@ impl Machine for Driver {
         )
     }
 
-    fn rank(&self) -> usize {
-        self.ring.members().rank()
-    }
-
-    fn has_backend(&self, backend: BackendId) -> bool {
-        self.ring.backends().find(backend).is_some()
-    }
-
-    fn ring_view(&self) -> RingView {
-        self.ring.view()
-    }
-
     fn report(&self, now: Now) -> Report {
         self.ring.report(now)
-    }
-
-    fn drains(&self) -> Vec<Draining> {
-        self.ring.drains()
-    }
-
-    fn waiting_commands(&self) -> &[WaitingCommand] {
-        self.ring.waiting_commands()
-    }
-
-    fn restore_knowledge(&mut self, knowledge: RingKnowledge) {
-        self.ring.restore_knowledge(knowledge);
-    }
-
-    fn recall_votes(&mut self, votes: SavedVotes) {
-        self.ring.recall_votes(votes);
-    }
-
-    fn split(&self) -> Split {
-        self.ring.split()
-    }
-
-    fn save_for_upgrade(&mut self) -> Option<RingKnowledge> {
-        Some(self.ring.save_for_upgrade())
     }
 
     fn whereabouts(&mut self, hash: UserHash, tag: &[u8], now: Now) -> Option<Whereabouts> {

@@ -256,7 +256,7 @@ impl<M: Machine> RingIo<M> {
         if self.left {
             self.leave();
         } else if let Some(permit) = &mut self.permit {
-            permit.end_turn(self.machine.permission());
+            permit.end_turn(self.machine.ring().permission());
         }
         self.plan();
         Ok(happened || due || self.taken > 0)
@@ -555,7 +555,8 @@ impl<M: Machine> RingIo<M> {
                     .lock()
                     .happened(&event, self.now.wall, self.now.mono);
                 // A proxy that serves alone has said that, and is in no ring that could be synced.
-                if !matches!(event, RingEvent::Synced(_)) || !self.machine.split().is_alone() {
+                if !matches!(event, RingEvent::Synced(_)) || !self.machine.ring().split().is_alone()
+                {
                     self.log.event(&event, self.now.mono);
                 }
             }

@@ -149,7 +149,7 @@ impl RingThread {
         let on_inquiry = move || own_mailbox.send(Message::Input(Input::QuietInquiries));
         setup.own.brute_force.news.attach_ring(Arc::new(on_news));
         setup.own.registry.attach_ring(Arc::new(on_inquiry));
-        let permission = ring.machine.permission();
+        let permission = ring.machine.ring().permission();
         ring.permit = Some(PermitKeeper::new(Arc::clone(&user_table), permission));
         ring.health = Some(setup.health);
         ring.user_table = Some(Arc::clone(&user_table));
@@ -270,7 +270,7 @@ fn serve(mut ring: RingIo<Driver>) {
         let now = ring.now;
         if now.mono >= next_look {
             next_look = now.mono.after(Mono::SECOND);
-            let missing = ring.machine.ring_view().missing(&[], now.mono);
+            let missing = ring.machine.ring().view().missing(&[], now.mono);
             ring.ring_history
                 .lock()
                 .note_unreachable(&missing, now.wall);
@@ -327,7 +327,7 @@ impl<M: Machine> RingIo<M> {
                     self.replies.send((ticket, reply));
                 }
                 Message::Drains(ticket) => {
-                    let drains = self.machine.drains();
+                    let drains = self.machine.ring().drains();
                     self.replies.send((ticket, Reply::Drains(drains)));
                 }
                 Message::Why(ticket, hash, tag) => {
@@ -348,14 +348,16 @@ impl<M: Machine> RingIo<M> {
                     let _ = sender.try_send(self.machine.summary());
                 }
                 Message::WaitingCommands(sender) => {
-                    let _ = sender.try_send(self.machine.waiting_commands().to_vec());
+                    let _ = sender.try_send(self.machine.ring().waiting_commands().to_vec());
                 }
-                Message::RestoreKnowledge(knowledge) => self.machine.restore_knowledge(*knowledge),
-                Message::RestoreVotes(votes) => self.machine.recall_votes(*votes),
+                Message::RestoreKnowledge(knowledge) => {
+                    self.machine.ring_mut().restore_knowledge(*knowledge)
+                }
+                Message::RestoreVotes(votes) => self.machine.ring_mut().recall_votes(*votes),
                 Message::LeaveForUpgrade(successor) => self.successor = Some(successor),
                 Message::Rank(sender) => {
                     // As above.
-                    let _ = sender.try_send(self.machine.rank());
+                    let _ = sender.try_send(self.machine.ring().members().rank());
                 }
                 Message::RingView(sender) => {
                     // As above.
@@ -370,13 +372,13 @@ impl<M: Machine> RingIo<M> {
     fn view(&self) -> RingView {
         RingView {
             certificate_expires: self.machine.certificates().and_then(|it| it.ends()),
-            ..self.machine.ring_view()
+            ..self.machine.ring().view()
         }
     }
 
     /// An operator's command is an event here, and a line in the logs of other proxies.
     fn audit(&mut self, entry: &AuditEntry) {
-        let me = self.machine.ring_view().me;
+        let me = self.machine.ring().view().me;
         let now = self.now;
         self.ring_history
             .lock()
@@ -421,7 +423,7 @@ impl<M: Machine> RingIo<M> {
         let at = self.removals.iter().position(|(it, _)| *it == ticket);
         if let Some((_, backend)) = at.map(|at| self.removals.swap_remove(at))
             && let Some(handle) = &self.health
-            && !self.machine.has_backend(backend)
+            && self.machine.ring().backends().find(backend).is_none()
         {
             handle.send(health::Message::Removed(backend));
         }
@@ -456,11 +458,9 @@ impl<M: Machine> RingIo<M> {
             }
         }
         self.flush_all();
-        if let Some(successor) = self.successor.take()
-            && let Some(knowledge) = self.machine.save_for_upgrade()
-        {
+        if let Some(successor) = self.successor.take() {
             // The channel has room, and control waits for the end of this thread.
-            let _ = successor.try_send(knowledge);
+            let _ = successor.try_send(self.machine.ring_mut().save_for_upgrade());
         }
         self.handle(Input::Leave);
         self.settle();

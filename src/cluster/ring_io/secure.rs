@@ -19,7 +19,7 @@ impl<M: Machine> RingIo<M> {
         };
         match (self.machine.certificates(), conn.dialled) {
             (Some(certificates), Some(proxy)) => {
-                let name = self.machine.member_names().remove(&proxy);
+                let name = self.machine.ring().member_names().remove(&proxy);
                 let subject = name.map_or(Subject::Address(conn.peer), Subject::Name);
                 let mut ask = Vec::new();
                 conn.link = RingTransport::ask(certificates, subject, &mut ask);
@@ -57,7 +57,7 @@ impl<M: Machine> RingIo<M> {
         let unsent = conn.unsent;
         let (is_secure, peer) = (conn.link.is_secure(), conn.peer);
         if is_secure && !was_secure {
-            let mut proven = self.machine.member_names();
+            let mut proven = self.machine.ring().member_names();
             proven.retain(|_, name| conn.link.proves(&Subject::Name(name.clone())));
             if !proven.is_empty() {
                 self.handle(Input::Proven(id, &Vec::from_iter(proven.into_keys())));

@@ -20,7 +20,7 @@ impl<M: Machine> RingIo<M> {
             return;
         }
         self.splits.next_look = now.after(Mono::SECOND);
-        match self.splits.watch.look(self.machine.split(), now) {
+        match self.splits.watch.look(self.machine.ring().split(), now) {
             Some(SplitNews::Split(line)) => tracing::warn!("{}", with_names(&line)),
             Some(SplitNews::Whole) => {
                 tracing::info!("the split of the ring is over: all proxies are reached");

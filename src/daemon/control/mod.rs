@@ -69,7 +69,7 @@ use homing_cluster::dns::{Dns, MemberNames};
 use homing_cluster::health::{self, HealthThread};
 use homing_cluster::messages::health::HealthHandle;
 use homing_cluster::ring_io::ring_thread::RingThread;
-use homing_cluster::ring_io::{self, Driver};
+use homing_cluster::ring_io::{self, Driver, Machine};
 use homing_cluster::ring_tls::Certificates;
 use homing_cluster::state::{self, SavedUsers, StateThread};
 use homing_cluster::user_map::{MapFile, UserMapLoader};

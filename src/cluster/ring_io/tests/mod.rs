@@ -8,13 +8,16 @@ use nix::poll::{PollFlags, PollTimeout};
 
 use super::*;
 use crate::ring_tls::Certificates;
-use homing_core::ring::{Answer, Flush, FlushResult, Kick, Report, Request, Ticket, TierCommand};
+use homing_core::ring::{
+    Answer, Flush, FlushResult, Kick, Report, Request, Ring, Ticket, TierCommand,
+};
+use homing_core::snapshot_builder::{self, SnapshotBuilder};
+use homing_core::user_hash::Template;
 use homing_core::users::SHARDS;
 use homing_core::{TagId, UserHash};
 use homing_dovecot::cores::Message as News;
 use homing_os::io::wait;
 use homing_wire::admin::{DirectorRow, RingStatus};
-use homing_wire::identity::BackendId;
 
 mod down;
 mod others;
@@ -45,8 +48,31 @@ enum Recorded {
     Other,
 }
 
+/// A ring of one that gets no input.
+struct IdleRing(Ring);
+
+impl Default for IdleRing {
+    fn default() -> IdleRing {
+        let config = snapshot_builder::Config {
+            expire_secs: 900,
+            username_hash: Arc::new(Template::parse("%Lu", &|_| None).unwrap()),
+            master_user_separator: None,
+            hasher: ahash::RandomState::with_seed(1),
+        };
+        let builder = SnapshotBuilder::new(config, std::iter::empty()).unwrap();
+        let me = MemberId::new(OWN.parse().unwrap(), 9090);
+        let limits = limits(&homing_settings::Config::default());
+        let now = Now {
+            wall: clock::wall(),
+            mono: clock::mono(),
+        };
+        IdleRing(Ring::new(builder, me, [], limits, now).unwrap())
+    }
+}
+
 #[derive(Default)]
 struct Script {
+    ring: IdleRing,
     recorded: Vec<Recorded>,
     outputs: Vec<Output>,
     buffers: BTreeMap<ConnId, Vec<u8>>,
@@ -59,12 +85,16 @@ struct Script {
 }
 
 impl Machine for Script {
-    fn is_awaited(&self) -> bool {
-        self.awaited
+    fn ring(&self) -> &Ring {
+        &self.ring.0
     }
 
-    fn drains(&self) -> Vec<homing_core::ring::Draining> {
-        Vec::new()
+    fn ring_mut(&mut self) -> &mut Ring {
+        &mut self.ring.0
+    }
+
+    fn is_awaited(&self) -> bool {
+        self.awaited
     }
 
     fn whereabouts(
@@ -82,18 +112,6 @@ impl Machine for Script {
 
     fn recall(&mut self, _: &mut crate::state::SavedUsers, _: Now) -> bool {
         true
-    }
-
-    fn has_backend(&self, _: BackendId) -> bool {
-        false
-    }
-
-    fn rank(&self) -> usize {
-        0
-    }
-
-    fn ring_view(&self) -> homing_core::ring::RingView {
-        unreachable!("no health is checked here")
     }
 
     fn handle(&mut self, input: Input<'_>, _: Now) {
