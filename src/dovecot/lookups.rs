@@ -17,7 +17,7 @@ use homing_core::lookup::{
 use homing_core::parking::{Parked, ParkedId};
 use homing_core::user_hash::cut_master_user;
 use homing_core::users::Decision;
-use homing_core::{BackendSlot, DelayReason, Mono, Refusal, UserHash, UserKey, Via};
+use homing_core::{BackendSlot, DelayReason, Refusal, UserHash, UserKey, Via};
 use homing_wire::anvil::can_be_told;
 use homing_wire::auth::{Found, Reply, parse_refused, parse_reply};
 use homing_wire::home::HomeFailure;
@@ -409,11 +409,7 @@ impl Context {
 
     /// Parks a lookup. True: there is no room, and it was answered with a failure.
     fn park(&mut self, waiting: Waiting, reason: DelayReason, conn: &mut LoginConnection) -> bool {
-        let deadline = Mono(
-            self.now
-                .0
-                .saturating_add(homing_os::clock::nanos(self.config.load().lookup_timeout)),
-        );
+        let deadline = self.now + self.config.load().lookup_timeout;
         let parked = Parked {
             reason,
             since: self.now,

@@ -252,22 +252,13 @@ impl MoveKey {
     }
 }
 
-fn after(now: Mono, time: u64) -> Mono {
-    Mono(now.0.saturating_add(time))
-}
-
 impl Moves {
-    /// An empty set of moves.
-    pub fn new() -> Moves {
-        Moves::default()
-    }
-
     /// A move begins. `false`: this user is moving already; that move goes on, as its issuer's and with
     /// the old backend of its beginning, to the new backend of this one. A delay begins again, for others
     /// may only now end sessions. For the same reason a flush script gets at least that long before it times out.
     pub fn begin(&mut self, begin: Begin, context: &Context, out: &mut Vec<Effect>) -> bool {
         let move_key = MoveKey::of(begin.key);
-        let deadline = after(context.now, context.limit);
+        let deadline = context.now.after(context.limit);
         if let Some(record) = self.records.get_mut(&move_key) {
             record.new = begin.new;
             record.alone &= begin.alone;
@@ -280,7 +271,7 @@ impl Moves {
             if record.state == State::Delay {
                 record.delay(move_key, &mut self.deadlines, context);
             } else if record.state == State::Flushing {
-                let earliest = after(context.now, context.kick_delay);
+                let earliest = context.now.after(context.kick_delay);
                 record.set_deadline(record.deadline.max(earliest), move_key, &mut self.deadlines);
             }
             return false;
@@ -404,7 +395,7 @@ impl Moves {
         record.delay(move_key, &mut self.deadlines, context);
         if succeeded && record.later.is_none() {
             // The delay would have covered lines that were written before USER-MOVE was read.
-            let until = after(context.now, context.kick_delay);
+            let until = context.now.after(context.kick_delay);
             self.settled.insert(move_key, until);
             self.end(move_key, None, out);
         }
@@ -556,7 +547,7 @@ impl Record {
         context: &Context,
     ) {
         self.state = State::Delay;
-        self.set_deadline(after(context.now, context.kick_delay), move_key, deadlines);
+        self.set_deadline(context.now.after(context.kick_delay), move_key, deadlines);
     }
 
     fn set_deadline(

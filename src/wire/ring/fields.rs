@@ -152,7 +152,7 @@ pub(super) fn text(field: &[u8]) -> Cow<'_, [u8]> {
 }
 
 /// Digits only, any number of leading zeros.
-fn digits(text: &[u8]) -> Option<u64> {
+pub(super) fn u64_of(text: &[u8]) -> Option<u64> {
     if text.is_empty() {
         return None;
     }
@@ -163,24 +163,20 @@ fn digits(text: &[u8]) -> Option<u64> {
 }
 
 pub(super) fn u32_of(text: &[u8]) -> Option<u32> {
-    digits(text)?.try_into().ok()
-}
-
-pub(super) fn u64_of(text: &[u8]) -> Option<u64> {
-    digits(text)
+    u64_of(text)?.try_into().ok()
 }
 
 /// A signed 64-bit number; what is before 1970 is as good as 1970.
 pub(super) fn time_of(text: &[u8]) -> Option<u64> {
     const MOST: u64 = i64::MAX as u64;
     match text.strip_prefix(b"-") {
-        Some(negative) => digits(negative).filter(|n| *n <= MOST + 1).map(|_| 0),
-        None => digits(text).filter(|n| *n <= MOST),
+        Some(negative) => u64_of(negative).filter(|n| *n <= MOST + 1).map(|_| 0),
+        None => u64_of(text).filter(|n| *n <= MOST),
     }
 }
 
 fn port_of(text: &[u8]) -> Option<u16> {
-    digits(text)?.try_into().ok().filter(|port| *port > 0)
+    u64_of(text)?.try_into().ok().filter(|port| *port > 0)
 }
 
 fn ip_of(text: &[u8]) -> Option<IpAddr> {

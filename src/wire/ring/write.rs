@@ -12,7 +12,7 @@ use super::{
 };
 use crate::identity::BackendId;
 use crate::ip_text::{Quad, ip_text};
-use crate::line::push_number;
+use crate::line::{push_field, push_number};
 
 /// The two versions that the form of a line depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,8 +92,14 @@ impl Command<'_> {
                 joining,
                 recalls,
             } => push_version((*minor, *homing), [*tls, *joining, *recalls], out),
-            Command::Me { id, time } => push_me(*id, *time, out),
-            Command::Options => push_options(out),
+            Command::Me { id, time } => {
+                named(b"ME", *id, out);
+                time.iter().for_each(|time| push_field(*time, out));
+            }
+            Command::Options => {
+                word(b"OPTIONS", out);
+                raw(CONSISTENT_HASHING, out);
+            }
             Command::HostHandStart(flag) => flagged(b"HOST-HAND-START", *flag, out),
             Command::HostHandEnd(flag) => flagged(b"HOST-HAND-END", *flag, out),
             Command::HandHost(host) => {
@@ -105,11 +111,19 @@ impl Command<'_> {
             Command::HandUsers(users) => push_users(b"UU", users, out),
             Command::Users(users) => push_users(b"USERS", users, out),
             Command::Done => word(b"DONE", out),
-            Command::Ask { hash, tag } => push_ask(*hash, tag, out),
+            Command::Ask { hash, tag } => {
+                word(b"ASK", out);
+                push_field(hash.get(), out);
+                push_text(tag, out);
+            }
             Command::Ping(load) => push_load(b"PING", *load, out),
             Command::Pong(load) => push_load(b"PONG", *load, out),
             Command::Settings(settings) => push_settings(settings, out),
-            Command::BackendGone { backend, when } => push_gone(*backend, *when, out),
+            Command::BackendGone { backend, when } => {
+                word(b"HOST-GONE", out);
+                address(backend.released_form(), out);
+                push_field(*when, out);
+            }
             Command::Connect(id) => named(b"CONNECT", *id, out),
             Command::Quit(text) => push_quit(text, out),
             Command::Director(id) => named(b"DIRECTOR", *id, out),
@@ -117,12 +131,19 @@ impl Command<'_> {
                 word(b"NAME", out);
                 raw(name.written().as_bytes(), out);
             }
-            Command::Joined { proxy, number } => push_joined(*proxy, *number, out),
+            Command::Joined { proxy, number } => {
+                named(b"JOINED", *proxy, out);
+                push_field(*number, out);
+            }
             Command::Ordered {
                 proxy,
                 number,
                 text,
-            } => push_ordered(*proxy, *number, text, out),
+            } => {
+                named(b"ORDERED", *proxy, out);
+                push_field(*number, out);
+                push_text(text, out);
+            }
             Command::Drain(drain) => push_drain(drain, out),
             Command::Quiet {
                 proxy,
@@ -157,10 +178,13 @@ impl Command<'_> {
             Command::Sync(sync) => push_sync(sync, versions.peer, out),
             Command::User {
                 hash,
-                backend: host,
+                backend,
                 time,
-            } => push_user(*hash, *host, *time, versions, out),
-            Command::UserKilled(hash) => push_killed(*hash, out),
+            } => push_user(*hash, *backend, *time, versions, out),
+            Command::UserKilled(hash) => {
+                word(b"USER-KILLED", out);
+                push_field(hash.get(), out);
+            }
             Command::Broadcast(origin, broadcast) => {
                 broadcast.push(*origin, versions.ring, out);
                 broadcast.push_stamps(start, versions, out);
@@ -189,7 +213,7 @@ impl Broadcast<'_> {
             Broadcast::Host(host) => push_stamps(host, start, versions, out),
             Broadcast::UserMove {
                 stamp: Some(stamp), ..
-            } if versions.level >= RingLevel::ROLL => number(*stamp, out),
+            } if versions.level >= RingLevel::ROLL => push_field(*stamp, out),
             _ => {}
         }
     }
@@ -197,18 +221,15 @@ impl Broadcast<'_> {
     fn push(&self, origin: Origin, ring_minor: u32, out: &mut Vec<u8>) {
         let begin = |name: &[u8], out: &mut Vec<u8>| {
             named(name, origin.proxy, out);
-            number(origin.seq.into(), out);
+            push_field(origin.seq, out);
         };
         let user_at = |name: &[u8], hash: &super::Hash, host: &BackendId, out: &mut Vec<u8>| {
             begin(name, out);
-            number(hash.get().into(), out);
+            push_field(hash.get(), out);
             address(host.released_form(), out);
         };
         match self {
-            Broadcast::UserWeak {
-                hash,
-                backend: host,
-            } => user_at(b"USER-WEAK", hash, host, out),
+            Broadcast::UserWeak { hash, backend } => user_at(b"USER-WEAK", hash, backend, out),
             // A proxy that knows nothing of tags must not give its users to this backend.
             Broadcast::Host(host) if ring_minor < MINOR_TAGS && !host.tag.is_empty() => {
                 begin(b"HOST-REMOVE", out);
@@ -226,11 +247,7 @@ impl Broadcast<'_> {
                 begin(b"HOST-FLUSH", out);
                 address(backend.released_form(), out);
             }
-            Broadcast::UserMove {
-                hash,
-                backend: host,
-                ..
-            } => user_at(b"USER-MOVE", hash, host, out),
+            Broadcast::UserMove { hash, backend, .. } => user_at(b"USER-MOVE", hash, backend, out),
             Broadcast::UserKick(name) => {
                 begin(b"USER-KICK", out);
                 push_text(name, out);
@@ -245,11 +262,11 @@ impl Broadcast<'_> {
             }
             Broadcast::UserKilledEverywhere(hash) => {
                 begin(b"USER-KILLED-EVERYWHERE", out);
-                number(hash.get().into(), out);
+                push_field(hash.get(), out);
             }
             Broadcast::RingOpen(round) => {
                 begin(b"RING-OPEN", out);
-                number((*round).into(), out);
+                push_field(*round, out);
             }
         }
     }
@@ -259,7 +276,7 @@ impl Broadcast<'_> {
 /// field is written: without it the state would be read as the tag.
 fn push_host(host: &Host<'_>, whole: bool, out: &mut Vec<u8>) {
     address(host.id.released_form(), out);
-    number(host.weight.into(), out);
+    push_field(host.weight, out);
     if !whole {
         return;
     }
@@ -272,8 +289,8 @@ fn push_host(host: &Host<'_>, whole: bool, out: &mut Vec<u8>) {
 fn push_version((minor, homing): (u32, u32), flags: [bool; 3], out: &mut Vec<u8>) {
     word(b"VERSION", out);
     raw(PROTOCOL, out);
-    number(MAJOR.into(), out);
-    number(minor.into(), out);
+    push_field(MAJOR, out);
+    push_field(minor, out);
     if homing > 0 {
         raw(HOMING_FIELD, out);
         push_number(homing.into(), out);
@@ -284,65 +301,27 @@ fn push_version((minor, homing): (u32, u32), flags: [bool; 3], out: &mut Vec<u8>
     }
 }
 
-fn push_me(id: MemberId, time: Option<u64>, out: &mut Vec<u8>) {
-    named(b"ME", id, out);
-    time.iter().for_each(|time| number(*time, out));
-}
-
-fn push_joined(proxy: super::MemberId, count: u32, out: &mut Vec<u8>) {
-    named(b"JOINED", proxy, out);
-    number(count.into(), out);
-}
-
-fn push_ask(hash: super::Hash, tag: &[u8], out: &mut Vec<u8>) {
-    word(b"ASK", out);
-    number(hash.get().into(), out);
-    push_text(tag, out);
-}
-
-fn push_ordered(proxy: super::MemberId, count: u32, text: &[u8], out: &mut Vec<u8>) {
-    named(b"ORDERED", proxy, out);
-    number(count.into(), out);
-    push_text(text, out);
-}
-
-fn push_killed(hash: super::Hash, out: &mut Vec<u8>) {
-    word(b"USER-KILLED", out);
-    number(hash.get().into(), out);
-}
-
 fn push_moved(moved: &Moved, out: &mut Vec<u8>) {
     word(b"MOVED", out);
-    number(moved.hash.get().into(), out);
+    push_field(moved.hash.get(), out);
     address(moved.backend.released_form(), out);
-    number(moved.stamp, out);
-    number(moved.is_held.into(), out);
-}
-
-fn push_gone(backend: BackendId, when: u64, out: &mut Vec<u8>) {
-    word(b"HOST-GONE", out);
-    address(backend.released_form(), out);
-    number(when, out);
+    push_field(moved.stamp, out);
+    push_field(moved.is_held, out);
 }
 
 fn push_drain(drain: &Drain, out: &mut Vec<u8>) {
     named(b"DRAIN", drain.proxy, out);
-    number(drain.number.into(), out);
+    push_field(drain.number, out);
     address(drain.backend.released_form(), out);
-    number(drain.state.into(), out);
-    number(drain.rate.into(), out);
+    push_field(drain.state, out);
+    push_field(drain.rate, out);
     // 0: it had none.
-    number(drain.weight.map_or(0, |it| u64::from(it) + 1), out);
-    number(drain.begun, out);
-    number(drain.moved, out);
+    push_field(drain.weight.map_or(0, |it| u64::from(it) + 1), out);
+    push_field(drain.begun, out);
+    push_field(drain.moved, out);
     if drain.until > 0 {
-        number(drain.until, out);
+        push_field(drain.until, out);
     }
-}
-
-fn push_options(out: &mut Vec<u8>) {
-    word(b"OPTIONS", out);
-    raw(CONSISTENT_HASHING, out);
 }
 
 fn push_user(
@@ -354,10 +333,10 @@ fn push_user(
 ) {
     let time = time.filter(|_| versions.peer >= MINOR_USER_TIME);
     word(b"USER", out);
-    number(hash.get().into(), out);
+    push_field(hash.get(), out);
     address(backend.released_form(), out);
     if let Some(time) = time {
-        number(time.min(u32::MAX.into()), out);
+        push_field(time.min(u32::MAX.into()), out);
     }
 }
 
@@ -373,30 +352,30 @@ fn push_quiet(
         Some(_) => named(b"QUIET-IF", proxy, out),
         None => named(b"QUIET", proxy, out),
     }
-    number(count.into(), out);
+    push_field(count, out);
     for field in fields.into_iter().flatten() {
-        number(field.into(), out);
+        push_field(field, out);
     }
     for hash in users {
-        number(hash.get().into(), out);
+        push_field(hash.get(), out);
     }
 }
 
 fn push_not_asked(proxy: MemberId, count: u32, by: MemberId, out: &mut Vec<u8>) {
     named(b"NOT-ASKED", proxy, out);
-    number(count.into(), out);
+    push_field(count, out);
     address(by.released_form().ip(), out);
-    number(by.released_form().port().into(), out);
+    push_field(by.released_form().port(), out);
 }
 
 fn push_settings(settings: &Settings, out: &mut Vec<u8>) {
     word(b"SETTINGS", out);
-    number(settings.username_hash.into(), out);
-    number(settings.user_expire.into(), out);
+    push_field(settings.username_hash, out);
+    push_field(settings.user_expire, out);
     let separator = settings.master_user_separator;
-    number(separator.map_or(0, |byte| 256 + u64::from(byte)), out);
+    push_field(separator.map_or(0, |byte| 256 + u64::from(byte)), out);
     if settings.standbys != 0 {
-        number(settings.standbys.into(), out);
+        push_field(settings.standbys, out);
     }
 }
 
@@ -410,8 +389,8 @@ fn push_stamps(host: &Host<'_>, start: usize, versions: Versions, out: &mut Vec<
         return;
     };
     let before = out.len();
-    number(stamps.ordered.min(i64::MAX as u64), out);
-    number(stamps.emptied.min(i64::MAX as u64), out);
+    push_field(stamps.ordered.min(i64::MAX as u64), out);
+    push_field(stamps.emptied.min(i64::MAX as u64), out);
     if out.len() - start > MAX_LINE {
         out.truncate(before);
     }
@@ -428,7 +407,7 @@ fn push_hand_host(host: &Host<'_>, peer_minor: u32, out: &mut Vec<u8>) {
 fn push_users(name: &[u8], users: &HandUsers<'_>, out: &mut Vec<u8>) {
     word(name, out);
     address(users.backend.released_form(), out);
-    number(users.since.into(), out);
+    push_field(users.since, out);
     raw(users.packed(), out);
 }
 
@@ -441,9 +420,9 @@ fn push_hand_user(user: &HandUser, peer_minor: u32, out: &mut Vec<u8>) {
         },
         out,
     );
-    number(user.hash.get().into(), out);
+    push_field(user.hash.get(), out);
     address(user.backend.released_form(), out);
-    number(user.time.into(), out);
+    push_field(user.time, out);
     if user.weak {
         raw(b"w", out);
     }
@@ -452,18 +431,18 @@ fn push_hand_user(user: &HandUser, peer_minor: u32, out: &mut Vec<u8>) {
 fn push_load(name: &[u8], load: Option<Load>, out: &mut Vec<u8>) {
     word(name, out);
     if let Some(load) = load {
-        number(load.time, out);
-        number(load.waiting, out);
+        push_field(load.time, out);
+        push_field(load.waiting, out);
     }
 }
 
 fn push_sync(sync: &Sync, peer_minor: u32, out: &mut Vec<u8>) {
     named(b"SYNC", sync.proxy, out);
-    number(sync.seq.into(), out);
+    push_field(sync.seq, out);
     if sync.minor > 0 && peer_minor > 0 {
-        number(sync.minor.into(), out);
-        number(sync.time.unwrap_or(0).into(), out);
-        number(sync.hosts_hash.into(), out);
+        push_field(sync.minor, out);
+        push_field(sync.time.unwrap_or(0), out);
+        push_field(sync.hosts_hash, out);
     }
 }
 
@@ -482,22 +461,17 @@ fn word(name: &[u8], out: &mut Vec<u8>) {
 fn named(name: &[u8], id: MemberId, out: &mut Vec<u8>) {
     word(name, out);
     address(id.released_form().ip(), out);
-    number(id.released_form().port().into(), out);
+    push_field(id.released_form().port(), out);
 }
 
 fn flagged(name: &[u8], flag: bool, out: &mut Vec<u8>) {
     word(name, out);
-    number(flag.into(), out);
+    push_field(flag, out);
 }
 
 fn raw(field: &[u8], out: &mut Vec<u8>) {
     out.push(b'\t');
     out.extend_from_slice(field);
-}
-
-fn number(value: u64, out: &mut Vec<u8>) {
-    out.push(b'\t');
-    push_number(value, out);
 }
 
 fn address(ip: IpAddr, out: &mut Vec<u8>) {

@@ -160,7 +160,7 @@ proptest! {
         steps in prop::collection::vec(step(), 0..80),
         kick_delay in prop_oneof![Just(0), Just(KICK_DELAY)],
     ) {
-        let mut moves = Moves::new();
+        let mut moves = Moves::default();
         let mut context = Context { kick_delay, ..at(0) };
         let mut observer = Observer::default();
         let (mut begun, mut ended) = (0, 0);
@@ -187,7 +187,7 @@ proptest! {
             }
         }
         let mut out = Vec::new();
-        moves.tick(after(context.now, MOVE_LIMIT + kick_delay), &mut out);
+        moves.tick(context.now.after(MOVE_LIMIT + kick_delay), &mut out);
         moves.check_invariants();
         observer.follow(&out, &moves);
         ended += out.iter().filter(|e| matches!(e, Effect::Ended { .. })).count();

@@ -98,7 +98,7 @@ fn come_to(state: State, ours: bool) -> Moves {
         flush_script: true,
         ..at(0)
     };
-    let mut moves = Moves::new();
+    let mut moves = Moves::default();
     let mut out = Vec::new();
     moves.begin(begin(USER, ours), &context, &mut out);
     match state {

@@ -162,9 +162,9 @@ fn no_move_takes_no_notice_of_anything() {
     ];
     let context = with_script(at(2 * MOVE_LIMIT));
     for heard in all {
-        assert_eq!(hear(&mut Moves::new(), heard, &context), []);
+        assert_eq!(hear(&mut Moves::default(), heard, &context), []);
         // Nor does the move of another hash.
-        let mut moves = Moves::new();
+        let mut moves = Moves::default();
         moves.begin(begin(STRANGER, false), &at(2 * MOVE_LIMIT), &mut Vec::new());
         assert_eq!(hear(&mut moves, heard, &context), []);
         assert_eq!(moves.state(STRANGER), Some(State::Killing));
@@ -181,14 +181,14 @@ fn a_move_begins_with_the_kick_or_counts_as_kicked() {
         (false, alone, vec![], State::Delay),
         (true, with_script(alone), vec![flush()], State::Flushing),
     ] {
-        let mut moves = Moves::new();
+        let mut moves = Moves::default();
         let got = effects(&mut moves, |moves, out| {
             assert!(moves.begin(begin(USER, ours), &context, out));
         });
         assert_eq!(got, [Effect::Kick(USER)]);
         assert_eq!(moves.state(USER), Some(State::Killing));
 
-        let mut moves = Moves::new();
+        let mut moves = Moves::default();
         let settled = Begin {
             kick: false,
             ..begin(USER, ours)
@@ -211,7 +211,7 @@ fn the_script_needs_an_old_backend_our_move_and_a_setting() {
             flush_script,
             ..no_right()
         };
-        let mut moves = Moves::new();
+        let mut moves = Moves::default();
         let mut out = Vec::new();
         moves.begin(
             Begin {
@@ -250,7 +250,7 @@ fn the_limit_is_that_of_the_settings_when_the_move_began() {
         limit: 5 * SECOND,
         ..at(0)
     };
-    let mut moves = Moves::new();
+    let mut moves = Moves::default();
     moves.begin(begin(USER, true), &short, &mut Vec::new());
     // A reload in between.
     assert_eq!(hear(&mut moves, Heard::Tick, &at(5 * SECOND - 1)), []);
@@ -349,7 +349,7 @@ fn a_second_move_while_one_runs_joins_it() {
 
 #[test]
 fn a_line_counts_for_its_hash_under_every_tag_and_says_so_once() {
-    let mut moves = Moves::new();
+    let mut moves = Moves::default();
     let mut out = Vec::new();
     for key in [USER, NAMESAKE, STRANGER] {
         moves.begin(begin(key, false), &at(0), &mut out);
@@ -382,7 +382,7 @@ fn a_line_counts_for_its_hash_under_every_tag_and_says_so_once() {
     assert_eq!(states(&moves), [delay, None, left]);
 
     // Different states under two tags: both lines.
-    let mut moves = Moves::new();
+    let mut moves = Moves::default();
     moves.begin(begin(USER, true), &at(0), &mut out);
     moves.kicked(USER, &at(0), &mut out);
     moves.begin(begin(NAMESAKE, false), &at(0), &mut out);

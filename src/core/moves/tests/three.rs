@@ -10,7 +10,7 @@ struct Ring([Moves; 3]);
 
 impl Ring {
     fn new() -> Ring {
-        Ring([Moves::new(), Moves::new(), Moves::new()])
+        Ring([Moves::default(), Moves::default(), Moves::default()])
     }
 
     fn on(&mut self, who: usize, call: impl FnOnce(&mut Moves, &mut Vec<Effect>)) -> Vec<Effect> {
