@@ -1,4 +1,4 @@
-//! Certificates for tests: an authority, and what it gives to directors.
+//! Certificates for tests: an authority, and what it gives to proxies.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
@@ -80,12 +80,12 @@ impl Authority {
         pem::block("X509 CRL", params.signed_by(&self.0).unwrap().der())
     }
 
-    /// Certificate and key of the director at this address.
+    /// Certificate and key of the proxy at this address.
     pub fn give(&self, address: IpAddr) -> (String, String) {
         self.give_with(address, |_| {})
     }
 
-    /// One certificate for directors at all these addresses, and its key.
+    /// One certificate for proxies at all these addresses, and its key.
     pub fn give_all(&self, addresses: &[Ipv4Addr]) -> (String, String) {
         let names = addresses.iter().map(|&ip| SanType::IpAddress(ip.into()));
         let names: Vec<SanType> = names.collect();

@@ -6,7 +6,7 @@ use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Commands of a director alone take no time; other work of the machine may.
+/// Commands of a proxy alone take no time; other work of the machine may.
 const ANSWER_LIMIT: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug)]

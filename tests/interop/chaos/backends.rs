@@ -1,4 +1,4 @@
-//! Twenty IMAP servers that know no mail. Each director reaches them in its own network namespace: its way there is
+//! Twenty IMAP servers that know no mail. Each proxy reaches them in its own network namespace: its way there is
 //! never cut, and what it says of their health is true.
 
 use std::io::{BufRead, BufReader, Write};
@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use crate::interop::chaos::directors::{BACKENDS, backend};
-use crate::interop::chaos::network::{DIRECTORS, Network};
+use crate::interop::chaos::network::{Network, PROXIES};
+use crate::interop::chaos::tier::{BACKENDS, backend};
 
 pub const PORT: u16 = 143;
 
@@ -19,8 +19,8 @@ pub struct Backends(Arc<Vec<AtomicBool>>);
 impl Backends {
     pub fn start(network: &Network) -> Backends {
         let dead = Arc::new((0..=BACKENDS).map(|_| AtomicBool::new(false)).collect());
-        for director in 0..DIRECTORS {
-            network.on(director, || listen(&dead));
+        for proxy in 0..PROXIES {
+            network.on(proxy, || listen(&dead));
         }
         Backends(dead)
     }

@@ -9,10 +9,10 @@ use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use crate::interop::chaos::directors::Directors;
 use crate::interop::chaos::faults::Dice;
 use crate::interop::chaos::login::{Door, Sessions};
-use crate::interop::chaos::network::DIRECTORS;
+use crate::interop::chaos::network::PROXIES;
+use crate::interop::chaos::tier::Proxies;
 use homing_kit::e2e::{PATIENCE, now, wait_until};
 
 pub const USERS: usize = 1000;
@@ -56,16 +56,16 @@ struct Thread {
     dice: Dice,
 }
 
-pub fn start(tier: &Directors, seed: u64) -> Clients {
+pub fn start(tier: &Proxies, seed: u64) -> Clients {
     let tally = Arc::new(Tally::default());
     let thread = |number: usize| {
         let users = (0..USERS).filter(|user| user % THREADS == number);
         let thread = Thread {
             sessions: Arc::clone(&tier.sessions),
             tally: Arc::clone(&tally),
-            logins: (0..DIRECTORS).map(|at| tier.login(at)).collect(),
-            fifos: (0..DIRECTORS).map(|at| tier.notify(at)).collect(),
-            doors: (0..DIRECTORS).map(|_| None).collect(),
+            logins: (0..PROXIES).map(|at| tier.login(at)).collect(),
+            fifos: (0..PROXIES).map(|at| tier.notify(at)).collect(),
+            doors: (0..PROXIES).map(|_| None).collect(),
             users: users.map(|user| format!("user{user}")).collect(),
             regulars: USERS / THREADS,
             number,
@@ -161,7 +161,7 @@ impl Thread {
     }
 
     fn log_in(&mut self, user: &str) {
-        let at = self.dice.below(DIRECTORS);
+        let at = self.dice.below(PROXIES);
         let asked = now();
         let mut ask = || {
             let door = match self.doors[at].take() {
@@ -178,7 +178,7 @@ impl Thread {
             Ok(None) => {
                 self.tally.failed.fetch_add(1, Ordering::SeqCst);
             }
-            // The director is not there, or stands still. Its answer must not be taken for one to somebody else.
+            // The proxy is not there, or stands still. Its answer must not be taken for one to somebody else.
             Err(_) => {
                 self.doors[at] = None;
                 self.tally.failed.fetch_add(1, Ordering::SeqCst);
@@ -187,7 +187,7 @@ impl Thread {
     }
 
     fn keep_alive(&self) {
-        let mut lines = vec![String::new(); DIRECTORS];
+        let mut lines = vec![String::new(); PROXIES];
         for user in &self.users {
             for session in self.sessions.of(user) {
                 lines[session.beside] += &format!("{user}\n");
@@ -201,7 +201,7 @@ impl Thread {
                 nix::sys::stat::Mode::empty(),
             );
             if let Ok(fifo) = opened {
-                // A director that stands still has a full one.
+                // A proxy that stands still has a full one.
                 let _ = std::fs::File::from(fifo).write_all(lines.as_bytes());
             }
         }

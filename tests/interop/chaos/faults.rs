@@ -12,9 +12,9 @@ use homing::wire::admin::Reply;
 
 use nix::sys::signal::Signal;
 
-use crate::interop::chaos::directors::{BACKENDS, Backends, Directors, ask, backend, backends};
 use crate::interop::chaos::login::hash;
-use crate::interop::chaos::network::DIRECTORS;
+use crate::interop::chaos::network::PROXIES;
+use crate::interop::chaos::tier::{BACKENDS, Backends, Proxies, ask, backend, backends};
 use homing_kit::e2e::{PATIENCE, wait_until};
 
 /// Numbers as if drawn by chance, the same for the same seed.
@@ -69,12 +69,12 @@ pub struct Deeds {
     round: Vec<usize>,
 }
 
-/// How a director is cut off.
+/// How a proxy is cut off.
 #[derive(Clone, Copy)]
 enum Cut {
     /// Packets are lost, and nobody says so.
     Silent,
-    /// Only the packets that the director sends are lost, without an error.
+    /// Only the packets that the proxy sends are lost, without an error.
     OneWay,
     /// The kernel says at once that there is no way.
     Cable,
@@ -108,13 +108,13 @@ impl Deeds {
         self.only.is_some() || self.done.iter().all(|count| *count > 0)
     }
 
-    /// What the directors must have in the end.
+    /// What the proxies must have in the end.
     pub fn backends(&self) -> &Backends {
         &self.backends
     }
 
     /// One thing goes wrong, and is mended.
-    pub fn next(&mut self, tier: &mut Directors) {
+    pub fn next(&mut self, tier: &mut Proxies) {
         if self.round.is_empty() {
             self.round = (0..KINDS.len()).rev().collect();
             // The first round is in the order of the list, which begins with what parts nobody.
@@ -127,7 +127,7 @@ impl Deeds {
         let kind = self
             .only
             .unwrap_or_else(|| self.round.pop().expect("a round"));
-        let victim = self.dice.below(DIRECTORS);
+        let victim = self.dice.below(PROXIES);
         println!("{} (director {victim})", KINDS[kind]);
         match KINDS[kind] {
             "dead backend" => self.die(tier, victim),
@@ -171,11 +171,11 @@ impl Deeds {
         sleep(self.dice.seconds(1, 2));
     }
 
-    /// Weights, and backends down and up, at any director.
-    fn orders(&mut self, tier: &Directors, count: usize) {
+    /// Weights, and backends down and up, at any proxy.
+    fn orders(&mut self, tier: &Proxies, count: usize) {
         for _ in 0..count {
             let ip = backend(1 + self.dice.below(usize::from(BACKENDS)) as u8);
-            let at = self.dice.below(DIRECTORS);
+            let at = self.dice.below(PROXIES);
             let (weight, down) = self.backends[&ip];
             let few_down = self.backends.values().filter(|it| it.1).count() < 8;
             let (line, now) = match self.dice.below(3) {
@@ -194,8 +194,8 @@ impl Deeds {
         }
     }
 
-    /// A backend dies: all directors take it out of service, its users leave, and it comes back.
-    fn die(&mut self, tier: &Directors, at: usize) {
+    /// A backend dies: all proxies take it out of service, its users leave, and it comes back.
+    fn die(&mut self, tier: &Proxies, at: usize) {
         let up = self.backends.iter().filter(|(_, it)| !it.1);
         let up: Vec<Ipv4Addr> = up.map(|(ip, _)| *ip).collect();
         let ip = up[self.dice.below(up.len())];
@@ -203,8 +203,7 @@ impl Deeds {
         self.keep_ordering(tier, at, &format!("HOMING-HEALTH-RELEASE\t{ip}"));
         let wait = |what: &str, is_down: bool| {
             wait_until(&format!("{ip} {what}"), 2 * PATIENCE, || {
-                (0..DIRECTORS)
-                    .all(|at| tier.backends(at).get(&ip).is_some_and(|it| it.1 == is_down))
+                (0..PROXIES).all(|at| tier.backends(at).get(&ip).is_some_and(|it| it.1 == is_down))
             });
         };
         tier.servers.die(ip.octets()[3], true);
@@ -218,22 +217,22 @@ impl Deeds {
     }
 
     /// Repeats a command until it is accepted.
-    fn keep_ordering(&self, tier: &Directors, at: usize, line: &str) {
+    fn keep_ordering(&self, tier: &Proxies, at: usize, line: &str) {
         wait_until(&format!("{line} is taken"), 2 * PATIENCE, || {
             tier.order(at, line) == "OK"
         });
     }
 
     /// Killed, and started again.
-    fn kill(&mut self, tier: &mut Directors, victim: usize, offset: i64) {
+    fn kill(&mut self, tier: &mut Proxies, victim: usize, offset: i64) {
         tier.kill(victim);
         sleep(self.dice.seconds(1, 5));
         tier.run(victim, offset);
         tier.wait_synced(victim);
     }
 
-    /// Some users go elsewhere, and everybody knows it. While directors may have parted users are put together first.
-    fn moves(&mut self, tier: &Directors, at: usize) {
+    /// Some users go elsewhere, and everybody knows it. While proxies may have parted users are put together first.
+    fn moves(&mut self, tier: &Proxies, at: usize) {
         wait_until("the ring is whole", PATIENCE, || tier.sessions.is_whole());
         let up: Vec<_> = self.backends.iter().filter(|(_, it)| !it.1).collect();
         for _ in 0..5 {
@@ -243,7 +242,7 @@ impl Deeds {
             wait_until(&format!("{line} is taken"), PATIENCE, || {
                 tier.order(at, &line) == "OK"
             });
-            for at in 0..DIRECTORS {
+            for at in 0..PROXIES {
                 wait_until(
                     &format!("director {at} has {user} at {ip}"),
                     PATIENCE,
@@ -258,8 +257,8 @@ impl Deeds {
         }
     }
 
-    /// Sessions end at all directors' login processes.
-    fn kick(&mut self, tier: &Directors, at: usize) {
+    /// Sessions end at all proxies' login processes.
+    fn kick(&mut self, tier: &Proxies, at: usize) {
         for _ in 0..5 {
             let user = format!("user{}", self.dice.below(USERS));
             let before = tier.sessions.of(&user);
@@ -274,21 +273,21 @@ impl Deeds {
         }
     }
 
-    /// Cuts a director off from all others. Meanwhile it takes a backend down, of which the others know nothing: the
+    /// Cuts a proxy off from all others. Meanwhile it takes a backend down, of which the others know nothing: the
     /// same new users go to different backends on both sides, as soon as it serves alone.
-    fn cut(&mut self, tier: &Directors, victim: usize, cut: Cut) {
+    fn cut(&mut self, tier: &Proxies, victim: usize, cut: Cut) {
         let time = self.dice.seconds(7, 14);
         tier.sessions.part(time);
         let set = |is_cut: bool| match cut {
             Cut::Cable => tier.network.link(victim, !is_cut),
             Cut::Silent => tier.network.change(victim, |way| way.is_cut = is_cut),
-            Cut::OneWay => (0..DIRECTORS).for_each(|other| {
+            Cut::OneWay => (0..PROXIES).for_each(|other| {
                 tier.network
                     .change_one(victim, other, |way| way.is_cut = is_cut);
             }),
         };
         set(true);
-        // The last change of a backend's state counts, by the clock of the director that has made it.
+        // The last change of a backend's state counts, by the clock of the proxy that has made it.
         let mut untouched = (1..=BACKENDS).map(backend);
         let down = untouched.find(|ip| !self.touched.contains(ip));
         let order = down.map(|ip| {
@@ -302,7 +301,7 @@ impl Deeds {
         });
         sleep(time);
         set(false);
-        (0..DIRECTORS).for_each(|at| tier.wait_synced(at));
+        (0..PROXIES).for_each(|at| tier.wait_synced(at));
         let Some((line, order)) = order else {
             return;
         };

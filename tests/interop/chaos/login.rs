@@ -1,4 +1,4 @@
-//! The login processes beside each director, and the sessions that they have: who is where, and who ends them.
+//! The login processes beside each proxy, and the sessions that they have: who is where, and who ends them.
 
 use std::collections::HashMap;
 use std::io::{BufRead, BufReader, ErrorKind, Write};
@@ -24,7 +24,7 @@ const LATE: Duration = Duration::from_secs(20);
 #[derive(Clone, Debug)]
 pub struct Session {
     pub number: u64,
-    /// The director whose login process has it.
+    /// The proxy whose login process has it.
     pub beside: usize,
     pub backend: Ipv4Addr,
     asked: Instant,
@@ -38,13 +38,13 @@ pub struct Sessions(Mutex<State>);
 struct State {
     last: u64,
     by_user: HashMap<String, Vec<Session>>,
-    /// When sessions of a user were last ended by a director.
+    /// When sessions of a user were last ended by a proxy.
     kicked: HashMap<u32, Instant>,
-    /// Until then users may be on two backends: directors do not reach each other.
+    /// Until then users may be on two backends: proxies do not reach each other.
     parted: Option<Instant>,
     faults: Vec<String>,
     kicks: u64,
-    /// Logins of users who were elsewhere as well, while directors were parted.
+    /// Logins of users who were elsewhere as well, while proxies were parted.
     doubles: u64,
 }
 
@@ -97,7 +97,7 @@ impl Sessions {
         }
     }
 
-    /// How many there are, how many were ended by directors, and how many logins made a user double.
+    /// How many there are, how many were ended by proxies, and how many logins made a user double.
     pub fn count(&self) -> (usize, u64, u64) {
         let state = self.0.lock();
         let sessions = state.by_user.values().map(Vec::len).sum();
@@ -121,7 +121,7 @@ impl Sessions {
             .collect()
     }
 
-    /// Directors do not reach each other for so long.
+    /// Proxies do not reach each other for so long.
     pub fn part(&self, time: Duration) {
         let until = now() + time + SETTLE;
         let mut state = self.0.lock();
@@ -182,7 +182,7 @@ impl Sessions {
         }
     }
 
-    /// Is Dovecot's ipc beside a director.
+    /// Is Dovecot's ipc beside a proxy.
     pub fn serve_ipc(self: &Arc<Self>, beside: usize, socket: &Path) {
         let listener = UnixListener::bind(socket).expect("a socket for ipc");
         let sessions = Arc::clone(self);
@@ -192,7 +192,7 @@ impl Sessions {
                 thread::spawn(move || {
                     for line in BufReader::new(&stream).lines().map_while(Result::ok) {
                         let answer = sessions.command(beside, &line);
-                        // A director that was killed does not hear it.
+                        // A proxy that was killed does not hear it.
                         let _ = (&stream).write_all(answer.as_bytes());
                     }
                 });
@@ -201,7 +201,7 @@ impl Sessions {
     }
 }
 
-/// A connection of a login process to its director.
+/// A connection of a login process to its proxy.
 pub struct Door {
     stream: BufReader<UnixStream>,
     last: u32,

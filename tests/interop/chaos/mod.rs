@@ -1,24 +1,24 @@
-//! Five directors in network namespaces of the test's own, a thousand clients that come back, and everything that
+//! Five proxies in network namespaces of the test's own, a thousand clients that come back, and everything that
 //! goes wrong in a machine room: processes killed and stopped, backends that die, clocks that are off, networks cut, slow and narrow.
-//! `proxies` does the same to a tier of Homing's own proxies, and judges it from the backends' side.
+//! `proxies` does the same to a tier with mail listeners, and judges it from the backends' side.
 //! Needs root, and what `tests/setup.sh` installs. `make chaos` lasts longer; README.md says more.
 
 mod backends;
 mod clients;
-mod directors;
 mod faults;
 mod login;
 mod network;
 mod proxies;
+mod tier;
 mod vanished;
 
 use std::env;
 use std::time::Duration;
 
-use directors::Directors;
 use e2e::now;
 use faults::Deeds;
 use homing_kit::e2e;
+use tier::Proxies;
 
 /// How long things go wrong, in seconds.
 const SECONDS: &str = "HOMING_CHAOS_SECONDS";
@@ -34,7 +34,7 @@ fn number(name: &str, default: u64) -> u64 {
 fn nobody_is_on_two_backends_every_order_is_kept_and_all_agree_afterwards() {
     let (seconds, seed) = (number(SECONDS, 60), number(SEED, 1));
     println!("{SECONDS}={seconds} {SEED}={seed}");
-    let mut tier = Directors::start();
+    let mut tier = Proxies::start();
     let clients = clients::start(&tier, seed);
     clients.wait_sessions();
     let end = now() + Duration::from_secs(seconds);

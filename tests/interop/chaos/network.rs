@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 
 use homing_kit::e2e::now;
 
-pub const DIRECTORS: usize = 5;
+pub const PROXIES: usize = 5;
 /// Packets that a way holds; beyond that they are lost, as in a router.
 const QUEUE: usize = 2000;
 /// Packets that a TUN device holds.
@@ -61,12 +61,12 @@ impl Network {
         Network { ways, namespaces }
     }
 
-    /// Changes how packets go from and to a director.
-    pub fn change(&self, director: usize, change: impl Fn(&mut Way)) {
+    /// Changes how packets go from and to a proxy.
+    pub fn change(&self, proxy: usize, change: impl Fn(&mut Way)) {
         let mut ways = self.ways.lock();
-        for other in (0..ways.len()).filter(|other| *other != director) {
-            change(&mut ways[director][other]);
-            change(&mut ways[other][director]);
+        for other in (0..ways.len()).filter(|other| *other != proxy) {
+            change(&mut ways[proxy][other]);
+            change(&mut ways[other][proxy]);
         }
     }
 
@@ -75,11 +75,11 @@ impl Network {
         change(&mut self.ways.lock()[from][to]);
     }
 
-    /// Takes the cable out of a director, or puts it in again: it is told at once that nobody can be reached.
-    pub fn link(&self, director: usize, up: bool) {
+    /// Takes the cable out of a proxy, or puts it in again: it is told at once that nobody can be reached.
+    pub fn link(&self, proxy: usize, up: bool) {
         let state = if up { "up" } else { "down" };
         let done = Command::new("nsenter")
-            .arg(self.namespace(director))
+            .arg(self.namespace(proxy))
             .args(["ip", "link", "set", "t0", state])
             .status();
         assert!(done.expect("nsenter of util-linux").success());
@@ -101,8 +101,8 @@ impl Network {
     }
 
     /// The option for nsenter that names a host's network namespace.
-    pub fn namespace(&self, director: usize) -> String {
-        let fd = self.namespaces[director].as_raw_fd();
+    pub fn namespace(&self, proxy: usize) -> String {
+        let fd = self.namespaces[proxy].as_raw_fd();
         format!("--net=/proc/{}/fd/{fd}", std::process::id())
     }
 }
@@ -113,11 +113,11 @@ pub fn address(host: usize) -> String {
 }
 
 /// Makes a namespace with a device, which is ready to be used.
-fn namespace(director: usize) -> (File, File) {
+fn namespace(proxy: usize) -> (File, File) {
     let make = move || {
         unshare(CloneFlags::CLONE_NEWNET).expect("a network namespace: needs root");
         let device = tun();
-        let address = format!("{}/24", address(director));
+        let address = format!("{}/24", address(proxy));
         for words in [
             vec!["link", "set", "lo", "up"],
             vec!["addr", "add", &address, "dev", "t0"],
@@ -242,7 +242,7 @@ fn destination(packet: &[u8]) -> Option<usize> {
 fn deliver(packets: &Receiver<Packet>, mut device: File) {
     for packet in packets {
         thread::sleep(packet.due.saturating_duration_since(now()));
-        // The device may be full, or its director's namespace going down.
+        // The device may be full, or its proxy's namespace going down.
         let _ = device.write(&packet.bytes);
     }
 }

@@ -1,12 +1,12 @@
-//! Directors that vanish without a word, with the settings that operators have: new users log in, and commands are
+//! Proxies that vanish without a word, with the settings that operators have: new users log in, and commands are
 //! taken, within seconds.
 
 use std::thread;
 use std::time::Duration;
 
-use crate::interop::chaos::directors::{Directors, ask, backend};
 use crate::interop::chaos::login::Door;
-use crate::interop::chaos::network::DIRECTORS;
+use crate::interop::chaos::network::PROXIES;
+use crate::interop::chaos::tier::{Proxies, ask, backend};
 
 /// `lookup_timeout` and some more: a login that takes so long has failed.
 const ANSWER_LIMIT: Duration = Duration::from_secs(40);
@@ -15,7 +15,7 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(40);
 /// given two seconds later, when nobody can have noticed.
 #[track_caller]
 fn serve_without(gone: &[usize]) {
-    let tier = Directors::start_with(&[]);
+    let tier = Proxies::start_with(&[]);
     for &at in gone {
         tier.network.change(at, |way| way.is_cut = true);
     }
@@ -24,7 +24,7 @@ fn serve_without(gone: &[usize]) {
         thread::sleep(Duration::from_secs(2));
         ask(&socket, &format!("HOST-UPDATE\t{ip}\t50")).expect("an answer")
     });
-    let living = (0..DIRECTORS).filter(|at| !gone.contains(at));
+    let living = (0..PROXIES).filter(|at| !gone.contains(at));
     let mut doors: Vec<Door> = living
         .map(|at| Door::open_for(&tier.login(at), ANSWER_LIMIT).expect("a director"))
         .collect();
@@ -42,7 +42,7 @@ fn serve_without(gone: &[usize]) {
 }
 
 #[test]
-fn an_order_after_a_director_has_vanished_fails_no_login() {
+fn an_order_after_a_proxy_has_vanished_fails_no_login() {
     serve_without(&[3]);
 }
 

@@ -1,4 +1,4 @@
-//! `homing ring certificates`, and what two directors with its certificates say of them.
+//! `homing ring certificates`, and what two proxies with its certificates say of them.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -24,14 +24,14 @@ fn tls_settings(site: &Site, number: u8, dir: &str) -> String {
         + &file("key", &format!("{address}.key"))
 }
 
-/// A director with its files of `dir`.
-fn director(site: &Site, number: u8, dir: &str) -> Director {
+/// A proxy with its files of `dir`.
+fn proxy(site: &Site, number: u8, dir: &str) -> Director {
     let http =
         format!("[[listener]]\ntype = \"http\"\npath = \"{dir}/http{number}\"\nmode = \"0600\"\n");
-    director_with(site, number, tls_settings(site, number, dir) + &http)
+    proxy_with(site, number, tls_settings(site, number, dir) + &http)
 }
 
-fn director_with(site: &Site, number: u8, settings: String) -> Director {
+fn proxy_with(site: &Site, number: u8, settings: String) -> Director {
     let address = site.address(number);
     let socket = |name: &str| site.path().join(format!("{name}{number}"));
     Director::start(
@@ -53,7 +53,7 @@ fn director_with(site: &Site, number: u8, settings: String) -> Director {
             auth_userdb: site.path().join("auth"),
             director_settings: settings,
             seat: Some(Seat {
-                directors: vec![site.address(1), site.address(2)],
+                proxies: vec![site.address(1), site.address(2)],
                 port: 9090,
                 ping_idle: 30,
                 ipv6: false,
@@ -63,8 +63,8 @@ fn director_with(site: &Site, number: u8, settings: String) -> Director {
 }
 
 /// The rows of `homing ring status`, once all connections are synced.
-fn rows(director: &Director) -> Vec<Value> {
-    let socket = text(&director.base().join("director-admin"));
+fn rows(proxy: &Director) -> Vec<Value> {
+    let socket = text(&proxy.base().join("director-admin"));
     let mut rows = Vec::new();
     wait_until("a ring of two", PATIENCE, || {
         let said = homing(&["ring", "status", "--json", "-a", &socket], "").ok();
@@ -80,7 +80,7 @@ fn rows(director: &Director) -> Vec<Value> {
 }
 
 #[test]
-fn directors_know_each_other_by_certificates_of_the_command() {
+fn proxies_know_each_other_by_certificates_of_the_command() {
     let site = Site::new();
     let dir = text(&site.path().join("ring"));
     let [one, two] = [1, 2].map(|number| site.address(number).to_string());
@@ -95,8 +95,8 @@ fn directors_know_each_other_by_certificates_of_the_command() {
         assert_eq!(data.permissions().mode() & 0o777, 0o600, "{name}");
     }
     StubAuth::start(&site.path().join("auth"));
-    let directors = [1, 2].map(|number| director(&site, number, &dir));
-    let rows = rows(&directors[0]);
+    let proxies = [1, 2].map(|number| proxy(&site, number, &dir));
+    let rows = rows(&proxies[0]);
     let own = rows
         .iter()
         .find(|row| row["type"] == "self")
@@ -126,7 +126,7 @@ fn directors_know_each_other_by_certificates_of_the_command() {
     assert_eq!(own["tls"], json!(null));
     let others = rows.iter().filter(|row| row["type"] != "self");
     assert!(others.clone().all(|row| row["tls"] == true), "{rows:?}");
-    let log = fs::read_to_string(directors[0].log()).expect("a log");
+    let log = fs::read_to_string(proxies[0].log()).expect("a log");
     // Ten if it was made in the same second.
     let warns = |days: u32| log.contains(&format!("{one}.pem: it expires in {days} days"));
     assert!(warns(9) || warns(10), "{log}");
@@ -138,28 +138,28 @@ fn a_running_ring_gets_certificates() {
     let site = Site::new();
     let dir = text(&site.path().join("ring"));
     StubAuth::start(&site.path().join("auth"));
-    let mut directors = [1, 2].map(|number| director_with(&site, number, String::new()));
-    let are_encrypted = |directors: &[Director; 2]| {
-        directors.each_ref().map(|director| {
-            let rows = rows(director);
+    let mut proxies = [1, 2].map(|number| proxy_with(&site, number, String::new()));
+    let are_encrypted = |proxies: &[Director; 2]| {
+        proxies.each_ref().map(|proxy| {
+            let rows = rows(proxy);
             let mut others = rows.iter().filter(|row| row["type"] != "self");
             others.all(|row| row["tls"] == true)
         })
     };
-    assert_eq!(are_encrypted(&directors), [false, false]);
+    assert_eq!(are_encrypted(&proxies), [false, false]);
     let [one, two] = [1, 2].map(|number| site.address(number).to_string());
     homing(&["ring", "certificates", &dir, &one, &two], "").ok();
-    for (number, director) in (1..).zip(&directors) {
-        let old = fs::read_to_string(director.settings()).expect("settings");
+    for (number, proxy) in (1..).zip(&proxies) {
+        let old = fs::read_to_string(proxy.settings()).expect("settings");
         let new = tls_settings(&site, number, &dir) + "director_ring_tls_required = false\n" + &old;
-        fs::write(director.settings(), new).expect("settings");
-        director.signal(libc::SIGHUP);
-        director.wait_log("reload: ");
+        fs::write(proxy.settings(), new).expect("settings");
+        proxy.signal(libc::SIGHUP);
+        proxy.wait_log("reload: ");
     }
-    assert_eq!(are_encrypted(&directors), [false, false]);
-    directors[0].stop();
-    directors[0].run_until_ready();
-    assert_eq!(are_encrypted(&directors), [true, true]);
+    assert_eq!(are_encrypted(&proxies), [false, false]);
+    proxies[0].stop();
+    proxies[0].run_until_ready();
+    assert_eq!(are_encrypted(&proxies), [true, true]);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Which director is asked, and what is said when there is none.
+//! Which proxy is asked, and what is said when there is none.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -13,8 +13,8 @@ for_both!(
     super::the_socket_comes_from_the_option_or_the_settings
 );
 for_both!(
-    a_command_that_the_director_would_not_read_is_not_sent,
-    super::a_command_that_the_director_would_not_read_is_not_sent
+    a_command_that_the_proxy_would_not_read_is_not_sent,
+    super::a_command_that_the_proxy_would_not_read_is_not_sent
 );
 
 fn the_socket_comes_from_the_option_or_the_settings(kind: DirectorKind) {
@@ -127,7 +127,7 @@ fn nobody_there_or_somebody_else() {
         server.join().expect("the server");
         fs::remove_file(at(name)).expect("its socket");
     }
-    // A director whose socket exists, and who does not accept: nothing must hang for ever.
+    // A proxy whose socket exists, and who does not accept: nothing must hang for ever.
     let _listener = UnixListener::bind(at("mute")).expect("a socket");
     let said = homing(&["status", "-a", &at("mute")], "").failed(75);
     assert!(said.contains("does not respond"), "{said}");
@@ -219,7 +219,7 @@ fn a_missing_command_is_named() {
     }
 }
 
-fn a_command_that_the_director_would_not_read_is_not_sent(kind: DirectorKind) {
+fn a_command_that_the_proxy_would_not_read_is_not_sent(kind: DirectorKind) {
     let stand = Stand::new(kind);
     let said = stand.homing(&["kick", &"a".repeat(1100)]).failed(64);
     assert!(said.contains("at most 1024"), "{said}");

@@ -65,7 +65,7 @@ fn all_readers_take_files_as_editors_save_them() {
     chown(&tokens, Some(dovecot), None).expect("chown");
 
     let check = ["check", settings.as_str()];
-    // Only what was read is sent to the director, and there is none.
+    // Only what was read is sent to the proxy, and there is none.
     let restore = ["restore", &dump, "-a", &nobody];
     let compare = ["compare", &result, &result];
     for (file, content, program, words, status, says) in [

@@ -6,15 +6,15 @@ use crate::interop::cli::stand::Stand;
 use homing_kit::e2e::{DirectorKind, PATIENCE, for_both, wait_until};
 
 for_both!(
-    directors_are_shown_added_and_removed,
-    super::directors_are_shown_added_and_removed
+    proxies_are_shown_added_and_removed,
+    super::proxies_are_shown_added_and_removed
 );
 for_both!(
     a_ring_that_is_not_synced_is_said,
     super::a_ring_that_is_not_synced_is_said
 );
 
-fn directors_are_shown_added_and_removed(kind: DirectorKind) {
+fn proxies_are_shown_added_and_removed(kind: DirectorKind) {
     let stand = Stand::new(kind);
     let alone = stand.json(&["ring", "status"]);
     assert_eq!(alone.as_array().map(Vec::len), Some(1));

@@ -104,7 +104,7 @@ impl Stand {
         let backends: Vec<_> = plan.backends.iter().map(backend).collect();
         let backends = backends.join(" ");
         let seat = plan.ring.then(|| Seat {
-            directors: vec![site.address(1), site.address(2)],
+            proxies: vec![site.address(1), site.address(2)],
             port: RING_PORT,
             ping_idle: 30,
             ipv6: false,
@@ -114,7 +114,7 @@ impl Stand {
             let mut values = dovecot.values();
             values.extend([
                 ("ADDRESS", site.address(1).to_string()),
-                ("DIRECTORS", in_ring(&Seat::directors)),
+                ("DIRECTORS", in_ring(&Seat::proxies)),
                 ("BACKENDS", backends.clone()),
                 ("USERS", users.display().to_string()),
                 (

@@ -163,7 +163,7 @@ fn users_are_mapped_by_a_file_and_by_auth(kind: DirectorKind) {
     assert!(said.failed(75).contains("/nowhere/auth-userdb"));
 }
 
-/// Takes `unconfirmed_proxies` out of a document. A Homing has asked all directors, and Dovecot cannot.
+/// Takes `unconfirmed_proxies` out of a document. A Homing has asked all proxies, and Dovecot cannot.
 fn confirmed(mut document: serde_json::Value, kind: DirectorKind) -> serde_json::Value {
     let fields = document.as_object_mut().expect("an object");
     let expected = matches!(kind, DirectorKind::Homing).then(|| json!([]));

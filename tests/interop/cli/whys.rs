@@ -61,12 +61,12 @@ fn a_users_place_is_explained(kind: DirectorKind) {
         json!(stand.backend(13))
     );
     assert!(text(&["nobody", "-t", "zz"]).contains("no backend of the tag is usable"));
-    // Another hash than the director's is another user.
+    // Another hash than the proxy's is another user.
     let other = stand.json(&["why", &name.to_uppercase(), "--username-hash", "%u"]);
     assert_eq!(other[0]["current"], json!(null));
 }
 
-/// A director that knows more than Dovecot's: it answers each connection's commands from a list.
+/// A proxy that knows more than Dovecot's director: it answers each connection's commands from a list.
 #[test]
 fn what_only_homing_knows_is_shown() {
     let site = Site::new();

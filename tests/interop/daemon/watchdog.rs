@@ -1,4 +1,4 @@
-//! systemd's watchdog hears about a director only while all of its threads answer.
+//! systemd's watchdog hears about a proxy only while all of its threads answer.
 
 use std::io::ErrorKind;
 use std::os::unix::fs::PermissionsExt;

@@ -74,7 +74,7 @@ impl KickTier {
         version: Version,
         settings: impl FnOnce(standalone::Site, &Site) -> standalone::Site,
     ) -> KickTier {
-        KickTier::start_director(version, |homing, site| {
+        KickTier::start_proxy(version, |homing, site| {
             let address = site.address(PROXY);
             let listener =
                 format!("[[listener]]\ntype = \"imap\"\naddress = \"{address}:{IMAP_PORT}\"\n");
@@ -83,7 +83,7 @@ impl KickTier {
     }
 
     /// Starts Homing without a mail listener.
-    fn start_director(
+    fn start_proxy(
         version: Version,
         settings: impl FnOnce(standalone::Site, &Site) -> standalone::Site,
     ) -> KickTier {
@@ -296,8 +296,8 @@ fn a_backend_returns_though_its_doveadm_is_silent_and_the_kicks_follow() {
 }
 
 #[test]
-fn a_director_without_mail_listeners_kicks_once_a_reload_brings_the_password() {
-    let tier = KickTier::start_director(Version::V23, |homing, site| {
+fn a_proxy_without_mail_listeners_kicks_once_a_reload_brings_the_password() {
+    let tier = KickTier::start_proxy(Version::V23, |homing, site| {
         fs::remove_file(site.path().join("password")).expect("it is there");
         with_doveadm(homing, site)
     });

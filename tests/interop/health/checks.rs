@@ -3,7 +3,7 @@
 use std::fs;
 
 use crate::interop::health::backends::{Mock, Mood, PORTS};
-use crate::interop::health::rig::{Checker, directors};
+use crate::interop::health::rig::{Checker, proxies};
 use crate::interop::health::tls::{Certified, IMAPS};
 use homing_kit::e2e::dovecot::Dovecot;
 use homing_kit::e2e::{PATIENCE, Site, Version, wait_until};
@@ -88,9 +88,9 @@ pub const CHECKS: [&str; 12] = [
     "lmtp_tls",
 ];
 
-/// A director with all checks before two Dovecots. `start` gets the number of each, and their authority.
+/// A proxy with all checks before two Dovecots. `start` gets the number of each, and their authority.
 pub fn fully_checked(start: impl Fn(&Site, usize, &Certified) -> Dovecot) -> Tier<Dovecot> {
-    let builder = directors().set("health_slow_start", "\"4 s\"");
+    let builder = proxies().set("health_slow_start", "\"4 s\"");
     let certified = Certified::new(builder.site());
     let checks = all_checks(builder.site(), &certified);
     let builder = builder.backends(2, |site, number| start(site, number, &certified));
@@ -205,7 +205,7 @@ fn one_that_is_wedged_after_its_greeting_is_found_out() {
         "[[health_check]]\nname = \"tcp\"\nprotocol = \"tcp\"\n{rest}\
          [[health_check]]\nname = \"imap\"\nprotocol = \"imap\"\n{rest}"
     );
-    let builder = directors().set("health_slow_start", "\"4 s\"");
+    let builder = proxies().set("health_slow_start", "\"4 s\"");
     let tier = builder.backends(2, Mock::start).append(&checks).start();
     let (homing, mock, second) = (&tier.proxies[0], &tier.backends[1], tier.backend_ip(1));
     homing.wait_state(second, "imap", "up");

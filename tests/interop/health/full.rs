@@ -8,7 +8,7 @@ use homing_kit::e2e::{Dovecot, PATIENCE, Version, wait_until};
 use homing_kit::tier::{Builder, IMAP_PORT, Tier};
 
 use crate::interop::health::backends::{PORTS, freeze};
-use crate::interop::health::rig::{Checker, directors, wait_votes};
+use crate::interop::health::rig::{Checker, proxies, wait_votes};
 use crate::interop::health::tls::Certified;
 use crate::interop::rig::plain_client::PlainClient;
 
@@ -28,7 +28,7 @@ fn limited(version: Version) -> Tier<Dovecot> {
 
 /// `fall`: the failed probes after which a backend without a sign of life is down.
 fn with_limit(version: Version, fall: u32) -> Builder<Dovecot> {
-    let builder = directors();
+    let builder = proxies();
     let certified = Certified::new(builder.site());
     let one_client = match version {
         Version::V23 => "service_count = 1",

@@ -1,4 +1,4 @@
-//! What directors tell each other: over TLS, and to nobody else.
+//! What proxies tell each other: over TLS, and to nobody else.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -52,7 +52,7 @@ fn dial(from: Ipv4Addr, to: Ipv4Addr) -> TcpStream {
 }
 
 #[test]
-fn only_directors_are_listened_to_and_only_in_their_own_name() {
+fn only_proxies_are_listened_to_and_only_in_their_own_name() {
     let mut tier = checked_mocks(2).proxies(2).without_proxies();
     tier.proxies.push(tier.settings(0).start());
     let (homing, first) = (&tier.proxies[0], tier.backend_ip(0));

@@ -45,7 +45,7 @@ fn with_a_dovecot_in_the_ring_it_is_only_told() {
             auth_userdb: auth,
             director_settings: String::new(),
             seat: Some(Seat {
-                directors: (0..3).map(|number| tier.proxy_ip(number)).collect(),
+                proxies: (0..3).map(|number| tier.proxy_ip(number)).collect(),
                 port: RING_PORT,
                 ping_idle: 30,
                 ipv6: false,

@@ -6,11 +6,11 @@
 //! after their greeting, behind a relay that passes on no more. `Mock` is an IMAP server that is wedged, or too busy, when
 //! the test says so.
 //!
-//! `three` runs itself once more in its own network namespace (`own_network`). There `ip rule` cuts the ways of one director, to
-//! the backends or to everybody. All directors are killed at a time as well, and go on from their states on disk.
+//! `three` runs itself once more in its own network namespace (`own_network`). There `ip rule` cuts the ways of one proxy, to
+//! the backends or to everybody. All proxies are killed at a time as well, and go on from their states on disk.
 //!
-//! `src/core/health/tests/` has the decisions, with directors in one thread and a shared list of backends:
-//! `cargo test --lib core::health`. One director is cut off, outvoted, or killed at any moment of a failure and of a slow
+//! `src/core/health/tests/` has the decisions, with proxies in one thread and a shared list of backends:
+//! `cargo test --lib core::health`. One proxy is cut off, outvoted, or killed at any moment of a failure and of a slow
 //! start. A proptest holds, releases, blinds and cuts off at random: enough backends must serve at every moment, and all do in
 //! the end.
 

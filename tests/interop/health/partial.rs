@@ -13,7 +13,7 @@ const SLOW: Duration = Duration::from_secs(5);
 /// Users of a dead backend leave within a second or two. Those that had to wait for a minute would be far beyond.
 const AT_ONCE: Duration = Duration::from_secs(25);
 
-/// A director that has found its mock backends up.
+/// A proxy that has found its mock backends up.
 fn start(count: usize) -> Tier<Mock> {
     let tier = checked_mocks(count)
         .set("health_slow_start", "\"0\"")

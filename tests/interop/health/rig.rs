@@ -10,8 +10,8 @@ use homing_kit::tier::{Builder, HEALTH_PORT, Proxy, Tier};
 
 use super::backends::{Mock, PORTS};
 
-/// Directors that vote and kick nobody. They have neither backends nor checks yet.
-pub fn directors() -> Builder<()> {
+/// Proxies that vote and kick nobody. They have neither backends nor checks yet.
+pub fn proxies() -> Builder<()> {
     Tier::builder()
         .set("cores", "1")
         .set("log_level", "\"info\"")
@@ -21,9 +21,9 @@ pub fn directors() -> Builder<()> {
         .listener("health", HEALTH_PORT, "")
 }
 
-/// [`directors`] that check mock backends by [`quick`].
+/// [`proxies`] that check mock backends by [`quick`].
 pub fn checked_mocks(count: usize) -> Builder<Mock> {
-    directors().backends(count, Mock::start).append(&quick())
+    proxies().backends(count, Mock::start).append(&quick())
 }
 
 /// The check `imap`, which finds a fault within two seconds.

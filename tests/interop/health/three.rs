@@ -1,4 +1,4 @@
-//! Three directors, of which one is cut off.
+//! Three proxies, of which one is cut off.
 
 use std::net::Ipv4Addr;
 use std::process::Command;
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::interop::health::backends::{Mock, Mood};
 use crate::interop::health::own_network::{cut, enter};
-use crate::interop::health::rig::{Checker, directors, quick, wait_votes};
+use crate::interop::health::rig::{Checker, proxies, quick, wait_votes};
 use homing_kit::e2e::dovecot::HOMING;
 use homing_kit::e2e::{Heartbeat, PATIENCE, now, wait_until};
 use homing_kit::standalone::Homing;
@@ -19,9 +19,9 @@ const A_WHILE: Duration = Duration::from_secs(10);
 const SOON: Duration = Duration::from_secs(5);
 const BACKENDS: usize = 4;
 
-/// Each director checks from its own address, so that its routes to the backends can be cut.
-fn three_directors() -> Builder<Mock> {
-    directors()
+/// Each proxy checks from its own address, so that its routes to the backends can be cut.
+fn three_proxies() -> Builder<Mock> {
+    proxies()
         .backends(BACKENDS, Mock::start)
         .proxies(3)
         .set("director_ping_idle_timeout", "\"4 s\"")
@@ -32,21 +32,21 @@ fn three_directors() -> Builder<Mock> {
         })
 }
 
-/// Starts the directors, and waits until each hears the votes of all.
+/// Starts the proxies, and waits until each hears the votes of all.
 fn start(builder: Builder<Mock>) -> Tier<Mock> {
     let tier = builder.start();
     wait_votes(&tier, 3);
     tier
 }
 
-/// The routes of a director to the backends.
+/// The routes of a proxy to the backends.
 fn cut_from_backends(tier: &Tier<Mock>, at: usize, is_cut: bool) {
     for backend in 0..BACKENDS {
         cut(tier.proxy_ip(at), tier.backend_ip(backend), is_cut);
     }
 }
 
-/// Cuts or restores a director's routes to the backends and to the other directors.
+/// Cuts or restores a proxy's routes to the backends and to the other proxies.
 fn cut_off(tier: &Tier<Mock>, at: usize, is_cut: bool) {
     cut_from_backends(tier, at, is_cut);
     for other in (0..3).filter(|other| *other != at) {
@@ -65,11 +65,11 @@ fn wait_down(tier: &Tier<Mock>, which: &[usize], down: &[usize]) {
 }
 
 #[test]
-fn a_director_that_is_cut_off_empties_nothing() {
+fn a_proxy_that_is_cut_off_empties_nothing() {
     if !enter() {
         return;
     }
-    let tier = start(three_directors());
+    let tier = start(three_proxies());
     // It sees all backends fail, and hears nobody. It would decide, were there a quorum.
     cut_off(&tier, 0, true);
     for at in 0..4 {
@@ -99,14 +99,14 @@ fn a_director_that_is_cut_off_empties_nothing() {
     wait_down(&tier, &[0, 1, 2], &[]);
 }
 
-/// The connections between directors stay, and no end of theirs says a word.
+/// The connections between proxies stay, and no end of theirs says a word.
 #[test]
 fn a_network_that_swallows_packets_is_seen_in_the_first_line() {
     if !enter() {
         return;
     }
     let heartbeat = Heartbeat::start();
-    let tier = start(three_directors());
+    let tier = start(three_proxies());
     wait_until("all is well", PATIENCE, || {
         tier.proxies
             .iter()
@@ -134,7 +134,7 @@ fn a_quorum_and_the_floor_are_kept() {
     if !enter() {
         return;
     }
-    let tier = start(three_directors());
+    let tier = start(three_proxies());
     // One has no way to the backends, and is outvoted.
     cut_from_backends(&tier, 1, true);
     for at in 0..4 {
@@ -166,8 +166,8 @@ fn a_quorum_and_the_floor_are_kept() {
 }
 
 #[test]
-fn one_directors_settings_do_not_switch_health_off() {
-    let mut tier = start(three_directors());
+fn the_settings_of_one_proxy_do_not_switch_health_off() {
+    let mut tier = start(three_proxies());
     tier.proxies[0].reload_with(|settings| settings.change("health_act", "false"));
     wait_until("it is reloaded", PATIENCE, || {
         tier.proxies[0].log().contains("reload: done")
@@ -187,11 +187,11 @@ fn one_directors_settings_do_not_switch_health_off() {
 }
 
 #[test]
-fn marks_and_slow_starts_outlive_the_director_that_decides() {
+fn marks_and_slow_starts_outlive_the_proxy_that_decides() {
     if !enter() {
         return;
     }
-    let mut tier = start(three_directors().set("health_slow_start", "\"20 s\""));
+    let mut tier = start(three_proxies().set("health_slow_start", "\"20 s\""));
     let (first, held) = (tier.backend_ip(0), tier.backend_ip(1));
     tier.answer(2, &["health", "hold", &held.to_string()]);
     for (at, homing) in tier.proxies.iter().enumerate() {
@@ -235,7 +235,7 @@ fn after_a_power_cut_of_all_what_was_set_by_hand_stays_and_health_goes_on() {
     if !enter() {
         return;
     }
-    let with_state = three_directors().set_path("state_path", "state");
+    let with_state = three_proxies().set_path("state_path", "state");
     let mut tier = start(with_state.set("state_interval", "\"1 s\""));
     let by_hand = tier.backend(1);
     tier.answer(1, &["down", &by_hand]);
@@ -264,7 +264,7 @@ fn after_a_power_cut_of_all_what_was_set_by_hand_stays_and_health_goes_on() {
     wait_down(&tier, &[0, 1, 2], &[]);
 }
 
-/// What a command of ours prints that asks no director.
+/// What a command of ours prints that asks no proxy.
 fn homing(words: &[&str]) -> String {
     let output = Command::new(HOMING).args(words).output().unwrap();
     String::from_utf8_lossy(&output.stdout).into_owned()

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use crate::interop::health::backends::{PORTS, dovecot};
-use crate::interop::health::rig::{Checker, directors};
+use crate::interop::health::rig::{Checker, proxies};
 use homing_kit::authority::{Authority, expired};
 use homing_kit::e2e::dovecot::Dovecot;
 use homing_kit::e2e::{PATIENCE, Site, Version, backend_address, wait_until};
@@ -90,7 +90,7 @@ fn certificates_of_2_4_are_verified_unless_the_settings_say_otherwise() {
 }
 
 fn certificates_are_verified(version: Version) {
-    let builder = directors();
+    let builder = proxies();
     let authority = Authority::new();
     let other = Authority::new();
     let address = |number| backend_address(builder.site(), number).into();

@@ -145,7 +145,7 @@ fn texts_have_contrast_and_what_can_be_used_has_a_name() {
         heads.contains("Weight") && heads.contains("Users"),
         "{heads}"
     );
-    // A link leads to the next director's page.
+    // A link leads to the next proxy's page.
     browser.look(DESK, false);
     browser.click("#directors a");
     wait_until("another director's page", PATIENCE, || {

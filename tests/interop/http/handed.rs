@@ -31,7 +31,7 @@ os.execve(command[0], command, os.environ | names)
 "#;
 
 #[test]
-fn http_listeners_of_systemd_are_served_and_outlive_the_director() {
+fn http_listeners_of_systemd_are_served_and_outlive_the_proxy() {
     let site = Site::new();
     let file = |name: &str| site.path().join(name);
     StubAuth::start(&file("auth"));

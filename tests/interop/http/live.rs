@@ -33,7 +33,7 @@ const COUNTERS: [&str; 15] = [
     "homing_lookup_delay_seconds_count{reason=\"no_backend\"}",
 ];
 
-/// The figures of the director with this number.
+/// The figures of the proxy with this number.
 fn scrape(stage: &Stage, number: u8) -> BTreeMap<String, f64> {
     let at = SocketAddr::new(stage.site.address(number).into(), stage.address().port());
     let request = Request::new("GET", "/metrics").token(READ);
@@ -107,7 +107,7 @@ fn troubles_of_auth(stage: &Stage) {
     fs::rename(&away, &auth).expect("auth is back");
 }
 
-/// Lookups at the first director of users that nobody can place now: all fail at their deadline.
+/// Lookups at the first proxy of users that nobody can place now: all fail at their deadline.
 fn in_vain(stage: &Stage, users: &[(&[u8], &str)]) {
     let hosts = StubAuth::ask(&stage.director.sockets().login, users);
     assert!(hosts.iter().all(Option::is_none), "{hosts:?}");
@@ -139,7 +139,7 @@ fn users_without_a_backend(stage: &Stage) {
     assert_eq!(delay("bucket{reason=\"no_backend\",le=\"+Inf\"}"), 3.0);
 }
 
-/// Has a director hang. Its threads stop one after the other, and on a busy machine some work on for a while.
+/// Has a proxy hang. Its threads stop one after the other, and on a busy machine some work on for a while.
 pub fn hang(director: &Director) {
     director.signal(libc::SIGSTOP);
     let threads = format!("/proc/{}/task", director.pid());
@@ -153,7 +153,7 @@ pub fn hang(director: &Director) {
     });
 }
 
-/// While a neighbour hangs no move ends, and the directors agree on nothing.
+/// While a neighbour hangs no move ends, and the proxies agree on nothing.
 fn neighbour_that_hangs(stage: &Stage, neighbour: &Director) {
     let wanted = [
         (
@@ -201,7 +201,7 @@ fn neighbour_that_hangs(stage: &Stage, neighbour: &Director) {
     assert!(took > 1.9 || log.contains("process stalled"), "{took}");
 }
 
-/// What a director says of its connection to another one.
+/// What a proxy says of its connection to another one.
 fn of_conn(stage: &Stage, own: u8, what: &str, other: u8, side: &str) -> f64 {
     let other = stage.site.address(other);
     let name =
@@ -211,7 +211,7 @@ fn of_conn(stage: &Stage, own: u8, what: &str, other: u8, side: &str) -> f64 {
     figures.get(&name).copied().unwrap_or(0.0)
 }
 
-/// Bytes that the first director has sent to its neighbours, and received from them; and what the second has
+/// Bytes that the first proxy has sent to its neighbours, and received from them; and what the second has
 /// received from the first.
 fn traffic(stage: &Stage) {
     const USERS: usize = 3000;
@@ -251,7 +251,7 @@ fn lag(stage: &Stage, neighbour: &Director) {
     });
 }
 
-/// Somebody in the place of the third director says that a user is elsewhere.
+/// Somebody in the place of the third proxy says that a user is elsewhere.
 fn double_placement(stage: &Stage, mut third: Director) {
     third.stop();
     let user = stage.get("/api/v1/users/user7?tag=");

@@ -113,7 +113,7 @@ fn the_first_line_is_right_in_each_situation() {
         .admin("PATCH", backend, r#"{"vhosts": 100}"#)
         .expect(200);
 
-    // A director that hangs.
+    // A proxy that hangs.
     hang(&others[0]);
     let silent = format!(
         "2 of 3 directors heard: {}:9090 is silent",
@@ -169,7 +169,7 @@ fn failed_logins_are_told_by_their_reason() {
 }
 
 #[test]
-fn the_page_of_a_director_that_hangs_says_so() {
+fn the_page_of_a_proxy_that_hangs_says_so() {
     let stage = Stage::start();
     let browser = open(&stage, READ);
     browser.wait_text("#everybody", "yes");

@@ -1,4 +1,4 @@
-//! The HTTP interface of a running director, on an address and on a path. They need root and what `tests/setup.sh`
+//! The HTTP interface of a running proxy, on an address and on a path. They need root and what `tests/setup.sh`
 //! installs (promtool, chromium, chromedriver); without it they fail. `make screenshots` makes the pictures of
 //! docs/operate/monitoring.md.
 //!

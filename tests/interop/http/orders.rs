@@ -260,8 +260,8 @@ fn lists_come_in_parts() {
     );
     let add = stage.admin("PUT", "/api/v1/ring/127.61.0.99?port=9090", "");
     assert_eq!(add.expect(200).json()["port"], 9090);
-    let (directors, parts) = walk("/api/v1/ring?", 1);
-    assert_eq!((directors.len(), parts), (2, 2), "{directors:?}");
+    let (proxies, parts) = walk("/api/v1/ring?", 1);
+    assert_eq!((proxies.len(), parts), (2, 2), "{proxies:?}");
 }
 
 #[test]

@@ -23,7 +23,7 @@ pub const DRAWN: &str = "
     const figure = parseFloat(document.querySelector('#logins').textContent);
     return figure > 0 && pixels.some((it) => it > 0) && curve.getBBox().height > 0;";
 
-/// Names of directors and backends that are cut off or lie over each other.
+/// Names of proxies and backends that are cut off or lie over each other.
 const COVERED: &str = "
     const names = [...document.querySelectorAll('#ring text, #directors .grow, #backends th, #backends td:first-child')]
         .filter((it) => it.checkVisibility() && it.textContent);
@@ -279,7 +279,7 @@ fn it_is_usable_on_a_phone_by_day_and_by_night() {
 }
 
 #[test]
-fn ten_directors_and_200_backends_can_be_read() {
+fn ten_proxies_and_200_backends_can_be_read() {
     let (stage, others) = Stage::in_ring_of(10, "");
     let browser = open(&stage, ADMIN);
     grow(&stage);

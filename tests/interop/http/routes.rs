@@ -143,7 +143,7 @@ fn every_answer_is_as_it_is_described() {
     // What takes something away comes last.
     operations.sort_by_key(|(method, path, _)| (method == "DELETE", path == "/api/v1/leave"));
     for (method, path, operation) in operations {
-        // A director that is not there would have the ring wait for it.
+        // A proxy that is not there would have the ring wait for it.
         if path == "/api/v1/ring/{address}" {
             continue;
         }

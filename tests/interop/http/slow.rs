@@ -16,7 +16,7 @@ fn connect(stage: &Stage) -> TcpStream {
     stream
 }
 
-/// Sends a byte now and then until the director has hung up, and returns what it said.
+/// Sends a byte now and then until the proxy has hung up, and returns what it said.
 fn trickle(mut stream: TcpStream, begin: &[u8], byte: &[u8]) -> Vec<u8> {
     stream.write_all(begin).expect("a beginning");
     let mut said = Vec::new();

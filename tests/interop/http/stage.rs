@@ -1,4 +1,4 @@
-//! A director alone, with HTTP on an address and on a path.
+//! A proxy alone, with HTTP on an address and on a path.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -22,7 +22,7 @@ pub const ADMIN: &str = "a-token-that-may-do-everything-0123456789";
 pub const WRONG: &str = "a-token-that-nobody-has-0123456789";
 const PORT: u16 = 8080;
 
-/// A director without others, and what belongs to it. Its backends are only names.
+/// A proxy without others, and what belongs to it. Its backends are only names.
 pub struct Stage {
     // Before the site, which looks at the logs when it is dropped.
     pub director: Director,
@@ -74,13 +74,13 @@ impl Stage {
         Stage { director, site }
     }
 
-    /// The first of three directors, and the others. The backends are six; those that `settings` checks are
+    /// The first of three proxies, and the others. The backends are six; those that `settings` checks are
     /// checked by all.
     pub fn in_ring(settings: &str) -> (Stage, Vec<Director>) {
         Stage::in_ring_of(3, settings)
     }
 
-    /// The first of `count` directors in a ring, and the others.
+    /// The first of `count` proxies in a ring, and the others.
     pub fn in_ring_of(count: u8, settings: &str) -> (Stage, Vec<Director>) {
         Stage::ring(count, |_, _| settings.to_owned())
     }
@@ -106,7 +106,7 @@ impl Stage {
         let site = Site::new();
         prepare(&site);
         let seat = Seat {
-            directors: (1..=count).map(|number| site.address(number)).collect(),
+            proxies: (1..=count).map(|number| site.address(number)).collect(),
             port: 9090,
             ping_idle: 30,
             ipv6: false,

@@ -107,7 +107,7 @@ fn restarted(members: &'static str) {
         ..drain
     };
     other.finish(&mut ring, members);
-    // Moves that were under way when their director ended time out, at Dovecot and at Homing.
+    // Moves that were under way when their proxy ended time out, at Dovecot and at Homing.
     ring.whole_again(&[
         "Finishing user",
         "took too long, in state waiting-for-everyone",

@@ -1,4 +1,4 @@
-//! Rings whose directors are at IPv6 addresses. The loopback interface has one only, so each test is run
+//! Rings whose proxies are at IPv6 addresses. The loopback interface has one only, so each test is run
 //! once more in a network namespace of its own, where it adds some.
 
 use homing_kit::child;
@@ -7,7 +7,7 @@ use crate::interop::ring::rig::{Change, Ring, RingSpec, backend};
 use homing_kit::e2e::seat::over_ipv6;
 
 for_each_ring!(
-    directors_agree_over_ipv6,
+    proxies_agree_over_ipv6,
     super::outside,
     [ddd "DDD", hdd "HDD", hhd "HHD", hhh "HHH"]
 );

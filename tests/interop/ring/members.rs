@@ -1,4 +1,4 @@
-//! Directors are removed from the ring and added to it while it works, by doveadm at any of the others.
+//! Proxies are removed from the ring and added to it while it works, by doveadm at any of the others.
 
 use std::net::Ipv4Addr;
 
@@ -56,7 +56,7 @@ fn removed_alive(members: &'static str) {
     ring.agree();
     let address = ring.addresses()[2];
     ring.order_at(0);
-    // Dovecot takes a removed director back if its new connection comes before the removal does. Homing must not.
+    // Dovecot takes a removed proxy back if its new connection comes before the removal does. Homing must not.
     let may_come_back = members[1..].starts_with('D');
     if may_come_back {
         ring.pause(2);
@@ -76,7 +76,7 @@ fn removed_alive(members: &'static str) {
     ring.check_logs(&[&REMOVED[..], &["this process stalled"]].concat());
 }
 
-/// Waits until all that are up have a director in their lists, or none.
+/// Waits until all that are up have a proxy in their lists, or none.
 fn all_list(ring: &Ring, address: Ipv4Addr, wanted: bool) {
     wait_until("all know who is a member", PATIENCE, || {
         let has = |number| ring.listed_at(number).contains(&address);

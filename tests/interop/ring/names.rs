@@ -13,9 +13,9 @@ for_each_ring!(
 );
 
 const USERS: usize = 160;
-/// Lookups come every second, and the last director waits ten seconds.
+/// Lookups come every second, and the last proxy waits ten seconds.
 const LIMIT: Duration = PATIENCE;
-/// More than three lookups, and the wait of the last director.
+/// More than three lookups, and the wait of the last proxy.
 const QUIET: Duration = Duration::from_secs(14);
 
 fn follow(members: &'static str) {

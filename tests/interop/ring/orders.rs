@@ -50,7 +50,7 @@ fn backends_change(ring: &mut Ring) {
 
 /// A user of each backend goes to the next.
 fn users_move(ring: &mut Ring, number: usize) {
-    // Another one each time: a director takes no second command for a user that is being moved.
+    // Another one each time: a proxy takes no second command for a user that is being moved.
     let moves: Vec<_> = (1..=6)
         .map(|from| {
             let users = ring.users_of(backend(from));

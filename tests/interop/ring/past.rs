@@ -1,4 +1,4 @@
-//! Directors that have had a past: state files of different age, and a clock that is wrong. Homings only: a
+//! Proxies that have had a past: state files of different age, and a clock that is wrong. Homings only: a
 //! Dovecot keeps nothing.
 
 use std::time::UNIX_EPOCH;
@@ -6,22 +6,22 @@ use std::time::UNIX_EPOCH;
 use crate::interop::ring::rig::{Change, Ring, RingSpec, backend};
 use homing_kit::e2e::{PATIENCE, wait_until};
 
-/// What directors say of a clock that is an hour off.
+/// What proxies say of a clock that is an hour off.
 const CLOCK: [&str; 2] = ["its clock differs by 3", "its timestamps are adjusted"];
 
 /// What one says that nobody answers.
 const ALONE: &str = "no other proxy can be reached: serving alone";
 
-/// Directors count in seconds: only then is a command later than what one that has just ended knows.
+/// Proxies count in seconds: only then is a command later than what one that has just ended knows.
 fn wait_for_the_next_second() {
     let second = || UNIX_EPOCH.elapsed().expect("a time after 1970").as_secs();
     let last = second();
     wait_until("the next second", PATIENCE, || second() > last);
 }
 
-/// One director is off while the others have commands. Then the power is cut, and all start together.
+/// One proxy is off while the others have commands. Then the power is cut, and all start together.
 #[test]
-fn orders_that_one_director_has_missed_count_when_all_start() {
+fn orders_that_one_proxy_has_missed_count_when_all_start() {
     let mut ring = Ring::start(RingSpec {
         state: true,
         ..RingSpec::of("HHH")
@@ -48,7 +48,7 @@ fn orders_that_one_director_has_missed_count_when_all_start() {
 
 /// The one with the old file is the first to start, and serves alone before the others do.
 #[test]
-fn moves_that_a_director_has_missed_count_though_it_has_served_alone() {
+fn moves_that_a_proxy_has_missed_count_though_it_has_served_alone() {
     let mut ring = Ring::start(RingSpec {
         state: true,
         ..RingSpec::of("HHH")
@@ -73,7 +73,7 @@ fn moves_that_a_director_has_missed_count_though_it_has_served_alone() {
 
 /// The users were moved away from where new ones would go: one that is forgotten shows.
 #[test]
-fn a_director_whose_clock_is_ahead_sends_nobody_elsewhere() {
+fn a_proxy_whose_clock_is_ahead_sends_nobody_elsewhere() {
     for ahead in [3600, -3600] {
         let mut ring = Ring::start_skewed(RingSpec::of("HHH"), 30);
         ring.stop(2);

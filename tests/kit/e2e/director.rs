@@ -181,7 +181,7 @@ impl Director {
         fs::write(&settings, service_settings(spec)).expect("settings of Homing");
         let built_in = format!(
             "director_servers = {}\ndirector_mail_servers = {}\ndirector_user_expire = {}s\n{}{}\n",
-            spec.in_ring(&Seat::directors),
+            spec.in_ring(&Seat::proxies),
             spec.backends,
             spec.expire,
             spec.director_settings,
@@ -437,7 +437,7 @@ fn start_dovecot(site: &Site, spec: &DirectorSpec) -> Dovecot {
         values.extend([
             ("ADDRESS", spec.address.to_string()),
             ("BACKENDS", spec.backends.clone()),
-            ("DIRECTORS", spec.in_ring(&Seat::directors)),
+            ("DIRECTORS", spec.in_ring(&Seat::proxies)),
             (
                 "RING_SETTINGS",
                 spec.in_ring(&|seat| seat.dovecot_settings(&dovecot.log())),

@@ -176,7 +176,7 @@ impl DirectorTier {
                 .replace("@ADDRESS@", &site.address(31).to_string())
                 .replace("@RING@", &ring(site)),
             seat: spec.in_ring.then(|| Seat {
-                directors: vec![site.address(31), site.address(32)],
+                proxies: vec![site.address(31), site.address(32)],
                 port: RING_PORT,
                 ping_idle: 30,
                 ipv6: false,

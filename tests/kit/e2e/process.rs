@@ -166,7 +166,7 @@ pub fn with_hosts(site: &Path) -> Vec<String> {
     ["sh", "-c", &script, "sh"].map(str::to_owned).to_vec()
 }
 
-/// Where a site says by how many seconds the clock of the director at an address is off.
+/// Where a site says by how many seconds the clock of the proxy at an address is off.
 pub fn clock_file(site: &Path, address: Ipv4Addr) -> PathBuf {
     site.join(format!("clock-{address}"))
 }

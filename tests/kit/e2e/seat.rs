@@ -1,13 +1,13 @@
-//! A director's place in a ring, in the words of both programs.
+//! A proxy's place in a ring, in the words of both programs.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 
-/// With whom a director sits, and how.
+/// With whom a proxy sits, and how.
 #[derive(Clone, Debug)]
 pub struct Seat {
-    /// The addresses of all directors of the ring, its own included.
-    pub directors: Vec<Ipv4Addr>,
+    /// The addresses of all proxies of the ring, its own included.
+    pub proxies: Vec<Ipv4Addr>,
     /// Ring port of all of them.
     pub port: u16,
     /// `director_ping_idle_timeout` in seconds.
@@ -16,7 +16,7 @@ pub struct Seat {
     pub ipv6: bool,
 }
 
-/// The IPv6 address of a director that is known by this one otherwise. The order of several is the same.
+/// The IPv6 address of a proxy that is known by this one otherwise. The order of several is the same.
 pub fn over_ipv6(address: Ipv4Addr) -> Ipv6Addr {
     let [a, b, c, d] = address.octets().map(u16::from);
     Ipv6Addr::new(0xfd00, 0, 0, 0, 0, 0, a << 8 | b, c << 8 | d)
@@ -24,8 +24,8 @@ pub fn over_ipv6(address: Ipv4Addr) -> Ipv6Addr {
 
 impl Seat {
     /// `director_servers`.
-    pub fn directors(&self) -> String {
-        let all = self.directors.iter();
+    pub fn proxies(&self) -> String {
+        let all = self.proxies.iter();
         all.map(|address| self.place(*address).to_string())
             .collect::<Vec<_>>()
             .join(" ")
@@ -60,7 +60,7 @@ impl Seat {
         format!(
             "director_servers = \"{}\"\ndirector_ping_idle_timeout = \"{} s\"\n\
              log_level = \"debug\"\n",
-            self.directors(),
+            self.proxies(),
             self.ping_idle
         )
     }

@@ -21,7 +21,7 @@ impl Site {
             .append(&listener)
     }
 
-    /// Takes the backends of these tags out of service, at a director that runs.
+    /// Takes the backends of these tags out of service, at a proxy that runs.
     pub fn close_nowhere(&self) {
         let mut operator = Peer::connect(&self.path(ADMIN));
         operator.send("VERSION\tdirector-doveadm\t1\t0\n");

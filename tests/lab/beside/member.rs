@@ -18,7 +18,7 @@ use crate::e2e::{
 /// What all members have in common.
 pub struct Ring<'a> {
     pub site: &'a Site,
-    pub directors: Vec<Ipv4Addr>,
+    pub proxies: Vec<Ipv4Addr>,
     pub backends: Vec<Ipv4Addr>,
     pub auth: PathBuf,
     /// Where every backend is checked by Homings.
@@ -46,7 +46,7 @@ impl Member {
             "director_servers = {:?}\ndirector_mail_servers = {:?}\nbase_dir = {dir:?}\n\
              auth_login_path = {:?}\ncores = 1\nclient_limit = 200\nkick_service = \"none\"\n\
              health_slow_start = \"0\"\n",
-            list(&ring.directors),
+            list(&ring.proxies),
             list(&ring.backends),
             ring.auth,
         );
@@ -110,7 +110,7 @@ impl Member {
                 auth_userdb: ring.auth.clone(),
                 director_settings: String::new(),
                 seat: Some(Seat {
-                    directors: ring.directors.clone(),
+                    proxies: ring.proxies.clone(),
                     port: 9090,
                     ping_idle: 30,
                     ipv6: false,

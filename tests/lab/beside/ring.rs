@@ -47,7 +47,7 @@ fn agree(members: &[Member], what: &str) -> Vec<String> {
 fn released_todays_and_dovecots_directors_agree() {
     let site = Site::new();
     let ring = Ring {
-        directors: (41..=43).map(|host| site.address(host)).collect(),
+        proxies: (41..=43).map(|host| site.address(host)).collect(),
         backends: (11..=14).map(|host| site.address(host)).collect(),
         auth: site.path().join("auth"),
         port: PORT,
@@ -56,9 +56,9 @@ fn released_todays_and_dovecots_directors_agree() {
     StubAuth::start(&ring.auth);
     let mut listeners = listen(&ring.backends);
     let mut members = vec![
-        Member::homing(&ring, &released(), ring.directors[0]),
-        Member::homing(&ring, HOMING, ring.directors[1]),
-        Member::dovecot(&ring, ring.directors[2]),
+        Member::homing(&ring, &released(), ring.proxies[0]),
+        Member::homing(&ring, HOMING, ring.proxies[1]),
+        Member::dovecot(&ring, ring.proxies[2]),
     ];
     wait_until("the ring is synced", PATIENCE, || {
         let rows = |it: &Member| crate::e2e::admin::rows(&it.admin, "DIRECTOR-LIST");
@@ -116,7 +116,7 @@ fn vote(ring: &Ring<'_>, members: &mut Vec<Member>, listeners: &mut Vec<TcpListe
         assert!(!is_down(homing));
     }
     members.pop().expect("the Dovecot").stop();
-    let said = members[1].order(&format!("DIRECTOR-REMOVE\t{}", ring.directors[2]));
+    let said = members[1].order(&format!("DIRECTOR-REMOVE\t{}", ring.proxies[2]));
     assert_eq!(said, "OK");
     wait_until("both take it down", PATIENCE, || {
         members.iter().all(is_down)

@@ -1,4 +1,4 @@
-//! Cuts between directors, without fencing.
+//! Cuts between proxies, without fencing.
 
 use std::thread::{self, sleep};
 use std::time::Duration;
@@ -43,7 +43,7 @@ fn the_later_command_wins_whichever_part_has_got_it() {
     rig.cut(2, &[0, 1]);
     weigh(0, first, 10);
     weigh(2, second, 20);
-    // Directors compare whole seconds.
+    // Proxies compare whole seconds.
     sleep(Duration::from_secs(2));
     weigh(2, first, 30);
     weigh(0, second, 40);

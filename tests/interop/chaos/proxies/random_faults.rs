@@ -31,9 +31,9 @@ enum Fault {
     Kill,
     OneLink,
     Pause,
-    /// A proxy is cut off from the other directors.
+    /// A proxy is cut off from the other proxies.
     CutOff,
-    /// From the other directors and the backends, so that its kernel retransmits afterwards.
+    /// From the other proxies and the backends, so that its kernel retransmits afterwards.
     Isolated,
 }
 
@@ -155,7 +155,7 @@ impl Chaos<'_> {
                 if is_short {
                     return sleep(time);
                 }
-                // At a fenced director a flush waits for the end of the fault.
+                // At a fenced proxy a flush waits for the end of the fault.
                 let end = now() + PATIENCE;
                 while !operator.is_finished() && now() < end {
                     sleep(Duration::from_millis(20));
@@ -202,12 +202,12 @@ impl Chaos<'_> {
 
 /// Begins a fault, does something, and ends the fault.
 fn inflict(rig: &Rig, fault: Fault, (victim, backend): (usize, usize), meanwhile: impl FnOnce()) {
-    let directors = others(victim);
+    let proxies = others(victim);
     let cut_from = match fault {
         Fault::BlackHole => vec![backend],
-        Fault::OneLink => vec![directors[backend % 2]],
-        Fault::CutOff => directors,
-        Fault::Isolated => [&directors[..], &BACKENDS].concat(),
+        Fault::OneLink => vec![proxies[backend % 2]],
+        Fault::CutOff => proxies,
+        Fault::Isolated => [&proxies[..], &BACKENDS].concat(),
         Fault::Upgrade => return rig.upgrade(victim, meanwhile),
         Fault::Storm => return storm(victim, meanwhile),
         Fault::Kill => {

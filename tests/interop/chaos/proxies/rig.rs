@@ -45,7 +45,7 @@ const WAITING_CALLS: &[libc::c_long] = &[
 pub struct Spec {
     pub proxies: usize,
     pub is_fenced: bool,
-    /// The last director has no listeners for clients.
+    /// The last proxy has no listeners for clients.
     pub has_witness: bool,
     pub health: Health,
     /// For the control of the judge: the proxies do not end the sessions of moved users.
@@ -56,7 +56,7 @@ pub struct Spec {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Health {
-    /// The directors exchange no votes, and take no backend down.
+    /// The proxies exchange no votes, and take no backend down.
     Off,
     /// Health checks run every 2 s.
     On,
@@ -203,8 +203,8 @@ impl Rig {
             tables += &(listener("imap", 143) + &listener("imap", 993) + &listener("pop3", 110));
         }
         if spec.proxies > 1 {
-            let directors: Vec<String> = (0..spec.proxies).map(address).collect();
-            keys += &format!("director_servers = \"{}\"\n", directors.join(" "));
+            let proxies: Vec<String> = (0..spec.proxies).map(address).collect();
+            keys += &format!("director_servers = \"{}\"\n", proxies.join(" "));
             tables += &listener("ring", 9090);
         }
         if spec.is_fenced {
@@ -424,12 +424,12 @@ impl Rig {
         Vec::from_iter(rows.iter().map(|row| row[1].as_str())).join("\n")
     }
 
-    /// Waits until the ring has closed without a director that is gone. A change of a backend returns only then.
+    /// Waits until the ring has closed without a proxy that is gone. A change of a backend returns only then.
     pub fn close_ring_at(&self, proxy: usize) {
         self.command(proxy, &format!("update {} 101", address(BACKENDS[0])));
     }
 
-    /// Waits until these directors are a synced ring.
+    /// Waits until these proxies are a synced ring.
     pub fn wait_synced(&self, proxies: &[usize]) {
         let is_synced = |proxy: &usize| {
             let rows = admin::try_rows(&self.path(*proxy, "admin"), "DIRECTOR-LIST");

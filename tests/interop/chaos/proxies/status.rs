@@ -60,7 +60,7 @@ fn without_their_checks_a_proxy_speaks_only_for_itself() {
 #[test]
 fn only_the_proxy_that_is_cut_off_says_that_it_will_be_fenced() {
     const NO_MAJORITY: &str = "reaches no majority: it is fenced in";
-    /// A ring closes round a silent director in 8 s. The status rightly warns if that takes this long.
+    /// A ring closes round a silent proxy in 8 s. The status rightly warns if that takes this long.
     const RING_CLOSES: Duration = Duration::from_secs(13);
     let rig = Rig::start(Spec::FENCED);
     rig.log_in(0, "ann");
@@ -100,7 +100,7 @@ fn held_moves_and_waiting_new_users_show_until_the_ring_is_whole() {
     thread::scope(|scope| {
         scope.spawn(|| rig.try_command(0, &moving));
         says("1 move held for more than 5 s");
-        // The directors agree on this change too, and new users have waited since the first one.
+        // The proxies agree on this change too, and new users have waited since the first one.
         weigh(102);
         sleep(Duration::from_millis(500));
         let reasons = rig.reasons(0);

@@ -178,7 +178,7 @@ fn try_it(text: &str, is_named: bool) -> Result<(), String> {
             continue;
         }
         let said = String::from_utf8_lossy(&output.stderr).into_owned();
-        // An earlier page may have added this director, which does not run.
+        // An earlier page may have added this proxy, which does not run.
         if said.lines().count() == 1 && said.starts_with("homing: no response from 10.1.0.5:") {
             continue;
         }

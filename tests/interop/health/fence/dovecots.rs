@@ -16,7 +16,7 @@ use super::{
     command_path, wait_all_votes, wait_reason, with_fence_commands, work_dir, write_program,
 };
 use crate::interop::health::backends::{PORTS, dovecot, freeze};
-use crate::interop::health::rig::{Checker, directors, quick};
+use crate::interop::health::rig::{Checker, proxies, quick};
 use homing_kit::e2e::{Dovecot, PATIENCE, Site, Version, backend_address, wait_until};
 use homing_kit::tier::{Builder, Tier};
 
@@ -45,7 +45,7 @@ impl Client {
 /// Mail proxies with fence commands, before a victim and a successor of these versions.
 fn fenced(versions: [Version; 2]) -> Builder<Dovecot> {
     const ALLOW: &str = "allow = [\"127.0.0.0/8\"]";
-    let builder = directors().backends(2, |site, number| {
+    let builder = proxies().backends(2, |site, number| {
         dovecot(site, number, versions[number], "")
     });
     with_fence_commands(builder)

@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use super::backends::{TAG, TAGGED};
 
-/// A director may hold a login for up to a minute: it looks at its queue every 30 s, and fails what
+/// A proxy may hold a login for up to a minute: it looks at its queue every 30 s, and fails what
 /// has waited as long.
 const ANSWER_LIMIT: Duration = Duration::from_secs(65);
 /// Requests under way; both directions of the socket hold that many.
 const WINDOW: usize = 200;
 
-/// The backend of a user, or what the director said instead.
+/// The backend of a user, or what the proxy said instead.
 pub type Outcome = Result<Ipv4Addr, String>;
 
 /// A connection to a login socket. It lasts for any number of logins.
@@ -35,7 +35,7 @@ impl Door {
     }
 
     /// Logs users in, many at a time, and returns the outcomes in the same order. An error is a
-    /// director that has gone or says nothing.
+    /// proxy that has gone or says nothing.
     pub fn log_in<N: AsRef<str>>(&mut self, names: &[N]) -> io::Result<Vec<Outcome>> {
         let mut outcomes = Vec::with_capacity(names.len());
         for names in names.chunks(WINDOW) {

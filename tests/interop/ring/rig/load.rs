@@ -22,7 +22,7 @@ const MAX_FAULTS: usize = 5;
 /// takes a second or two.
 const SLOWEST: Duration = Duration::from_secs(25);
 /// With no director at all for this long, a login has failed.
-const NO_DIRECTOR: Duration = Duration::from_secs(10);
+const NO_MEMBER: Duration = Duration::from_secs(10);
 
 /// Where a member can be asked, and whether it is there. Odd: the test has taken it down. A
 /// connection from before that may end; any other that ends is a fault.
@@ -133,7 +133,7 @@ impl Proxy {
                     break Some(format!("{name} at member {at}: {outcome:?}, not {backend}"));
                 }
                 Attempt::Fault(error) => break Some(format!("{name} at member {at}: {error}")),
-                Attempt::Down if begun.elapsed() > NO_DIRECTOR => {
+                Attempt::Down if begun.elapsed() > NO_MEMBER => {
                     break Some(format!("{name}: no director"));
                 }
                 Attempt::Down => {

@@ -1,4 +1,4 @@
-//! One member of a ring: a director at an address, of either kind.
+//! One member of a ring: a proxy at an address, of either kind.
 
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
@@ -32,7 +32,7 @@ pub struct Member {
 impl Member {
     /// A member that was never started. Its sockets' paths do not depend on its kind.
     pub fn new(site: &Site, number: usize, kind: DirectorKind, wanted: Wanted<'_>) -> Self {
-        let address = wanted.seat.directors[number];
+        let address = wanted.seat.proxies[number];
         let state = wanted
             .state
             .then(|| site.path().join(format!("m{number}-state")));
@@ -102,7 +102,7 @@ impl Member {
         self.generation.fetch_add(1, Ordering::SeqCst);
     }
 
-    /// Another kind of director takes its place; it must be down.
+    /// Another kind of proxy takes its place; it must be down.
     pub fn replace(&mut self, number: usize, kind: DirectorKind) {
         assert!(!self.is_up(), "{} is still there", self.address);
         self.director = None;

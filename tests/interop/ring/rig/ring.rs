@@ -67,13 +67,13 @@ impl Ring {
         StubAuth::start(&auth);
         let count = u8::try_from(spec.members.len()).expect("few members");
         let seat = Seat {
-            directors: (1..=count).map(|host| site.address(host)).collect(),
+            proxies: (1..=count).map(|host| site.address(host)).collect(),
             port: PORT,
             ping_idle: spec.ping_idle,
             ipv6: spec.ipv6,
         };
         if spec.ipv6 {
-            seat.directors.iter().copied().for_each(add_address);
+            seat.proxies.iter().copied().for_each(add_address);
         }
         let mut backends: Vec<_> = (1..=BACKENDS).map(backend).collect();
         let tagged: Vec<_> = spec.tagged.iter().copied().map(backend).collect();
@@ -208,7 +208,7 @@ impl Ring {
         write_hosts(&self.site, addresses);
     }
 
-    /// A director has done by itself what an administrator could have.
+    /// A proxy has done by itself what an administrator could have.
     pub fn expect(&mut self, change: Change) {
         self.backends.apply(change);
     }
@@ -392,7 +392,7 @@ impl Ring {
         self.members[number].end(end);
     }
 
-    /// Starts a director of another kind in the place of one that is down.
+    /// Starts a proxy of another kind in the place of one that is down.
     pub fn replace(&mut self, number: usize, kind: DirectorKind) {
         self.members[number].replace(number, kind);
         self.start_member(number);
@@ -498,7 +498,7 @@ impl Ring {
             .collect()
     }
 
-    /// The directors that a member has in its list.
+    /// The proxies that a member has in its list.
     pub fn listed_at(&self, number: usize) -> Vec<Ipv4Addr> {
         let socket = self.members[number].director().admin_socket();
         let list = rows(&socket, "DIRECTOR-LIST");
@@ -507,7 +507,7 @@ impl Ring {
             .collect()
     }
 
-    /// A director has moved a user by itself.
+    /// A proxy has moved a user by itself.
     pub fn expect_user(&mut self, name: &str, at: Ipv4Addr) {
         self.users.insert(name.to_owned(), at);
     }

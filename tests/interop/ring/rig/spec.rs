@@ -69,7 +69,7 @@ pub fn settings_of(spec: &RingSpec, site: &Site, seat: &Seat) -> String {
     }
     if spec.tls {
         let authority = Authority::new();
-        let given = authority.give_all(&seat.directors);
+        let given = authority.give_all(&seat.proxies);
         let paths = authority::write(site.path(), &given, &authority.pem());
         for (name, path) in ["cert", "key", "ca"].into_iter().zip(&paths) {
             // Homings run as another user.
@@ -92,7 +92,7 @@ pub fn settings_of(spec: &RingSpec, site: &Site, seat: &Seat) -> String {
     settings
 }
 
-/// Adds a director's IPv6 address.
+/// Adds a proxy's IPv6 address.
 pub fn add_address(address: Ipv4Addr) {
     let address = format!("{}/128", over_ipv6(address));
     let mut command = Command::new("ip");

@@ -51,7 +51,7 @@ fn by_admin_socket(socket: &Path, expected: &Expected<'_>) -> io::Result<Option<
     Ok(differing(&users, expected.users))
 }
 
-/// What the rig knows a director's address by.
+/// What the rig knows a proxy's address by.
 pub fn address(text: &str) -> Option<Ipv4Addr> {
     match text.parse().ok()? {
         IpAddr::V4(address) => Some(address),

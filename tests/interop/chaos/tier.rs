@@ -1,4 +1,4 @@
-//! Five directors, what is beside each of them, and whether they agree.
+//! Five proxies, what is beside each of them, and whether they agree.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -13,14 +13,14 @@ use std::time::Duration;
 use crate::interop::chaos::backends::{self, Backends as Servers};
 use crate::interop::chaos::faults::Deeds;
 use crate::interop::chaos::login::{Sessions, hash};
-use crate::interop::chaos::network::{DIRECTORS, Network, address};
+use crate::interop::chaos::network::{Network, PROXIES, address};
 use homing_kit::e2e::{Heartbeat, PATIENCE, StubAuth, admin, now, wait_until};
 use homing_kit::standalone::{Homing, Site};
 use homing_kit::tier::{HEALTH_PORT, Tier};
 use nix::sys::signal::Signal;
 
 pub const BACKENDS: u8 = 20;
-/// How soon directors agree that can reach each other again.
+/// How soon proxies agree that can reach each other again.
 const AGREED: Duration = Duration::from_secs(10);
 /// Has a process see another time of day.
 const FAKETIME: &str = "/usr/lib/x86_64-linux-gnu/faketime/libfaketime.so.1";
@@ -28,8 +28,8 @@ const FAKETIME: &str = "/usr/lib/x86_64-linux-gnu/faketime/libfaketime.so.1";
 /// Each backend's weight, and whether it is down.
 pub type Backends = BTreeMap<Ipv4Addr, (u32, bool)>;
 
-/// Directors without mail listeners, each in a network namespace that can be cut off.
-pub struct Directors {
+/// Proxies without mail listeners, each in a network namespace that can be cut off.
+pub struct Proxies {
     /// The tier's backends are in `servers`.
     tier: Tier<()>,
     pub network: Network,
@@ -38,7 +38,7 @@ pub struct Directors {
     heartbeat: Heartbeat,
 }
 
-/// One line to a director, and its answer. A command waits for the ring twice.
+/// One line to a proxy, and its answer. A command waits for the ring twice.
 pub fn ask(socket: &Path, line: &str) -> io::Result<String> {
     let mut stream = UnixStream::connect(socket)?;
     stream.set_read_timeout(Some(2 * PATIENCE))?;
@@ -57,7 +57,7 @@ pub fn backends() -> Backends {
         .collect()
 }
 
-/// Runs a director in its network namespace, with a clock that is off by this many seconds.
+/// Runs a proxy in its network namespace, with a clock that is off by this many seconds.
 fn command(settings: &Site, namespace: &str, offset: i64) -> Command {
     let mut command = Command::new("nsenter");
     command.args([namespace, "env"]);
@@ -71,18 +71,18 @@ fn command(settings: &Site, namespace: &str, offset: i64) -> Command {
     command
 }
 
-impl Directors {
-    /// Directors that notice soon when a neighbour stands still.
-    pub fn start() -> Directors {
-        Directors::start_with(&[
+impl Proxies {
+    /// Proxies that notice soon when a neighbour stands still.
+    pub fn start() -> Proxies {
+        Proxies::start_with(&[
             ("director_ping_idle_timeout", "\"2 s\""),
             ("director_ping_max_timeout", "\"4 s\""),
         ])
     }
 
-    /// Starts the directors with further keys and their values.
-    pub fn start_with(more: &[(&str, &str)]) -> Directors {
-        let network = Network::start(DIRECTORS);
+    /// Starts the proxies with further keys and their values.
+    pub fn start_with(more: &[(&str, &str)]) -> Proxies {
+        let network = Network::start(PROXIES);
         let servers = Servers::start(&network);
         let sessions = Arc::new(Sessions::default());
         let builder = Tier::builder();
@@ -90,7 +90,7 @@ impl Directors {
         StubAuth::start(&auth);
         let mut builder = builder
             .backends(BACKENDS.into(), |_, _| ())
-            .proxies(DIRECTORS)
+            .proxies(PROXIES)
             .addresses(
                 |at| address(at).parse().expect("an address"),
                 |number| backend(number as u8 + 1),
@@ -118,15 +118,15 @@ impl Directors {
             let command = command(&settings, &network.namespace(at), 0);
             Homing::start(settings, command)
         });
-        let directors = Directors {
+        let proxies = Proxies {
             tier,
             network,
             servers,
             sessions,
             heartbeat: Heartbeat::start(),
         };
-        (0..DIRECTORS).for_each(|at| directors.wait_synced(at));
-        directors
+        (0..PROXIES).for_each(|at| proxies.wait_synced(at));
+        proxies
     }
 
     fn path(&self, at: usize, name: &str) -> PathBuf {
@@ -141,13 +141,13 @@ impl Directors {
         self.path(at, "notify")
     }
 
-    /// Starts a killed director again, with a clock that is off by this many seconds.
+    /// Starts a killed proxy again, with a clock that is off by this many seconds.
     pub fn run(&mut self, at: usize, offset: i64) {
-        let director = &mut self.tier.proxies[at];
-        director.start_again_with(command(&director.site, &self.network.namespace(at), offset));
+        let proxy = &mut self.tier.proxies[at];
+        proxy.start_again_with(command(&proxy.site, &self.network.namespace(at), offset));
     }
 
-    /// Kills a director. The site keeps its log, which the next start would overwrite.
+    /// Kills a proxy. The site keeps its log, which the next start would overwrite.
     pub fn kill(&mut self, at: usize) {
         self.tier.proxies[at].kill();
         let name = format!("homing-{at}-earlier.log");
@@ -162,8 +162,8 @@ impl Directors {
     /// None has ended by itself.
     #[track_caller]
     pub fn are_running(&mut self) {
-        for (at, director) in self.tier.proxies.iter_mut().enumerate() {
-            assert!(director.is_running(), "director {at} has ended by itself");
+        for (at, proxy) in self.tier.proxies.iter_mut().enumerate() {
+            assert!(proxy.is_running(), "director {at} has ended by itself");
         }
     }
 
@@ -172,7 +172,7 @@ impl Directors {
         self.path(at, "admin")
     }
 
-    /// A command; what the director has said.
+    /// A command; what the proxy has said.
     pub fn order(&self, at: usize, line: &str) -> String {
         ask(&self.admin(at), line).expect("an answer to an order")
     }
@@ -181,7 +181,7 @@ impl Directors {
         admin::try_rows(&self.admin(at), command).unwrap_or_default()
     }
 
-    /// Whether a director is in the ring with all others, and agrees with them on the backends.
+    /// Whether a proxy is in the ring with all others, and agrees with them on the backends.
     fn is_synced(&self, at: usize) -> bool {
         let rows = self.rows(at, "DIRECTOR-LIST");
         let connected = |kind: &str| rows.iter().any(|row| row[2] == kind && row[4] == "synced");
@@ -216,7 +216,7 @@ impl Directors {
         self.rows(at, "USER-LIST").into_iter().map(row).collect()
     }
 
-    /// What a director says otherwise than it should; empty: nothing.
+    /// What a proxy says otherwise than it should; empty: nothing.
     fn differs(&self, at: usize, wanted: &Backends) -> String {
         if !self.is_synced(at) {
             return format!(
@@ -245,14 +245,14 @@ impl Directors {
         }
     }
 
-    /// All directors have what was commanded, and every session is where they say that its user is.
+    /// All proxies have what was commanded, and every session is where they say that its user is.
     pub fn agree(&mut self, deeds: &Deeds) {
         let begun = now();
         let mut last = String::new();
         loop {
             self.are_running();
             let doubles = self.sessions.doubles();
-            let differences = (0..DIRECTORS).map(|at| self.differs(at, deeds.backends()));
+            let differences = (0..PROXIES).map(|at| self.differs(at, deeds.backends()));
             let difference = differences.chain(doubles).find(|it| !it.is_empty());
             let Some(difference) = difference else {
                 break;
