@@ -13,6 +13,16 @@ const ELEMENT: &str = "element-6066-11e4-a52e-4f735466cecf";
 
 /// The driver takes any free port of IPv4, and ends if another program has the same one of IPv6.
 const DRIVER_STARTS: usize = 5;
+/// Features by which Chromium renders its own toolbar and popups in advance. They take half the CPU time of a start.
+const PRELOADS: [&str; 7] = [
+    "InitialWebUI",
+    "PreloadTopChromeWebUI",
+    "SpareRendererForSitePerProcess",
+    "WebUIOmniboxAimPopup",
+    "WebUIOmniboxFullPopup",
+    "WebUIOmniboxPopup",
+    "WebUIReloadButton",
+];
 
 /// The driver and its port; `None`: it has ended.
 fn start_driver() -> Option<(Child, u16)> {
@@ -64,6 +74,7 @@ impl Browser {
             "--disable-dev-shm-usage".to_owned(),
             "--hide-scrollbars".to_owned(),
             "--no-first-run".to_owned(),
+            format!("--disable-features={}", PRELOADS.join(",")),
             format!("--user-data-dir={}", browser._profile.path().display()),
         ];
         let wanted = json!({ "capabilities": { "alwaysMatch": {

@@ -6,32 +6,17 @@ which backend this is, leave), submission.send, submission.open, webmail.visit, 
 imap.whereami, imap.idle, imap.done, imap.wait_end, imap.wait_ends, imap.logout by the session's name.
 """
 
+import importlib
 import json
 import sys
 import time
 
-import differential
-import imap
-import lmtp
-import pop3
-import sieve
-import submission
-import webmail
-
-ORDERS = {
-    **differential.ORDERS,
-    **imap.ORDERS,
-    **lmtp.ORDERS,
-    **pop3.ORDERS,
-    **sieve.ORDERS,
-    **submission.ORDERS,
-    **webmail.ORDERS,
-}
-
 
 def answer(order):
     """What the servers say goes back as an answer; only a mistake in the order itself raises."""
-    action = ORDERS[order["do"]]
+    # Most clients need one protocol, and importing all of them would double the cost of a start.
+    module = importlib.import_module(order["do"].partition(".")[0])
+    action = module.ORDERS[order["do"]]
     start = time.monotonic()
     try:
         said = {"ok": True, **(action(order) or {})}
