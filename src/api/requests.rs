@@ -20,6 +20,7 @@ use crate::names::{ListNames, Names};
 use crate::operator::backends::{BackendChange, ChangeBackend, Done, NewBackend, NewWeight};
 use crate::operator::drain::DrainBody;
 use crate::operator::flush::{FlushOptions, FlushUsers, Flushed};
+use crate::operator::homes::ChangeHome;
 use crate::operator::places::LocateUser;
 use crate::operator::restore::DumpBackends;
 use crate::operator::ring::{ChangeProxy, ChangedProxy};
@@ -263,6 +264,7 @@ operations! {
         Resume: Delete "/api/v1/suspensions/{user}", ResumeUser::read,
             "Lifts a suspension. 202: some proxies have not confirmed.";
     }
+    ChangeHome -> HomesReport {}
     ChangeProxy -> ChangedProxy {
         RingAdd: Put "/api/v1/ring/{address}", |args| ChangeProxy::read(args, true),
             "Adds a proxy to the ring, by its address or as name:HOST.",

@@ -104,7 +104,7 @@ impl AdminConnection {
                 operation.has_step_under_way = true;
                 step = self.session.begin_step(line);
             }
-            Progress::Remark(_) => {}
+            Progress::Remark(_) | Progress::Caveat(_) => {}
             Progress::Ok(_) | Progress::Err(_) | Progress::Failed(_) | Progress::Returned(_) => {
                 self.operation = None;
                 self.session.end_operation();
@@ -181,6 +181,10 @@ impl Conversation for Steps {
 
     fn unexpected(&self, what: &dyn Display) -> Aborted {
         Aborted::Unexpected(what.to_string())
+    }
+
+    fn caveat(&mut self, text: Option<String>) {
+        self.send(Progress::Caveat(text));
     }
 
     fn remark(&mut self, text: &str) {

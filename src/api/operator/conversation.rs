@@ -36,6 +36,9 @@ pub trait Conversation: Send {
     /// Tells the operator something that does not end the operation.
     fn remark(&mut self, _text: &str) {}
 
+    /// Sets what the operator must know if the operation fails from here on, even by the end of the daemon.
+    fn caveat(&mut self, _text: Option<String>) {}
+
     /// A typed request, to a proxy that is known to read them. The inner error is the handler's.
     fn typed<R: TypedRequest>(
         &mut self,

@@ -14,6 +14,7 @@
 //! | [`places`] | where a user is |
 //! | [`users`] | moves and kicks |
 //! | [`suspensions`] | a user is suspended or resumed |
+//! | [`homes`] | a user gets another home |
 //! | [`flush`] | users leave a backend |
 //! | [`drain`] | they leave it gradually |
 //! | [`ring`] | proxies of the ring |
@@ -26,6 +27,7 @@ pub mod backends;
 pub mod conversation;
 pub mod drain;
 pub mod flush;
+pub mod homes;
 pub mod places;
 pub mod plan;
 pub mod progress;

@@ -14,13 +14,15 @@ use crate::features::Features;
 use crate::requests::ApiError;
 use homing_wire::admin::Command;
 
-/// One line about an operation. All but `Step` and `Remark` are the last one.
+/// One line about an operation. All but `Step`, `Remark` and `Caveat` are the last one.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Progress {
     /// This command has begun. The next line may take as long as its response.
     Step(Command),
     /// A text for the operator.
     Remark(String),
+    /// What the operator must know if the operation fails from here on.
+    Caveat(Option<String>),
     /// The reply of the operation.
     Ok(Value),
     /// The operation has not begun: the daemon does not know it in this form.
@@ -91,6 +93,10 @@ impl<C: Conversation> Conversation for Resumed<'_, C> {
 
     fn unexpected(&self, what: &dyn Display) -> C::Fault {
         self.proxy.unexpected(what)
+    }
+
+    fn caveat(&mut self, text: Option<String>) {
+        self.proxy.caveat(text);
     }
 
     fn remark(&mut self, text: &str) {

@@ -42,6 +42,7 @@ pub(crate) struct Client {
     place: Place,
     names: NamesState,
     features: FeaturesState,
+    caveat: Option<String>,
 }
 
 /// A current daemon announces its features before its first reply. Only that reply shows that a daemon does not.
@@ -69,6 +70,7 @@ impl Client {
             place,
             names: NamesState::Unneeded,
             features: FeaturesState::AwaitingReply,
+            caveat: None,
         };
         client.limit(Some(GREETING_LIMIT))?;
         client.send(&[CLIENT_GREETING, b"\n"].concat())?;
@@ -120,6 +122,7 @@ impl Client {
                     self.remark(&text);
                     remarks += 1;
                 }
+                Progress::Caveat(text) => self.caveat = text,
                 Progress::Ok(reply) => {
                     self.learn_names();
                     return serde_json::from_value(reply).map_err(|error| self.unexpected(&error));
@@ -136,6 +139,14 @@ impl Client {
         let responses = responses.into_iter().map(Ok).chain(last);
         let taken = steps.into_iter().zip(responses).collect();
         block_on(operation.run(&mut Resumed::new(self, taken, remarks)))
+    }
+
+    /// Adds to the failure of an operation what that has left behind.
+    pub(crate) fn with_caveat(&mut self, mut failure: Failure) -> Failure {
+        if let Some(caveat) = self.caveat.take() {
+            failure.text += &format!(". {}", output::safe(&caveat));
+        }
+        failure
     }
 
     /// Sends a typed request of one step. The inner error is the handler's.
@@ -333,6 +344,10 @@ impl Conversation for Client {
 
     fn unexpected(&self, what: &dyn Display) -> Failure {
         Failure::protocol(format!("{}: {what}", self.place))
+    }
+
+    fn caveat(&mut self, text: Option<String>) {
+        self.caveat = text;
     }
 
     fn remark(&mut self, text: &str) {

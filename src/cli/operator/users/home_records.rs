@@ -1,7 +1,6 @@
 //! `homing user home`: the homes that Homing has changed (docs/rules/homes.md, home records).
 
 use std::num::NonZeroU32;
-use std::time::Duration;
 
 use clap::{ArgGroup, Args};
 
@@ -9,23 +8,17 @@ use super::suspensions::refusal;
 use super::{NAME_BYTES, question_bytes};
 use crate::operator::connection::client::Client;
 use crate::operator::connection::source::AdminOptions;
-use crate::operator::display::output::{self, lossy, safe};
+use crate::operator::display::output::{self, safe};
 use crate::operator::failure::{Failure, Outcome};
 use crate::operator::options::values;
 use crate::operator::{Done, connect};
-use homing_api::home_records::{ChangeHomes, InitHomes, ListHomes, RecordedHome};
-use homing_api::homes::{HomesReport, Obstacle, RingHomes};
-use homing_api::operator::suspensions::{ResumeUser, SuspendUser};
-use homing_api::requests::ApiError;
+use homing_api::home_records::{ChangeHomes, ListHomes, RecordedHome};
+use homing_api::homes::HomesReport;
+use homing_api::operator::conversation::block_on;
+use homing_api::operator::homes::{ChangeHome, PAUSE, initialise, wait_for};
 use homing_api::user_tag::FindTag;
-use homing_core::Mono;
-use homing_mail::user_map::{KnownTags, REQUIRE_RECORDS, map_line};
-use homing_os::clock;
-use homing_wire::record_text::{CHANGE_OF_HOME, is_migration};
+use homing_mail::user_map::{REQUIRE_RECORDS, map_line};
 use homing_wire::words::counted;
-
-/// Between two questions to the ring, which carries 50 a second.
-const PAUSE: Duration = Duration::from_millis(40);
 
 /// The forms of the command, for its help.
 pub(crate) const USAGE: &str = "homing user home [OPTIONS] <USER> [TAG | --forget]\n       \
@@ -64,59 +57,19 @@ pub(crate) fn run(args: &HomeArgs) -> Done {
         Some(user) => show(client, user, args)?,
         None if args.export => export(client, args)?,
         None if args.prune => prune(client, args)?,
-        None => drop(initialise(client, true, args.timeout)?),
+        None => drop(block_on(initialise(client, true, args.timeout))?.map_err(refusal)?),
     }
     Ok(Outcome::default())
 }
 
-/// Asks all proxies about some users, until `obstacle` finds none in their answers.
-fn wait_for(
+/// The answers of all proxies about some users, once their records can be changed.
+fn homes_of(
     client: &mut Client,
     users: &[String],
-    timeout: NonZeroU32,
-    obstacle: impl Fn(&HomesReport) -> Option<Obstacle>,
+    args: &HomeArgs,
 ) -> Result<HomesReport, Failure> {
-    let deadline = clock::mono().after(u64::from(timeout.get()) * Mono::SECOND);
-    loop {
-        let question = RingHomes {
-            users: users.to_vec(),
-            ..RingHomes::default()
-        };
-        let why = match client.call(question)? {
-            Ok(report) => match obstacle(&report) {
-                None => return Ok(report),
-                Some(lasting) if lasting.is_lasting() => {
-                    return Err(Failure::temporary(safe(&lasting.to_string())));
-                }
-                Some(passing) => passing.to_string(),
-            },
-            Err(ApiError::TryAgain(why)) => why,
-            Err(error) => return Err(refusal(error)),
-        };
-        if clock::mono() >= deadline {
-            return Err(Failure::temporary(safe(&why)));
-        }
-        std::thread::sleep(PAUSE);
-    }
-}
-
-/// Has all proxies keep records from now on, and returns their answers. `force`: also if the map requires records that
-/// none of them has.
-pub(super) fn initialise(
-    client: &mut Client,
-    force: bool,
-    timeout: NonZeroU32,
-) -> Result<HomesReport, Failure> {
-    let report = wait_for(client, &[], timeout, HomesReport::unfit_for_records)?;
-    if report.uninitialised().is_none() {
-        return Ok(report);
-    }
-    client.call(InitHomes { force })??;
-    wait_for(client, &[], timeout, |report| {
-        report
-            .unfit_for_records()
-            .or_else(|| report.uninitialised())
-    })
+    let report = wait_for(client, users, args.timeout, HomesReport::unfit_for_records);
+    block_on(report)?.map_err(refusal)
 }
 
 /// How the maps of this ring come to require the records.
@@ -158,75 +111,15 @@ fn show(client: &mut Client, user: &str, args: &HomeArgs) -> Result<(), Failure>
     output::print(&format!("{}\n", safe(&line)))
 }
 
-/// Sets or removes a record. The user is suspended meanwhile, so that no two proxies give different homes.
-///
-/// The sequence is no operation: if the daemon stops, the caller must know whether the user stays suspended.
 fn change(client: &mut Client, user: &str, args: &HomeArgs) -> Result<(), Failure> {
-    let backends = client.hosts()?;
-    let known: KnownTags = backends.iter().map(|backend| &backend.tag[..]).collect();
-    let tag = args
-        .tag
-        .as_ref()
-        .map(|tag| known.find(tag.as_bytes()).map(lossy));
-    let tag = tag
-        .transpose()
-        .map_err(|fault| Failure::not_found(safe(&fault.to_string())))?;
-    let ring = initialise(client, false, args.timeout)?;
-    let users = [user.to_owned()];
-    let before = wait_for(client, &users, args.timeout, HomesReport::unfit_for_records)?;
-    let reason = before.user(0).find_map(|(_, home)| home.suspension.clone());
-    if let Some(reason) = reason.as_ref().filter(|reason| is_migration(reason)) {
-        let text = format!(
-            "{user} is suspended for a {reason}: let it finish, or run `homing user resume`"
-        );
-        return Err(Failure::temporary(safe(&text)));
-    }
-    if tag.is_none()
-        && before.user(0).all(|(_, home)| home.record.is_none())
-        && reason.as_deref() != Some(CHANGE_OF_HOME)
-    {
-        return Err(Failure::not_found(safe(&format!(
-            "{user} has no home record"
-        ))));
-    }
-    // An operator's suspension stays.
-    let request = SuspendUser {
+    let reply = client.run(&ChangeHome {
         user: user.to_owned(),
-        why: reason.unwrap_or(CHANGE_OF_HOME.to_owned()),
-        timeout: args.timeout.get(),
-    };
-    if before.user(0).all(|(_, home)| home.suspension.is_none()) {
-        client.run(&request)?.map_err(refusal)?;
-    }
-    let set = |client: &mut Client| {
-        wait_for(client, &users, args.timeout, |report| {
-            report.unconfirmed(0, Some(&request.why)).into_iter().next()
-        })?;
-        let change = ChangeHomes {
-            users: users.to_vec(),
-            tag: tag.clone(),
-            copied: false,
-        };
-        client.call(change)?.map_err(refusal)?;
-        wait_for(client, &users, args.timeout, |report| {
-            report.unconfirmed_record(0, tag.as_deref())
-        })
-    };
-    set(client).map_err(|failure| {
-        let text = format!(
-            "{}. {} stays suspended: repeat the command",
-            failure.text,
-            safe(user)
-        );
-        Failure::new(failure.code, text)
-    })?;
-    if request.why == CHANGE_OF_HOME {
-        let SuspendUser { user, timeout, .. } = request;
-        client
-            .run(&ResumeUser { user, timeout })?
-            .map_err(refusal)?;
-    }
-    if tag.is_some() && !ring.requires_records() {
+        tag: args.tag.clone(),
+        timeout: args.timeout,
+    });
+    let ring = reply.and_then(|reply| reply.map_err(refusal));
+    let ring = ring.map_err(|failure| client.with_caveat(failure))?;
+    if args.tag.is_some() && !ring.requires_records() {
         eprintln!("homing: {}", advice(&ring));
     }
     match args.common.json || args.common.verbose {
@@ -266,7 +159,7 @@ fn export(client: &mut Client, args: &HomeArgs) -> Result<(), Failure> {
 }
 
 fn prune(client: &mut Client, args: &HomeArgs) -> Result<(), Failure> {
-    wait_for(client, &[], args.timeout, HomesReport::unfit_for_records)?;
+    homes_of(client, &[], args)?;
     let all = all_records(client)?;
     let (mut rest, mut removed) = (&all[..], 0);
     while !rest.is_empty() {
@@ -297,7 +190,7 @@ fn prune_some(
     args: &HomeArgs,
 ) -> Result<usize, Failure> {
     let names = Vec::from_iter(records.iter().map(|record| record.user.clone()));
-    let report = wait_for(client, &names, args.timeout, HomesReport::unfit_for_records)?;
+    let report = homes_of(client, &names, args)?;
     let is_repeated = |(index, record): &(usize, &RecordedHome)| {
         let mut homes = report.user(*index);
         report.maps_give(*index, &record.tag)

@@ -102,7 +102,7 @@ pub(super) fn refusal(error: ApiError) -> Failure {
     match error {
         ApiError::Invalid(text) => Failure::usage(safe(&text)),
         ApiError::NotFound(text) => Failure::not_found(safe(&text)),
-        other => other.into(),
+        ApiError::Refused(text) | ApiError::TryAgain(text) => Failure::temporary(safe(&text)),
     }
 }
 

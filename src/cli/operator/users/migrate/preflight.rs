@@ -11,8 +11,11 @@ use super::user_list::Wanted;
 use crate::operator::connection::client::Client;
 use crate::operator::display::output::safe;
 use crate::operator::failure::{Code, Failure};
+use crate::operator::users::suspensions::refusal;
 use crate::operator::users::{home_records, suspensions};
 use homing_api::homes::{HomesReport, RingHomes};
+use homing_api::operator::conversation::block_on;
+use homing_api::operator::homes::initialise;
 use homing_api::user_tag::{FindTag, UserTag};
 use homing_mail::name::home_key;
 use homing_wire::words::counted;
@@ -43,7 +46,7 @@ pub(super) fn check_records(
     if args.run.is_some() && !ring.requires_records() {
         return Ok(false);
     }
-    let ring = home_records::initialise(client, false, args.timeout)?;
+    let ring = block_on(initialise(client, false, args.timeout))?.map_err(refusal)?;
     match ring.requires_records() {
         true => Ok(true),
         false => Err(Failure::new(

@@ -1,0 +1,155 @@
+//! Changes of home records, which all proxies confirm (docs/rules/homes.md, home records).
+
+use std::num::NonZeroU32;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::suspensions::{ResumeUser, SuspendUser};
+use super::{Conversation, Operation};
+use crate::documents::lossy;
+use crate::home_records::{ChangeHomes, InitHomes};
+use crate::homes::{HomesReport, Obstacle, RingHomes};
+use crate::requests::ApiError;
+use crate::ring_report::ANSWER_TIMEOUT;
+use homing_mail::user_map::KnownTags;
+use homing_wire::record_text::{CHANGE_OF_HOME, is_migration};
+
+/// Between two questions to the ring, which carries 50 a second.
+pub const PAUSE: Duration = Duration::from_millis(40);
+
+/// Like `?` for the inner error: a rejection is a reply, not a fault of the conversation.
+macro_rules! accepted {
+    ($result:expr) => {
+        match $result {
+            Ok(reply) => reply,
+            Err(error) => return Ok(Err(error)),
+        }
+    };
+}
+
+/// Sets or removes a home record. The user is suspended meanwhile, so that no two proxies give different homes.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ChangeHome {
+    /// The login name.
+    pub user: String,
+    /// The new home as a map spells it. `None` removes the record.
+    pub tag: Option<String>,
+    /// About how many seconds to wait for each confirmation.
+    pub timeout: NonZeroU32,
+}
+
+impl Operation for ChangeHome {
+    /// The maps of all proxies before the change.
+    type Reply = Result<HomesReport, ApiError>;
+
+    async fn run<C: Conversation>(&self, proxy: &mut C) -> Result<Self::Reply, C::Fault> {
+        let ChangeHome { user, tag, timeout } = self.clone();
+        let backends = proxy.hosts().await?;
+        let known: KnownTags = backends.iter().map(|backend| &backend.tag[..]).collect();
+        let tag = match tag
+            .map(|tag| known.find(tag.as_bytes()).map(lossy))
+            .transpose()
+        {
+            Ok(tag) => tag,
+            Err(fault) => return Ok(Err(ApiError::NotFound(fault.to_string()))),
+        };
+        let ring = accepted!(initialise(proxy, false, timeout).await?);
+        let users = [user.clone()];
+        let before =
+            accepted!(wait_for(proxy, &users, timeout, HomesReport::unfit_for_records).await?);
+        let reason = before.user(0).find_map(|(_, home)| home.suspension.clone());
+        if let Some(reason) = reason.as_ref().filter(|reason| is_migration(reason)) {
+            return Ok(Err(ApiError::TryAgain(format!(
+                "{user} is suspended for a {reason}: let it finish, or run `homing user resume`"
+            ))));
+        }
+        if tag.is_none()
+            && before.user(0).all(|(_, home)| home.record.is_none())
+            && reason.as_deref() != Some(CHANGE_OF_HOME)
+        {
+            let text = format!("{user} has no home record");
+            return Ok(Err(ApiError::NotFound(text)));
+        }
+        // An operator's suspension stays.
+        let why = reason.as_deref().unwrap_or(CHANGE_OF_HOME);
+        if reason.is_none() {
+            let suspend = SuspendUser {
+                user: user.clone(),
+                why: why.to_owned(),
+                timeout: timeout.get(),
+            };
+            accepted!(suspend.run(proxy).await?);
+        }
+        proxy.caveat(Some(format!("{user} stays suspended: repeat the command")));
+        let in_use = |report: &HomesReport| report.unconfirmed(0, Some(why)).into_iter().next();
+        accepted!(wait_for(proxy, &users, timeout, in_use).await?);
+        let change = ChangeHomes {
+            users: users.to_vec(),
+            tag: tag.clone(),
+            copied: false,
+        };
+        accepted!(proxy.typed(change).await?);
+        let unsaved = |report: &HomesReport| report.unconfirmed_record(0, tag.as_deref());
+        accepted!(wait_for(proxy, &users, timeout, unsaved).await?);
+        proxy.caveat(None);
+        if why == CHANGE_OF_HOME {
+            let timeout = timeout.get();
+            accepted!(ResumeUser { user, timeout }.run(proxy).await?);
+        }
+        Ok(Ok(ring))
+    }
+}
+
+/// Asks all proxies about some users, until `obstacle` finds none in their answers.
+pub async fn wait_for<C: Conversation>(
+    proxy: &mut C,
+    users: &[String],
+    timeout: NonZeroU32,
+    obstacle: impl Fn(&HomesReport) -> Option<Obstacle>,
+) -> Result<Result<HomesReport, ApiError>, C::Fault> {
+    let mut waited = Duration::ZERO;
+    loop {
+        let question = RingHomes {
+            users: users.to_vec(),
+            ..RingHomes::default()
+        };
+        let why = match proxy.typed(question).await? {
+            Ok(report) => match obstacle(&report) {
+                None => return Ok(Ok(report)),
+                Some(lasting) if lasting.is_lasting() => {
+                    return Ok(Err(ApiError::Refused(lasting.to_string())));
+                }
+                Some(silent @ Obstacle::Silent(_)) => {
+                    waited += Duration::from_nanos(ANSWER_TIMEOUT);
+                    silent.to_string()
+                }
+                Some(passing) => passing.to_string(),
+            },
+            Err(ApiError::TryAgain(why)) => why,
+            Err(error) => return Ok(Err(error)),
+        };
+        if waited.as_secs() >= u64::from(timeout.get()) {
+            return Ok(Err(ApiError::TryAgain(why)));
+        }
+        proxy.pause(PAUSE).await;
+        waited += PAUSE;
+    }
+}
+
+/// Has all proxies keep records from now on, and returns their answers. `force`: also if the map requires records that
+/// none of them has.
+pub async fn initialise<C: Conversation>(
+    proxy: &mut C,
+    force: bool,
+    timeout: NonZeroU32,
+) -> Result<Result<HomesReport, ApiError>, C::Fault> {
+    let report = accepted!(wait_for(proxy, &[], timeout, HomesReport::unfit_for_records).await?);
+    if report.uninitialised().is_none() {
+        return Ok(Ok(report));
+    }
+    accepted!(proxy.typed(InitHomes { force }).await?);
+    let unsaved = |report: &HomesReport| report.unfit_for_records().or(report.uninitialised());
+    wait_for(proxy, &[], timeout, unsaved).await
+}
