@@ -7,6 +7,7 @@ use crossbeam::channel::bounded;
 
 use crate::ProcessRecord;
 use homing_api::features::Features;
+use homing_api::plan::{Census, ListTooLarge};
 use homing_cluster::messages::health::HealthHandle;
 use homing_cluster::messages::ring::Message;
 use homing_cluster::ring_history::RingHistory;
@@ -22,6 +23,7 @@ use homing_os::mailbox::Mailbox;
 use homing_proxy::MailProxy;
 use homing_settings::mail::serves_only_mail;
 use homing_user_table::UserTable;
+use homing_wire::admin::Host;
 
 /// How long the ring thread may take to answer: it works for milliseconds at a time.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);
@@ -49,6 +51,21 @@ pub struct DaemonHandles {
 }
 
 impl DaemonHandles {
+    /// Counts the users for a plan, without a copy of the table. Takes too long for a thread that serves others.
+    pub(crate) fn census(&self, now: Vec<Host>, then: Vec<Host>) -> Result<Census, ListTooLarge> {
+        let table = &self.user_table;
+        Census::take(now, then, |count| {
+            let snapshot = table.snapshot();
+            table.each_shard(clock::wall(), &snapshot, |entries| {
+                for entry in entries {
+                    if let Some(backend) = snapshot.backend(entry.backend()) {
+                        count(backend.id, entry.key().hash.0);
+                    }
+                }
+            });
+        })
+    }
+
     /// What this daemon may be asked now.
     pub(crate) fn features(&self) -> Features {
         Features {

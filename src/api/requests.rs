@@ -22,6 +22,7 @@ use crate::operator::drain::DrainBody;
 use crate::operator::flush::{FlushOptions, FlushUsers, Flushed};
 use crate::operator::homes::ChangeHome;
 use crate::operator::places::LocateUser;
+use crate::operator::plan::PlanChange;
 use crate::operator::restore::DumpBackends;
 use crate::operator::ring::{ChangeProxy, ChangedProxy};
 use crate::operator::suspensions::{ResumeUser, SuspendRequest, SuspendUser, SuspensionChanged};
@@ -226,6 +227,7 @@ operations! {
             "The same for all backends.",
             .query(&[COUNT]).body(schema::<FlushOptions>);
     }
+    PlanChange -> () {}
     DumpBackends -> Dump {
         Dump: Get "/api/v1/dump", |_| Ok(DumpBackends {}),
             "The backends as a document for restore.";
@@ -264,7 +266,7 @@ operations! {
         Resume: Delete "/api/v1/suspensions/{user}", ResumeUser::read,
             "Lifts a suspension. 202: some proxies have not confirmed.";
     }
-    ChangeHome -> HomesReport {}
+    ChangeHome -> () {}
     ChangeProxy -> ChangedProxy {
         RingAdd: Put "/api/v1/ring/{address}", |args| ChangeProxy::read(args, true),
             "Adds a proxy to the ring, by its address or as name:HOST.",

@@ -13,13 +13,15 @@ use crossbeam::channel::{Receiver, Sender, unbounded};
 use super::AdminIo;
 use super::admin_thread::{AdminHandle, Message};
 use super::client::AdminConnection;
+use crate::DaemonHandles;
 use homing_api::Response;
 use homing_api::features::Features;
 use homing_api::operator::conversation::{Conversation, block_on};
 use homing_api::operator::progress::Progress;
+use homing_api::plan::{Census, ListTooLarge};
 use homing_api::requests::AnyOperation;
 use homing_os::threads::{self, Cpus};
-use homing_wire::admin::{Command, MAX_LINE};
+use homing_wire::admin::{Command, Host, MAX_LINE};
 
 /// Most responses that are kept for one operation. A move has about ten, and a suspension two a second while it waits.
 const MAX_STEPS: usize = 256;
@@ -66,6 +68,7 @@ impl AdminIo {
             admin: Some(Arc::clone(&self.mailbox)),
             responses,
             features: self.setup.daemon.features(),
+            daemon: Arc::clone(&self.setup.daemon),
         };
         if let Err(error) =
             threads::spawn("admin-operation", Cpus::All, move || steps.run(&operation))
@@ -133,6 +136,7 @@ struct Steps {
     admin: Option<AdminHandle>,
     responses: Receiver<Response>,
     features: Features,
+    daemon: Arc<DaemonHandles>,
 }
 
 /// Why an operation has no reply.
@@ -172,6 +176,14 @@ impl Conversation for Steps {
 
     fn features(&mut self) -> Result<Features, Aborted> {
         Ok(self.features)
+    }
+
+    async fn census(
+        &mut self,
+        now: Vec<Host>,
+        then: Vec<Host>,
+    ) -> Result<Result<Census, ListTooLarge>, Aborted> {
+        Ok(self.daemon.census(now, then))
     }
 
     async fn pause(&mut self, time: Duration) {

@@ -15,7 +15,8 @@ use homing_api::http::documents as doc;
 use homing_api::http::paging::Wanted;
 use homing_api::http::problem::{Fault, Problem};
 use homing_api::operator::backends::{subject, valid_weight};
-use homing_api::operator::{self, Conversation, restore};
+use homing_api::operator::plan::PlanChange;
+use homing_api::operator::{Conversation, Operation, restore};
 use homing_api::plan::{Change, PlanError};
 use homing_api::shares::Shares;
 use homing_core::ip_text::{ip_order, ip_text};
@@ -159,7 +160,7 @@ pub(super) async fn plan(call: Call) -> Answer {
     let tag = call.args.query("tag").filter(|tag| !tag.is_empty());
     let change = match (call.args.query("change"), weight) {
         (Some("add"), weight) => {
-            let tag = tag.map(|tag| tag.as_bytes().to_vec());
+            let tag = tag.map(str::to_owned);
             Change::Add { tag, weight }
         }
         (Some("update"), Some(weight)) => Change::Update(weight),
@@ -172,9 +173,10 @@ pub(super) async fn plan(call: Call) -> Answer {
             return Err(Problem::bad(what));
         }
     };
-    let lists = operator::plan::lists(&mut call.proxy().await?).await?;
-    // There may be millions of users.
-    let planned = blocking(move || lists.plan(&[backend_id], &change)).await?;
+    let backends = vec![backend_id];
+    let request = PlanChange { backends, change };
+    let census = request.run(&mut call.proxy().await?).await?;
+    let planned = blocking(move || request.planned(census)).await?;
     let planned = planned.map_err(|error| match error {
         PlanError::UnknownBackend(backend_id) => {
             Problem::of_reply(Reply::NotFound, &subject(backend_id))

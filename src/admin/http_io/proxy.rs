@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::{sleep, timeout};
 
-use super::call::Caller;
+use super::call::{Caller, blocking};
 use crate::DaemonHandles;
 use crate::admin_io::SessionWatch;
 use crate::admin_io::admin_thread::{AdminHandle, LocalCall, LocalRequest, Message};
@@ -16,9 +16,10 @@ use homing_api::http::problem::{Fault, Problem};
 use homing_api::http::tokens::Role;
 use homing_api::operator::conversation::{Conversation, graceful_wait};
 use homing_api::operator::restore::Concurrent;
+use homing_api::plan::{Census, ListTooLarge};
 use homing_api::requests::ApiRequest;
 use homing_api::{Response, released};
-use homing_wire::admin::{Command, MAX_LINE};
+use homing_wire::admin::{Command, Host, MAX_LINE};
 use homing_wire::audit::LoggedCommand;
 
 /// Conversations at a time; more wait.
@@ -111,6 +112,15 @@ impl Conversation for AdminCalls {
 
     fn features(&mut self) -> Result<Features, Problem> {
         Ok(self.daemon.features())
+    }
+
+    async fn census(
+        &mut self,
+        now: Vec<Host>,
+        then: Vec<Host>,
+    ) -> Result<Result<Census, ListTooLarge>, Problem> {
+        let daemon = Arc::clone(&self.daemon);
+        blocking(move || daemon.census(now, then)).await
     }
 
     async fn pause(&mut self, time: Duration) {

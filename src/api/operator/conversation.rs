@@ -6,10 +6,11 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use crate::features::Features;
+use crate::plan::{Census, ListTooLarge};
 use crate::released;
 use crate::requests::{ApiError, TypedRequest};
 use crate::response::{Response, Row};
-use homing_wire::admin::{Command, Host};
+use homing_wire::admin::{Command, Host, UserRow};
 
 /// The way to a proxy's handlers, from inside its process or over a socket. An implementation may wait by blocking.
 pub trait Conversation: Send {
@@ -61,6 +62,20 @@ pub trait Conversation: Send {
         command: &Command,
     ) -> impl Future<Output = Result<Vec<T>, Self::Fault>> + Send {
         async { T::list_of(self.ask(command).await?).map_err(|error| self.unexpected(&error)) }
+    }
+
+    /// Counts the users for a plan. The daemon reads its table instead of a list, which may have millions of rows.
+    fn census(
+        &mut self,
+        now: Vec<Host>,
+        then: Vec<Host>,
+    ) -> impl Future<Output = Result<Result<Census, ListTooLarge>, Self::Fault>> + Send {
+        async {
+            let users = self.rows::<UserRow>(&Command::UserList(None)).await?;
+            Ok(Census::take(now, then, |count| {
+                users.iter().for_each(|user| count(user.backend, user.hash));
+            }))
+        }
     }
 
     /// The backends.

@@ -18,16 +18,6 @@ use homing_wire::record_text::{CHANGE_OF_HOME, is_migration};
 /// Between two questions to the ring, which carries 50 a second.
 pub const PAUSE: Duration = Duration::from_millis(40);
 
-/// Like `?` for the inner error: a rejection is a reply, not a fault of the conversation.
-macro_rules! accepted {
-    ($result:expr) => {
-        match $result {
-            Ok(reply) => reply,
-            Err(error) => return Ok(Err(error)),
-        }
-    };
-}
-
 /// Sets or removes a home record. The user is suspended meanwhile, so that no two proxies give different homes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -48,13 +38,9 @@ impl Operation for ChangeHome {
         let ChangeHome { user, tag, timeout } = self.clone();
         let backends = proxy.hosts().await?;
         let known: KnownTags = backends.iter().map(|backend| &backend.tag[..]).collect();
-        let tag = match tag
-            .map(|tag| known.find(tag.as_bytes()).map(lossy))
-            .transpose()
-        {
-            Ok(tag) => tag,
-            Err(fault) => return Ok(Err(ApiError::NotFound(fault.to_string()))),
-        };
+        let tag = tag.map(|tag| known.find(tag.as_bytes()).map(lossy));
+        let found = tag.transpose().map_err(|fault| fault.to_string());
+        let tag = accepted!(found.map_err(ApiError::NotFound));
         let ring = accepted!(initialise(proxy, false, timeout).await?);
         let users = [user.clone()];
         let before =

@@ -23,6 +23,16 @@
 //! | [`user_summary`] | whether a user can log in |
 //! | [`restore`] | the backends as a dump, and back |
 
+/// Like `?` for the inner error: a rejection is a reply, not a fault of the conversation.
+macro_rules! accepted {
+    ($result:expr) => {
+        match $result {
+            Ok(reply) => reply,
+            Err(error) => return Ok(Err(error)),
+        }
+    };
+}
+
 pub mod backends;
 pub mod conversation;
 pub mod drain;

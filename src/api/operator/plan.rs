@@ -1,22 +1,21 @@
 //! What a change of backends would move.
-//!
-//! A plan is no operation, since it reads all users. The admin thread would copy millions of rows at once instead of
-//! streaming them, and an upgrade would have to return them to the client in one line.
 
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
-use super::conversation::Conversation;
-use crate::plan::{self, Change, Plan, PlanError};
+use super::{Conversation, Operation};
+use crate::plan::{self, Census, Change, Plan, PlanError};
 use homing_core::ip_text::ip_text;
-use homing_wire::admin::{Command, Host, UserRow};
 use homing_wire::identity::BackendId;
 
-/// The backends and users of a proxy.
-#[derive(Clone, Debug)]
-pub struct Lists {
-    hosts: Vec<Host>,
-    users: Vec<UserRow>,
+/// Counts the users that a change would move. Changes nothing.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PlanChange {
+    /// The backends that would all get the change.
+    pub backends: Vec<BackendId>,
+    /// What would happen to each backend.
+    pub change: Change,
 }
 
 /// What a change of backends would move.
@@ -35,30 +34,27 @@ pub struct PlannedChange {
     pub plan: Plan,
 }
 
-/// Asks a proxy for its lists.
-pub async fn lists<C: Conversation>(proxy: &mut C) -> Result<Lists, C::Fault> {
-    Ok(Lists {
-        hosts: proxy.hosts().await?,
-        users: proxy.rows::<UserRow>(&Command::UserList(None)).await?,
-    })
+impl Operation for PlanChange {
+    type Reply = Result<Census, PlanError>;
+
+    async fn run<C: Conversation>(&self, proxy: &mut C) -> Result<Self::Reply, C::Fault> {
+        let now = proxy.hosts().await?;
+        let mut then = now.clone();
+        for &backend in &self.backends {
+            then = accepted!(plan::changed(&then, backend, &self.change));
+        }
+        Ok(proxy.census(now, then).await?.map_err(PlanError::from))
+    }
 }
 
-impl Lists {
-    /// Plans the same change of one backend or several. It takes some ten nanoseconds for each user.
-    pub fn plan(
-        &self,
-        backends: &[BackendId],
-        change: &Change,
-    ) -> Result<PlannedChange, PlanError> {
-        let mut then = self.hosts.clone();
-        for &backend in backends {
-            then = plan::changed(&then, backend, change)?;
-        }
+impl PlanChange {
+    /// The reply as operators see it. Builds the hash rings, which takes long with thousands of backends.
+    pub fn planned(&self, reply: Result<Census, PlanError>) -> Result<PlannedChange, PlanError> {
         Ok(PlannedChange {
-            change: change.word(),
-            addresses: backends.iter().copied().map(ip_text).collect(),
-            weight: change.weight(),
-            plan: plan::plan(&self.hosts, &then, &self.users)?,
+            change: self.change.word(),
+            addresses: self.backends.iter().copied().map(ip_text).collect(),
+            weight: self.change.weight(),
+            plan: plan::plan(&reply?)?,
         })
     }
 }

@@ -76,10 +76,7 @@ impl Operation for SuspendUser {
     type Reply = Result<SuspensionChanged, ApiError>;
 
     async fn run<C: Conversation>(&self, proxy: &mut C) -> Result<Self::Reply, C::Fault> {
-        let ring = match proxy.typed(RingHomes::default()).await? {
-            Ok(report) => report,
-            Err(error) => return Ok(Err(error)),
-        };
+        let ring = accepted!(proxy.typed(RingHomes::default()).await?);
         if let Some(obstacle) = ring.unsupported() {
             return Ok(Err(ApiError::Refused(obstacle.to_string())));
         }
@@ -152,9 +149,7 @@ async fn change<C: Conversation>(
         why: why.map(str::to_owned),
         expected: None,
     };
-    if let Err(error) = proxy.typed(change).await? {
-        return Ok(Err(error));
-    }
+    accepted!(proxy.typed(change).await?);
     let question = RingHomes {
         users: vec![user.to_owned()],
         ..RingHomes::default()

@@ -53,10 +53,7 @@ impl Operation for ExplainUser {
             false => Vec::new(),
         };
         let attack = attacks(proxy, Some(user)).await?.pop();
-        let rings = match Rings::new(&backends) {
-            Ok(rings) => rings,
-            Err(what) => return Ok(Err(what)),
-        };
+        let rings = accepted!(Rings::new(&backends));
         let explain = |(tag, row, facts): (Vec<u8>, _, _)| {
             let tag = &tag;
             Why {

@@ -15,7 +15,7 @@ use homing_core::backends::MAX_POINTS;
 use homing_core::hash_ring::HashRing;
 use homing_core::ip_text::{ip_order, ip_text};
 use homing_core::{BackendSlot, UserHash};
-use homing_wire::admin::{Host, PairRole, UserRow, ip_json};
+use homing_wire::admin::{Host, PairRole, ip_json};
 use homing_wire::identity::BackendId;
 
 /// Weight of a new backend when none is given.
@@ -24,12 +24,13 @@ const NEW_WEIGHT: u32 = 100;
 const ALL_HASHES: u64 = 1 << 32;
 
 /// What is planned for one backend.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Change {
     /// HOST-SET.
     Add {
         /// The backend's tag; `None`: not said.
-        tag: Option<Vec<u8>>,
+        tag: Option<String>,
         /// The backend's weight; `None`: the one that it has, or the default.
         weight: Option<u32>,
     },
@@ -66,7 +67,7 @@ impl Change {
 }
 
 /// Why a change cannot be planned.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum PlanError {
     /// The backend is not in the list.
     #[error("{}: doesn't exist: `homing status` shows the backends", ip_text(*.0))]
@@ -98,18 +99,23 @@ pub fn changed(now: &[Host], id: BackendId, change: &Change) -> Result<Vec<Host>
             id,
             weight: weight.unwrap_or(NEW_WEIGHT),
             users: 0,
-            tag: tag.clone().unwrap_or_default(),
+            tag: tag.clone().unwrap_or_default().into_bytes(),
             down: false,
             last_updown_change: 0,
             name: None,
             locator: None,
-            role: (now.iter().find(|it| Some(&it.tag) == tag.as_ref()))
-                .and_then(|it| Some(PairRole::of(false, it.role?.has_failed_over()))),
+            role: tag.as_ref().and_then(|tag| {
+                let sibling = now.iter().find(|host| host.tag == tag.as_bytes())?;
+                Some(PairRole::of(false, sibling.role?.has_failed_over()))
+            }),
         }),
         (_, None) => return Err(PlanError::UnknownBackend(id)),
         (Change::Add { tag, weight }, Some(at)) => {
             let backend = &mut backends[at];
-            if tag.as_ref().is_some_and(|tag| *tag != backend.tag) {
+            if tag
+                .as_ref()
+                .is_some_and(|tag| tag.as_bytes() != backend.tag)
+            {
                 return Err(PlanError::OtherTag(id, lossy(&backend.tag)));
             }
             backend.weight = weight.unwrap_or(backend.weight);
@@ -260,57 +266,91 @@ fn tag_json<S: Serializer>(tag: &[u8], serializer: S) -> Result<S::Ok, S::Error>
     lossy(tag).serialize(serializer)
 }
 
-/// Computes what changing `now` to `then` would do to `users`. Users on a backend that is in neither
-/// list are not counted: the lists were not taken at the same moment.
+/// The backends before and after a change, and the active users by their places. Its size does not grow with the users.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Census {
+    now: Vec<Host>,
+    then: Vec<Host>,
+    users: Vec<(Places, u64)>,
+}
+
+/// Where a user is, and where the hash rings before and after a change place the user.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+struct Places {
+    current: BackendId,
+    was: Option<BackendId>,
+    will: Option<BackendId>,
+}
+
+impl Census {
+    /// Counts the users that `each_user` names by backend and hash. Users on a backend that `now` lacks are left out:
+    /// the lists were not taken at the same moment.
+    ///
+    /// # Errors
+    /// Too large a list.
+    pub fn take(
+        now: Vec<Host>,
+        then: Vec<Host>,
+        each_user: impl FnOnce(&mut dyn FnMut(BackendId, u32)),
+    ) -> Result<Census, ListTooLarge> {
+        let before = Rings::new(&now)?;
+        let after = Rings::new(&then)?;
+        let tags = BTreeMap::from_iter(now.iter().map(|host| (host.id, &host.tag)));
+        let mut users = BTreeMap::new();
+        each_user(&mut |current, hash| {
+            if let Some(tag) = tags.get(&current) {
+                let was = before.place(tag, hash);
+                let will = after.place(tag, hash);
+                *users.entry(Places { current, was, will }).or_default() += 1;
+            }
+        });
+        let users = Vec::from_iter(users);
+        Ok(Census { now, then, users })
+    }
+}
+
+/// Computes what the change would do to the users of a census, and to new ones.
 ///
 /// # Errors
 /// Too large a list.
-pub fn plan(now: &[Host], then: &[Host], users: &[UserRow]) -> Result<Plan, ListTooLarge> {
-    let (before, after) = (Rings::new(now)?, Rings::new(then)?);
-    let tags: BTreeMap<BackendId, &[u8]> =
-        now.iter().map(|it| (it.id, it.tag.as_slice())).collect();
-    let stays = |backend: BackendId| then.iter().any(|row| row.id == backend);
-    let removed: Vec<_> = now
-        .iter()
-        .map(|it| it.id)
-        .filter(|backend| !stays(*backend))
-        .collect();
-    let idle = then.iter().filter(|it| !PairRole::serves(it.role));
-    let idle: Vec<_> = idle.map(|it| it.id).collect();
+pub fn plan(Census { now, then, users }: &Census) -> Result<Plan, ListTooLarge> {
+    let before = Rings::new(now)?;
+    let after = Rings::new(then)?;
+    let roles = BTreeMap::from_iter(then.iter().map(|host| (host.id, host.role)));
     let mut failover = Flows::default();
     let mut placement = Flows::default();
     let mut flush = Flows::default();
     let mut forgotten = Flows::default();
     let mut loads = loads(now, then);
-    let (mut active, mut flush_today) = (0, 0);
-    for user in users {
-        let Some(&tag) = tags.get(&user.backend) else {
+    let mut flush_today = 0;
+    for &(Places { current, was, will }, count) in users {
+        let Some(load) = loads.get_mut(&current) else {
             continue;
         };
-        active += 1;
-        let (was, will) = (before.place(tag, user.hash), after.place(tag, user.hash));
-        placement.count(tag, was, will);
-        let here = Some(user.backend);
-        if removed.contains(&user.backend) {
-            forgotten.count_all(tag, here, will);
-        } else if idle.contains(&user.backend) {
-            failover.count_all(tag, here, will);
-        } else {
-            flush.count(tag, here, will);
+        load.users += count;
+        let tag = &load.tag;
+        let here = Some(current);
+        if was != will {
+            placement.flow(tag, was, will).users += count;
         }
-        flush_today += u64::from(was != here);
-        if let Some(load) = loads.get_mut(&user.backend) {
-            load.users += 1;
+        if was != here {
+            flush_today += count;
+        }
+        match roles.get(&current) {
+            None => forgotten.flow(tag, here, will).users += count,
+            Some(role) if !PairRole::serves(*role) => failover.flow(tag, here, will).users += count,
+            Some(_) if here != will => flush.flow(tag, here, will).users += count,
+            Some(_) => {}
         }
         if let Some(load) = will.and_then(|backend| loads.get_mut(&backend)) {
-            load.flushed += 1;
+            load.flushed += count;
         }
     }
     shares(&before, &after, &mut placement, &mut loads);
     let mut loads: Vec<_> = loads.into_values().collect();
     loads.sort_by(|a, b| ip_order(a.id, b.id));
     Ok(Plan {
-        active,
+        active: loads.iter().map(|load| load.users).sum(),
         loads,
         placement: placement.list(),
         flush: flush.list(),
@@ -397,17 +437,6 @@ impl Flows {
         };
         let key = (tag.to_vec(), from, to);
         self.0.entry(key).or_insert_with(flow)
-    }
-
-    /// One user who would be elsewhere; who stays is not counted.
-    fn count(&mut self, tag: &[u8], from: Option<BackendId>, to: Option<BackendId>) {
-        if from != to {
-            self.count_all(tag, from, to);
-        }
-    }
-
-    fn count_all(&mut self, tag: &[u8], from: Option<BackendId>, to: Option<BackendId>) {
-        self.flow(tag, from, to).users += 1;
     }
 
     fn list(self) -> Vec<Flow> {

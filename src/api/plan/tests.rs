@@ -1,6 +1,7 @@
 //! Plans against the definition, on lists and users of any kind.
 
 use super::*;
+use homing_wire::admin::UserRow;
 use homing_wire::identity::BackendId;
 use proptest::prelude::*;
 
@@ -30,8 +31,16 @@ fn user(hash: u32, last: u8) -> UserRow {
     }
 }
 
+/// The census crosses the admin socket as JSON.
+fn plan(now: &[Host], then: &[Host], users: &[UserRow]) -> Result<Plan, ListTooLarge> {
+    let census = Census::take(now.to_vec(), then.to_vec(), |count| {
+        users.iter().for_each(|user| count(user.backend, user.hash));
+    })?;
+    super::plan(&serde_json::from_value(serde_json::json!(census)).expect("its own JSON"))
+}
+
 fn add(tag: Option<&str>, weight: Option<u32>) -> Change {
-    let tag = tag.map(|tag| tag.as_bytes().to_vec());
+    let tag = tag.map(str::to_owned);
     Change::Add { tag, weight }
 }
 

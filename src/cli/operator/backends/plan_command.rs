@@ -1,13 +1,13 @@
-//! The command `plan`: asks the proxy for its lists, and says what would move.
+//! The command `plan`: what a change of backends would move.
 
-use crate::operator::connection::backends::{UNKNOWN, backend_ids, ids_of, name_to_add};
+use crate::operator::connection::backends::{backend_ids, ids_of, name_to_add};
+use crate::operator::connection::client::Client;
 use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{self, Table, lossy};
 use crate::operator::failure::{Failure, Outcome};
 use crate::operator::options::args::{AddArgs, PlanCommand};
 use crate::operator::{Done, connect};
-use homing_api::operator;
-use homing_api::operator::conversation::block_on;
+use homing_api::operator::plan::{PlanChange, PlannedChange};
 use homing_api::plan::{Change, Flow, Plan, PlanError};
 use homing_core::ip_text::ip_text;
 use homing_core::words::counted;
@@ -29,7 +29,7 @@ pub(crate) fn run(command: &PlanCommand) -> Done {
 pub(crate) fn show_add(args: &AddArgs) -> Done {
     let tag = args.tag.as_deref().filter(|tag| !tag.is_empty());
     let change = Change::Add {
-        tag: tag.map(Vec::from),
+        tag: tag.map(str::to_owned),
         weight: args.weight,
     };
     show(&args.common, &args.host, &change)
@@ -46,11 +46,7 @@ pub(crate) fn show(common: &AdminOptions, host: &str, change: &Change) -> Done {
         Change::Add { .. } => ids_of(host, name_to_add(host, &mut client)?.as_ref())?,
         _ => backend_ids(host, || client.hosts())?,
     };
-    let lists = block_on(operator::plan::lists(&mut client))?;
-    let document = lists.plan(&backends, change).map_err(|error| match error {
-        PlanError::UnknownBackend(_) => Failure::not_found(error),
-        PlanError::OtherTag(..) | PlanError::TooLarge(_) => Failure::temporary(error),
-    })?;
+    let document = ask(&mut client, backends, change.clone())?;
     if common.json {
         output::json(&document)?;
     } else {
@@ -66,6 +62,19 @@ pub(crate) fn show(common: &AdminOptions, host: &str, change: &Change) -> Done {
     Ok(Outcome::default())
 }
 
+fn ask(
+    client: &mut Client,
+    backends: Vec<BackendId>,
+    change: Change,
+) -> Result<PlannedChange, Failure> {
+    let request = PlanChange { backends, change };
+    let census = client.run(&request)?;
+    request.planned(census).map_err(|error| match error {
+        PlanError::UnknownBackend(_) => Failure::not_found(error),
+        PlanError::OtherTag(..) | PlanError::TooLarge(_) => Failure::temporary(error),
+    })
+}
+
 /// Says which users would leave `host` after `change`, or all backends, if they were moved at once.
 pub(crate) fn show_moves(
     common: &AdminOptions,
@@ -73,34 +82,17 @@ pub(crate) fn show_moves(
     change: Option<Change>,
 ) -> Done {
     let mut client = connect(common)?;
-    let backends = client.hosts()?;
-    let ids = host
-        .map(|host| backend_ids(host, || Ok(backends.clone())))
-        .transpose()?;
-    if let Some(unknown) = ids
-        .iter()
-        .flatten()
-        .find(|id| backends.iter().all(|host| host.id != **id))
-    {
-        return Err(Failure::not_found(format!(
-            "{}: {UNKNOWN}",
-            ip_text(*unknown)
-        )));
+    let ids = host.map_or(Ok(Vec::new()), |host| backend_ids(host, || client.hosts()))?;
+    let plan = match change {
+        Some(change) => ask(&mut client, ids.clone(), change)?.plan,
+        None => ask(&mut client, Vec::new(), Change::Up)?.plan,
+    };
+    let is_listed = |id: &BackendId| plan.loads.iter().any(|load| load.id == *id);
+    if let Some(&unknown) = ids.iter().find(|id| !is_listed(id)) {
+        return Err(Failure::not_found(PlanError::UnknownBackend(unknown)));
     }
-    let changed = ids
-        .as_deref()
-        .filter(|_| change.is_some())
-        .unwrap_or_default();
-    let lists = block_on(operator::plan::lists(&mut client))?;
-    let plan = lists
-        .plan(changed, &change.unwrap_or(Change::Up))
-        .map_err(Failure::temporary)?
-        .plan;
     let mut moves = plan.flush;
-    moves.retain(|flow| {
-        ids.as_ref()
-            .is_none_or(|ids| flow.from.is_some_and(|from| ids.contains(&from)))
-    });
+    moves.retain(|flow| host.is_none() || flow.from.is_some_and(|from| ids.contains(&from)));
     moves.extend(plan.failover);
     let users: u64 = moves.iter().map(|flow| flow.users).sum();
     match common.json {
