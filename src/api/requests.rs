@@ -18,6 +18,7 @@ use crate::http::routes::{Answers, CURSOR, LIMIT, Method, Route, TAG, schema};
 use crate::http::{Arguments, Document, Problem};
 use crate::names::{ListNames, Names};
 use crate::operator::backends::{BackendChange, ChangeBackend, Done, NewBackend, NewWeight};
+use crate::operator::disable::DisableBackends;
 use crate::operator::drain::DrainBody;
 use crate::operator::flush::{FlushOptions, FlushUsers, Flushed};
 use crate::operator::homes::ChangeHome;
@@ -227,6 +228,7 @@ operations! {
             "The same for all backends.",
             .query(&[COUNT]).body(schema::<FlushOptions>);
     }
+    DisableBackends -> () {}
     PlanChange -> () {}
     DumpBackends -> Dump {
         Dump: Get "/api/v1/dump", |_| Ok(DumpBackends {}),

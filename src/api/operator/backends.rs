@@ -1,5 +1,6 @@
 //! Changes of one backend.
 
+use std::collections::BTreeSet;
 use std::num::NonZeroU32;
 
 use schemars::JsonSchema;
@@ -175,6 +176,20 @@ impl ChangeBackend {
         let change = args.document::<DrainBody>()?.change()?;
         Ok(ChangeBackend { backend, change })
     }
+}
+
+/// A line for the operator about each tag that these changes have left without a backend.
+pub fn warnings(replies: &[Done]) -> impl Iterator<Item = String> {
+    let tags = replies.iter().flat_map(|done| &done.tags_without_backend);
+    BTreeSet::from_iter(tags).into_iter().map(|tag| {
+        let of = match tag.as_str() {
+            "" => String::new(),
+            tag => format!(" with tag {tag}"),
+        };
+        format!(
+            "homing: this leaves no backend{of} in service: new users cannot log in until one is up"
+        )
+    })
 }
 
 /// How a [`Problem`] names a backend.

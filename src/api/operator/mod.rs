@@ -17,6 +17,7 @@
 //! | [`homes`] | a user gets another home |
 //! | [`flush`] | users leave a backend |
 //! | [`drain`] | they leave it gradually |
+//! | [`disable`] | a backend goes down, and its users leave |
 //! | [`ring`] | proxies of the ring |
 //! | [`plan`] | what a change of backends would move |
 //! | [`why`] | why a user is where it is |
@@ -35,6 +36,7 @@ macro_rules! accepted {
 
 pub mod backends;
 pub mod conversation;
+pub mod disable;
 pub mod drain;
 pub mod flush;
 pub mod homes;

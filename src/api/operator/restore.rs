@@ -1,7 +1,7 @@
 //! The backends as a dump, and back.
 //!
 //! A restore is no operation: it sends many commands at a time, so that the ring agrees on them in one round. An
-//! operation takes one step at a time, and would need a round for each.
+//! operation takes one step at a time, and would need a round for each. Nor does a dump fit in a request line.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

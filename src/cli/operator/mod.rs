@@ -76,7 +76,8 @@ pub(super) fn run(command: &OperatorCommand) -> ExitCode {
                 max_parallel: args.max_parallel,
                 graceful: args.graceful,
             };
-            flush::run(&args.common, &args.host, &options)
+            let host = Some(args.host.as_str()).filter(|host| *host != "all");
+            flush::run(&args.common, host, &options)
         }
         OperatorCommand::Move(args) => placement::move_user(
             &args.common,

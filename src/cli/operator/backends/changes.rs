@@ -1,7 +1,5 @@
 //! Changes of backends, and their output.
 
-use std::collections::BTreeSet;
-
 use crate::operator::connection::backends::{UNKNOWN, backend_ids, ids_of, name_to_add};
 use crate::operator::connection::client::Client;
 use crate::operator::connection::source::AdminOptions;
@@ -57,15 +55,27 @@ impl Changes {
         backends: &[BackendId],
         change: BackendChange,
     ) -> Result<Changes, Failure> {
+        let replies = backends.iter().map(|&backend| {
+            let change = change.clone();
+            client.run(&ChangeBackend { backend, change })
+        });
+        Changes::of(backends, &change, replies)
+    }
+
+    /// Takes the reply for each backend, and prints the rejections as they come.
+    pub(super) fn of(
+        backends: &[BackendId],
+        change: &BackendChange,
+        replies: impl Iterator<Item = Result<backends::Done, Failure>>,
+    ) -> Result<Changes, Failure> {
         let mut changes = Changes {
-            change,
+            change: change.clone(),
             replies: Vec::new(),
             changed: Vec::new(),
             outcome: Outcome::default(),
         };
-        for &backend in backends {
-            let change = changes.change.clone();
-            let done = client.run(&ChangeBackend { backend, change })?;
+        for (&backend, done) in backends.iter().zip(replies) {
+            let done = done?;
             match changes.judge(backend, &done.ended.reply) {
                 Ok(()) => changes.changed.push(backend),
                 Err(failure) => changes.outcome.report(&failure),
@@ -90,27 +100,22 @@ impl Changes {
 
     /// Warns of tags without a backend, and prints what the options ask for.
     pub(super) fn print(self, common: &AdminOptions) -> Done {
-        let left = self
-            .replies
-            .iter()
-            .flat_map(|done| &done.tags_without_backend);
-        for tag in left.collect::<BTreeSet<_>>() {
-            let of = match tag.as_str() {
-                "" => String::new(),
-                tag => format!(" with tag {tag}"),
-            };
-            eprintln!(
-                "homing: this leaves no backend{of} in service: new users cannot log in until one is up"
-            );
-        }
+        let outcome = self.remark(common.verbose && !common.json);
         if common.json {
             output::json(&self.replies)?;
-        } else if common.verbose {
-            for backend in self.changed {
+        }
+        Ok(outcome)
+    }
+
+    /// Prints the part of the output that goes to standard error.
+    pub(super) fn remark(&self, is_verbose: bool) -> Outcome {
+        backends::warnings(&self.replies).for_each(|warning| eprintln!("{warning}"));
+        if is_verbose {
+            for &backend in &self.changed {
                 eprintln!("{}: {}", ip_text(backend), state_after(&self.change));
             }
         }
-        Ok(self.outcome)
+        self.outcome
     }
 }
 

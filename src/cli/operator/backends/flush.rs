@@ -1,37 +1,67 @@
-//! `flush` and `backend rebalance`: users move to where they belong.
+//! `flush`, `backend rebalance` and `backend disable`: users move to where they belong.
 
-use super::changes::judge;
+use super::changes::{Changes, judge};
 use crate::operator::connection::backends::backend_ids;
+use crate::operator::connection::client::Client;
 use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{self, Table, cell};
 use crate::operator::display::sessions;
 use crate::operator::failure::{Code, Failure, Outcome};
 use crate::operator::{Done, connect};
 use homing_api::Response;
+use homing_api::operator::backends::BackendChange;
+use homing_api::operator::disable::DisableBackends;
 use homing_api::operator::flush::{Flush, FlushOptions, FlushUsers, Flushed};
 use homing_wire::identity::BackendId;
 
-/// Moves the users of one backend or of all to where they belong.
-pub(crate) fn run(common: &AdminOptions, host: &str, options: &FlushOptions) -> Done {
+/// Moves the users of `host`, or of all backends, to where they belong.
+pub(crate) fn run(common: &AdminOptions, host: Option<&str>, options: &FlushOptions) -> Done {
     let mut client = connect(common)?;
-    let targets: Vec<_> = match host {
-        "all" => vec![None],
-        host => backend_ids(host, || client.hosts())?
-            .into_iter()
-            .map(Some)
-            .collect(),
-    };
-    let mut outcome = Outcome::default();
+    let backends = host
+        .map(|host| backend_ids(host, || client.hosts()))
+        .transpose()?;
     let mut flushes = Vec::new();
-    let mut text = String::new();
-    for target in targets {
-        let mut flush = client.run(&FlushUsers {
-            backend: target,
+    for backend in backends.map_or(vec![None], |ids| ids.into_iter().map(Some).collect()) {
+        let request = FlushUsers {
+            backend,
             options: options.clone(),
             counts: true,
-        })?;
+        };
+        flushes.push((backend, client.run(&request)?));
+    }
+    print(common, &mut client, flushes)
+}
+
+/// Takes `host` out of service, and moves its users. Only the moves are printed, so that `--json` gives one document.
+pub(crate) fn disable(common: &AdminOptions, host: &str) -> Done {
+    let mut client = connect(common)?;
+    let request = DisableBackends {
+        backends: backend_ids(host, || client.hosts())?,
+        verbose: common.verbose,
+    };
+    match client.run(&request)? {
+        Ok(flushes) => {
+            let targets = request.backends.into_iter().map(Some);
+            print(common, &mut client, targets.zip(flushes).collect())
+        }
+        Err(replies) => {
+            let replies = replies.into_iter().map(Ok);
+            let changes = Changes::of(&request.backends, &BackendChange::Down, replies)?;
+            Ok(changes.remark(common.verbose))
+        }
+    }
+}
+
+fn print(
+    common: &AdminOptions,
+    client: &mut Client,
+    mut flushes: Vec<(Option<BackendId>, Flush)>,
+) -> Done {
+    let mut outcome = Outcome::default();
+    let mut text = String::new();
+    for (target, flush) in &mut flushes {
         let reply = &flush.ended.reply;
-        let failed = match target {
+        let failed = match *target {
             Some(backend) => judge(backend, reply, Code::NotFound).err(),
             None if *reply == Response::OK => None,
             None => Some(Failure::temporary(format!("flush: {}", reply.text()))),
@@ -44,7 +74,6 @@ pub(crate) fn run(common: &AdminOptions, host: &str, options: &FlushOptions) -> 
         if target.is_none() {
             text = sessions::text(&flush.ended);
         }
-        flushes.push((target, flush));
     }
     let mut rows = rows_of(flushes);
     if common.json {
@@ -58,7 +87,7 @@ pub(crate) fn run(common: &AdminOptions, host: &str, options: &FlushOptions) -> 
         if let Some(text) = text.strip_prefix(", ") {
             output::print(&format!("{text}\n"))?;
         }
-        sessions::name_counted(&mut client, &rows[0].ended);
+        sessions::name_counted(client, &rows[0].ended);
     }
     Ok(outcome)
 }

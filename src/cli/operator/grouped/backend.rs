@@ -136,26 +136,13 @@ fn begin_drain(args: BackendDrainArgs) -> Done {
     drain::change(&common, &drain::targets(&common, &host)?, change, args.wait)
 }
 
-/// Takes a backend down, and then flushes it. These are two operations, since the operator must see the result of the
-/// first at once: it may leave a tag without a backend, and the flush may take hours.
 fn disable(args: DisableArgs) -> Done {
     let BackendArgs { common, host } = args.planned.args;
     match (args.planned.dry_run, args.keep_users) {
         (true, true) => plan_command::show(&common, &host, &Change::Down),
         (true, false) => plan_command::show_moves(&common, Some(&host), Some(Change::Down)),
         (false, true) => changes::change(&common, &host, BackendChange::Down),
-        (false, false) => {
-            // Only the moves are printed, so that --json gives one document.
-            let quiet = AdminOptions {
-                json: false,
-                ..common.clone()
-            };
-            // All addresses of the host go down first, so that no user moves from one to another.
-            match changes::change(&quiet, &host, BackendChange::Down)? {
-                outcome if outcome.status() != 0 => Ok(outcome),
-                _ => flush::run(&common, &host, &FlushOptions::default()),
-            }
-        }
+        (false, false) => flush::disable(&common, &host),
     }
 }
 
@@ -178,5 +165,5 @@ fn rebalance(args: RebalanceArgs) -> Done {
         max_parallel: args.max_parallel,
         graceful: args.pace.within(),
     };
-    flush::run(&args.common, host.as_deref().unwrap_or("all"), &options)
+    flush::run(&args.common, host.as_deref(), &options)
 }
