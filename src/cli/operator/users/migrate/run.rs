@@ -223,7 +223,7 @@ impl<'a, 'p> Run<'a, 'p> {
             {
                 self.progress.remark(&format!("{}: those who share folders with this user may have migrated: repeat the run soon", job.user));
             }
-            let ending = job.with_figures(ending);
+            let ending = job.findings.added_to(ending);
             self.progress.note(job.user, job.tag, ending);
             let has_more = !self.jobs.is_empty() || !self.waiting.is_empty();
             if self.failures_in_a_row >= self.args.max_failures && has_more {
