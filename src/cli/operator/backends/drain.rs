@@ -196,33 +196,18 @@ fn show(
 }
 
 fn table(rows: &[Drain], is_wide: bool) -> Table {
-    let mut table = Table::new(&[
-        "address",
-        "drain",
-        "users left#",
-        "users moved#",
-        "rate#",
-        "vhosts before#",
-        "begun@",
-        "+ends about@",
-        "+gentle until@",
-        "+director@",
-    ])
-    .leaving(&["director", "vhosts before", "users moved", "begun"])
-    .wide(is_wide);
-    for row in rows {
-        table.row([
-            row.address.clone(),
-            row.state.clone().unwrap_or_default(),
-            cell(row.users_left),
-            cell(row.users_moved),
-            cell(row.rate),
-            cell(row.weight_before),
-            row.begun.map(output::time).unwrap_or_default(),
-            row.ends.map(output::time).unwrap_or_default(),
-            row.until.map(output::time).unwrap_or_default(),
-            row.proxy.clone().unwrap_or_default(),
-        ]);
-    }
-    table
+    Table::of(rows)
+        .column("address", |row| &row.address)
+        .column("drain", |row| cell(row.state.as_ref()))
+        .column("users left#", |row| cell(row.users_left))
+        .column("users moved#", |row| cell(row.users_moved))
+        .column("rate#", |row| cell(row.rate))
+        .column("vhosts before#", |row| cell(row.weight_before))
+        .column("begun@", |row| cell(row.begun.map(output::time)))
+        .column("+ends about@", |row| cell(row.ends.map(output::time)))
+        .column("+gentle until@", |row| cell(row.until.map(output::time)))
+        .column("+director@", |row| cell(row.proxy.as_ref()))
+        .build()
+        .leaving(&["director", "vhosts before", "users moved", "begun"])
+        .wide(is_wide)
 }

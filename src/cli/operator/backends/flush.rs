@@ -105,22 +105,15 @@ fn rows_of(mut flushes: Vec<(Option<BackendId>, Flush)>) -> Vec<Flushed> {
 }
 
 fn flushed(rows: &[Flushed]) -> Table {
-    let titles = ["flushed", "users before#", "users after#"];
-    let counts = ["sessions ended#", "survived#"];
+    let mut table = Table::of(rows)
+        .column("flushed", |row| cell(row.address.as_ref()))
+        .column("users before#", |row| cell(row.users_before))
+        .column("users after#", |row| cell(row.users_after));
     // Of a Dovecot's sessions nothing is known.
-    let is_counted = rows.iter().any(|row| row.ended.sessions_ended.is_some());
-    let mut table = match is_counted {
-        true => Table::new(&[&titles[..], &counts].concat()),
-        false => Table::new(&titles),
-    };
-    for row in rows {
-        let address = row.address.clone().unwrap_or_default();
-        let [before, after] = [row.users_before, row.users_after].map(cell);
-        let [ended, survived] = [row.ended.sessions_ended, row.ended.sessions_survived].map(cell);
-        match is_counted {
-            true => table.row([address, before, after, ended, survived]),
-            false => table.row([address, before, after]),
-        }
+    if rows.iter().any(|row| row.ended.sessions_ended.is_some()) {
+        table = table
+            .column("sessions ended#", |row| cell(row.ended.sessions_ended))
+            .column("survived#", |row| cell(row.ended.sessions_survived));
     }
-    table
+    table.build()
 }

@@ -89,42 +89,27 @@ fn took(last: Option<u64>, p99: Option<u64>) -> String {
 }
 
 fn table(rows: &[HealthRow]) -> Table {
-    let mut table = Table::new(&[
-        "address",
-        "check",
-        "state",
-        "since@",
-        "votes",
-        "decision",
-        "weight",
-        "last error",
-        // Behind all others: scripts read columns by their number.
-        "check took",
-        "login took",
-    ])
-    .leaving(&["votes", "weight", "login took", "check took", "since"]);
-    for row in rows {
-        let weight = match row.current_weight == row.full_weight {
-            true => row.current_weight.to_string(),
-            false => format!("{} of {}", row.current_weight, row.full_weight),
-        };
-        table.row([
-            ip_text(row.backend),
-            row.check.clone(),
-            row.state.clone(),
-            output::time(row.since),
-            // Of this many that must agree.
+    Table::of(rows)
+        .column("address", |row| ip_text(row.backend))
+        .column("check", |row| &row.check)
+        .column("state", |row| &row.state)
+        .column("since@", |row| output::time(row.since))
+        .column("votes", |row| {
             format!(
                 "{} bad, {} good of {}",
                 row.votes_failed, row.votes_good, row.quorum
-            ),
-            row.reason.clone(),
-            weight,
-            row.error.clone().unwrap_or_default(),
-            took(row.took_us, row.took_p99_us),
-            took(row.login_us, row.login_p99_us),
-        ]);
-        table.problem(row.state != "up" || row.decision != "in-service");
-    }
-    table
+            )
+        })
+        .column("decision", |row| &row.reason)
+        .column("weight", |row| match row.current_weight {
+            weight if weight == row.full_weight => weight.to_string(),
+            weight => format!("{weight} of {}", row.full_weight),
+        })
+        .column("last error", |row| output::cell(row.error.as_ref()))
+        // Behind all others: scripts read columns by their number.
+        .column("check took", |row| took(row.took_us, row.took_p99_us))
+        .column("login took", |row| took(row.login_us, row.login_p99_us))
+        .problems(|row| row.state != "up" || row.decision != "in-service")
+        .build()
+        .leaving(&["votes", "weight", "login took", "check took", "since"])
 }

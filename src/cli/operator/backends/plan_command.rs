@@ -146,25 +146,14 @@ fn text(title: &str, plan: &Plan, room: Option<usize>) -> String {
 }
 
 fn loads(plan: &Plan) -> Table {
-    let mut table = Table::new(&[
-        "backend",
-        "tag",
-        "new users#",
-        "then#",
-        "active users#",
-        "after a flush#",
-    ]);
-    for load in &plan.loads {
-        table.row([
-            ip_text(load.id),
-            lossy(&load.tag),
-            percent(load.share),
-            percent(load.share_after),
-            load.users.to_string(),
-            load.flushed.to_string(),
-        ]);
-    }
-    table
+    Table::of(&plan.loads)
+        .column("backend", |load| ip_text(load.id))
+        .column("tag", |load| lossy(&load.tag))
+        .column("new users#", |load| percent(load.share))
+        .column("then#", |load| percent(load.share_after))
+        .column("active users#", |load| load.users)
+        .column("after a flush#", |load| load.flushed)
+        .build()
 }
 
 fn flows(flows: &[Flow], is_placement: bool, room: Option<usize>) -> String {
@@ -172,29 +161,17 @@ fn flows(flows: &[Flow], is_placement: bool, room: Option<usize>) -> String {
         return "(nobody)\n".to_owned();
     }
     let name = |backend: Option<BackendId>| backend.map_or_else(|| "nowhere".to_owned(), ip_text);
-    let both = |flow: &Flow| [name(flow.from), name(flow.to), lossy(&flow.tag)];
-    let table = if is_placement {
-        let mut table = Table::new(&["from@", "to@", "tag", "new users#", "of the active#"]);
-        for flow in flows {
-            let [from, to, tag] = both(flow);
-            table.row([
-                from,
-                to,
-                tag,
-                percent(flow.share.unwrap_or(0.0)),
-                flow.users.to_string(),
-            ]);
-        }
-        table
-    } else {
-        let mut table = Table::new(&["from@", "to@", "tag", "active users#"]);
-        for flow in flows {
-            let [from, to, tag] = both(flow);
-            table.row([from, to, tag, flow.users.to_string()]);
-        }
-        table
+    let table = Table::of(flows)
+        .column("from@", |flow| name(flow.from))
+        .column("to@", |flow| name(flow.to))
+        .column("tag", |flow| lossy(&flow.tag));
+    let table = match is_placement {
+        true => table
+            .column("new users#", |flow| percent(flow.share.unwrap_or(0.0)))
+            .column("of the active#", |flow| flow.users),
+        false => table.column("active users#", |flow| flow.users),
     };
-    table.render(room)
+    table.build().render(room)
 }
 
 fn percent(share: f64) -> String {

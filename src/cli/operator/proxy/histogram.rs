@@ -205,28 +205,24 @@ impl HistogramJson<'_> {
 
 /// What was never seen has a row, but of each core only what there is.
 fn table(rows: &[HistogramJson<'_>], args: &HistogramArgs) -> Table {
-    let mut table = Table::new(&[
-        "core", "kind", "name", "count#", "p50#", "p90#", "p99#", "p99.9#", "max#",
-    ]);
-    let shown = rows.iter().filter(|row| row.count > 0 || !args.by_core);
-    for row in shown {
-        let time = |nanos| match row.count {
-            0 => String::new(),
-            _ => output::duration(nanos),
-        };
-        table.row([
-            row.core.map_or("all".to_owned(), |core| core.to_string()),
-            row.kind.to_owned(),
-            row.name.to_owned(),
-            row.count.to_string(),
-            time(row.p50),
-            time(row.p90),
-            time(row.p99),
-            time(row.p999),
-            time(row.max),
-        ]);
-    }
-    table
+    let shown = Vec::from_iter(rows.iter().filter(|row| row.count > 0 || !args.by_core));
+    let time = |count, nanos| match count {
+        0 => String::new(),
+        _ => output::duration(nanos),
+    };
+    Table::of(&shown)
+        .column("core", |row| {
+            row.core.map_or("all".to_owned(), |core| core.to_string())
+        })
+        .column("kind", |row| row.kind)
+        .column("name", |row| row.name)
+        .column("count#", |row| row.count)
+        .column("p50#", |row| time(row.count, row.p50))
+        .column("p90#", |row| time(row.count, row.p90))
+        .column("p99#", |row| time(row.count, row.p99))
+        .column("p99.9#", |row| time(row.count, row.p999))
+        .column("max#", |row| time(row.count, row.max))
+        .build()
 }
 
 #[cfg(test)]

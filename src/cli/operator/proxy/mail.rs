@@ -100,28 +100,22 @@ fn list(
 }
 
 fn table(all: &[MailSession], has_several: bool) -> Table {
-    let mut table = Table::new(&[
-        "user", "protocol", "client@", "backend@", "since@", "idle#", "in#", "out#", "tls", "proxy",
-    ])
-    .leaving(&["tls", "in", "out", "since", "idle", "protocol"]);
-    for MailSession { proxy, row: it } in all {
-        let proxy = proxy.as_deref().filter(|_| has_several);
-        table.row([
-            it.user.clone(),
-            it.command
-                .iter()
-                .fold(it.protocol.clone(), |protocol, command| {
-                    format!("{protocol} {command}")
-                }),
-            ip_text(it.client),
-            ip_text(it.backend),
-            output::time(it.since),
-            format!("{} s", it.idle),
-            it.to_backend.to_string(),
-            it.to_client.to_string(),
-            if it.tls { "yes" } else { "no" }.to_owned(),
-            proxy.unwrap_or_default().to_owned(),
-        ]);
-    }
-    table
+    Table::of(all)
+        .column("user", |session| &session.row.user)
+        .column("protocol", |session| match &session.row.command {
+            Some(command) => format!("{} {command}", session.row.protocol),
+            None => session.row.protocol.clone(),
+        })
+        .column("client@", |session| ip_text(session.row.client))
+        .column("backend@", |session| ip_text(session.row.backend))
+        .column("since@", |session| output::time(session.row.since))
+        .column("idle#", |session| format!("{} s", session.row.idle))
+        .column("in#", |session| session.row.to_backend)
+        .column("out#", |session| session.row.to_client)
+        .column("tls", |session| if session.row.tls { "yes" } else { "no" })
+        .column("proxy", |session| {
+            output::cell(session.proxy.as_ref().filter(|_| has_several))
+        })
+        .build()
+        .leaving(&["tls", "in", "out", "since", "idle", "protocol"])
 }

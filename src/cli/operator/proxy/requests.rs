@@ -243,16 +243,13 @@ fn ban(args: &BanArgs) -> Result<(), Failure> {
 fn list_bans(common: &AdminOptions, client: &mut Client) -> Result<(), Failure> {
     let bans = client.call(ListBans::default())??.items;
     output::list(common.json, &bans, || {
-        let mut table = Table::new(&["network", "since", "left#", "why", "by"]);
-        for ban in &bans {
-            table.row([
-                ban.network.to_string(),
-                output::time(ban.since),
-                format!("{} s", ban.seconds_left),
-                ban.why.clone(),
-                ban.by.clone(),
-            ]);
-        }
-        table.wide(common.wide)
+        Table::of(&bans)
+            .column("network", |ban| ban.network)
+            .column("since", |ban| output::time(ban.since))
+            .column("left#", |ban| format!("{} s", ban.seconds_left))
+            .column("why", |ban| &ban.why)
+            .column("by", |ban| &ban.by)
+            .build()
+            .wide(common.wide)
     })
 }

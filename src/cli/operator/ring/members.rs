@@ -48,62 +48,43 @@ fn status_of(peer: &Peer, all: &[Peer]) -> String {
 }
 
 fn table(peers: &[Peer]) -> Table {
-    let mut table = Table::new(&[
-        "director",
-        "port#",
-        "type",
-        "status",
-        "ping ms#",
-        "in#",
-        "out#",
-        "buffered#",
-        "peak#",
-        "last read@",
-        "last write@",
-        "last failed@",
-        "tls",
-    ])
-    .leaving(&[
-        "peak",
-        "buffered",
-        "last write",
-        "last read",
-        "in",
-        "out",
-        "tls",
-    ]);
-    let when = |seconds: Option<u64>| seconds.map(time).unwrap_or_default();
-    for peer in peers {
-        table.row([
-            peer.address.map_or_else(|| "unknown".to_owned(), ip_text),
-            cell(peer.port),
-            peer.kind.clone(),
-            match (peer.has_left, status_of(peer, peers).as_str()) {
-                (false, status) => status.to_owned(),
-                (true, "") => HAS_LEFT.to_owned(),
-                (true, status) => format!("{status}, {HAS_LEFT}"),
-            },
-            cell(peer.ping_ms),
-            cell(peer.bytes_in),
-            cell(peer.bytes_out),
-            cell(peer.buffered),
-            cell(peer.peak),
-            when(peer.last_read),
-            when(peer.last_write),
-            when(peer.last_failed),
-            match (peer.tls, peer.certificate_ends) {
-                (Some(tls), _) => if tls { "yes" } else { "no" }.to_owned(),
-                (None, Some(ends)) => format!("until {}", time(ends)),
-                (None, None) => String::new(),
-            },
-        ]);
-        table.problem(
-            peer.has_left
-                || !matches!(peer.kind.as_str(), "" | "removed")
-                    && !peer.status.ends_with("synced"),
-        );
-    }
-    table
+    let status = |peer: &Peer| match (peer.has_left, status_of(peer, peers).as_str()) {
+        (false, status) => status.to_owned(),
+        (true, "") => HAS_LEFT.to_owned(),
+        (true, status) => format!("{status}, {HAS_LEFT}"),
+    };
+    let is_connected = |peer: &Peer| !matches!(peer.kind.as_str(), "" | "removed");
+    Table::of(peers)
+        .column("director", |peer| {
+            peer.address.map_or_else(|| "unknown".to_owned(), ip_text)
+        })
+        .column("port#", |peer| cell(peer.port))
+        .column("type", |peer| &peer.kind)
+        .column("status", status)
+        .column("ping ms#", |peer| cell(peer.ping_ms))
+        .column("in#", |peer| cell(peer.bytes_in))
+        .column("out#", |peer| cell(peer.bytes_out))
+        .column("buffered#", |peer| cell(peer.buffered))
+        .column("peak#", |peer| cell(peer.peak))
+        .column("last read@", |peer| cell(peer.last_read.map(time)))
+        .column("last write@", |peer| cell(peer.last_write.map(time)))
+        .column("last failed@", |peer| cell(peer.last_failed.map(time)))
+        .column("tls", |peer| match (peer.tls, peer.certificate_ends) {
+            (Some(tls), _) => if tls { "yes" } else { "no" }.to_owned(),
+            (None, Some(ends)) => format!("until {}", time(ends)),
+            (None, None) => String::new(),
+        })
+        .problems(|peer| peer.has_left || is_connected(peer) && !peer.status.ends_with("synced"))
+        .build()
+        .leaving(&[
+            "peak",
+            "buffered",
+            "last write",
+            "last read",
+            "in",
+            "out",
+            "tls",
+        ])
 }
 
 /// Adds a proxy, or removes it.

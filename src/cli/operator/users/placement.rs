@@ -245,20 +245,14 @@ fn list(
         })
         .collect();
     output::list(args.common.json, &rows, || {
-        let titles = ["user", "hash#", "backend@", "expires@"];
-        let mut table = Table::new(&titles)
+        Table::of(&rows)
+            .column("user", |row| row.user.as_deref().unwrap_or("<unknown>"))
+            .column("hash#", |row| row.hash)
+            .column("backend@", |row| &row.backend)
+            .column("expires@", |row| output::time(row.expires))
+            .build()
             .leaving(&["hash"])
-            .wide(args.common.wide);
-        for row in &rows {
-            let user = row.user.clone();
-            table.row([
-                user.unwrap_or_else(|| "<unknown>".to_owned()),
-                row.hash.to_string(),
-                row.backend.clone(),
-                output::time(row.expires),
-            ]);
-        }
-        table
+            .wide(args.common.wide)
     })
 }
 

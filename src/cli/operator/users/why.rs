@@ -61,18 +61,14 @@ fn failures(args: &WhyArgs) -> Done {
 fn attacks(args: &WhyArgs) -> Done {
     let all = block_on(why::attacks(&mut connect(&args.common)?, None))?;
     output::list(args.common.json, &all, || {
-        let mut table = Table::new(&["user", "since", "guesses#", "last", "client", "slowed"]);
-        for it in &all {
-            table.row([
-                it.user.clone(),
-                output::time(it.since),
-                it.guesses.to_string(),
-                output::time(it.last),
-                ip_text(it.client),
-                if it.is_slowed { "yes" } else { "no" }.to_owned(),
-            ]);
-        }
-        table
+        Table::of(&all)
+            .column("user", |row| &row.user)
+            .column("since", |row| output::time(row.since))
+            .column("guesses#", |row| row.guesses)
+            .column("last", |row| output::time(row.last))
+            .column("client", |row| ip_text(row.client))
+            .column("slowed", |row| if row.is_slowed { "yes" } else { "no" })
+            .build()
     })?;
     Ok(Outcome::default())
 }

@@ -80,7 +80,47 @@ pub(crate) struct Table {
     has_notes: bool,
 }
 
+/// Makes a [`Table`] column by column, so that each title stands beside its cells.
+pub(crate) struct TableBuilder<'a, T> {
+    items: &'a [T],
+    table: Table,
+}
+
+impl<'a, T> TableBuilder<'a, T> {
+    /// Adds a column. The title has the marks of [`Table::new`].
+    pub(crate) fn column<C: ToString>(
+        mut self,
+        title: &'static str,
+        cell: impl Fn(&'a T) -> C,
+    ) -> Self {
+        self.table.columns.push(Column::of(title));
+        for (row, item) in self.table.rows.iter_mut().zip(self.items) {
+            row.cells.push(shown(cell(item).to_string()));
+        }
+        self
+    }
+
+    /// Marks the rows that need attention.
+    pub(crate) fn problems(mut self, is_problem: impl Fn(&T) -> bool) -> Self {
+        for (row, item) in self.table.rows.iter_mut().zip(self.items) {
+            row.is_problem = is_problem(item);
+        }
+        self
+    }
+
+    pub(crate) fn build(self) -> Table {
+        self.table
+    }
+}
+
 impl Table {
+    /// Begins a table with a row for each item.
+    pub(crate) fn of<T>(items: &[T]) -> TableBuilder<'_, T> {
+        let mut table = Table::new(&[]);
+        items.iter().for_each(|_| table.row([]));
+        TableBuilder { items, table }
+    }
+
     /// An empty table. A title that ends in `#` has numbers, on the right; one that ends in `@` has what is never cut,
     /// such as addresses; one that begins with `+` is for people only. These signs are not shown.
     pub(crate) fn new(titles: &[&'static str]) -> Table {

@@ -66,16 +66,13 @@ pub(super) fn show(
         );
     }
     output::list(common.json, &rows, || {
-        let mut table = Table::new(&["user", "from", "to", "action"]).wide(common.wide);
-        for row in &rows {
-            table.row([
-                row.user.to_owned(),
-                output::cell(row.from.as_ref()),
-                row.to.to_owned(),
-                row.action.clone(),
-            ]);
-        }
-        table
+        Table::of(&rows)
+            .column("user", |row| row.user)
+            .column("from", |row| output::cell(row.from.as_ref()))
+            .column("to", |row| row.to)
+            .column("action", |row| &row.action)
+            .build()
+            .wide(common.wide)
     })?;
     Ok(Outcome::default())
 }
