@@ -7,15 +7,14 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::homes::RingHomes;
-use crate::requests::{ApiError, Completed, RingSessions, RingWhy};
+use crate::requests::{ApiError, ApiResult, Completed, RingSessions, RingWhy};
 use crate::ring_report::{Answers, proxy_name};
 use crate::tier::{
     ListTierEvents, ListTierSettings, ShowTier, TierEvents, TierReport, TierSettings, TraceQuery,
     TraceReport,
 };
-use homing_core::home_records::HomeChange;
-use homing_core::records::{RecordChange, RecordError};
-use homing_core::ring::{Answer, FailbackError, FailoverRequest, Request, RequestError};
+use homing_core::records::RecordError;
+use homing_core::ring::{Answer, FailbackError, Request, RequestError};
 use homing_wire::identity::MemberId;
 
 /// The result of a handler that has accepted its request.
@@ -24,7 +23,7 @@ pub enum Outcome<Reply> {
     /// The request is carried out, and this is its reply.
     Reply(Reply),
     /// The ring must make this change. The reply is [`Completed`], once the change is in force at this proxy.
-    Change(RingChange),
+    Change(Request),
     /// All proxies must answer this query. The reply is the report of their answers.
     Query(RingQuery),
     /// The user map must be asked for this login name. The reply is a [`UserTag`](crate::user_tag::UserTag).
@@ -43,49 +42,19 @@ impl<Reply: Serialize> Outcome<Reply> {
     }
 }
 
-/// A change that only the ring thread can make.
-#[derive(Debug, PartialEq, Eq)]
-pub enum RingChange {
-    /// Sets or lifts a suspension or a ban.
-    Record(RecordChange),
-    /// Sets or removes home records.
-    Homes(HomeChange),
-    /// Gives a tag back to its primaries.
-    Failback {
-        /// The tag that has failed over.
-        tag: String,
-    },
-    /// Gives a tag to its standby.
-    Failover(FailoverRequest),
-}
-
-impl RingChange {
-    /// The request to the ring thread that makes this change.
-    pub fn request(&self) -> Request {
-        match self {
-            RingChange::Record(change) => Request::Record(change.clone()),
-            RingChange::Homes(change) => Request::Homes(change.clone()),
-            RingChange::Failover(request) => Request::Failover(request.clone()),
-            RingChange::Failback { tag } => Request::Failback(tag.clone().into()),
-        }
-    }
-
-    /// The operator's reply, from the ring's answer to [`RingChange::request`].
-    ///
-    /// # Errors
-    /// The ring has not made the change.
-    pub fn reply(&self, answer: &Answer) -> Result<Completed, ApiError> {
-        let Answer::Failed(error) = answer else {
-            return Ok(Completed::Done);
-        };
-        Err(match self {
-            RingChange::Record(_) | RingChange::Homes(_) => record_error(error),
-            RingChange::Failover(request) => {
-                failback_error(&String::from_utf8_lossy(&request.tag), error)
-            }
-            RingChange::Failback { tag } => failback_error(tag, error),
-        })
-    }
+/// The operator's reply, from the ring's answer to the request of [`Outcome::Change`].
+///
+/// # Errors
+/// The ring has not made the change.
+pub fn change_reply(request: &Request, answer: &Answer) -> ApiResult {
+    let Answer::Failed(error) = answer else {
+        return Ok(json!(Completed::Done));
+    };
+    Err(match request {
+        Request::Failover(failover) => failback_error(&failover.tag, error),
+        Request::Failback(tag) => failback_error(tag, error),
+        _ => record_error(error),
+    })
 }
 
 fn record_error(error: &RequestError) -> ApiError {
@@ -99,8 +68,8 @@ fn record_error(error: &RequestError) -> ApiError {
     }
 }
 
-fn failback_error(tag: &str, error: &RequestError) -> ApiError {
-    let text = format!("tag {tag}: {error}");
+fn failback_error(tag: &[u8], error: &RequestError) -> ApiError {
+    let text = format!("tag {}: {error}", String::from_utf8_lossy(tag));
     match error {
         RequestError::Failback(FailbackError::Unconfirmed | FailbackError::Promoting) => {
             ApiError::TryAgain(text)
@@ -181,7 +150,7 @@ impl RingQuery {
 mod tests {
     use super::*;
     use crate::requests::{ApiRequest, Join};
-    use homing_core::records::RecordKind;
+    use homing_core::records::{RecordChange, RecordKind};
 
     /// Released proxies send and expect an `ApiRequest`.
     #[test]
@@ -210,22 +179,23 @@ mod tests {
 
     #[test]
     fn a_full_list_of_bans_is_a_temporary_failure() {
-        let ban = RingChange::Record(RecordChange {
+        let ban = Request::Record(RecordChange {
             kind: RecordKind::Ban,
             key: b"192.0.2.0/24".to_vec(),
             text: Some(String::new()),
         });
         let full = Answer::Failed(RequestError::Record(RecordError::TooManyBans));
-        assert!(matches!(ban.reply(&full), Err(ApiError::TryAgain(_))));
+        assert!(matches!(
+            change_reply(&ban, &full),
+            Err(ApiError::TryAgain(_))
+        ));
     }
 
     #[test]
     fn an_unconfirmed_failback_is_a_temporary_failure_that_names_its_tag() {
-        let failback = RingChange::Failback {
-            tag: "east".to_owned(),
-        };
+        let failback = Request::Failback("east".into());
         let unconfirmed = Answer::Failed(RequestError::Failback(FailbackError::Unconfirmed));
-        let reply = failback.reply(&unconfirmed);
+        let reply = change_reply(&failback, &unconfirmed);
         assert!(matches!(reply, Err(ApiError::TryAgain(text)) if text.starts_with("tag east: ")));
     }
 }

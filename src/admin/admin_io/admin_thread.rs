@@ -9,7 +9,7 @@ use crossbeam::channel::{Receiver, bounded};
 use tokio::sync::oneshot;
 
 use super::transfer::{RestingAdmin, TransferRequest, TransferredOperator};
-use super::typed_replies::ReplyForm;
+use super::typed_requests::ReplyForm;
 use super::user_tags::AwaitsTag;
 use super::{AdminIo, SessionWatch, Setup};
 use crate::lazy_thread::LazyThread;

@@ -2,7 +2,7 @@
 //!
 //! A handler answers at once, or hands a ticket to the ring thread or to a job. `id` names the caller.
 
-use super::typed_replies::ReplyForm;
+use super::typed_requests::ReplyForm;
 use super::user_tags::{AwaitsTag, name_without_tag};
 use super::{AdminIo, SessionWatch};
 use homing_api::requests::ApiRequest;
@@ -80,9 +80,11 @@ impl AdminIo {
                     Err(error) => form.response(Err(error)),
                 }
             }
-            Command::MailSessions { user, backend: row } => {
+            Command::MailSessions { user, backend } => {
                 let user = user.as_deref().filter(|name| !name.is_empty());
-                return self.list_sessions(id, user, row);
+                let index = &self.setup.daemon.mail.registry.sessions;
+                let sessions = index.find_for(user, backend);
+                Response::MailSessions(sessions.iter().map(|session| session.row()).collect())
             }
             Command::Sessions(whose) => {
                 if let Some(watch) = self.session_watch(id) {

@@ -8,7 +8,7 @@
 //! | `setup` | what the thread can reach |
 //! | `commands` | the handler of each released command |
 //! | `handlers` | the handler of each typed request |
-//! | `typed_requests`, `typed_replies` | carries out what such a handler returns, and makes the response |
+//! | `typed_requests` | carries out what such a handler returns, and makes the response |
 //! | `operations` | typed requests of several steps, from the admin socket |
 //! | `ring_queries` | requests that go to all proxies |
 //! | `query_answers`, `homes_query`, `proxy_report` | this proxy's answers to them |
@@ -35,7 +35,6 @@ mod ring_queries;
 mod sessions;
 mod setup;
 pub mod transfer;
-mod typed_replies;
 mod typed_requests;
 mod user_tags;
 
@@ -53,11 +52,12 @@ use client::AdminConnection;
 use homing_settings::bound_listener::Gate;
 use jobs::Jobs;
 
+use homing_api::outcome::change_reply;
 use homing_api::{Response, UserList, rows};
 use homing_cluster::messages::ring;
 use homing_core::Mono;
 use homing_core::log_limit::{LogLimit, left_out};
-use homing_core::ring::Ticket;
+use homing_core::ring::{Request, Ticket};
 use homing_os::acceptor::Early;
 use homing_os::clock;
 use homing_os::driver::{self, Event, Sock};
@@ -107,7 +107,7 @@ pub struct AdminIo {
     queries: BTreeMap<u64, ring_queries::PendingQuery>,
     read_rate: ring_queries::ReadRate,
     /// What handlers have asked of the ring thread, until it answers.
-    changes: BTreeMap<Ticket, typed_replies::PendingChange>,
+    changes: BTreeMap<Ticket, (Request, typed_requests::ReplyForm)>,
     left: bool,
     looked: Mono,
     now: Mono,
@@ -323,7 +323,7 @@ impl AdminIo {
                     continue;
                 }
                 ring::Reply::Answer(answer) => match self.changes.remove(&ticket) {
-                    Some(change) => change.response(&answer),
+                    Some((request, form)) => form.response(change_reply(&request, &answer)),
                     None => Response::from(&answer),
                 },
                 ring::Reply::Report(report) => {

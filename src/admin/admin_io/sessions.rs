@@ -21,28 +21,6 @@ use homing_wire::upgrade_state::CountedSessions;
 /// How long Dovecot may take to list its sessions.
 const LIST_LIMIT: u64 = 10 * Mono::SECOND;
 
-impl AdminIo {
-    /// Sessions of Homing's own proxy.
-    pub(super) fn list_sessions(
-        &mut self,
-        id: u32,
-        user: Option<&[u8]>,
-        backend: Option<BackendId>,
-    ) {
-        let sessions = self
-            .setup
-            .daemon
-            .mail
-            .registry
-            .sessions
-            .find_for(user, backend);
-        self.respond(
-            id,
-            Response::MailSessions(sessions.iter().map(|it| it.row()).collect()),
-        );
-    }
-}
-
 /// Counts the sessions that Dovecot lists, and those of Homing's own proxy.
 pub fn counter(daemon: Arc<DaemonHandles>) -> Count {
     Arc::new(move |whose| {

@@ -5,8 +5,9 @@ use std::time::Duration;
 use super::{Handlers, page};
 use homing_api::attacks::{AttackRow, Attacks, ListAttacks};
 use homing_api::documents::lossy;
-use homing_api::outcome::{Outcome, RingChange};
+use homing_api::outcome::Outcome;
 use homing_api::requests::{AddBan, ApiError, Bans, Completed, EndBan, Handle, Handled, ListBans};
+use homing_core::ring::Request;
 use homing_core::{Wall, bans};
 use homing_os::clock;
 use homing_settings::BruteForce;
@@ -15,7 +16,7 @@ use homing_wire::upgrade_state::Attack;
 
 impl Handle<ListAttacks> for Handlers<'_> {
     fn handle(&self, request: ListAttacks) -> Handled<Attacks> {
-        let daemon = &self.setup.daemon;
+        let daemon = self.daemon;
         let is_slowed = daemon.user_table.config().load().brute_force == BruteForce::Slow;
         let wall = clock::wall().0;
         let now = Duration::from_nanos(clock::mono().0);
@@ -47,7 +48,7 @@ impl Handle<ListAttacks> for Handlers<'_> {
 
 impl Handle<ListBans> for Handlers<'_> {
     fn handle(&self, request: ListBans) -> Handled<Bans> {
-        let snapshot = self.setup.daemon.user_table.snapshot();
+        let snapshot = self.daemon.user_table.snapshot();
         let now = clock::wall();
         let all = bans::list(&snapshot.records, now).into_iter();
         let rows = all.map(|(network, ban)| BanRow {
@@ -66,13 +67,13 @@ impl Handle<ListBans> for Handlers<'_> {
 impl Handle<AddBan> for Handlers<'_> {
     fn handle(&self, ban: AddBan) -> Handled<Completed> {
         let network = ban.network.0;
-        if self.setup.daemon.mail.banned.is_trusted(network) {
+        if self.daemon.mail.banned.is_trusted(network) {
             return Err(ApiError::Refused(format!(
                 "{network} has addresses of haproxy_trusted_networks, login_trusted_networks or \
                  mail_unlimited_networks, which are never banned"
             )));
         }
-        let records = &self.setup.daemon.user_table.snapshot().records;
+        let records = &self.daemon.user_table.snapshot().records;
         let expires = Wall(clock::wall().0 + u64::from(ban.seconds));
         let change = bans::change(
             records,
@@ -80,19 +81,19 @@ impl Handle<AddBan> for Handlers<'_> {
             expires,
             (&ban.why, &self.operator.to_string()),
         );
-        Ok(Outcome::Change(RingChange::Record(change)))
+        Ok(Outcome::Change(Request::Record(change)))
     }
 }
 
 impl Handle<EndBan> for Handlers<'_> {
     fn handle(&self, ban: EndBan) -> Handled<Completed> {
         let network = ban.network.0;
-        let records = &self.setup.daemon.user_table.snapshot().records;
+        let records = &self.daemon.user_table.snapshot().records;
         if !bans::is_banned(records, network, clock::wall()) {
             return Err(ApiError::NotFound(format!("{network} is not banned")));
         }
         // An expired ban replaces the present one.
         let change = bans::change(records, network, Wall(0), ("", &self.operator.to_string()));
-        Ok(Outcome::Change(RingChange::Record(change)))
+        Ok(Outcome::Change(Request::Record(change)))
     }
 }

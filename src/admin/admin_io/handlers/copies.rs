@@ -16,27 +16,22 @@ impl Handle<StartCopy> for Handlers<'_> {
     fn handle(&self, mut request: StartCopy) -> Handled<CopyStarted> {
         check_name(&request.user)?;
         request.user = self.setup.mailbox(&request.user);
-        let daemon = &self.setup.daemon;
-        started(daemon.mail.copies.start_copy(&daemon.user_table, request))
+        let copies = &self.daemon.mail.copies;
+        started(copies.start_copy(&self.daemon.user_table, request))
     }
 }
 
 impl Handle<StartListing> for Handlers<'_> {
     fn handle(&self, request: StartListing) -> Handled<CopyStarted> {
-        let daemon = &self.setup.daemon;
-        started(
-            daemon
-                .mail
-                .copies
-                .start_listing(&daemon.user_table, request.address),
-        )
+        let copies = &self.daemon.mail.copies;
+        started(copies.start_listing(&self.daemon.user_table, request.address))
     }
 }
 
 impl Handle<ShowCopy> for Handlers<'_> {
     fn handle(&self, request: ShowCopy) -> Handled<CopyStatus> {
         let first = position(request.cursor.as_deref())?;
-        let status = self.setup.daemon.mail.copies.status(&request.id, first);
+        let status = self.daemon.mail.copies.status(&request.id, first);
         let unknown =
             || ApiError::NotFound("the proxy knows no such copy: it may have restarted".to_owned());
         status.map(Outcome::Reply).ok_or_else(unknown)

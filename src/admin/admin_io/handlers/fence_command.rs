@@ -10,7 +10,7 @@ use homing_core::ip_text::ip_text;
 impl Handle<OverruleFence> for Handlers<'_> {
     fn handle(&self, request: OverruleFence) -> Handled<Completed> {
         let address = request.address;
-        let daemon = &self.setup.daemon;
+        let daemon = self.daemon;
         let name = ip_text(address);
         let snapshot = daemon.user_table.snapshot();
         let mut backends = snapshot.backends.iter().flatten();

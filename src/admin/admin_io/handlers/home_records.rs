@@ -6,10 +6,11 @@ use super::suspensions::check_name;
 use super::{Handlers, position};
 use homing_api::documents::lossy;
 use homing_api::home_records::{ChangeHomes, HomeList, InitHomes, ListHomes, RecordedHome};
-use homing_api::outcome::{Outcome, RingChange};
+use homing_api::outcome::Outcome;
 use homing_api::requests::{ApiError, Completed, Handle, Handled};
 use homing_core::home_records::HomeChange;
 use homing_core::homes::MissingRecords;
+use homing_core::ring::Request;
 use homing_core::snapshot::Snapshot;
 use homing_user_table::homes::{UserMap, suspension};
 use homing_wire::home::GROUPS;
@@ -19,9 +20,9 @@ const PART: usize = 1000;
 
 impl Handle<ListHomes> for Handlers<'_> {
     fn handle(&self, request: ListHomes) -> Handled<HomeList> {
-        let snapshot = self.setup.daemon.user_table.snapshot();
+        let snapshot = self.daemon.user_table.snapshot();
         // An export without them would look complete.
-        if self.setup.daemon.user_table.homes.map().is_some() {
+        if self.daemon.user_table.homes.map().is_some() {
             self.map_with_records(&snapshot)?;
         }
         let mut group = position(request.cursor.as_deref())?;
@@ -47,7 +48,7 @@ impl Handle<ChangeHomes> for Handlers<'_> {
             return Err(ApiError::Invalid(format!("name 1 to {most} users")));
         }
         change.users.iter().try_for_each(|user| check_name(user))?;
-        let snapshot = self.setup.daemon.user_table.snapshot();
+        let snapshot = self.daemon.user_table.snapshot();
         let map = self.map_with_records(&snapshot)?;
         self.check_support(&snapshot)?;
         change.tag.iter().try_for_each(|tag| self.check_tag(tag))?;
@@ -65,7 +66,7 @@ impl Handle<ChangeHomes> for Handlers<'_> {
             }
             names.push(map.key(name).into_owned());
         }
-        Ok(Outcome::Change(RingChange::Homes(HomeChange {
+        Ok(Outcome::Change(Request::Homes(HomeChange {
             names,
             tag,
             is_copied: change.copied,
@@ -91,7 +92,7 @@ fn changes_home(
 
 impl Handle<InitHomes> for Handlers<'_> {
     fn handle(&self, request: InitHomes) -> Handled<Completed> {
-        let snapshot = self.setup.daemon.user_table.snapshot();
+        let snapshot = self.daemon.user_table.snapshot();
         if snapshot.home_records.is_initialised() {
             return Ok(Outcome::Reply(Completed::Done));
         }
@@ -99,16 +100,16 @@ impl Handle<InitHomes> for Handlers<'_> {
         if !request.force {
             self.map_with_records(&snapshot)?;
         }
-        Ok(Outcome::Change(RingChange::Homes(
-            HomeChange::initialisation(),
-        )))
+        Ok(Outcome::Change(
+            Request::Homes(HomeChange::initialisation()),
+        ))
     }
 }
 
 impl Handlers<'_> {
     /// The map in force, unless this proxy may lack records.
     fn map_with_records(&self, snapshot: &Snapshot) -> Result<Arc<dyn UserMap>, ApiError> {
-        let Some(map) = self.setup.daemon.user_table.homes.map() else {
+        let Some(map) = self.daemon.user_table.homes.map() else {
             let text = "this proxy has no user_map: set it to a file with a line such as \"* TAG\"";
             return Err(ApiError::Refused(text.to_owned()));
         };

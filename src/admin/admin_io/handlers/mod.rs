@@ -29,21 +29,16 @@ mod traces;
 mod user_map;
 
 use super::setup::Setup;
+use crate::DaemonHandles;
 use homing_api::requests::ApiError;
 use homing_wire::audit::AdminClient;
 
 /// What a handler can reach.
 pub(super) struct Handlers<'a> {
-    setup: &'a Setup,
+    pub(super) setup: &'a Setup,
+    pub(super) daemon: &'a DaemonHandles,
     /// Who has sent the request. Bans and suspensions keep the name.
-    operator: &'a AdminClient,
-}
-
-impl<'a> Handlers<'a> {
-    /// The handlers for one request of this operator.
-    pub(super) fn new(setup: &'a Setup, operator: &'a AdminClient) -> Handlers<'a> {
-        Handlers { setup, operator }
-    }
+    pub(super) operator: &'a AdminClient,
 }
 
 /// The first `limit` rows, and the cursor for the rest if there is any.

@@ -47,7 +47,7 @@ impl Handle<ShowSandbox> for Handlers<'_> {
 
 impl Handle<ShowProcess> for Handlers<'_> {
     fn handle(&self, _: ShowProcess) -> Handled<ProcessStatus> {
-        Ok(Outcome::Reply(self.setup.daemon.process.status()))
+        Ok(Outcome::Reply(self.daemon.process.status()))
     }
 }
 
@@ -66,7 +66,7 @@ impl Handle<Upgrade> for Handlers<'_> {
 impl Handlers<'_> {
     /// Takes the way that systemd and scripts take, so control has one. The reply is the status from before the signal.
     fn signal(&self, signal: Signal) -> Handled<ProcessStatus> {
-        let before = self.setup.daemon.process.status();
+        let before = self.daemon.process.status();
         match sandbox::run_unconfined(move || kill(Pid::this(), signal)) {
             Ok(Ok(())) => Ok(Outcome::Reply(before)),
             _ => Err(ApiError::TryAgain(format!(
@@ -77,7 +77,7 @@ impl Handlers<'_> {
     }
 
     fn change_listeners(&self, presence: Presence) -> Handled<Completed> {
-        let daemon = &self.setup.daemon;
+        let daemon = self.daemon;
         let reply = daemon.mail.presence.change(presence);
         if let Some(is_open) = daemon.mail.presence.is_open() {
             daemon.ring.send(Message::Input(Input::HasLeft(!is_open)));

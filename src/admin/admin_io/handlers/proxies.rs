@@ -11,7 +11,7 @@ impl Handle<NameDirector> for Handlers<'_> {
         let name = request.name.parse();
         let name = name.map_err(|cause| ApiError::Invalid(format!("name: {cause}")))?;
         known_names::learn(&name);
-        self.setup.daemon.ring.send(Message::MemberName(name));
+        self.daemon.ring.send(Message::MemberName(name));
         Ok(Outcome::Reply(Completed::Done))
     }
 }

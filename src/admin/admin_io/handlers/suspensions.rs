@@ -3,16 +3,17 @@
 use super::{Handlers, page};
 use homing_api::documents::lossy;
 use homing_api::homes::{ChangeSuspension, ListSuspensions, MAX_WHY, Suspension, Suspensions};
-use homing_api::outcome::{Outcome, RingChange};
+use homing_api::outcome::Outcome;
 use homing_api::requests::{ApiError, Completed, Handle, Handled};
 use homing_core::records::{Record, RecordChange, RecordKind};
+use homing_core::ring::Request;
 use homing_core::snapshot::Snapshot;
 use homing_core::suspension::reason_and_operator;
 use homing_wire::record_text::with_operator;
 
 impl Handle<ListSuspensions> for Handlers<'_> {
     fn handle(&self, request: ListSuspensions) -> Handled<Suspensions> {
-        let snapshot = self.setup.daemon.user_table.snapshot();
+        let snapshot = self.daemon.user_table.snapshot();
         let only = request.user.map(|user| self.setup.mailbox(&user));
         let cursor = request.cursor;
         let is_wanted = |mailbox: &[u8]| {
@@ -42,7 +43,7 @@ fn suspension_row(mailbox: &[u8], record: &Record) -> Suspension {
 impl Handle<ChangeSuspension> for Handlers<'_> {
     fn handle(&self, change: ChangeSuspension) -> Handled<Completed> {
         check_form(&change)?;
-        let snapshot = self.setup.daemon.user_table.snapshot();
+        let snapshot = self.daemon.user_table.snapshot();
         let user = self.setup.mailbox(&change.user);
         let record = snapshot
             .records
@@ -57,7 +58,7 @@ impl Handle<ChangeSuspension> for Handlers<'_> {
         } else if record.is_none() {
             return Err(ApiError::NotFound(format!("{user} is not suspended")));
         }
-        Ok(Outcome::Change(RingChange::Record(RecordChange {
+        Ok(Outcome::Change(Request::Record(RecordChange {
             kind: RecordKind::Suspension,
             key: user.into_bytes(),
             text: change.why.map(|why| with_operator(&why, self.operator)),
@@ -94,7 +95,7 @@ impl Handlers<'_> {
         if let Some(unsupported) = snapshot.homes.unsupported {
             return Err(ApiError::Refused(unsupported.to_string()));
         }
-        let config = self.setup.daemon.user_table.config().load();
+        let config = self.daemon.user_table.config().load();
         if config.state_path.is_none() {
             let text = "this proxy has no state_path: set it, and restart Homing";
             return Err(ApiError::Refused(text.to_owned()));

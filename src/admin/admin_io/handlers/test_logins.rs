@@ -9,7 +9,7 @@ use homing_proxy::TestLoginError;
 
 impl Handle<ExpectTestLogin> for Handlers<'_> {
     fn handle(&self, request: ExpectTestLogin) -> Handled<TestLogin> {
-        let mail = &self.setup.daemon.mail;
+        let mail = &self.daemon.mail;
         match (mail.test_logins).expect(request.source, &mail.banned, clock::mono()) {
             Ok(client) => Ok(Outcome::Reply(TestLogin { client })),
             Err(error @ TestLoginError::TooMany) => Err(ApiError::TryAgain(error.to_string())),
@@ -20,13 +20,7 @@ impl Handle<ExpectTestLogin> for Handlers<'_> {
 
 impl Handle<FindTestSession> for Handlers<'_> {
     fn handle(&self, request: FindTestSession) -> Handled<TestSession> {
-        let newest = self
-            .setup
-            .daemon
-            .mail
-            .registry
-            .sessions
-            .newest_of(request.client);
+        let newest = self.daemon.mail.registry.sessions.newest_of(request.client);
         let session = newest.map(|live| live.row());
         Ok(Outcome::Reply(TestSession { session }))
     }

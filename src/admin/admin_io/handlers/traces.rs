@@ -17,7 +17,7 @@ impl Handle<StartTrace> for Handlers<'_> {
                 "the user's name must have 1 to {MAX_NAME} bytes"
             )));
         }
-        let config = self.setup.daemon.user_table.config().current();
+        let config = self.daemon.user_table.config().current();
         let has_ring = config.own_member.is_some();
         if request.arguments && !request.local && has_ring && !config.has_encrypted_ring() {
             return Err(ApiError::Refused(
@@ -34,11 +34,10 @@ impl Handle<StartTrace> for Handlers<'_> {
             client: self.operator.clone(),
             asker: None,
         };
-        self.setup
-            .daemon
+        self.daemon
             .mail
             .traces
-            .follow(&command, &self.setup.daemon.mail.registry)
+            .follow(&command, &self.daemon.mail.registry)
             .map_err(|error| ApiError::TryAgain(error.to_string()))?;
         Ok(Outcome::Reply(TraceStarted {
             id: format!("{:016x}", command.id),
@@ -51,7 +50,7 @@ impl Handle<ReadTrace> for Handlers<'_> {
     /// The trace command comes from this proxy's own record of the start, which is logged. So a read cannot widen it.
     fn handle(&self, request: ReadTrace) -> Handled<TraceReport> {
         let id = u64::from_str_radix(&request.id, 16).ok();
-        let command = id.and_then(|id| self.setup.daemon.mail.traces.command(id, clock::mono()));
+        let command = id.and_then(|id| self.daemon.mail.traces.command(id, clock::mono()));
         let command = command.ok_or_else(|| {
             ApiError::NotFound("the trace has ended: start another one".to_owned())
         })?;

@@ -7,14 +7,14 @@ use homing_api::user_tag::{FindTag, UserTag};
 
 impl Handle<ShowUserMap> for Handlers<'_> {
     fn handle(&self, _: ShowUserMap) -> Handled<UserMapStatus> {
-        Ok(Outcome::Reply(self.setup.daemon.user_map.status()))
+        Ok(Outcome::Reply(self.daemon.user_map.status()))
     }
 }
 
 impl Handle<ReloadUserMap> for Handlers<'_> {
     fn handle(&self, request: ReloadUserMap) -> Handled<UserMapStatus> {
         let confirmed = request.confirm.as_deref().map(ReloadUserMap::digest);
-        self.setup.daemon.user_map.reload(confirmed.transpose()?);
+        self.daemon.user_map.reload(confirmed.transpose()?);
         self.handle(ShowUserMap {})
     }
 }
