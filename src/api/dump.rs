@@ -252,30 +252,20 @@ fn backend_of(text: &str) -> Option<BackendId> {
 }
 
 fn add(backend: BackendId, wanted: &Backend, steps: &mut Vec<Step>) {
-    let name = name_in(&wanted.address);
-    let tag = wanted.tag.clone();
-    let weight = wanted.weight;
-    if wanted.state == State::Up {
-        steps.push(Step::Add {
-            backend,
-            name,
-            tag,
-            weight,
-        });
-        return;
-    }
+    let is_up = wanted.state == State::Up;
     // A new backend is up: with weight 0 it gets nobody until it is down.
-    let none = 0;
+    let from = if is_up { wanted.weight } else { 0 };
+    let to = wanted.weight;
     steps.push(Step::Add {
         backend,
-        name,
-        tag,
-        weight: none,
+        name: name_in(&wanted.address),
+        tag: wanted.tag.clone(),
+        weight: from,
     });
-    steps.push(Step::Down(backend));
-    if weight != none {
-        let from = none;
-        let to = weight;
+    if !is_up {
+        steps.push(Step::Down(backend));
+    }
+    if from != to {
         steps.push(Step::Weight { backend, from, to });
     }
 }

@@ -4,6 +4,7 @@
 //! A new request needs nothing here.
 
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use crate::documents::lossy;
@@ -81,6 +82,17 @@ pub fn response(result: &ApiResult) -> Response {
         Err(ApiError::Refused(_)) => Reply::Trusted,
         Err(ApiError::Invalid(_) | ApiError::TryAgain(_)) => Reply::TryAgain,
     })
+}
+
+/// As [`result`], with the reply in its own type.
+///
+/// # Errors
+/// The reply is not of that type. The inner error is the handler's.
+pub fn typed<T: DeserializeOwned>(response: Response) -> serde_json::Result<Result<T, ApiError>> {
+    match result(response) {
+        Ok(reply) => serde_json::from_value(reply).map(Ok),
+        Err(error) => Ok(Err(error)),
+    }
 }
 
 /// The result that a response means, be it to the generic line or to a released one.

@@ -26,7 +26,7 @@ pub(super) fn run(command: ConfigCommand) -> ExitCode {
     match command {
         ConfigCommand::Example(args) => example::example(&args),
         ConfigCommand::Explain { name } => explain(name.as_deref()),
-        ConfigCommand::Show(args) => operator::show_config(&args),
+        ConfigCommand::Show(args) => operator::exit(operator::show_config(&args)),
         ConfigCommand::Import(args) => import::import(&args),
     }
 }

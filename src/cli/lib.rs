@@ -175,8 +175,8 @@ pub fn main() -> ExitCode {
             ExitCode::SUCCESS
         }
         Command::Config(command) => config::run(command),
-        Command::Tier(command) => operator::run_tier(&command),
-        Command::Grouped(command) => operator::run_grouped(command),
+        Command::Tier(command) => operator::exit(command.run()),
+        Command::Grouped(command) => operator::exit(command.run()),
         Command::State(args) => state::show(&args),
         Command::Demo(args) => demo::demo(args),
         Command::Operator(command) => operator::run(&command),

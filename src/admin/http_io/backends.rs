@@ -12,7 +12,6 @@ use homing_api::documents::{Backend, BackendHealth, Drain};
 use homing_api::dump::{Dump, Step};
 use homing_api::http::addresses::{cursor_address, explicit_name};
 use homing_api::http::documents as doc;
-use homing_api::http::paging::Wanted;
 use homing_api::http::problem::{Fault, Problem};
 use homing_api::operator::backends::{subject, valid_weight};
 use homing_api::operator::plan::PlanChange;
@@ -118,34 +117,27 @@ pub(super) async fn health_of_one(call: Call) -> Answer {
     json(&doc::HealthRows { items, next: None })
 }
 
-async fn some_drains(call: &Call, wanted: Wanted) -> Result<doc::Drains, Problem> {
+pub(super) async fn drains(call: Call) -> Answer {
+    let wanted = call.args.wanted()?;
     let mut proxy = call.proxy().await?;
     let rows = proxy.rows::<DrainRow>(&Command::DrainList).await?;
     let (rows, next) = wanted.part(rows, |row| Some(row.backend.released_form()));
     let backends = proxy.hosts().await?;
-    Ok(doc::Drains {
-        items: rows
-            .iter()
-            .map(|row| Drain::of(row.backend, &rows, &backends, clock::wall().0))
-            .collect(),
-        next,
-    })
-}
-
-pub(super) async fn drains(call: Call) -> Answer {
-    json(&some_drains(&call, call.args.wanted()?).await?)
+    let drain = |row: &DrainRow| Drain::of(row.backend, &rows, &backends, clock::wall().0);
+    let items = rows.iter().map(drain).collect();
+    json(&doc::Drains { items, next })
 }
 
 pub(super) async fn drain(call: Call) -> Answer {
-    let address = ip_text(call.args.backend()?);
-    let drains = some_drains(&call, Wanted::ALL).await?.items;
-    let drain = drains.iter().find(|drain| drain.address == address);
-    match drain {
-        Some(drain) => json(drain),
-        None => Err(Problem::not_found(format!(
-            "{address} is not being drained"
-        ))),
+    let backend = call.args.backend()?;
+    let mut proxy = call.proxy().await?;
+    let rows = proxy.rows::<DrainRow>(&Command::DrainList).await?;
+    let drain = Drain::of(backend, &rows, &proxy.hosts().await?, clock::wall().0);
+    if drain.state.is_none() {
+        let what = format!("{} is not being drained", drain.address);
+        return Err(Problem::not_found(what));
     }
+    json(&drain)
 }
 
 pub(super) async fn plan(call: Call) -> Answer {

@@ -27,14 +27,10 @@ fn position(cursor: &str) -> Result<ListPosition, Problem> {
 pub(super) async fn sessions(call: Call) -> Answer {
     let limit = call.args.limit()?;
     let after = call.args.query("cursor").map(position).transpose()?;
-    let backend = call
-        .args
-        .query("backend")
-        .map(|it| call.args.known_backend(it));
+    let backend = call.args.backend_filter()?;
     // An empty name means all users, as on the admin socket.
     let user = call.args.query("user").map(TextArg::from);
     let user = user.as_deref().filter(|name| !name.is_empty());
-    let backend = backend.transpose()?;
     let sessions = &call.app.daemon.mail.registry.sessions;
     let page = sessions.page(user, backend, &after.unwrap_or_default(), limit + 1);
     let rows: Vec<_> = page.iter().take(limit).map(|it| it.row()).collect();

@@ -34,18 +34,12 @@ pub(super) async fn listed(
         let what = "auth is listing its users for another request; try again later";
         return Err(Problem::new(409, Fault::State, what));
     };
-    let socket = call
-        .app
-        .daemon
-        .user_table
-        .config()
-        .load()
-        .auth_userdb_path
-        .clone();
+    let config = call.app.daemon.user_table.config().current();
+    let socket = config.auth_userdb_path.clone();
     let snapshot = call.app.daemon.user_table.snapshot();
     let rules = call.app.daemon.mail.registry.names();
     let mail = Arc::clone(&call.app.daemon.mail);
-    let is_mail_only = serves_only_mail(&call.app.daemon.user_table.config().load());
+    let is_mail_only = serves_only_mail(&config);
     let list = move || {
         let _turn = turn;
         let mut found: HashMap<u32, (usize, Vec<String>)> = HashMap::new();

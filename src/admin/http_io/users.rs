@@ -32,8 +32,7 @@ fn cursor(text: &str) -> Result<Cursor, Problem> {
 pub(super) async fn list(call: Call) -> Answer {
     let limit = call.args.limit()?;
     let after = call.args.query("cursor").map(cursor).transpose()?;
-    let backend = call.args.query("backend");
-    let backend = backend.map(|it| call.args.known_backend(it)).transpose()?;
+    let backend = call.args.backend_filter()?;
     let user_table = Arc::clone(&call.app.daemon.user_table);
     let mut found = blocking(move || part(&user_table, backend, after, limit)).await?;
     if call.args.flag("names")? {

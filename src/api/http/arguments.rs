@@ -113,6 +113,12 @@ impl Arguments {
         self.known_backend(self.part("address"))
     }
 
+    /// The backend in the query, if there is one.
+    pub fn backend_filter(&self) -> Result<Option<BackendId>, Problem> {
+        let text = self.query("backend");
+        text.map(|text| self.known_backend(text)).transpose()
+    }
+
     /// A backend, by its address or the host name that it was configured by.
     pub fn known_backend(&self, text: &str) -> Result<BackendId, Problem> {
         if let Some(found) = named(&self.snapshot.backends, text) {

@@ -31,12 +31,6 @@ pub struct Wanted {
 }
 
 impl Wanted {
-    /// All rows, in one page.
-    pub const ALL: Wanted = Wanted {
-        after: None,
-        limit: usize::MAX,
-    };
-
     /// The wanted page of `rows`, and the cursor of the next. `ip`: the address of a row; several may have the same,
     /// and those without any are the first.
     pub fn part<T>(

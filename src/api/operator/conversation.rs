@@ -47,12 +47,7 @@ pub trait Conversation: Send {
     ) -> impl Future<Output = Result<Result<R::Reply, ApiError>, Self::Fault>> + Send {
         let command = request.into().generic_command();
         async move {
-            match released::result(self.ask(&command).await?) {
-                Ok(reply) => serde_json::from_value(reply)
-                    .map(Ok)
-                    .map_err(|error| self.unexpected(&error)),
-                Err(error) => Ok(Err(error)),
-            }
+            released::typed(self.ask(&command).await?).map_err(|error| self.unexpected(&error))
         }
     }
 

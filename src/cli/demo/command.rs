@@ -3,7 +3,7 @@
 use std::io;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
-use std::process::{Child, Stdio};
+use std::process::{Child, ExitStatus, Stdio};
 
 use nix::sys::prctl;
 use nix::sys::signal::Signal;
@@ -48,10 +48,7 @@ impl RunningCommand {
     /// Waits for the command's success, and returns its standard output.
     pub(super) fn finish(mut self) -> Result<String, DemoError> {
         let status = eventually(|| {
-            let status = self
-                .child
-                .try_wait()
-                .map_err(cannot("wait for a command"))?;
+            let status = self.status()?;
             status.ok_or_else(|| self.failure("it does not end".to_owned()))
         })?;
         if !status.success() {
@@ -63,13 +60,14 @@ impl RunningCommand {
 
     /// Fails if the command has ended.
     pub(super) fn check_running(&mut self) -> Result<(), DemoError> {
-        let status = self
-            .child
-            .try_wait()
-            .map_err(cannot("wait for a command"))?;
+        let status = self.status()?;
         check(status.is_none(), || {
             format!("`{}` has ended too early", self.line)
         })
+    }
+
+    fn status(&mut self) -> Result<Option<ExitStatus>, DemoError> {
+        self.child.try_wait().map_err(cannot("wait for a command"))
     }
 
     fn failure(&self, why: String) -> DemoError {

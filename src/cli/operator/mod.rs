@@ -37,7 +37,7 @@ pub(super) use login_check::LoginArgs;
 pub(super) use options::args::OperatorCommand;
 pub(super) use proxy::trust::remarks as trust_remarks;
 pub(super) use tier::call;
-pub(super) use tier::settings::ConfigShowArgs;
+pub(super) use tier::settings::{ConfigShowArgs, show as show_config};
 
 use backends::up::{self, Afterwards};
 use backends::{changes, drain, flush, health, plan_command, restore};
@@ -79,13 +79,10 @@ pub(super) fn run(command: &OperatorCommand) -> ExitCode {
             let host = Some(args.host.as_str()).filter(|host| *host != "all");
             flush::run(&args.common, host, &options)
         }
-        OperatorCommand::Move(args) => placement::move_user(
-            &args.common,
-            &args.hash,
-            &args.user,
-            &args.host,
-            args.graceful,
-        ),
+        OperatorCommand::Move(args) => {
+            let source = Source::new(&args.common).hashing(&args.hash);
+            placement::move_user(&source, &args.user, &args.host, args.graceful)
+        }
         OperatorCommand::Kick(args) => {
             let kick = KickUser {
                 user: args.user.clone(),
@@ -112,18 +109,6 @@ pub(super) fn run(command: &OperatorCommand) -> ExitCode {
     })
 }
 
-pub(super) fn run_tier(command: &TierCommand) -> ExitCode {
-    exit(command.run())
-}
-
-pub(super) fn run_grouped(command: GroupedCommand) -> ExitCode {
-    exit(command.run())
-}
-
-pub(super) fn show_config(args: &ConfigShowArgs) -> ExitCode {
-    exit(tier::settings::show(args))
-}
-
 /// The logins of `homing check`, if it was asked for any. `file` has the `settings`.
 pub(super) fn check_logins(args: &LoginArgs, settings: &Config, file: &Path) -> ExitCode {
     exit(login_check::run(args, settings, file))
@@ -134,7 +119,8 @@ pub(super) fn folded(text: &str, indent: usize) -> String {
     display::output::folded(text, indent, display::output::terminal())
 }
 
-fn exit(done: Done) -> ExitCode {
+/// Prints the failure of a command, if any, and returns its exit status.
+pub(super) fn exit(done: Done) -> ExitCode {
     match done {
         Ok(outcome) => ExitCode::from(outcome.status()),
         Err(failure) => {

@@ -155,12 +155,7 @@ impl Client {
         request: R,
     ) -> Result<Result<R::Reply, ApiError>, Failure> {
         let command = legacy::command_for(self, &request.into())?;
-        match released::result(self.request(&command)?) {
-            Ok(reply) => serde_json::from_value(reply)
-                .map(Ok)
-                .map_err(|error| self.unexpected(&error)),
-            Err(error) => Ok(Err(error)),
-        }
+        released::typed(self.request(&command)?).map_err(|error| self.unexpected(&error))
     }
 
     /// Sends a plain command, and waits for its response.

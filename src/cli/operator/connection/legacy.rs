@@ -60,8 +60,7 @@ impl Client {
         if self.features()?.reads_requests {
             let json = serde_json::json!({ "Command": command }).to_string();
             let reply = self.request(&Command::Request((&json).into()))?;
-            let reply = released::result(reply).map(serde_json::from_value);
-            if let Ok(Ok(Response::Directors(peers))) = reply {
+            if let Ok(Ok(Response::Directors(peers))) = released::typed(reply) {
                 return Ok(peers);
             }
         }

@@ -58,7 +58,7 @@ impl AdminOptions {
 }
 
 /// What a command takes that hashes user names.
-#[derive(Args, Clone, Debug, Default)]
+#[derive(Args, Clone, Debug)]
 pub(crate) struct HashArgs {
     /// How user names are hashed [default: director_username_hash of the configuration file, or %Lu]. It
     /// must be the proxy's.
@@ -68,15 +68,26 @@ pub(crate) struct HashArgs {
 
 /// The settings of the proxy, as far as somebody asks.
 pub(crate) struct Source<'a> {
-    common: &'a AdminOptions,
+    pub(crate) common: &'a AdminOptions,
+    /// `--username-hash`, which wins over the settings and the proxy.
+    username_hash: Option<&'a str>,
     settings: OnceCell<Option<Config>>,
 }
 
 impl<'a> Source<'a> {
     /// Reads nothing yet.
     pub(crate) fn new(common: &'a AdminOptions) -> Source<'a> {
-        let settings = OnceCell::new();
-        Source { common, settings }
+        Source {
+            common,
+            username_hash: None,
+            settings: OnceCell::new(),
+        }
+    }
+
+    /// Hashes names as the options of an older spelling say.
+    pub(crate) fn hashing(mut self, args: &'a HashArgs) -> Source<'a> {
+        self.username_hash = args.username_hash.as_deref();
+        self
     }
 
     /// The settings; `None`: no file was named, and there is none in the usual place.
@@ -173,42 +184,33 @@ impl<'a> Source<'a> {
     }
 
     /// Connects to the proxy, and finds the hash of a user. A wrong template fails before the connection is made.
-    pub(crate) fn connect_for(
-        &self,
-        args: &HashArgs,
-        user: &str,
-    ) -> Result<(Client, u32), Failure> {
-        let template = self.template(args)?;
+    pub(crate) fn connect_for(&self, user: &str) -> Result<(Client, u32), Failure> {
+        self.template()?;
         let mut client = self.connect()?;
-        let hash = self.hash(&mut client, (args, &template), user)?;
+        let hash = self.hash(&mut client, user)?;
         Ok((client, hash))
     }
 
-    /// The hash of a user by name. A Homing says it itself: it knows which names are one mailbox. `template`: that of
-    /// [`Source::template`].
-    pub(crate) fn hash(
-        &self,
-        client: &mut Client,
-        (args, template): (&HashArgs, &Template),
-        name: &str,
-    ) -> Result<u32, Failure> {
+    /// The hash of a user by name. A Homing says it itself: it knows which names are one mailbox.
+    pub(crate) fn hash(&self, client: &mut Client, name: &str) -> Result<u32, Failure> {
+        let template = self.template()?;
         // It would take digits for a hash.
-        if args.username_hash.is_none() && name.parse::<u32>().is_err() {
+        if self.username_hash.is_none() && name.parse::<u32>().is_err() {
             let facts = legacy::facts(client, User::Name(name.into()))?;
             let mut facts = facts.iter().filter(|fact| fact.0 == "hash");
             if let Some(hash) = facts.next().and_then(|fact| fact.1.parse().ok()) {
                 return Ok(hash);
             }
         }
-        let rules = self.rules(args)?;
+        let rules = self.rules()?;
         let name = hashed(rules.as_ref(), name.as_bytes());
         Ok(template.hash(&name, &mut Vec::new()).0)
     }
 
     /// Which names are one mailbox. `None`: no mail clients are served by these settings, or names are hashed as an option
     /// says.
-    pub(crate) fn rules(&self, args: &HashArgs) -> Result<Option<Rules>, Failure> {
-        if args.username_hash.is_some() {
+    pub(crate) fn rules(&self) -> Result<Option<Rules>, Failure> {
+        if self.username_hash.is_some() {
             return Ok(None);
         }
         let settings = self.settings()?.filter(|settings| serves_mail(settings));
@@ -217,9 +219,9 @@ impl<'a> Source<'a> {
     }
 
     /// How user names are hashed.
-    pub(crate) fn template(&self, args: &HashArgs) -> Result<Template, Failure> {
-        let (text, from) = match &args.username_hash {
-            Some(text) => (text.clone(), "--username-hash"),
+    pub(crate) fn template(&self) -> Result<Template, Failure> {
+        let (text, from) = match self.username_hash {
+            Some(text) => (text.to_owned(), "--username-hash"),
             None => match self.settings()? {
                 Some(settings) => (
                     settings.director_username_hash.clone(),

@@ -37,7 +37,7 @@ pub(crate) enum TierCommand {
 }
 
 impl TierCommand {
-    pub(super) fn run(&self) -> Done {
+    pub(crate) fn run(&self) -> Done {
         match self {
             TierCommand::Reload(common) => process::reload(common),
             TierCommand::Upgrade(common) => process::upgrade(common),
@@ -67,7 +67,7 @@ pub(crate) enum GroupedCommand {
 }
 
 impl GroupedCommand {
-    pub(super) fn run(self) -> Done {
+    pub(crate) fn run(self) -> Done {
         match self {
             GroupedCommand::Backend(command) => command.run(),
             GroupedCommand::User(command) => command.run(),

@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 
 use super::pace::PaceArgs;
 use crate::operator::Done;
-use crate::operator::connection::source::{AdminOptions, HashArgs};
+use crate::operator::connection::source::{AdminOptions, Source};
 use crate::operator::options::values;
 use crate::operator::proxy::mail;
 use crate::operator::tier::TierOptions;
@@ -123,15 +123,9 @@ fn sessions(args: UserSessionsArgs) -> Done {
 }
 
 fn move_user(args: UserMoveArgs) -> Done {
-    let hash = HashArgs::default();
+    let source = Source::new(&args.common);
     match args.pace.dry_run {
         true => placement::plan_move(&args.common, &args.user, &args.host),
-        false => placement::move_user(
-            &args.common,
-            &hash,
-            &args.user,
-            &args.host,
-            args.pace.within(),
-        ),
+        false => placement::move_user(&source, &args.user, &args.host, args.pace.within()),
     }
 }

@@ -9,7 +9,7 @@ use super::listeners::MailListener;
 use super::logins::Logins;
 use super::verdict::Verdict;
 use crate::operator::connection::client::Client;
-use crate::operator::connection::source::{HashArgs, Source};
+use crate::operator::connection::source::Source;
 use crate::operator::display::output;
 use crate::operator::failure::Failure;
 use homing_api::Response;
@@ -25,8 +25,7 @@ const MOVE_PAUSE: Duration = Duration::from_millis(250);
 
 /// Refuses if the moves might end the session of a real user. Returns the user's hash.
 pub(super) fn admit(source: &Source<'_>, admin: &mut Client, user: &str) -> Result<u32, Failure> {
-    let hashing = HashArgs::default();
-    let template = source.template(&hashing)?;
+    let template = source.template()?;
     let [ann, ben] = ["ann@example.org", "ben@example.org"]
         .map(|name| template.hash(name.as_bytes(), &mut Vec::new()));
     if ann == ben {
@@ -36,7 +35,7 @@ pub(super) fn admit(source: &Source<'_>, admin: &mut Client, user: &str) -> Resu
         ));
     }
     require_no_sessions(admin, user)?;
-    source.hash(admin, (&hashing, &template), user)
+    source.hash(admin, user)
 }
 
 /// Every proxy must say that the user has none.

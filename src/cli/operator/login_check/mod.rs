@@ -77,10 +77,7 @@ pub(super) fn run(args: &LoginArgs, settings: &Config, file: &Path) -> Done {
     if listeners.is_empty() {
         return Err(Failure::new(Code::Settings, NO_LISTENER));
     }
-    let options = AdminOptions {
-        config: Some(file.to_owned()),
-        ..AdminOptions::default()
-    };
+    let options = AdminOptions::at(None, Some(file.to_owned()));
     let source = Source::new(&options);
     let mut admin = source.connect()?;
     let credentials = credentials(user, &password(user, args.password_file.as_deref())?)?;

@@ -8,7 +8,7 @@ use crate::operator::backends::changes::judge;
 use crate::operator::backends::status;
 use crate::operator::connection::backends::{UNKNOWN, backend_ids};
 use crate::operator::connection::client::Client;
-use crate::operator::connection::source::{AdminOptions, HashArgs, Source};
+use crate::operator::connection::source::{AdminOptions, Source};
 use crate::operator::display::output::{self, Table, lossy};
 use crate::operator::display::sessions;
 use crate::operator::failure::{Code, Failure, Outcome};
@@ -20,7 +20,6 @@ use homing_api::operator::places::LocateUser;
 use homing_api::operator::users::{KickUser, MoveUser, Moved};
 use homing_api::user_tag::UserTag;
 use homing_core::ip_text::ip_text;
-use homing_core::user_hash::Template;
 use homing_mail::name::{Rules, hashed};
 use homing_wire::admin::{Command, Reply, User, UserRow};
 use homing_wire::identity::BackendId;
@@ -37,9 +36,7 @@ fn meant(
         return Ok(User::Name(user.into()));
     };
     // The proxy would take the digits for a hash.
-    let args = HashArgs::default();
-    let template = source.template(&args)?;
-    let name = source.hash(client, (&args, &template), user)?;
+    let name = source.hash(client, user)?;
     for (hash, is_name) in [(name, true), (number, false)] {
         let found = client.run(&LocateUser {
             user: User::Hash(hash),
@@ -115,13 +112,13 @@ pub(crate) fn status(args: &StatusArgs, user: &str, tag: Option<&str>) -> Done {
 
 /// Which users are where.
 pub(crate) fn map(args: &MapArgs) -> Done {
-    let source = Source::new(&args.common);
-    let template = source.template(&args.hash)?;
-    let rules = source.rules(&args.hash)?;
+    let source = Source::new(&args.common).hashing(&args.hash);
+    let template = source.template()?;
+    let rules = source.rules()?;
     let mut scratch = Vec::new();
     let mut hash_of = |name: &[u8]| template.hash(&hashed(rules.as_ref(), name), &mut scratch).0;
     if let Some(user) = &args.user_map {
-        let asked = hash_at_named_proxy(&source, (&args.hash, &template), user);
+        let asked = hash_at_named_proxy(&source, user);
         let hash = asked.unwrap_or_else(|| hash_of(user.as_bytes()));
         match args.common.json {
             true => output::json(&hash)?,
@@ -187,14 +184,10 @@ fn is_mail_only(client: &mut Client) -> bool {
 }
 
 /// The hash of a user as the proxy of `-a` has it. `None`: there is no `-a`, or a failure has been printed.
-fn hash_at_named_proxy(
-    source: &Source<'_>,
-    how: (&HashArgs, &Template),
-    user: &str,
-) -> Option<u32> {
+fn hash_at_named_proxy(source: &Source<'_>, user: &str) -> Option<u32> {
     let hash = source
         .named_proxy()?
-        .and_then(|mut client| source.hash(&mut client, how, user));
+        .and_then(|mut client| source.hash(&mut client, user));
     hash.inspect_err(|failure| {
         eprintln!("{failure}; this is the hash by the local configuration file")
     })
@@ -258,13 +251,13 @@ fn list(
 
 /// Moves one user to the first address of `host`.
 pub(crate) fn move_user(
-    common: &AdminOptions,
-    hashing: &HashArgs,
+    source: &Source<'_>,
     user: &str,
     host: &str,
     graceful: Option<NonZeroU32>,
 ) -> Done {
-    let (mut client, hash) = Source::new(common).connect_for(hashing, user)?;
+    let common = source.common;
+    let (mut client, hash) = source.connect_for(user)?;
     let all = backend_ids(host, || client.hosts())?;
     let Some(&backend) = all.first() else {
         return Err(Failure::temporary(format!("{host}: no address")));
@@ -309,7 +302,7 @@ pub(crate) fn move_user(
 
 /// Says what [`move_user`] would do.
 pub(crate) fn plan_move(common: &AdminOptions, user: &str, host: &str) -> Done {
-    let (mut client, hash) = Source::new(common).connect_for(&HashArgs::default(), user)?;
+    let (mut client, hash) = Source::new(common).connect_for(user)?;
     let unknown = || Failure::not_found(format!("{host}: {UNKNOWN}"));
     let all = backend_ids(host, || client.hosts())?;
     let moved = client.run(&MoveUser {

@@ -2,7 +2,7 @@
 
 use super::why;
 use crate::operator::Done;
-use crate::operator::connection::source::HashArgs;
+use crate::operator::connection::source::Source;
 use crate::operator::display::output::{self, Table, safe};
 use crate::operator::failure::Failure;
 use crate::operator::proxy::mail;
@@ -15,7 +15,7 @@ pub(crate) fn run(options: &TierOptions, user: &str) -> Done {
     if user.trim().is_empty() {
         return Err(Failure::usage("the user's name is empty"));
     }
-    let (mut client, explain) = why::prepare(&options.common, &HashArgs::default(), user, None)?;
+    let (mut client, explain) = why::prepare(&Source::new(&options.common), user, None)?;
     let local = options.local;
     let (summary, outcome) = why::summarize(&mut client, &ShowUser { explain, local })?;
     match options.common.json {

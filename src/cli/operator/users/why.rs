@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use serde::Serialize;
 
 use crate::operator::connection::client::Client;
-use crate::operator::connection::source::{AdminOptions, HashArgs, Source};
+use crate::operator::connection::source::Source;
 use crate::operator::display::output::{self, Table};
 use crate::operator::failure::{Failure, Outcome};
 use crate::operator::options::args::WhyArgs;
@@ -159,17 +159,15 @@ fn print_with_ring(args: &WhyArgs, places: &[Why], report: &RingReport) -> Resul
 
 /// Connects, and makes the request that explains a user under `tag` or under all tags.
 pub(super) fn prepare(
-    common: &AdminOptions,
-    hash: &HashArgs,
+    source: &Source<'_>,
     name: &str,
     tag: Option<&str>,
 ) -> Result<(Client, ExplainUser), Failure> {
-    let source = Source::new(common);
     // Only the settings of this proxy say how long its users stay.
     let stay = source
         .settings()?
         .map(|settings| u64::from(settings.director_user_expire));
-    let (client, hash) = source.connect_for(hash, name)?;
+    let (client, hash) = source.connect_for(name)?;
     let request = ExplainUser {
         user: name.to_owned(),
         hash,
@@ -193,7 +191,8 @@ pub(super) fn summarize(
 }
 
 fn of_user(args: &WhyArgs, name: &str) -> Done {
-    let (mut client, explain) = prepare(&args.common, &args.hash, name, args.tag.as_deref())?;
+    let source = Source::new(&args.common).hashing(&args.hash);
+    let (mut client, explain) = prepare(&source, name, args.tag.as_deref())?;
     if args.ring {
         let local = false;
         let (summary, outcome) = summarize(&mut client, &ShowUser { explain, local })?;
