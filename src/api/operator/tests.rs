@@ -9,6 +9,7 @@ use std::time::Duration;
 use super::Operation;
 use super::backends::{BackendChange, ChangeBackend};
 use super::conversation::{Conversation, block_on};
+use super::disable::DisableBackends;
 use super::drain::Pace;
 use super::progress::Resumed;
 use super::restore::{self, Concurrent};
@@ -295,4 +296,21 @@ fn a_suspension_gives_up_early_only_on_a_proxy_that_has_never_answered() {
         assert_eq!(changed.expect("a change").unconfirmed.len(), unconfirmed);
         assert_eq!(proxy.said.len(), replies.len());
     }
+}
+
+#[test]
+fn nobody_moves_unless_all_backends_have_gone_down() {
+    let mut proxy = Scripted::new(|said: &[String]| match said.len() {
+        2 => Some("OK"),
+        5 => Some("NOTFOUND"),
+        _ => Some(UP),
+    });
+    let disable = DisableBackends {
+        backends: vec![BACKEND, [10, 0, 0, 2].into()],
+        verbose: false,
+    };
+    let reply = block_on(disable.run(&mut proxy)).expect("a reply");
+    assert_eq!(reply.expect_err("a rejection").len(), 2);
+    proxy.said.retain(|word| word != "HOST-LIST");
+    assert_eq!(proxy.said, ["HOST-DOWN", "HOST-DOWN"]);
 }
