@@ -1,47 +1,68 @@
 //! What has come of this process's reloads and upgrades. Control writes it, and operators read it.
 
+use std::sync::Arc;
+
+use arc_swap::ArcSwapOption;
 use homing_api::process::{ProcessStatus, ReloadResult};
 use homing_os::{clock, release};
+use homing_settings::ConfiguredBackend;
 use parking_lot::Mutex;
 
 /// The results of reloads and upgrades.
 #[derive(Debug)]
-pub struct ProcessRecord(Mutex<ProcessStatus>);
+pub struct ProcessRecord {
+    status: Mutex<ProcessStatus>,
+    reloaded_backends: ArcSwapOption<Vec<ConfiguredBackend>>,
+}
 
 impl Default for ProcessRecord {
     fn default() -> ProcessRecord {
-        ProcessRecord(Mutex::new(ProcessStatus {
+        let status = ProcessStatus {
             pid: std::process::id(),
             version: release::VERSION.to_owned(),
             commit: release::commit().to_owned(),
             started: clock::real().0,
             ..ProcessStatus::default()
-        }))
+        };
+        ProcessRecord {
+            status: Mutex::new(status),
+            reloaded_backends: ArcSwapOption::empty(),
+        }
     }
 }
 
 impl ProcessRecord {
     /// The current status of the process.
     pub fn status(&self) -> ProcessStatus {
-        self.0.lock().clone()
+        self.status.lock().clone()
     }
 
     /// Call it before the configuration file is read.
     pub fn begin_reload(&self) {
-        self.0.lock().reloads_begun += 1;
+        self.status.lock().reloads_begun += 1;
     }
 
     /// Returns how many reloads are over.
     pub fn end_reload(&self, result: ReloadResult) -> u64 {
-        let mut status = self.0.lock();
+        let mut status = self.status.lock();
         status.reloads_done += 1;
         status.last_reload = Some(result);
         status.reloads_done
     }
 
+    /// Keeps the `backends` of a file that a reload has accepted. The configuration in force keeps those of the start.
+    pub fn note_reloaded_backends(&self, backends: Vec<ConfiguredBackend>) {
+        self.reloaded_backends.store(Some(Arc::new(backends)));
+    }
+
+    /// The `backends` of the file at the last reload. `None`: there has been none.
+    pub fn reloaded_backends(&self) -> Option<Arc<Vec<ConfiguredBackend>>> {
+        self.reloaded_backends.load_full()
+    }
+
     /// An upgrade is given up, and this process goes on.
     pub fn fail_upgrade(&self, why: String) {
-        let mut status = self.0.lock();
+        let mut status = self.status.lock();
         status.failed_upgrades += 1;
         status.upgrade_failure = Some(why);
     }

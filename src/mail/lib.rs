@@ -26,7 +26,7 @@
 //! | `denial` | what clients read whom Dovecot's auth refuses |
 //! | [`sasl`] | mechanisms, and the credentials that they carry |
 //! | [`capability_probe`], [`features`] | what a backend offers |
-//! | [`health_check`] | how a backend is tried |
+//! | [`health_check`], [`tls_check`] | how a backend is tried, and its TLS |
 //! | [`mailbox_client`], [`inventory`] | what a user has at a backend, and how a copy differs from it |
 //! | [`name`] | the name by which a mailbox is placed |
 //! | [`user_map`] | the homes of users: a map file, and the socketmap protocol |
@@ -72,6 +72,7 @@ pub mod routed;
 pub mod sasl;
 pub mod scanner;
 pub mod session;
+pub mod tls_check;
 pub mod trace;
 pub mod unnamed_proxy;
 pub mod user_map;

@@ -14,7 +14,7 @@
 //! | `limits` | how much one client, user or backend may take |
 //! | `sockets` | buffers, keepalive and the orderly close |
 //! | `spool_files` | the thread that writes and reads large messages |
-//! | [`tls`] | certificates and session tickets for clients |
+//! | [`tls`] | certificates and session tickets for clients; the expiry of all certificates |
 //! | `backend` | how backends are reached; kicks and copies there |
 //! | `auth` | who checks passwords, and what a wrong one costs |
 //! | [`capacity`] | the limits of the host, and how much of them the clients take |
@@ -31,7 +31,7 @@
 //! | `relay` | the session of a client that has logged in |
 //! | `login` | a client until a backend has accepted it |
 //! | `routed` | clients of LMTP, doveadm and quota-status, who name users without a login |
-//! | `probes` | the thread that asks backends what they offer |
+//! | `probes` | the threads that ask backends what they offer, and check their TLS |
 //! | `upgrade` | the transfer of sessions, in the old process and in the new one |
 //! | `worker` | one thread's loop |
 //!
@@ -112,11 +112,12 @@ use listen::listeners::Listeners;
 use messages::{CommandQueue, Retirement, ThreadCommand};
 use metrics::counts::ThreadLoad;
 use placement::Placement;
-use probes::capabilities::CapabilityProbes;
+use probes::ProbeThreads;
 use registry::CommandSender;
 use thread::balance::Balance;
 use thread_link::ThreadLink;
 use tls::certificates::Certificates;
+use tls::watch::Reporter;
 use upgrade::PredecessorSessions;
 use worker::Worker;
 
@@ -160,7 +161,7 @@ impl Liveness {
 pub struct MailThreads {
     /// The mail listeners. `None`: the settings had none at the start, and there are no threads.
     listeners: Option<Arc<Listeners>>,
-    probes: Mutex<Option<CapabilityProbes>>,
+    probes: Mutex<Option<ProbeThreads>>,
     threads: Mutex<Vec<JoinHandle<()>>>,
     certificates: Option<Arc<Certificates>>,
     config: SharedConfig,
@@ -226,12 +227,7 @@ impl MailThreads {
             proxy.presence.attach(listeners);
         }
         let probes = listeners.as_ref().map(|listeners| {
-            CapabilityProbes::start(
-                user_table,
-                Arc::clone(listeners),
-                Arc::clone(&link.secured),
-                Arc::clone(proxy),
-            )
+            ProbeThreads::start(user_table, listeners, Arc::clone(&link.secured), proxy)
         });
         Ok(MailThreads {
             listeners,
@@ -341,6 +337,11 @@ impl MailThreads {
             .as_ref()
             .and_then(|it| it.status(&shown.load()))
         {
+            self.link
+                .proxy
+                .tls
+                .watch
+                .report(Reporter::MailFiles, status.most_urgent());
             shown.store(Arc::new(status));
         }
     }

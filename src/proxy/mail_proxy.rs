@@ -47,7 +47,7 @@ pub struct MailProxy {
     pub brute_force: BruteForceWatch,
     /// Connections that `homing check --login` has announced.
     pub test_logins: TestLogins,
-    /// The state of the certificates and CRLs for clients.
+    /// The state of certificates, CRLs and TLS checks.
     pub tls: TlsStatus,
     /// How many clients the host has room for.
     pub host_limits: HostLimits,

@@ -139,6 +139,9 @@ pub struct HealthCheck {
     pub tls: CheckTls,
     /// The certificate must be right.
     pub tls_verify: bool,
+    /// The certificate only has to prove which backend has responded, so its dates do not count. No failover then
+    /// follows from an expiry. Only default checks have this.
+    pub tls_ignores_dates: bool,
     /// Authorities that the backend's certificate must come from.
     pub tls_ca: Option<PathBuf>,
     /// The name that the backend's certificate must have; `None`: the backend's host name, or its address.

@@ -93,7 +93,7 @@ impl CertificateFacts {
     }
 
     /// A CA that gets a new key may keep its name.
-    fn is_issued_by(&self, other: &CertificateFacts) -> bool {
+    pub(crate) fn is_issued_by(&self, other: &CertificateFacts) -> bool {
         let ids = self.issuer_key_id.as_ref().zip(other.key_id.as_ref());
         self.issuer == other.subject && ids.is_none_or(|(wanted, id)| wanted == id)
     }

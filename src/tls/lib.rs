@@ -9,10 +9,13 @@
 //! | [`trust`], `verifier`, `odd_keys` | whose certificates are right |
 //! | [`client_chain`], `client_identity` | whether a client's certificate is valid, and what it says |
 //! | [`pem`], [`chain`] | certificates and keys in files; a server's chain |
+//! | [`expiry`], [`inspection`] | when a chain expires; the handshake of a check, which finds that out |
 
 pub mod chain;
 pub mod client_chain;
 mod client_identity;
+pub mod expiry;
+pub mod inspection;
 pub mod key_exchange;
 mod key_schedule;
 mod odd_keys;

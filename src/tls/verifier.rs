@@ -241,7 +241,7 @@ fn verify_self_signed(
 }
 
 /// Host names and addresses. The common name counts if subjectAltName has no host name.
-fn names(certificate: &TbsCertificate) -> x509_cert::der::Result<Vec<String>> {
+pub(crate) fn names(certificate: &TbsCertificate) -> x509_cert::der::Result<Vec<String>> {
     let listed = certificate.get_extension::<SubjectAltName>()?;
     let listed = listed.map(|(_, it)| it.0).unwrap_or_default();
     let text = |name: &GeneralName| match name {

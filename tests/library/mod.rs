@@ -1,4 +1,5 @@
 //! The libraries through their public interfaces, in memory.
 
+pub mod certificate_expiry;
 pub mod settings;
 pub mod tls_records;

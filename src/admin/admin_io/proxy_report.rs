@@ -6,17 +6,16 @@ use crate::DaemonHandles;
 use homing_api::ring_report::proxy_name;
 use homing_api::rows;
 use homing_api::tier::{CertificateRow, LoginTime, ProxyReport, ProxyState};
-use homing_core::Wall;
 use homing_core::availability::Facts;
 use homing_os::clock;
 use homing_proxy::capacity::LimitUsage;
-use homing_settings::Config;
+use homing_proxy::tls::watch::{CertificateInUse, Impact, Purpose};
 use homing_settings::mail::serves_mail;
 
 /// Failures, and deliveries, that a report has.
 const RECENT: usize = 20;
-/// Host names that a report has of a certificate. A hoster's may have a hundred.
-const CERTIFICATE_NAMES: usize = 3;
+/// Certificates for mail clients that are offered to a report. It has room for fewer, and a hoster may have 100,000.
+const MAIL_CERTIFICATES: usize = 4096;
 
 /// Waits for the ring thread, so it is not for the admin thread.
 pub(super) fn make(daemon: &DaemonHandles) -> ProxyReport {
@@ -61,9 +60,7 @@ fn state(daemon: &DaemonHandles) -> ProxyState {
         daemon.user_table.config().current(),
         daemon.process.status(),
     );
-    let view = daemon.ring_view();
-    let ring_expiry = view.as_ref().and_then(|view| view.certificate_expires);
-    let (facts, availability) = daemon.login_status_by(view);
+    let (facts, availability) = daemon.login_status();
     // The threads publish their connections once a second.
     let connections = daemon
         .mail
@@ -80,7 +77,16 @@ fn state(daemon: &DaemonHandles) -> ProxyState {
         connection_limit: daemon.mail.host_limits.connection_limit() as u64,
         summary: availability.to_string(),
         has_encrypted_ring: config.has_encrypted_ring(),
-        certificates: certificates(daemon, &config, ring_expiry),
+        certificates: certificates(daemon),
+        tls_faults: daemon
+            .mail
+            .tls
+            .faults
+            .load()
+            .iter()
+            .take(RECENT)
+            .map(ToString::to_string)
+            .collect(),
     }
 }
 
@@ -99,32 +105,47 @@ fn state_word(facts: &Facts, connections: usize) -> &'static str {
     }
 }
 
-fn certificates(
-    daemon: &DaemonHandles,
-    config: &Config,
-    ring_expiry: Option<Wall>,
-) -> Vec<CertificateRow> {
-    let of_ring = config
-        .director_ring_tls_cert
-        .as_ref()
-        .zip(ring_expiry)
-        .map(|(file, expires)| CertificateRow {
-            purpose: "ring".to_owned(),
-            file: file.display().to_string(),
-            names: Vec::new(),
-            expires: expires.0,
-        });
+/// Customers' certificates come last, since a report that is too long loses its last rows.
+fn certificates(daemon: &DaemonHandles) -> Vec<CertificateRow> {
+    let is_of_site =
+        |one: &&CertificateInUse| one.purpose != Purpose::Mail || one.impact == Impact::Logins;
+    let watched = daemon.mail.tls.watch.list();
     let status = daemon.mail.tls.certificates.load();
-    let for_clients = status.files.iter().map(|certificate| CertificateRow {
-        purpose: "mail".to_owned(),
-        file: certificate.file.display().to_string(),
-        names: certificate
-            .names
-            .iter()
-            .take(CERTIFICATE_NAMES)
-            .cloned()
-            .collect(),
-        expires: certificate.expires.0,
-    });
-    of_ring.into_iter().chain(for_clients).collect()
+    let of_site = Vec::from_iter(watched.iter().filter(is_of_site));
+    let others = status
+        .files
+        .iter()
+        .take(MAIL_CERTIFICATES)
+        .filter(|one| !of_site.contains(one));
+    of_site
+        .iter()
+        .copied()
+        .chain(others)
+        .map(certificate_row)
+        .collect()
+}
+
+fn certificate_row(certificate: &CertificateInUse) -> CertificateRow {
+    let CertificateInUse {
+        purpose,
+        impact,
+        expiry,
+        file,
+        servers,
+    } = certificate.clone();
+    CertificateRow {
+        purpose: purpose.name().to_owned(),
+        file: file.unwrap_or_default().display().to_string(),
+        // The ring's certificate names the proxy, which stands beside the row.
+        names: if purpose == Purpose::Ring {
+            Vec::new()
+        } else {
+            expiry.names
+        },
+        expires: expiry.expires.0,
+        renew_by: Some(expiry.renew_by.0),
+        impact: Some(impact.name().to_owned()),
+        intermediate: expiry.intermediate,
+        servers: servers.iter().map(ToString::to_string).collect(),
+    }
 }

@@ -5,14 +5,16 @@ use std::path::Path;
 use std::sync::Arc;
 
 use rustls::ServerConfig;
-use rustls::sign::SingleCertAndKey;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::TLS13;
 
 use homing_api::http::tokens::Tokens;
 use homing_cluster::ring_tls::Unusable;
 use homing_cluster::ring_tls::certificates::certified_key;
 use homing_os::container::is_mounted_secret;
-use homing_settings::{Certificate, Config};
+use homing_proxy::tls::watch::{CertificateInUse, Purpose};
+use homing_settings::Config;
+use homing_tls::expiry::ChainExpiry;
 use homing_tls::key_exchange::ServerConfigs;
 use homing_tls::trust::read_secret;
 
@@ -26,6 +28,8 @@ pub struct HttpCredentials {
     pub tokens: Tokens,
     /// The TLS configuration for TCP listeners; `None`: plain.
     pub tls: Option<ServerConfigs>,
+    /// The certificate of `tls`, for the warning before its expiry.
+    pub certificate: Option<CertificateInUse>,
 }
 
 impl HttpCredentials {
@@ -35,9 +39,18 @@ impl HttpCredentials {
     /// One of them cannot be used.
     pub fn load(config: &Config) -> Result<HttpCredentials, Unusable> {
         let tokens = config.http_tokens.as_deref();
+        let tokens = tokens.map(tokens_of).transpose()?.unwrap_or_default();
+        let key = config
+            .http_tls()
+            .map(|files| certified_key((CERT, &files.cert), (KEY, &files.key)))
+            .transpose()?;
+        let expiry = key.as_ref().and_then(|key| ChainExpiry::of(&key.cert, &[]));
+        let file = config.http_tls_cert.as_deref();
         Ok(HttpCredentials {
-            tokens: tokens.map(tokens_of).transpose()?.unwrap_or_default(),
-            tls: config.http_tls().as_ref().map(tls_of).transpose()?,
+            tokens,
+            tls: key.map(tls_of).transpose()?,
+            certificate: expiry
+                .map(|expiry| CertificateInUse::of_file(Purpose::Http, file, expiry.chain)),
         })
     }
 }
@@ -62,8 +75,7 @@ fn tokens_of(file: &Path) -> Result<Tokens, Unusable> {
     }
 }
 
-fn tls_of(files: &Certificate) -> Result<ServerConfigs, Unusable> {
-    let key = certified_key((CERT, &files.cert), (KEY, &files.key))?;
+fn tls_of(key: CertifiedKey) -> Result<ServerConfigs, Unusable> {
     let key = Arc::new(SingleCertAndKey::from(key));
     let configure = |provider| {
         let mut config = ServerConfig::builder_with_provider(provider)

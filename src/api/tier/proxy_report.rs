@@ -30,8 +30,11 @@ pub struct ProxyState {
     pub summary: String,
     /// Whether it accepts and makes only ring connections with TLS.
     pub has_encrypted_ring: bool,
-    /// The certificates for mail clients, and that of the ring.
+    /// The certificates that the proxy serves, trusts or is shown.
     pub certificates: Vec<CertificateRow>,
+    /// A sentence for each of the first TLS checks that fail.
+    #[serde(default)]
+    pub tls_faults: Vec<String>,
 }
 
 impl ProxyState {
@@ -42,14 +45,27 @@ impl ProxyState {
 /// A certificate of a proxy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CertificateRow {
-    /// `mail` or `ring`.
+    /// Served: `mail`, `ring`, `http`, `client`. Shown by a server: `backend`, `relay`, `doveadm`, `auth`. Trusted:
+    /// `ring-ca`, `backend-ca`, `client-ca`.
     pub purpose: String,
-    /// The certificate's file.
+    /// The certificate's file. Empty if a server has shown it.
     pub file: String,
     /// The certificate's first few host names.
     pub names: Vec<String>,
     /// When the certificate expires, seconds since 1970.
     pub expires: u64,
+    /// When warnings begin, seconds since 1970. A proxy of release 1.0 does not say it.
+    #[serde(default)]
+    pub renew_by: Option<u64>,
+    /// What fails at the expiry: `logins`, `operations`, `customer` or `none`. A proxy of release 1.0 does not say it.
+    #[serde(default)]
+    pub impact: Option<String>,
+    /// The subject of the intermediate that expires before the certificate itself, if one does.
+    #[serde(default)]
+    pub intermediate: Option<String>,
+    /// The names or addresses of the servers that show the certificate.
+    #[serde(default)]
+    pub servers: Vec<String>,
 }
 
 /// How long logins at a backend take, from the password to its OK.

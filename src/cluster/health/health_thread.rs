@@ -12,8 +12,9 @@ use parking_lot::Mutex;
 
 use super::Worker;
 use super::links::Links;
-use super::probe::{Probing, without_errno};
+use super::probe::without_errno;
 use super::returns::PendingReturns;
+use super::shown_certificates::ShownCertificates;
 use super::target::Target;
 use super::unfenced_users::UnfencedUsers;
 use crate::dns::MemberNames;
@@ -167,6 +168,7 @@ impl Worker {
             io,
             links: Links::default(),
             probing: BTreeMap::new(),
+            shown_certificates: ShownCertificates::default(),
             last_token: 0,
             ring_view: None,
             ring_view_at: now,
@@ -333,6 +335,7 @@ impl Worker {
     fn apply_checks(&mut self, checks: Vec<HealthCheck>) {
         if checks != self.checks {
             // Their numbers may mean others.
+            self.shown_certificates.clear(&self.setup.mail.tls.watch);
             for (_, probing) in std::mem::take(&mut self.probing) {
                 self.io.close(probing.running.upstream.sock);
                 let why = "the checks have changed".to_owned();
@@ -349,6 +352,10 @@ impl Worker {
         self.refresh_ring_view();
         self.follow_proxies();
         self.probe_sessions();
+        self.shown_certificates.report(
+            &self.setup.user_table.snapshot(),
+            &self.setup.mail.tls.watch,
+        );
         for probing in self.probing.values_mut() {
             probing.prompt_if_late(self.now, &mut *self.io);
         }
@@ -494,21 +501,15 @@ impl Worker {
             .as_ref()
             .and_then(|it| it.names.get(&probe.backend).cloned());
         let token = self.next_token();
-        let timeout = target.check.timeout;
         match target.start(
-            probe.backend,
+            probe,
             name.as_deref(),
             &mut *self.io,
             token,
             &self.setup.user_table.snapshot().locators,
             self.now,
         ) {
-            Ok(running) => {
-                let probing = Probing {
-                    probe,
-                    running,
-                    timeout,
-                };
+            Ok(probing) => {
                 self.probing.insert(token, probing);
             }
             Err(error) => self.not_connected(probe, &error),
@@ -569,6 +570,12 @@ impl Worker {
 
     fn end_probe(&mut self, token: u32) {
         if let Some(probing) = self.probing.remove(&token) {
+            if let Some(inspection) = &probing.inspection
+                && let Some(check) = self.checks.get(probing.probe.check)
+            {
+                self.shown_certificates
+                    .note(probing.probe, check, inspection);
+            }
             self.io.close(probing.running.upstream.sock);
         }
     }

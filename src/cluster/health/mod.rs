@@ -6,6 +6,7 @@
 //! | `fence_command` | runs the fence command |
 //! | `links` | connections between Homing proxies |
 //! | `probe` | one probe of a backend |
+//! | `shown_certificates` | the certificates that backends show to checks |
 //! | `returns` | delays the return of a backend until its old processes are kicked |
 //! | [`health_thread`] | the thread |
 //! | `steps` | carries out what was decided |
@@ -23,6 +24,7 @@ pub mod health_thread;
 mod links;
 mod probe;
 mod returns;
+mod shown_certificates;
 mod steps;
 pub mod target;
 mod unfenced_users;
@@ -45,6 +47,7 @@ use homing_wire::identity::BackendId;
 use links::Links;
 use probe::Probing;
 use returns::PendingReturns;
+use shown_certificates::ShownCertificates;
 use target::Target;
 use unfenced_users::UnfencedUsers;
 
@@ -67,6 +70,7 @@ struct Worker {
     pub links: Links,
     /// The probes under way, by the owners of their sockets.
     probing: BTreeMap<u32, Probing>,
+    shown_certificates: ShownCertificates,
     last_token: u32,
     /// How the ring is, and when it said so.
     pub ring_view: Option<RingView>,

@@ -1,6 +1,7 @@
 //! One probe of a backend.
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use homing_dial::backend::{RunningInquiry, UpstreamError};
@@ -8,6 +9,7 @@ use homing_mail::backend_dialogue::Inquiry;
 use homing_mail::health_check::HealthDialogue;
 use homing_os::driver::Driver;
 use homing_tls::TlsPeer;
+use homing_tls::inspection::Inspection;
 
 use homing_core::Mono;
 use homing_core::health::{Failure, Probe};
@@ -17,6 +19,8 @@ pub(super) struct Probing {
     pub probe: Probe,
     pub running: RunningInquiry<HealthDialogue>,
     pub timeout: Duration,
+    /// Keeps the backend's certificate. `None`: the check has no TLS.
+    pub inspection: Option<Arc<Inspection>>,
 }
 
 impl Probing {

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use homing_mail::health_check::HealthDialogue;
 use homing_mail::sasl::{Credentials, Proof};
 use parking_lot::Mutex;
-use rustls::ClientConfig;
-use rustls::client::Resumption;
 
+use super::probe::Probing;
 use homing_core::Mono;
+use homing_core::health::Probe;
 use homing_core::locators::Locators;
 use homing_dial::backend::tls_client;
 use homing_dial::backend::{
@@ -21,8 +21,8 @@ use homing_os::files::{Mark, mark};
 use homing_os::sandbox::run_unconfined;
 use homing_settings::files::{SetupError, read_password};
 use homing_settings::{CheckTls, HealthCheck};
+use homing_tls::inspection::{Dates, Inspector};
 use homing_tls::trust::certificates;
-use homing_wire::identity::BackendId;
 
 /// A check that can be made.
 #[derive(Debug)]
@@ -30,7 +30,7 @@ pub struct Target {
     /// The check as the settings have it.
     pub check: HealthCheck,
     /// With the marks that the files of Homing's certificate had before they were read.
-    client: Option<Mutex<(Vec<Mark>, Arc<ClientConfig>)>>,
+    client: Option<Mutex<(Vec<Mark>, Arc<Inspector>)>>,
     login: Option<Credentials>,
 }
 
@@ -61,7 +61,7 @@ impl Target {
     }
 
     /// Follows a renewal of Homing's certificate. The old one would expire, and all backends would fail the check.
-    fn renewed_client(&self) -> Option<Arc<ClientConfig>> {
+    fn renewed_client(&self) -> Option<Arc<Inspector>> {
         let marks = marks(&self.check);
         let mut known = self.client.as_ref()?.lock();
         // The proxy logs why changed files cannot be used.
@@ -80,20 +80,29 @@ impl Target {
     /// The kernel refuses to begin, for want of something or since there is no way to the backend.
     pub(super) fn start(
         &self,
-        backend: BackendId,
+        probe: Probe,
         name: Option<&str>,
         io: &mut dyn Driver,
         owner: u32,
         locators: &Locators,
         now: Mono,
-    ) -> io::Result<RunningInquiry<HealthDialogue>> {
+    ) -> io::Result<Probing> {
         let check = &self.check;
         let name = check.tls_name.as_deref().or(name).map(Box::from);
-        let tls = self
+        let dates = if check.tls_ignores_dates {
+            Dates::Ignored
+        } else {
+            Dates::Enforced
+        };
+        let inspection = self
             .renewed_client()
-            .map(|config| UpstreamTls { config, name });
+            .map(|inspector| inspector.begin(dates));
+        let tls = inspection.as_ref().map(|inspection| UpstreamTls {
+            config: inspection.config(),
+            name,
+        });
         let plan = DialPlan {
-            backend,
+            backend: probe.backend,
             port: check.port,
             source: check.source,
             header: match check.haproxy {
@@ -111,7 +120,12 @@ impl Target {
         let sources = SourceAddresses::default();
         let dialer = Dialer::for_inquiries(&sources, locators);
         let deadline = now.after(clock::nanos(check.timeout));
-        RunningInquiry::start(dialogue, dialer, plan, deadline, owner, io)
+        Ok(Probing {
+            probe,
+            running: RunningInquiry::start(dialogue, dialer, plan, deadline, owner, io)?,
+            timeout: check.timeout,
+            inspection,
+        })
     }
 }
 
@@ -123,20 +137,24 @@ fn marks(check: &HealthCheck) -> Vec<Mark> {
     files.cloned().map(mark).collect()
 }
 
-fn client(check: &HealthCheck) -> Result<Arc<ClientConfig>, SetupError> {
-    let with = |roots| tls_client(&check.tls_policy, check.tls_certificate.as_ref(), roots);
-    let mut client = match (&check.tls_ca, check.tls_verify) {
+fn client(check: &HealthCheck) -> Result<Arc<Inspector>, SetupError> {
+    let with = |roots: Option<Vec<_>>| {
+        let config = tls_client(
+            &check.tls_policy,
+            check.tls_certificate.as_ref(),
+            roots.clone(),
+        )?;
+        Inspector::new(&config, roots).ok_or(SetupError::NoAuthority)
+    };
+    match (&check.tls_ca, check.tls_verify) {
         (Some(file), true) => {
             let fault = |what: &dyn std::fmt::Display| SetupError::file("tls_ca", file, what);
             let authorities = certificates(file).map_err(|error| fault(&error))?;
             with(Some(authorities)).map_err(|error| match error {
                 SetupError::NoAuthority => fault(&"none of its certificates can be used"),
                 other => other,
-            })?
+            })
         }
-        _ => with(None)?,
-    };
-    // A probe is to find out whether a new client is served.
-    client.resumption = Resumption::disabled();
-    Ok(Arc::new(client))
+        _ => with(None),
+    }
 }

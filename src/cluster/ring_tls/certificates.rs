@@ -25,8 +25,10 @@ use super::fault::{certificate_fault, name_fault, secret_fault};
 use super::secret;
 use super::subject::Subject;
 use homing_core::Wall;
+use homing_proxy::tls::watch::{CertificateInUse, Purpose};
 use homing_settings::RingTls;
-use homing_tls::chain::{Chain, ChainError};
+use homing_tls::chain::{CertificateFacts, Chain, ChainError};
+use homing_tls::expiry::ChainExpiry;
 use homing_tls::key_exchange::all_groups;
 use homing_tls::trust;
 
@@ -70,6 +72,7 @@ pub struct Certificates {
     /// The file of our certificate. `ends` is when the other proxies will refuse it; `None`: never.
     file: PathBuf,
     ends: Option<Wall>,
+    in_use: Vec<CertificateInUse>,
     /// The ring's proxies are known by name, so the address of a dialler says nothing.
     is_named: bool,
     is_of_secret: bool,
@@ -105,7 +108,9 @@ impl Certificates {
         let chain = key.cert.clone();
         let mut roots = RootCertStore::empty();
         let authorities = trust::certificates(&files.ca);
-        for authority in authorities.map_err(|what| unusable(CA, &files.ca, what))? {
+        let authorities = authorities.map_err(|what| unusable(CA, &files.ca, what))?;
+        let in_use = in_use(files, &chain, &authorities);
+        for authority in authorities {
             roots
                 .add(authority)
                 .map_err(|_| unusable(CA, &files.ca, ChainError::Malformed))?;
@@ -131,6 +136,7 @@ impl Certificates {
         let ends = end_of(|time| check_own(&chain, &roots, &*diallers, &provider, own, time));
         let certificates = Certificates {
             ends,
+            in_use,
             ..Certificates::new(key, roots, &files.cert, own).map_err(|error| fault(&error))?
         };
         if warnings.is_empty() {
@@ -184,6 +190,7 @@ impl Certificates {
             provider,
             file: file.to_owned(),
             ends: None,
+            in_use: Vec::new(),
             is_named: matches!(subject, Some(Subject::Name(_))),
             is_of_secret: false,
         })
@@ -210,6 +217,11 @@ impl Certificates {
         };
         let what = format!("{what}: `homing proxy certificates DIR` makes a new one");
         Some(unusable(CERT, &self.file, what).to_string())
+    }
+
+    /// This proxy's certificate, and its CA. Empty: they are derived from a secret, and never expire.
+    pub fn in_use(&self) -> &[CertificateInUse] {
+        &self.in_use
     }
 
     /// The TLS settings for a connection that we make.
@@ -248,6 +260,21 @@ pub fn certified_key(
         let (setting, file) = if error.is_of_key() { key } else { cert };
         unusable(setting, file, error)
     })
+}
+
+fn in_use(
+    files: &RingTls,
+    chain: &[CertificateDer<'_>],
+    authorities: &[CertificateDer<'_>],
+) -> Vec<CertificateInUse> {
+    let authorities = Vec::from_iter(authorities.iter().filter_map(CertificateFacts::of));
+    let Some(ChainExpiry { chain, authority }) = ChainExpiry::of(chain, &authorities) else {
+        return Vec::new();
+    };
+    let own = CertificateInUse::of_file(Purpose::Ring, Some(&files.cert), chain);
+    let authority =
+        authority.map(|expiry| CertificateInUse::of_file(Purpose::RingCa, Some(&files.ca), expiry));
+    [own].into_iter().chain(authority).collect()
 }
 
 /// What the other proxies will check of us.

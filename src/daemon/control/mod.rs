@@ -9,6 +9,7 @@
 //! |---|---|
 //! | `shared_handles` | what several threads have in common |
 //! | `certificates` | those for mail clients |
+//! | `expiry` | warnings before any certificate expires |
 //! | `listening` | gives listeners to the threads that accept from them |
 //! | `default_admin` | the admin socket of a proxy without an admin listener |
 //! | `elsewhere` | work that blocks, on a thread of its own |
@@ -26,6 +27,7 @@
 mod certificates;
 mod default_admin;
 mod elsewhere;
+mod expiry;
 mod listening;
 mod mail_clients;
 mod periodic;
@@ -205,6 +207,7 @@ struct Shared {
     ring: RingThread,
     admin: AdminThread,
     http: HttpThread,
+    http_credentials: Arc<ArcSwap<http_io::HttpCredentials>>,
     dns: RefCell<Dns>,
     member_names: Arc<MemberNames>,
     keep: Option<StateThread>,
@@ -251,7 +254,7 @@ pub fn run(control: Control) -> Result<(), ControlError> {
     let ring = start_ring(control.driver, known, lookups, &handles)?;
     let (admin, http) = prepare_operator(
         (initial, configured(&control.reload)),
-        (context, control.http),
+        (context, Arc::clone(&control.http)),
         lookups,
         &ring,
         &handles,
@@ -264,7 +267,7 @@ pub fn run(control: Control) -> Result<(), ControlError> {
     );
     let health = HealthThread::start(health::Setup {
         port: control.health_port,
-        certificates: control.certificates,
+        certificates: control.certificates.clone(),
         member_names: Arc::clone(&handles.member_names),
         marks: control.marks,
         mail: handles.own.clone(),
@@ -287,6 +290,7 @@ pub fn run(control: Control) -> Result<(), ControlError> {
         ring,
         admin,
         http,
+        http_credentials: control.http,
         dns: RefCell::new(dns),
         member_names: handles.member_names,
         keep,
@@ -307,6 +311,7 @@ pub fn run(control: Control) -> Result<(), ControlError> {
         waiting_commands: RefCell::default(),
         transferred_operators: RefCell::default(),
     };
+    shared.report_certificates(control.certificates.as_deref());
     serve(shared, tasks, origin, control.reload)
 }
 
@@ -468,6 +473,7 @@ async fn look_after(
     let keeper = Rc::clone(&shared);
     begin(async move { keeper.watch_keeper().await });
     begin(Rc::clone(&shared).watch_certificates());
+    begin(expiry::warn_daily(Rc::clone(&shared)));
     let secrets = std::mem::take(&mut inputs.reload.secrets);
     let apply = Rc::clone(&inputs.reload.apply);
     begin(renewals::watch(Rc::clone(&shared), secrets, apply));

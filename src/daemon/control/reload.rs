@@ -83,7 +83,12 @@ impl Shared {
                 .check_suites(&loaded.settings.clone().in_place_of(&current));
             suites.map_err(|error| logged(format!("reload: {error}; nothing was changed")))?;
         }
+        let backends = read
+            .iter()
+            .flat_map(|loaded| loaded.settings.director_mail_servers.clone())
+            .collect();
         let reloaded = (reload.apply)(read, &current)?;
+        self.process.note_reloaded_backends(backends);
         let changes = reloaded.changes.clone();
         self.publish(reloaded, map);
         Ok(changes)
@@ -119,6 +124,7 @@ impl Shared {
             changes,
         } = reloaded;
         self.lookups.user_table().config().store(config.clone());
+        self.report_certificates(certificates.as_deref());
         self.dns.borrow().reloaded();
         if let Some(keep) = &self.keep {
             keep.reloaded();

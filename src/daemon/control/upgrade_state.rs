@@ -74,6 +74,7 @@ impl Shared {
             health: _,
             // These end with the process.
             http: _,
+            http_credentials: _,
             process: _,
             stop: _,
             put_off: _,

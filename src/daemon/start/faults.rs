@@ -20,7 +20,7 @@ use homing_os::clock;
 use homing_os::privileges::{self, Account, PrivilegeError};
 use homing_proxy as proxy;
 use homing_proxy::certificate_files::Content;
-use homing_proxy::certificates::CertificateFile;
+use homing_proxy::tls::watch::CertificateInUse;
 use homing_settings::mail::{asks_dovecot, serves_mail, serves_only_mail};
 use homing_settings::{Config, FlushUri, Listener};
 
@@ -86,7 +86,7 @@ fn certificates(settings: &Config, warnings: &mut Vec<String>) -> Vec<Fault> {
 }
 
 /// The certificates for mail clients that expire within 14 days, of those that this process can read.
-pub fn expiring_certificates(settings: &Config) -> Vec<CertificateFile> {
+pub fn expiring_certificates(settings: &Config) -> Vec<CertificateInUse> {
     let contents = proxy::certificate_files::read(&settings.server_certificates());
     let (set, _) = proxy::certificates::parse(&contents);
     let now = clock::wall();

@@ -14,6 +14,7 @@
 //! | `frames` | frames, answers, and the data behind a command |
 //! | `output` | what the client is sent |
 //! | `client` | Homing's own commands at a backend |
+//! | `starttls` | the dialogue of a TLS check |
 //! | `who` | the users that a backend lists, and which of them a kick would hit |
 //! | `mask` | which names `kick` reads as the name of one user |
 
@@ -27,6 +28,7 @@ mod job;
 mod mask;
 mod options;
 mod output;
+mod starttls;
 #[cfg(test)]
 mod tests;
 mod who;
@@ -44,6 +46,7 @@ use handshake::{MAX_HANDSHAKE_LINE, minor_version};
 use job::{Job, Shared};
 pub use mask::{UnsafeKick, UserMask};
 use output::ClientOutput;
+pub(crate) use starttls::DoveadmStartTls;
 pub use who::{Bystanders, UserList};
 
 /// The timeout from the connect to the right password. Programs log in at once.

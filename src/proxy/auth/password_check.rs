@@ -1,17 +1,17 @@
 //! The service that checks the passwords of clients, with what was read from its files.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 
 use homing_mail::{Secret, nginx};
-use rustls::ClientConfig;
 
-use crate::backend::link::{BackendLink, public};
+use crate::backend::link::{BackendLink, TlsClient, public};
 use homing_os::io::UnixAddress;
 use homing_settings::Config;
 use homing_settings::files::SetupError;
 use homing_settings::mail_auth::{AuthServer, AuthServerAddress, MailAuth};
+use homing_tls::inspection::Inspector;
 use homing_tls::trust::read_secret;
 use homing_tls::{Tls, TlsError};
 use homing_wire::secret_file;
@@ -37,7 +37,7 @@ pub struct Server {
     headers: Secret,
     /// The client configuration for TLS by the system's authorities. `None`: there is no TLS, or the configuration
     /// names authorities.
-    client: Option<Arc<ClientConfig>>,
+    client: Option<TlsClient>,
 }
 
 impl PasswordCheck {
@@ -105,7 +105,25 @@ impl Server {
     /// # Errors
     /// Its name is none that a certificate can have.
     pub(crate) fn tls(&self, ip: IpAddr, link: &BackendLink) -> Result<Tls, TlsError> {
-        let config = self.client.clone().unwrap_or_else(|| link.client());
+        let config = self
+            .client
+            .as_ref()
+            .map_or_else(|| link.client(), |own| Arc::clone(&own.config));
         Tls::client(config, ip, Some(&self.address.host))
+    }
+
+    /// Verifies the server in checks, as [`Server::tls`] does in logins.
+    pub(crate) fn inspector<'a>(&'a self, link: &'a BackendLink) -> &'a Arc<Inspector> {
+        self.client
+            .as_ref()
+            .map_or(link.inspector(), |own| &own.inspector)
+    }
+
+    /// The server's present addresses. Empty: it is reached without TLS.
+    pub(crate) fn tls_addresses(&self) -> Vec<SocketAddr> {
+        match &self.address.place {
+            AuthServerAddress::Tcp { server, tls: true } => server.addresses().to_vec(),
+            _ => Vec::new(),
+        }
     }
 }

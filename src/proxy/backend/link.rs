@@ -15,9 +15,11 @@ use homing_mail::check::Route;
 use homing_os::sandbox::run_unconfined;
 use homing_settings::mail::{administers_backends, serves_mail};
 use homing_settings::{BackendTls, Config};
+use homing_tls::inspection::Inspector;
 use homing_tls::trust::certificates;
 
 use super::tls_choice::tls_mode;
+use crate::tls::watch::{CertificateInUse, Purpose};
 use homing_dial::backend::{
     DialPlan, Dialer, ProxyHeader, SourceAddresses, TlsPlan, UpstreamTls, tls_client,
 };
@@ -66,9 +68,28 @@ pub struct BackendLink {
     sources: SourceAddresses,
     /// The marks of the files, before they were read. Those of the tags are among them.
     marks: Vec<Mark>,
-    client: Arc<ClientConfig>,
+    client: TlsClient,
     /// The TLS configuration without verification, for the field `any-cert` of Dovecot's auth.
     unverified: Arc<ClientConfig>,
+}
+
+/// TLS with the servers of some CAs, or with any server.
+#[derive(Clone, Debug)]
+pub(crate) struct TlsClient {
+    /// For the connections of clients.
+    pub config: Arc<ClientConfig>,
+    /// For the checks that stand for those connections.
+    pub inspector: Arc<Inspector>,
+}
+
+impl TlsClient {
+    fn new(
+        config: Arc<ClientConfig>,
+        authorities: Option<Vec<CertificateDer<'static>>>,
+    ) -> Result<TlsClient, SetupError> {
+        let inspector = Inspector::new(&config, authorities).ok_or(SetupError::NoAuthority)?;
+        Ok(TlsClient { config, inspector })
+    }
 }
 
 /// `ssl_client_ca_file` and `ssl_client_ca_dir`.
@@ -121,7 +142,7 @@ impl BackendLink {
     ) -> Result<BackendLink, SetupError> {
         let (file, dir) = authorities(&config);
         let (client, unverified) = match twin {
-            Some(twin) => (twin.client(), Arc::clone(&twin.unverified)),
+            Some(twin) => (twin.client.clone(), Arc::clone(&twin.unverified)),
             None => {
                 let verifies = config.verifies_backends() && dials_backends(&config);
                 let roots = verifies.then(|| roots(file, dir)).transpose()?;
@@ -253,7 +274,30 @@ impl BackendLink {
 
     /// The client configuration for TLS by the certificates that are right here.
     pub(crate) fn client(&self) -> Arc<ClientConfig> {
-        Arc::clone(&self.client)
+        Arc::clone(&self.client.config)
+    }
+
+    /// Verifies servers in checks, as [`BackendLink::client`] does in logins.
+    pub(crate) fn inspector(&self) -> &Arc<Inspector> {
+        &self.client.inspector
+    }
+
+    /// The certificates of `ssl_client_cert_file`, those of the tags included.
+    pub(crate) fn client_certificates(&self) -> Vec<CertificateInUse> {
+        let of_link = |link: &BackendLink| {
+            let file = link.config.ssl_client_cert_file.as_deref();
+            Some(CertificateInUse::of_file(
+                Purpose::Client,
+                file,
+                link.inspector().client_certificate()?,
+            ))
+        };
+        self.tags
+            .values()
+            .map(Arc::as_ref)
+            .chain([self])
+            .filter_map(of_link)
+            .collect()
     }
 
     /// The name that a backend of the proxy must have in its certificate. `host`: its own, if it has one.
@@ -267,8 +311,9 @@ impl BackendLink {
 ///
 /// # Errors
 /// The system has none.
-pub(crate) fn public(config: &Config) -> Result<Arc<ClientConfig>, SetupError> {
-    client_of(config, Some(roots(None, Some(PUBLIC.as_ref()))?))
+pub(crate) fn public(config: &Config) -> Result<TlsClient, SetupError> {
+    let authorities = Some(roots(None, Some(PUBLIC.as_ref()))?);
+    TlsClient::new(client_of(config, authorities.clone())?, authorities)
 }
 
 fn marks<'c>(configs: impl Iterator<Item = &'c Config>) -> Vec<Mark> {
@@ -316,14 +361,14 @@ fn client_of(
 fn clients_of(
     config: &Config,
     authorities: Option<Vec<CertificateDer<'static>>>,
-) -> Result<(Arc<ClientConfig>, Arc<ClientConfig>), SetupError> {
+) -> Result<(TlsClient, Arc<ClientConfig>), SetupError> {
     let unverified = client_of(config, None)?;
     if authorities.is_none() {
-        return Ok((Arc::clone(&unverified), unverified));
+        return Ok((TlsClient::new(Arc::clone(&unverified), None)?, unverified));
     }
-    let mut client = tls_client(&config.tls_policy(), None, authorities)?;
+    let mut client = tls_client(&config.tls_policy(), None, authorities.clone())?;
     client.client_auth_cert_resolver = Arc::clone(&unverified.client_auth_cert_resolver);
-    Ok((Arc::new(client), unverified))
+    Ok((TlsClient::new(Arc::new(client), authorities)?, unverified))
 }
 
 fn roots(

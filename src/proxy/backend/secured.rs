@@ -70,7 +70,8 @@ impl Secured {
         }
     }
 
-    fn has_had_tls(&self, backend: BackendId) -> bool {
+    /// Whether TLS has ever begun at any port of this backend.
+    pub fn has_had_tls(&self, backend: BackendId) -> bool {
         let [first, last] = [0, u16::MAX].map(|port| BackendService::new(backend, port));
         self.seen.load().range(first..=last).next().is_some()
     }

@@ -41,6 +41,14 @@ pub(crate) fn with_starttls(
     Destination { starttls, ..place }
 }
 
+/// The usual demand for STARTTLS where no password is sent. A backend with TLS for IMAP need not have it for LMTP.
+pub(crate) fn starttls_without_password(config: &Config, backend: BackendId) -> StartTls {
+    match config.verifies_backends() && !config.mail_backends_without_tls.contains(&backend) {
+        true => StartTls::Required,
+        false => StartTls::IfOffered,
+    }
+}
+
 /// Whether a login of any protocol fails at this backend without TLS. `usual`: the demand that follows from
 /// `ssl_client_ca_file` and from TLS that the backend has had.
 pub(crate) fn logins_need_tls(

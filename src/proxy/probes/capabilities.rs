@@ -2,7 +2,6 @@
 //! translate, only if all backends in service have it. The first clients of a process wait for the first answers,
 //! unless an upgrade has carried the last ones over. A tag that is down keeps its say.
 
-use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::mem::replace;
@@ -10,7 +9,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crossbeam::channel::{Receiver, RecvTimeoutError, Sender, TryRecvError, bounded};
+use crossbeam::channel::{Receiver, RecvTimeoutError, TryRecvError};
 use homing_mail::Protocol;
 use homing_mail::capability_probe::{CapabilityProbe, Offered, Trust};
 use homing_os::known_names::named;
@@ -20,9 +19,10 @@ use homing_wire::words::counted;
 use super::auth_offers::Offers;
 use super::client_authorities;
 use super::common_offer::TagOffers;
+use super::targets::{Target, Targets, expects_haproxy};
 use super::utf8_offers::Utf8Offers;
 use crate::auth::password_check::PasswordCheck;
-use crate::backend::link::{BackendLink, Caller};
+use crate::backend::link::BackendLink;
 use crate::backend::pool::Group;
 use crate::backend::secured::Secured;
 use crate::config::{Common, ServiceBuilder};
@@ -31,14 +31,11 @@ use crate::mail_proxy::MailProxy;
 use crate::routed::take_saved_duplicates;
 use crate::tls::certificate_files::Mark;
 use homing_core::Mono;
-use homing_core::snapshot::BackendView;
 use homing_dial::backend::{InquiryResult, UpstreamError, inquire_all};
 use homing_os::clock;
 use homing_os::sandbox::{self, Files};
-use homing_os::threads::{self, Cpus};
-use homing_settings::{BackendTls, OwnBackend};
+use homing_settings::BackendTls;
 use homing_tls::TlsPeer;
-use homing_user_table::{SnapshotCache, UserTable};
 
 /// How often the list of backends is looked at.
 const BACKEND_SCAN_INTERVAL: Duration = Duration::from_secs(2);
@@ -55,45 +52,6 @@ const MAX_FIRST_PROBES: usize = 64;
 /// How long clients wait at the start for all backends, and then for the first one of a group that has been silent.
 const FIRST_TIMEOUTS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(3)];
 
-/// The thread that asks backends for their capabilities. It ends soon after this is dropped.
-pub(crate) struct CapabilityProbes {
-    _stop: Sender<()>,
-}
-
-impl CapabilityProbes {
-    /// # Errors
-    /// Out of threads.
-    pub fn start(
-        user_table: &Arc<UserTable>,
-        listeners: Arc<Listeners>,
-        secured: Arc<Secured>,
-        proxy: Arc<MailProxy>,
-    ) -> io::Result<CapabilityProbes> {
-        let (stop, stopped) = bounded(0);
-        let snapshot = user_table.cache();
-        let user_table = Arc::clone(user_table);
-        let work = move || {
-            Worker {
-                tags: TagOffers::restoring(listeners.with_services(|it| it.offers.clone())),
-                link: listeners.link(),
-                snapshot,
-                user_table,
-                listeners,
-                secured,
-                known: BTreeMap::new(),
-                counted: BTreeMap::new(),
-                refused: Vec::new(),
-                proxy,
-                offers: Offers::default(),
-                utf8: Utf8Offers::default(),
-            }
-            .work(&stopped);
-        };
-        threads::spawn("mail-probe", Cpus::All, work)?;
-        Ok(CapabilityProbes { _stop: stop })
-    }
-}
-
 /// What a backend said last, and when it is asked again.
 struct ProbedBackend {
     offered: Option<Offered>,
@@ -104,11 +62,8 @@ struct ProbedBackend {
     next: Mono,
 }
 
-type Target = (Protocol, BackendService);
-
-struct Worker {
-    snapshot: SnapshotCache,
-    user_table: Arc<UserTable>,
+pub(super) struct CapabilityProbes {
+    targets: Targets,
     listeners: Arc<Listeners>,
     secured: Arc<Secured>,
     known: BTreeMap<(BackendId, u16), ProbedBackend>,
@@ -125,8 +80,30 @@ struct Worker {
     utf8: Utf8Offers,
 }
 
-impl Worker {
-    fn work(mut self, stopped: &Receiver<()>) {
+impl CapabilityProbes {
+    pub fn new(
+        targets: Targets,
+        listeners: Arc<Listeners>,
+        secured: Arc<Secured>,
+        proxy: Arc<MailProxy>,
+    ) -> CapabilityProbes {
+        CapabilityProbes {
+            tags: TagOffers::restoring(listeners.with_services(|services| services.offers.clone())),
+            link: listeners.link(),
+            targets,
+            listeners,
+            secured,
+            known: BTreeMap::new(),
+            counted: BTreeMap::new(),
+            refused: Vec::new(),
+            proxy,
+            offers: Offers::default(),
+            utf8: Utf8Offers::default(),
+        }
+    }
+
+    /// Probes until the sender of `stopped` is dropped.
+    pub fn work(mut self, stopped: &Receiver<()>) {
         // It looks for changes in directories of CA certificates.
         sandbox::confine(Files::Listings, None);
         self.look_first();
@@ -139,10 +116,10 @@ impl Worker {
             self.offers.look(&self.listeners, PROBE_TIMEOUT);
             self.proxy
                 .unreachable
-                .probe(&self.listeners.link(), &self.snapshot.load().locators);
+                .probe(&self.listeners.link(), &self.targets.snapshot().locators);
             self.look(stopped);
             self.utf8
-                .look(&self.listeners, self.snapshot.load(), FIRST_TIMEOUTS[0]);
+                .look(&self.listeners, self.targets.snapshot(), FIRST_TIMEOUTS[0]);
             self.secured.save_unconfined(clock::mono());
             let duplicates = take_saved_duplicates(self.listeners.link().config());
             self.proxy.routed.count_duplicates(duplicates);
@@ -156,11 +133,13 @@ impl Worker {
     fn look_first(&mut self) {
         self.offers.look(&self.listeners, FIRST_TIMEOUTS[0]);
         self.utf8
-            .look(&self.listeners, self.snapshot.load(), FIRST_TIMEOUTS[0]);
+            .look(&self.listeners, self.targets.snapshot(), FIRST_TIMEOUTS[0]);
         let mut waiting: Vec<Group> = self.listeners.groups().into_keys().collect();
         for timeout in FIRST_TIMEOUTS {
             let deadline = clock::mono().after(clock::nanos(timeout));
-            let targets = waiting.iter().flat_map(|group| self.backends(group));
+            let targets = waiting
+                .iter()
+                .flat_map(|group| self.targets.of_group(group));
             let targets = Vec::from_iter(targets.collect::<BTreeSet<Target>>());
             for some in targets.chunks(MAX_FIRST_PROBES) {
                 let left = Duration::from_nanos(deadline.since(clock::mono()));
@@ -179,7 +158,7 @@ impl Worker {
         // The others have not had their whole time.
         let silent = self.known.values_mut().filter(|it| it.offered.is_none());
         silent.for_each(|it| it.next = Mono(0));
-        let targets = self.targets();
+        let targets = self.targets.all();
         self.settle_trust(&targets);
         self.tell_trust();
     }
@@ -216,7 +195,7 @@ impl Worker {
         if !Arc::ptr_eq(&old, &self.link) && (old.has_tags() || self.link.has_tags()) {
             self.known.values_mut().for_each(|it| it.next = Mono(0));
         }
-        let targets = self.targets();
+        let targets = self.targets.all();
         let is_there = |(backend, port): &(BackendId, u16)| {
             let address = BackendService::new(*backend, *port);
             targets.iter().any(|(_, known)| *known == address)
@@ -245,7 +224,7 @@ impl Worker {
             if index > 0 {
                 self.proxy
                     .unreachable
-                    .probe(&self.listeners.link(), &self.snapshot.load().locators);
+                    .probe(&self.listeners.link(), &self.targets.snapshot().locators);
             }
             self.ask(some, PROBE_TIMEOUT);
             self.settle_trust(some);
@@ -258,57 +237,11 @@ impl Worker {
         }
     }
 
-    /// All backends that clients may get.
-    fn targets(&mut self) -> Vec<Target> {
-        let groups = self.listeners.groups();
-        let all: BTreeSet<Target> = groups.keys().flat_map(|it| self.backends(it)).collect();
-        all.into_iter().collect()
-    }
-
-    fn backends(&mut self, group: &Group) -> Vec<Target> {
-        let protocol = group.0;
-        if let Some(pool) = self.listeners.groups().remove(group).flatten() {
-            return pool.addresses().map(|to| (protocol, to)).collect();
-        }
-        let (link, snapshot) = (self.listeners.link(), Arc::clone(self.snapshot.load()));
-        let port = |id| link.to(id, &snapshot).config().backend_port(protocol);
-        let backends = &snapshot.backends;
-        let users = LazyCell::new(|| self.user_table.counted_per_backend(backends.len()));
-        // Users of a backend that is being emptied log in there until they have left.
-        let serves = |(slot, backend): &(usize, &BackendView)| {
-            !backend.shown.down && (backend.shown.weight > 0 || users[*slot] > 0)
-        };
-        let slots = backends.iter().enumerate();
-        slots
-            .filter_map(|(slot, backend)| Some((slot, backend.as_ref()?)))
-            .filter(serves)
-            .map(|(_, backend)| (protocol, BackendService::new(backend.id, port(backend.id))))
-            .collect()
-    }
-
-    /// How a service is reached. The backends of a listener have no tag.
-    fn link_to(&mut self, address: BackendService) -> Arc<BackendLink> {
-        let general = self.listeners.link();
-        let is_pooled = || {
-            let mut pools = self.listeners.groups().into_values().flatten();
-            pools.any(|pool| pool.addresses().any(|it| it == address))
-        };
-        let own = general.own(address.id(), self.snapshot.load()).cloned();
-        own.filter(|_| !is_pooled()).unwrap_or(general)
-    }
-
     /// Asks these services at the same time.
     fn probe(&mut self, targets: &[Target], timeout: Duration) -> Vec<InquiryResult<Offered>> {
         let link = self.listeners.link();
-        let locators = self.snapshot.load().locators.clone();
-        let probe = |&(protocol, address): &Target| {
-            let own = self.link_to(address);
-            let mut plan = own.plan(address, Caller::Homing, || {
-                self.host_name(&own, address.id())
-            });
-            plan.header = Caller::Homing.header(expects_haproxy(&own, protocol, address));
-            (CapabilityProbe::new(protocol), plan)
-        };
+        let locators = self.targets.snapshot().locators.clone();
+        let probe = |target: &Target| (CapabilityProbe::new(target.0), self.targets.plan(*target));
         inquire_all(
             targets.iter().map(probe),
             link.inquiry_dialer(&locators),
@@ -324,7 +257,7 @@ impl Worker {
     fn settle_trust(&mut self, targets: &[Target]) {
         let mut open = Vec::new();
         for &(protocol, to) in targets {
-            let link = self.link_to(to);
+            let link = self.targets.link_to(to);
             let Some(offered) = self.offered(to) else {
                 continue;
             };
@@ -360,7 +293,7 @@ impl Worker {
 
     /// What the backends of a group have said, as far as they have answered.
     fn answers(&mut self, group: &Group) -> Vec<(BackendId, Common)> {
-        let targets = self.backends(group);
+        let targets = self.targets.of_group(group);
         let offered = |(_, to): &Target| {
             let offered = self.known.get(&(to.id(), to.port()))?.offered.as_ref()?;
             Some((to.id(), Common::of(offered)))
@@ -381,7 +314,7 @@ impl Worker {
                 }
                 Err(_) => RETRY_INTERVAL,
             });
-            let link = self.link_to(*to);
+            let link = self.targets.link_to(*to);
             let known = self
                 .known
                 .entry((to.id(), to.port()))
@@ -465,12 +398,6 @@ impl Worker {
         self.proxy.counts.set_trust(trust, own);
     }
 
-    fn host_name(&mut self, link: &BackendLink, backend: BackendId) -> Option<Box<str>> {
-        let mut pools = self.listeners.groups().into_values().flatten();
-        let own = pools.find_map(|pool| pool.host_name(backend));
-        own.or_else(|| link.name(self.snapshot.load().host_name(backend)))
-    }
-
     fn tell(&mut self) {
         for group in self.listeners.groups().into_keys() {
             let known = self.answers(&group);
@@ -479,7 +406,7 @@ impl Worker {
                 continue;
             }
             let count = known.len();
-            let common = self.tags.common(&group, known, self.snapshot.load());
+            let common = self.tags.common(&group, known, self.targets.snapshot());
             let names: Vec<&str> = common.mechanisms.iter().map(|it| it.name()).collect();
             let change = |config: &mut ServiceBuilder| config.offer(group.clone(), common.clone());
             let has_other_count = self.counted.insert(group.clone(), count) != Some(count);
@@ -497,15 +424,4 @@ impl Worker {
             }
         }
     }
-}
-
-/// Whether logins begin with a PROXY header at this service, which `link` reaches.
-fn expects_haproxy(link: &BackendLink, protocol: Protocol, address: BackendService) -> bool {
-    let config = link.config();
-    let mut own = config
-        .listeners
-        .iter()
-        .flat_map(|listener| OwnBackend::present(&listener.backends, &config.relays));
-    let own = own.find(|backend| backend.address == address);
-    config.probes_with_haproxy(protocol, own.map(|backend| backend.address))
 }

@@ -1,15 +1,59 @@
-//! The thread `mail-probe`, which keeps what the listeners offer up to date.
+//! The thread `mail-probe`, which keeps what the listeners offer up to date, and `mail-tls`, which checks TLS.
 //!
 //! | module | what it does |
 //! |---|---|
-//! | `capabilities` | the thread, and its questions to backends |
+//! | `targets` | the services at which clients log in, and how each is reached |
+//! | `tls_checks` | the thread `mail-tls` |
+//! | `capabilities` | the thread `mail-probe`, and its questions to backends |
 //! | `common_offer` | what clients are offered of the answers |
 //! | `auth_offers` | what Dovecot's auth offers clients |
 //! | `utf8_offers` | whether the backends have SMTPUTF8 in LMTP |
 //! | `client_authorities` | renewed CAs and CRLs for clients' certificates |
 
 mod auth_offers;
-pub(crate) mod capabilities;
+mod capabilities;
 mod client_authorities;
 mod common_offer;
+mod targets;
+mod tls_checks;
 mod utf8_offers;
+
+use std::io;
+use std::sync::Arc;
+
+use crossbeam::channel::{Sender, bounded};
+use homing_os::threads::{self, Cpus};
+use homing_user_table::UserTable;
+
+use crate::backend::secured::Secured;
+use crate::listen::listeners::Listeners;
+use crate::mail_proxy::MailProxy;
+use capabilities::CapabilityProbes;
+use targets::Targets;
+use tls_checks::TlsChecks;
+
+/// The threads that probe backends. They end soon after this is dropped.
+pub(crate) struct ProbeThreads {
+    _stop: Sender<()>,
+}
+
+impl ProbeThreads {
+    /// # Errors
+    /// Out of threads.
+    pub fn start(
+        user_table: &Arc<UserTable>,
+        listeners: &Arc<Listeners>,
+        secured: Arc<Secured>,
+        proxy: &Arc<MailProxy>,
+    ) -> io::Result<ProbeThreads> {
+        let (stop, stopped) = bounded(0);
+        let also_stopped = stopped.clone();
+        let targets = || Targets::new(user_table, listeners);
+        let probes =
+            CapabilityProbes::new(targets(), Arc::clone(listeners), secured, Arc::clone(proxy));
+        threads::spawn("mail-probe", Cpus::All, move || probes.work(&stopped))?;
+        let checks = TlsChecks::new(targets(), Arc::clone(listeners), Arc::clone(proxy));
+        threads::spawn("mail-tls", Cpus::All, move || checks.work(&also_stopped))?;
+        Ok(ProbeThreads { _stop: stop })
+    }
+}

@@ -7,7 +7,6 @@ use homing_core::failures::Failure;
 use homing_core::{UserKey, Via};
 use homing_dial::backend::FENCED;
 use homing_mail::check::Route;
-use homing_mail::dialogue::backend::StartTls;
 use homing_mail::dovecot::passdb::Found;
 use homing_mail::log::Level;
 use homing_mail::name::split_detail;
@@ -25,7 +24,7 @@ use super::hold::{Held, Hold, HoldState, TableEntry};
 use super::hold_rules::HoldRules;
 use super::link::RoutedLink;
 use super::passdb::{PassdbAnswer, PassdbQuestion};
-use crate::backend::tls_choice::with_starttls;
+use crate::backend::tls_choice::{starttls_without_password, with_starttls};
 use crate::placement::UserBackend;
 use crate::placement::confirm::{SecondLook, TableAccess};
 use crate::placement::home_gate::{self, Closed, HomeGate};
@@ -290,12 +289,9 @@ impl Client {
         // The settings refuse a Unix socket without a port for backends.
         let port = config.routed_backend_port(spec.protocol, spec.address);
         let address = BackendService::new(backend, route.port.or(port).unwrap_or_default());
-        let is_exempt = config.mail_backends_without_tls.contains(&address.id());
-        // A backend with TLS for IMAP need not have it for LMTP.
         let starttls = match HoldRules::of(&self.service).sends_password {
             true => env.placement.at_by(link, address).starttls,
-            false if config.verifies_backends() && !is_exempt => StartTls::Required,
-            false => StartTls::IfOffered,
+            false => starttls_without_password(config, backend),
         };
         let Destination { starttls, .. } =
             with_starttls(Some(route), config, Destination { address, starttls });

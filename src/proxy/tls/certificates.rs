@@ -12,6 +12,7 @@ use rustls::sign::CertifiedKey;
 
 use crate::tls::certificate_files::{CertificateFileError, Content, star};
 use crate::tls::certificate_set::{CertificateSet, date};
+use crate::tls::watch::{CertificateInUse, Impact};
 use homing_core::Wall;
 use homing_core::availability::CertificateWarning;
 use homing_os::clock;
@@ -30,6 +31,8 @@ const ROOT_BUNDLES: [&str; 3] = [
 const MAX_DEFAULTS: usize = 16;
 /// Names of a certificate in its log line.
 const LOGGED_NAMES: usize = 5;
+/// Most certificates of one impact whose coming expiry the log names. A broken ACME client leaves thousands overdue.
+const MAX_URGENT: usize = 10;
 
 /// What the status and the metrics show of the certificates.
 #[derive(Debug, Default)]
@@ -38,21 +41,24 @@ pub struct CertificateStatus {
     pub expires: Option<Wall>,
     /// What is wrong with them.
     pub warnings: BTreeSet<CertificateWarning>,
-    /// The configured certificates.
-    pub files: Vec<CertificateFile>,
+    /// The configured certificates, the first to expire at the front.
+    pub files: Vec<CertificateInUse>,
     /// The set that this is about, and how many of its dates had passed.
     basis: (Weak<CertificateSet>, usize),
 }
 
-/// A certificate for mail clients, as operators see it.
-#[derive(Clone, Debug)]
-pub struct CertificateFile {
-    /// The certificate's file.
-    pub file: PathBuf,
-    /// The host names that it is for.
-    pub names: Vec<String>,
-    /// The end of its validity, or of that of an intermediate.
-    pub expires: Wall,
+impl CertificateStatus {
+    /// Of each impact the certificate that expires first, and the few whose renewal is due first.
+    pub(crate) fn most_urgent(&self) -> Vec<CertificateInUse> {
+        let mut urgent = Vec::new();
+        for impact in [Impact::Logins, Impact::Customer, Impact::None] {
+            let mut files = Vec::from_iter(self.files.iter().filter(|file| file.impact == impact));
+            urgent.extend(files.first().copied().cloned());
+            files.sort_by_key(|file| file.expiry.renew_by);
+            urgent.extend(files.into_iter().take(MAX_URGENT).cloned());
+        }
+        urgent
+    }
 }
 
 /// Makes certificates of the files' contents, as a start would.

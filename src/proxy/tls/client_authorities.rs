@@ -1,5 +1,6 @@
 //! The CAs and CRLs by which the certificates of mail clients are verified.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -7,20 +8,23 @@ use std::sync::Arc;
 use homing_core::Wall;
 use homing_core::availability::{CertificateDefect, CertificateWarning};
 use homing_settings::{CertificateDemand, Config};
+use homing_tls::chain::CertificateFacts;
 use homing_tls::client_chain::{ClientTrust, Crl};
+use homing_tls::expiry::Expiry;
 use homing_tls::key_exchange::ServerConfigs;
 use homing_tls::pem;
 use homing_tls::trust::read_bytes;
 use homing_wire::text;
 use homing_wire::tls::TlsPolicy;
 use rustls::ServerConfig;
-use rustls::pki_types::CertificateRevocationListDer;
 use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
 use rustls::server::NoServerSessionStorage;
 
 use crate::tls::POLICY_IS_VALID;
 use crate::tls::certificate_set::date;
 use crate::tls::certificates::Certificates;
+use crate::tls::watch::{CertificateInUse, Purpose};
 use homing_os::files::{Mark, mark};
 use homing_settings::files::SetupError;
 
@@ -30,6 +34,8 @@ const CRL_FILE: &str = "ssl_server_crl_file";
 const MAX_FILE: usize = 64 << 20;
 /// The first byte of a CRL in DER.
 const SEQUENCE: u8 = 0x30;
+/// A file with more CAs than this is a general bundle, most of which no client uses.
+const MAX_OWN_CAS: usize = 8;
 
 type CrlDer = CertificateRevocationListDer<'static>;
 
@@ -41,6 +47,7 @@ pub(crate) struct ClientAuthorities {
     marks: Vec<Mark>,
     /// The file of each CRL, in the order in which `trust` has got them.
     crl_files: Vec<PathBuf>,
+    in_use: Vec<CertificateInUse>,
 }
 
 /// What the status and the metrics show of the CRLs.
@@ -110,6 +117,24 @@ fn read_crl_file(file: &Path) -> Result<Vec<Crl>, SetupError> {
     usable(CRL_FILE, file, crls)
 }
 
+/// The CAs whose expiry is watched: all of a small file, and of a bundle those that have a CRL. Of a CA that has been
+/// renewed only the last certificate counts.
+fn authorities_in_use(
+    file: &Path,
+    cas: &[CertificateDer<'_>],
+    crls: &[Crl],
+) -> Vec<CertificateInUse> {
+    let mut cas = Vec::from_iter(cas.iter().filter_map(CertificateFacts::of));
+    cas.sort_by_cached_key(|ca| (ca.subject.clone(), Reverse(ca.not_after)));
+    cas.dedup_by(|older, last| older.subject == last.subject);
+    if cas.len() > MAX_OWN_CAS {
+        cas.retain(|ca| crls.iter().any(|crl| crl.issuer_text == ca.subject));
+    }
+    let in_use =
+        |ca| CertificateInUse::of_file(Purpose::ClientCa, Some(file), Expiry::of_authority(ca));
+    cas.iter().map(in_use).collect()
+}
+
 impl ClientAuthorities {
     /// Reads the files. `None`: no listener asks for certificates.
     ///
@@ -141,13 +166,20 @@ impl ClientAuthorities {
                 &"it has no CRL: set ssl_server_crl_file, or ssl_server_require_crl = false",
             ));
         }
+        let in_use = authorities_in_use(file, &cas, &crls);
         let trust = ClientTrust::new(&cas, crls, config.ssl_server_require_crl)
             .ok_or_else(|| fault(&"none of its certificates can be used"))?;
         Ok(Some(Arc::new(ClientAuthorities {
             trust: Arc::new(trust),
             marks,
             crl_files,
+            in_use,
         })))
+    }
+
+    /// The CAs whose expiry would lock clients out.
+    pub fn in_use(&self) -> &[CertificateInUse] {
+        &self.in_use
     }
 
     /// The present marks of the files. `None`: they have not changed since they were read.

@@ -7,7 +7,8 @@
 //! | `certificate_files` | the files |
 //! | `own_certificate` | that of a proxy whose settings have none |
 //! | `client_authorities` | the CAs and CRLs of clients' certificates |
-//! | `status` | what operators see of certificates and CRLs |
+//! | `status` | what operators see of certificates, CRLs and TLS checks |
+//! | `watch` | the list of all certificates in use, also those of other layers |
 //! | `tickets` | the keys of session tickets |
 
 pub mod certificate_files;
@@ -15,8 +16,9 @@ pub mod certificate_set;
 pub mod certificates;
 pub(crate) mod client_authorities;
 pub(crate) mod own_certificate;
-pub(crate) mod status;
+pub mod status;
 pub(crate) mod tickets;
+pub mod watch;
 
 use std::sync::Arc;
 

@@ -1,18 +1,80 @@
-//! What operators see of the certificates and CRLs for mail clients.
+//! What operators see of certificates, CRLs and TLS checks.
+
+use std::fmt;
 
 use arc_swap::ArcSwap;
+use homing_core::Wall;
+use homing_mail::Protocol;
+use homing_wire::identity::BackendService;
 use homing_wire::metrics::Exposition;
 
 use super::certificates::CertificateStatus;
 use super::client_authorities::CrlStatus;
+use super::watch::CertificateWatch;
 
-/// The results of the last checks of the files, for threads that may not read files.
+/// What a TLS check stands for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum CheckedService {
+    /// Logins at a backend of the ring.
+    Logins(Protocol),
+    /// Deliveries by LMTP.
+    Deliveries,
+    /// Logins at one of a listener's own `backends`.
+    Relay(Protocol),
+    /// Requests to the server of `mail_auth`.
+    AuthServer,
+    /// Kicks, migrations and the commands of doveadm clients.
+    Doveadm,
+}
+
+impl CheckedService {
+    /// The protocol or the setting, for messages.
+    pub fn name(self) -> &'static str {
+        match self {
+            CheckedService::Logins(protocol) | CheckedService::Relay(protocol) => protocol.name(),
+            CheckedService::Deliveries => "lmtp",
+            CheckedService::AuthServer => "mail_auth",
+            CheckedService::Doveadm => "doveadm",
+        }
+    }
+}
+
+/// A service that responds, but fails in TLS as this proxy's clients need it.
+#[derive(Clone, Debug)]
+pub struct TlsFault {
+    /// What fails.
+    pub service: CheckedService,
+    /// The server and its port.
+    pub address: BackendService,
+    /// When the first check failed.
+    pub since: Wall,
+    /// The cause of the last failure, and the remedy.
+    pub why: String,
+}
+
+impl fmt::Display for TlsFault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "the TLS check of {} at {} fails: {}",
+            self.service.name(),
+            self.address,
+            self.why
+        )
+    }
+}
+
+/// The results of the last checks of files and servers, for threads that may not wait for either.
 #[derive(Default)]
 pub struct TlsStatus {
     /// The certificates that the proxy presents to clients.
     pub certificates: ArcSwap<CertificateStatus>,
     /// The CRLs for the certificates of clients.
     pub crls: ArcSwap<CrlStatus>,
+    /// The expiry of each certificate that the process serves, trusts or is shown.
+    pub watch: CertificateWatch,
+    /// The TLS checks that fail.
+    pub faults: ArcSwap<Vec<TlsFault>>,
 }
 
 impl TlsStatus {
@@ -23,5 +85,13 @@ impl TlsStatus {
         let end = self.crls.load().expires.map(|end| end.0);
         let help = "When the first CRL for client certificates expires, seconds since 1970.";
         out.gauge("homing_mail_crl_expiry_seconds", help, end);
+        self.watch.write_metrics(out);
+        let help =
+            "Ports of backends, relays and auth servers that respond, but fail their TLS check.";
+        out.gauge(
+            "homing_mail_tls_checks_failing",
+            help,
+            self.faults.load().len(),
+        );
     }
 }

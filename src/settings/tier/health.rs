@@ -155,6 +155,7 @@ fn verify_as_logins(check: &mut HealthCheck, config: &Config) {
         BackendTls::Auto | BackendTls::StartTls => CheckTls::StartTls,
     };
     check.tls_verify = true;
+    check.tls_ignores_dates = true;
     check.tls_ca.clone_from(&config.ssl_client_ca_file);
     check.tls_name.clone_from(&config.mail_backend_tls_name);
 }
@@ -174,6 +175,7 @@ pub(super) fn new(protocol: Protocol, port: u16) -> HealthCheck {
         port,
         tls: CheckTls::No,
         tls_verify: true,
+        tls_ignores_dates: false,
         tls_ca: None,
         tls_name: None,
         tls_policy: Default::default(),

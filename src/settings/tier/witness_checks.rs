@@ -54,6 +54,7 @@ impl Config {
         let mut own = self.health_checks.iter();
         if let Some(own) = own.find(|own| own.tag == told.tag && own.tls != CheckTls::No) {
             check.tls_verify = own.tls_verify;
+            check.tls_ignores_dates = own.tls_ignores_dates;
             check.tls_ca.clone_from(&own.tls_ca);
             check.tls_name.clone_from(&own.tls_name);
             check.tls_policy.clone_from(&own.tls_policy);

@@ -8,6 +8,7 @@
 //! | `doveadm` | doveadm with `-S`, the admin host, and its HTTP API |
 //! | `load_balancers` | HAProxy, and the probes of Kubernetes |
 //! | `monitoring` | Prometheus |
+//! | `renewal` | a new certificate for the backends of the production example |
 //! | `settings` | every block of settings; the dump |
 //! | `shared_folders` | a shared namespace by `imapc`, and the direct one as its control |
 
@@ -17,5 +18,6 @@ mod doveadm;
 mod load_balancers;
 mod machine;
 mod monitoring;
+mod renewal;
 mod settings;
 mod shared_folders;

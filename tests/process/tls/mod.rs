@@ -2,6 +2,7 @@
 
 pub mod backend_verification;
 pub mod certificates;
+pub mod expiry;
 pub mod fatal_alerts;
 pub mod key_exchange;
 pub mod routed_tls;

@@ -3,7 +3,7 @@
 
 // Rows of each list.
 const ROWS_SHOWN = 10;
-// A certificate that expires within this number of days is marked. The log warns from then on too.
+// The days before its expiry from which a certificate is marked, if an older proxy gives no time for that.
 const EXPIRES_SOON_DAYS = 21;
 // Each column of traffic: its title, its class, and its text for sessions and rates. Narrow screens drop the minor ones.
 const TRAFFIC = [
@@ -182,12 +182,15 @@ function showCertificates() {
   const soonest = [...all.values()].sort((a, b) => a.expires - b.expires).slice(0, ROWS_SHOWN);
   settle(byId("certificates"), ...soonest.map((it) => {
     const days = Math.floor((it.expires - Date.now() / 1000) / 86400);
-    const kind = days < 0 ? "bad" : days < EXPIRES_SOON_DAYS ? "warn" : "good";
+    const isOverdue = it.renew_by ? it.renew_by <= Date.now() / 1000 : days < EXPIRES_SOON_DAYS;
+    const kind = it.impact === "none" ? "" : days < 0 ? "bad" : isOverdue ? "warn" : "good";
+    const more = it.servers.length > 1 ? ` and ${it.servers.length - 1} more` : "";
+    const place = it.servers.length ? `${it.purpose} ${it.servers[0]}${more}, seen` : it.file;
     const where = it.proxies.length === tier.proxies.length ? "all proxies" : it.proxies.join(", ");
     return element("li", {},
       element("span", { className: `pill ${kind}`, textContent: days < 0 ? "expired" : `${number(days)} days` }),
       element("b", { textContent: it.names.join(", ") || it.purpose }),
       element("span", { className: "grow", textContent: `expires ${when(it.expires)}` }),
-      element("span", { className: "quiet", textContent: `${it.file} at ${where}` }));
+      element("span", { className: "quiet", textContent: `${place} at ${where}` }));
   }));
 }

@@ -163,8 +163,14 @@ fn warn_of_later_trouble(
     for certificate in expiring.iter().take(MAX_CERTIFICATES) {
         output::print(&format!(
             "warning: the certificate {} expires on {}: renew it\n",
-            output::safe(&certificate.file.to_string_lossy()),
-            certificate_date(certificate.expires.0)
+            output::safe(
+                &certificate
+                    .file
+                    .clone()
+                    .unwrap_or_default()
+                    .to_string_lossy()
+            ),
+            certificate_date(certificate.expiry.expires.0)
         ))?;
     }
     if let more @ 1.. = expiring.len().saturating_sub(MAX_CERTIFICATES) {

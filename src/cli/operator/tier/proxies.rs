@@ -8,8 +8,9 @@ use crate::operator::failure::Outcome;
 use crate::operator::{Done, connect};
 use homing_api::tier::{CertificateRow, ProxyState, TierReport};
 use homing_os::clock;
+use homing_wire::words::first_few;
 
-/// A certificate that expires within this many days is shown first. The log warns from then on too.
+/// The days before its expiry from which a certificate is shown first, if an older proxy gives no time for that.
 const EXPIRES_SOON: i64 = 21;
 
 /// A proxy without an answer is a row of this list, so it is no failure.
@@ -141,13 +142,36 @@ pub(crate) fn certificates(options: &TierOptions) -> Done {
                 days.to_string(),
                 output::time(certificate.expires),
                 certificate.names.join(","),
-                certificate.file.clone(),
+                place(certificate),
             ]);
-            table.problem(days < EXPIRES_SOON);
+            let is_overdue = certificate
+                .renew_by
+                .map_or(days < EXPIRES_SOON, |time| time <= clock::real().0);
+            table.problem(is_overdue && certificate.impact.as_deref() != Some("none"));
         }
         table
     })?;
+    for summary in &tier.proxies {
+        for fault in &summary.state.tls_faults {
+            eprintln!("homing: proxy {}: {}", safe(&summary.proxy), safe(fault));
+        }
+    }
     let mut outcome = Outcome::default();
     super::name_silent(&tier, &mut outcome);
     Ok(outcome)
+}
+
+/// The file of a certificate, or the servers that show it.
+fn place(certificate: &CertificateRow) -> String {
+    if certificate.servers.is_empty() {
+        return certificate.file.clone();
+    }
+    let mut place = format!("at {}", first_few(&certificate.servers, ", "));
+    if let Some(subject) = &certificate.intermediate {
+        place += &format!(" (intermediate {subject})");
+    }
+    if certificate.impact.as_deref() == Some("none") {
+        place += " (not verified)";
+    }
+    place
 }

@@ -126,6 +126,18 @@ impl DoveadmAccess {
         Ok(self.dial_by(link, plan, StartTls::Never, snapshot))
     }
 
+    /// How kicks and migrations reach a backend, as far as they use TLS.
+    pub fn plans_with_tls(&self, backend: BackendId, snapshot: &Snapshot) -> Vec<DialPlan> {
+        let link = self.link.to(backend, snapshot);
+        let tag = link.tag().unwrap_or_default().as_bytes();
+        let mut dials = vec![self.dial(backend, tag, snapshot)];
+        if link.config().doveadm_backend_tls_port != 0 {
+            dials.push(self.dial_for_copy(backend, tag, snapshot));
+        }
+        let with_tls = dials.into_iter().flatten().filter(|dial| dial.has_tls);
+        with_tls.map(|dial| dial.plan).collect()
+    }
+
     /// The settings for the backends of a tag.
     pub(in crate::backend) fn config(&self, tag: &[u8]) -> &Config {
         self.link.of_tag(str::from_utf8(tag).ok()).config()

@@ -7,11 +7,12 @@ use std::sync::Arc;
 
 use rustls::sign::CertifiedKey;
 
-use super::certificates::CertificateFile;
+use super::watch::{CertificateInUse, Impact, Purpose};
 use crate::tls::certificate_files::{CertificateFileError, Content};
 use homing_core::Wall;
 use homing_core::availability::{CertificateDefect, CertificateWarning};
 use homing_tls::chain::{CertificateFacts, Chain};
+use homing_tls::expiry::{Expiry, MAX_NAMES, renew_by};
 
 /// 9999-12-31: certificates without an end have this one.
 const NEVER: Wall = Wall(253_402_300_799);
@@ -25,6 +26,7 @@ pub(crate) struct ServerCertificate {
     pub names: Vec<String>,
     /// When the certificate or one of its intermediates expires.
     pub expires: Wall,
+    renew_by: Wall,
     not_before: Wall,
     /// The intermediate, if that expires first.
     expiring_issuer: Option<String>,
@@ -46,6 +48,7 @@ impl ServerCertificate {
             file: file.to_owned(),
             names: names(&chain.key),
             expires: expiring.map_or(NEVER, |(_, it)| Wall(it.not_after)),
+            renew_by: expiring.map_or(NEVER, |(_, first)| renew_by(first)),
             not_before: Wall(needed.iter().map(|it| it.not_before).max().unwrap_or(0)),
             expiring_issuer: expiring.and_then(|(at, it)| (at > 0).then(|| it.subject.clone())),
             intermediates: needed.iter().skip(1).map(|it| it.subject.clone()).collect(),
@@ -227,14 +230,50 @@ impl CertificateSet {
     }
 
     /// Each certificate, the one that expires first at the front.
-    pub fn files(&self) -> Vec<CertificateFile> {
-        let mut files = Vec::from_iter(self.all.iter().map(|one| CertificateFile {
-            file: one.file.clone(),
-            names: one.names.clone(),
-            expires: one.expires,
+    pub fn files(&self) -> Vec<CertificateInUse> {
+        let mut files = Vec::from_iter(self.all.iter().map(|one| CertificateInUse {
+            purpose: Purpose::Mail,
+            impact: self.impact(one),
+            expiry: Expiry {
+                expires: one.expires,
+                renew_by: one.renew_by,
+                names: one.names.iter().take(MAX_NAMES).cloned().collect(),
+                intermediate: one.expiring_issuer.clone(),
+            },
+            file: Some(one.file.clone()),
+            servers: Vec::new(),
         }));
-        files.sort_by_key(|file| file.expires);
+        files.sort_by_key(|file| file.expiry.expires);
         files
+    }
+
+    /// The default certificate is the site's own, and so is any other for one of its names. The rest are customers'.
+    fn impact(&self, one: &Arc<ServerCertificate>) -> Impact {
+        let takes_over = |other: &Arc<ServerCertificate>| {
+            other.is_valid(one.expires) && other.key.key.algorithm() == one.key.key.algorithm()
+        };
+        if !one.names.is_empty()
+            && one
+                .names
+                .iter()
+                .all(|name| self.named(name).any(takes_over))
+        {
+            return Impact::None;
+        }
+        let default = &self.all[0];
+        let covers = |name: &String| {
+            let domain = name.find('.').map(|dot| &name[dot..]);
+            one.names.iter().any(|own| {
+                own == name
+                    || own
+                        .strip_prefix('*')
+                        .is_some_and(|rest| Some(rest) == domain)
+            })
+        };
+        match Arc::ptr_eq(one, default) || default.names.iter().any(covers) {
+            true => Impact::Logins,
+            false => Impact::Customer,
+        }
     }
 
     /// How many starts and ends of validity have passed. [`CertificateSet::warnings`] changes only with this.
@@ -260,11 +299,16 @@ impl CertificateSet {
         of_names.chain(best(self.all.iter(), now))
     }
 
-    /// The certificates that clients get, and that are valid `now` but not `later`. The first to expire comes first.
-    pub fn expiring(&self, now: Wall, later: Wall) -> Vec<CertificateFile> {
-        let served = BTreeSet::from_iter(self.served(now).map(|one| &one.file));
+    /// The certificates that clients get, whose renewal is overdue, and that are valid `now` but not `later`. The first
+    /// to expire comes first.
+    pub fn expiring(&self, now: Wall, later: Wall) -> Vec<CertificateInUse> {
+        let served = BTreeSet::from_iter(self.served(now).map(|one| Some(&one.file)));
         let mut files = self.files();
-        files.retain(|one| served.contains(&one.file) && (now..=later).contains(&one.expires));
+        files.retain(|CertificateInUse { file, expiry, .. }| {
+            served.contains(&file.as_ref())
+                && expiry.renew_by <= now
+                && (now..=later).contains(&expiry.expires)
+        });
         files
     }
 

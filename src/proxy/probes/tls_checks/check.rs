@@ -1,0 +1,280 @@
+//! Which services get a TLS check, and how each is reached.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use homing_core::snapshot::Snapshot;
+use homing_dial::backend::{DialPlan, TlsPlan, UpstreamError, UpstreamTls};
+use homing_mail::backend_dialogue::{Awaited, DialogueError};
+use homing_mail::dialogue::backend::StartTls;
+use homing_mail::session::Destination;
+use homing_mail::tls_check::TlsDialogue;
+use homing_settings::BackendTls;
+use homing_tls::TlsPeer;
+use homing_tls::inspection::{Dates, Inspection, Inspector};
+use homing_wire::identity::{BackendId, BackendService};
+
+use super::Service;
+use super::record::Outcome;
+use crate::auth::password_check::PasswordCheck;
+use crate::backend::kicks::DoveadmAccess;
+use crate::backend::link::{BackendLink, Caller};
+use crate::backend::secured::Secured;
+use crate::backend::tls_choice::{starttls_without_password, with_starttls};
+use crate::listen::listeners::Listeners;
+use crate::probes::targets::Targets;
+use crate::tls::status::CheckedService;
+use crate::tls::watch::{CertificateInUse, Impact, Purpose};
+
+/// One check of one service.
+pub(super) struct TlsCheck {
+    pub service: Service,
+    dialogue: TlsDialogue,
+    plan: DialPlan,
+    inspection: Arc<Inspection>,
+    ca_file: Option<PathBuf>,
+}
+
+impl TlsCheck {
+    fn new(
+        service: Service,
+        dialogue: TlsDialogue,
+        mut plan: DialPlan,
+        inspector: &Arc<Inspector>,
+        link: &BackendLink,
+    ) -> TlsCheck {
+        let inspection = inspector.begin(Dates::Enforced);
+        if let TlsPlan::OnRequest(tls) | TlsPlan::Implicit(tls) = &mut plan.tls {
+            tls.config = inspection.config();
+        }
+        let config = link.config();
+        TlsCheck {
+            service,
+            dialogue,
+            plan,
+            inspection,
+            ca_file: config
+                .ssl_client_ca_file
+                .clone()
+                .or_else(|| config.ssl_client_ca_dir.clone()),
+        }
+    }
+
+    pub fn is_of_auth_server(&self) -> bool {
+        self.service.0 == CheckedService::AuthServer
+    }
+
+    /// The check as `inquire_all` takes it.
+    pub fn inquiry(&mut self) -> (&mut TlsDialogue, DialPlan) {
+        (&mut self.dialogue, self.plan.clone())
+    }
+
+    /// Tells failures of TLS from all others, which are for the health checks to find.
+    pub fn outcome(&self, error: Option<UpstreamError>) -> Outcome {
+        let Some(error) = error else {
+            return Outcome::Passed;
+        };
+        Outcome::Failed(match &error {
+            UpstreamError::Tls(error) if self.is_of_auth_server() => {
+                error.explain(TlsPeer::AuthServer)
+            }
+            UpstreamError::Tls(error) => error.explain(TlsPeer::Backend),
+            UpstreamError::Dialogue(DialogueError::NoTls) => error.to_string(),
+            UpstreamError::Dialogue(DialogueError::Response {
+                awaited: Awaited::StartTls,
+                ..
+            }) => {
+                format!("it rejects STARTTLS: {:.120}", error.to_string())
+            }
+            _ if self.dialogue.is_handshaking() => {
+                format!("no handshake follows STARTTLS: {error}; see its log")
+            }
+            _ => return Outcome::NotReached,
+        })
+    }
+
+    /// The chain that the server has shown, and its CA.
+    pub fn certificates(&self) -> Vec<CertificateInUse> {
+        let (service, address) = self.service;
+        let (purpose, impact) = match service {
+            CheckedService::Logins(_) | CheckedService::Deliveries => {
+                (Purpose::Backend, Impact::Logins)
+            }
+            CheckedService::Relay(_) => (Purpose::Relay, Impact::Logins),
+            CheckedService::AuthServer => (Purpose::Auth, Impact::Logins),
+            CheckedService::Doveadm => (Purpose::Doveadm, Impact::Operations),
+        };
+        CertificateInUse::shown_by(
+            address.id(),
+            &self.inspection,
+            purpose,
+            impact,
+            self.ca_file.as_deref(),
+        )
+    }
+}
+
+/// Makes checks by the settings and the backends of one moment.
+pub(super) struct Planner<'a> {
+    targets: &'a mut Targets,
+    listeners: &'a Listeners,
+    snapshot: Arc<Snapshot>,
+    link: Arc<BackendLink>,
+    secured: Arc<Secured>,
+    doveadm: Option<DoveadmAccess>,
+}
+
+impl<'a> Planner<'a> {
+    pub fn new(targets: &'a mut Targets, listeners: &'a Listeners) -> Planner<'a> {
+        let snapshot = Arc::clone(targets.snapshot());
+        listeners.with_services(|services| Planner {
+            targets,
+            listeners,
+            snapshot,
+            link: Arc::clone(&services.link),
+            secured: Arc::clone(&services.secured),
+            doveadm: DoveadmAccess::new(&services.link, &services.doveadm, &services.secured),
+        })
+    }
+
+    /// All services that clients of this proxy depend on, as far as the settings name them.
+    pub fn services(&mut self) -> BTreeSet<Service> {
+        let mut services = BTreeSet::new();
+        for (group, pool) in self.listeners.groups() {
+            let kind = match pool {
+                Some(_) => CheckedService::Relay(group.0),
+                None => CheckedService::Logins(group.0),
+            };
+            services.extend(
+                self.targets
+                    .of_group(&group)
+                    .into_iter()
+                    .map(|(_, address)| (kind, address)),
+            );
+        }
+        let delivers = self.listeners.serve_lmtp();
+        for backend in self.targets.backends_in_service() {
+            if delivers {
+                let port = self
+                    .link
+                    .to(backend, &self.snapshot)
+                    .config()
+                    .lmtp_backend_port;
+                services.insert((
+                    CheckedService::Deliveries,
+                    BackendService::new(backend, port),
+                ));
+            }
+            for plan in self.doveadm_plans(backend) {
+                services.insert((
+                    CheckedService::Doveadm,
+                    BackendService::new(backend, plan.port),
+                ));
+            }
+        }
+        if let PasswordCheck::Server(server) = self.listeners.password_check() {
+            for address in server.tls_addresses() {
+                let address = BackendService::new(BackendId::new(address.ip()), address.port());
+                services.insert((CheckedService::AuthServer, address));
+            }
+        }
+        services
+    }
+
+    /// Prepares a check. `None`: the service is reached without TLS, so it gets no further connection.
+    pub fn check(&mut self, service: Service) -> Option<TlsCheck> {
+        let (kind, address) = service;
+        let link = self.targets.link_to(address);
+        let (dialogue, plan) = match kind {
+            CheckedService::Logins(protocol) | CheckedService::Relay(protocol) => {
+                let starttls = self.starttls(
+                    &link,
+                    address,
+                    self.secured.starttls_by(link.config(), address),
+                )?;
+                (
+                    TlsDialogue::of_login(protocol, starttls),
+                    self.targets.plan((protocol, address)),
+                )
+            }
+            CheckedService::Deliveries => {
+                let starttls = self.starttls(
+                    &link,
+                    address,
+                    starttls_without_password(link.config(), address.id()),
+                )?;
+                let name = || link.name(self.snapshot.host_name(address.id()));
+                (
+                    TlsDialogue::of_delivery(starttls),
+                    link.plan(address, Caller::Homing, name),
+                )
+            }
+            CheckedService::Doveadm => {
+                let mut plans = self.doveadm_plans(address.id()).into_iter();
+                let plan = plans.find(|plan| plan.port == address.port())?;
+                match plan.tls {
+                    TlsPlan::Implicit(_) => (TlsDialogue::of_handshake(), plan),
+                    _ => (TlsDialogue::of_doveadm(), plan),
+                }
+            }
+            CheckedService::AuthServer => return self.check_of_auth_server(address),
+        };
+        Some(TlsCheck::new(
+            service,
+            dialogue,
+            plan,
+            link.inspector(),
+            &link,
+        ))
+    }
+
+    fn check_of_auth_server(&self, address: BackendService) -> Option<TlsCheck> {
+        let PasswordCheck::Server(server) = self.listeners.password_check() else {
+            return None;
+        };
+        let plan = DialPlan {
+            tls: TlsPlan::Implicit(UpstreamTls {
+                config: self.link.client(),
+                name: Some(server.address.host.as_str().into()),
+            }),
+            ..DialPlan::plain(address)
+        };
+        let service = (CheckedService::AuthServer, address);
+        let inspector = server.inspector(&self.link);
+        Some(TlsCheck::new(
+            service,
+            TlsDialogue::of_handshake(),
+            plan,
+            inspector,
+            &self.link,
+        ))
+    }
+
+    /// The demand for STARTTLS that the settings make of the `usual` one. `None`: the service has no TLS of any kind.
+    fn starttls(
+        &self,
+        link: &BackendLink,
+        address: BackendService,
+        usual: StartTls,
+    ) -> Option<StartTls> {
+        let place = Destination {
+            address,
+            starttls: usual,
+        };
+        let starttls = with_starttls(None, link.config(), place).starttls;
+        let has_tls = match starttls {
+            StartTls::Required => true,
+            StartTls::IfOffered => self.secured.has_had_tls(address.id()),
+            StartTls::Never => link.config().backend_tls_at(address.port()) == BackendTls::Implicit,
+        };
+        has_tls.then_some(starttls)
+    }
+
+    fn doveadm_plans(&self, backend: BackendId) -> Vec<DialPlan> {
+        let access = self.doveadm.iter();
+        access
+            .flat_map(|access| access.plans_with_tls(backend, &self.snapshot))
+            .collect()
+    }
+}

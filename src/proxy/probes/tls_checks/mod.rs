@@ -1,0 +1,171 @@
+//! The thread `mail-tls`, which begins TLS with each server as logins do, so that a quiet tier shows a fault too.
+//!
+//! Only operators get the results. A failover would not help: backends share certificates, and the fault may be in this
+//! proxy's files. The thread is apart from `mail-probe`, which may wait long for dead backends.
+//!
+//! | module | what it does |
+//! |---|---|
+//! | `check` | which services are checked, and how each is reached |
+//! | `record` | what the checks of one service have found, and when the next is due |
+
+mod check;
+mod record;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crossbeam::channel::{Receiver, RecvTimeoutError, TryRecvError};
+use homing_dial::backend::{Dialer, SourceAddresses, inquire_all};
+use homing_os::clock;
+use homing_os::sandbox::{self, Files};
+use homing_wire::identity::BackendService;
+
+use super::targets::Targets;
+use crate::listen::listeners::Listeners;
+use crate::mail_proxy::MailProxy;
+use crate::tls::status::{CheckedService, TlsFault};
+use crate::tls::watch::Reporter;
+use check::{Planner, TlsCheck};
+use record::Record;
+
+/// How often the thread looks for checks that are due.
+const PAUSE: Duration = Duration::from_secs(2);
+/// How long a server may take.
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// Checks in progress at a time. Each takes a descriptor.
+const AT_ONCE: usize = 64;
+
+/// One port of one server, and what is spoken there.
+type Service = (CheckedService, BackendService);
+
+pub(super) struct TlsChecks {
+    targets: Targets,
+    listeners: Arc<Listeners>,
+    proxy: Arc<MailProxy>,
+    records: BTreeMap<Service, Record>,
+}
+
+impl TlsChecks {
+    pub fn new(targets: Targets, listeners: Arc<Listeners>, proxy: Arc<MailProxy>) -> TlsChecks {
+        TlsChecks {
+            targets,
+            listeners,
+            proxy,
+            records: BTreeMap::new(),
+        }
+    }
+
+    /// Checks until the sender of `stopped` is dropped.
+    pub fn work(mut self, stopped: &Receiver<()>) {
+        sandbox::confine(Files::None, None);
+        loop {
+            let (mut of_auth, mut others): (Vec<_>, Vec<_>) = self
+                .due()
+                .into_iter()
+                .partition(TlsCheck::is_of_auth_server);
+            for checks in others
+                .chunks_mut(AT_ONCE)
+                .chain(of_auth.chunks_mut(AT_ONCE))
+            {
+                if stopped.try_recv() != Err(TryRecvError::Empty) {
+                    return;
+                }
+                self.run(checks);
+            }
+            self.publish();
+            if stopped.recv_timeout(PAUSE) != Err(RecvTimeoutError::Timeout) {
+                return;
+            }
+        }
+    }
+
+    /// Prepares the checks that are due, and forgets services that have gone or no longer use TLS.
+    fn due(&mut self) -> Vec<TlsCheck> {
+        let mut planner = Planner::new(&mut self.targets, &self.listeners);
+        let services = planner.services();
+        self.records.retain(|service, _| services.contains(service));
+        let now = clock::mono();
+        let mut due = Vec::new();
+        for service in services {
+            if self
+                .records
+                .get(&service)
+                .is_none_or(|record| record.is_due(now))
+            {
+                match planner.check(service) {
+                    Some(check) => due.push(check),
+                    None => drop(self.records.remove(&service)),
+                }
+            }
+        }
+        due
+    }
+
+    fn run(&mut self, checks: &mut [TlsCheck]) {
+        let link = self.listeners.link();
+        let locators = self.targets.snapshot().locators.clone();
+        // `login_source_ips` does not apply to an auth server.
+        let any_source = SourceAddresses::default();
+        let dialer = match checks.iter().all(TlsCheck::is_of_auth_server) {
+            true => Dialer::for_inquiries(&any_source, &locators),
+            false => link.inquiry_dialer(&locators),
+        };
+        let began = clock::mono();
+        let inquiries = checks.iter_mut().map(TlsCheck::inquiry);
+        // A lack of descriptors says nothing about a server.
+        let results = inquire_all(inquiries, dialer, TIMEOUT).unwrap_or_default();
+        for (check, result) in checks.iter().zip(results) {
+            let record = self.records.entry(check.service).or_default();
+            let before = record.certificates().to_vec();
+            record.note(
+                check.service,
+                check.outcome(result.err()),
+                check.certificates(),
+                began,
+            );
+            if !before.is_empty() && before != record.certificates() {
+                // The doveadm port usually has the same certificate, and its next check may be minutes away.
+                let [first, last] = [0, u16::MAX].map(|port| {
+                    (
+                        CheckedService::Doveadm,
+                        BackendService::new(check.service.1.id(), port),
+                    )
+                });
+                self.records
+                    .range_mut(first..=last)
+                    .for_each(|(_, doveadm)| doveadm.check_soon());
+            }
+        }
+    }
+
+    fn publish(&self) {
+        let mut certificates = self.listeners.link().client_certificates();
+        let for_clients = self
+            .listeners
+            .with_services(|services| services.client_authorities.clone());
+        certificates.extend(
+            for_clients
+                .iter()
+                .flat_map(|authorities| authorities.in_use())
+                .cloned(),
+        );
+        certificates.extend(
+            self.records
+                .values()
+                .flat_map(Record::certificates)
+                .cloned(),
+        );
+        self.proxy
+            .tls
+            .watch
+            .report(Reporter::TlsChecks, certificates);
+        let faults: Vec<TlsFault> = self
+            .records
+            .values()
+            .filter_map(Record::fault)
+            .cloned()
+            .collect();
+        self.proxy.tls.faults.store(Arc::new(faults));
+    }
+}

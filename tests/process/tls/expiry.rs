@@ -1,0 +1,184 @@
+//! What operators learn of certificates and of TLS with backends while no client logs in.
+
+use std::fs;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
+
+use homing::tls::chain::Chain;
+use homing::tls::key_exchange::all_groups;
+use homing_kit::authority::{Authority, expired};
+use homing_kit::imap_backend::Backend;
+use homing_kit::standalone::{Site, wait_until};
+use rcgen::{CertificateParams, SanType};
+use rustls::sign::SingleCertAndKey;
+use rustls::{ServerConfig, ServerConnection};
+
+use crate::process::rig::stage::{Stage, list, lone, metric, open_to_all, order};
+
+const LOCALHOST: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+const FAILING: &str = "homing_mail_tls_checks_failing";
+
+fn in_two_days(params: &mut CertificateParams) {
+    let end = homing::os::clock::real().0 + 2 * 86_400;
+    params.not_after = (UNIX_EPOCH + Duration::from_secs(end)).into();
+}
+
+fn server((certificate, key): (String, String)) -> Arc<ServerConfig> {
+    let chain = Chain::of("", certificate.as_bytes(), key.as_bytes()).unwrap();
+    let config = ServerConfig::builder_with_provider(all_groups())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth()
+        .with_cert_resolver(Arc::new(SingleCertAndKey::from(chain.key)));
+    Arc::new(config)
+}
+
+/// One backend, whose certificate has these `dates`.
+fn stage(
+    issuer: &Authority,
+    dates: fn(&mut CertificateParams),
+    settings: impl FnOnce(Site) -> Site,
+) -> Stage {
+    let backend = |_, address: SocketAddr| {
+        Backend::with_tls(address, server(issuer.give_with(address.ip(), dates)))
+    };
+    Stage::with_backends(1, backend, |site| {
+        open_to_all(&site);
+        settings(lone(site))
+    })
+}
+
+/// Writes a file that is named as its setting.
+fn with_file(site: Site, setting: &str, text: &str) -> Site {
+    let file = site.path(setting);
+    fs::write(&file, text).unwrap();
+    site.set(setting, &format!("{file:?}"))
+}
+
+/// The purpose and the impact of each listed certificate, once one of a backend is among them.
+fn listed(stage: &Stage) -> Vec<String> {
+    let rows = || list(&stage.homing, &["proxy", "certificates"]);
+    wait_until("a backend's certificate", || {
+        rows().iter().any(|row| row["purpose"] == "backend")
+    });
+    rows()
+        .iter()
+        .map(|row| format!("{} {}", row["purpose"], row["impact"]).replace('"', ""))
+        .collect()
+}
+
+#[test]
+fn a_fault_of_tls_and_its_repair_show_without_a_login_and_move_nobody() {
+    let issuer = Authority::new();
+    let stage = stage(
+        &issuer,
+        |_| {},
+        |site| with_file(site, "ssl_client_ca_file", &Authority::new().pem()),
+    );
+    let site = &stage.homing.site;
+    wait_until("a failing check", || metric(site, FAILING) > 0.0);
+    let (status, said) = order(site, &["proxy", "certificates"]);
+    let fault = format!(
+        "the TLS check of imap at {}:10143 fails",
+        stage.network.address(11)
+    );
+    assert!(status == 0 && said.contains(&fault), "{said}");
+    stage.homing.wait_said(&fault);
+
+    fs::write(site.path("ssl_client_ca_file"), issuer.pem()).unwrap();
+    wait_until("the repair", || metric(site, FAILING) < 1.0);
+    assert!(!stage.backends[0].has_read("LOGIN"));
+}
+
+#[test]
+fn an_expired_certificate_is_a_fault_only_where_logins_verify_it() {
+    let issuer = Authority::new();
+    let verifying = stage(&issuer, expired, |site| {
+        with_file(site, "ssl_client_ca_file", &issuer.pem())
+    });
+    let trusting = stage(&issuer, expired, |site| site);
+    assert_eq!(
+        listed(&verifying),
+        ["backend logins", "backend-ca operations"]
+    );
+    wait_until("a failing check", || {
+        metric(&verifying.homing.site, FAILING) > 0.0
+    });
+    assert_eq!(listed(&trusting), ["backend none"]);
+    trusting
+        .homing
+        .wait_said("expired on 2002-01-01 00:00 UTC, which stops nothing");
+}
+
+#[test]
+fn each_kind_of_certificate_is_listed_and_announced() {
+    let issuer = Authority::new();
+    let for_name = |name: &str| {
+        let (certificate, key) = issuer.give_with(LOCALHOST, |params| {
+            params.subject_alt_names = vec![SanType::DnsName(name.try_into().unwrap())];
+            in_two_days(params);
+        });
+        certificate + &key
+    };
+    let auth = TcpListener::bind((LOCALHOST, 0)).unwrap();
+    let url = format!("'https://{}/'", auth.local_addr().unwrap());
+    let tls = server(issuer.give_with(LOCALHOST, in_two_days));
+    std::thread::spawn(move || {
+        let (mut socket, _) = auth.accept()?;
+        ServerConnection::new(tls).unwrap().complete_io(&mut socket)
+    });
+    let stage = stage(&issuer, in_two_days, |mut site| {
+        let own = for_name("proxy.example.org");
+        for setting in ["http_tls_cert", "http_tls_key", "ssl_client_cert_file"] {
+            site = with_file(site, setting, &own);
+        }
+        for setting in ["ssl_client_ca_file", "ssl_server_ca_file"] {
+            site = with_file(site, setting, &issuer.pem());
+        }
+        let mail = ["mail.example.org", "a.example.net", "b.example.net"].map(|name| {
+            fs::write(site.path(name), for_name(name)).unwrap();
+            site.path(name)
+        });
+        let address = site
+            .text()
+            .lines()
+            .find(|line| line.ends_with(":1143\""))
+            .unwrap()
+            .replace(":1143", ":1144");
+        site.set("ssl_server_cert_file", &format!("{mail:?}"))
+            .set("ssl_server_require_crl", "false")
+            .set("mail_auth", &url)
+            .append(&format!(
+                "[[listener]]\ntype = 'imap'\n{address}\nclient_certificate = 'required'\n"
+            ))
+    });
+    for purpose in ["mail", "http", "client", "backend", "auth"] {
+        stage
+            .homing
+            .wait_said(&format!("the {purpose} certificate "));
+    }
+    let expected = [
+        "mail logins",
+        "http operations",
+        "client operations",
+        "backend logins",
+        "auth logins",
+        "backend-ca operations",
+        "client-ca operations",
+        "mail customer",
+        "mail customer",
+    ];
+    assert_eq!(listed(&stage), expected);
+    assert!(!stage.homing.log().contains("-ca certificate "));
+    for name in [
+        "homing_certificate_expiry_seconds",
+        "homing_certificate_renew_by_seconds",
+    ] {
+        assert_eq!(
+            stage.metrics(name).len(),
+            expected.len() - 1,
+            "all customers share a sample"
+        );
+    }
+}
