@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crossbeam::channel::bounded;
 
-use crate::ProcessRecord;
+use crate::{ProcessRecord, VerdictCache};
 use homing_api::features::Features;
 use homing_api::plan::{Census, ListTooLarge};
 use homing_cluster::messages::health::HealthHandle;
@@ -48,6 +48,8 @@ pub struct DaemonHandles {
     pub state_disk: Arc<StateDisk>,
     /// The results of reloads and upgrades.
     pub process: Arc<ProcessRecord>,
+    /// The latest verdict of the tier.
+    pub verdict: VerdictCache,
 }
 
 impl DaemonHandles {
@@ -74,6 +76,7 @@ impl DaemonHandles {
             confirms: true,
             reads_requests: true,
             runs_operations: true,
+            gives_verdict: true,
             is_mail_only: serves_only_mail(&self.user_table.config().load()),
             has_homes: !self.user_table.homes.is_idle(&self.user_table.snapshot()),
             attacks: self.mail.brute_force.count_attacks().unwrap_or(0),

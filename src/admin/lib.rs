@@ -8,6 +8,7 @@
 //! | [`peer`] | the client of either, for the log |
 //! | `daemon_handles` | the parts of the daemon that both look at |
 //! | `process_record` | the results of reloads and upgrades |
+//! | `verdict_cache` | the latest verdict of the tier |
 //! | [`auth_users`] | the users that Dovecot's auth lists |
 
 pub mod admin_io;
@@ -17,6 +18,8 @@ pub mod http_io;
 mod lazy_thread;
 pub mod peer;
 mod process_record;
+mod verdict_cache;
 
 pub use daemon_handles::DaemonHandles;
 pub use process_record::ProcessRecord;
+pub use verdict_cache::VerdictCache;

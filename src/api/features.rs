@@ -20,6 +20,8 @@ pub struct Features {
     pub reads_requests: bool,
     /// `HOMING-REQUEST` may carry an [operation](crate::operator::Operation).
     pub runs_operations: bool,
+    /// The daemon knows [`ShowVerdict`](crate::verdict::ShowVerdict).
+    pub gives_verdict: bool,
     /// The daemon serves mail clients, and has no listener for Dovecot's processes.
     pub is_mail_only: bool,
     /// The daemon has a `user_map` or a suspension.

@@ -28,6 +28,8 @@ pub enum Outcome<Reply> {
     Query(RingQuery),
     /// The user map must be asked for this login name. The reply is a [`UserTag`](crate::user_tag::UserTag).
     UserTagOf(String),
+    /// The tier must be judged. The reply is a [`Verdict`](crate::verdict::Verdict), which callers may share.
+    Verdict,
 }
 
 impl<Reply: Serialize> Outcome<Reply> {
@@ -38,6 +40,7 @@ impl<Reply: Serialize> Outcome<Reply> {
             Outcome::Change(change) => Outcome::Change(change),
             Outcome::Query(query) => Outcome::Query(query),
             Outcome::UserTagOf(user) => Outcome::UserTagOf(user),
+            Outcome::Verdict => Outcome::Verdict,
         }
     }
 }
@@ -77,6 +80,13 @@ fn failback_error(tag: &[u8], error: &RequestError) -> ApiError {
         RequestError::Failback(_) | RequestError::Record(_) => ApiError::Refused(text),
         _ => ApiError::TryAgain(text),
     }
+}
+
+/// The one query that a proxy sends for itself. The answer is a [`ProxyEvidence`](crate::verdict::ProxyEvidence).
+#[derive(Debug, Serialize, Deserialize)]
+pub enum EvidenceQuery {
+    /// Asks for a proxy's part in the verdict.
+    Evidence {},
 }
 
 /// A request that every proxy of the ring answers. Proxies accept no other requests from each other.

@@ -42,6 +42,7 @@ use crate::tier::{
     TierSettings, TraceReport, TraceStarted,
 };
 use crate::user_tag::{FindTag, UserTag};
+use crate::verdict::{ShowVerdict, Verdict};
 use homing_wire::admin::{BanRow, Network};
 use homing_wire::copy::{CopyStarted, CopyStatus, ShowCopy, StartCopy, StartListing};
 use homing_wire::identity::BackendId;
@@ -165,6 +166,8 @@ requests! {
         "The state and the result of a step or a listing. A result is kept for a minute.";
     NameDirector -> Completed: Post "/api/v1/ring/names",
         "Tells the ring the DNS name behind a proxy's id, for DIRECTOR-ADD. Adding name:HOST does that by itself.";
+    ShowVerdict -> Verdict: Get "/api/v1/verdict",
+        "Whether the users of the whole tier can log in and get their mail, and what is at fault if not.";
     ShowTier -> TierReport: Get "/api/v1/tier" ? [LOCAL],
         "All proxies, the traffic of each backend, the heaviest users and clients, and the last failures and deliveries.";
     ListTierEvents -> TierEvents: Get "/api/v1/tier/events" ? [LOCAL],

@@ -9,7 +9,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::homes::{HomesReport, ProxyHomes};
-use homing_core::Mono;
+use crate::verdict::{TierEvidence, UnknownProxy};
+use homing_core::{Mono, Wall};
 use homing_wire::admin::{FailureRow, MailSessionRow};
 use homing_wire::ring::{AnswerPart, MemberId};
 use homing_wire::traffic::DeliveryRow;
@@ -177,6 +178,20 @@ enum Progress {
     Over(Result<Vec<u8>, NoAnswer>),
 }
 
+impl Progress {
+    fn read<T: DeserializeOwned>(self) -> Result<T, NoAnswer> {
+        match self {
+            Progress::Reading(..) => Err(NoAnswer::Timeout),
+            Progress::Over(Err(reason)) => Err(reason),
+            // It reads queries, but does not know this one.
+            Progress::Over(Ok(bytes)) if bytes.is_empty() => Err(NoAnswer::Unsupported),
+            Progress::Over(Ok(bytes)) => {
+                serde_json::from_slice(&bytes).map_err(|_| NoAnswer::Invalid)
+            }
+        }
+    }
+}
+
 /// The answers to one query, as far as they have come.
 #[derive(Debug)]
 pub struct Answers(BTreeMap<MemberId, Progress>);
@@ -235,16 +250,7 @@ impl Answers {
     fn read<T: DeserializeOwned>(self) -> (Vec<(MemberId, T)>, Vec<Unanswered>) {
         let (mut answers, mut unanswered) = (Vec::new(), Vec::new());
         for (proxy, progress) in self.0 {
-            let answer = match progress {
-                Progress::Reading(..) => Err(NoAnswer::Timeout),
-                Progress::Over(Err(reason)) => Err(reason),
-                // It reads queries, but does not know this one.
-                Progress::Over(Ok(bytes)) if bytes.is_empty() => Err(NoAnswer::Unsupported),
-                Progress::Over(Ok(bytes)) => {
-                    serde_json::from_slice(&bytes).map_err(|_| NoAnswer::Invalid)
-                }
-            };
-            match answer {
+            match progress.read() {
                 Ok(answer) => answers.push((proxy, answer)),
                 Err(reason) => unanswered.push(Unanswered {
                     proxy: name(proxy),
@@ -253,6 +259,25 @@ impl Answers {
             }
         }
         (answers, unanswered)
+    }
+
+    /// The input of the verdict. `unreachable`: the proxies that the ring does not hear, and since when.
+    pub fn into_evidence(self, unreachable: &BTreeMap<MemberId, Wall>, now: Wall) -> TierEvidence {
+        let mut tier = TierEvidence {
+            now: now.0,
+            ..TierEvidence::default()
+        };
+        for (id, progress) in self.0 {
+            let proxy = proxy_name(id);
+            match progress.read() {
+                Ok(evidence) => tier.proxies.push((proxy, evidence)),
+                Err(reason) => {
+                    let since = unreachable.get(&id).map(|since| since.0);
+                    tier.unknown.push((UnknownProxy { proxy, reason }, since));
+                }
+            }
+        }
+        tier
     }
 
     /// Joins the reports that have come, and names the other proxies.

@@ -35,6 +35,7 @@
 //! | [`sessions`] | how sessions at Dovecot's login processes are ended |
 //! | [`failures`] | which logins have failed, and why |
 //! | [`times`] | how long the last checks and logins took |
+//! | [`outcomes`] | which users were served or have failed in the last minute |
 //! | [`availability`] | whether everybody can log in |
 //! | [`split`] | which proxies this one does not reach, and when that is logged |
 //! | [`stats`] | what serving cores count |
@@ -67,6 +68,7 @@ pub mod log_limit;
 pub mod lookup;
 pub mod members;
 pub mod moves;
+pub mod outcomes;
 pub mod pairs;
 pub mod parking;
 pub mod promotion;

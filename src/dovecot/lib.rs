@@ -44,6 +44,7 @@ use std::time::Duration;
 use homing_wire::wiping::wipe_all;
 use slab::Slab;
 
+use homing_core::outcomes::SampleGate;
 use homing_core::parking::Parking;
 use homing_core::snapshot::Snapshot;
 use homing_core::stats::Stats;
@@ -136,6 +137,8 @@ struct Context {
     domains: Domains,
     stats: Stats,
     limits: Limits,
+    /// The users whose successful lookups the verdict still needs.
+    served_gate: SampleGate,
     now: Mono,
     wall: Wall,
     random: u64,
@@ -152,6 +155,7 @@ impl Relay {
             user_table: setup.user_table,
             waits: setup.waits,
             said_waits: false,
+            served_gate: SampleGate::default(),
             waker: setup.waker,
             has_homes: false,
             cache,

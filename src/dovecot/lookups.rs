@@ -375,7 +375,12 @@ impl Context {
                 self.stats.misconfigured += 1;
                 self.report_failure(Reason::Misconfigured, &question.tag, &about(), why);
             }
-            _ => self.stats.answered[socket.index()] += 1,
+            _ => {
+                self.stats.answered[socket.index()] += 1;
+                if self.served_gate.admits(question.hash.0, self.now) {
+                    self.record_success(question.hash);
+                }
+            }
         }
         answer
     }

@@ -9,13 +9,15 @@ use super::requests::Client;
 use homing_core::failures::{Failure, Reason};
 use homing_core::log_limit::{LogLimit, left_out};
 use homing_core::lookup::Socket;
+use homing_core::outcomes::Attempt;
 use homing_core::parking::Parked;
 use homing_core::user_hash::cut_master_user;
-use homing_core::{DelayReason, Refusal, Via};
+use homing_core::{DelayReason, Refusal, UserHash, Via};
 use homing_os::known_names::with_names;
 use homing_wire::auth::Refused;
 use homing_wire::home::{HomeFailure, HomeFault};
 use homing_wire::line::TooLong;
+use homing_wire::outcomes::{Fault, UserOutcome};
 use homing_wire::words::counted;
 
 /// Bytes of a long name that the log has.
@@ -78,7 +80,37 @@ fn printable(text: &[u8]) -> String {
     String::from_utf8_lossy(text).escape_debug().to_string()
 }
 
+/// A lookup counts for no backend: Dovecot's process goes there, and does not say how it fares.
+fn lookup_of(user: UserHash) -> Attempt {
+    Attempt {
+        user: user.0,
+        backend: None,
+        protocol: "lookup",
+    }
+}
+
 impl Context {
+    /// Adds an answered lookup to the verdict. A busy core needs this for few of its users.
+    #[cold]
+    pub(super) fn record_success(&mut self, user: UserHash) {
+        let outcomes = &self.user_table.outcomes;
+        self.served_gate = outcomes.record(lookup_of(user), UserOutcome::Served, self.now);
+    }
+
+    /// Adds a failure to the list of the last ones, and to the verdict if the tier is at fault.
+    fn record_failure(&mut self, failure: Failure) {
+        if let Some(fault) = failure.reason.fault() {
+            let user = self
+                .snapshot
+                .username_hash
+                .hash(failure.user.as_bytes(), &mut self.names);
+            self.user_table
+                .record_failure(user, lookup_of(user), fault, self.now);
+        }
+        let mut failures = self.user_table.failures.lock();
+        failures.add(failure, self.wall, self.now);
+    }
+
     /// A lookup failed.
     pub(super) fn report_failure(
         &mut self,
@@ -104,9 +136,7 @@ impl Context {
             backend: None,
             via: Via::Dovecot,
         };
-        let mut failures = self.user_table.failures.lock();
-        failures.add(failure, self.wall, self.now);
-        drop(failures);
+        self.record_failure(failure);
         let Some(more) = self.limits.of(reason).allow(self.now) else {
             return;
         };
@@ -146,8 +176,7 @@ impl Context {
             backend: None,
             via: Via::Dovecot,
         };
-        let mut failures = self.user_table.failures.lock();
-        failures.add(failure, self.wall, self.now);
+        self.record_failure(failure);
     }
 
     /// What is wrong with a tag that no backend has.
@@ -196,6 +225,8 @@ impl Context {
 
     /// Auth could not be reached.
     pub(super) fn report_dial_failure(&mut self, socket: Socket, error: &io::Error) {
+        let rejections = &self.user_table.outcomes.rejections;
+        rejections.lock().record(Fault::Auth, self.now);
         let Some(more) = self.limits.dial.allow(self.now) else {
             return;
         };

@@ -6,6 +6,7 @@
 pub mod backend_dns;
 pub mod homes;
 pub mod notes;
+pub mod outcomes;
 pub mod permit;
 mod prefetch;
 
@@ -21,16 +22,19 @@ use backend_dns::BackendDns;
 use homes::Homes;
 use homing_core::admission::{Rate, has_room};
 use homing_core::failures::Failures;
+use homing_core::outcomes::Attempt;
 use homing_core::snapshot::{BackendView, Snapshot};
 use homing_core::state::SavedUser;
 use homing_core::users::{
     Entry, Login, Note, Outcome, Refreshed, RemoteUpdate, SHARDS, Shard, StaleSide, shard_of,
 };
 use homing_core::{BackendSlot, Mono, Refusal, TagId, UserHash, UserKey, Via, Wall};
-use homing_os::known_names;
+use homing_os::{clock, known_names};
 use homing_settings::SharedConfig;
 use homing_wire::identity::BackendId;
+use homing_wire::outcomes::{Fault, UserOutcome};
 use notes::Notes;
+use outcomes::Outcomes;
 use permit::Permit;
 use prefetch::prefetch;
 
@@ -49,6 +53,8 @@ pub struct UserTable {
     notes: Arc<Notes>,
     /// Logins that have failed: a core waits for another one here only where both have such a login.
     pub failures: Mutex<Failures>,
+    /// The users who were lately served or have failed, for the verdict of the tier.
+    pub outcomes: Outcomes,
     /// Until when the mail proxy may relay.
     pub permit: CachePadded<Permit>,
     /// The user map, and the gate that a user passes before a backend is chosen.
@@ -86,6 +92,7 @@ impl UserTable {
             next_sweep: AtomicUsize::new(0),
             notes: Arc::new(Notes::new()?),
             failures: Mutex::default(),
+            outcomes: Outcomes::default(),
             permit: CachePadded::default(),
             homes: CachePadded::default(),
             backend_dns: BackendDns::default(),
@@ -317,6 +324,17 @@ impl UserTable {
         let slot = known.next()?.backend();
         let backend = snapshot.backend(slot).map(|backend| backend.id);
         backend.filter(|_| known.next().is_none())
+    }
+
+    /// Records that the tier has failed the user with this `hash`. An entry in the table proves that the user exists.
+    pub fn record_failure(&self, hash: UserHash, attempt: Attempt, fault: Fault, now: Mono) {
+        let snapshot = self.snapshot.load();
+        let has_entry = |key| self.peek(key, clock::wall(), &snapshot).is_some();
+        let outcome = match snapshot.keys_of(hash).any(has_entry) {
+            true => UserOutcome::Failed(fault),
+            false => UserOutcome::FailedUnproven(fault),
+        };
+        self.outcomes.record(attempt, outcome, now);
     }
 
     /// The user is known, and under no tag at this backend.

@@ -25,6 +25,7 @@
 //! | [`time`], [`tls`] | values that the pure crates share with those that have clocks and sockets |
 //! | [`text`], [`secret_file`] | text files as editors save them; the lines of those with secrets |
 //! | [`wiping`] | buffers of lines that carry passwords |
+//! | [`outcomes`] | which users a proxy has lately served or failed |
 //! | [`traffic`], [`trace`] | what proxies report of their traffic, and of one user's dialogues |
 //! | [`metrics`] | the text formats of Prometheus |
 //! | [`hgrm`], [`ranks`] | HdrHistogram's distributions; percentiles |
@@ -51,6 +52,7 @@ pub mod log;
 pub mod metrics;
 pub mod name_text;
 pub mod named_member;
+pub mod outcomes;
 pub mod ranks;
 pub mod record_text;
 pub mod ring;

@@ -175,6 +175,7 @@ names! {
     OwnCertificate<'_>: "self-signed certificate",
     Capabilities: "capabilities",
     NamedMembers<'_>: "named members",
+    Vec<crate::outcomes::StoredOnset>: "fault onsets",
 }
 
 /// A ban. Its times are seconds since 1970, so it is also valid after a reboot and on another machine.

@@ -6,6 +6,7 @@
 //! | [`e2e`] | real Dovecots, a director between them, and real mail clients |
 //! | [`standalone`] | a Homing process without Dovecot: its settings, log, signals and takeovers |
 //! | [`manual`] | the recipes of the manual, as its pages have them |
+//! | [`situations`] | what can happen to a tier, each with its verdict |
 //! | [`imap_backend`] | a scripted IMAP server |
 //! | [`socketmap`] | a socketmap server, for `user_map` |
 //! | [`http_client`] | single HTTP requests, byte by byte |
@@ -41,6 +42,7 @@ pub mod networks;
 pub mod nonce_ledger;
 pub mod released;
 pub mod seccomp;
+pub mod situations;
 pub mod socketmap;
 pub mod standalone;
 pub mod tier;

@@ -3,3 +3,4 @@
 pub mod certificate_expiry;
 pub mod settings;
 pub mod tls_records;
+pub mod verdict;

@@ -6,7 +6,6 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::admin_thread::Message;
-use super::proxy_report;
 use super::setup::{Configured, Count, Setup};
 use crate::DaemonHandles;
 use homing_api::{UserList, Whose, rows};
@@ -166,14 +165,18 @@ impl Jobs {
         });
     }
 
-    /// Sends this proxy's report as the answer to a query. If too many are being made, the query gets none.
-    pub(super) fn report_to_ring(&self, query: QueryId) {
+    /// Sends what `make` returns as the answer to a query. If too many are being made, the query gets none.
+    pub(super) fn report_to_ring<T: serde::Serialize + 'static>(
+        &self,
+        query: QueryId,
+        make: fn(&DaemonHandles) -> T,
+    ) {
         if Arc::strong_count(&self.reporters) > REPORTS_MAX {
             return;
         }
         let (daemon, reporter) = (Arc::clone(&self.daemon), Arc::clone(&self.reporters));
         let spawned = threads::spawn("admin-report", Cpus::All, move || {
-            let report = serde_json::json!(proxy_report::make(&daemon)).to_string();
+            let report = serde_json::json!(make(&daemon)).to_string();
             daemon
                 .ring
                 .send(ring::Message::AnswerQuery(query, report.into_bytes()));

@@ -12,6 +12,8 @@
 //! | `operations` | typed requests of several steps, from the admin socket |
 //! | `ring_queries` | requests that go to all proxies |
 //! | `query_answers`, `homes_query`, `proxy_report` | this proxy's answers to them |
+//! | `verdict` | gets the verdict of the tier |
+//! | `evidence`, `watched` | this proxy's part in that verdict |
 //! | `sessions` | how many sessions somebody has |
 //! | `user_tags` | commands that need the tag of a user's home |
 //! | [`transfer`] | connections go to the next process in an upgrade |
@@ -25,6 +27,7 @@ mod accept;
 pub mod admin_thread;
 mod client;
 mod commands;
+mod evidence;
 mod handlers;
 mod homes_query;
 mod jobs;
@@ -37,6 +40,8 @@ mod setup;
 pub mod transfer;
 mod typed_requests;
 mod user_tags;
+mod verdict;
+mod watched;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -106,6 +111,8 @@ pub struct AdminIo {
     /// The pending ring queries, by number.
     queries: BTreeMap<u64, ring_queries::PendingQuery>,
     read_rate: ring_queries::ReadRate,
+    /// Who waits for the verdict. `None`: the ring is not being asked for it.
+    verdict_callers: Option<Vec<Ticket>>,
     /// What handlers have asked of the ring thread, until it answers.
     changes: BTreeMap<Ticket, (Request, typed_requests::ReplyForm)>,
     left: bool,
@@ -142,6 +149,7 @@ impl AdminIo {
             jobs,
             queries: BTreeMap::new(),
             read_rate: ring_queries::ReadRate::default(),
+            verdict_callers: None,
             changes: BTreeMap::new(),
             left: false,
             looked: now,
@@ -168,6 +176,7 @@ impl AdminIo {
             self.work(id);
         }
         self.finish_late_queries();
+        self.refresh_verdict();
         self.look_at_times();
         Ok(())
     }
@@ -180,7 +189,13 @@ impl AdminIo {
             true => IDLE,
             false => Duration::from_nanos(self.looked.after(LOOK_PAUSE).since(clock::mono())),
         };
-        self.next_query_timeout().map_or(idle, |it| it.min(idle))
+        let refresh = self
+            .next_verdict_refresh()
+            .map(|next| next.duration_since(clock::mono()));
+        self.next_query_timeout()
+            .into_iter()
+            .chain(refresh)
+            .fold(idle, Duration::min)
     }
 
     fn happened(&mut self, event: Event) {

@@ -91,16 +91,11 @@ fn state(daemon: &DaemonHandles) -> ProxyState {
 }
 
 fn state_word(facts: &Facts, connections: usize) -> &'static str {
-    let is_fenced = facts
-        .ring
-        .fencing
-        .as_ref()
-        .is_some_and(|fencing| fencing.lease_secs == 0);
     match connections {
         0 if facts.has_left => "drained",
         _ if facts.has_left => "draining",
         _ if !facts.ring.handshaked => "starting",
-        _ if is_fenced || facts.ring.split.is_excluded => "fenced",
+        _ if facts.ring.is_fenced() => "fenced",
         _ => ProxyState::SERVING,
     }
 }

@@ -2,10 +2,10 @@
 
 use serde_json::json;
 
-use super::homes_query;
 use super::jobs::Jobs;
 use super::setup::Setup;
-use homing_api::outcome::RingQuery;
+use super::{evidence, homes_query, proxy_report};
+use homing_api::outcome::{EvidenceQuery, RingQuery};
 use homing_api::requests::{RingSessions, RingWhy};
 use homing_api::ring_report::{MAX_SESSIONS, RingReport};
 use homing_api::rows;
@@ -20,8 +20,11 @@ use homing_wire::ring::{MemberId, Query};
 /// Deliveries to one user that an answer has.
 const MAX_DELIVERIES: usize = 20;
 
-/// Sends the answer of this proxy, `me`, to the ring thread. Anything but a [`RingQuery`] gets an empty answer.
+/// Sends the answer of this proxy, `me`, to the ring thread. An unknown question gets an empty answer.
 pub(super) fn answer(setup: &Setup, jobs: &Jobs, query: &Query, me: MemberId) {
+    if serde_json::from_slice::<EvidenceQuery>(&query.question).is_ok() {
+        return jobs.report_to_ring(query.id, evidence::gather);
+    }
     let is_own = query.id.asker == me;
     let answer = match serde_json::from_slice::<RingQuery>(&query.question) {
         // Up to 1.0.1 a local query went round the ring too.
@@ -29,7 +32,7 @@ pub(super) fn answer(setup: &Setup, jobs: &Jobs, query: &Query, me: MemberId) {
         Ok(RingQuery::Sessions(request)) => json!(sessions_report(setup, &request, me)).to_string(),
         Ok(RingQuery::Why(request)) => json!(failures_report(setup, &request, me)).to_string(),
         Ok(RingQuery::Homes(request)) => return homes_query::answer(setup, query.id, request),
-        Ok(RingQuery::Tier(_)) => return jobs.report_to_ring(query.id),
+        Ok(RingQuery::Tier(_)) => return jobs.report_to_ring(query.id, proxy_report::make),
         Ok(RingQuery::Events(_)) => {
             let (events, _) = setup.daemon.ring_history.lock().events(0);
             json!(TierEvent::of_proxy(events)).to_string()

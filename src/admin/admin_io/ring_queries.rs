@@ -43,11 +43,21 @@ impl ReadRate {
     }
 }
 
+/// What the answers to a query are for.
+pub(super) enum Purpose {
+    /// The reply to one operator's request.
+    Request {
+        ticket: Ticket,
+        query: RingQuery,
+        role: Role,
+    },
+    /// The verdict of the tier. One such query is under way at most, so it needs no admission.
+    Verdict,
+}
+
 /// A query of ours that is under way.
 pub(super) struct PendingQuery {
-    ticket: Ticket,
-    query: RingQuery,
-    role: Role,
+    purpose: Purpose,
     sent: Mono,
     /// `None` until the ring thread has sent the query.
     answers: Option<Answers>,
@@ -72,10 +82,22 @@ impl AdminIo {
         if !self.admit_query(role, is_local) {
             return self.respond(id, Response::Api(Err(too_many())));
         }
+        let ticket = self.ticket(id);
+        self.send_query(
+            Purpose::Request {
+                ticket,
+                query,
+                role,
+            },
+            question,
+        );
+    }
+
+    /// Sends a question, and awaits its answers.
+    pub(super) fn send_query(&mut self, purpose: Purpose, question: Vec<u8>) {
+        let is_local = matches!(&purpose, Purpose::Request { query, .. } if query.is_local());
         let pending = PendingQuery {
-            ticket: self.ticket(id),
-            query,
-            role,
+            purpose,
             sent: clock::mono(),
             answers: None,
             asker: None,
@@ -89,7 +111,15 @@ impl AdminIo {
     }
 
     fn admit_query(&mut self, role: Role, is_local: bool) -> bool {
-        let of_readers = self.queries.values().filter(|it| it.role == Role::Read);
+        let of_readers = self.queries.values().filter(|pending| {
+            matches!(
+                pending.purpose,
+                Purpose::Request {
+                    role: Role::Read,
+                    ..
+                }
+            )
+        });
         match role {
             _ if self.queries.len() >= MAX_QUERIES => false,
             Role::Admin => true,
@@ -130,11 +160,15 @@ impl AdminIo {
     }
 
     fn finish_query(&mut self, number: u64) {
-        if let Some(pending) = self.queries.remove(&number) {
-            let answered = pending.answers.zip(pending.asker).ok_or_else(too_many);
-            let result = answered.map(|(answers, asker)| pending.query.reply(answers, asker));
-            self.complete(pending.ticket, Response::Api(result));
-        }
+        let Some(pending) = self.queries.remove(&number) else {
+            return;
+        };
+        let Purpose::Request { ticket, query, .. } = pending.purpose else {
+            return self.finish_verdict(pending.answers);
+        };
+        let answered = pending.answers.zip(pending.asker).ok_or_else(too_many);
+        let result = answered.map(|(answers, asker)| query.reply(answers, asker));
+        self.complete(ticket, Response::Api(result));
     }
 
     /// A suspension and a migration rely on the answers about homes, so those always get the whole time.
@@ -145,8 +179,13 @@ impl AdminIo {
                 .awaited()
                 .all(|proxy| history.unreachable().contains_key(&proxy))
         };
-        let is_brief = !matches!(pending.query, RingQuery::Homes(_))
-            && pending.answers.as_ref().is_some_and(is_hopeless);
+        let is_brief = !matches!(
+            pending.purpose,
+            Purpose::Request {
+                query: RingQuery::Homes(_),
+                ..
+            }
+        ) && pending.answers.as_ref().is_some_and(is_hopeless);
         pending.sent.after(if is_brief {
             UNREACHABLE_TIMEOUT
         } else {

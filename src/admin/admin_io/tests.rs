@@ -84,6 +84,7 @@ impl Stage {
             mail: Arc::default(),
             state_disk: Arc::default(),
             process: Arc::default(),
+            verdict: Default::default(),
             user_map: homing_cluster::user_map::UserMapLoader::new(
                 Arc::clone(&user_table),
                 Arc::new(homing_proxy::registry::Registry::default()),

@@ -56,6 +56,7 @@ impl AdminIo {
             }
             Ok(Outcome::Query(query)) => self.ask_ring(id, query),
             Ok(Outcome::UserTagOf(user)) => self.find_tag(id, user.as_bytes(), AwaitsTag::Request),
+            Ok(Outcome::Verdict) => self.show_verdict(id),
             Err(error) => self.respond(id, form.response(Err(error))),
         }
     }

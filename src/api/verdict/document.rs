@@ -4,7 +4,6 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::ring_report::NoAnswer;
-use homing_core::ip_text::ip_text;
 use homing_wire::identity::BackendId;
 
 /// Asks whether the users of the whole tier can log in and get their mail.
@@ -194,7 +193,7 @@ pub struct Verdict {
 impl Verdict {
     /// The condition of a backend. `None`: nothing is wrong with the backend.
     pub fn backend(&self, backend: BackendId) -> Option<&Condition> {
-        let name = ip_text(backend);
+        let name = backend.to_string();
         self.backends
             .iter()
             .find(|condition| condition.name == name)

@@ -1,14 +1,34 @@
 //! Whether the users of the whole tier can log in and get their mail.
 //!
+//! Each proxy answers a query with its [`ProxyEvidence`], and [`judge()`] makes one [`Verdict`] of all answers. The
+//! verdict is for people and their alerts. No failover and no readiness depends on it.
+//!
 //! | module | what it is about |
 //! |---|---|
-//! | `document` | the verdict as all views get it |
-//! | `watched` | certificates and configured backends |
+//! | `evidence`, `watched` | what each proxy reports |
+//! | `outcomes` | the rules for real logins and deliveries |
+//! | `backends`, `tls_checks`, `proxies`, `certificates` | the rules that need no clients |
+//! | `symptom` | what a rule finds at one backend or proxy |
+//! | `judge` | joins the symptoms |
+//! | `document`, `text` | the verdict as all views get it |
 
+mod backends;
+mod certificates;
 mod document;
+mod evidence;
+mod judge;
+mod outcomes;
+mod proxies;
+mod symptom;
+mod text;
+mod tls_checks;
 mod watched;
 
 pub use document::{
     Answer, Cause, Condition, Culprit, CulpritKind, Finding, ShowVerdict, UnknownProxy, Verdict,
 };
-pub use watched::{CertificateUse, TlsCheckFailure, Watched, WatchedCertificate};
+pub use evidence::{
+    BackendEvidence, BackendUse, CheckResult, ProxyEvidence, ProxyWarning, Standing, TierEvidence,
+};
+pub use judge::judge;
+pub use watched::{CertificateUse, CheckedService, TlsCheckFailure, Watched, WatchedCertificate};

@@ -10,7 +10,7 @@ use homing_wire::identity::BackendId;
 pub struct Watched {
     /// Certificates in any order, with at most [`Watched::MAX_CUSTOMERS`] of single customers.
     pub certificates: Vec<WatchedCertificate>,
-    /// Backends whose health checks fail only because of TLS.
+    /// Servers whose checks fail only because of TLS.
     pub tls_failures: Vec<TlsCheckFailure>,
     /// Backends of this proxy's configuration that the ring lacks, as `homing backend add` takes them.
     pub missing_backends: Vec<String>,
@@ -49,19 +49,37 @@ pub struct WatchedCertificate {
     pub used_for: CertificateUse,
     /// The file, or the subject of a backend's certificate.
     pub name: String,
-    /// When the validity begins, seconds since 1970; 0: unknown. A short-lived certificate gets a shorter warning.
-    pub valid_from: u64,
+    /// From when on the certificate should have been renewed, seconds since 1970.
+    pub renew_by: u64,
     /// When the first certificate of the chain expires, seconds since 1970.
     pub expires: u64,
-    /// Why peers reject the certificate, if not for its dates.
+    /// Why peers reject the certificate, if not for its expiry.
     pub defect: Option<String>,
 }
 
-/// A backend that responds to its health check, but fails in TLS as logins use it.
+/// What the proxy needs a checked server for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CheckedService {
+    /// Logins at a backend, in any protocol.
+    Logins,
+    /// LMTP at a backend.
+    Deliveries,
+    /// Submission at a relay.
+    Relay,
+    /// The check of passwords.
+    AuthServer,
+    /// Kicks and migrations at a backend.
+    Doveadm,
+}
+
+/// A server that responds, but fails in TLS as the proxy's clients need it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TlsCheckFailure {
-    /// The backend that is checked.
+    /// The backend, relay or auth server that is checked.
     pub backend: BackendId,
+    /// What the server is needed for.
+    pub service: CheckedService,
     /// When the check first failed so, seconds since 1970.
     pub since: u64,
     /// The failure in a few words, such as "its certificate has expired".

@@ -60,6 +60,12 @@ impl RingView {
 }
 
 impl Ring {
+    /// Whether this proxy serves no clients, because it has no lease or the others reject it.
+    pub fn is_fenced(&self) -> bool {
+        let has_no_lease = |fencing: &FencingStatus| fencing.lease_secs == 0;
+        self.split.is_excluded || self.fencing.as_ref().is_some_and(has_no_lease)
+    }
+
     /// `view`: what the ring thread says, if it answers. `silent`: proxies whose votes are missing. Only this names
     /// those that are no neighbours.
     pub fn of(view: Option<&RingView>, silent: &[MemberId], snapshot: &Snapshot, now: Now) -> Ring {

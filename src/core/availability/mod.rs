@@ -1,4 +1,6 @@
-//! Whether everybody can log in: what an operator wants to know first, with what speaks against it in plain words.
+//! One proxy's own opinion of whether everybody can log in, as released lines and JSON show it.
+//!
+//! The verdict of the tier is `homing_api::verdict`. It takes only [`Facts::hazards`] from these objections.
 
 mod certificate;
 mod facts;
@@ -153,6 +155,25 @@ pub struct Facts {
     pub spellings: homing_wire::traffic::NameSpellings,
     /// Suspensions, and the comparison of user maps.
     pub homes: HomesFacts,
+}
+
+impl Facts {
+    /// The objections for which the verdict of the tier has no rule of its own. Planned work is not among them.
+    pub fn hazards(&self) -> impl Iterator<Item = Objection> {
+        let ring = &self.ring;
+        let homes = self.homes.objections().into_iter();
+        split::objections(ring)
+            .chain(self.fence_command.objections())
+            .chain(ring.fencing.as_ref().and_then(unfenced::objection))
+            .chain(self.locators.iter().cloned())
+            .chain(self.standbys.iter().cloned())
+            .chain(self.map_refusal.as_deref().map(of_map_refusal))
+            .chain(self.no_quorum.map(NoQuorum::objection))
+            .chain(ring.tunnel.as_deref().map(of_tunnel))
+            .chain(homes.filter(|objection| objection.everybody != CanLogIn::Yes))
+            .chain(logins::of_overdue_moves(ring.overdue_moves))
+            .chain(self.state_fault.as_ref().map(StateFault::objection))
+    }
 }
 
 /// A reason why logins fail or may fail.

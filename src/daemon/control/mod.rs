@@ -414,6 +414,7 @@ fn prepare_operator(
         user_map: Arc::clone(&handles.user_map),
         state_disk: Arc::clone(&handles.state_disk),
         process: Arc::clone(&handles.process),
+        verdict: Default::default(),
     });
     let admin = AdminThread::new(admin_io::Setup {
         daemon: Arc::clone(&daemon),
@@ -578,6 +579,8 @@ impl Shared {
         if let Some(leave) = before.restored.mail.leave {
             self.own.presence.stay_out(leave);
         }
+        let outcomes = &self.lookups.user_table().outcomes;
+        outcomes.resume(&before.restored.fault_onsets);
         let keeper = before.listeners.keeper.take();
         *self.keeper.borrow_mut() = keeper.map(Keeper::transferred);
         let relays = std::mem::take(&mut before.relays);

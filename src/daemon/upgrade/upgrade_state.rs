@@ -10,6 +10,8 @@ use homing_os::clock;
 use homing_os::process_channel::Frame;
 use homing_proxy::{MailThreads, RestoredProxy};
 use homing_user_table::UserTable;
+use homing_user_table::outcomes::Outcomes;
+use homing_wire::outcomes::StoredOnset;
 use homing_wire::upgrade_state::{
     RawSection, SectionWriter, Stage, Transfer, WaitingCommand, sections,
 };
@@ -28,6 +30,7 @@ pub(crate) struct Parts<'a> {
 pub(crate) struct RestoredParts {
     pub commands: Vec<WaitingCommand>,
     pub mail: RestoredProxy,
+    pub fault_onsets: Vec<StoredOnset>,
     pub member_names: Option<String>,
     pub ring: RestoredRing,
     pub records: RestoredRecords,
@@ -44,6 +47,7 @@ impl Transfer for Parts<'_> {
     fn save(&self, writer: &mut SectionWriter<'_>) {
         writer.save(&*self.commands);
         writer.save(self.mail);
+        writer.save(&self.user_table.outcomes);
         writer.save(self.member_names);
         writer.save(self.ring);
         writer.save(&RecordsToTransfer {
@@ -55,6 +59,7 @@ impl Transfer for Parts<'_> {
     fn restore(restored: &mut RestoredParts, section: RawSection<'_>) -> bool {
         CommandsToTransfer::restore(&mut restored.commands, section)
             || MailThreads::restore(&mut restored.mail, section)
+            || Outcomes::restore(&mut restored.fault_onsets, section)
             || MemberNames::restore(&mut restored.member_names, section)
             || RingThread::restore(&mut restored.ring, section)
             || RecordsToTransfer::restore(&mut restored.records, section)

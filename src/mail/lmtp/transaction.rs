@@ -32,8 +32,6 @@ const NOT_ABOUT_THE_MAIL: [&[u8]; 8] = [
 ];
 /// Enhanced codes that bounce no mail: an incorrectly configured system, and a routing loop (RFC 3463).
 const MISCONFIGURED: [&[u8]; 2] = [b"5.3.5", b"5.4.6"];
-/// The codes of [`NOT_ABOUT_THE_MAIL`] with which a backend also answers a malformed address or parameter.
-const SYNTAX_ERRORS: [&[u8]; 2] = [b"500", b"555"];
 /// How long the spool's disk may take for the end of a message, which is a few blocks.
 const SEAL_TIMEOUT: Duration = Duration::from_mins(1);
 
@@ -47,7 +45,7 @@ pub(super) struct Ending {
     pub text: Vec<u8>,
     /// What the log says.
     pub words: String,
-    /// What has caused a failure; `None`: the backend, or the user's place.
+    /// What has caused a failure; `None`: the connection to the backend, or the user's place.
     pub source: Option<FailureSource>,
 }
 
@@ -104,9 +102,7 @@ impl Ending {
             code,
             text,
             words: answer.shown(),
-            source: SYNTAX_ERRORS
-                .contains(&&answer.code[..])
-                .then_some(FailureSource::Request),
+            source: answer.source(),
         }
     }
 

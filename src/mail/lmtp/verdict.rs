@@ -6,6 +6,11 @@ use crate::backend_dialogue::DialogueError;
 use crate::routed::{FailureSource, HoldId, UpstreamFailure};
 use crate::text::shown;
 
+/// The codes with which a backend also answers a malformed address or parameter.
+const SYNTAX_ERRORS: [&[u8]; 2] = [b"500", b"555"];
+/// How Dovecot's text ends at `lmtp_user_concurrency_limit`. Its code is that of an internal error.
+const USER_CONCURRENCY: &[u8] = b"Too many concurrent deliveries for user";
+
 /// Why a backend gives no more answers.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(super) enum Failure {
@@ -77,6 +82,22 @@ pub(super) struct Answer {
 impl Answer {
     pub fn is_positive(&self) -> bool {
         self.code[0] == b'2'
+    }
+
+    /// Who has caused a deferral or a syntax error. `None`: the answer is neither.
+    ///
+    /// Dovecot says 4.2.2 for a quota, also for that of the file system, and 4.2.0 or 4.3.0 for a full disk.
+    pub fn source(&self) -> Option<FailureSource> {
+        Some(match &self.enhanced[..] {
+            _ if SYNTAX_ERRORS.contains(&&self.code[..]) => FailureSource::Request,
+            _ if self.code[0] != b'4' => return None,
+            // The mailbox is disabled or full, or the message is too large for it (RFC 3463).
+            b"4.2.1" | b"4.2.2" | b"4.2.3" => FailureSource::Mailbox,
+            _ if self.text.ends_with(USER_CONCURRENCY) => FailureSource::Mailbox,
+            // An address, the number of recipients, or the content.
+            [b'4', b'.', b'1' | b'5' | b'6', b'.', ..] => FailureSource::Request,
+            _ => FailureSource::Backend,
+        })
     }
 
     pub fn shown(&self) -> String {

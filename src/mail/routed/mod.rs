@@ -235,7 +235,7 @@ pub enum Outcome {
     Cancelled,
 }
 
-/// What has made a request fail, where that is neither its backend nor its user's place.
+/// What has made a request fail, where that is neither the connection to its backend nor its user's place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FailureSource {
     /// The client has gone, or the request has something that the backend does not accept. Anybody who sends mail can
@@ -243,6 +243,10 @@ pub enum FailureSource {
     Request,
     /// The spool could not hold the message.
     Spool,
+    /// The backend has deferred the message for a limit of this one mailbox, such as its quota.
+    Mailbox,
+    /// The backend has deferred the message for a fault of its own, such as a full disk.
+    Backend,
 }
 
 /// What the shell is to do. An action for a peer that is closed does nothing.

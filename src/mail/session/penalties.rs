@@ -60,6 +60,11 @@ impl Session {
         matches!(self.stage, Stage::Connecting | Stage::LoggingIn)
     }
 
+    /// Whether the auth service is to check the password, and has not answered.
+    pub fn is_at_auth(&self) -> bool {
+        matches!(self.stage, Stage::Checking)
+    }
+
     /// The login gets a temporary failure at once, without another try.
     pub fn fail(&mut self, why: &str, trouble: BackendFailureKind, now: Duration) {
         if self.waits_for_backend() {

@@ -24,6 +24,12 @@ impl Session {
         matches!(self.stage, Stage::LoggingIn) || awaits_check || self.has_unusual_input()
     }
 
+    /// Whether the client may have made this login take long: by slow answers to challenges, or by a wrong password
+    /// before it, after which Dovecot delays the right one too.
+    pub fn is_delay_provokable(&self) -> bool {
+        self.failures > 0 || self.has_unusual_input()
+    }
+
     /// Whether a server may hang up on what the client has sent: oversized credentials, or its answers to challenges.
     fn has_unusual_input(&self) -> bool {
         let Some(credentials) = self.credentials() else {

@@ -89,6 +89,7 @@ impl Login {
         if self.session.is_parked() && self.is_misplaced(context) {
             return self.follow_user(context);
         }
+        self.record_wait(context);
         let now = context.time();
         let is_overdue = self
             .session

@@ -10,6 +10,7 @@
 //! | `place` | finds the user's backend, confirms and claims it, and follows a move |
 //! | `backend` | the connection to that backend |
 //! | `report` | the log, the metrics and the list of failures |
+//! | `outcome` | what the login adds to the verdict of the tier |
 //! | `password` | the turn at the password check, and the question to the auth service |
 //! | `handshake` | the bytes of a TLS handshake that wait for the CPU |
 //! | `route` | the backend, port and STARTTLS that follow from the settings and the auth service |
@@ -20,6 +21,7 @@ mod backend_queue;
 mod client;
 mod drive;
 mod handshake;
+mod outcome;
 mod password;
 mod place;
 mod report;

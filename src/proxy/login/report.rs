@@ -27,6 +27,9 @@ impl Login {
             let service = &self.client.service;
             let link = context.link;
             link.counts().login(link.thread, protocol, &event);
+            if let Event::Started { after, .. } = event {
+                self.record_success(after, context);
+            }
             if let Some(pool) = &service.pool {
                 pool.note(&event, context.now);
             }
@@ -54,6 +57,9 @@ impl Login {
             }
             if let Some(failure) = failure {
                 self.count_failure(&failure, context);
+                if let Some(fault) = failure.reason.fault() {
+                    self.record_failure(fault, context);
+                }
                 context.placement.failed(failure, context.now);
             }
         }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
-use homing_mail::routed::{Outcome, RoutedProtocol};
+use homing_mail::routed::{FailureSource, Outcome, RoutedProtocol};
 use homing_wire::metrics::{Exposition, Kind};
 
 use crate::limits::backend_slots::BackendSlots;
@@ -18,6 +18,8 @@ pub(crate) struct RoutedCounts {
     requests: [[AtomicU64; RESULTS.len()]; RoutedProtocol::ALL.len()],
     duplicates: AtomicU64,
     spool_failures: AtomicU64,
+    deferred_by_backend: AtomicU64,
+    deferred_for_quota: AtomicU64,
     /// Bytes of all messages, and of those in memory.
     spooled: AtomicU64,
     in_memory: AtomicU64,
@@ -39,6 +41,16 @@ impl RoutedCounts {
         self.duplicates.load(Relaxed)
     }
 
+    /// Counts a delivery if its `source` of failure says that a backend has deferred it.
+    pub(crate) fn count_deferral(&self, source: Option<FailureSource>) {
+        let counter = match source {
+            Some(FailureSource::Backend) => &self.deferred_by_backend,
+            Some(FailureSource::Mailbox) => &self.deferred_for_quota,
+            Some(FailureSource::Request | FailureSource::Spool) | None => return,
+        };
+        counter.fetch_add(1, Relaxed);
+    }
+
     pub(crate) fn count_spool_failure(&self) {
         self.spool_failures.fetch_add(1, Relaxed);
     }
@@ -54,6 +66,15 @@ impl RoutedCounts {
                 );
             }
         }
+        let help = "Recipients whom a backend has deferred, for its own fault or for a limit of the mailbox.";
+        out.family("homing_mail_deliveries_deferred", Kind::Counter, help);
+        out.samples(
+            "cause",
+            [
+                ("backend", self.deferred_by_backend.load(Relaxed)),
+                ("quota", self.deferred_for_quota.load(Relaxed)),
+            ],
+        );
         let help = "Recipients whose mail a backend may have saved without the client knowing.";
         out.counter("homing_lmtp_possible_duplicates", help, self.duplicates());
         let help = "Messages that the spool could not hold: its limit, or the disk.";

@@ -91,8 +91,8 @@ impl Hold {
             (Some(fault), ..) => Reason::Home(fault),
             (_, Some(FailureSource::Request), _) => Reason::ClientRequest,
             (_, Some(FailureSource::Spool), _) => Reason::Spool,
-            (_, None, HoldState::Held(_)) => Reason::Backend(Trouble::Connection),
-            (_, None, _) => placement
+            (_, _, HoldState::Held(_)) => Reason::Backend(Trouble::Connection),
+            _ => placement
                 .obstacle(self.tag(), &self.user_and_mailbox(names).1)
                 .unwrap_or(Reason::Backend(Trouble::Placement)),
         }

@@ -1,14 +1,16 @@
-//! What operators see of deliveries and commands: their traffic, the last deliveries, and traces.
+//! What operators see of deliveries and commands: their traffic, the last deliveries, the verdict, and traces.
 
-use homing_mail::routed::{Outcome, RoutedProtocol};
+use homing_core::outcomes::Attempt;
+use homing_mail::routed::{FailureSource, Outcome, RoutedProtocol};
 use homing_os::clock;
 use homing_wire::identity::{BackendId, BackendService};
+use homing_wire::outcomes::{Fault, UserOutcome, sample_hash};
 use homing_wire::trace::{TraceSource, TraceStep};
 use homing_wire::traffic::{DeliveryRow, TrafficCounts};
 
 use super::client::Client;
 use super::context::RoutedContext;
-use super::hold::Hold;
+use super::hold::{Hold, HoldState};
 use crate::metrics::routed_counts::RESULTS;
 use crate::registry::SessionGuard;
 use crate::trace::TracedConnection;
@@ -65,7 +67,7 @@ impl Client {
         backend: Option<BackendId>,
         outcome: Outcome,
         words: &str,
-        env: &RoutedContext<'_>,
+        env: &mut RoutedContext<'_>,
     ) {
         let bytes = hold
             .held()
@@ -83,6 +85,8 @@ impl Client {
         }
         self.count_result(hold, backend, outcome, env);
         if self.service.spec.protocol == RoutedProtocol::Lmtp {
+            env.link.proxy.routed.count_deferral(hold.source);
+            self.record_delivery(hold, backend, outcome, env);
             let row = DeliveryRow {
                 at: clock::real().0,
                 user: String::from_utf8_lossy(&hold.wanted.user).into_owned(),
@@ -98,6 +102,53 @@ impl Client {
                 registry.sessions.naming().hash(&hold.wanted.user),
                 row,
             );
+        }
+    }
+
+    /// Adds a delivery to the verdict of the tier.
+    fn record_delivery(
+        &self,
+        hold: &Hold,
+        backend: Option<BackendId>,
+        outcome: Outcome,
+        env: &mut RoutedContext<'_>,
+    ) {
+        let (_, mailbox) = hold.user_and_mailbox(&self.service.names);
+        let attempt = Attempt {
+            user: sample_hash(&mailbox),
+            backend,
+            protocol: RoutedProtocol::Lmtp.name(),
+        };
+        if outcome == Outcome::Ok {
+            let outcomes = &env.placement.user_table().outcomes;
+            outcomes.record(attempt, UserOutcome::Served, env.now);
+        } else if let Some(fault) = self.delivery_fault(hold, outcome, env) {
+            let user = env.placement.key(&mailbox).hash;
+            env.placement
+                .user_table()
+                .record_failure(user, attempt, fault, env.now);
+        }
+    }
+
+    /// Why a message was not saved. `None`: the tier is not at fault.
+    fn delivery_fault(
+        &self,
+        hold: &Hold,
+        outcome: Outcome,
+        env: &mut RoutedContext<'_>,
+    ) -> Option<Fault> {
+        if outcome == Outcome::Refused {
+            return (hold.source == Some(FailureSource::Backend)).then_some(Fault::Deferred);
+        }
+        let lacks_passdb_answer = self.service.passdb.is_some() && hold.found == Default::default();
+        match hold
+            .failure_reason(&self.service.names, env.placement)
+            .fault()?
+        {
+            // A kick or a move has ended the delivery.
+            Fault::Ring if matches!(hold.state, HoldState::Void(Some(_))) => None,
+            Fault::Ring if lacks_passdb_answer => Some(Fault::Auth),
+            fault => Some(fault),
         }
     }
 

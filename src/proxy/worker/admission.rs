@@ -13,6 +13,7 @@ use homing_mail::login_slots::{LoginSlots, Urgency};
 use homing_os::io::{has_hung_up, unread, write};
 use homing_os::wiping_allocator::make_slot;
 use homing_os::{clock, refusal, tcp};
+use homing_wire::outcomes::Fault;
 use socket2::SockRef;
 
 use super::Worker;
@@ -99,8 +100,16 @@ impl Worker {
     /// a flood of connections without a login is the cause, which anybody can send.
     fn report_limit(&self, limit: SessionLimit, now: Mono) {
         if self.thread.link.registry.sessions.len() >= limit.most - limit.most / 10 {
-            let failures = &self.thread.placement.user_table().failures;
-            failures.lock().count(Reason::ConnectionLimit, now);
+            let user_table = self.thread.placement.user_table();
+            user_table
+                .failures
+                .lock()
+                .count(Reason::ConnectionLimit, now);
+            user_table
+                .outcomes
+                .rejections
+                .lock()
+                .record(Fault::Limit, now);
         }
     }
 

@@ -8,6 +8,7 @@ use homing_api::ring_report::RingReport;
 use homing_api::tier::{
     ListTierEvents, ListTierSettings, ShowTier, TierEvents, TierReport, TierSettings,
 };
+use homing_api::verdict::{ShowVerdict, Verdict};
 
 impl Handle<RingSessions> for Handlers<'_> {
     fn handle(&self, request: RingSessions) -> Handled<RingReport> {
@@ -28,6 +29,12 @@ impl Handle<RingHomes> for Handlers<'_> {
             *user = self.setup.mailbox(user);
         }
         Ok(Outcome::Query(RingQuery::Homes(request)))
+    }
+}
+
+impl Handle<ShowVerdict> for Handlers<'_> {
+    fn handle(&self, _: ShowVerdict) -> Handled<Verdict> {
+        Ok(Outcome::Verdict)
     }
 }
 

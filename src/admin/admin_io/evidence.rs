@@ -1,0 +1,131 @@
+//! This proxy's part in the verdict of the tier.
+
+use super::watched;
+use crate::DaemonHandles;
+use homing_api::verdict::{
+    Answer, BackendEvidence, BackendUse, CheckResult, ProxyEvidence, ProxyWarning, Standing,
+};
+use homing_core::availability::{CanLogIn, Facts, Objection, Tag};
+use homing_core::health::{Decision, Row, State};
+use homing_core::pairs::PairRole;
+use homing_os::clock;
+use homing_settings::Clients;
+use homing_settings::mail::serves_mail;
+use homing_wire::outcomes::Fault;
+
+/// A ring that is not synced for this many seconds fails new users. Their lookups time out only much later.
+const STALLED: u64 = 10;
+
+/// Waits for the ring thread, so it is not for the admin thread.
+pub(super) fn gather(daemon: &DaemonHandles) -> ProxyEvidence {
+    let view = daemon.ring_view();
+    let watched = watched::gather(daemon, view.as_ref());
+    let (facts, _) = daemon.login_status_by(view);
+    let config = daemon.user_table.config().current();
+    let serves_dovecot = config
+        .listeners
+        .iter()
+        .any(|listener| listener.kind.clients() == Clients::Dovecot);
+    let outcomes = &daemon.user_table.outcomes;
+    let mut rejections = outcomes.rejections.lock().lasting(clock::mono());
+    if facts.ring.handshaked && facts.ring.unsynced >= STALLED {
+        rejections.push((Fault::Ring, facts.ring.unsynced));
+    }
+    let evidence = ProxyEvidence {
+        standing: standing(&facts, daemon.process.status().started),
+        is_witness: !serves_mail(&config) && !serves_dovecot,
+        has_fencing: facts.ring.fencing.is_some(),
+        outcomes: outcomes.rows(clock::mono()),
+        rejections,
+        backends: backends(daemon),
+        closed_tags: closed_tags(&facts.tags),
+        warnings: facts.hazards().map(warning).collect(),
+        watched,
+    };
+    evidence.fit(clock::real().0)
+}
+
+fn standing(facts: &Facts, started: u64) -> Standing {
+    if !facts.ring.handshaked {
+        Standing::Starting { since: started }
+    } else if facts.ring.is_fenced() {
+        Standing::Fenced
+    } else if facts.has_left && !facts.serves_lookups {
+        Standing::Draining
+    } else {
+        Standing::Serving
+    }
+}
+
+fn backends(daemon: &DaemonHandles) -> Vec<BackendEvidence> {
+    let snapshot = daemon.user_table.snapshot();
+    let users = daemon
+        .user_table
+        .counted_per_backend(snapshot.backends.len());
+    let rows = daemon.health.rows();
+    let backends = snapshot
+        .backends
+        .iter()
+        .zip(users)
+        .filter_map(|(backend, users)| {
+            let backend = backend.as_ref()?;
+            let shown = backend.shown;
+            let checks = Vec::from_iter(rows.iter().filter(|row| row.backend == backend.id));
+            let takes_users = !shown.down && shown.weight > 0;
+            let usage = if PairRole::serves(shown.role) && (takes_users || users > 0) {
+                BackendUse::InUse
+            } else if checks.iter().any(|row| row.mark.is_down_by_health()) {
+                BackendUse::FailedOver
+            } else {
+                BackendUse::Unused
+            };
+            Some(BackendEvidence {
+                id: backend.id,
+                usage,
+                users,
+                check: check_result(&checks),
+            })
+        });
+    backends.collect()
+}
+
+fn check_result(checks: &[&Row]) -> CheckResult {
+    let is_full = |row: &Row| matches!(row.decision, Decision::NotAccepting { .. });
+    let passes = |row: &&Row| row.state == State::Up && !row.is_failing;
+    match checks
+        .iter()
+        .find(|row| row.state == State::Down && row.is_failing)
+    {
+        Some(row) => CheckResult::Fails {
+            since: row.since.0,
+            why: row.error.clone().unwrap_or_default(),
+            is_full: is_full(row),
+        },
+        None if !checks.is_empty() && checks.iter().all(passes) => CheckResult::Passes,
+        None => CheckResult::Unknown,
+    }
+}
+
+/// A tag whose backends all have no weight is being given up, unless it is the last one.
+fn closed_tags(tags: &[Tag]) -> Vec<String> {
+    if !tags.iter().any(|tag| tag.is_wanted) {
+        return vec![String::new()];
+    }
+    let closed = tags.iter().filter(|tag| tag.is_wanted && tag.taking == 0);
+    closed.map(|tag| tag.name.clone()).collect()
+}
+
+/// Unless a fault stops every login, only outcomes can tell whether users suffer from it.
+fn warning(objection: Objection) -> ProxyWarning {
+    ProxyWarning {
+        answer: match objection.everybody {
+            CanLogIn::No => Answer::No,
+            CanLogIn::Partly | CanLogIn::Yes => Answer::AtRisk,
+        },
+        text: objection.text,
+        next_command: match objection.look {
+            "" => "homing events".to_owned(),
+            command => command.to_owned(),
+        },
+    }
+}

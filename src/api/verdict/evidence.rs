@@ -1,0 +1,233 @@
+//! What each proxy contributes to the verdict. It goes over the ring as JSON.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use super::document::{Answer, UnknownProxy};
+use super::watched::Watched;
+use crate::ring_report::{MAX_ROW_BYTES, fitting};
+use homing_wire::identity::BackendId;
+use homing_wire::outcomes::{Fault, OutcomeRow, UserSample};
+
+/// Sampled users in the rows of all backends without a failure, and as many in those of the others: 32 KB each.
+const SAMPLED_USERS: usize = 2048;
+/// The fewest users to which a sample is thinned. Such a count may be wrong by half.
+const SMALLEST_SAMPLE: usize = 4;
+/// A proxy that is away for fewer seconds is being upgraded, or is closing the ring.
+const SILENT_AFTER: u64 = 5;
+
+/// Whether a proxy takes part in the tier.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Standing {
+    /// The proxy is in its ring.
+    #[default]
+    Serving,
+    /// An operator has closed the proxy's listeners. It still votes.
+    Draining,
+    /// The proxy has not joined its ring since it started.
+    Starting {
+        /// When the process began, seconds since 1970.
+        since: u64,
+    },
+    /// The proxy has no lease, or the others reject it.
+    Fenced,
+}
+
+/// What the health checks of one proxy say of a backend, TLS apart.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CheckResult {
+    /// All checks pass.
+    Passes,
+    /// There is no check, or its result is changing.
+    Unknown,
+    /// A check has failed often enough to count.
+    Fails {
+        /// When the check began to count as failed, seconds since 1970.
+        since: u64,
+        /// The last failure in words.
+        why: String,
+        /// The backend serves its sessions, and greets no new client.
+        is_full: bool,
+    },
+}
+
+/// Whether the tier relies on a backend.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum BackendUse {
+    /// The backend has users, or gets new ones.
+    InUse,
+    /// Health has taken the backend down, and its users have gone elsewhere.
+    FailedOver,
+    /// The backend is a standby, or an operator has emptied it.
+    Unused,
+}
+
+/// A backend of the ring, as one proxy sees it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackendEvidence {
+    /// The backend's id.
+    pub id: BackendId,
+    /// Whether the tier relies on the backend.
+    pub usage: BackendUse,
+    /// The users whom the user table has there.
+    pub users: u64,
+    /// The result of this proxy's checks.
+    pub check: CheckResult,
+}
+
+/// A fault in a proxy's own state, which shows without any client.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProxyWarning {
+    /// What the fault means for the clients of this proxy.
+    pub answer: Answer,
+    /// The fault in words.
+    pub text: String,
+    /// The command that tells more.
+    pub next_command: String,
+}
+
+/// One proxy's answer to [`ShowVerdict`](super::ShowVerdict). A field that another release lacks is empty.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ProxyEvidence {
+    /// Whether the proxy takes part in the tier.
+    pub standing: Standing,
+    /// The proxy has no listener for mail clients or for Dovecot's processes.
+    pub is_witness: bool,
+    /// The proxy serves only while it reaches a majority.
+    pub has_fencing: bool,
+    /// The recent logins, deliveries and lookups.
+    pub outcomes: Vec<OutcomeRow>,
+    /// Faults that keep clients from being served before they are counted, each with its duration in seconds.
+    pub rejections: Vec<(Fault, u64)>,
+    /// All backends of the ring.
+    pub backends: Vec<BackendEvidence>,
+    /// The tags in use of which no backend accepts new users. The empty name stands for users without a tag.
+    pub closed_tags: Vec<String>,
+    /// Other faults in the proxy's state.
+    pub warnings: Vec<ProxyWarning>,
+    /// Certificates and configured backends.
+    pub watched: Watched,
+}
+
+impl ProxyEvidence {
+    /// Whether clients can use the proxy now.
+    pub(super) fn accepts_clients(&self) -> bool {
+        self.standing == Standing::Serving && !self.is_witness
+    }
+
+    /// Makes the evidence small enough for the ring. What shows no fault is thinned and cut first.
+    #[must_use]
+    pub fn fit(mut self, now: u64) -> ProxyEvidence {
+        let watched = &mut self.watched;
+        watched
+            .certificates
+            .retain(|certificate| certificate.is_due(now) || certificate.is_invalid(now));
+        watched
+            .certificates
+            .sort_by_key(|certificate| (certificate.used_for, certificate.expires));
+        self.backends
+            .sort_by_key(|backend| backend.check == CheckResult::Passes);
+        let mut room = MAX_ROW_BYTES;
+        keep_within(&mut self.warnings, MAX_ROW_BYTES / 32, &mut room);
+        keep_within(&mut self.closed_tags, MAX_ROW_BYTES / 32, &mut room);
+        keep_within(&mut watched.missing_backends, MAX_ROW_BYTES / 32, &mut room);
+        keep_within(&mut watched.certificates, MAX_ROW_BYTES / 8, &mut room);
+        keep_within(&mut watched.tls_failures, MAX_ROW_BYTES / 4, &mut room);
+        keep_within(&mut self.backends, MAX_ROW_BYTES / 3, &mut room);
+        self.thin_outcomes();
+        keep_within(&mut self.outcomes, room, &mut room);
+        self
+    }
+
+    /// Puts the rows of backends with failures first, and divides [`SAMPLED_USERS`] among the rows.
+    fn thin_outcomes(&mut self) {
+        let failures = self
+            .outcomes
+            .iter()
+            .filter(|row| row.outcome.fault().is_some());
+        let troubled = BTreeSet::from_iter(failures.map(|row| row.backend));
+        // A cut must not leave a backend's failures without its successes.
+        let rank = |row: &OutcomeRow| {
+            (
+                !troubled.contains(&row.backend),
+                row.backend,
+                row.outcome.fault(),
+            )
+        };
+        self.outcomes.sort_by_key(rank);
+        for rows in self
+            .outcomes
+            .chunk_by_mut(|one, other| rank(one).0 == rank(other).0)
+        {
+            let capacity =
+                (SAMPLED_USERS / rows.len()).clamp(SMALLEST_SAMPLE, UserSample::CAPACITY);
+            rows.iter_mut().for_each(|row| row.users.thin(capacity));
+        }
+    }
+}
+
+/// Keeps the first rows that fit into `share` bytes of JSON, and takes their size from `room`.
+fn keep_within<T: Serialize>(rows: &mut Vec<T>, share: usize, room: &mut usize) {
+    let mut left = share;
+    *rows = fitting(std::mem::take(rows).into_iter(), &mut left).0;
+    *room -= share - left;
+}
+
+/// All that the verdict is made of.
+#[derive(Clone, Debug, Default)]
+pub struct TierEvidence {
+    /// The proxies that have answered, by name.
+    pub proxies: Vec<(String, ProxyEvidence)>,
+    /// The other proxies. With a time: the ring has not heard the proxy since then.
+    pub unknown: Vec<(UnknownProxy, Option<u64>)>,
+    /// Seconds since 1970.
+    pub now: u64,
+}
+
+impl TierEvidence {
+    /// The proxies that are dead or cut off, each with the time since when. Other unknown ones count as serving.
+    pub(super) fn silent(&self) -> impl Iterator<Item = (&str, u64)> {
+        let unheard = self
+            .unknown
+            .iter()
+            .filter_map(|(unknown, since)| Some((unknown.proxy.as_str(), (*since)?)));
+        unheard.filter(|(_, since)| self.now.saturating_sub(*since) >= SILENT_AFTER)
+    }
+
+    /// How many proxies accept clients, or may do so.
+    pub(super) fn accepting(&self) -> usize {
+        let known = self
+            .proxies
+            .iter()
+            .filter(|(_, evidence)| evidence.accepts_clients());
+        known.count() + self.unknown.len() - self.silent().count()
+    }
+
+    /// The proxies whose view of the backends is current.
+    pub(super) fn members(&self) -> impl Iterator<Item = &(String, ProxyEvidence)> {
+        let is_member = |standing| matches!(standing, Standing::Serving | Standing::Draining);
+        self.proxies
+            .iter()
+            .filter(move |(_, evidence)| is_member(evidence.standing))
+    }
+
+    /// The backends of the ring that are in use, or those that are not.
+    pub(super) fn backends(&self, in_use: bool) -> BTreeSet<BackendId> {
+        let all = self.members().flat_map(|(_, evidence)| &evidence.backends);
+        all.filter(|backend| (backend.usage == BackendUse::InUse) == in_use)
+            .map(|backend| backend.id)
+            .collect()
+    }
+
+    /// The outcomes of all proxies, each with its proxy.
+    pub(super) fn outcomes(&self) -> impl Iterator<Item = (&str, &OutcomeRow)> {
+        let proxies = self.proxies.iter();
+        proxies
+            .flat_map(|(name, evidence)| evidence.outcomes.iter().map(|row| (name.as_str(), row)))
+    }
+}

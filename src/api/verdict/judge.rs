@@ -1,0 +1,196 @@
+//! Joins the symptoms of all rules into one verdict.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::document::{Answer, Cause, Condition, Culprit, CulpritKind, Finding, Verdict};
+use super::evidence::TierEvidence;
+use super::outcomes::{FAILING_PER_SERVED, is_delivery, users_with};
+use super::symptom::{Place, Symptom};
+use super::{backends, certificates, outcomes, proxies, text, tls_checks};
+use homing_wire::outcomes::{HOLD, UserOutcome, UserSample};
+
+/// Most findings in a verdict. The conditions of backends and proxies are always complete.
+const MAX_FINDINGS: usize = 32;
+
+/// Judges the tier. `None`: no proxy has answered.
+///
+/// `previous` is the verdict of a moment ago. A fault of that verdict keeps its time, and has a lower threshold.
+pub fn judge(tier: &TierEvidence, previous: Option<&Verdict>) -> Option<Verdict> {
+    if tier.proxies.is_empty() {
+        return None;
+    }
+    let mut symptoms = outcomes::symptoms(tier, previous);
+    symptoms.extend(backends::symptoms(tier));
+    symptoms.extend(tls_checks::symptoms(tier));
+    symptoms.extend(proxies::symptoms(tier));
+    symptoms.extend(certificates::symptoms(tier));
+    let worst = if is_total_outage(&symptoms, tier) {
+        Answer::No
+    } else {
+        Answer::Partly
+    };
+    let mut findings = findings(&symptoms, worst);
+    for finding in &mut findings {
+        let earlier =
+            previous.and_then(|verdict| verdict.finding(finding.cause, finding.culprits.first()));
+        finding.since = finding
+            .since
+            .into_iter()
+            .chain(earlier.and_then(|earlier| earlier.since))
+            .min();
+    }
+    let answer = findings
+        .first()
+        .map_or(Answer::Yes, |finding| finding.answer);
+    let decisive = findings
+        .iter()
+        .filter(|finding| finding.answer == answer && answer != Answer::Yes);
+    let unknown_proxies = Vec::from_iter(tier.unknown.iter().map(|(unknown, _)| unknown.clone()));
+    Some(Verdict {
+        answer,
+        summary: text::summary(answer, &findings, &unknown_proxies, tier.now),
+        affected_users: affected_users(&Vec::from_iter(&symptoms)),
+        since: decisive.filter_map(|finding| finding.since).min(),
+        at: tier.now,
+        backends: conditions(&symptoms, CulpritKind::Backend),
+        proxies: conditions(&symptoms, CulpritKind::Proxy),
+        findings,
+        unknown_proxies,
+    })
+}
+
+/// Whether logins have stopped at all backends or at all proxies, and nearly nobody gets in.
+///
+/// Some places may have no clients just now. So most of them suffice, if users are seen to fail.
+fn is_total_outage(symptoms: &[Symptom<'_>], tier: &TierEvidence) -> bool {
+    let fatal = Vec::from_iter(
+        symptoms
+            .iter()
+            .filter(|symptom| symptom.answer == Answer::No),
+    );
+    let places = BTreeSet::from_iter(fatal.iter().map(|symptom| symptom.place));
+    if tier.accepting() == 0 || places.contains(&Place::Tier) {
+        return true;
+    }
+    let failing = UserSample::union(fatal.iter().map(|symptom| &symptom.failing)).count();
+    let are_all = |stopped: usize, all: usize| {
+        stopped > 0 && (stopped >= all || failing > 0 && 2 * stopped > all)
+    };
+    let backends = places
+        .iter()
+        .filter(|place| matches!(place, Place::Backend(_)))
+        .count();
+    let proxies = tier.proxies.iter();
+    let proxies = proxies.filter(|(name, evidence)| {
+        evidence.accepts_clients() && places.contains(&Place::Proxy(name))
+    });
+    let stops_backends = are_all(backends, tier.backends(true).len());
+    let stops_proxies = are_all(proxies.count(), tier.accepting());
+
+    // A lookup for Dovecot's processes succeeds even if its backend is dead.
+    let logins = tier.outcomes().filter(|(_, row)| {
+        !is_delivery(&row.protocol) && (row.backend.is_some() || !stops_backends)
+    });
+    let served = users_with(UserOutcome::Served, logins);
+    let began = fatal.iter().filter_map(|symptom| symptom.since).max();
+    let duration = began.map_or(HOLD, |began| tier.now.saturating_sub(began));
+    let still_served = served.within(duration.min(served.period())).count();
+    (stops_backends || stops_proxies) && still_served * FAILING_PER_SERVED <= failing
+}
+
+/// One finding for the symptoms that read alike, the worst first. None is worse than `worst`.
+fn findings(symptoms: &[Symptom<'_>], worst: Answer) -> Vec<Finding> {
+    let mut alike = BTreeMap::<_, Vec<_>>::new();
+    for symptom in symptoms {
+        let kind = symptom.place.culprit().map(|culprit| culprit.kind);
+        // In these the detail names the fault. Elsewhere it is an example.
+        let is_specific = matches!(
+            symptom.cause,
+            Cause::ProxyWarning | Cause::CertificateInvalid | Cause::CertificateExpires
+        );
+        let subject = is_specific.then_some(&symptom.detail);
+        alike
+            .entry((symptom.cause, kind, symptom.template, subject))
+            .or_default()
+            .push(symptom);
+    }
+    let mut findings = Vec::from_iter(
+        alike
+            .values()
+            .filter_map(|symptoms| finding(symptoms, worst)),
+    );
+    findings.sort_by_key(|finding| Reverse(finding.answer));
+    findings.truncate(MAX_FINDINGS);
+    findings
+}
+
+fn finding(symptoms: &[&Symptom<'_>], worst: Answer) -> Option<Finding> {
+    let leading = leading(symptoms)?;
+    let places = BTreeSet::from_iter(symptoms.iter().map(|symptom| symptom.place));
+    let culprits = Vec::from_iter(places.into_iter().filter_map(Place::culprit));
+    Some(Finding {
+        answer: leading.answer.min(worst),
+        cause: leading.cause,
+        affected_users: affected_users(symptoms),
+        since: symptoms.iter().filter_map(|symptom| symptom.since).min(),
+        text: text::sentence(leading.template, &culprits, symptoms),
+        next_command: leading.next_command.clone(),
+        culprits,
+    })
+}
+
+/// The worst symptom, and of equally bad ones the cause before its effects.
+fn leading<'a>(symptoms: &[&'a Symptom<'a>]) -> Option<&'a Symptom<'a>> {
+    symptoms
+        .iter()
+        .copied()
+        .min_by_key(|symptom| (Reverse(symptom.answer), symptom.cause))
+}
+
+/// The users who were seen to fail, or those who live at dead backends if they are more.
+fn affected_users(symptoms: &[&Symptom<'_>]) -> u64 {
+    let failing = UserSample::union(symptoms.iter().map(|symptom| &symptom.failing));
+    let stranding = symptoms.iter().filter(|symptom| symptom.stranded > 0);
+    let stranded = BTreeMap::from_iter(stranding.map(|symptom| (symptom.place, symptom.stranded)));
+    stranded
+        .into_values()
+        .fold(0, u64::saturating_add)
+        .max(failing.count())
+}
+
+fn conditions(symptoms: &[Symptom<'_>], kind: CulpritKind) -> Vec<Condition> {
+    let mut by_place = BTreeMap::<_, Vec<_>>::new();
+    for symptom in symptoms
+        .iter()
+        .filter(|symptom| symptom.answer != Answer::Yes)
+    {
+        by_place.entry(symptom.place).or_default().push(symptom);
+    }
+    let conditions = by_place.values().filter_map(|symptoms| {
+        let leading = leading(symptoms)?;
+        let culprit = leading
+            .place
+            .culprit()
+            .filter(|culprit| culprit.kind == kind)?;
+        Some(Condition {
+            name: culprit.name,
+            answer: leading.answer,
+            cause: leading.cause,
+            label: leading.cause.label().to_owned(),
+            affected_users: affected_users(symptoms),
+        })
+    });
+    conditions.collect()
+}
+
+impl Verdict {
+    /// The finding with this cause and culprit, if users suffer from it.
+    pub(super) fn finding(&self, cause: Cause, culprit: Option<&Culprit>) -> Option<&Finding> {
+        self.findings.iter().find(|finding| {
+            finding.cause == cause
+                && finding.affected_users > 0
+                && culprit.is_some_and(|culprit| finding.culprits.contains(culprit))
+        })
+    }
+}

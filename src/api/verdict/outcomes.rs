@@ -1,0 +1,265 @@
+//! The rules for real logins and deliveries: when failing users are a fault, and whose fault.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::document::{Answer, Verdict};
+use super::evidence::TierEvidence;
+use super::symptom::{Place, Symptom};
+use homing_mail::routed::RoutedProtocol;
+use homing_wire::identity::BackendId;
+use homing_wire::outcomes::{Fault, HOLD, OutcomeRow, UserOutcome, UserSample};
+
+/// One mailbox is never a fault of the tier.
+const FEWEST_USERS: u64 = 2;
+/// Failing users are a fault if they reach one of these numbers, and its percentage of the active users.
+/// A fault that was found lasts until they are below half of that.
+const THRESHOLDS: [(u64, u64); 2] = [(FEWEST_USERS, 20), (20, 5)];
+/// Where this many users were served within the window, a pause of [`TELLING_PAUSE`] seconds is no chance.
+const STEADY_USERS: u64 = 10;
+const TELLING_PAUSE: u64 = 2 * HOLD;
+/// Nearly nobody is served if this many users fail for each one who is.
+pub(super) const FAILING_PER_SERVED: u64 = 10;
+
+/// An outcome row, and the proxy that has reported it.
+type Reported<'a> = (&'a str, &'a OutcomeRow);
+
+/// The rows of one protocol at one backend or proxy.
+struct Scope<'a> {
+    place: Place<'a>,
+    protocol: &'a str,
+    rows: Vec<Reported<'a>>,
+}
+
+/// The seconds since each sampled user was served, anywhere in the tier. The key is the protocol and the user.
+type LastServed<'a> = BTreeMap<(&'a str, u32), u64>;
+
+/// The users of a scope who have one fault.
+struct Tally<'a> {
+    symptom: Symptom<'a>,
+    /// The failing and the served users together.
+    active: u64,
+}
+
+/// The faults that users have met.
+pub(super) fn symptoms<'a>(tier: &'a TierEvidence, previous: Option<&Verdict>) -> Vec<Symptom<'a>> {
+    let last_served = last_served(tier);
+    let mut found = Vec::new();
+    let mut lone_users = BTreeMap::<Fault, Vec<Symptom<'a>>>::new();
+    for scope in scopes(tier) {
+        for fault in scope.faults() {
+            let paths = scope.broken_paths(fault);
+            for scope in paths.iter().chain(paths.is_empty().then_some(&scope)) {
+                let tally = scope.tally(fault, &last_served, tier.now);
+                if tally.is_fault(previous) {
+                    found.push(tally.symptom);
+                } else if tally.active == 1 && !tally.symptom.failing.is_empty() {
+                    lone_users.entry(fault).or_default().push(tally.symptom);
+                }
+            }
+        }
+    }
+    for (fault, symptoms) in lone_users {
+        let alike = found.iter().filter(|symptom| symptom.cause == fault.into());
+        if are_a_fault_together(alike.chain(&symptoms), tier) {
+            found.extend(symptoms);
+        }
+    }
+    found
+}
+
+/// At a small site each backend or proxy may see just one of the users who fail. They count as a share of the tier.
+fn are_a_fault_together<'a>(
+    symptoms: impl Iterator<Item = &'a Symptom<'a>>,
+    tier: &TierEvidence,
+) -> bool {
+    let failing = UserSample::union(symptoms.map(|symptom| &symptom.failing));
+    let served = users_with(UserOutcome::Served, tier.outcomes());
+    reaches_threshold(
+        failing.count(),
+        UserSample::union([&failing, &served]).count(),
+    )
+}
+
+fn reaches_threshold(failing: u64, active: u64) -> bool {
+    THRESHOLDS
+        .iter()
+        .any(|&(users, percent)| failing >= users && failing * 100 >= active * percent)
+}
+
+/// The distinct users of the rows that have this outcome.
+pub(super) fn users_with<'a>(
+    outcome: UserOutcome,
+    rows: impl Iterator<Item = Reported<'a>>,
+) -> UserSample {
+    UserSample::union(
+        rows.filter(|(_, row)| row.outcome == outcome)
+            .map(|(_, row)| &row.users),
+    )
+}
+
+pub(super) fn is_delivery(protocol: &str) -> bool {
+    protocol == RoutedProtocol::Lmtp.name()
+}
+
+/// The backend that is to blame for the failures of a row. `None`: the proxy is.
+fn blamed_backend(row: &OutcomeRow) -> Option<BackendId> {
+    match row.outcome.fault()? {
+        Fault::BackendTls
+        | Fault::BackendUnreachable
+        | Fault::BackendError
+        | Fault::Deferred
+        | Fault::Slow => row.backend,
+        _ => None,
+    }
+}
+
+fn last_served(tier: &TierEvidence) -> LastServed<'_> {
+    let mut ages = LastServed::new();
+    for (_, row) in tier
+        .outcomes()
+        .filter(|(_, row)| row.outcome == UserOutcome::Served)
+    {
+        for (user, age) in row.users.ages() {
+            let lowest = ages.entry((row.protocol.as_str(), user)).or_insert(age);
+            *lowest = age.min(*lowest);
+        }
+    }
+    ages
+}
+
+/// A success counts for its backend and for its proxy, and a failure for one of them. A failover is a repair.
+fn scopes(tier: &TierEvidence) -> impl Iterator<Item = Scope<'_>> {
+    let vacated = tier.backends(false);
+    let mut scopes = BTreeMap::<_, Vec<_>>::new();
+    for (proxy, row) in tier.outcomes() {
+        let mut add = |place| {
+            scopes
+                .entry((place, row.protocol.as_str()))
+                .or_default()
+                .push((proxy, row))
+        };
+        match blamed_backend(row) {
+            Some(backend) if vacated.contains(&backend) && row.users.within(HOLD).is_empty() => {}
+            Some(backend) => add(Place::Backend(backend)),
+            None => add(Place::Proxy(proxy)),
+        }
+        if let (UserOutcome::Served, Some(backend)) = (row.outcome, row.backend) {
+            add(Place::Backend(backend));
+        }
+    }
+    scopes.into_iter().map(|((place, protocol), rows)| Scope {
+        place,
+        protocol,
+        rows,
+    })
+}
+
+impl<'a> Scope<'a> {
+    fn faults(&self) -> BTreeSet<Fault> {
+        self.rows
+            .iter()
+            .filter_map(|(_, row)| row.outcome.fault())
+            .collect()
+    }
+
+    fn failures(&self, fault: Fault) -> impl Iterator<Item = Reported<'a>> {
+        self.rows
+            .iter()
+            .copied()
+            .filter(move |(_, row)| row.outcome.fault() == Some(fault))
+    }
+
+    /// For how many seconds users have had the fault.
+    fn duration(&self, fault: Fault) -> u64 {
+        self.failures(fault)
+            .map(|(_, row)| row.duration)
+            .max()
+            .unwrap_or(0)
+    }
+
+    /// A scope for each proxy that cannot use this backend while at least as many others do. A route, a firewall or a
+    /// CA file of that proxy is then at fault.
+    fn broken_paths(&self, fault: Fault) -> Vec<Scope<'a>> {
+        let duration = self.duration(fault);
+        let failing = BTreeSet::from_iter(self.failures(fault).map(|(proxy, _)| proxy));
+        let working = self.rows.iter().filter(|(proxy, row)| {
+            row.outcome == UserOutcome::Served
+                && !failing.contains(proxy)
+                && !row.users.within(duration).is_empty()
+        });
+        if !matches!(fault, Fault::BackendTls | Fault::BackendUnreachable)
+            || working.count() < failing.len()
+        {
+            return Vec::new();
+        }
+        let of_proxy = |proxy: &'a str| Scope {
+            place: Place::Proxy(proxy),
+            protocol: self.protocol,
+            rows: self
+                .rows
+                .iter()
+                .copied()
+                .filter(|(reporter, _)| *reporter == proxy)
+                .collect(),
+        };
+        failing.into_iter().map(of_proxy).collect()
+    }
+
+    fn tally(&self, fault: Fault, last_served: &LastServed<'a>, now: u64) -> Tally<'a> {
+        let users = |outcome| users_with(outcome, self.rows.iter().copied());
+        let served = users(UserOutcome::Served);
+        let mut failed = users(UserOutcome::Failed(fault));
+        let duration = self.duration(fault);
+        if counts_unproven_names(fault, &served, duration) {
+            failed = UserSample::union([&failed, &users(UserOutcome::FailedUnproven(fault))]);
+        }
+        let period = UserSample::union([&failed, &served]).period();
+        let has_recovered = |user, age| {
+            last_served
+                .get(&(self.protocol, user))
+                .is_some_and(|served| *served < age)
+        };
+        let failing =
+            failed.filter(|user, age| age < HOLD || age < period && !has_recovered(user, age));
+        let served = served.within(period);
+        let stops_logins = !is_delivery(self.protocol)
+            && fault != Fault::Slow
+            && served.within(duration).count() * FAILING_PER_SERVED <= failing.count();
+        let answer = if stops_logins {
+            Answer::No
+        } else {
+            Answer::Partly
+        };
+        Tally {
+            active: UserSample::union([&failing, &served]).count(),
+            symptom: Symptom {
+                protocol: Some(self.protocol),
+                failing,
+                ..Symptom::of_fault(self.place, answer, fault, now.saturating_sub(duration))
+            },
+        }
+    }
+}
+
+/// Whether names count that the user table does not know. After a restart, or in a long outage, it knows nobody.
+/// So they count while nobody is served. A stranger who fills a queue or a limit with invented names never does.
+fn counts_unproven_names(fault: Fault, served: &UserSample, duration: u64) -> bool {
+    match fault {
+        Fault::Slow | Fault::Limit => false,
+        // No name can cause these.
+        Fault::BackendTls | Fault::Fenced => served.within(duration).is_empty(),
+        _ if served.count() >= STEADY_USERS => served.within(TELLING_PAUSE).is_empty(),
+        _ => served.is_empty(),
+    }
+}
+
+impl Tally<'_> {
+    fn is_fault(&self, previous: Option<&Verdict>) -> bool {
+        let failing = self.symptom.failing.count();
+        let earlier = previous.and_then(|verdict| {
+            verdict.finding(self.symptom.cause, self.symptom.place.culprit().as_ref())
+        });
+        let weight = if earlier.is_some() { 2 } else { 1 };
+        failing >= FEWEST_USERS && reaches_threshold(weight * failing, self.active)
+    }
+}

@@ -1,0 +1,148 @@
+//! The rules for the proxies and their ring.
+
+use super::document::{Answer, Cause};
+use super::evidence::{ProxyEvidence, Standing, TierEvidence};
+use super::symptom::{PROXIES, Place, Symptom};
+use homing_wire::outcomes::Fault;
+
+/// A proxy has joined its ring sooner, in seconds. It searches for the others for 20.
+const START_TIME: u64 = 30;
+
+/// The faults of proxies that show without any client.
+pub(super) fn symptoms(tier: &TierEvidence) -> Vec<Symptom<'_>> {
+    let mut found = Vec::from_iter(redundancy(tier));
+    for (name, evidence) in &tier.proxies {
+        found.extend(standing(Place::Proxy(name), evidence, tier));
+        found.extend(own_faults(Place::Proxy(name), evidence, tier.now));
+    }
+    found.extend(tier.silent().map(|(proxy, since)| Symptom {
+        since: Some(since),
+        ..Symptom::new(
+            Place::Proxy(proxy),
+            Answer::AtRisk,
+            Cause::ProxySilent,
+            "nothing is heard from {}",
+            PROXIES,
+        )
+    }));
+    found
+}
+
+/// A proxy that does not serve is a risk while another one does: a load balancer sends the clients there.
+fn standing<'a>(
+    place: Place<'a>,
+    evidence: &ProxyEvidence,
+    tier: &TierEvidence,
+) -> Option<Symptom<'a>> {
+    let is_last = tier.accepting() == 0;
+    let answer = if is_last { Answer::No } else { Answer::AtRisk };
+    match evidence.standing {
+        Standing::Fenced => Some(Symptom {
+            since: None,
+            ..Symptom::of_fault(place, answer, Fault::Fenced, tier.now)
+        }),
+        Standing::Starting { since } if is_last || tier.now.saturating_sub(since) > START_TIME => {
+            Some(Symptom {
+                since: Some(since),
+                ..Symptom::new(
+                    place,
+                    answer,
+                    Cause::RingStalled,
+                    "the ring has not formed yet at {}",
+                    PROXIES,
+                )
+            })
+        }
+        Standing::Draining if is_last => {
+            let template = "no proxy accepts clients after the drain of {}";
+            Some(Symptom::new(
+                place,
+                answer,
+                Cause::NoProxy,
+                template,
+                "homing proxy resume",
+            ))
+        }
+        Standing::Serving if is_last => {
+            let template = "only a witness is in service: {}";
+            Some(Symptom::new(
+                place,
+                answer,
+                Cause::NoProxy,
+                template,
+                PROXIES,
+            ))
+        }
+        Standing::Serving | Standing::Draining | Standing::Starting { .. } => None,
+    }
+}
+
+fn own_faults<'a>(
+    place: Place<'a>,
+    evidence: &'a ProxyEvidence,
+    now: u64,
+) -> impl Iterator<Item = Symptom<'a>> {
+    let worst = if evidence.accepts_clients() {
+        Answer::No
+    } else {
+        Answer::AtRisk
+    };
+    let rejections = evidence.rejections.iter().map(move |&(fault, duration)| {
+        let answer = if fault == Fault::Auth {
+            Answer::No
+        } else {
+            Answer::Partly
+        };
+        Symptom::of_fault(
+            place,
+            answer.min(worst),
+            fault,
+            now.saturating_sub(duration),
+        )
+    });
+    let warnings = evidence.warnings.iter().map(move |warning| Symptom {
+        detail: warning.text.clone(),
+        ..Symptom::new(
+            place,
+            warning.answer.min(worst),
+            Cause::ProxyWarning,
+            "{}",
+            &warning.next_command,
+        )
+    });
+    rejections.chain(warnings)
+}
+
+/// Whether the loss of one more proxy would stop the tier. A site with one proxy for its clients has chosen that.
+fn redundancy(tier: &TierEvidence) -> Option<Symptom<'_>> {
+    let all = tier.proxies.len() + tier.unknown.len();
+    let witnesses = tier
+        .proxies
+        .iter()
+        .filter(|(_, evidence)| evidence.is_witness)
+        .count();
+    let voters = tier.members().count() + tier.unknown.len() - tier.silent().count();
+    let has_fencing = tier
+        .proxies
+        .iter()
+        .any(|(_, evidence)| evidence.has_fencing);
+    let detail = match tier.accepting() {
+        0 => return None,
+        1 if all - witnesses > 1 => "only one accepts clients".to_owned(),
+        _ if has_fencing && all > 1 && 2 * (voters - 1) <= all => {
+            format!("{voters} of {all} are in the ring, and fencing needs a majority")
+        }
+        _ => return None,
+    };
+    let template = "the loss of one more proxy would stop the tier";
+    Some(Symptom {
+        detail,
+        ..Symptom::new(
+            Place::Tier,
+            Answer::AtRisk,
+            Cause::NoRedundancy,
+            template,
+            PROXIES,
+        )
+    })
+}

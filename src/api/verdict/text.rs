@@ -1,0 +1,71 @@
+//! The verdict in words.
+
+use std::collections::BTreeSet;
+
+use super::document::{Answer, Culprit, CulpritKind, Finding, UnknownProxy};
+use super::symptom::Symptom;
+use crate::ring_report::NoAnswer;
+use homing_wire::words::{counted, first_few, rough_duration};
+
+impl Finding {
+    /// The finding in one line: its text, users, duration and next command. `now`: seconds since 1970.
+    pub fn line(&self, now: u64) -> String {
+        let users = (self.affected_users > 0).then(|| counted(self.affected_users, "user"));
+        let duration = self
+            .since
+            .map(|since| rough_duration(now.saturating_sub(since)));
+        let extent = match (users, duration) {
+            (Some(users), Some(duration)) => format!("; {users} affected, for {duration}"),
+            (Some(users), None) => format!("; {users} affected"),
+            (None, Some(duration)) => format!("; for {duration}"),
+            (None, None) => String::new(),
+        };
+        format!("{}{extent}. Next: {}", self.text, self.next_command)
+    }
+}
+
+/// The one line of a verdict.
+pub(super) fn summary(
+    answer: Answer,
+    findings: &[Finding],
+    unknown: &[UnknownProxy],
+    now: u64,
+) -> String {
+    let mut line = answer.phrase().to_owned();
+    if let Some(first) = findings.first().filter(|_| answer != Answer::Yes) {
+        line += &format!(": {}", first.line(now));
+    }
+    let named = Vec::from_iter(
+        unknown
+            .iter()
+            .map(|UnknownProxy { proxy, reason }| match reason {
+                NoAnswer::Unsupported => format!("{proxy} is older"),
+                NoAnswer::Timeout => format!("{proxy} is silent"),
+                NoAnswer::Invalid => format!("{proxy} is unreadable"),
+            }),
+    );
+    if !named.is_empty() {
+        line += &format!(" (unknown: proxy {})", first_few(&named, ", "));
+    }
+    line
+}
+
+/// The text of a finding. A detail may quote a backend or a certificate, so control characters are replaced.
+pub(super) fn sentence(template: &str, culprits: &[Culprit], symptoms: &[&Symptom<'_>]) -> String {
+    let noun = match (culprits.first().map(|culprit| culprit.kind), culprits.len()) {
+        (Some(CulpritKind::Backend), 1) => "backend",
+        (Some(CulpritKind::Backend), _) => "backends",
+        (_, 1) => "proxy",
+        _ => "proxies",
+    };
+    let names = Vec::from_iter(culprits.iter().map(|culprit| &culprit.name));
+    let mut text = template.replace("{}", &format!("{noun} {}", first_few(&names, ", ")));
+    let protocols = BTreeSet::from_iter(symptoms.iter().filter_map(|symptom| symptom.protocol));
+    if !protocols.is_empty() {
+        text += &format!(" ({})", Vec::from_iter(protocols).join(", "));
+    }
+    if let Some(symptom) = symptoms.iter().find(|symptom| !symptom.detail.is_empty()) {
+        text += &format!(": {}", symptom.detail);
+    }
+    text.replace(char::is_control, " ")
+}

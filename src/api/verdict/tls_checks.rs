@@ -1,0 +1,85 @@
+//! The rules for checks that use TLS as logins and deliveries do.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::document::Answer;
+use super::evidence::{ProxyEvidence, TierEvidence};
+use super::outcomes::is_delivery;
+use super::symptom::{CERTIFICATES, Place, Symptom};
+use super::watched::{CheckedService, TlsCheckFailure};
+use homing_wire::outcomes::{Fault, OutcomeRow, UserOutcome};
+
+/// The servers with which TLS fails. A proxy is at fault if most others have no such failure.
+pub(super) fn symptoms(tier: &TierEvidence) -> Vec<Symptom<'_>> {
+    let checkers = Vec::from_iter(tier.members().filter(|(_, evidence)| !evidence.is_witness));
+    let vacated = tier.backends(false);
+    let mut by_server = BTreeMap::<_, Vec<_>>::new();
+    for (proxy, evidence) in checkers.iter().copied() {
+        for failure in &evidence.watched.tls_failures {
+            by_server
+                .entry((failure.backend, failure.service))
+                .or_default()
+                .push((proxy.as_str(), evidence, failure));
+        }
+    }
+    let mut found = Vec::new();
+    for ((server, _), reports) in by_server {
+        let reporters = BTreeSet::from_iter(reports.iter().map(|(proxy, ..)| proxy));
+        let is_local = 2 * reporters.len() < checkers.len();
+        let is_harmless = vacated.contains(&server)
+            || reports
+                .iter()
+                .any(|(_, evidence, failure)| is_refuted(failure, evidence, tier.now));
+        for (proxy, evidence, failure) in reports {
+            let mut symptom = symptom(failure, proxy, is_local);
+            if is_harmless || !evidence.accepts_clients() {
+                symptom.answer = Answer::AtRisk;
+            } else if symptom.place == Place::Backend(server) && symptom.answer >= Answer::Partly {
+                let backend = evidence
+                    .backends
+                    .iter()
+                    .find(|backend| backend.id == server);
+                symptom.stranded = backend.map_or(0, |backend| backend.users);
+            }
+            found.push(symptom);
+        }
+    }
+    found
+}
+
+fn symptom<'a>(failure: &TlsCheckFailure, proxy: &'a str, is_local: bool) -> Symptom<'a> {
+    let TlsCheckFailure {
+        backend,
+        service,
+        since,
+        why,
+    } = failure;
+    let (answer, fault) = match service {
+        CheckedService::AuthServer => (Answer::No, Fault::Auth),
+        CheckedService::Logins if !is_local => (Answer::No, Fault::BackendTls),
+        CheckedService::Logins | CheckedService::Deliveries | CheckedService::Relay => {
+            (Answer::Partly, Fault::BackendTls)
+        }
+        CheckedService::Doveadm => (Answer::AtRisk, Fault::BackendTls),
+    };
+    let (place, detail) = match is_local || fault == Fault::Auth {
+        true => (Place::Proxy(proxy), format!("{backend}: {why}")),
+        false => (Place::Backend(*backend), why.clone()),
+    };
+    Symptom {
+        detail,
+        next_command: CERTIFICATES.to_owned(),
+        ..Symptom::of_fault(place, answer, fault, *since)
+    }
+}
+
+/// Whether users were served although the check fails. An auth service may route them with other TLS settings.
+fn is_refuted(failure: &TlsCheckFailure, evidence: &ProxyEvidence, now: u64) -> bool {
+    let needs_server = |row: &&OutcomeRow| {
+        (row.backend == Some(failure.backend) || failure.service == CheckedService::AuthServer)
+            && is_delivery(&row.protocol) == (failure.service == CheckedService::Deliveries)
+    };
+    let duration = now.saturating_sub(failure.since);
+    let mut rows = evidence.outcomes.iter().filter(needs_server);
+    rows.any(|row| row.outcome == UserOutcome::Served && !row.users.within(duration).is_empty())
+}

@@ -1,0 +1,341 @@
+//! The users whom this proxy has served or failed in the last minute, for the verdict of the tier.
+//!
+//! Memory does not depend on the number of users: each backend, protocol and outcome has a few samples of fixed size.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use homing_wire::identity::BackendId;
+use homing_wire::outcomes::{
+    Fault, HOLD, OutcomeRow, StoredOnset, UserOutcome, UserSample, WINDOW,
+};
+
+use crate::failures::{Reason, Trouble};
+use crate::{DelayReason, Mono, Refusal};
+
+/// The time that one sample covers.
+const SLICE: u64 = HOLD * Mono::SECOND;
+/// Most backends in a log. A passdb can name any number of them.
+const MAX_BACKENDS: usize = 1024;
+/// A backend's fault is over after this time without a failure, even if nobody was served there meanwhile.
+const BACKEND_PAUSE: u64 = 900 * Mono::SECOND;
+/// A fault without a backend is over after this time without a failure. Successes are counted at their backends.
+const PROXY_PAUSE: u64 = 60 * Mono::SECOND;
+/// A fault is over when this many users are served for each one who fails. Some mailbox is always broken.
+const SERVED_PER_FAILURE: u64 = 50;
+
+impl Reason {
+    /// What the failure counts as in the verdict. `None`: the client has caused it, or an operator has wanted it.
+    pub fn fault(self) -> Option<Fault> {
+        Some(match self {
+            Reason::Credentials
+            | Reason::ClientNoTls
+            | Reason::ClientLeft
+            | Reason::ClientRequest => return None,
+            Reason::Home(fault) if fault.is_intended() => return None,
+            Reason::Home(_) | Reason::TimedOut(DelayReason::Home) => Fault::UserMap,
+            Reason::TimedOut(DelayReason::NoBackend) | Reason::Refused(Refusal::NoSuchTag) => {
+                Fault::NoBackend
+            }
+            Reason::TimedOut(_) | Reason::Backend(Trouble::Placement) => Fault::Ring,
+            Reason::Refused(_) | Reason::Crowded | Reason::ConnectionLimit => Fault::Limit,
+            Reason::Auth | Reason::Misconfigured => Fault::Auth,
+            Reason::Backend(Trouble::Certificate | Trouble::NoTls) => Fault::BackendTls,
+            Reason::Backend(Trouble::Connection) => Fault::BackendUnreachable,
+            Reason::Backend(Trouble::Other) => Fault::BackendError,
+            Reason::Fenced => Fault::Fenced,
+            Reason::Spool => Fault::Spool,
+        })
+    }
+}
+
+/// One login, delivery or lookup.
+#[derive(Clone, Copy, Debug)]
+pub struct Attempt {
+    /// A hash that all proxies have for this user.
+    pub user: u32,
+    /// `None`: no backend was involved.
+    pub backend: Option<BackendId>,
+    /// `imap`, `lmtp` and so on.
+    pub protocol: &'static str,
+}
+
+/// Says which users a sample still takes, so that a busy caller can skip the others. The default takes all.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct SampleGate {
+    limit: u32,
+    until: Mono,
+}
+
+impl SampleGate {
+    /// Whether recording `user` may change the sample.
+    #[inline]
+    pub fn admits(self, user: u32, now: Mono) -> bool {
+        user <= self.limit || now >= self.until
+    }
+}
+
+/// The first and the latest of a series of failures.
+#[derive(Clone, Copy, Debug)]
+struct Streak {
+    first: Mono,
+    last: Mono,
+}
+
+impl Streak {
+    fn new(now: Mono) -> Streak {
+        Streak {
+            first: now,
+            last: now,
+        }
+    }
+
+    /// Adds a failure, which begins a new series after a `pause`.
+    fn extend(&mut self, now: Mono, pause: u64) {
+        if now.since(self.last) >= pause {
+            self.first = now;
+        }
+        self.last = now;
+    }
+}
+
+/// The users with the smallest hashes among those with one outcome in one [`SLICE`].
+#[derive(Clone, Debug)]
+struct Slice {
+    outcome: UserOutcome,
+    gate: SampleGate,
+    /// When each user was last seen. Sorted by hash.
+    users: Vec<(u32, Mono)>,
+}
+
+impl Slice {
+    fn add(&mut self, user: u32, now: Mono) -> SampleGate {
+        if user <= self.gate.limit {
+            match self.users.binary_search_by_key(&user, |(known, _)| *known) {
+                Ok(index) => self.users[index].1 = now,
+                Err(index) => self.users.insert(index, (user, now)),
+            }
+            if self.users.len() == UserSample::CAPACITY
+                && let Some((dropped, _)) = self.users.pop()
+            {
+                self.gate.limit = dropped - 1;
+            }
+        }
+        self.gate
+    }
+
+    fn sample(&self, now: Mono) -> UserSample {
+        let age = |&(user, seen): &(u32, Mono)| (user, now.since(seen) / Mono::SECOND);
+        UserSample::new(self.gate.limit, self.users.iter().map(age).collect())
+    }
+}
+
+/// The outcomes of one protocol at one backend.
+#[derive(Clone, Debug)]
+struct ServiceLog {
+    protocol: String,
+    /// The newest first.
+    slices: VecDeque<Slice>,
+    faults: BTreeMap<Fault, Streak>,
+}
+
+impl ServiceLog {
+    fn add(&mut self, user: u32, outcome: UserOutcome, now: Mono) -> SampleGate {
+        let latest = self
+            .slices
+            .iter_mut()
+            .find(|slice| slice.outcome == outcome);
+        match latest.filter(|slice| now < slice.gate.until) {
+            Some(slice) => slice.add(user, now),
+            None => self.begin_slice(outcome, now).add(user, now),
+        }
+    }
+
+    #[cold]
+    fn begin_slice(&mut self, outcome: UserOutcome, now: Mono) -> &mut Slice {
+        self.expire(now);
+        self.slices.push_front(Slice {
+            outcome,
+            gate: SampleGate {
+                limit: u32::MAX,
+                until: now.after(SLICE),
+            },
+            users: Vec::new(),
+        });
+        &mut self.slices[0]
+    }
+
+    /// Forgets old slices, and faults that are over.
+    fn expire(&mut self, now: Mono) {
+        self.slices
+            .retain(|slice| now.since(slice.gate.until) < WINDOW * Mono::SECOND);
+        let mut faults = std::mem::take(&mut self.faults);
+        faults.retain(|fault, streak| {
+            now.since(streak.last) < BACKEND_PAUSE && !self.is_over(*fault, *streak, now)
+        });
+        self.faults = faults;
+    }
+
+    /// Whether users are served, and hardly anybody who exists has the fault.
+    fn is_over(&self, fault: Fault, streak: Streak, now: Mono) -> bool {
+        let duration = now.since(streak.first) / Mono::SECOND;
+        let users = |outcome| self.sample(outcome, duration.min(WINDOW), now).count();
+        let others_failing = users(UserOutcome::Failed(fault)).saturating_sub(1);
+        duration >= HOLD && users(UserOutcome::Served) > others_failing * SERVED_PER_FAILURE
+    }
+
+    fn sample(&self, outcome: UserOutcome, seconds: u64, now: Mono) -> UserSample {
+        let slices = self.slices.iter().filter(|slice| slice.outcome == outcome);
+        UserSample::union(&Vec::from_iter(
+            slices.map(|slice| slice.sample(now).within(seconds)),
+        ))
+    }
+
+    fn rows(&self, backend: Option<BackendId>, now: Mono) -> Vec<OutcomeRow> {
+        let mut rows = Vec::<OutcomeRow>::new();
+        for &Slice { outcome, .. } in &self.slices {
+            if rows.iter().any(|row| row.outcome == outcome) {
+                continue;
+            }
+            let period = self.sample(outcome, WINDOW, now).period();
+            let mut users = self.sample(outcome, period, now);
+            users.thin(UserSample::CAPACITY);
+            let streak = outcome.fault().and_then(|fault| self.faults.get(&fault));
+            let lasted = streak.map(|streak| now.since(streak.first) / Mono::SECOND);
+            rows.push(OutcomeRow {
+                backend,
+                protocol: self.protocol.clone(),
+                outcome,
+                duration: users
+                    .ages()
+                    .map(|(_, age)| age)
+                    .chain(lasted)
+                    .max()
+                    .unwrap_or(0),
+                users,
+            });
+        }
+        rows.retain(|row| !row.users.is_empty());
+        rows
+    }
+}
+
+/// The recent outcomes by backend and protocol.
+#[derive(Clone, Debug, Default)]
+pub struct OutcomeLog {
+    backends: BTreeMap<Option<BackendId>, Vec<ServiceLog>>,
+}
+
+impl OutcomeLog {
+    /// Records an outcome. The gate holds for further attempts with the same backend, protocol and outcome.
+    pub fn record(&mut self, attempt: Attempt, outcome: UserOutcome, now: Mono) -> SampleGate {
+        let Some(service) = self.service(attempt.backend, attempt.protocol) else {
+            return SampleGate::default();
+        };
+        let gate = service.add(attempt.user, outcome, now);
+        if let Some(fault) = outcome.fault() {
+            let pause = attempt.backend.map_or(PROXY_PAUSE, |_| BACKEND_PAUSE);
+            service
+                .faults
+                .entry(fault)
+                .or_insert(Streak::new(now))
+                .extend(now, pause);
+        }
+        gate
+    }
+
+    /// `None`: the log has no room for another backend.
+    fn service(&mut self, backend: Option<BackendId>, protocol: &str) -> Option<&mut ServiceLog> {
+        let services = match self.backends.len() < MAX_BACKENDS {
+            true => self.backends.entry(backend).or_default(),
+            false => self.backends.get_mut(&backend)?,
+        };
+        if let Some(index) = services
+            .iter()
+            .position(|service| service.protocol == protocol)
+        {
+            return services.get_mut(index);
+        }
+        services.push(ServiceLog {
+            protocol: protocol.to_owned(),
+            slices: VecDeque::new(),
+            faults: BTreeMap::new(),
+        });
+        services.last_mut()
+    }
+
+    fn services(&self) -> impl Iterator<Item = (Option<BackendId>, &ServiceLog)> {
+        let backends = self.backends.iter();
+        backends.flat_map(|(backend, services)| services.iter().map(|service| (*backend, service)))
+    }
+
+    /// Forgets the backends that nobody has used for long.
+    pub fn forget_idle(&mut self, now: Mono) {
+        let is_recent = |slice: &Slice| now.since(slice.gate.until) < BACKEND_PAUSE;
+        let is_in_use = |service: &ServiceLog| service.slices.front().is_none_or(is_recent);
+        self.backends
+            .retain(|_, services| services.iter().any(is_in_use));
+    }
+
+    /// The outcomes that count at `now`.
+    pub fn rows(&self, now: Mono) -> Vec<OutcomeRow> {
+        self.services()
+            .flat_map(|(backend, service)| service.rows(backend, now))
+            .collect()
+    }
+
+    /// When each fault began that is not known to be over.
+    pub fn onsets(&self) -> Vec<StoredOnset> {
+        let mut onsets = Vec::new();
+        for (backend, service) in self.services() {
+            onsets.extend(service.faults.iter().map(|(fault, streak)| StoredOnset {
+                backend,
+                protocol: service.protocol.clone(),
+                fault: *fault,
+                first: streak.first.0,
+                last: streak.last.0,
+            }));
+        }
+        onsets
+    }
+
+    /// Goes on with a fault that the process before has seen begin.
+    pub fn resume(&mut self, onset: &StoredOnset) {
+        if let Some(service) = self.service(onset.backend, &onset.protocol) {
+            let streak = Streak {
+                first: Mono(onset.first),
+                last: Mono(onset.last),
+            };
+            service.faults.insert(onset.fault, streak);
+        }
+    }
+}
+
+/// Faults that turn clients away before they name a user. Duration takes the place of distinct users.
+#[derive(Debug, Default)]
+pub struct Rejections(BTreeMap<Fault, Streak>);
+
+impl Rejections {
+    /// A fault is over after this time without a rejection.
+    const PAUSE: u64 = 20 * Mono::SECOND;
+    /// A restart of Dovecot's auth, or a burst of clients, is over sooner.
+    const LASTING: u64 = 5 * Mono::SECOND;
+
+    /// Notes that `fault` has turned a client away.
+    pub fn record(&mut self, fault: Fault, now: Mono) {
+        self.0
+            .entry(fault)
+            .or_insert(Streak::new(now))
+            .extend(now, Self::PAUSE);
+    }
+
+    /// The faults that go on, each with its duration in seconds.
+    pub fn lasting(&self, now: Mono) -> Vec<(Fault, u64)> {
+        let lasts = |streak: &Streak| {
+            streak.last.since(streak.first) >= Self::LASTING && now.since(streak.last) < Self::PAUSE
+        };
+        let lasting = self.0.iter().filter(|(_, streak)| lasts(streak));
+        lasting
+            .map(|(fault, streak)| (*fault, now.since(streak.first) / Mono::SECOND))
+            .collect()
+    }
+}

@@ -1,0 +1,66 @@
+//! What a login adds to the verdict of the tier: a success, a failure, or a long wait.
+
+use std::time::Duration;
+
+use homing_core::availability::LONG_WAIT;
+use homing_core::outcomes::Attempt;
+use homing_wire::outcomes::{Fault, UserOutcome, sample_hash};
+
+use super::state::Login;
+use crate::thread::context::SessionContext;
+
+/// A server that owes its response to a password for this long hangs. Dovecot delays a wrong one by up to 17 s.
+const HUNG: Duration = Duration::from_secs(20);
+
+impl Login {
+    /// Records a login that the backend has accepted, `took` after the password.
+    pub(super) fn record_success(&self, took: Duration, context: &SessionContext<'_>) {
+        let outcomes = &context.placement.user_table().outcomes;
+        let attempt = self.attempt();
+        outcomes.record(attempt, UserOutcome::Served, context.now);
+        if took > LONG_WAIT && !self.session.is_delay_provokable() {
+            outcomes.record(attempt, UserOutcome::Failed(Fault::Slow), context.now);
+        }
+    }
+
+    /// Records a login that has failed by a fault of the tier.
+    pub(super) fn record_failure(&self, fault: Fault, context: &mut SessionContext<'_>) {
+        let user = self.user_hash(context.placement);
+        context
+            .placement
+            .user_table()
+            .record_failure(user, self.attempt(), fault, context.now);
+    }
+
+    /// Records a login that has waited for long as failed. Its timeout comes too late, or after the client has left.
+    pub(super) fn record_wait(&self, context: &mut SessionContext<'_>) {
+        let session = &self.session;
+        let waited = session
+            .asked()
+            .map_or(Duration::ZERO, |asked| context.time().saturating_sub(asked));
+        let hangs = waited > HUNG && !session.is_delay_provokable();
+        let fault = match &self.stalled {
+            Some(stalled) => stalled.reason().fault(),
+            None if self.is_in_backend_queue() => (waited > LONG_WAIT).then_some(Fault::Slow),
+            None if session.awaits_greeting() => {
+                (waited > LONG_WAIT).then_some(Fault::BackendUnreachable)
+            }
+            None if session.is_at_backend() => hangs.then_some(Fault::BackendUnreachable),
+            None if session.is_at_auth() && !self.password.holds_request() => {
+                hangs.then_some(Fault::Auth)
+            }
+            None => None,
+        };
+        if let Some(fault) = fault {
+            self.record_failure(fault, context);
+        }
+    }
+
+    fn attempt(&self) -> Attempt {
+        Attempt {
+            user: sample_hash(self.session.mailbox()),
+            backend: self.session.backend().map(|address| address.id()),
+            protocol: self.client.service.policy.protocol.name(),
+        }
+    }
+}

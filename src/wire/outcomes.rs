@@ -1,0 +1,206 @@
+//! Which users a proxy has lately served or failed, in a form that can be added up over the tier.
+
+use serde::{Deserialize, Serialize};
+
+use crate::identity::BackendId;
+
+/// An outcome counts for this many seconds at most, so that a verdict clears within a minute of a repair.
+pub const WINDOW: u64 = 50;
+/// A failure counts for this many seconds whatever follows, so that users who retry do not make the verdict flap.
+pub const HOLD: u64 = 10;
+/// The periods in seconds that are judged in place of [`WINDOW`], each if it has this many users.
+const SHORT_PERIODS: [(u64, u64); 2] = [(HOLD, 40), (2 * HOLD, 10)];
+
+/// Why the tier has not served a user. Upgrades carry a fault by its position.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Fault {
+    /// The backend's certificate is invalid, or it offers no TLS.
+    BackendTls,
+    /// The backend accepts no connection, hangs up, or does not respond.
+    BackendUnreachable,
+    /// The backend responds to a login with a temporary failure.
+    BackendError,
+    /// The backend defers a delivery, and not for the user's quota.
+    Deferred,
+    /// The login has succeeded after a long time.
+    Slow,
+    /// The auth service fails.
+    Auth,
+    /// The user's home cannot be determined.
+    UserMap,
+    /// No backend takes the user.
+    NoBackend,
+    /// The ring has not decided the user's backend.
+    Ring,
+    /// The proxy has no lease.
+    Fenced,
+    /// The proxy has reached a limit.
+    Limit,
+    /// The proxy's spool cannot hold a message.
+    Spool,
+}
+
+/// What has become of a login, a delivery or a lookup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum UserOutcome {
+    /// The user has got what it asked for.
+    Served,
+    /// The tier has failed a user who is known to exist.
+    Failed(Fault),
+    /// The tier has failed a name that anybody may have invented.
+    FailedUnproven(Fault),
+}
+
+impl UserOutcome {
+    /// The fault behind a failure. `None`: the user was served.
+    pub fn fault(self) -> Option<Fault> {
+        match self {
+            UserOutcome::Served => None,
+            UserOutcome::Failed(fault) | UserOutcome::FailedUnproven(fault) => Some(fault),
+        }
+    }
+}
+
+/// The users with one outcome in one protocol at one backend.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OutcomeRow {
+    /// `None`: no backend was involved.
+    pub backend: Option<BackendId>,
+    /// `imap`, `lmtp` and so on, or `lookup` for Dovecot's processes.
+    pub protocol: String,
+    /// What has become of the users.
+    pub outcome: UserOutcome,
+    /// For how many seconds users have been failing so, which may be far longer than [`WINDOW`].
+    pub duration: u64,
+    /// The distinct users.
+    pub users: UserSample,
+}
+
+/// When a fault that still lasts began. An upgrade transfers it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredOnset {
+    /// `None`: no backend is involved.
+    pub backend: Option<BackendId>,
+    /// The protocol, as in [`OutcomeRow`].
+    pub protocol: String,
+    /// Why users fail.
+    pub fault: Fault,
+    /// The first failure, in nanoseconds of the monotonic clock.
+    pub first: u64,
+    /// The latest failure, by the same clock.
+    pub last: u64,
+}
+
+/// A set of distinct users in bounded space: those with the smallest hashes, as in a k-minimum-values sketch.
+///
+/// A small set is exact. All proxies sample the same users, so a union counts nobody twice.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UserSample {
+    /// Users with a greater hash are left out.
+    limit: u32,
+    /// The hash of each user, and the seconds since its last outcome. Sorted by hash.
+    ages: Vec<(u32, u64)>,
+}
+
+impl Default for UserSample {
+    fn default() -> UserSample {
+        UserSample {
+            limit: u32::MAX,
+            ages: Vec::new(),
+        }
+    }
+}
+
+impl UserSample {
+    /// Users in a proxy's sample. The standard error of a larger count is 12 %.
+    pub const CAPACITY: usize = 64;
+
+    /// A sample of `ages`, which must have every user with a hash up to `limit`. A user keeps its lowest age.
+    pub fn new(limit: u32, mut ages: Vec<(u32, u64)>) -> UserSample {
+        ages.retain(|(user, _)| *user <= limit);
+        ages.sort_unstable();
+        ages.dedup_by_key(|(user, _)| *user);
+        UserSample { limit, ages }
+    }
+
+    /// The users who are in any of the `samples`.
+    pub fn union<'a>(samples: impl IntoIterator<Item = &'a UserSample>) -> UserSample {
+        let mut all = UserSample::default();
+        for sample in samples.into_iter().filter(|sample| !sample.is_empty()) {
+            all.limit = all.limit.min(sample.limit);
+            all.ages.extend(&sample.ages);
+        }
+        UserSample::new(all.limit, all.ages)
+    }
+
+    /// Whether no user is in the sample.
+    pub fn is_empty(&self) -> bool {
+        self.ages.is_empty()
+    }
+
+    /// The number of distinct users, estimated if some are left out. One sampled user never stands for several.
+    pub fn count(&self) -> u64 {
+        match self.ages.len() as u64 {
+            1 => 1,
+            sampled => (sampled << u32::BITS) / (u64::from(self.limit) + 1),
+        }
+    }
+
+    /// The users for whose hash and age `is_kept` holds.
+    #[must_use]
+    pub fn filter(&self, is_kept: impl Fn(u32, u64) -> bool) -> UserSample {
+        let ages = self.ages.iter().copied();
+        UserSample {
+            limit: self.limit,
+            ages: ages.filter(|&(user, age)| is_kept(user, age)).collect(),
+        }
+    }
+
+    /// The users who were seen less than `seconds` ago.
+    #[must_use]
+    pub fn within(&self, seconds: u64) -> UserSample {
+        self.filter(|_, age| age < seconds)
+    }
+
+    /// The hash of each sampled user, and the seconds since its last outcome.
+    pub fn ages(&self) -> impl Iterator<Item = (u32, u64)> {
+        self.ages.iter().copied()
+    }
+
+    /// The seconds that these users are to be judged by: the busier they are, the sooner a change shows.
+    pub fn period(&self) -> u64 {
+        let is_busy = |&(seconds, users): &(u64, u64)| self.within(seconds).count() >= users;
+        let shortest = SHORT_PERIODS.into_iter().find(is_busy);
+        shortest.map_or(WINDOW, |(seconds, _)| seconds)
+    }
+
+    /// Keeps at most `capacity` users, which makes the count less exact.
+    pub fn thin(&mut self, capacity: usize) {
+        if let Some((first_dropped, _)) = self.ages.get(capacity) {
+            self.limit = first_dropped.saturating_sub(1);
+            self.ages.truncate(capacity);
+        }
+    }
+}
+
+/// The hash by which a mailbox is sampled. Proxies of all versions must agree on it.
+///
+/// The user hash does not serve, since `director_username_hash` may give a whole domain one value.
+pub fn sample_hash(mailbox: &[u8]) -> u32 {
+    /// 2^64 divided by the golden ratio, as in Fibonacci hashing.
+    const MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
+    const CASE_BITS: u64 = u64::from_le_bytes([0x20; 8]);
+    let mix = |hash: u64| (hash ^ (hash >> 32)).wrapping_mul(MULTIPLIER);
+    let (words, rest) = mailbox.as_chunks();
+    let last = rest
+        .iter()
+        .fold(0, |word, byte| word << 8 | u64::from(*byte));
+    let words = words
+        .iter()
+        .map(|word| u64::from_le_bytes(*word))
+        .chain([last]);
+    let hash = words.fold(0, |hash, word| mix(hash ^ (word | CASE_BITS)));
+    (mix(hash) >> 32) as u32
+}

@@ -1,0 +1,523 @@
+//! What can happen to a tier, each with the verdict that it must get.
+//!
+//! All rows run against the pure verdict, in [`model`]. Some also run on three real proxies.
+
+pub mod model;
+
+use homing_api::ring_report::NoAnswer;
+use homing_api::verdict::Answer::{AtRisk, No, Partly};
+use homing_api::verdict::{Answer, BackendUse, Cause, CertificateUse, Standing};
+use homing_core::failures::Reason;
+use homing_wire::home::HomeFault;
+use homing_wire::outcomes::UserOutcome::{Failed, FailedUnproven, Served};
+use homing_wire::outcomes::{Fault, UserOutcome};
+
+use Blamed::{AllBackends, AllProxies, Backend, Nobody, Proxy};
+use model::{DAY, ONSET, Stage, backend};
+
+/// The culprits of the first finding. Backends and proxies are counted from 0.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Blamed {
+    Nobody,
+    Backend(usize),
+    AllBackends,
+    Proxy(usize),
+    AllProxies,
+}
+
+pub struct Situation {
+    pub name: &'static str,
+    pub answer: Answer,
+    /// The cause of the first finding. `None`: the answer is yes.
+    pub cause: Option<Cause>,
+    pub culprit: Blamed,
+    change: fn(&mut Stage),
+}
+
+impl Situation {
+    /// The situation in the model.
+    pub fn stage(&self) -> Stage {
+        let mut stage = Stage::healthy();
+        (self.change)(&mut stage);
+        stage
+    }
+}
+
+/// The row with this name.
+pub fn situation(name: &str) -> &'static Situation {
+    let found = SITUATIONS.iter().find(|situation| situation.name == name);
+    found.unwrap_or_else(|| panic!("no situation is called {name}"))
+}
+
+const fn fault(
+    name: &'static str,
+    answer: Answer,
+    cause: Cause,
+    culprit: Blamed,
+    change: fn(&mut Stage),
+) -> Situation {
+    Situation {
+        name,
+        answer,
+        cause: Some(cause),
+        culprit,
+        change,
+    }
+}
+
+const fn harmless(name: &'static str, change: fn(&mut Stage)) -> Situation {
+    Situation {
+        name,
+        answer: Answer::Yes,
+        cause: None,
+        culprit: Nobody,
+        change,
+    }
+}
+
+pub fn fails_if(fails: bool, fault: Fault) -> Option<UserOutcome> {
+    Some(if fails { Failed(fault) } else { Served })
+}
+
+pub static SITUATIONS: &[Situation] = &[
+    harmless("healthy", |_| {}),
+    harmless("idle", |stage| {
+        stage.users.per_minute = 0;
+    }),
+    fault(
+        "backend certificates expired",
+        No,
+        Cause::BackendTls,
+        AllBackends,
+        |stage| {
+            stage.users.fate = |_| fails_if(true, Fault::BackendTls);
+        },
+    ),
+    fault(
+        "backend certificates expired, idle",
+        No,
+        Cause::BackendTls,
+        AllBackends,
+        |stage| {
+            stage.users.per_minute = 0;
+            (0..3).for_each(|proxy| stage.fail_tls_checks(proxy));
+        },
+    ),
+    fault(
+        "wrong CA at one proxy, idle",
+        Partly,
+        Cause::BackendTls,
+        Proxy(1),
+        |stage| {
+            stage.users.per_minute = 0;
+            stage.fail_tls_checks(1);
+        },
+    ),
+    fault(
+        "full disk",
+        Partly,
+        Cause::DeliveriesDeferred,
+        Backend(1),
+        |stage| {
+            stage.users.fate = |visit| {
+                fails_if(
+                    visit.backend == 1 && visit.protocol == "lmtp",
+                    Fault::Deferred,
+                )
+            };
+        },
+    ),
+    fault(
+        "all disks full",
+        Partly,
+        Cause::DeliveriesDeferred,
+        AllBackends,
+        |stage| {
+            stage.users.fate = |visit| fails_if(visit.protocol == "lmtp", Fault::Deferred);
+        },
+    ),
+    fault("full spool", Partly, Cause::SpoolFails, Proxy(1), |stage| {
+        stage.users.fate =
+            |visit| fails_if(visit.proxy == 1 && visit.protocol == "lmtp", Fault::Spool);
+    }),
+    fault(
+        "backend fails logins",
+        Partly,
+        Cause::LoginsFail,
+        Backend(1),
+        |stage| {
+            stage.users.fate = |visit| {
+                fails_if(
+                    visit.backend == 1 && visit.protocol == "imap",
+                    Fault::BackendError,
+                )
+            };
+        },
+    ),
+    fault(
+        "backend fails a third of a million users",
+        Partly,
+        Cause::LoginsFail,
+        Backend(1),
+        |stage| {
+            stage.users.users = 3_000_000;
+            stage.users.per_minute = 6000;
+            stage.users.protocols = &["imap"];
+            stage.users.fate = |visit| fails_if(visit.user % 9 == 1, Fault::BackendError);
+        },
+    ),
+    fault(
+        "all backends fail logins",
+        No,
+        Cause::LoginsFail,
+        AllBackends,
+        |stage| {
+            stage.users.fate = |visit| fails_if(visit.protocol == "imap", Fault::BackendError);
+        },
+    ),
+    fault(
+        "all three users fail",
+        No,
+        Cause::LoginsFail,
+        AllBackends,
+        |stage| {
+            stage.users.users = 3;
+            stage.users.per_minute = 9;
+            stage.users.fate = |_| fails_if(true, Fault::BackendError);
+        },
+    ),
+    fault(
+        "two of six users fail",
+        Partly,
+        Cause::LoginsFail,
+        Backend(1),
+        |stage| {
+            stage.users.users = 6;
+            stage.users.per_minute = 18;
+            stage.users.fate = |visit| fails_if(visit.backend == 1, Fault::BackendError);
+        },
+    ),
+    fault(
+        "all logins fail, and the user table is empty",
+        No,
+        Cause::LoginsFail,
+        AllBackends,
+        |stage| {
+            stage.users.fate = |_| Some(FailedUnproven(Fault::BackendError));
+        },
+    ),
+    fault(
+        "only POP3 fails",
+        Partly,
+        Cause::BackendUnreachable,
+        AllBackends,
+        |stage| {
+            stage.users.protocols = &["imap", "pop3"];
+            stage.users.fate =
+                |visit| fails_if(visit.protocol == "pop3", Fault::BackendUnreachable);
+        },
+    ),
+    fault(
+        "one proxy cannot reach a backend",
+        Partly,
+        Cause::BackendUnreachable,
+        Proxy(1),
+        |stage| {
+            stage.users.fate = |visit| {
+                fails_if(
+                    visit.backend == 1 && visit.proxy == 1,
+                    Fault::BackendUnreachable,
+                )
+            };
+        },
+    ),
+    fault(
+        "slow backend",
+        Partly,
+        Cause::LoginsSlow,
+        Backend(1),
+        |stage| {
+            stage.users.fate =
+                |visit| fails_if(visit.backend == 1 && visit.protocol == "imap", Fault::Slow);
+        },
+    ),
+    fault(
+        "full dovecot",
+        Partly,
+        Cause::BackendFull,
+        Backend(1),
+        |stage| {
+            stage.fail_checks(1, BackendUse::InUse, true);
+            stage.users.fate = |visit| fails_if(visit.backend == 1, Fault::BackendUnreachable);
+        },
+    ),
+    fault(
+        "dead backend, idle",
+        Partly,
+        Cause::ChecksFail,
+        Backend(1),
+        |stage| {
+            stage.users.per_minute = 0;
+            stage.fail_checks(1, BackendUse::InUse, false);
+        },
+    ),
+    fault(
+        "backend failed over",
+        AtRisk,
+        Cause::ChecksFail,
+        Backend(1),
+        |stage| {
+            stage.fail_checks(1, BackendUse::FailedOver, false);
+            stage.users.fate = |visit| (visit.backend != 1).then_some(Served);
+        },
+    ),
+    fault(
+        "only the check fails",
+        AtRisk,
+        Cause::ChecksFail,
+        Backend(1),
+        |stage| {
+            stage.fail_checks(1, BackendUse::InUse, false);
+        },
+    ),
+    fault(
+        "dead auth server",
+        No,
+        Cause::AuthFails,
+        AllProxies,
+        |stage| {
+            stage.users.fate = |visit| fails_if(visit.protocol == "imap", Fault::Auth);
+        },
+    ),
+    fault(
+        "auth fails at one proxy",
+        Partly,
+        Cause::AuthFails,
+        Proxy(1),
+        |stage| {
+            stage.users.fate = |visit| fails_if(visit.proxy == 1, Fault::Auth);
+        },
+    ),
+    fault(
+        "director, auth socket gone",
+        No,
+        Cause::AuthFails,
+        AllProxies,
+        |stage| {
+            stage.users.protocols = &["lookup"];
+            stage.users.fate = |_| None;
+            stage.each_proxy(|proxy| proxy.rejections = vec![(Fault::Auth, 8)]);
+        },
+    ),
+    fault(
+        "director, lookups time out",
+        Partly,
+        Cause::RingStalled,
+        Proxy(1),
+        |stage| {
+            stage.users.protocols = &["lookup"];
+            stage.users.fate = |visit| fails_if(visit.proxy == 1, Fault::Ring);
+        },
+    ),
+    fault(
+        "director, all backends dead",
+        No,
+        Cause::ChecksFail,
+        AllBackends,
+        |stage| {
+            stage.users.protocols = &["lookup"];
+            (0..3).for_each(|backend| stage.fail_checks(backend, BackendUse::InUse, false));
+        },
+    ),
+    fault(
+        "proxy certificate expired",
+        Partly,
+        Cause::CertificateInvalid,
+        Proxy(1),
+        |stage| {
+            stage.add_certificate(1, CertificateUse::Mail, ONSET);
+        },
+    ),
+    fault(
+        "all proxy certificates expired",
+        No,
+        Cause::CertificateInvalid,
+        AllProxies,
+        |stage| {
+            stage.users.fate = |_| None;
+            (0..3).for_each(|proxy| stage.add_certificate(proxy, CertificateUse::Mail, ONSET));
+        },
+    ),
+    fault(
+        "backend certificate expires soon",
+        AtRisk,
+        Cause::CertificateExpires,
+        Backend(1),
+        |stage| {
+            let shown = CertificateUse::Backend {
+                backend: backend(1),
+                is_verified: true,
+            };
+            stage.add_certificate(0, shown, ONSET + 2 * DAY);
+        },
+    ),
+    harmless("certificate valid for a month", |stage| {
+        stage.add_certificate(1, CertificateUse::Mail, ONSET + 30 * DAY);
+    }),
+    harmless("customer certificate expired", |stage| {
+        stage.add_certificate(1, CertificateUse::Customer, ONSET);
+    }),
+    fault(
+        "backend not in the ring",
+        AtRisk,
+        Cause::BackendMissing,
+        Nobody,
+        |stage| {
+            stage.proxies[1]
+                .watched
+                .missing_backends
+                .push("192.0.2.4".to_owned());
+        },
+    ),
+    fault(
+        "tag without a backend",
+        Partly,
+        Cause::NoBackend,
+        Nobody,
+        |stage| {
+            stage.each_proxy(|proxy| proxy.closed_tags.push("east".to_owned()));
+        },
+    ),
+    fault(
+        "dead proxy",
+        AtRisk,
+        Cause::ProxySilent,
+        Proxy(1),
+        |stage| {
+            stage.lose_proxy(1);
+        },
+    ),
+    fault(
+        "fenced proxy",
+        Partly,
+        Cause::ProxyFenced,
+        Proxy(1),
+        |stage| {
+            stage.proxies[1].standing = Standing::Fenced;
+            stage.users.fate = |visit| fails_if(visit.proxy == 1, Fault::Fenced);
+        },
+    ),
+    fault(
+        "fenced proxy without clients",
+        AtRisk,
+        Cause::ProxyFenced,
+        Proxy(1),
+        |stage| {
+            stage.proxies[1].standing = Standing::Fenced;
+            stage.users.fate = |visit| (visit.proxy != 1).then_some(Served);
+        },
+    ),
+    fault(
+        "last proxy fenced",
+        No,
+        Cause::ProxyFenced,
+        Proxy(1),
+        |stage| {
+            stage.users.per_minute = 0;
+            stage.proxies[1].standing = Standing::Fenced;
+            stage.lose_proxy(0);
+            stage.lose_proxy(2);
+        },
+    ),
+    fault(
+        "two proxies with fencing",
+        AtRisk,
+        Cause::NoRedundancy,
+        Nobody,
+        |stage| {
+            stage.proxies.truncate(2);
+            stage.each_proxy(|proxy| proxy.has_fencing = true);
+        },
+    ),
+    harmless("two proxies and a witness", |stage| {
+        stage.each_proxy(|proxy| proxy.has_fencing = true);
+        stage.proxies[2].is_witness = true;
+    }),
+    fault(
+        "one of two proxies drained",
+        AtRisk,
+        Cause::NoRedundancy,
+        Nobody,
+        |stage| {
+            stage.proxies[2].is_witness = true;
+            stage.proxies[1].standing = Standing::Draining;
+        },
+    ),
+    fault(
+        "all proxies drained",
+        No,
+        Cause::NoProxy,
+        AllProxies,
+        |stage| {
+            stage.users.per_minute = 0;
+            stage.each_proxy(|proxy| proxy.standing = Standing::Draining);
+        },
+    ),
+    harmless("single proxy", |stage| {
+        stage.proxies.truncate(1);
+        stage.each_proxy(|proxy| proxy.has_fencing = true);
+    }),
+    harmless("password attack", |stage| {
+        stage.add_strangers(1000, |visit| {
+            let reasons = [
+                Reason::Credentials,
+                Reason::ClientLeft,
+                Reason::ClientRequest,
+                Reason::ClientNoTls,
+            ];
+            reasons[visit.user % 4].fault().map(Failed)
+        });
+    }),
+    harmless("invented names upset the passdb", |stage| {
+        stage.users.users = 6;
+        stage.users.per_minute = 18;
+        stage.add_strangers(100_000, |_| Some(FailedUnproven(Fault::BackendError)));
+    }),
+    harmless("suspended users", |stage| {
+        stage.add_strangers(50, |_| {
+            Reason::Home(HomeFault::Suspended).fault().map(Failed)
+        });
+    }),
+    harmless("user over quota", |stage| {
+        stage.users.fate = |visit| (visit.user != 1 || visit.protocol != "lmtp").then_some(Served);
+    }),
+    harmless("one broken mailbox", |stage| {
+        stage.users.per_minute = 0;
+        stage.add_strangers(1, |_| Some(Failed(Fault::BackendError)));
+    }),
+    harmless("one user fails at all proxies", |stage| {
+        stage.users.per_minute = 0;
+        stage.add_strangers(1, |_| Some(Failed(Fault::Auth)));
+    }),
+    harmless("twelve broken mailboxes among millions", |stage| {
+        stage.users.users = 3_000_000;
+        stage.users.per_minute = 6000;
+        stage.users.protocols = &["imap"];
+        stage.add_strangers(12, |_| Some(Failed(Fault::BackendError)));
+    }),
+    harmless("backend drain", |stage| {
+        stage.fail_checks(1, BackendUse::Unused, false);
+        stage.users.fate = |visit| (visit.backend != 1).then_some(Served);
+    }),
+    harmless("proxy drain", |stage| {
+        stage.each_proxy(|proxy| proxy.has_fencing = true);
+        stage.proxies[1].standing = Standing::Draining;
+    }),
+    harmless("rolling upgrade", |stage| {
+        stage.each_proxy(|proxy| proxy.has_fencing = true);
+        stage.unknown = vec![
+            (1, NoAnswer::Timeout, None),
+            (2, NoAnswer::Unsupported, None),
+        ];
+    }),
+];

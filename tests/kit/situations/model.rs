@@ -1,0 +1,226 @@
+//! Three proxies and three backends in memory. Made-up clients go through the real outcome log into the real verdict.
+
+use homing_api::ring_report::NoAnswer;
+use homing_api::verdict::{
+    BackendEvidence, BackendUse, CertificateUse, CheckResult, CheckedService, ProxyEvidence,
+    TierEvidence, TlsCheckFailure, UnknownProxy, Verdict, WatchedCertificate, judge,
+};
+use homing_core::Mono;
+use homing_core::outcomes::{Attempt, OutcomeLog};
+use homing_wire::identity::BackendId;
+use homing_wire::outcomes::{UserOutcome, sample_hash};
+
+/// When every staged fault begins, seconds since 1970.
+pub const ONSET: u64 = 1_800_000_000;
+pub const DAY: u64 = 86_400;
+
+pub fn backend(index: usize) -> BackendId {
+    [192, 0, 2, 1 + index as u8].into()
+}
+
+pub fn proxy(index: usize) -> String {
+    format!("198.51.100.{}:9090", 1 + index)
+}
+
+/// One login or delivery. Backends and proxies are counted from 0.
+#[derive(Clone, Copy)]
+pub struct Visit {
+    pub user: usize,
+    pub backend: usize,
+    pub proxy: usize,
+    pub protocol: &'static str,
+}
+
+/// Users who come in turn, each time to another proxy.
+#[derive(Clone, Copy)]
+pub struct Crowd {
+    pub prefix: &'static str,
+    pub users: usize,
+    pub per_minute: usize,
+    pub protocols: &'static [&'static str],
+    /// What the proxy records. `None`: nothing.
+    pub fate: fn(Visit) -> Option<UserOutcome>,
+}
+
+/// The state of the tier, and its clients.
+#[derive(Clone)]
+pub struct Stage {
+    pub proxies: Vec<ProxyEvidence>,
+    /// The proxies that give no evidence, each with the time since the ring misses it.
+    pub unknown: Vec<(usize, NoAnswer, Option<u64>)>,
+    pub users: Crowd,
+    pub strangers: Option<Crowd>,
+}
+
+impl Stage {
+    pub fn healthy() -> Stage {
+        let backends = (0..3).map(|index| BackendEvidence {
+            id: backend(index),
+            usage: BackendUse::InUse,
+            users: 20,
+            check: CheckResult::Passes,
+        });
+        let proxy = ProxyEvidence {
+            backends: backends.collect(),
+            ..ProxyEvidence::default()
+        };
+        Stage {
+            proxies: vec![proxy; 3],
+            unknown: Vec::new(),
+            users: Crowd {
+                prefix: "user",
+                users: 60,
+                per_minute: 240,
+                protocols: &["imap", "lmtp"],
+                fate: |_| Some(UserOutcome::Served),
+            },
+            strangers: None,
+        }
+    }
+
+    /// The same site without its faults and strangers.
+    pub fn repaired(&self) -> Stage {
+        let mut stage = Stage::healthy();
+        stage.proxies.truncate(self.proxies.len());
+        stage.users = Crowd {
+            fate: stage.users.fate,
+            ..self.users
+        };
+        stage
+    }
+
+    pub fn each_proxy(&mut self, change: impl Fn(&mut ProxyEvidence)) {
+        self.proxies.iter_mut().for_each(change);
+    }
+
+    pub fn lose_proxy(&mut self, index: usize) {
+        self.unknown.push((index, NoAnswer::Timeout, Some(ONSET)));
+    }
+
+    pub fn fail_checks(&mut self, backend: usize, usage: BackendUse, is_full: bool) {
+        self.each_proxy(|proxy| {
+            proxy.backends[backend].usage = usage;
+            proxy.backends[backend].check = CheckResult::Fails {
+                since: ONSET,
+                why: "timed out".to_owned(),
+                is_full,
+            };
+        });
+    }
+
+    pub fn fail_tls_checks(&mut self, proxy: usize) {
+        self.proxies[proxy]
+            .watched
+            .tls_failures
+            .extend((0..3).map(|index| TlsCheckFailure {
+                backend: backend(index),
+                service: CheckedService::Logins,
+                since: ONSET,
+                why: "its certificate has expired".to_owned(),
+            }));
+    }
+
+    pub fn add_certificate(&mut self, proxy: usize, used_for: CertificateUse, expires: u64) {
+        self.proxies[proxy]
+            .watched
+            .certificates
+            .push(WatchedCertificate {
+                used_for,
+                name: "/etc/homing/mail.pem".to_owned(),
+                renew_by: expires - 21 * DAY,
+                expires,
+                defect: None,
+            });
+    }
+
+    /// Lets `names` further names try to log in, five times as often as all users together.
+    pub fn add_strangers(&mut self, names: usize, fate: fn(Visit) -> Option<UserOutcome>) {
+        self.strangers = Some(Crowd {
+            prefix: "other",
+            users: names,
+            per_minute: 1200,
+            protocols: &["imap"],
+            fate,
+        });
+    }
+}
+
+/// The clock, the proxies' logs and the last verdict.
+pub struct Model {
+    now: u64,
+    logs: [OutcomeLog; 3],
+    previous: Option<Verdict>,
+}
+
+impl Model {
+    /// A tier that has been well until [`ONSET`].
+    pub fn before(stage: &Stage) -> Model {
+        let mut model = Model {
+            now: ONSET - 60,
+            logs: Default::default(),
+            previous: None,
+        };
+        model.run(&stage.repaired(), 60);
+        model
+    }
+
+    /// Lets the clients come for `seconds`, and then asks for the verdict.
+    pub fn run(&mut self, stage: &Stage, seconds: u64) -> Verdict {
+        for _ in 0..seconds {
+            self.now += 1;
+            for crowd in stage.strangers.iter().chain([&stage.users]) {
+                self.serve(crowd, stage.proxies.len());
+            }
+        }
+        let verdict = judge(&self.evidence(stage), self.previous.as_ref());
+        self.previous
+            .insert(verdict.expect("a proxy answers"))
+            .clone()
+    }
+
+    fn serve(&mut self, crowd: &Crowd, proxies: usize) {
+        let visits_until = |second: u64| second as usize * crowd.per_minute / 60;
+        for number in visits_until(self.now)..visits_until(self.now + 1) {
+            let user = number % crowd.users;
+            let hash = sample_hash(format!("{}{user}@example.org", crowd.prefix).as_bytes());
+            for &protocol in crowd.protocols {
+                let visit = Visit {
+                    user,
+                    backend: user % 3,
+                    proxy: (user / 3 + number / crowd.users) % proxies,
+                    protocol,
+                };
+                let attempt = Attempt {
+                    user: hash,
+                    backend: (protocol != "lookup").then(|| backend(visit.backend)),
+                    protocol,
+                };
+                if let Some(outcome) = (crowd.fate)(visit) {
+                    self.logs[visit.proxy].record(attempt, outcome, Mono(self.now * Mono::SECOND));
+                }
+            }
+        }
+    }
+
+    fn evidence(&self, stage: &Stage) -> TierEvidence {
+        let mut tier = TierEvidence {
+            now: self.now,
+            ..TierEvidence::default()
+        };
+        for (index, state) in stage.proxies.iter().enumerate() {
+            let proxy = proxy(index);
+            if let Some(&(_, reason, since)) =
+                stage.unknown.iter().find(|(unknown, ..)| *unknown == index)
+            {
+                tier.unknown.push((UnknownProxy { proxy, reason }, since));
+                continue;
+            }
+            let evidence = ProxyEvidence {
+                outcomes: self.logs[index].rows(Mono(self.now * Mono::SECOND)),
+                ..state.clone()
+            };
+            tier.proxies.push((proxy, evidence.fit(self.now)));
+        }
+        tier
+    }
+}

@@ -1,0 +1,237 @@
+//! The verdict of the tier, from the outcomes that proxies record to its one line.
+
+use homing_api::verdict::{
+    Answer, BackendEvidence, BackendUse, Cause, CheckResult, ProxyEvidence, TierEvidence, Verdict,
+    judge,
+};
+use homing_core::Mono;
+use homing_core::outcomes::{Attempt, OutcomeLog, Rejections};
+use homing_kit::situations::model::{Model, ONSET, Stage, backend, proxy};
+use homing_kit::situations::{Blamed, SITUATIONS, Situation, fails_if, situation};
+use homing_user_table::outcomes::Outcomes;
+use homing_wire::identity::BackendId;
+use homing_wire::outcomes::{Fault, UserOutcome, UserSample, sample_hash};
+use homing_wire::upgrade_state::{Transfer, sections, write};
+
+fn at(seconds: u64) -> Mono {
+    Mono(seconds * Mono::SECOND)
+}
+
+fn login(user: usize, backend: BackendId) -> Attempt {
+    Attempt {
+        user: sample_hash(format!("user{user}@example.org").as_bytes()),
+        backend: Some(backend),
+        protocol: "imap",
+    }
+}
+
+fn agrees(verdict: &Verdict, situation: &Situation) -> bool {
+    let expected = match situation.culprit {
+        Blamed::Nobody => Vec::new(),
+        Blamed::Backend(index) => vec![backend(index).to_string()],
+        Blamed::AllBackends => (0..3).map(|index| backend(index).to_string()).collect(),
+        Blamed::Proxy(index) => vec![proxy(index)],
+        Blamed::AllProxies => (0..3).map(proxy).collect(),
+    };
+    let first = verdict
+        .findings
+        .first()
+        .filter(|finding| finding.answer != Answer::Yes);
+    let culprits = first.into_iter().flat_map(|finding| &finding.culprits);
+    let marked = verdict.backends.iter().chain(&verdict.proxies);
+    verdict.answer == situation.answer
+        && first.map(|finding| finding.cause) == situation.cause
+        && culprits.map(|culprit| &culprit.name).eq(&expected)
+        && expected
+            .iter()
+            .all(|name| marked.clone().any(|condition| condition.name == *name))
+}
+
+/// Five of the 30 seconds are left for the cache.
+#[test]
+fn each_situation_gets_its_verdict_within_25_seconds_keeps_it_and_loses_it_after_the_repair() {
+    let mut wrong = Vec::new();
+    for situation in SITUATIONS {
+        let stage = situation.stage();
+        let mut model = Model::before(&stage);
+        for seconds in (5..=70).step_by(5) {
+            let verdict = model.run(&stage, 5);
+            let is_right = match seconds {
+                ..25 => verdict.answer.min(Answer::Partly) <= situation.answer,
+                _ => agrees(&verdict, situation),
+            };
+            wrong.extend(
+                (!is_right)
+                    .then(|| format!("{}, {seconds} s: {}", situation.name, verdict.summary)),
+            );
+        }
+        for seconds in [25, 10, 10] {
+            let summary = model.run(&stage.repaired(), seconds).summary;
+            wrong.extend(
+                (summary != "Yes").then(|| format!("{}, repaired: {summary}", situation.name)),
+            );
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+fn verdict_after(name: &str, seconds: u64) -> Verdict {
+    let stage = situation(name).stage();
+    Model::before(&stage).run(&stage, seconds)
+}
+
+#[test]
+fn the_line_has_culprit_cause_users_duration_command_and_unknown_proxies() {
+    assert_eq!(
+        verdict_after("full disk", 42).summary,
+        "Partly: mail is deferred by backend 192.0.2.2 (lmtp); 20 users affected, for 41 s. \
+         Next: homing backend show 192.0.2.2"
+    );
+    assert_eq!(
+        verdict_after("rolling upgrade", 1).summary,
+        "Yes (unknown: proxy 198.51.100.2:9090 is silent, 198.51.100.3:9090 is older)"
+    );
+}
+
+#[test]
+fn the_certificate_of_a_customer_is_only_listed() {
+    let verdict = verdict_after("customer certificate expired", 1);
+    assert_eq!(verdict.summary, "Yes");
+    assert_eq!(verdict.findings[0].cause, Cause::CertificateInvalid);
+    assert_eq!(verdict.proxies, []);
+}
+
+#[test]
+fn no_answer_is_no_verdict() {
+    assert_eq!(judge(&TierEvidence::default(), None), None);
+}
+
+#[test]
+fn an_outage_keeps_its_beginning_though_nobody_asks_and_the_next_has_its_own() {
+    let broken = situation("backend fails logins").stage();
+    let mut one_mailbox = Stage::healthy();
+    one_mailbox.users.fate = |visit| fails_if(visit.user == 1, Fault::BackendError);
+    let mut model = Model::before(&broken);
+    assert_eq!(model.run(&broken, 1200).since, Some(ONSET + 1));
+    assert_eq!(model.run(&one_mailbox, 300).answer, Answer::Yes);
+    let since = model.run(&broken, 60).since.unwrap();
+    assert!(since.abs_diff(ONSET + 1500) < 50, "{}", since - ONSET);
+}
+
+#[test]
+fn a_fault_clears_within_a_minute_though_no_user_returns() {
+    let broken = situation("two of six users fail").stage();
+    let mut model = Model::before(&broken);
+    assert_eq!(model.run(&broken, 60).answer, Answer::Partly);
+    assert_eq!(
+        model.run(&situation("idle").stage(), 50).answer,
+        Answer::Yes
+    );
+}
+
+#[test]
+fn a_share_near_the_threshold_keeps_the_answer_that_it_has() {
+    let mut few = Stage::healthy();
+    few.users.fate = |visit| fails_if([1, 4, 7].contains(&visit.user), Fault::BackendError);
+    let mut model = Model::before(&few);
+    assert_eq!(model.run(&few, 60).answer, Answer::Yes);
+    model.run(&situation("backend fails logins").stage(), 30);
+    assert_eq!(model.run(&few, 60).answer, Answer::Partly);
+}
+
+#[test]
+fn users_of_several_proxies_are_counted_once() {
+    for users in [1, 50, 1000, 100_000] {
+        let mut logs: [OutcomeLog; 3] = Default::default();
+        for user in 0..users {
+            let attempt = login(user, backend(0));
+            logs[user % 3].record(attempt, UserOutcome::Served, at(1));
+            logs[(user + 1) % 3].record(attempt, UserOutcome::Served, at(2));
+        }
+        let rows = Vec::from_iter(logs.iter().flat_map(|log| log.rows(at(3))));
+        let count = UserSample::union(rows.iter().map(|row| &row.users)).count() as usize;
+        let tolerance = if users < UserSample::CAPACITY {
+            0
+        } else {
+            users / 3
+        };
+        assert!(count.abs_diff(users) <= tolerance, "{count} of {users}");
+    }
+    assert_eq!(
+        sample_hash(b"Ann@Example.ORG"),
+        sample_hash(b"ann@example.org")
+    );
+}
+
+#[test]
+fn the_evidence_of_a_thousand_backends_fits_the_ring_and_keeps_the_one_that_fails() {
+    let id = |index: usize| BackendId::from([10, 0, (index / 250) as u8, (index % 250) as u8]);
+    let mut log = OutcomeLog::default();
+    for user in 0..20_000 {
+        let outcome = fails_if(user % 1000 == 999, Fault::BackendError).unwrap();
+        let attempt = login(user, id(user % 1000));
+        for protocol in ["imap", "pop3", "sieve"] {
+            log.record(
+                Attempt {
+                    protocol,
+                    ..attempt
+                },
+                outcome,
+                at(1),
+            );
+        }
+    }
+    let backends = (0..1000).map(|index| BackendEvidence {
+        id: id(index),
+        usage: BackendUse::InUse,
+        users: 20_000,
+        check: CheckResult::Passes,
+    });
+    let evidence = ProxyEvidence {
+        outcomes: log.rows(at(2)),
+        backends: backends.collect(),
+        ..ProxyEvidence::default()
+    };
+    let json = serde_json::to_vec(&evidence.fit(ONSET)).unwrap();
+    assert!(json.len() <= 257 * 1024, "{} bytes", json.len());
+    let tier = TierEvidence {
+        proxies: vec![(proxy(0), serde_json::from_slice(&json).unwrap())],
+        ..TierEvidence::default()
+    };
+    let verdict = judge(&tier, None).unwrap();
+    assert_eq!(
+        (verdict.answer, verdict.backends.len()),
+        (Answer::Partly, 1)
+    );
+    assert_eq!(verdict.backend(id(999)).unwrap().affected_users, 20);
+}
+
+#[test]
+fn clients_without_a_name_count_only_while_they_are_turned_away_for_long() {
+    let mut rejections = Rejections::default();
+    rejections.record(Fault::Auth, at(100));
+    rejections.record(Fault::Auth, at(102));
+    assert_eq!(rejections.lasting(at(110)), []);
+    rejections.record(Fault::Auth, at(110));
+    assert_eq!(rejections.lasting(at(111)), [(Fault::Auth, 11)]);
+    assert_eq!(rejections.lasting(at(130)), []);
+}
+
+#[test]
+fn an_upgrade_keeps_the_beginning_of_an_outage() {
+    const SECTION: &[u8] = include_bytes!("../golden/takeover/fault-onsets.section");
+    let failure = UserOutcome::Failed(Fault::BackendError);
+    let mut old = OutcomeLog::default();
+    old.record(login(1, backend(0)), failure, at(100));
+    old.record(login(2, backend(0)), failure, at(400));
+    let mut payload = Default::default();
+    write(&old.onsets(), &mut payload);
+    assert_eq!(&payload[..], SECTION);
+
+    let mut restored = Vec::new();
+    assert!(sections(SECTION).all(|section| Outcomes::restore(&mut restored, section)));
+    let new = Outcomes::default();
+    new.resume(&restored);
+    new.record(login(3, backend(0)), failure, at(405));
+    assert_eq!(new.rows(at(410))[0].duration, 310);
+}
