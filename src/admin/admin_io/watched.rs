@@ -1,25 +1,192 @@
-//! The certificates that the verdict warns of.
+//! The certificates, TLS checks and configured backends that the verdict warns of.
+
+use std::collections::BTreeSet;
+use std::path::Path;
 
 use crate::DaemonHandles;
-use homing_api::verdict::{CertificateUse, Watched, WatchedCertificate};
+use homing_api::verdict::{self, CertificateUse, TlsCheckFailure, Watched, WatchedCertificate};
+use homing_core::availability::{CertificateDefect, CertificateWarning};
 use homing_core::ring::RingView;
+use homing_core::snapshot::Snapshot;
+use homing_proxy::tls::status::{CheckedService, TlsFault, TlsStatus};
+use homing_proxy::tls::watch::{CertificateInUse, Impact, Purpose};
+use homing_settings::mail_auth::{AuthServerAddress, MailAuth};
+use homing_settings::{Config, ConfiguredBackend};
 
-/// The default certificate for mail clients.
-pub(super) fn gather(daemon: &DaemonHandles, _: Option<&RingView>) -> Watched {
-    let status = daemon.mail.tls.certificates.load();
-    let default = status
-        .files
-        .iter()
-        .take(1)
-        .map(|certificate| WatchedCertificate {
-            used_for: CertificateUse::Mail,
-            name: certificate.file.display().to_string(),
-            renew_by: certificate.expires.0,
-            expires: certificate.expires.0,
-            defect: None,
-        });
-    Watched {
-        certificates: default.collect(),
+/// Reads no file and waits for no thread.
+pub(super) fn gather(daemon: &DaemonHandles, view: Option<&RingView>) -> Watched {
+    let config = daemon.user_table.config().current();
+    let mut watched = Watched {
+        certificates: certificates(&daemon.mail.tls),
         ..Watched::default()
+    };
+    for fault in daemon.mail.tls.faults.load().iter() {
+        if is_of_spare_auth_server(fault, &config) {
+            let name = format!("mail_auth at {}", fault.address);
+            watched
+                .certificates
+                .push(defective(CertificateUse::Internal, name, fault.why.clone()));
+        } else {
+            watched.tls_failures.push(tls_failure(fault));
+        }
+    }
+    // A proxy that is still joining does not have the ring's list yet.
+    if view.is_some_and(|view| view.handshaked) {
+        let reloaded = daemon.process.reloaded_backends();
+        let configured = reloaded.as_deref().unwrap_or(&config.director_mail_servers);
+        watched.missing_backends = missing_backends(configured, &daemon.user_table.snapshot());
+    }
+    watched
+}
+
+fn certificates(tls: &TlsStatus) -> Vec<WatchedCertificate> {
+    let in_use = tls.watch.list();
+    let of_site = in_use
+        .iter()
+        .filter(|one| (one.purpose, one.impact) == (Purpose::Mail, Impact::Logins));
+    let site_files = BTreeSet::from_iter(of_site.filter_map(|one| one.file.as_deref()));
+    let for_clients = tls.certificates.load();
+    let crls = tls.crls.load();
+    let warnings = for_clients.warnings.iter().chain(&crls.warnings);
+    let defects = warnings.filter_map(|warning| of_warning(warning, &site_files));
+    let mut customers = 0;
+    let has_room = |certificate: &WatchedCertificate| {
+        let is_of_customer = certificate.used_for == CertificateUse::Customer;
+        customers += usize::from(is_of_customer);
+        !is_of_customer || customers <= Watched::MAX_CUSTOMERS
+    };
+    defects
+        .chain(in_use.iter().flat_map(of_expiry))
+        .filter(has_room)
+        .collect()
+}
+
+/// One entry, or one for each backend that shows the certificate. None if its expiry stops nothing.
+fn of_expiry(certificate: &CertificateInUse) -> Vec<WatchedCertificate> {
+    let entry = |used_for, name| WatchedCertificate {
+        used_for,
+        name,
+        renew_by: certificate.expiry.renew_by.0,
+        expires: certificate.expiry.expires.0,
+        defect: None,
+    };
+    let used_for = match (certificate.purpose, certificate.impact) {
+        (_, Impact::None) => return Vec::new(),
+        (_, Impact::Customer) => CertificateUse::Customer,
+        (Purpose::Mail, _) => CertificateUse::Mail,
+        (Purpose::Ring | Purpose::Http | Purpose::Client | Purpose::Auth, _) => {
+            CertificateUse::Internal
+        }
+        (Purpose::RingCa | Purpose::BackendCa | Purpose::ClientCa, _) => CertificateUse::Trusted,
+        (Purpose::Backend | Purpose::Relay | Purpose::Doveadm, _) => {
+            let mut unplaced = certificate.clone();
+            let servers = std::mem::take(&mut unplaced.servers);
+            let at = |backend| {
+                entry(
+                    CertificateUse::Backend {
+                        backend,
+                        is_verified: true,
+                    },
+                    unplaced.to_string(),
+                )
+            };
+            return servers.into_iter().map(at).collect();
+        }
+    };
+    vec![entry(used_for, certificate.to_string())]
+}
+
+/// `None`: the dates of the certificate say the same, or clients may well accept it.
+fn of_warning(
+    warning: &CertificateWarning,
+    site_files: &BTreeSet<&Path>,
+) -> Option<WatchedCertificate> {
+    let used_for = match warning.defect {
+        CertificateDefect::Expired { .. }
+        | CertificateDefect::MissingIssuer {
+            is_certain: false, ..
+        } => return None,
+        CertificateDefect::ExpiredCrl { .. } => CertificateUse::Trusted,
+        _ if !site_files.contains(Path::new(&warning.file)) => CertificateUse::Customer,
+        // Clients still get the earlier certificate, until a restart.
+        CertificateDefect::Renewal { .. } => CertificateUse::Internal,
+        CertificateDefect::NotYetValid { .. } | CertificateDefect::MissingIssuer { .. } => {
+            CertificateUse::Mail
+        }
+    };
+    Some(defective(
+        used_for,
+        warning.file.clone(),
+        warning.defect.to_string(),
+    ))
+}
+
+/// An entry that is about a defect alone, and never expires.
+fn defective(used_for: CertificateUse, name: String, defect: String) -> WatchedCertificate {
+    WatchedCertificate {
+        used_for,
+        name,
+        renew_by: u64::MAX,
+        expires: u64::MAX,
+        defect: Some(defect),
+    }
+}
+
+/// Whether the fault is at an address of the auth server that logins try only when the first is down.
+fn is_of_spare_auth_server(fault: &TlsFault, config: &Config) -> bool {
+    let (CheckedService::AuthServer, MailAuth::Server(auth)) = (fault.service, &config.mail_auth)
+    else {
+        return false;
+    };
+    let AuthServerAddress::Tcp { server, .. } = &auth.place else {
+        return false;
+    };
+    server.addresses().first() != Some(&fault.address.released_form())
+}
+
+fn tls_failure(fault: &TlsFault) -> TlsCheckFailure {
+    TlsCheckFailure {
+        backend: fault.address.id(),
+        service: match fault.service {
+            CheckedService::Logins(_) => verdict::CheckedService::Logins,
+            CheckedService::Deliveries => verdict::CheckedService::Deliveries,
+            CheckedService::Relay(_) => verdict::CheckedService::Relay,
+            CheckedService::AuthServer => verdict::CheckedService::AuthServer,
+            CheckedService::Doveadm => verdict::CheckedService::Doveadm,
+        },
+        since: fault.since.0,
+        why: format!("{}: {}", fault.service.name(), fault.why),
+    }
+}
+
+/// The arguments of `homing backend add` for each configured backend that the ring lacks. The addresses of a host name
+/// come and go, so the name is missing only if the ring has no backend of it.
+fn missing_backends(configured: &[ConfiguredBackend], snapshot: &Snapshot) -> Vec<String> {
+    let present = || snapshot.backends.iter().flatten();
+    let ids = BTreeSet::from_iter(present().map(|backend| backend.id));
+    let mut names = BTreeSet::from_iter(present().filter_map(|backend| backend.name.as_deref()));
+    let (found, mut missing): (Vec<_>, Vec<_>) = configured
+        .iter()
+        .partition(|backend| ids.contains(&backend.id));
+    names.extend(found.iter().filter_map(|backend| backend.name.as_deref()));
+    missing.retain(|backend| {
+        backend
+            .name
+            .as_deref()
+            .is_none_or(|name| !names.contains(name))
+    });
+    let arguments = BTreeSet::from_iter(missing.into_iter().map(add_arguments));
+    arguments.into_iter().collect()
+}
+
+fn add_arguments(backend: &ConfiguredBackend) -> String {
+    let host = match &backend.name {
+        Some(name) if backend.id.is_named() => format!("name:{name}"),
+        Some(name) => name.clone(),
+        None => backend.id.to_string(),
+    };
+    match backend.tag.as_str() {
+        "" => host,
+        tag => format!("{host} --tag '{}'", tag.replace('\'', r"'\''")),
     }
 }
