@@ -77,6 +77,7 @@ impl DaemonHandles {
             reads_requests: true,
             runs_operations: true,
             gives_verdict: true,
+            reads_invocations: true,
             is_mail_only: serves_only_mail(&self.user_table.config().load()),
             has_homes: !self.user_table.homes.is_idle(&self.user_table.snapshot()),
             attacks: self.mail.brute_force.count_attacks().unwrap_or(0),

@@ -4,11 +4,34 @@
 
 use std::fmt::Display;
 
-use crate::requests::ApiRequest;
+use serde::{Deserialize, Serialize};
+
+use crate::requests::{AnyOperation, ApiRequest};
 use homing_core::ip_text::ip_text;
 use homing_core::ring::MAX_RATE;
 use homing_wire::admin::{Command, User, Weight};
-use homing_wire::audit::{LoggedCommand, logged_argument};
+use homing_wire::audit::{Invocation, LoggedCommand, logged_argument};
+
+/// The request by which a client of the admin socket reports its command line, for all changes on that connection.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ReportInvocation {
+    /// The only member, so that the JSON has the form of a typed request.
+    #[serde(rename = "Invocation")]
+    pub invocation: Invocation,
+}
+
+/// The command line for an operation of HTTP whose steps have only the hash of its user.
+pub fn operation_line(operation: &AnyOperation) -> Option<String> {
+    let AnyOperation::MoveUser(request) = operation else {
+        return None;
+    };
+    let by_name = Command::UserMove {
+        user: User::Name(request.user.as_bytes().into()),
+        backend: request.backend,
+    };
+    action_text(&by_name, request.graceful.map(u32::from))
+}
 
 /// The arguments of `homing` that send a command. A command that has none keeps the words of the log.
 pub fn command_line(logged: &LoggedCommand) -> String {

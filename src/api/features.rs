@@ -22,6 +22,8 @@ pub struct Features {
     pub runs_operations: bool,
     /// The daemon knows [`ShowVerdict`](crate::verdict::ShowVerdict).
     pub gives_verdict: bool,
+    /// `HOMING-REQUEST` may carry the client's [command line](crate::command_line::ReportInvocation).
+    pub reads_invocations: bool,
     /// The daemon serves mail clients, and has no listener for Dovecot's processes.
     pub is_mail_only: bool,
     /// The daemon has a `user_map` or a suspension.

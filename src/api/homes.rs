@@ -179,7 +179,7 @@ pub enum Obstacle {
     #[error("proxy {0} does not respond: start it, or remove it with `homing proxy remove`")]
     Silent(String),
     /// The proxy has another state of the suspension.
-    #[error("proxy {0} has not received the change: see `homing ring status`")]
+    #[error("proxy {0} has not received the change: see `homing proxy list`")]
     NotTold(String),
     /// The proxy's disk is slow or full.
     #[error("proxy {0} has not saved the change: see its log, and the disk of its state_path")]

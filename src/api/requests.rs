@@ -136,6 +136,8 @@ requests! {
         "Reads the file of user_map again if it has changed. It does not wait: ask until is_loading is false.";
     FindTag -> UserTag: Get "/api/v1/users/{user}/tag",
         "The tag that this proxy's user_map gives a user, and whether the user is suspended.";
+    HashUser -> HashedUser: Get "/api/v1/users/{user}/hash",
+        "The hash of a login name, by the configuration in force at this proxy.";
     Failback -> Completed: Post "/api/v1/tags/{tag}/failback",
         "Gives a tag that has failed over back to its primaries. Their copy of the mail must be current.";
     Failover -> Completed: Post "/api/v1/tags/{tag}/failover",
@@ -390,6 +392,21 @@ pub struct Leave {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Join {}
+
+/// Asks for the hash of a login name.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct HashUser {
+    /// The login name. Digits are a name too.
+    pub user: String,
+}
+
+/// What the ring knows a user by.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct HashedUser {
+    /// The same for all names of a mailbox.
+    pub hash: u32,
+}
 
 /// Asks for the state of `user_map`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -88,6 +88,11 @@ fn no_command(what: String, before: &[OsString], root: &Command) -> Error {
     command.error(ErrorKind::MissingSubcommand, what)
 }
 
+/// Whether every admin command takes this option.
+pub(super) fn is_common(option: &str) -> bool {
+    COMMON.iter().any(|(name, _)| *name == option)
+}
+
 /// Whether a common option takes the next word as its value. `None`: the word is no common option.
 fn takes_value(word: &OsStr) -> Option<bool> {
     let word = word.to_str()?;

@@ -8,6 +8,7 @@
 //! | `operator` | the commands for operators |
 //! | `import`, `example`, `demo` | `homing import-dovecot`, `example` and `demo` |
 //! | `guide`, `leading` | completions and manual pages; options before the command |
+//! | `invocation` | the command line, as events show it |
 //! | `print`, `shell` | what commands print, and paths in printed commands |
 
 // First, since its macros are for all others.
@@ -22,6 +23,7 @@ mod demo;
 mod example;
 mod guide;
 mod import;
+mod invocation;
 mod leading;
 mod operator;
 mod shell;
@@ -31,7 +33,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::OnceLock;
 
-use clap::{Args, CommandFactory, Parser, Subcommand};
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use homing_core::words::counted;
 use homing_daemon::preflight::Exit;
@@ -42,8 +44,8 @@ use homing_settings::{self as settings, ListenAddress};
 
 /// What the first page of help has below the commands.
 const MORE_HELP: &str = "\
-More commands: failover, failback, dump, restore, user-map, histogram, state, clean, completions, man.
-Older spellings, such as homing flush and homing why, keep working: see docs/operate/upgrades.md.";
+More commands: failover, failback, dump, restore, user-map, histogram, state, clean, completions, man, version.
+The names of earlier releases keep working: see docs/operate/upgrades.md.";
 
 /// The text of `--version`.
 fn version() -> &'static str {
@@ -81,7 +83,7 @@ enum Command {
     Config(config::ConfigCommand),
     #[command(flatten)]
     Operator(operator::OperatorCommand),
-    /// Run the director as a service of Dovecot's master, which hands over its listeners.
+    /// Run as the service `director` of Dovecot's master, which hands over its listeners.
     #[command(hide = true)]
     DovecotService(RunArgs),
     /// Convert the configuration of a Dovecot director or proxy for Homing.
@@ -93,6 +95,9 @@ enum Command {
     /// Show the state file that a proxy has saved for its next start.
     #[command(hide = true)]
     State(state::StateArgs),
+    /// Print the version of this program. `proxy list` shows those of the running proxies.
+    #[command(hide = true)]
+    Version,
     /// Print a shell completion script.
     #[command(hide = true)]
     Completions {
@@ -151,10 +156,17 @@ impl From<RunArgs> for RunOptions {
     }
 }
 
+fn parse() -> Result<Cli, clap::Error> {
+    let mut root = Cli::command();
+    let line = leading::behind_the_command(std::env::args_os().collect(), &root)?;
+    let matches = root.try_get_matches_from_mut(line)?;
+    invocation::remember(&root, &matches);
+    Cli::from_arg_matches(&matches)
+}
+
 /// Runs the command that the process was started with.
 pub fn main() -> ExitCode {
-    let line = leading::behind_the_command(std::env::args_os().collect(), &Cli::command());
-    let cli = match line.and_then(Cli::try_parse_from) {
+    let cli = match parse() {
         Ok(cli) => cli,
         Err(error) => {
             // Nothing can be done when the message cannot be printed.
@@ -172,6 +184,10 @@ pub fn main() -> ExitCode {
         Command::ImportDovecot(args) => import::import(&args),
         Command::Settings => {
             print!("{}", settings::reference());
+            ExitCode::SUCCESS
+        }
+        Command::Version => {
+            print!("{}", Cli::command().render_version());
             ExitCode::SUCCESS
         }
         Command::Config(command) => config::run(command),

@@ -9,7 +9,7 @@ pub(crate) fn quoted(path: &Path) -> String {
 
 /// As [`quoted`], but without quotes where a shell needs none.
 pub(crate) fn word(path: &Path) -> String {
-    let is_plain = |character: char| character.is_alphanumeric() || "/._-+".contains(character);
+    let is_plain = |character: char| character.is_alphanumeric() || "/._-+@:".contains(character);
     let text = path.to_string_lossy();
     match text.chars().all(is_plain) {
         true => text.into_owned(),

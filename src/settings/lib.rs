@@ -53,6 +53,7 @@ pub use loading::load::{
 };
 pub use loading::problem::{Problem, describe_problems};
 pub use loading::resolve::Sockets;
+pub use loading::salvage::admin_address;
 pub use loading::unknown::suggestion;
 pub use loading::variables::{expand_variables, expands_variables};
 pub use proxy::tls_policy::{CertificateDemand, MinProtocol, SslOptions, TlsList, UsernameField};

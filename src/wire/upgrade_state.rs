@@ -168,6 +168,7 @@ names! {
     Vec<GracefulCommand>: "graceful commands",
     Vec<WaitingCommand>: "waiting commands",
     RingKnowledge: "ring",
+    Vec<StoredEvent>: "events",
     crate::ring::SavedVotes: "votes",
     VoteHolder: "vote holder",
     OperatorConnection: "operator",
@@ -176,6 +177,27 @@ names! {
     Capabilities: "capabilities",
     NamedMembers<'_>: "named members",
     Vec<crate::outcomes::StoredOnset>: "fault onsets",
+}
+
+/// An entry of `homing events`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredEvent {
+    /// The event's latest number. The dashboard asks for higher ones.
+    pub number: u64,
+    /// The number that the event had at first.
+    pub first: u64,
+    /// When the event happened first, in seconds since 1970.
+    pub at: u64,
+    /// When the event happened last.
+    pub until: u64,
+    /// How often the event happened.
+    pub count: u64,
+    /// `info`, `warning` or `error`.
+    pub level: String,
+    /// The kind of event.
+    pub cause: String,
+    /// The event, in words.
+    pub text: String,
 }
 
 /// A ban. Its times are seconds since 1970, so it is also valid after a reboot and on another machine.
@@ -703,6 +725,25 @@ mod tests {
         write(&locators, &mut written);
         assert_eq!(**written, *golden);
         assert_eq!(sections(golden).next().unwrap().read(), Some(locators));
+    }
+
+    #[test]
+    fn the_form_of_events_stays() {
+        let golden = include_bytes!("../../tests/golden/takeover/events.section");
+        let events = vec![StoredEvent {
+            number: 5,
+            first: 4,
+            at: 7,
+            until: 9,
+            count: 2,
+            level: "info".to_owned(),
+            cause: "order".to_owned(),
+            text: "root: reload".to_owned(),
+        }];
+        let mut written = Secret::default();
+        write(&events, &mut written);
+        assert_eq!(**written, *golden);
+        assert_eq!(sections(golden).next().unwrap().read(), Some(events));
     }
 
     #[test]

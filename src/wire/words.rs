@@ -31,6 +31,16 @@ pub fn rough_duration(seconds: u64) -> String {
     }
 }
 
+/// A time in the largest unit that divides it, spelled out: `2 seconds`, `90 minutes`, `1 day`.
+pub fn exact_duration(seconds: u32) -> String {
+    let units = [(86_400, "day"), (3600, "hour"), (60, "minute")];
+    let unit = units
+        .into_iter()
+        .find(|(length, _)| seconds > 0 && seconds.is_multiple_of(*length));
+    let (length, name) = unit.unwrap_or((1, "second"));
+    counted(seconds / length, name)
+}
+
 /// A time in UTC, as the command line writes local ones: `2026-11-23 18:38:23 +00:00`.
 #[derive(Clone, Copy, Debug)]
 pub struct Utc(

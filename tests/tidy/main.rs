@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 mod comments;
 mod layers;
 mod manual;
+mod older_names;
 mod words;
 
 fn files(below: &str, ending: &str) -> Vec<PathBuf> {

@@ -30,7 +30,7 @@ const TERMS: [(&str, &str); 20] = [
 ];
 
 /// Released texts that scripts match, and a sentence about sorting.
-const KEPT: [&str; 3] = ["health orders", "+gentle until", "rely on an order"];
+const KEPT: [&str; 2] = ["health orders", "rely on an order"];
 
 /// The words of [`TERMS`] in a text. Names do not count: code spans, placeholders, flags and identifiers.
 fn avoided(text: &str) -> Vec<String> {
@@ -51,7 +51,7 @@ fn avoided(text: &str) -> Vec<String> {
 }
 
 /// The string literals of Rust code that have several words, up to its module of tests.
-fn messages(code: &str) -> Vec<String> {
+pub(super) fn messages(code: &str) -> Vec<String> {
     let code = code.split("#[cfg(test)]\nmod tests {").next().unwrap();
     let code = code.replace("'\"'", "").replace("'\\\"'", "");
     let (mut found, mut chars) = (Vec::new(), code.chars().peekable());
@@ -73,7 +73,7 @@ fn messages(code: &str) -> Vec<String> {
     found
 }
 
-fn is_test(path: &Path) -> bool {
+pub(super) fn is_test(path: &Path) -> bool {
     let below = path.strip_prefix(env!("CARGO_MANIFEST_DIR")).unwrap();
     let is_for_tests =
         |part: &str| part == "tests" || part.ends_with("tests.rs") || part == "golden.rs";

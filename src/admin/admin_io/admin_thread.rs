@@ -28,7 +28,7 @@ use homing_os::threads::{self, Cpus};
 use homing_settings::bound_listener::{BoundListener, Gate, Service};
 use homing_wire::admin::Command;
 use homing_wire::admin::histograms::HistogramRow;
-use homing_wire::audit::{AdminClient, LoggedCommand};
+use homing_wire::audit::{AdminClient, Invocation, LoggedCommand};
 use homing_wire::identity::BackendId;
 
 /// A message to the thread.
@@ -79,6 +79,8 @@ pub struct LocalCall {
     pub role: Role,
     /// The command, for the log.
     pub logged: LoggedCommand,
+    /// What events show in place of `logged`.
+    pub invocation: Option<Invocation>,
     /// The caller's earlier count of sessions. It comes back with the response.
     pub watch: SessionWatch,
     /// Dropped without a response if the process ends, or has no thread for the work.

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use homing_mail::Secret;
-use homing_wire::audit::AdminClient;
+use homing_wire::audit::{AdminClient, Invocation};
 
 use super::SessionWatch;
 use super::operations::RunningOperation;
@@ -18,6 +18,8 @@ pub(super) struct AdminConnection {
     pub(super) ip: Option<IpAddr>,
     /// Who the client is, for the log.
     pub(super) peer: AdminClient,
+    /// The command line that the client has reported, for events.
+    pub(super) invocation: Option<Invocation>,
     pub(super) session: Session,
     /// What came when the session had no room for it.
     pub(super) early: Vec<u8>,
@@ -44,6 +46,7 @@ impl AdminConnection {
             sock,
             ip,
             peer,
+            invocation: None,
             session: Session::default(),
             early: Vec::new(),
             ended: false,

@@ -5,7 +5,8 @@
 use super::typed_requests::ReplyForm;
 use super::user_tags::{AwaitsTag, name_without_tag};
 use super::{AdminIo, SessionWatch};
-use homing_api::requests::ApiRequest;
+use homing_api::command_line::ReportInvocation;
+use homing_api::requests::{ApiRequest, Completed};
 use homing_api::{Fault, Response, Whose, json_command, rows};
 use homing_cluster::messages::{health, ring};
 use homing_core::UserHash;
@@ -19,6 +20,13 @@ use homing_wire::identity::BackendId;
 impl AdminIo {
     /// Begins a command, after a lookup in `user_map` if it needs one. The log shows it as `logged`.
     pub(super) fn begin(&mut self, id: u32, command: Command, logged: &LoggedCommand) {
+        if let Command::Request(json) = &command
+            && let Ok(ReportInvocation { invocation }) = serde_json::from_slice(json)
+            && let Some(conn) = self.conns.get_mut(&id)
+        {
+            conn.invocation = Some(invocation);
+            return self.respond(id, Response::Api(Ok(serde_json::json!(Completed::Done))));
+        }
         let has_map = || self.setup.daemon.user_table.homes.map().is_some();
         match name_without_tag(&command)
             .filter(|_| has_map())
@@ -161,6 +169,10 @@ impl AdminIo {
         let entry = Box::new(AuditEntry {
             client: self.operator(id).clone(),
             command: logged.clone(),
+            invocation: match self.conns.get(&id) {
+                Some(conn) => conn.invocation.clone(),
+                None => self.calls.get(&id).and_then(|call| call.invocation.clone()),
+            },
         });
         tracing::info!(target: AUDIT, "admin client {}", known_names::with_names(&entry.to_string()));
         self.setup.daemon.ring.send(ring::Message::Audit(entry));

@@ -35,8 +35,7 @@ impl Endpoint {
             }
             Endpoint::Operation(read) => {
                 let operation = read(&call.args)?;
-                let mut proxy = call.proxy().await?;
-                respond(operation.document(&mut proxy, &call.args).await?)
+                respond(call.proxy().await?.run(&operation, &call.args).await?)
             }
             Endpoint::View(view) => view(call).await,
         }

@@ -11,16 +11,19 @@ use super::call::{Caller, blocking};
 use crate::DaemonHandles;
 use crate::admin_io::SessionWatch;
 use crate::admin_io::admin_thread::{AdminHandle, LocalCall, LocalRequest, Message};
+use homing_api::command_line::operation_line;
 use homing_api::features::Features;
 use homing_api::http::problem::{Fault, Problem};
 use homing_api::http::tokens::Role;
+use homing_api::http::{Arguments, Document};
 use homing_api::operator::conversation::{Conversation, graceful_wait};
 use homing_api::operator::restore::Concurrent;
 use homing_api::plan::{Census, ListTooLarge};
-use homing_api::requests::ApiRequest;
+use homing_api::requests::{AnyOperation, ApiRequest};
 use homing_api::{Response, released};
+use homing_os::random;
 use homing_wire::admin::{Command, Host, MAX_LINE};
-use homing_wire::audit::LoggedCommand;
+use homing_wire::audit::{Invocation, LoggedCommand};
 
 /// Conversations at a time; more wait.
 const SESSIONS_MAX: usize = 32;
@@ -47,6 +50,7 @@ pub(super) struct AdminCalls {
     admin: AdminHandle,
     daemon: Arc<DaemonHandles>,
     caller: Caller,
+    invocation: Option<Invocation>,
     watch: SessionWatch,
     pending: Option<oneshot::Receiver<(Response, SessionWatch)>>,
     _places: Vec<OwnedSemaphorePermit>,
@@ -72,6 +76,7 @@ impl AdminLink {
             admin: self.admin.clone(),
             daemon: Arc::clone(&self.daemon),
             caller: caller.clone(),
+            invocation: None,
             watch: SessionWatch::default(),
             pending: None,
             _places: places,
@@ -149,6 +154,17 @@ impl Concurrent for AdminCalls {
 }
 
 impl AdminCalls {
+    /// Takes the steps of an operation, and returns its reply as HTTP shows it.
+    pub(super) async fn run(
+        mut self,
+        operation: &AnyOperation,
+        args: &Arguments,
+    ) -> Result<Document, Problem> {
+        self.invocation =
+            operation_line(operation).map(|line| Invocation::new(random::seed(), &line));
+        operation.document(&mut self, args).await
+    }
+
     /// Has the handler of a typed request carry it out.
     pub(super) async fn request(
         &mut self,
@@ -176,6 +192,7 @@ impl AdminCalls {
         let call = LocalCall {
             operator: self.caller.client.clone(),
             role: self.caller.role,
+            invocation: self.invocation.clone(),
             logged: LoggedCommand::spelled(&line, command.clone()),
             watch: std::mem::take(&mut self.watch),
             respond_to,

@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use homing_core::Wall;
+use homing_wire::upgrade_state::StoredEvent;
 
 /// Events that are kept; some hundred bytes each.
 pub const EVENTS_MAX: usize = 256;
@@ -29,9 +30,9 @@ pub struct Event {
     /// How often the event happened.
     pub count: u64,
     /// `info`, `warning` or `error`.
-    pub level: &'static str,
+    pub level: String,
     /// What kind of thing, a word or two.
-    pub cause: &'static str,
+    pub cause: String,
     /// The event, in words.
     pub text: String,
 }
@@ -44,9 +45,39 @@ impl Event {
             at: at.0,
             until: at.0,
             count: 0,
-            level,
-            cause,
+            level: level.to_owned(),
+            cause: cause.to_owned(),
             text,
+        }
+    }
+}
+
+impl From<Event> for StoredEvent {
+    fn from(event: Event) -> StoredEvent {
+        StoredEvent {
+            number: event.number,
+            first: event.first,
+            at: event.at,
+            until: event.until,
+            count: event.count,
+            level: event.level,
+            cause: event.cause,
+            text: event.text,
+        }
+    }
+}
+
+impl From<StoredEvent> for Event {
+    fn from(event: StoredEvent) -> Event {
+        Event {
+            number: event.number,
+            first: event.first,
+            at: event.at,
+            until: event.until,
+            count: event.count,
+            level: event.level,
+            cause: event.cause,
+            text: event.text,
         }
     }
 }
@@ -68,6 +99,52 @@ impl Events {
         }
     }
 
+    /// Adds an operator's command. Only an immediate repetition is counted, since the order of commands matters.
+    pub fn add_command(&mut self, at: Wall, text: String) {
+        let previous = self.kept.iter().rfind(|event| event.cause == COMMAND);
+        match previous.is_some_and(|event| event.text == text) {
+            true => self.add(at, "info", COMMAND, text),
+            false => self.push(Event::new(at, "info", COMMAND, text), at),
+        }
+    }
+
+    /// Puts the events of the process before an upgrade in front of those of this one. The numbers go on from there.
+    pub fn inherit(&mut self, earlier: Vec<StoredEvent>) {
+        let offset = earlier.last().map_or(0, |event| event.number);
+        let own = std::mem::take(&mut self.kept)
+            .into_iter()
+            .map(|event| Event {
+                number: event.number + offset,
+                first: event.first + offset,
+                ..event
+            });
+        for event in earlier.into_iter().map(Event::from).chain(own) {
+            self.keep(event);
+        }
+        self.last += offset;
+    }
+
+    /// Commands and other events are each sure of half the room, so that a flood of one kind leaves the other.
+    fn keep(&mut self, event: Event) {
+        self.kept.push_back(event);
+        if self.kept.len() <= EVENTS_MAX {
+            return;
+        }
+        let commands = self
+            .kept
+            .iter()
+            .filter(|kept| kept.cause == COMMAND)
+            .count();
+        let drops_command = commands > EVENTS_MAX / 2;
+        if let Some(oldest) = self
+            .kept
+            .iter()
+            .position(|kept| (kept.cause == COMMAND) == drops_command)
+        {
+            self.kept.remove(oldest);
+        }
+    }
+
     /// One more of a kind of which only the number matters; `text` describes them by their count.
     pub fn grow(&mut self, at: Wall, cause: &'static str, text: impl FnOnce(u64) -> String) {
         let event = self.take_last(at, |it| it.cause == cause);
@@ -84,9 +161,6 @@ impl Events {
     }
 
     fn push(&mut self, mut event: Event, at: Wall) {
-        if self.kept.len() == EVENTS_MAX {
-            self.kept.pop_front();
-        }
         self.last += 1;
         event.number = self.last;
         if event.count == 0 {
@@ -94,7 +168,7 @@ impl Events {
         }
         event.count += 1;
         event.until = at.0;
-        self.kept.push_back(event);
+        self.keep(event);
     }
 
     /// The events with a higher number, the oldest first.
@@ -125,6 +199,20 @@ mod tests {
         assert_eq!(events.last(), EVENTS_MAX as u64 + 3);
         assert_eq!(events.after(events.last() - 1).len(), 1);
         assert!(events.after(events.last()).is_empty());
+    }
+
+    #[test]
+    fn a_flood_of_commands_and_one_of_other_events_leave_each_other_room() {
+        let mut events = Events::default();
+        events.add(Wall(1), "error", "backend", "down".to_owned());
+        for number in 0..1000 {
+            events.add_command(Wall(2), format!("ban {number}"));
+        }
+        assert_eq!(events.after(0)[0].text, "down");
+        for number in 0..1000 {
+            events.add(Wall(3), "info", "test", number.to_string());
+        }
+        assert_eq!(events.after(0)[EVENTS_MAX / 2 - 1].text, "ban 999");
     }
 
     #[test]

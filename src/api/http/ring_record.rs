@@ -1,6 +1,6 @@
 //! What the ring did, for metrics and for the page: numbers since the start, and the last events.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::events::{self, Events};
 use crate::command_line::command_line;
@@ -8,9 +8,13 @@ use crate::last_command::{LastCommand, LastCommands};
 use homing_core::log_limit::LogLimit;
 use homing_core::ring::{Change, Event, Kick, Level};
 use homing_core::{Mono, Wall};
-use homing_wire::audit::AuditEntry;
+use homing_wire::audit::{AuditEntry, Invocation};
 use homing_wire::identity::MemberId;
 use homing_wire::metrics::{Exposition, Kind};
+use homing_wire::upgrade_state::StoredEvent;
+
+/// Command lines whose further steps are recognized. Far fewer run at the same time.
+const MAX_INVOCATIONS: usize = 64;
 
 /// Numbers since the start.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -64,6 +68,8 @@ pub struct RingRecord {
     /// Why sessions could not be ended the last time.
     unended: String,
     events: Events,
+    /// The command lines that have their event, the most recently active last.
+    invocations: VecDeque<Invocation>,
     last_commands: LastCommands,
     unreachable: BTreeMap<MemberId, Wall>,
     limits: BTreeMap<&'static str, LogLimit>,
@@ -73,10 +79,10 @@ impl RingRecord {
     /// Sessions end.
     pub fn kicked(&mut self, kick: &Kick, wall: Wall) {
         let of = match kick {
-            Kick::Moved(key) => {
+            Kick::Moved(_) => {
                 self.counts.moves += 1;
                 let text = |count| match count {
-                    1 => format!("user hash {} moves: its sessions end", key.hash.0),
+                    1 => "a user moves: its sessions end".to_owned(),
                     _ => "users move: their sessions end".to_owned(),
                 };
                 return self.events.grow(wall, "move", text);
@@ -107,21 +113,44 @@ impl RingRecord {
     }
 
     /// Records a command that an operator has given this proxy, `me`.
-    pub fn own_command(&mut self, entry: AuditEntry, me: MemberId, wall: Wall, mono: Mono) {
+    pub fn own_command(&mut self, entry: AuditEntry, me: MemberId, wall: Wall) {
         let command = LastCommand {
             entry,
             proxy: me,
             is_local: true,
             at: wall,
         };
-        self.note_command(command, mono);
+        self.note_command(command);
     }
 
-    fn note_command(&mut self, command: LastCommand, mono: Mono) {
-        let line = command_line(&command.entry.command);
-        let text = format!("{}: {line}", command.operator());
-        self.add(command.at, mono, "info", events::COMMAND, text);
+    fn note_command(&mut self, command: LastCommand) {
+        let line = match &command.entry.invocation {
+            Some(invocation) => self
+                .note_step(invocation)
+                .then(|| invocation.line().to_owned()),
+            None => Some(command_line(&command.entry.command)),
+        };
+        if let Some(line) = line {
+            self.events
+                .add_command(command.at, format!("{}: {line}", command.operator()));
+        }
         self.last_commands.note(command);
+    }
+
+    /// Returns whether the step is the first one of its command line.
+    fn note_step(&mut self, invocation: &Invocation) -> bool {
+        let is_first = !self.invocations.contains(invocation);
+        self.invocations.retain(|known| known != invocation);
+        if self.invocations.len() == MAX_INVOCATIONS {
+            self.invocations.pop_front();
+        }
+        self.invocations.push_back(invocation.clone());
+        is_first
+    }
+
+    /// Continues the events of the process before an upgrade. The counters begin afresh.
+    pub fn inherit(&mut self, events: Vec<StoredEvent>) {
+        self.events.inherit(events);
     }
 
     /// Notes which proxies are not heard now. Call it every second.
@@ -159,7 +188,7 @@ impl RingRecord {
                 is_local: false,
                 at: wall,
             };
-            return self.note_command(command, mono);
+            return self.note_command(command);
         }
         // Changes of backends are seen in the snapshot, no matter who made them.
         if !matches!(
@@ -250,7 +279,7 @@ mod tests {
         assert_eq!(counts.events["sync"], 2);
         assert_eq!(counts.events["updown"], 1);
         let (events, last) = record.events(0);
-        let causes: Vec<_> = events.iter().map(|event| event.cause).collect();
+        let causes: Vec<_> = events.iter().map(|event| event.cause.as_str()).collect();
         assert_eq!(causes, ["move", "sync", "sync"]);
         assert_eq!(
             (events[0].text.as_str(), events[0].count),

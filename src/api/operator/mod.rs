@@ -10,6 +10,7 @@
 //! | [`progress`] | what a client of the admin socket reads while its operation runs |
 //! | `table` | the macro that declares operations and their routes |
 //! | [`sessions`] | sessions that a command ends |
+//! | `remote_sessions` | a user's sessions that end at other proxies |
 //! | [`backends`] | changes of one backend |
 //! | [`places`] | where a user is |
 //! | [`users`] | moves and kicks |
@@ -43,6 +44,7 @@ pub mod homes;
 pub mod places;
 pub mod plan;
 pub mod progress;
+mod remote_sessions;
 pub mod restore;
 pub mod ring;
 pub mod sessions;

@@ -13,10 +13,10 @@ use homing_wire::admin::{Command, Misplaced, Reply, Whose};
 use homing_wire::identity::BackendId;
 
 /// Between two counts, at first; each takes Dovecot a list of all sessions, so it doubles up to the longest.
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
+pub(super) const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 /// Counts without a session less, until those that are left are said to have survived.
-const STEADY_COUNTS: u32 = 4;
+pub(super) const STEADY_COUNTS: u32 = 4;
 /// Sessions that should have ended are looked for again then: the proxy ends what it finds elsewhere once
 /// more after three seconds, and some Dovecots take that long by themselves.
 const RECOUNT_DELAY: Duration = Duration::from_secs(4);
@@ -44,6 +44,9 @@ pub struct Ended {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[serde(rename = "unconfirmed_directors")]
     pub unconfirmed_proxies: Option<Vec<String>>,
+    /// Proxies whose sessions are missing from the numbers. Absent if only the proxy that was asked has counted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub uncounted_proxies: Option<Vec<String>>,
     /// [`Ended::sessions_misplaced`] with the reason; `None`: nobody has looked for any. Released documents lack this
     /// field, so a view takes it out.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -79,6 +82,7 @@ impl Ended {
             sessions_survived: None,
             sessions_misplaced: None,
             unconfirmed_proxies: None,
+            uncounted_proxies: None,
             misplaced: None,
         }
     }

@@ -67,6 +67,9 @@ impl ShowUser {
 pub struct UserSummary {
     /// In a sentence or two: whether the user is logged in, and if not, what is known of the cause.
     pub answer: String,
+    /// The answer for a terminal: a failed login or delivery comes first.
+    #[serde(skip)]
+    pub headline: String,
     /// Where the user is and why, under each tag.
     pub places: Vec<Why>,
     /// The user's sessions, failures and deliveries at all proxies.
@@ -77,23 +80,28 @@ pub struct UserSummary {
 impl UserSummary {
     /// `user`: the name as the operator has typed it.
     pub fn new(user: &str, places: Vec<Why>, report: RingReport, now: Wall) -> UserSummary {
-        let mut sentences = vec![state(user, &places, &report)];
-        sentences.extend(last_failed_login(&report).map(|failure| failure_sentence(failure, now)));
+        let state = [state(user, &places, &report)];
+        let mut problems = Vec::from_iter(
+            last_failed_login(&report).map(|failure| failure_sentence(failure, now)),
+        );
         if places
             .iter()
             .any(|place| place.attack.as_ref().is_some_and(|attack| attack.is_slowed))
         {
-            sentences.push("The account is under a brute force attack, so logins from new addresses are slowed.".to_owned());
+            problems.push("The account is under a brute force attack, so logins from new addresses are slowed.".to_owned());
         }
+        let answer = [&state[..], &problems].concat().join(" ");
+        problems.extend(failed_delivery_sentence(&report, now));
         UserSummary {
-            answer: sentences.join(" "),
+            answer,
+            headline: [&problems[..], &state].concat().join(" "),
             places,
             report,
         }
     }
 }
 
-fn is_login(protocol: &str) -> bool {
+pub(super) fn is_login(protocol: &str) -> bool {
     RoutedProtocol::of(protocol).is_none()
 }
 
@@ -159,4 +167,17 @@ fn failure_sentence(failure: &RingFailure, now: Wall) -> String {
         "A login failed {ago} ago at proxy {}: {}.",
         failure.proxy, failure.row.text
     )
+}
+
+/// `None`: the last delivery has succeeded, or there was none.
+fn failed_delivery_sentence(report: &RingReport, now: Wall) -> Option<String> {
+    let oldest_first = report.deliveries.iter().rev().map(|delivery| &delivery.row);
+    let last = oldest_first
+        .max_by_key(|row| row.at)
+        .filter(|row| row.result != "ok")?;
+    let ago = rough_duration(now.0.saturating_sub(last.at));
+    Some(format!(
+        "The last delivery failed {ago} ago: {}.",
+        last.detail.trim_end_matches('.')
+    ))
 }

@@ -9,7 +9,9 @@ use super::Operation;
 use super::backends::subject;
 use super::conversation::Conversation;
 use super::places::{home, places};
+use super::remote_sessions::RemoteSessions;
 use super::sessions::{Ended, count, end_sessions, unconfirmed};
+use super::user_summary::is_login;
 use crate::Response;
 use crate::documents::lossy;
 use crate::http::{Arguments, Document, Problem};
@@ -89,12 +91,22 @@ impl Operation for MoveUser {
             except: Some(backend),
         });
         let command = Command::UserMove { user, backend };
-        let ended = match refusal {
+        let remote = match self.counts && !self.dry_run && refusal.is_none() {
+            true => {
+                RemoteSessions::list(proxy, &self.user, |session| session.backend != backend)
+                    .await?
+            }
+            false => None,
+        };
+        let mut ended = match refusal {
             Some(refusal) => Ended::of(Response::Text(refusal)),
             None if !self.dry_run => end_sessions(proxy, command, self.graceful, whose).await?,
             None if found.is_some() => Ended::of(Response::OK),
             None => Ended::of(Response::Status(Reply::NotFound)),
         };
+        if let Some(remote) = remote {
+            remote.add_to(&mut ended, proxy).await;
+        }
         let (tag, row, _) = found.unwrap_or_default();
         Ok(Moved {
             user: self.user.clone(),
@@ -212,7 +224,17 @@ impl Operation for KickUser {
                 nowait,
             },
         };
+        let remote = match whose {
+            Some(_) => {
+                RemoteSessions::list(proxy, &self.user, |session| is_login(&session.protocol))
+                    .await?
+            }
+            None => None,
+        };
         let mut ended = end_sessions(proxy, command, self.graceful, whose).await?;
+        if let Some(remote) = remote {
+            remote.add_to(&mut ended, proxy).await;
+        }
         if self.counts && field.is_some() && ended.reply == Response::OK {
             ended.unconfirmed_proxies = unconfirmed(proxy).await?;
         }

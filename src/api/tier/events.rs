@@ -43,14 +43,19 @@ impl TierEvent {
         self.cause == COMMAND
     }
 
+    /// Whether two reports are about one event, although the clocks of their proxies may differ a little.
+    pub fn is_same(&self, other: &TierEvent) -> bool {
+        self.at.abs_diff(other.at) <= SAME_MOMENT && self.text == other.text
+    }
+
     /// The answer of one proxy: as many of its newest events as the ring carries.
     pub fn of_proxy(events: Vec<Event>) -> Vec<TierEvent> {
         let newest_first = events.into_iter().rev().map(|event| TierEvent {
             at: event.at,
             until: event.until,
             count: event.count,
-            level: event.level.to_owned(),
-            cause: event.cause.to_owned(),
+            level: event.level,
+            cause: event.cause,
             text: event.text,
             proxies: Vec::new(),
         });
@@ -80,28 +85,33 @@ impl TierEvents {
             ..TierEvents::default()
         };
         for (proxy, events) in answers {
-            events.into_iter().for_each(|event| tier.add(&proxy, event));
+            tier.add(&proxy, events);
             tier.answered.push(proxy);
         }
         tier.items.sort_by_key(|event| event.until);
         tier
     }
 
-    fn add(&mut self, proxy: &str, event: TierEvent) {
-        let is_same = |known: &&mut TierEvent| {
-            known.at.abs_diff(event.at) <= SAME_MOMENT
-                && known.text == event.text
-                && known.proxies.iter().all(|seen| seen != proxy)
-        };
-        match self.items.iter_mut().find(is_same) {
-            Some(known) => {
-                known.count = known.count.max(event.count);
+    /// Times have whole seconds, so a new event goes behind the one that its proxy has seen before it.
+    fn add(&mut self, proxy: &str, events: Vec<TierEvent>) {
+        let mut next = 0;
+        for event in events {
+            let is_same = |known: &TierEvent| {
+                known.is_same(&event) && known.proxies.iter().all(|seen| seen != proxy)
+            };
+            if let Some(position) = self.items.iter().position(is_same) {
+                let known = &mut self.items[position];
+                if event.count > known.count {
+                    known.count = event.count;
+                    known.until = event.until;
+                }
                 known.proxies.push(proxy.to_owned());
+                next = next.max(position + 1);
+            } else {
+                let proxies = vec![proxy.to_owned()];
+                self.items.insert(next, TierEvent { proxies, ..event });
+                next += 1;
             }
-            None => self.items.push(TierEvent {
-                proxies: vec![proxy.to_owned()],
-                ..event
-            }),
         }
     }
 }

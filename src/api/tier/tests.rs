@@ -186,4 +186,15 @@ fn an_event_that_all_proxies_have_seen_stands_once() {
             .map(|event| format!("{} {}", event.text, event.proxies.join(" "))),
     );
     assert_eq!(seen, ["drain a b", "reload b", "reload a"]);
+
+    let in_one_second = |texts: &[&str]| Vec::from_iter(texts.iter().map(|text| event(100, text)));
+    let answers = vec![
+        ("a".to_owned(), in_one_second(&["1", "3"])),
+        ("b".to_owned(), in_one_second(&["1", "2", "3"])),
+    ];
+    let joined = TierEvents::join(answers, Vec::new()).items;
+    assert_eq!(
+        String::from_iter(joined.into_iter().map(|event| event.text)),
+        "123"
+    );
 }

@@ -35,6 +35,7 @@ use homing_settings::bound_listener::{BoundListener, Service};
 use homing_user_table::notes::Notes;
 use homing_wire::audit::AuditEntry;
 use homing_wire::ring::SavedVotes;
+use homing_wire::upgrade_state::StoredEvent;
 use homing_wire::upgrade_state::{
     RawSection, RingKnowledge, SectionWriter, Stage, Transfer, WaitingCommand,
 };
@@ -76,6 +77,7 @@ pub struct RingThread {
     mailbox: Arc<Mailbox<Message>>,
     thread: RefCell<Option<JoinHandle<()>>>,
     votes: Arc<VoteKeeper>,
+    history: Arc<RingHistory>,
     /// Set by [`RingThread::leave_for_upgrade`], unless the thread has panicked.
     knowledge: RefCell<Option<RingKnowledge>>,
 }
@@ -85,6 +87,8 @@ pub struct RingThread {
 pub struct RestoredRing {
     /// Comes after the commit, and not from older programs.
     knowledge: Option<RingKnowledge>,
+    /// Sent after the commit, and not by older programs.
+    events: Vec<StoredEvent>,
     /// A named proxy's votes, which are final only after the commit.
     pub votes: Option<SavedVotes>,
 }
@@ -95,6 +99,8 @@ impl Transfer for RingThread {
 
     fn save(&self, writer: &mut SectionWriter<'_>) {
         if writer.stage == Stage::Committed {
+            let (events, _) = self.history.lock().events(0);
+            writer.write(&Vec::from_iter(events.into_iter().map(StoredEvent::from)));
             match &*self.knowledge.borrow() {
                 Some(knowledge) => writer.write(knowledge),
                 None => return,
@@ -108,6 +114,7 @@ impl Transfer for RingThread {
     fn restore(restored: &mut RestoredRing, section: RawSection<'_>) -> bool {
         section.read_with(|knowledge| restored.knowledge = Some(knowledge))
             || section.read_with(|votes| restored.votes = Some(votes))
+            || section.read_with(|events| restored.events = events)
     }
 }
 
@@ -165,7 +172,7 @@ impl RingThread {
         };
         ring.saved = setup.saved;
         ring.votes = Arc::clone(&votes);
-        ring.ring_history = setup.ring_history;
+        ring.ring_history = Arc::clone(&setup.ring_history);
         // A proxy without others places them here and now, before anybody asks.
         ring.learn();
         let sessions = Sessions::start(
@@ -182,6 +189,7 @@ impl RingThread {
             mailbox,
             thread: RefCell::new(Some(thread)),
             votes,
+            history: setup.ring_history,
             knowledge: RefCell::default(),
         })
     }
@@ -217,6 +225,7 @@ impl RingThread {
 
     /// Gives the machine what the old process has sent after the commit. Call it before feeding [`Input::Start`].
     pub fn resume_from(&self, restored: RestoredRing) {
+        self.history.lock().inherit(restored.events);
         if let Some(knowledge) = restored.knowledge {
             self.mailbox
                 .send(Message::RestoreKnowledge(Box::new(knowledge)));
@@ -382,7 +391,7 @@ impl<M: Machine> RingIo<M> {
         let now = self.now;
         self.ring_history
             .lock()
-            .own_command(entry.clone(), me, now.wall, now.mono);
+            .own_command(entry.clone(), me, now.wall);
         self.handle(Input::Audit(entry));
     }
 

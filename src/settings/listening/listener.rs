@@ -354,7 +354,7 @@ fn path(text: &str) -> Result<PathBuf, InvalidValue> {
     Ok(path)
 }
 
-fn tcp_address(text: &str) -> Result<SocketAddr, InvalidValue> {
+pub(crate) fn tcp_address(text: &str) -> Result<SocketAddr, InvalidValue> {
     let invalid = || format!("Invalid address '{text}'");
     let (host, port) = split_host_port(text).ok_or_else(invalid)?;
     let port = port.ok_or_else(|| format!("The address '{text}' has no port"))?;

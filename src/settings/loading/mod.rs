@@ -8,6 +8,7 @@
 //! | `variables` | `--expand-env`: variables of the environment in these values |
 //! | `resolve` | the second step: these values to a `Config` |
 //! | `problem` | what is wrong with a file, and where |
+//! | `salvage` | the admin socket of a file that has errors |
 //! | `syntax` | what makes a text no TOML |
 //! | `brackets` | tables in single brackets instead of double ones |
 //! | `unknown` | what is said of unknown keys |
@@ -19,6 +20,7 @@ mod foreign_names;
 pub(crate) mod load;
 pub(crate) mod problem;
 pub(crate) mod resolve;
+pub(crate) mod salvage;
 pub(crate) mod syntax;
 pub mod text_file;
 pub(crate) mod unknown;

@@ -42,7 +42,7 @@ pub(crate) fn check(s: &Config, at: Option<usize>, has_dovecot: bool, problems: 
     }
     let mut listeners = s.listeners.iter();
     if has_dovecot || listeners.any(|it| it.kind.clients() == Clients::Dovecot) {
-        let what = "Dovecot's login processes cannot be fenced: their sessions go on when this director loses its lease";
+        let what = "Dovecot's login processes cannot be fenced: their sessions go on when this proxy loses its lease";
         problems.warning(at, KEY, what);
     }
     if s.director_user_expire < MIN_USER_EXPIRE {

@@ -28,7 +28,8 @@ impl LoggedCommand {
         }
     }
 
-    pub(super) fn decode(words: &str) -> LoggedCommand {
+    /// Reverses `Display`. Words that are no command are kept as they came.
+    pub fn decode(words: &str) -> LoggedCommand {
         let graceful = words.strip_prefix("HOMING-GENTLY ");
         let line = match graceful.and_then(|rest| rest.split_once(' ')) {
             Some((seconds, inner)) => format!("HOMING-GENTLY\t{seconds}\t{}", with_tabs(inner)),

@@ -7,14 +7,17 @@
 //! |---|---|
 //! | `client` | who has sent a command |
 //! | `command` | the command, and its words in the log |
+//! | `invocation` | the command as it was typed |
 
 mod client;
 mod command;
+mod invocation;
 
 use std::fmt;
 
 pub use client::{Account, AdminClient, Endpoint};
 pub use command::{LoggedCommand, logged_argument};
+pub use invocation::{InvalidInvocation, Invocation};
 
 /// A change that an operator has asked for. Displays as `pid 7 uid 0 (root): HOST-DOWN 10.2.0.11`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,6 +26,8 @@ pub struct AuditEntry {
     pub client: AdminClient,
     /// What was asked for. The proxy may have rejected it.
     pub command: LoggedCommand,
+    /// The command line of which `command` is a step. `None`: the client has reported none.
+    pub invocation: Option<Invocation>,
 }
 
 impl AuditEntry {
@@ -32,6 +37,7 @@ impl AuditEntry {
         AuditEntry {
             client: AdminClient::decode(client),
             command: LoggedCommand::decode(words),
+            invocation: None,
         }
     }
 }

@@ -44,6 +44,7 @@ fn an_entry_is_decoded_as_it_was_written() {
             let entry = AuditEntry {
                 client: AdminClient::Token("deploy".to_owned(), from.clone()),
                 command: LoggedCommand::spelled(&line, parse(&line).unwrap()),
+                invocation: None,
             };
             assert_eq!(AuditEntry::decode(&entry.to_string()), entry);
         }

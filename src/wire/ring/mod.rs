@@ -8,6 +8,7 @@
 use std::borrow::Cow;
 use std::num::NonZeroU32;
 
+use crate::audit::Invocation;
 use crate::dns_name::DnsName;
 use crate::identity::BackendId;
 
@@ -186,6 +187,8 @@ pub enum Command<'a> {
         number: u32,
         /// Who and what, for people.
         text: Cow<'a, [u8]>,
+        /// The command as it was typed. Releases up to 1.0.0 ignore the field, and do not pass it on.
+        invocation: Option<Box<Invocation>>,
     },
     /// `DRAIN`: a backend's users leave it, or no longer.
     Drain(Drain),

@@ -11,6 +11,7 @@ use super::{
     MayMove, Moved, Origin, PROTOCOL, Query, RECALLS_FIELD, RecordLine, RingError, Role, RollCall,
     Segment, Settings, Stage, Stamps, Sync, TLS_FIELD, quiet, usual,
 };
+use crate::audit::Invocation;
 use crate::identity::BackendId;
 use crate::line::{shown, split_word};
 
@@ -288,6 +289,7 @@ fn between_homing<'a>(word: &[u8], rest: Option<&'a [u8]>) -> Result<Command<'a>
                 proxy: fields.proxy()?,
                 number: fields.u32("number")?,
                 text: fields.string(),
+                invocation: invocation(&fields.string()),
             }
         }
         b"DRAIN" => Command::Drain(drain(Fields::new("DRAIN", rest))?),
@@ -319,6 +321,13 @@ fn between_homing<'a>(word: &[u8], rest: Option<&'a [u8]>) -> Result<Command<'a>
         }
         _ => return Err(RingError::Unknown(shown(word))),
     })
+}
+
+/// The last field of ORDERED. The line is valid without it.
+fn invocation(field: &[u8]) -> Option<Box<Invocation>> {
+    Invocation::try_from(String::from_utf8_lossy(field).into_owned())
+        .ok()
+        .map(Box::new)
 }
 
 /// Only a number is a stamp. Any other third field is one too many.

@@ -139,10 +139,14 @@ impl Command<'_> {
                 proxy,
                 number,
                 text,
+                invocation,
             } => {
                 named(b"ORDERED", *proxy, out);
                 push_field(*number, out);
                 push_text(text, out);
+                if let Some(invocation) = invocation {
+                    push_text(invocation.to_string().as_bytes(), out);
+                }
             }
             Command::Drain(drain) => push_drain(drain, out),
             Command::Quiet {

@@ -40,7 +40,15 @@ fn the_socket_comes_from_the_option_or_the_settings(kind: DirectorKind) {
     // Whose ring listener is Dovecot's master's, or another machine's.
     let ring = "director_servers = \"10.0.0.1 10.0.0.2\"\n";
     listed(&["status", "-c", &stand.settings(&format!("{ring}{unix}"))]);
-    let said = homing(&["status", "-c", &stand.settings("nonsense = 1\n")], "").failed(78);
+    let typo = stand.settings("nonsense = 1\n");
+    let said = homing(&["status", "-c", &typo], "");
+    assert!(
+        said.status == Some(0) && said.err.contains("nonsense"),
+        "{}",
+        said.err
+    );
+    // Dovecot's director cannot tell the hash of a name.
+    let said = homing(&["why", "alice", "-c", &typo], "").failed(78);
     assert!(said.contains("nonsense"), "{said}");
     homing(&["status", "-c", "/nowhere/homing.toml"], "").failed(78);
     // The settings are not needed when everything is said.

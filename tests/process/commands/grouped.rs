@@ -19,7 +19,7 @@ fn log_in(tier: &Tier, proxy: usize, user: &str) -> (Client, usize) {
     (client, number.parse().unwrap())
 }
 
-fn without_proxy(words: &[&str]) -> (i32, String) {
+pub(super) fn without_proxy(words: &[&str]) -> (i32, String) {
     let output = Command::new(PROGRAM).args(words).output().unwrap();
     (
         output.status.code().unwrap(),
@@ -251,14 +251,14 @@ fn metrics_count_by_backend_and_protocol_and_name_no_user() {
 }
 
 #[cfg(feature = "interop")]
-mod interop {
+pub(super) mod interop {
     use std::process::Stdio;
 
     use super::*;
     use homing_kit::standalone::Site;
 
     /// What a command prints on a terminal of 100 columns and 30 lines, until it ends or `shell_prefix` ends it.
-    fn on_terminal(site: &Site, shell_prefix: &str, words: &str) -> String {
+    pub fn on_terminal(site: &Site, shell_prefix: &str, words: &str) -> String {
         let line = format!(
             "stty cols 100 rows 30; {shell_prefix} {PROGRAM} {words} -a {}",
             site.path("admin").display()

@@ -1,7 +1,10 @@
 //! What an operator asks of a running proxy.
 
 pub mod admin_socket;
+pub mod broken_config;
 pub mod escapes;
+pub mod events;
+pub mod feedback;
 pub mod grouped;
 pub mod read_tokens;
 pub mod status;

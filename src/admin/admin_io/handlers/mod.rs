@@ -13,7 +13,7 @@
 //! | `suspensions` | suspended users |
 //! | `test_logins` | the connections of `homing check --login` |
 //! | `traces` | the dialogues of one user |
-//! | `user_map` | the user map in force, and a user's tag |
+//! | `user_map` | the user map in force, and a user's tag and hash |
 
 mod brute_force;
 mod copies;

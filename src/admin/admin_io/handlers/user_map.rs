@@ -1,9 +1,12 @@
-//! Requests about `user_map`.
+//! Requests about `user_map`, and about the tag and the hash of a user.
 
 use super::Handlers;
 use homing_api::outcome::Outcome;
-use homing_api::requests::{Handle, Handled, ReloadUserMap, ShowUserMap, UserMapStatus};
+use homing_api::requests::{
+    Handle, Handled, HashUser, HashedUser, ReloadUserMap, ShowUserMap, UserMapStatus,
+};
 use homing_api::user_tag::{FindTag, UserTag};
+use homing_wire::admin::User;
 
 impl Handle<ShowUserMap> for Handlers<'_> {
     fn handle(&self, _: ShowUserMap) -> Handled<UserMapStatus> {
@@ -22,5 +25,15 @@ impl Handle<ReloadUserMap> for Handlers<'_> {
 impl Handle<FindTag> for Handlers<'_> {
     fn handle(&self, request: FindTag) -> Handled<UserTag> {
         Ok(Outcome::UserTagOf(request.user))
+    }
+}
+
+impl Handle<HashUser> for Handlers<'_> {
+    fn handle(&self, request: HashUser) -> Handled<HashedUser> {
+        let hash = self
+            .setup
+            .context()
+            .hash(&User::Name(request.user.as_bytes().into()));
+        Ok(Outcome::Reply(HashedUser { hash: hash.0 }))
     }
 }

@@ -4,9 +4,11 @@ use crate::operator::connection::backends::{UNKNOWN, backend_ids, ids_of, name_t
 use crate::operator::connection::client::Client;
 use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output;
+use crate::operator::display::sessions;
 use crate::operator::failure::{Code, Failure, Outcome};
 use crate::operator::options::args::AddArgs;
 use crate::operator::{Done, connect};
+use crate::print::is_for_people;
 use homing_api::Response;
 use homing_api::names::WrittenName;
 use homing_api::operator::backends::{self, BackendChange, ChangeBackend};
@@ -110,12 +112,34 @@ impl Changes {
     /// Prints the part of the output that goes to standard error.
     pub(super) fn remark(&self, is_verbose: bool) -> Outcome {
         backends::warnings(&self.replies).for_each(|warning| eprintln!("{warning}"));
-        if is_verbose {
-            for &backend in &self.changed {
-                eprintln!("{}: {}", ip_text(backend), state_after(&self.change));
+        for &backend in &self.changed {
+            let state = state_after(&self.change);
+            if is_for_people() {
+                eprintln!("{}: {state}{}", ip_text(backend), details(&self.change));
+            } else if is_verbose {
+                eprintln!("{}: {state}", ip_text(backend));
             }
         }
         self.outcome
+    }
+}
+
+/// How the arguments were understood, or what follows from the change.
+fn details(change: &BackendChange) -> String {
+    match change {
+        BackendChange::Weight(weight)
+        | BackendChange::Add {
+            weight: Some(weight),
+            ..
+        } => format!(", weight {weight}"),
+        BackendChange::Drain {
+            graceful: Some(seconds),
+            ..
+        } => format!("; {}", sessions::deadline(seconds.get())),
+        BackendChange::Down => "; it gets no new users".to_owned(),
+        BackendChange::Hold => "; its health checks change nothing".to_owned(),
+        BackendChange::Release => " to its health checks".to_owned(),
+        _ => String::new(),
     }
 }
 
@@ -140,9 +164,10 @@ pub(crate) fn judge(backend: BackendId, answer: &Response, unknown: Code) -> Res
         Response::OK => return Ok(()),
         Response::Status(Reply::NotFound) => (unknown, UNKNOWN.to_owned()),
         Response::Status(Reply::SyncTimedOut) => (Code::Temporary, format!("{text}: {UNSYNCED}")),
-        Response::Status(Reply::WeightTooHigh) => {
-            (Code::Temporary, format!("{text}: at most 1000"))
-        }
+        Response::Status(Reply::WeightTooHigh) => (
+            Code::Temporary,
+            format!("{}: at most 1000", output::reworded(&text)),
+        ),
         Response::Status(Reply::TagCannotChange) => (
             Code::Temporary,
             format!("{text}: remove it first, then add it with the other tag"),
@@ -155,4 +180,4 @@ pub(crate) fn judge(backend: BackendId, answer: &Response, unknown: Code) -> Res
 
 /// What "Ring sync timed out" may mean.
 pub(crate) const UNSYNCED: &str = "the proxies did not agree for 30 s, and the change may have been made or not; \
-     `homing status` and `homing ring status` show it";
+     `homing status` and `homing proxy list` show it";

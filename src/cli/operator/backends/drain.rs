@@ -89,7 +89,10 @@ pub(crate) fn change(
     let changes = Changes::make(&mut client, targets, change)?;
     match changes.outcome.status() {
         _ if !waits => changes.print(common),
-        0 => wait(client, common, targets),
+        0 => {
+            changes.remark(common.verbose);
+            wait(client, common, targets)
+        }
         _ => Ok(changes.outcome),
     }
 }
@@ -205,7 +208,7 @@ fn table(rows: &[Drain], is_wide: bool) -> Table {
         .column("vhosts before#", |row| cell(row.weight_before))
         .column("begun@", |row| cell(row.begun.map(output::time)))
         .column("+ends about@", |row| cell(row.ends.map(output::time)))
-        .column("+gentle until@", |row| cell(row.until.map(output::time)))
+        .column("+graceful until@", |row| cell(row.until.map(output::time)))
         .column("+director@", |row| cell(row.proxy.as_ref()))
         .build()
         .leaving(&["director", "vhosts before", "users moved", "begun"])

@@ -10,10 +10,13 @@ use crate::operator::display::output::{self, Table};
 use crate::operator::failure::{Failure, Outcome};
 use crate::operator::options::args::{BackendArgs, HealthArgs, HealthCommand};
 use crate::operator::{Done, connect};
+use crate::print::is_for_people;
+use homing_api::command_line::command_line;
 use homing_api::operator::backends::BackendChange;
 use homing_api::requests::OverruleFence;
 use homing_core::ip_text::ip_text;
 use homing_wire::admin::{Command, HealthRow};
+use homing_wire::audit::LoggedCommand;
 
 /// Shows health, or says who decides about a backend.
 pub(crate) fn run(args: &HealthArgs) -> Done {
@@ -74,7 +77,12 @@ fn show(common: &AdminOptions, rows: &[HealthRow]) -> Result<(), Failure> {
 
 /// Who has taken a backend up or down by hand. It stands below the table: a name and its place are long.
 fn by_hand(row: &HealthRow) -> Option<String> {
-    let (command, by) = (row.order.as_ref()?, row.ordered_by.as_ref()?);
+    let logged = LoggedCommand::decode(row.order.as_ref()?);
+    let command = match is_for_people() {
+        true => command_line(&logged),
+        false => logged.to_string(),
+    };
+    let by = row.ordered_by.as_ref()?;
     let at = output::time(row.ordered_at?);
     let line = format!("{}: {command} {at} by {by}", ip_text(row.backend));
     (row.set_by == "hand").then(|| output::safe(&line))

@@ -38,8 +38,12 @@ pub(crate) fn restore(args: &RestoreArgs) -> Done {
     let dump = parse(&text, &args.file)?;
     dump.names().for_each(|name| known_names::learn(&name));
     let mut outcome = Outcome::default();
+    let open = || {
+        let mut client = connect(&args.common)?;
+        client.report_invocation().map(|()| client)
+    };
     let restored = block_on(restore::restore(
-        || ready(connect(&args.common)),
+        || ready(open()),
         &dump,
         args.remove_others,
         args.dry_run,

@@ -12,8 +12,11 @@ use socket2::Socket;
 
 use super::legacy;
 use super::place::Place;
+use crate::invocation;
 use crate::operator::display::output;
 use crate::operator::failure::Failure;
+use crate::print::is_for_people;
+use homing_api::command_line::ReportInvocation;
 use homing_api::features::{CLIENT_GREETING, Features};
 use homing_api::names::ListNames;
 use homing_api::operator::conversation::{block_on, graceful_wait};
@@ -25,7 +28,9 @@ use homing_api::requests::{ApiError, TypedRequest};
 use homing_api::response::{ReadError, Response, Row};
 use homing_os::{clock, known_names};
 use homing_wire::admin::{Command, Host, MAX_LINE, handshake, waiting_causes};
+use homing_wire::audit::Invocation;
 use homing_wire::name_text::may_have_id;
+use homing_wire::words::exact_duration;
 
 /// A proxy greets at once; a director that is just being started by Dovecot's master, soon.
 const GREETING_LIMIT: Duration = Duration::from_secs(5);
@@ -43,6 +48,8 @@ pub(crate) struct Client {
     names: NamesState,
     features: FeaturesState,
     caveat: Option<String>,
+    /// This process's command line, until the proxy has been told.
+    unreported: Option<&'static Invocation>,
 }
 
 /// A current daemon announces its features before its first reply. Only that reply shows that a daemon does not.
@@ -71,6 +78,7 @@ impl Client {
             names: NamesState::Unneeded,
             features: FeaturesState::AwaitingReply,
             caveat: None,
+            unreported: invocation::own(),
         };
         client.limit(Some(GREETING_LIMIT))?;
         client.send(&[CLIENT_GREETING, b"\n"].concat())?;
@@ -104,6 +112,7 @@ impl Client {
     pub(crate) fn run<O: Operation>(&mut self, operation: &O) -> Result<O::Reply, Failure> {
         let json = serde_json::json!(operation.clone().into()).to_string();
         let request = Command::Request((&json).into());
+        self.report_invocation()?;
         let features = self.known_features()?.unwrap_or_default();
         if !features.runs_operations || request.line().len() >= MAX_LINE {
             return block_on(operation.run(self));
@@ -154,8 +163,25 @@ impl Client {
         &mut self,
         request: R,
     ) -> Result<Result<R::Reply, ApiError>, Failure> {
-        let command = legacy::command_for(self, &request.into())?;
+        let request = request.into();
+        let command = legacy::command_for(self, &request)?;
+        if request.is_change() {
+            self.report_invocation()?;
+        }
         released::typed(self.request(&command)?).map_err(|error| self.unexpected(&error))
+    }
+
+    /// Lets events show the changes of this connection as the operator has typed them.
+    pub(crate) fn report_invocation(&mut self) -> Result<(), Failure> {
+        if let Some(invocation) = self.unreported.take().cloned()
+            && self
+                .known_features()?
+                .is_some_and(|features| features.reads_invocations)
+        {
+            let json = serde_json::json!(ReportInvocation { invocation }).to_string();
+            self.request(&Command::Request((&json).into()))?;
+        }
+        Ok(())
     }
 
     /// Sends a plain command, and waits for its response.
@@ -200,11 +226,17 @@ impl Client {
         if let Some(seconds) = graceful_wait(command) {
             self.must_be_homing(
                 "sees whether sessions are quiet",
-                ": leave --gentle out, or give --now",
+                ": end them at once, with --now or without a time",
             )?;
+            let limit = match is_for_people() {
+                true => exact_duration(seconds),
+                false => format!(
+                    "until {}",
+                    output::time(clock::wall().0 + u64::from(seconds))
+                ),
+            };
             eprintln!(
-                "waiting until the sessions are idle, until {} at most; the command goes on if this is interrupted",
-                output::time(clock::wall().0 + u64::from(seconds))
+                "waiting until the sessions are idle, {limit} at most; the command goes on if this is interrupted"
             );
         }
         self.limit(match command {

@@ -72,7 +72,7 @@ impl Client {
         match self.features()?.is_homing {
             true => Ok(()),
             false => Err(Failure::temporary(format!(
-                "{}: only a Homing {does}, and this director is not one{instead}",
+                "{}: only a Homing {does}, and this is Dovecot's director{instead}",
                 self.place()
             ))),
         }

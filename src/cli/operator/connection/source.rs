@@ -4,8 +4,11 @@
 use std::cell::OnceCell;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
+use std::sync::Once;
 
+use crate::print::is_for_people;
 use clap::Args;
+use homing_api::requests::HashUser;
 use homing_mail::name::{Rules, hashed};
 
 use super::client::Client;
@@ -17,7 +20,7 @@ use homing_daemon::sockets::default_admin;
 use homing_proxy as proxy;
 use homing_settings::mail::{serves_mail, serves_only_mail};
 use homing_settings::network::SystemNetwork;
-use homing_settings::{self as settings, Clients, Config, ListenerKind, Sockets};
+use homing_settings::{self as settings, Clients, Config, ListenerKind, Problem, Sockets};
 use homing_wire::admin::User;
 
 /// Dovecot's default path of the admin socket.
@@ -35,7 +38,7 @@ pub(crate) struct AdminOptions {
     /// Configuration file of the proxy [default: /etc/homing/homing.toml, if there is one].
     #[arg(short, long, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
-    /// Report what was done, on standard error.
+    /// Report what was done on standard error, also without a terminal.
     #[arg(short, long)]
     pub(crate) verbose: bool,
     /// Print JSON, for programs (docs/reference/commands.md).
@@ -47,6 +50,11 @@ pub(crate) struct AdminOptions {
 }
 
 impl AdminOptions {
+    /// Whether a change without a result says what it has done.
+    pub(crate) fn reports_changes(&self) -> bool {
+        self.verbose || is_for_people()
+    }
+
     /// What only says where the proxy is.
     pub(crate) fn at(socket_path: Option<String>, config: Option<PathBuf>) -> AdminOptions {
         AdminOptions {
@@ -71,7 +79,7 @@ pub(crate) struct Source<'a> {
     pub(crate) common: &'a AdminOptions,
     /// `--username-hash`, which wins over the settings and the proxy.
     username_hash: Option<&'a str>,
-    settings: OnceCell<Option<Config>>,
+    settings: OnceCell<Result<Option<Config>, Vec<Problem>>>,
 }
 
 impl<'a> Source<'a> {
@@ -90,39 +98,62 @@ impl<'a> Source<'a> {
         self
     }
 
-    /// The settings; `None`: no file was named, and there is none in the usual place.
-    pub(crate) fn settings(&self) -> Result<Option<&Config>, Failure> {
-        if self.settings.get().is_none() {
-            let read = match &self.common.config {
-                Some(file) => Some(load(file)?),
-                None => {
-                    let file = Path::new(DEFAULT_SETTINGS);
-                    file.exists().then(|| load(file)).transpose()?
-                }
-            };
-            // Nobody else can have put something there.
-            let _ = self.settings.set(read);
-        }
-        Ok(self.settings.get().and_then(Option::as_ref))
+    fn file(&self) -> &Path {
+        self.common
+            .config
+            .as_deref()
+            .unwrap_or(Path::new(DEFAULT_SETTINGS))
     }
 
-    /// Where the proxy is looked for first.
-    fn place(&self) -> Result<Place, Failure> {
-        if let Some(text) = &self.common.socket_path {
-            return Place::parse(text);
-        }
-        Ok(match self.settings()? {
-            Some(settings) => of_settings(settings),
-            None => Place::Unix(PathBuf::from(DEFAULT_SOCKET)),
-        })
+    /// Reads the file on the first call. `None`: no file was named, and there is none in the usual place.
+    fn loaded(&self) -> Result<Option<&Config>, &[Problem]> {
+        let loaded = self.settings.get_or_init(|| {
+            let is_expected = self.common.config.is_some() || self.file().exists();
+            is_expected.then(|| load(self.file())).transpose()
+        });
+        loaded.as_ref().map(Option::as_ref).map_err(Vec::as_slice)
+    }
+
+    /// The settings, for a command that would have to guess without them.
+    fn settings(&self) -> Result<Option<&Config>, Failure> {
+        self.loaded()
+            .map_err(|problems| unusable(problems, "-a and --username-hash do without"))
+    }
+
+    /// The settings, for a command that can do without. Errors in the file give a warning.
+    pub(crate) fn optional_settings(&self) -> Option<&Config> {
+        self.loaded().map_err(warn).ok()?
     }
 
     /// Connects to the proxy.
     pub(crate) fn connect(&self) -> Result<Client, Failure> {
-        match Client::connect(self.place()?) {
-            Err(failure) if self.common.socket_path.is_none() => self.connect_to_default(failure),
-            connected => connected,
+        if let Some(connected) = self.named_proxy() {
+            return connected;
         }
+        let place = match self.loaded() {
+            Ok(Some(settings)) => of_settings(settings),
+            Ok(None) => Place::Unix(PathBuf::from(DEFAULT_SOCKET)),
+            Err(problems) => return self.connect_despite(problems),
+        };
+        Client::connect(place).or_else(|failure| self.connect_to_default(failure))
+    }
+
+    /// Connects although the file has errors. Only a socket that is known to belong to this file is tried.
+    fn connect_despite(&self, problems: &[Problem]) -> Result<Client, Failure> {
+        let default =
+            default_admin::path().filter(|socket| default_admin::belongs_to(socket, self.file()));
+        let written = settings::admin_address(self.file()).map(|address| of_address(&address));
+        let mut remedy = "-a names the admin socket without it".to_owned();
+        for place in default.map(Place::Unix).into_iter().chain(written) {
+            match Client::connect(place) {
+                Ok(client) => {
+                    warn(problems);
+                    return Ok(client);
+                }
+                Err(failure) => remedy = failure.text,
+            }
+        }
+        Err(unusable(problems, &remedy))
     }
 
     /// Tries the default admin socket, unless it is that of another Homing than the one that is meant. `failure`: why the
@@ -132,12 +163,7 @@ impl<'a> Source<'a> {
         let is_admin = |listener: &settings::Listener| listener.kind == ListenerKind::Admin;
         let has_listener = settings.is_some_and(|it| it.listeners.iter().any(is_admin));
         if let Some(socket) = default_admin::path() {
-            let file = self
-                .common
-                .config
-                .as_deref()
-                .unwrap_or(Path::new(DEFAULT_SETTINGS));
-            let is_meant = default_admin::belongs_to(&socket, file);
+            let is_meant = default_admin::belongs_to(&socket, self.file());
             let is_there = socket.exists();
             let connect = || Client::connect(Place::Unix(socket.clone()));
             if has_listener {
@@ -185,23 +211,22 @@ impl<'a> Source<'a> {
 
     /// Connects to the proxy, and finds the hash of a user. A wrong template fails before the connection is made.
     pub(crate) fn connect_for(&self, user: &str) -> Result<(Client, u32), Failure> {
-        self.template()?;
+        if self.username_hash.is_some() {
+            self.template()?;
+        }
         let mut client = self.connect()?;
         let hash = self.hash(&mut client, user)?;
         Ok((client, hash))
     }
 
-    /// The hash of a user by name. A Homing says it itself: it knows which names are one mailbox.
+    /// The hash of a user by name. A Homing says it itself, since the file may differ from the configuration in force.
     pub(crate) fn hash(&self, client: &mut Client, name: &str) -> Result<u32, Failure> {
-        let template = self.template()?;
-        // It would take digits for a hash.
-        if self.username_hash.is_none() && name.parse::<u32>().is_err() {
-            let facts = legacy::facts(client, User::Name(name.into()))?;
-            let mut facts = facts.iter().filter(|fact| fact.0 == "hash");
-            if let Some(hash) = facts.next().and_then(|fact| fact.1.parse().ok()) {
-                return Ok(hash);
-            }
+        if self.username_hash.is_none()
+            && let Some(hash) = hash_in_force(client, name)?
+        {
+            return Ok(hash);
         }
+        let template = self.template()?;
         let rules = self.rules()?;
         let name = hashed(rules.as_ref(), name.as_bytes());
         Ok(template.hash(&name, &mut Vec::new()).0)
@@ -248,8 +273,43 @@ impl<'a> Source<'a> {
     }
 }
 
+/// `None`: the daemon cannot tell.
+fn hash_in_force(client: &mut Client, name: &str) -> Result<Option<u32>, Failure> {
+    // All releases answer a lookup, but take digits for a hash.
+    if name.parse::<u32>().is_err() {
+        let facts = legacy::facts(client, User::Name(name.into()))?;
+        let hash = facts.iter().find(|(fact, _)| fact == "hash");
+        return Ok(hash.and_then(|(_, value)| value.parse().ok()));
+    }
+    if !client.features()?.reads_requests {
+        return Ok(None);
+    }
+    let reply = client.call(HashUser {
+        user: name.to_owned(),
+    })?;
+    Ok(reply.ok().map(|hashed| hashed.hash))
+}
+
+/// Prints the first error of the file, once for all connections of a command.
+fn warn(problems: &[Problem]) {
+    static WARNED: Once = Once::new();
+    if let Some(first) = problems.first() {
+        WARNED.call_once(|| {
+            eprintln!("homing: warning: the configuration file cannot be used. `homing check` lists all errors:\n{first}");
+        });
+    }
+}
+
+fn unusable(problems: &[Problem], remedy: &str) -> Failure {
+    let listed = settings::describe_problems(problems).join("\n");
+    Failure::new(
+        Code::Settings,
+        format!("the configuration file cannot be used ({remedy}):\n{listed}"),
+    )
+}
+
 /// Commands need no list of hosts, so they also work while DNS is down.
-fn load(file: &Path) -> Result<Config, Failure> {
+fn load(file: &Path) -> Result<Config, Vec<Problem>> {
     let problems = match settings::attempt(file, &SystemNetwork, &Sockets::FromSettings) {
         Ok(attempt) => return Ok(attempt.loaded.settings),
         Err(problems) => problems,
@@ -261,14 +321,7 @@ fn load(file: &Path) -> Result<Config, Failure> {
     {
         return Ok(settings);
     }
-    let listed: Vec<_> = problems.iter().map(ToString::to_string).collect();
-    Err(Failure {
-        code: Code::Settings,
-        text: format!(
-            "the configuration file cannot be used (-a and --username-hash do without):\n{}",
-            listed.join("\n")
-        ),
-    })
+    Err(problems)
 }
 
 /// The setting that only a proxy itself can judge, by both its names.
@@ -308,18 +361,24 @@ fn of_settings(settings: &Config) -> Place {
         .listeners
         .iter()
         .filter(|listener| listener.kind == ListenerKind::Admin);
-    match admin.next().map(|listener| &listener.place) {
-        Some(settings::ListenAddress::Unix(path) | settings::ListenAddress::Fifo(path)) => {
+    match admin.next() {
+        Some(listener) => of_address(&listener.place),
+        None => Place::Unix(settings.base_dir.join("director-admin")),
+    }
+}
+
+fn of_address(address: &settings::ListenAddress) -> Place {
+    match address {
+        settings::ListenAddress::Unix(path) | settings::ListenAddress::Fifo(path) => {
             Place::Unix(path.clone())
         }
-        Some(settings::ListenAddress::Tcp(address)) => {
+        settings::ListenAddress::Tcp(address) => {
             let address = reachable(*address);
             Place::Tcp {
                 name: address.to_string(),
                 addresses: vec![address],
             }
         }
-        None => Place::Unix(settings.base_dir.join("director-admin")),
     }
 }
 

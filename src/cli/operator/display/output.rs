@@ -10,6 +10,8 @@ use unicode_width::UnicodeWidthStr;
 
 pub(crate) use super::table::{Table, safe};
 use crate::operator::failure::Failure;
+use crate::print::is_for_people;
+use homing_api::current_names::in_current_names;
 pub(crate) use homing_api::documents::lossy;
 
 /// Prints a table, or the same as JSON.
@@ -67,6 +69,25 @@ pub(crate) fn folded(text: &str, indent: usize, room: Option<usize>) -> String {
         at += word.width();
     }
     folded
+}
+
+/// Lines of a name and a value, with the values in one column. `room`: as in [`folded`].
+pub(crate) fn aligned(pairs: Vec<(&str, String)>, room: Option<usize>) -> String {
+    let width = pairs.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
+    let line = |(name, value): (&str, String)| {
+        let name = safe(&format!("{name}:"));
+        let value = folded(&safe(&value), width + 2, room);
+        format!("{name:<0$} {value}\n", width + 1)
+    };
+    pairs.into_iter().map(line).collect()
+}
+
+/// A sentence of a daemon: with today's names on a terminal, and as it was released elsewhere.
+pub(crate) fn reworded(text: &str) -> String {
+    match is_for_people() {
+        true => in_current_names(text),
+        false => text.to_owned(),
+    }
 }
 
 /// A local time; 0 is `never`. People see the zone too.

@@ -6,6 +6,7 @@ use crate::operator::connection::client::Client;
 use crate::operator::failure::{Code, Failure};
 use homing_api::operator::Ended;
 use homing_wire::admin::{Command, Misplaced, Peer};
+use homing_wire::words::exact_duration;
 
 /// Sessions that go on although they should have ended, if there are any. That is no success, whatever else the command
 /// has done.
@@ -39,11 +40,22 @@ pub(crate) fn text(ended: &Ended) -> String {
     }
 }
 
+/// When a drain ends sessions. The unit is spelled out, since a number alone is read as seconds.
+pub(crate) fn deadline(seconds: u32) -> String {
+    match seconds {
+        0 => "sessions end now".to_owned(),
+        _ => format!(
+            "sessions end when they are idle, the last within {}",
+            exact_duration(seconds)
+        ),
+    }
+}
+
 /// Names the proxies at which sessions may go on, if there are any.
 pub(crate) fn name_unconfirmed(proxies: Option<&[String]>) {
     if let Some(proxies @ [_, ..]) = proxies {
         eprintln!(
-            "not confirmed by {}: sessions may go on there; see `homing ring status`",
+            "not confirmed by {}: sessions may go on there; see `homing proxy list`",
             proxies.join(", ")
         );
     }
@@ -51,7 +63,11 @@ pub(crate) fn name_unconfirmed(proxies: Option<&[String]>) {
 
 /// Says whose sessions were counted, if any were and others may have had more.
 pub(crate) fn name_counted(client: &mut Client, ended: &Ended) {
-    if let (Some(_), Some(count)) = (ended.sessions_ended, proxies(client)) {
+    if let Some(uncounted) = &ended.uncounted_proxies {
+        if !uncounted.is_empty() {
+            eprintln!("not counted: the sessions at {}", uncounted.join(", "));
+        }
+    } else if let (Some(_), Some(count)) = (ended.sessions_ended, proxies(client)) {
         let place = client.place();
         eprintln!("sessions are counted at {place} alone: the ring has {count} proxies");
     }

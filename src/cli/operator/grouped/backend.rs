@@ -11,6 +11,7 @@ use crate::operator::backends::{changes, drain, flush, health, plan_command};
 use crate::operator::connection::source::AdminOptions;
 use crate::operator::options::args::{AddArgs, BackendArgs, HealthArgs, UpdateArgs};
 use crate::operator::options::values;
+use crate::operator::tier::backend_details;
 use crate::operator::tier::backends::{self, BackendListArgs};
 use homing_api::operator::backends::BackendChange;
 use homing_api::operator::drain::Pace;
@@ -21,6 +22,8 @@ use homing_api::plan::Change;
 pub(crate) enum BackendCommand {
     /// Show the backends, with their traffic at all proxies.
     List(BackendListArgs),
+    /// Show one backend: its condition, users, traffic and health checks.
+    Show(BackendArgs),
     /// Add a backend. It gets new users; `backend rebalance` also moves active ones to it.
     Add(Planned<AddArgs>),
     /// Remove a backend, and forget its users at once. Drain it first.
@@ -101,6 +104,7 @@ impl BackendCommand {
     pub(super) fn run(self) -> Done {
         match self {
             BackendCommand::List(args) => backends::list(&args),
+            BackendCommand::Show(args) => backend_details::show(&args),
             BackendCommand::Add(add) if add.dry_run => plan_command::show_add(&add.args),
             BackendCommand::Add(add) => changes::add(&add.args),
             BackendCommand::Remove(Planned { args, dry_run }) => match dry_run {

@@ -30,7 +30,7 @@ pub(crate) enum TierCommand {
     Upgrade(AdminOptions),
     /// Show whether everybody can log in, and the backends.
     Status(StatusArgs),
-    /// Show the traffic of the tier live, with the heaviest users and clients.
+    /// Show the traffic of the tier live, with the heaviest users and clients. q ends it.
     Top(TopArgs),
     /// Show what has happened in the tier, and who has given which command.
     Events(EventsArgs),
@@ -55,10 +55,10 @@ impl TierCommand {
 /// The commands that are grouped by their object.
 #[derive(Subcommand, Debug)]
 pub(crate) enum GroupedCommand {
-    /// Backends: list, add, remove, weight, drain, disable, enable, rebalance, health.
+    /// Backends: list, show, add, remove, weight, drain, disable, enable, rebalance, health.
     #[command(subcommand)]
     Backend(backend::BackendCommand),
-    /// Users: show, sessions, trace, kick, move, suspend, resume, migrate.
+    /// Users: show, sessions, failures, trace, kick, move, suspend, resume, migrate.
     #[command(subcommand)]
     User(user::UserCommand),
     /// Proxies: list, drain, resume, can-stop, add, remove, certificates.

@@ -14,7 +14,7 @@ use crate::operator::users::home_records::{self, HomeArgs};
 use crate::operator::users::migrate::{self, MigrateArgs};
 use crate::operator::users::suspensions::{self, ResumeArgs, SuspendArgs};
 use crate::operator::users::trace::{self, TraceArgs};
-use crate::operator::users::{placement, show};
+use crate::operator::users::{placement, show, why};
 use homing_api::operator::users::KickUser;
 use homing_api::requests::RingSessions;
 use homing_wire::identity::BackendId;
@@ -25,6 +25,8 @@ pub(crate) enum UserCommand {
     Show(UserShowArgs),
     /// Show the sessions of a user, or of all users.
     Sessions(UserSessionsArgs),
+    /// Show the last failed logins of all users, or the accounts under attack.
+    Failures(UserFailuresArgs),
     /// Print a user's commands and responses live, for 15 minutes at most.
     Trace(TraceArgs),
     /// End a user's sessions at once.
@@ -63,6 +65,15 @@ pub(crate) struct UserSessionsArgs {
 }
 
 #[derive(Args, Debug)]
+pub(crate) struct UserFailuresArgs {
+    #[command(flatten)]
+    options: TierOptions,
+    /// List the accounts under a brute force attack.
+    #[arg(long, conflicts_with = "local")]
+    attacks: bool,
+}
+
+#[derive(Args, Debug)]
 pub(crate) struct UserKickArgs {
     #[command(flatten)]
     common: AdminOptions,
@@ -90,6 +101,10 @@ impl UserCommand {
         match self {
             UserCommand::Show(args) => show::run(&args.options, &args.user),
             UserCommand::Sessions(args) => sessions(args),
+            UserCommand::Failures(args) if args.attacks => why::attacks(&args.options.common),
+            UserCommand::Failures(args) => {
+                why::failures_of_ring(&args.options.common, args.options.local)
+            }
             UserCommand::Trace(args) => trace::run(&args),
             UserCommand::Kick(args) => {
                 let kick = KickUser {

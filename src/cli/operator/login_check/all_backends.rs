@@ -48,7 +48,7 @@ fn require_no_sessions(admin: &mut Client, user: &str) -> Result<(), Failure> {
     let shown = output::safe(user);
     if let Some(silent) = report.unanswered.first() {
         return Err(Failure::temporary(format!(
-            "--all-backends: the proxy {} has not said whether {shown} has sessions. See `homing ring status`",
+            "--all-backends: the proxy {} has not said whether {shown} has sessions. See `homing proxy list`",
             silent.proxy
         )));
     }

@@ -134,7 +134,7 @@ impl<'a> Logins<'a> {
         };
         let mut text = format!("{what}{}: {error}", at_backend(expected));
         if matches!(error, MailError::Refused(..)) {
-            text += &format!(". `homing why {user}` has the cause");
+            text += &format!(". `homing user show {user}` has the cause");
         }
         (Verdict::of_error(error), text)
     }

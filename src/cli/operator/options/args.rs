@@ -199,7 +199,7 @@ pub(crate) struct BackendArgs {
 pub(crate) struct UpArgs {
     #[command(flatten)]
     pub(crate) common: AdminOptions,
-    /// Leave it to its health checks. Otherwise they change nothing until `homing health release HOST`.
+    /// Leave it to its health checks. Otherwise they change nothing until `backend health release HOST`.
     #[arg(long)]
     pub(crate) release: bool,
     /// Address, name:HOST, or a host name, which stands for its named backend or for all of its addresses.

@@ -65,6 +65,36 @@ fn until(now: &jiff::Zoned, time: jiff::civil::Time) -> Result<u64, jiff::Error>
     Ok(now.duration_until(&then).unsigned_abs().as_secs())
 }
 
+/// A text is neither an age nor a local time.
+#[derive(Debug, thiserror::Error)]
+#[error("an age is needed, as 2h, or a local time, as 03:15 or \"2026-03-28 03:15\"")]
+pub(crate) struct InvalidMoment;
+
+/// The `--since` of a command line, in seconds since 1970. A time of day is the last one that has passed.
+pub(crate) fn past_moment(text: &str) -> Result<u64, InvalidMoment> {
+    let moment = moment_before(&jiff::Zoned::now(), text).map_err(|_| InvalidMoment)?;
+    Ok(u64::try_from(moment).unwrap_or(0))
+}
+
+fn moment_before(now: &jiff::Zoned, text: &str) -> Result<i64, jiff::Error> {
+    if let Ok(age) = seconds(text) {
+        return Ok(now.timestamp().as_second() - i64::from(age.get()));
+    }
+    if let Ok(with_offset) = text.parse::<jiff::Timestamp>() {
+        return Ok(with_offset.as_second());
+    }
+    if let Ok(local) = text.parse::<jiff::civil::DateTime>() {
+        return Ok(now.time_zone().to_timestamp(local)?.as_second());
+    }
+    let time = jiff::civil::Time::strptime("%H:%M", text).or_else(|_| text.parse())?;
+    let day = if time <= now.time() {
+        now.clone()
+    } else {
+        now.yesterday()?
+    };
+    Ok(day.with().time(time).build()?.timestamp().as_second())
+}
+
 /// A number of users is 0, too large, or no number.
 #[derive(Debug, thiserror::Error)]
 #[error("a number of {0} is needed, from 1 to {1}")]
@@ -95,6 +125,25 @@ mod tests {
             let error = seconds(beyond).unwrap_err().to_string();
             assert!(error.contains("from 1 second to 7101 weeks"), "{error}");
         }
+    }
+
+    #[test]
+    fn a_past_moment_is_an_age_or_a_local_time() {
+        let now: jiff::Zoned = "2026-03-28T11:30:00+01:00[+01:00]".parse().unwrap();
+        let hours_ago =
+            |text| (now.timestamp().as_second() - moment_before(&now, text).unwrap()) / 3600;
+        assert_eq!(
+            [
+                "2h",
+                "3:30",
+                "12:30",
+                "2026-03-27 10:30",
+                "2026-03-28T09:30Z"
+            ]
+            .map(hours_ago),
+            [2, 8, 23, 25, 1]
+        );
+        assert!(past_moment("noon").is_err());
     }
 
     #[test]

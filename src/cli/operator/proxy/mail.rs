@@ -92,7 +92,7 @@ fn list(
     {
         eprintln!(
             "these are the sessions at {place} alone: the ring has {count} proxies, and -a may be given several times; \
-             --ring asks all"
+             `homing user sessions` asks all"
         );
     }
     let rows = rows.into_iter();

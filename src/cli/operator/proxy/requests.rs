@@ -9,14 +9,16 @@ use clap::{Args, Subcommand};
 use crate::operator::connection::client::Client;
 use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{self, Table};
+use crate::operator::display::sessions;
 use crate::operator::failure::{Failure, Outcome};
 use crate::operator::options::values;
 use crate::operator::{Done, connect};
 use homing_api::requests::{
-    AddBan, ApiError, EndBan, Failback, Failover, Join, Leave, ListBans, TypedRequest,
+    AddBan, ApiError, Completed, EndBan, Failback, Failover, Join, Leave, ListBans, TypedRequest,
 };
 use homing_os::clock;
 use homing_wire::admin::{Command, MailSessionRow, Network};
+use homing_wire::words::exact_duration;
 
 /// How often `leave --wait` lists the sessions.
 const LOOK_PAUSE: Duration = Duration::from_secs(1);
@@ -27,10 +29,10 @@ pub(super) const CLOSING_TIME: Duration = Duration::from_secs(10);
 pub(crate) enum RequestCommand {
     /// Ban an address or a network at all proxies of the ring; or list the bans.
     Ban(BanArgs),
-    /// Take this proxy out of service: it accepts no mail clients until `homing join`. It stays in the ring.
+    /// Take this proxy out of service: it accepts no mail clients until `homing proxy resume`. It stays in the ring.
     #[command(hide = true)]
     Leave(LeaveArgs),
-    /// Put this proxy back into service after `homing leave`.
+    /// Put this proxy back into service, as `homing proxy resume` does.
     #[command(hide = true)]
     Join(AdminOptions),
     /// Give a tag that has failed over back to its primaries. Their copy of the mail must be current.
@@ -43,7 +45,10 @@ pub(crate) enum RequestCommand {
 
 #[derive(Args, Debug)]
 #[command(group = clap::ArgGroup::new("action").args(["time", "end"]))]
+#[command(args_conflicts_with_subcommands = true, disable_help_subcommand = true)]
 pub(crate) struct BanArgs {
+    #[command(subcommand)]
+    command: Option<BanCommand>,
     #[command(flatten)]
     common: AdminOptions,
     /// Duration, such as "1 hour" or 3600; -1 is permanent.
@@ -59,6 +64,12 @@ pub(crate) struct BanArgs {
     /// Address or network, as 192.0.2.0/24. Without it the bans are shown.
     #[arg(requires = "action")]
     network: Option<Network>,
+}
+
+#[derive(Subcommand, Debug)]
+enum BanCommand {
+    /// Show the bans.
+    List(AdminOptions),
 }
 
 #[derive(Args, Debug)]
@@ -132,6 +143,11 @@ pub(crate) fn leave(
     waits: bool,
 ) -> Result<(), Failure> {
     change_listeners(common, Leave { graceful })?;
+    let sessions = graceful.map_or_else(|| "sessions go on".to_owned(), sessions::deadline);
+    report_done(
+        common,
+        &format!("this proxy accepts no clients until `homing proxy resume`; {sessions}"),
+    )?;
     match graceful.filter(|_| waits) {
         Some(seconds) => await_last_session(common, Duration::from_secs(seconds.into())),
         None => Ok(()),
@@ -139,7 +155,19 @@ pub(crate) fn leave(
 }
 
 pub(crate) fn join(common: &AdminOptions) -> Result<(), Failure> {
-    change_listeners(common, Join {})
+    change_listeners(common, Join {})?;
+    report_done(common, "this proxy accepts clients again")
+}
+
+/// Prints the result of a change whose reply has no details.
+fn report_done(common: &AdminOptions, line: &str) -> Result<(), Failure> {
+    if common.json {
+        return output::json(&Completed::Done);
+    }
+    if common.reports_changes() {
+        eprintln!("{line}");
+    }
+    Ok(())
 }
 
 /// `graceful`: the time after which the proxy ends all sessions.
@@ -213,9 +241,13 @@ fn failover(args: &FailoverArgs) -> Result<(), Failure> {
 
 /// Bans a network, ends a ban, or lists the bans.
 fn ban(args: &BanArgs) -> Result<(), Failure> {
-    let mut client = connect_to_proxy(&args.common, "bans clients")?;
+    let common = match &args.command {
+        Some(BanCommand::List(common)) => common,
+        None => &args.common,
+    };
+    let mut client = connect_to_proxy(common, "bans clients")?;
     let Some(network) = args.network else {
-        return list_bans(&args.common, &mut client);
+        return list_bans(common, &mut client);
     };
     let why = args.why.clone();
     let result = match args.time {
@@ -227,7 +259,12 @@ fn ban(args: &BanArgs) -> Result<(), Failure> {
         None => client.call(EndBan { network })?,
     };
     if !matches!(result, Err(ApiError::NotFound(_))) {
-        return Ok(result.map(drop)?);
+        result?;
+        let state = match args.time {
+            Some(seconds) => format!("banned for {}", exact_duration(seconds)),
+            None => "no longer banned".to_owned(),
+        };
+        return report_done(common, &format!("{network}: {state}"));
     }
     let bans = client.call(ListBans::default())??.items;
     let wider = bans.iter().find(|it| it.network.0.contains(&network.0));

@@ -120,13 +120,13 @@ pub(crate) fn change(args: &ProxyArgs, add: bool) -> Done {
     };
     match changed.ended.reply {
         Response::OK => {
-            if args.common.verbose {
+            if args.common.reports_changes() {
                 eprintln!("{name}: {}", if add { "added" } else { "removed" });
             }
             Ok(Outcome::default())
         }
         Response::Status(Reply::NotFound) => Err(Failure::not_found(format!(
-            "no such proxy: {name}; `homing ring status` shows them"
+            "no such proxy: {name}; `homing proxy list` shows them"
         ))),
         Response::Status(Reply::SyncTimedOut) => {
             let said = Reply::SyncTimedOut.text();

@@ -21,7 +21,7 @@ pub(crate) fn ask(
 pub(crate) fn name_gaps(report: &RingReport, outcome: &mut Outcome) {
     for proxy in &report.truncated {
         eprintln!(
-            "the response of {} is truncated: narrow the question, or ask that proxy without --ring",
+            "the response of {} is truncated: narrow the question, or ask that proxy with --local",
             safe(proxy)
         );
     }
@@ -39,7 +39,7 @@ pub(crate) fn no_answer(proxy: &str, reason: NoAnswer) -> Failure {
     let why = match reason {
         NoAnswer::Unsupported => "it is Dovecot's director or an older Homing; ask it directly",
         NoAnswer::Timeout => {
-            "it is down, stopped, unreachable, or not a current Homing; see `homing ring status`"
+            "it is down, stopped, unreachable, or not a current Homing; see `homing proxy list`"
         }
         NoAnswer::Invalid => "what came is incomplete or invalid; try again",
     };

@@ -14,6 +14,7 @@ use homing_api::tier::{ProtocolSummary, TierReport, TrafficSummary};
 use homing_core::ip_text::ip_order;
 use homing_os::clock;
 use homing_wire::admin::{Command, DrainRow, Host};
+use homing_wire::identity::BackendId;
 
 #[derive(Args, Debug)]
 pub(crate) struct BackendListArgs {
@@ -27,8 +28,10 @@ pub(crate) struct BackendListArgs {
 /// A backend, with all that the tier says of it.
 #[derive(Serialize)]
 pub(super) struct BackendRow {
+    #[serde(skip)]
+    pub id: BackendId,
     #[serde(flatten)]
-    backend: Backend,
+    pub backend: Backend,
     drain: Option<Drain>,
     /// Who has begun the drain.
     drained_by: Option<String>,
@@ -52,6 +55,7 @@ impl BackendRow {
             let drain = Some(Drain::of(backend.id, &drains, backends, clock::wall().0))
                 .filter(|drain| drain.state.is_some());
             BackendRow {
+                id: backend.id,
                 backend: Backend {
                     login_p99_us: summary.login_p99_us,
                     ..Backend::of(backend, &shares)
@@ -65,7 +69,7 @@ impl BackendRow {
         Ok(sorted.into_iter().map(row).collect())
     }
 
-    fn state(&self) -> &'static str {
+    pub(super) fn state(&self) -> &'static str {
         match &self.drain {
             _ if self.backend.state != "up" => self.backend.state,
             Some(_) if self.backend.users == 0 => "drained",
@@ -165,7 +169,7 @@ pub(super) fn table(rows: &[BackendRow]) -> Table {
     table
 }
 
-fn protocol_table(rows: &[BackendRow]) -> Table {
+pub(super) fn protocol_table(rows: &[BackendRow]) -> Table {
     let mut table = Table::new(&[&["backend", "protocol"], &figures::TITLES[..]].concat());
     for row in rows {
         for ProtocolSummary { protocol, traffic } in &row.protocols {

@@ -3,6 +3,7 @@
 //! | module | what |
 //! |---|---|
 //! | `backends` | `backend list` |
+//! | `backend_details` | `backend show` |
 //! | `proxies` | `proxy list`, and the certificates |
 //! | `top` | `top` |
 //! | `events` | `events` |
@@ -10,6 +11,7 @@
 //! | `status_notes` | what `status` says of drains and of other proxies |
 //! | `figures` | traffic in the cells of a table |
 
+pub(super) mod backend_details;
 pub(super) mod backends;
 pub(super) mod events;
 mod figures;

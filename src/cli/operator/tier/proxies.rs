@@ -51,7 +51,8 @@ fn trouble_lines(tier: &TierReport) -> impl Iterator<Item = String> {
     troubled.map(|proxy| {
         safe(&format!(
             "Can everybody log in at {}? {}",
-            proxy.proxy, proxy.state.summary
+            proxy.proxy,
+            output::reworded(&proxy.state.summary)
         ))
     })
 }

@@ -1,7 +1,6 @@
 //! `homing top`: the tier, live.
 
 use std::io::{self, Write};
-use std::thread;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
@@ -10,6 +9,7 @@ use terminal_size::{Height, terminal_size};
 use super::backends::{self, BackendRow};
 use super::{TierOptions, figures, proxies};
 use crate::operator::connection::client::Client;
+use crate::operator::display::live;
 use crate::operator::display::output::{self, Table, safe};
 use crate::operator::failure::{Failure, Outcome};
 use crate::operator::{Done, connect};
@@ -71,7 +71,7 @@ pub(crate) fn run(args: &TopArgs) -> Done {
         super::name_silent(&tier, &mut outcome);
         return Ok(outcome);
     }
-    // Until the operator interrupts it, or the terminal or the proxy is gone.
+    // Until the operator ends it, or the terminal or the proxy is gone.
     loop {
         let tier = ask(&mut client, args)?;
         let height = terminal_size().map_or(24, |(_, Height(height))| usize::from(height));
@@ -84,7 +84,9 @@ pub(crate) fn run(args: &TopArgs) -> Done {
         )?;
         io::stdout().write_all(CLEAR).map_err(Failure::temporary)?;
         output::print(&text)?;
-        thread::sleep(REFRESH);
+        if live::pause_unless_quit(REFRESH).is_break() {
+            return Ok(Outcome::default());
+        }
     }
 }
 

@@ -122,7 +122,7 @@ fn change(client: &mut Client, user: &str, args: &HomeArgs) -> Result<(), Failur
     if args.tag.is_some() && !ring.requires_records() {
         eprintln!("homing: {}", advice(&ring));
     }
-    match args.common.json || args.common.verbose {
+    match args.common.json || args.common.reports_changes() {
         true => show(client, user, args),
         false => Ok(()),
     }

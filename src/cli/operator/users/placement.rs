@@ -14,6 +14,7 @@ use crate::operator::display::sessions;
 use crate::operator::failure::{Code, Failure, Outcome};
 use crate::operator::options::args::{MapArgs, StatusArgs};
 use crate::operator::{Done, connect};
+use crate::print::is_for_people;
 use homing_api::Response;
 use homing_api::documents::Mapped;
 use homing_api::operator::places::LocateUser;
@@ -280,7 +281,10 @@ pub(crate) fn move_user(
     }
     name_fixed(&moved);
     sessions::name_unconfirmed(moved.ended.unconfirmed_proxies.as_deref());
-    let user = format!("{user} (hash {hash})");
+    let user = match is_for_people() && !common.wide {
+        true => output::safe(user),
+        false => format!("{user} (hash {hash})"),
+    };
     if moved.ended.reply == Response::Status(Reply::TryAgain) {
         return Err(Failure::temporary(format!(
             "{user} is already being moved: wait a while for that to be finished"
@@ -376,7 +380,7 @@ pub(crate) fn kick(common: &AdminOptions, request: &KickUser) -> Done {
     if !common.json && ended.sessions_ended.is_some() {
         output::print(&format!("{user}: kicked{}\n", sessions::text(ended)))?;
         sessions::name_counted(&mut client, ended);
-    } else if common.verbose {
+    } else if common.reports_changes() {
         eprintln!("{user}: kicked");
     }
     misplaced.map_or(Ok(Outcome::default()), Err)

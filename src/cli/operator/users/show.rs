@@ -7,6 +7,7 @@ use crate::operator::display::output::{self, Table, safe};
 use crate::operator::failure::Failure;
 use crate::operator::proxy::mail;
 use crate::operator::tier::TierOptions;
+use crate::print::is_for_people;
 use homing_api::operator::user_summary::{ShowUser, UserSummary};
 use homing_api::ring_report::RingDelivery;
 use homing_core::ip_text::ip_text;
@@ -17,20 +18,22 @@ pub(crate) fn run(options: &TierOptions, user: &str) -> Done {
     }
     let (mut client, explain) = why::prepare(&Source::new(&options.common), user, None)?;
     let local = options.local;
-    let (summary, outcome) = why::summarize(&mut client, &ShowUser { explain, local })?;
+    let summary = why::summarize(&mut client, &ShowUser { explain, local })?;
     match options.common.json {
         true => output::json(&summary)?,
         false => print(&summary, options.common.wide)?,
     }
-    Ok(outcome)
+    Ok(why::name_gaps(&summary))
 }
 
 fn print(summary: &UserSummary, is_wide: bool) -> Result<(), Failure> {
-    let (room, report) = (output::terminal(), &summary.report);
-    output::print(&format!(
-        "{}\n",
-        output::folded(&safe(&summary.answer), 0, room)
-    ))?;
+    let room = output::terminal();
+    let report = &summary.report;
+    let answer = match is_for_people() {
+        true => output::reworded(&summary.headline),
+        false => summary.answer.clone(),
+    };
+    output::print(&format!("{}\n", output::folded(&safe(&answer), 0, room)))?;
     if !report.sessions.is_empty() {
         output::print("\nSessions:\n")?;
         mail::print_of_ring(&report.sessions, is_wide)?;
@@ -50,7 +53,11 @@ fn print(summary: &UserSummary, is_wide: bool) -> Result<(), Failure> {
         output::print(&format!("\nLast deliveries:\n{}", table.render(room)))?;
     }
     for place in &summary.places {
-        output::print(&format!("\nPlacement:\n{}", why::text(place, room)))?;
+        let text = match is_for_people() && !is_wide {
+            true => why::brief_text(place, room),
+            false => why::text(place, room),
+        };
+        output::print(&format!("\nPlacement:\n{text}"))?;
     }
     Ok(())
 }
@@ -63,9 +70,9 @@ fn delivery_table(deliveries: &[RingDelivery]) -> Table {
         "proxy@",
         "client@",
         "recipient",
-        "response",
+        "response!",
     ])
-    .leaving(&["client", "recipient", "proxy"]);
+    .leaving(&["client", "recipient", "proxy", "backend"]);
     let mut newest_first = Vec::from_iter(deliveries);
     newest_first.sort_by_key(|delivery| std::cmp::Reverse(delivery.row.at));
     for RingDelivery { proxy, row } in newest_first {

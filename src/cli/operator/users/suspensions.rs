@@ -110,7 +110,7 @@ fn tell(common: &AdminOptions, changed: &SuspensionChanged, state: &str) -> Resu
     for it in &changed.unconfirmed {
         eprintln!("homing: not confirmed: {}", safe(&it.reason));
     }
-    if common.verbose {
+    if common.reports_changes() {
         eprintln!("{}: {state}", safe(&changed.user));
     }
     match common.json {

@@ -5,8 +5,8 @@ use std::net::IpAddr;
 use serde::Serialize;
 
 use crate::operator::connection::client::Client;
-use crate::operator::connection::source::Source;
-use crate::operator::display::output::{self, Table};
+use crate::operator::connection::source::{AdminOptions, Source};
+use crate::operator::display::output::{self, Table, aligned};
 use crate::operator::failure::{Failure, Outcome};
 use crate::operator::options::args::WhyArgs;
 use crate::operator::proxy::mail;
@@ -30,8 +30,8 @@ use homing_wire::identity::BackendId;
 pub(crate) fn run(args: &WhyArgs) -> Done {
     match &args.user {
         Some(user) => of_user(args, user),
-        None if args.attacks => attacks(args),
-        None if args.ring => failures_of_ring(args),
+        None if args.attacks => attacks(&args.common),
+        None if args.ring => failures_of_ring(&args.common, false),
         None => failures(args),
     }
 }
@@ -52,15 +52,15 @@ fn failures(args: &WhyArgs) -> Done {
     let attacked = client.features()?.attacks;
     if attacked > 0 && !args.common.json {
         let accounts = counted(attacked, "account");
-        eprintln!("{accounts} under a brute force attack: see `homing why --attacks`");
+        eprintln!("{accounts} under a brute force attack: see `homing user failures --attacks`");
     }
     Ok(Outcome::default())
 }
 
 /// The accounts under attack.
-fn attacks(args: &WhyArgs) -> Done {
-    let all = block_on(why::attacks(&mut connect(&args.common)?, None))?;
-    output::list(args.common.json, &all, || {
+pub(crate) fn attacks(common: &AdminOptions) -> Done {
+    let all = block_on(why::attacks(&mut connect(common)?, None))?;
+    output::list(common.json, &all, || {
         Table::of(&all)
             .column("user", |row| &row.user)
             .column("since", |row| output::time(row.since))
@@ -100,24 +100,25 @@ fn failure_table<'a>(all: impl Iterator<Item = (&'a FailureRow, &'a str)>) -> Ta
                 "" => it.proxy.map(ip_text).unwrap_or_default(),
                 proxy => proxy.to_owned(),
             },
-            it.text.clone(),
+            output::reworded(&it.text),
         ]);
     }
     table
 }
 
-/// Shows the failed logins of all proxies.
-fn failures_of_ring(args: &WhyArgs) -> Done {
+/// Shows the failed logins of all proxies, or with `local` of one.
+pub(crate) fn failures_of_ring(common: &AdminOptions, local: bool) -> Done {
     let mut outcome = Outcome::default();
-    let request = RingWhy {
-        user: None,
-        local: false,
-    };
-    let report = ring_report::ask(&mut connect(&args.common)?, request, &mut outcome)?;
+    let request = RingWhy { user: None, local };
+    let report = ring_report::ask(&mut connect(common)?, request, &mut outcome)?;
     let rows = report.failures.iter().map(|it| (&it.row, &*it.proxy));
-    match args.common.json {
+    match common.json {
         true => output::json(&report)?,
-        false => output::print(&failure_table(rows).render(output::terminal()))?,
+        false => output::print(
+            &failure_table(rows)
+                .wide(common.wide)
+                .render(output::terminal()),
+        )?,
     }
     Ok(outcome)
 }
@@ -165,7 +166,7 @@ pub(super) fn prepare(
 ) -> Result<(Client, ExplainUser), Failure> {
     // Only the settings of this proxy say how long its users stay.
     let stay = source
-        .settings()?
+        .optional_settings()
         .map(|settings| u64::from(settings.director_user_expire));
     let (client, hash) = source.connect_for(name)?;
     let request = ExplainUser {
@@ -177,17 +178,23 @@ pub(super) fn prepare(
     Ok((client, request))
 }
 
-/// Asks for all that is known of a user, and names the proxies that have not answered.
-pub(super) fn summarize(
-    client: &mut Client,
-    request: &ShowUser,
-) -> Result<(UserSummary, Outcome), Failure> {
+/// Asks for all that is known of a user.
+pub(super) fn summarize(client: &mut Client, request: &ShowUser) -> Result<UserSummary, Failure> {
     let found = client.run(request)?;
     let places = found.places.map_err(Failure::temporary)?;
-    let summary = UserSummary::new(&request.explain.user, places, found.report?, clock::wall());
+    Ok(UserSummary::new(
+        &request.explain.user,
+        places,
+        found.report?,
+        clock::wall(),
+    ))
+}
+
+/// Names the proxies that have not answered. Call this last, so that the output begins with the answer.
+pub(super) fn name_gaps(summary: &UserSummary) -> Outcome {
     let mut outcome = Outcome::default();
     ring_report::name_gaps(&summary.report, &mut outcome);
-    Ok((summary, outcome))
+    outcome
 }
 
 fn of_user(args: &WhyArgs, name: &str) -> Done {
@@ -195,8 +202,9 @@ fn of_user(args: &WhyArgs, name: &str) -> Done {
     let (mut client, explain) = prepare(&source, name, args.tag.as_deref())?;
     if args.ring {
         let local = false;
-        let (summary, outcome) = summarize(&mut client, &ShowUser { explain, local })?;
-        return print_with_ring(args, &summary.places, &summary.report).map(|()| outcome);
+        let summary = summarize(&mut client, &ShowUser { explain, local })?;
+        return print_with_ring(args, &summary.places, &summary.report)
+            .map(|()| name_gaps(&summary));
     }
     let found = client.run(&explain)?.map_err(Failure::temporary)?;
     match args.common.json {
@@ -212,9 +220,7 @@ fn of_user(args: &WhyArgs, name: &str) -> Done {
             output::print(&text)?;
             let is_zero = |it: &(String, String)| it.0 == FAILED && it.1 == "0";
             if found.iter().any(|why| why.extra.iter().any(is_zero)) && room.is_some() {
-                eprintln!(
-                    "no failed login is known here; each proxy knows those of its own clients, and --ring asks all"
-                );
+                eprintln!("no failed login is known here; `homing user show` asks all proxies");
             }
         }
     }
@@ -237,7 +243,7 @@ pub(super) fn line(it: &FailureRow) -> String {
         part("from", it.client),
         part("at", it.proxy),
         part("to", it.backend.map(BackendId::released_form)),
-        it.text,
+        output::reworded(&it.text),
     );
     format!(
         "{}\n    {}\n",
@@ -264,6 +270,29 @@ fn home_lines(why: &Why) -> Vec<(&'static str, String)> {
 
 /// Lines of name and value. `room`: columns of the terminal; `None` when it is none.
 pub(super) fn text(why: &Why, room: Option<usize>) -> String {
+    aligned(facts(why, room), room)
+}
+
+/// As [`text`], without hashes and the ring's bookkeeping.
+pub(super) fn brief_text(why: &Why, room: Option<usize>) -> String {
+    const SHOWN: [&str; 10] = [
+        "tag",
+        "tag from",
+        "map error",
+        "suspended",
+        "under attack",
+        "current",
+        "expires",
+        "moves from",
+        "moves to",
+        "drain",
+    ];
+    let mut pairs = facts(why, room);
+    pairs.retain(|(name, _)| SHOWN.contains(name));
+    aligned(pairs, room) + "--wide shows why the user is placed there\n"
+}
+
+fn facts(why: &Why, room: Option<usize>) -> Vec<(&str, String)> {
     let state = why
         .current_state
         .as_deref()
@@ -306,16 +335,10 @@ pub(super) fn text(why: &Why, room: Option<usize>) -> String {
     let extra = why
         .extra
         .iter()
-        .map(|(name, value)| (name.as_str(), value.clone()));
+        .map(|(name, value)| (name.as_str(), output::reworded(value)));
     pairs.extend(extra);
     pairs.push(("why", why.reason.clone()));
-    let width = pairs.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
-    let line = |(name, value): (&str, String)| {
-        let name = output::safe(&format!("{name}:"));
-        let value = output::folded(&output::safe(&value), width + 2, room);
-        format!("{name:<0$} {value}\n", width + 1)
-    };
-    pairs.into_iter().map(line).collect()
+    pairs
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use crate::ring::driver::{ConnId, Event};
 use crate::ring::mesh::Mesh;
-use homing_wire::audit::AuditEntry;
+use homing_wire::audit::{AuditEntry, Invocation};
 use homing_wire::ring::{Command, MemberId};
 
 /// The longest text that is sent, in bytes. With every byte escaped the line still fits.
@@ -20,12 +20,24 @@ pub(crate) fn announce(entry: &AuditEntry, mesh: &mut Mesh) {
         proxy,
         number: member.next_ordered(now),
         text: text.as_bytes()[..text.floor_char_boundary(TEXT_MAX)].into(),
+        invocation: entry
+            .invocation
+            .clone()
+            .filter(|_| leaves_room(text.as_bytes()))
+            .map(Box::new),
     };
     mesh.broadcast(&line, None);
 }
 
 /// ORDERED: an operator has given another proxy a command.
-pub(crate) fn received(id: ConnId, proxy: MemberId, number: u32, text: &[u8], mesh: &mut Mesh) {
+pub(crate) fn received(
+    id: ConnId,
+    proxy: MemberId,
+    number: u32,
+    text: &[u8],
+    invocation: Option<Box<Invocation>>,
+    mesh: &mut Mesh,
+) {
     if proxy == mesh.me()
         || !mesh
             .members_mut()
@@ -39,9 +51,19 @@ pub(crate) fn received(id: ConnId, proxy: MemberId, number: u32, text: &[u8], me
         proxy,
         number,
         text: text.into(),
+        invocation: invocation.clone().filter(|_| leaves_room(text)),
     };
     mesh.broadcast(&line, mesh.member_at(id));
     // Nobody's line may look like several in our log.
     let words = String::from_utf8_lossy(text).replace(char::is_control, " ");
-    mesh.log(Event::Audit(proxy, Box::new(AuditEntry::decode(&words))));
+    let entry = AuditEntry {
+        invocation: invocation.map(|boxed| *boxed),
+        ..AuditEntry::decode(&words)
+    };
+    mesh.log(Event::Audit(proxy, Box::new(entry)));
+}
+
+/// Whether an invocation fits into a line beside this text. Escapes could double the text's length.
+fn leaves_room(text: &[u8]) -> bool {
+    !text.iter().any(u8::is_ascii_control)
 }

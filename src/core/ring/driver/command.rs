@@ -183,13 +183,13 @@ pub enum CommandError {
     /// A proxy of the ring does not know [`homing_wire::ring::Command::Quiet`].
     #[error(
         "proxy {}:{} cannot say which sessions are quiet, since it is no Homing or an older one: upgrade it, or repeat \
-         the command with --now (an older command: without --gentle)",
+         the command with --now or without a time",
         ip_text(.0.released_form().ip()), .0.released_form().port()
     )]
     NotGraceful(MemberId),
     /// The question about quiet sessions has not come round the ring in time.
     #[error(
-        "the other proxies do not say which sessions are quiet: look at `homing ring status`, and try again"
+        "the other proxies do not say which sessions are quiet: look at `homing proxy list`, and try again"
     )]
     Unanswered,
     /// A graceful command was not carried out, since a later one is about the same user.
@@ -211,13 +211,13 @@ pub enum CommandError {
     /// No question has come round the ring in time.
     #[error(
         "a user was not moved, because not all proxies have said whether a delivery or command is under way. Check \
-         `homing ring status`, and repeat the command"
+         `homing proxy list`, and repeat the command"
     )]
     TasksUnknown,
     /// With fencing: this proxy is not in a ring with a majority, or does not know yet that it is.
     #[error(
         "this proxy is not part of a majority (director_fencing), or does not know it yet: try again in 10 s, or give \
-         the command to a proxy whose `homing ring status` shows a majority"
+         the command to a proxy whose `homing proxy list` shows a majority"
     )]
     NoMajority,
     /// With fencing: the proxies in the ring would be no majority of the changed list.
@@ -231,7 +231,7 @@ pub enum CommandError {
     VotersChanging,
     /// In a fenced ring of names: the ballot has not ended in time. It may still succeed.
     #[error(
-        "no majority has confirmed the change yet: check the list in `homing ring status`, and repeat the command"
+        "no majority has confirmed the change yet: check the list in `homing proxy list`, and repeat the command"
     )]
     VotersUndecided,
     /// There would be more than [`homing_wire::ring::MAX_VOTERS`] voters.

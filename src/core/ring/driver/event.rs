@@ -572,7 +572,7 @@ impl fmt::Display for Event {
 fn tasks_unknown(backend: BackendId, users: usize) -> String {
     format!(
         "backend {backend} keeps {users} of its users: not all proxies have said whether a delivery or command is under way; \
-         check `homing ring status`"
+         check `homing proxy list`"
     )
 }
 

@@ -186,7 +186,7 @@ pub enum FailbackError {
     /// The record is changed here.
     #[error(
         "the switch has begun, but not all proxies have confirmed it. The tag's logins wait until they have: check \
-         `homing ring status`"
+         `homing proxy list`"
     )]
     Unconfirmed,
 }

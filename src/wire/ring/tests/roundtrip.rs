@@ -497,6 +497,8 @@ fn an_ordinary_line() -> BoxedStrategy<Command<'static>> {
             Command::Ordered {
                 proxy,
                 number,
+                invocation: (number % 2 == 0)
+                    .then(|| Box::new(crate::audit::Invocation::new(7, &text.repeat(10)))),
                 text: text.into_bytes().into(),
             }
         }),

@@ -18,13 +18,19 @@ const FIRST_MOST: usize = 40;
 const IN_SIGHT: usize = 20;
 
 /// What people read instead of a title of the first release: one word for one thing.
-const WORDS: [(&str, &str); 2] = [("vhosts", "weight"), ("vhosts before", "weight before")];
+const WORDS: [(&str, &str); 3] = [
+    ("director", "proxy"),
+    ("vhosts", "weight"),
+    ("vhosts before", "weight before"),
+];
 
 /// What a column has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     /// May be cut where there is no room.
     Text,
+    /// A text with a server's response. What precedes its SMTP code is cut first.
+    Response,
     /// A value of no use when cut: an address, a time.
     Whole,
     /// A number: never cut, and aligned to the right.
@@ -47,6 +53,7 @@ impl Column {
         let (title, kind) = match (title.strip_suffix('#'), title.strip_suffix('@')) {
             (Some(title), _) => (title, Kind::Number),
             (_, Some(title)) => (title, Kind::Whole),
+            _ if title.ends_with('!') => (title.trim_end_matches('!'), Kind::Response),
             _ => (title, Kind::Text),
         };
         Column {
@@ -122,7 +129,8 @@ impl Table {
     }
 
     /// An empty table. A title that ends in `#` has numbers, on the right; one that ends in `@` has what is never cut,
-    /// such as addresses; one that begins with `+` is for people only. These signs are not shown.
+    /// such as addresses; one that ends in `!` has responses, which keep their SMTP code; one that begins with `+` is
+    /// for people only. These signs are not shown.
     pub(crate) fn new(titles: &[&'static str]) -> Table {
         Table {
             columns: titles.iter().map(|title| Column::of(title)).collect(),
@@ -251,7 +259,7 @@ impl Table {
             .map(|at| self.width(at, Some(most(at))))
             .collect();
         let least = |at: usize| match self.columns[at].kind {
-            Kind::Text if at > 0 => {
+            Kind::Text | Kind::Response if at > 0 => {
                 let title = self.columns[at].word(true).width();
                 widths[at].min(NARROWEST.max(title))
             }
@@ -325,12 +333,29 @@ fn add_cell(cell: &str, width: usize, kind: Kind, line: &mut String) {
     if !line.is_empty() {
         line.push_str(&" ".repeat(GAP));
     }
-    let cut = cut(cell, width);
+    let cut = match smtp_code_position(cell) {
+        Some(code @ 1..) if kind == Kind::Response && cell.width() > width => {
+            cut(&format!("…{}", &cell[code..]), width)
+        }
+        _ => cut(cell, width),
+    };
     let blanks = " ".repeat(width.saturating_sub(cut.width()));
     match kind {
-        Kind::Text | Kind::Whole => line.extend([cut.as_str(), &blanks]),
+        Kind::Text | Kind::Response | Kind::Whole => line.extend([cut.as_str(), &blanks]),
         Kind::Number => line.extend([&blanks, cut.as_str()]),
     }
+}
+
+/// The byte offset of the first word that is an SMTP reply code.
+fn smtp_code_position(text: &str) -> Option<usize> {
+    let bytes = text.as_bytes();
+    (0..bytes.len()).find(|&start| {
+        matches!(bytes[..start], [] | [.., b' ' | b'"'])
+            && matches!(
+                bytes[start..],
+                [b'2'..=b'5', b'0'..=b'5', b'0'..=b'9', b' ' | b'-', ..]
+            )
+    })
 }
 
 /// At most `width` columns; an ellipsis says that something is missing.

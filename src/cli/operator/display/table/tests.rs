@@ -127,3 +127,17 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_cut_response_keeps_its_smtp_code() {
+    let mut table = Table::new(&["user", "response!"]);
+    table.row(
+        [
+            "ann",
+            "backend 10.2.0.250 has answered: 452 4.2.2 Mailbox is full",
+        ]
+        .map(str::to_owned),
+    );
+    assert!(table.render(Some(26)).contains("ann   …452 4.2.2 Mailbox"));
+    assert!(table.render(Some(80)).contains("ann   backend"));
+}

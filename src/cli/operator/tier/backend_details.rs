@@ -1,0 +1,110 @@
+//! `homing backend show`: all that the tier knows of one backend.
+
+use serde::Serialize;
+
+use super::backends::{BackendRow, protocol_table};
+use crate::operator::connection::backends::{UNKNOWN, backend_ids};
+use crate::operator::display::output::{self, safe};
+use crate::operator::failure::{Failure, Outcome};
+use crate::operator::options::args::BackendArgs;
+use crate::operator::{Done, connect};
+use homing_api::command_line::command_line;
+use homing_api::tier::ShowTier;
+use homing_wire::admin::{Command, HealthRow};
+use homing_wire::audit::LoggedCommand;
+
+#[derive(Serialize)]
+struct BackendDetails<'a> {
+    #[serde(flatten)]
+    row: &'a BackendRow,
+    checks: Vec<&'a HealthRow>,
+}
+
+pub(crate) fn show(args: &BackendArgs) -> Done {
+    let mut client = connect(&args.common)?;
+    let backends = client.hosts()?;
+    let wanted = backend_ids(&args.host, || Ok(backends.clone()))?;
+    let tier = super::call(&mut client, ShowTier::default())?;
+    let rows = BackendRow::all(&mut client, &backends, &tier)?;
+    let checks = client.rows::<HealthRow>(&Command::HealthList)?;
+    let found = Vec::from_iter(
+        rows.iter()
+            .filter(|row| wanted.contains(&row.id))
+            .map(|row| BackendDetails {
+                row,
+                checks: checks
+                    .iter()
+                    .filter(|check| check.backend == row.id)
+                    .collect(),
+            }),
+    );
+    if found.is_empty() {
+        return Err(Failure::not_found(format!(
+            "{}: {UNKNOWN}",
+            safe(&args.host)
+        )));
+    }
+    if args.common.json {
+        output::json(&found)?;
+    } else {
+        let texts = Vec::from_iter(found.iter().map(|details| details.text(args.common.wide)));
+        output::print(&texts.join("\n"))?;
+    }
+    let mut outcome = Outcome::default();
+    super::name_silent(&tier, &mut outcome);
+    Ok(outcome)
+}
+
+impl BackendDetails<'_> {
+    fn text(&self, is_wide: bool) -> String {
+        let backend = &self.row.backend;
+        let mut facts = vec![
+            ("backend", backend.address.clone()),
+            ("state", self.row.state().to_owned()),
+        ];
+        facts.extend(self.row.drain_text().map(|text| ("drain", text)));
+        if !backend.tag.is_empty() {
+            facts.push(("tag", backend.tag.clone()));
+        }
+        facts.push(("weight", backend.weight.to_string()));
+        facts.push(("users", backend.users.to_string()));
+        facts.extend(
+            backend
+                .login_p99_us
+                .map(|micros| ("login p99", output::duration(micros.saturating_mul(1000)))),
+        );
+        facts.extend(self.checks.iter().map(|check| ("check", check_text(check))));
+        if let Some(check) = self.checks.first() {
+            facts.push(("decision", check.reason.clone()));
+            facts.extend(last_change(check).map(|text| ("last change", text)));
+        }
+        let room = output::terminal();
+        let traffic = protocol_table(std::slice::from_ref(self.row)).wide(is_wide);
+        format!("{}\n{}", output::aligned(facts, room), traffic.render(room))
+    }
+}
+
+fn check_text(check: &HealthRow) -> String {
+    let mut text = format!(
+        "{}: {} since {}",
+        check.check,
+        check.state,
+        output::time(check.since)
+    );
+    text.extend(
+        check
+            .error
+            .as_ref()
+            .map(|error| format!("; last error: {error}")),
+    );
+    text
+}
+
+fn last_change(check: &HealthRow) -> Option<String> {
+    let command = command_line(&LoggedCommand::decode(check.order.as_ref()?));
+    Some(format!(
+        "{command}, {} by {}",
+        output::time(check.ordered_at?),
+        check.ordered_by.as_ref()?
+    ))
+}
