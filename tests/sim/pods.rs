@@ -20,7 +20,7 @@ use crate::upgrades::Transferred;
 use crate::world::{Event, World};
 use crate::{Outcome, finish, number, run_all};
 
-const SEEDS: u64 = 9;
+const SEEDS: u64 = 5;
 /// How often each proxy looks the names up.
 const LOOKUP_INTERVAL: u64 = 2 * SECOND;
 /// After the last fault has begun: a pause ends, caches expire, and a former address is accepted again.

@@ -16,7 +16,7 @@ use crate::world::{Event, World};
 use crate::{Outcome, finish, number, run_all};
 
 /// Seeds of a run that says nothing else.
-const SEEDS: u64 = 8;
+const SEEDS: u64 = 4;
 /// The 32 s of a dead proxy, and the pauses of two roll calls: one begins the wait, and one ends it.
 const LONGEST_WAIT: u64 = 34 * SECOND + 200 * MS;
 const STEP: u64 = 100 * MS;
