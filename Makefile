@@ -13,6 +13,8 @@ export HOMING_ADMIN_SOCKET :=
 # Some tests of tests/main.rs, by their names.
 INTEGRATION = $(CARGO) test --workspace --features interop --test integration --
 NEXTEST = env CARGO="$(CARGO)" sh tests/run.sh --test integration
+# Sets the shell's variable `selected` to a filter: all tests but those that tests/selection.txt leaves to test-all.
+SELECT = selected=$$($(INTEGRATION) --list | tests/selection.py)
 # The tests that `cargo test --workspace` lacks.
 INTEROP = test(/(^|::)interop::/)
 # What depends on the driver: the relay, its limits, and the transfer of sockets in an upgrade. The tests with real
@@ -24,7 +26,7 @@ BY_DRIVER = test(/^process::(sessions::(half_close|orderly_close|kicks)|limits::
 # What the optimiser could break: the allocator, the drivers, the sandbox, TLS records and the values of an upgrade.
 OPTIMISED = test(/^process::(upgrade::sessions::ten_upgrades|tls::fatal_alerts|limits::hostile_peers|lookups::(garbage|secrets))/) \
     | test(/^process::(login::protocols|lmtp::delivery|ring::placement|sessions::orderly_close)::/) \
-    | test(/^process::upgrade::(in_ring|lookups::load)::|^interop::(tls::(policy|tickets)::|login::mail_proxy::.*_24$$)/)
+    | test(/^process::upgrade::(in_ring|lookups::load)::|^interop::(tls::(policy|tickets)::|login::mail_proxy::.*_one_backend_24$$)/)
 # Gives tests the release build of the program.
 RELEASE_RUNNER = target.'cfg(target_os = \"linux\")'.runner = 'tests/with_release_build.sh'
 # Seconds for each fuzz target.
@@ -83,7 +85,7 @@ test: ## cargo test --workspace, then test-interop and test-driver
 
 test-interop: ## the tests with Dovecot 2.3 and 2.4, Postfix, clients and the browser
 	sh tests/setup.sh
-	$(NEXTEST) --test generator -E '$(INTEROP)'
+	$(SELECT) && $(NEXTEST) --test generator -E "$$selected and $(INTEROP)"
 
 test-driver: ## the relay's tests again, by epoll
 	tests/without_io_uring.py $(NEXTEST) -E '$(BY_DRIVER)'
@@ -111,7 +113,7 @@ test-all: old-program ## all tests, with the controls and all pairs of Dovecot's
 
 test-epoll: ## the tests of whole processes with io_uring denied, as in a container; as root
 	sh tests/setup.sh
-	tests/without_io_uring.py $(NEXTEST) -E 'test(/^(process|interop)::/)'
+	$(SELECT) && tests/without_io_uring.py $(NEXTEST) -E "$$selected and test(/^(process|interop)::/)"
 
 test-properties: ## the property tests with new inputs, CASES=5000 of them
 	PROPTEST_RNG_SEED=$$(date +%s | tee /dev/stderr) PROPTEST_CASES=$(CASES) $(CARGO) test --workspace --lib
