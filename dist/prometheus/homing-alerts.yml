@@ -1,29 +1,77 @@
 # Alerts for Homing. Prometheus loads this file by rule_files; the job that scrapes /metrics is called
 # homing. docs/operate/monitoring.md says how to set that up.
+#
+# Page on severity critical: an outage raises one such alert for the tier. The warnings have its details.
+# A tier is a job, and in Kubernetes a namespace.
 groups:
   - name: homing
     rules:
+      - alert: HomingNobodyCanLogIn
+        # A proxy that is cut off knows only its own users, so all must agree.
+        expr: min by (job, namespace) (homing_everybody_can_log_in{answer="no"}) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Nobody can log in"
+          description: >-
+            {{ range printf "topk(5, max by (cause, backend, proxy) (homing_tier_fault{job=%q,namespace=%q,answer=~'partly|no'}))" $labels.job $labels.namespace | query -}}
+            {{ .Labels.cause }}{{ with .Labels.backend }} at backend {{ . }}{{ end }}{{ with .Labels.proxy }} at proxy {{ . }}{{ end }}.
+            {{ end }}homing status has the details, and the next command.
+      - alert: HomingNotEverybodyCanLogIn
+        # Both answers count, or an outage that alternates between them would never page. Only the proxies
+        # that reach the most others count.
+        expr: >-
+          max by (job, namespace) (
+            homing_everybody_can_log_in{answer=~"partly|no"}
+            unless ignoring (answer) homing_only_maintenance == 1
+            unless ignoring (answer) homing_tier_unknown_proxies
+              > on (job, namespace) group_left () min by (job, namespace) (homing_tier_unknown_proxies)
+          ) == 1
+          unless on (job, namespace) ALERTS{alertname="HomingNobodyCanLogIn", alertstate="firing"}
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: "Some users cannot log in, or get no mail"
+          description: >-
+            {{ range printf "topk(5, max by (cause, backend, proxy) (homing_tier_fault{job=%q,namespace=%q,answer=~'partly|no'}))" $labels.job $labels.namespace | query -}}
+            {{ .Labels.cause }}{{ with .Labels.backend }} at backend {{ . }}{{ end }}{{ with .Labels.proxy }} at proxy {{ . }}{{ end }}.
+            {{ end }}homing status has the details, and the next command.
+      - alert: HomingAllProxiesGone
+        # Pods without an address vanish from service discovery. Only the past shows which namespace had some.
+        expr: >-
+          (max by (job, namespace) (max_over_time(up{job="homing"}[1d])) unless on (job, namespace) up{job="homing"} == 1)
+          or on (job) absent(up{job="homing"})
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No proxy responds"
+          description: "All proxies are down, or Prometheus cannot scrape them in a job named homing. Try a login, and homing status at a proxy."
+      - alert: HomingTierPartitioned
+        expr: >-
+          count by (job, namespace) ((homing_ring_alone == 1 and homing_ring_directors > 1) or homing_ring_directors_refusing > 0)
+          unless on (job, namespace) homing_everybody_can_log_in{answer="yes"} == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Proxies serve without reaching the others"
+          description: "Logins work, but a user can be on two backends if the others run too. homing proxy list shows the sides. Repair the network or the ring's certificates, or stop the smaller side."
+      - alert: HomingTierAtRisk
+        expr: max by (job, namespace) (homing_tier_verdict{answer="at_risk"}) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Everybody can log in, but the tier is at risk"
+          description: >-
+            {{ range printf "topk(5, max by (cause, backend, proxy) (homing_tier_fault{job=%q,namespace=%q,answer=~'at_risk'}))" $labels.job $labels.namespace | query -}}
+            {{ .Labels.cause }}{{ with .Labels.backend }} at backend {{ . }}{{ end }}{{ with .Labels.proxy }} at proxy {{ . }}{{ end }}.
+            {{ end }}homing status has the details, and the next command.
       - alert: HomingDown
         expr: up{job="homing"} == 0
         for: 1m
-        labels: {severity: critical}
+        labels: {severity: warning}
         annotations:
           summary: "Proxy {{ $labels.instance }} does not respond"
           description: "Its metrics could not be read for a minute. It serves no clients, and login processes beside it get no responses."
-      - alert: HomingNobodyCanLogIn
-        expr: homing_everybody_can_log_in{answer="no"} == 1
-        for: 1m
-        labels: {severity: critical}
-        annotations:
-          summary: "Nobody, or no new user, can log in at {{ $labels.instance }}"
-          description: "The first line of its dashboard and of homing status at a terminal says why."
-      - alert: HomingNotEverybodyCanLogIn
-        expr: homing_everybody_can_log_in{answer="partly"} == 1 unless ignoring (answer) homing_only_maintenance == 1
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: "Not everybody can log in at {{ $labels.instance }}"
-          description: "The first line of its dashboard and of homing status at a terminal says why."
       - alert: HomingUserSuspendedTooLong
         expr: max by (job) (homing_oldest_suspension_age_seconds) > 3600
         labels: {severity: warning}
@@ -60,21 +108,21 @@ groups:
       - alert: HomingNotHandshaked
         expr: homing_ring_handshaked == 0
         for: 2m
-        labels: {severity: critical}
+        labels: {severity: warning}
         annotations:
           summary: "Proxy {{ $labels.instance }} has not joined the ring"
           description: "All logins there wait and fail. Can it reach the other proxies of its configuration?"
       - alert: HomingRingNotSynced
         expr: homing_ring_synced == 0
         for: 1m
-        labels: {severity: critical}
+        labels: {severity: warning}
         annotations:
           summary: "Proxy {{ $labels.instance }}: the ring is not synced"
           description: "New users wait until the proxies agree. /api/v1/ring shows which connection is stalled."
       - alert: HomingAlone
         expr: homing_ring_alone == 1 and homing_ring_directors > 1
         for: 2m
-        labels: {severity: critical}
+        labels: {severity: warning}
         annotations:
           summary: "Proxy {{ $labels.instance }} reaches none of the others"
           description: "Users that log in on both sides may get sessions on two backends."
@@ -88,7 +136,7 @@ groups:
       - alert: HomingRingRefused
         expr: homing_ring_directors_refusing > 0
         for: 2m
-        labels: {severity: critical}
+        labels: {severity: warning}
         annotations:
           summary: "Proxy {{ $labels.instance }} and {{ $value }} others reject each other"
           description: "homing status names them. Check the ring's secret or certificates, and the list of proxies."
@@ -108,14 +156,14 @@ groups:
       - alert: HomingLookupsTimeOut
         expr: sum by (instance, reason) (rate(homing_lookups_timed_out_total[5m])) > 0.05
         for: 2m
-        labels: {severity: critical}
+        labels: {severity: warning}
         annotations:
           summary: "Logins fail at {{ $labels.instance }}: {{ $labels.reason }}"
           description: "{{ $value }} a second waited for a backend until their deadline."
       - alert: HomingLookupsRefused
         expr: sum by (instance, reason) (rate(homing_lookups_refused_total[5m])) > 0
         for: 2m
-        labels: {severity: critical}
+        labels: {severity: warning}
         annotations:
           summary: "New users are rejected at {{ $labels.instance }}: {{ $labels.reason }}"
           description: "table_full: user_table_limit; too_many_new_users: new_user_rate; no_such_tag: the log names the tag that no backend has."
@@ -136,7 +184,7 @@ groups:
       - alert: HomingAuthUnreachable
         expr: rate(homing_auth_dial_failures_total[5m]) > 0
         for: 2m
-        labels: {severity: critical}
+        labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot connect to Dovecot's auth"
           description: "Does auth run, is its client_limit reached, may Homing's user open its socket?"
@@ -155,12 +203,22 @@ groups:
           summary: "The ring certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           description: "Then the other proxies reject it. homing proxy certificates DIR makes a new one, and a reload reads it."
       - alert: HomingMailCertificateEnds
-        expr: homing_mail_certificate_expiry_seconds - time() < 14 * 86400
+        # A certificate that is valid for a few days is not due all its life.
+        expr: >-
+          homing_mail_certificate_expiry_seconds - time() < 14 * 86400
+          unless min without (purpose, impact) (homing_certificate_renew_by_seconds{purpose="mail",impact!="none"}) > time()
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "A certificate for mail clients at {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           description: "Then clients reject it. Does certbot renew it? Homing reads changed files by itself."
+      - alert: HomingCertificateExpires
+        expr: min by (job, namespace, purpose) (homing_certificate_renew_by_seconds{purpose!~"mail|ring",impact!="none"}) < time()
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A certificate is due for renewal: {{ $labels.purpose }}"
+          description: "homing proxy certificates names it, with its expiry. docs/guides/tls.md says how to renew it."
       - alert: HomingCrlExpires
         expr: homing_mail_crl_expiry_seconds - time() < 12 * 3600
         for: 10m
@@ -178,7 +236,7 @@ groups:
       - alert: HomingNoBackend
         expr: sum by (instance, tag) (homing_backend_up * homing_backend_vhosts) == 0
         for: 1m
-        labels: {severity: critical}
+        labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: no backend of the tag '{{ $labels.tag }}' accepts users"
           description: "All are down or have no weight: new users of that tag wait and fail."
@@ -206,21 +264,21 @@ groups:
       - alert: HomingBackendKept
         expr: max by (backend, tag) (homing_backend_kept) == 1
         for: 2m
-        labels: {severity: critical}
+        labels: {severity: warning}
         annotations:
           summary: "Backend {{ $labels.backend }} fails, and stays in service"
           description: "Too few others of its tag would be left, or too few proxies agree: homing backend health has the reason."
       - alert: HomingBackendNotAccepting
         expr: max by (backend, tag) (max_over_time(homing_backend_not_accepting[2m])) == 1
         for: 3m
-        labels: {severity: critical}
+        labels: {severity: warning}
         annotations:
           summary: "Backend {{ $labels.backend }} serves its sessions, but greets no new client"
           description: "New logins of its users fail temporarily. Dovecot's log names the process limit to raise."
       - alert: HomingFenceCommandFails
         expr: max by (backend, tag) (homing_backend_fence_failed) == 1
         for: 1m
-        labels: {severity: critical}
+        labels: {severity: warning}
         annotations:
           summary: "Backend {{ $labels.backend }} has failed, and the fence command does not succeed"
           description: "Its users fail temporarily. homing backend health has the reason. Stop the backend by hand, then run homing backend health overrule {{ $labels.backend }}."
@@ -241,10 +299,10 @@ groups:
       - alert: HomingFenced
         expr: homing_fencing_lease_seconds == 0
         for: 1m
-        labels: {severity: critical}
+        labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is fenced, and rejects all logins"
-          description: "It reaches no majority of the proxies. homing ring status shows which are missing."
+          description: "It reaches no majority of the proxies. homing proxy list shows which are missing."
       - alert: HomingFencingVoid
         expr: max by (director) (homing_fencing_director_unfenced) == 1
         for: 5m
@@ -267,7 +325,7 @@ groups:
       - alert: HomingMailLoginsFail
         expr: sum by (instance, protocol) (rate(homing_mail_logins_total{result="failed"}[5m])) > 0.05
         for: 2m
-        labels: {severity: critical}
+        labels: {severity: warning}
         annotations:
           summary: "Mail clients cannot log in at {{ $labels.instance }} ({{ $labels.protocol }})"
           description: "{{ $value }} logins a second fail though nobody has rejected the password. The log names the backend."
@@ -281,7 +339,7 @@ groups:
       - alert: HomingMailClientsTurnedAway
         expr: sum by (instance, reason) (rate(homing_mail_turned_away_total{reason!="evicted"}[5m])) > 0
         for: 10m
-        labels: {severity: critical}
+        labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has no room for new clients: {{ $labels.reason }}"
           description: "limit: too many connections; memory: the buffer budget is used up; wait: the CPU is overloaded."
@@ -298,7 +356,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Accounts under a brute force attack: {{ $value }}"
-          description: "homing why --attacks lists them. brute_force = slow limits the guesses, and homing ban keeps an address out."
+          description: "homing user failures --attacks lists them. brute_force = slow limits the guesses, and homing ban keeps an address out."
       - alert: HomingMailSessionsMisplaced
         expr: increase(homing_mail_sweep_found_total[10m]) > 0
         labels: {severity: warning}
@@ -320,7 +378,7 @@ groups:
           summary: "{{ $labels.instance }} has no quorum for failover"
           description: "A failed backend would stay in service. Check the other proxies, their health listeners and health_quorum."
       - alert: HomingDeliveriesFail
-        expr: sum by (instance) (rate(homing_mail_requests_total{protocol="lmtp",result=~"failed|in_doubt"}[5m])) > 0.05
+        expr: sum by (instance) (rate(homing_mail_requests_total{protocol="lmtp",result=~"failed|in_doubt"}[5m]) or rate(homing_mail_deliveries_deferred_total{cause="backend"}[5m])) > 0.05
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -342,7 +400,7 @@ groups:
       - alert: HomingUserMapFails
         expr: rate(homing_user_map_failures_total[2m]) > 0
         for: 3m
-        labels: {severity: critical}
+        labels: {severity: warning}
         annotations:
           summary: "The socketmap of user_map fails at {{ $labels.instance }}"
           description: "Logins fail temporarily, and deliveries are deferred. The log names the cause."

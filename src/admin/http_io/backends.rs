@@ -18,6 +18,7 @@ use homing_api::operator::plan::PlanChange;
 use homing_api::operator::{Conversation, Operation, restore};
 use homing_api::plan::{Change, PlanError};
 use homing_api::shares::Shares;
+use homing_api::verdict::Verdict;
 use homing_core::ip_text::{ip_order, ip_text};
 use homing_core::snapshot::Snapshot;
 use homing_core::times::Took;
@@ -57,6 +58,7 @@ struct Details<'a> {
     health: Vec<HealthRow>,
     shares: Shares<'a>,
     logins: BTreeMap<BackendId, Took>,
+    verdict: Option<Arc<Verdict>>,
 }
 
 impl<'a> Details<'a> {
@@ -70,6 +72,7 @@ impl<'a> Details<'a> {
             snapshot: call.app.daemon.user_table.snapshot(),
             health: proxy.rows::<HealthRow>(&Command::HealthList).await?,
             logins: call.app.daemon.mail.counts.times(),
+            verdict: proxy.recent_verdict().await,
         })
     }
 
@@ -82,6 +85,11 @@ impl<'a> Details<'a> {
             login_p99_us: logins.map(|it| it.p99),
             name: known.and_then(|it| it.name.as_deref().map(str::to_owned)),
             health: BackendHealth::of(backend.id, &self.health),
+            condition: self
+                .verdict
+                .as_ref()
+                .and_then(|verdict| verdict.backend(backend.id))
+                .cloned(),
             ..Backend::of(backend, &self.shares)
         }
     }

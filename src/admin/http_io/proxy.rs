@@ -20,6 +20,7 @@ use homing_api::operator::conversation::{Conversation, graceful_wait};
 use homing_api::operator::restore::Concurrent;
 use homing_api::plan::{Census, ListTooLarge};
 use homing_api::requests::{AnyOperation, ApiRequest};
+use homing_api::verdict::{ShowVerdict, Verdict};
 use homing_api::{Response, released};
 use homing_os::random;
 use homing_wire::admin::{Command, Host, MAX_LINE};
@@ -35,6 +36,8 @@ const PLACE_LIMIT: Duration = Duration::from_secs(5);
 const REPLY_LIMIT: Duration = Duration::from_secs(70);
 /// How long a flush or a graceful command may take until the answer is that it is under way.
 const LONG_LIMIT: Duration = Duration::from_secs(10);
+/// How long a scrape or a list waits for a new verdict. A silent proxy would hold it up for seconds.
+const VERDICT_LIMIT: Duration = Duration::from_millis(250);
 
 /// The admin thread, and the limit on conversations with it.
 pub(super) struct AdminLink {
@@ -173,6 +176,13 @@ impl AdminCalls {
         let command = request.oldest_command();
         self.send(LocalRequest::Typed(request), &command)?;
         Ok(released::result(self.reply(&command).await?)?)
+    }
+
+    /// A new verdict if all proxies respond at once, or else the last one. `None`: there is no recent verdict.
+    pub(super) async fn recent_verdict(&mut self) -> Option<Arc<Verdict>> {
+        // The reply goes into the cache, also after the timeout.
+        let _ = timeout(VERDICT_LIMIT, self.request(ShowVerdict {}.into())).await;
+        self.daemon.verdict.latest()
     }
 
     /// `command` is what the log shows. Its line has the limits of the admin socket, since the ring passes it on.

@@ -45,6 +45,7 @@ pub(super) async fn scrape(call: &Call, format: Format) -> Result<String, Proble
     let peers = proxy.rows(&Command::DirectorList { tls: true }).await?;
     let drains = proxy.rows(&Command::DrainList).await?;
     let health = proxy.rows(&Command::HealthList).await?;
+    let verdict = proxy.recent_verdict().await;
     let write = move || {
         let mut text = Exposition::new(format);
         let out = &mut text;
@@ -60,7 +61,8 @@ pub(super) async fn scrape(call: &Call, format: Format) -> Result<String, Proble
             .daemon
             .user_table
             .counted_per_backend(snapshot.backends.len());
-        metrics::logins::write_metrics(&logins, name_of, out);
+        metrics::verdict::write_metrics(verdict.as_deref(), out);
+        metrics::logins::write_metrics(&logins, verdict.as_deref(), name_of, out);
         counted.write_metrics(out);
         app.daemon.user_table.failures.lock().write_metrics(out);
         write_user_table(&app, out);

@@ -8,6 +8,7 @@ use super::plan::Rings;
 use super::shares::Shares;
 use crate::attacks::AttackRow;
 use crate::user_tag::{TagSource, UserTag};
+use crate::verdict::Condition;
 use homing_core::ip_text::ip_text;
 use homing_wire::admin::{
     DrainRow, Fact, FailureRow, Host, LookupRow, MailSessionRow, PairRole, UserRow,
@@ -85,6 +86,9 @@ pub struct Backend {
     /// The 99th percentile of the login time, in microseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub login_p99_us: Option<u64>,
+    /// The backend's fault by the verdict on the tier, whatever its `state`; missing where none is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub condition: Option<Condition>,
 }
 
 impl Backend {
@@ -105,6 +109,7 @@ impl Backend {
             health: None,
             login_us: None,
             login_p99_us: None,
+            condition: None,
         }
     }
 }

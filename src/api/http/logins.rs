@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use crate::current_names::in_current_names;
 use homing_core::Wall;
 use homing_core::availability::{Availability, CanLogIn, Facts, Objection};
 use homing_core::failures::{Recent, SPAN};
@@ -108,6 +109,10 @@ pub struct Reason {
     pub text: String,
     /// The command that tells more.
     pub look: &'static str,
+    /// The reason for people, in the terms of the manual. Scripts match `text`, which keeps its words.
+    pub message: String,
+    /// The command of `look`, in the spelling of the manual.
+    pub next_command: String,
 }
 
 /// The backends of a tag.
@@ -143,10 +148,12 @@ pub struct Failures {
 impl Logins {
     /// The report of what was seen at `at`.
     pub fn of(facts: &Facts, availability: &Availability, at: Wall) -> Logins {
-        let reason = |it: &Objection| Reason {
-            everybody: it.everybody.word(),
-            text: it.text.clone(),
-            look: it.look,
+        let reason = |objection: &Objection| Reason {
+            everybody: objection.everybody.word(),
+            text: objection.text.clone(),
+            look: objection.look,
+            message: in_current_names(&objection.text),
+            next_command: in_current_names(objection.look),
         };
         let tag = |it: &homing_core::availability::Tag| Tag {
             tag: it.name.clone(),

@@ -135,7 +135,8 @@ impl<'a> Tour<'a> {
             found.unwrap_or_default()
         };
         let row = row_of(&ip.to_string());
-        quote(row_of("address"));
+        // A pipe gets the title that scripts know, and a terminal this one.
+        quote(&row_of("address").replace("vhosts", "weight"));
         quote(row);
         check(row.split_whitespace().any(|cell| cell == "down"), || {
             format!("the command does not show backend {ip} as down:\n{status}")

@@ -2,9 +2,15 @@
 
 use std::fmt;
 
-/// Exit status, as `doveadm director` has it.
+/// Exit status, as `doveadm director` has it. Only `status --check` has those below 64.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Code {
+    /// The tier is at risk: WARNING of a Nagios plugin.
+    AtRisk = 1,
+    /// Some or all users are not served: CRITICAL of a Nagios plugin.
+    Outage = 2,
+    /// The proxy gives no verdict: UNKNOWN of a Nagios plugin.
+    NoVerdict = 3,
     /// The command line is wrong: EX_USAGE.
     Usage = 64,
     /// No such backend or proxy: EX_NOHOST.

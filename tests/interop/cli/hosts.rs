@@ -206,6 +206,8 @@ fn no_line_wraps_on_a_terminal(kind: DirectorKind) {
         is_homing,
         "{status}"
     );
+    let check = terminal("status --check");
+    assert_eq!(check.contains("gives no verdict"), !is_homing, "{check}");
     let is_title = |line: &&str| !line.starts_with("address");
     let lines: Vec<_> = status.lines().skip_while(is_title).collect();
     assert!(lines[0].contains("weight"), "{status}");

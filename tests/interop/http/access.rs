@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::interop::http::browser::Browser;
-use crate::interop::http::page::{DESK, PHONE, open};
+use crate::interop::http::page::{DESK, PHONE, answers_first, open};
 use crate::interop::http::stage::{READ, Stage};
 use homing_kit::e2e::{PATIENCE, wait_until};
 
@@ -120,6 +120,7 @@ fn texts_have_contrast_and_what_can_be_used_has_a_name() {
     browser.wait_text("#state", "ring synced");
     browser.wait_text("#backends tr:nth-child(2)", "down");
     browser.wait_text("#events", "is down");
+    answers_first(&browser, "127.61.0.11");
     browser.type_into("#user", "ann");
     browser.click("#why-form button");
     browser.wait_text("#why", "hash ring says");

@@ -9,7 +9,7 @@ tests:
       - {series: 'up{job="homing",instance="d1:8080"}', values: '1x60'}
       - {series: 'process_start_time_seconds{job="homing",instance="d1:8080"}', values: '5x60'}
       - {series: 'homing_everybody_can_log_in{job="homing",instance="d1:8080",answer="yes"}', values: '1x60'}
-      - {series: 'homing_everybody_can_log_in{job="homing",instance="d1:8080",answer="partly"}', values: '0x20 1x4 0x36'}
+      - {series: 'homing_everybody_can_log_in{job="homing",instance="d1:8080",answer="partly"}', values: '0x17 1x2 0x39'}
       - {series: 'homing_everybody_can_log_in{job="homing",instance="d1:8080",answer="no"}', values: '0x60'}
       - {series: 'homing_ring_handshaked{job="homing",instance="d1:8080"}', values: '1x60'}
       - {series: 'homing_ring_synced{job="homing",instance="d1:8080"}', values: '1x60'}
@@ -48,6 +48,7 @@ tests:
   - name: HomingUserSuspendedTooLong
     interval: 1m
     input_series:
+      - {series: 'up{job="homing",instance="d1:8080"}', values: '1x60'}
       - {series: 'homing_oldest_suspension_age_seconds{job="homing",instance="d1:8080"}', values: '1800+60x60'}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate='firing'})
@@ -60,6 +61,7 @@ tests:
   - name: HomingUserMapsDiffer
     interval: 1m
     input_series:
+      - {series: 'up{job="homing",instance="d1:8080"}', values: '1x60'}
       - {series: 'homing_user_maps_differ{job="homing",instance="d1:8080"}', values: '0x17 1x43'}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate='firing'})
@@ -72,6 +74,7 @@ tests:
   - name: HomingHomesUnsupported
     interval: 1m
     input_series:
+      - {series: 'up{job="homing",instance="d1:8080"}', values: '1x60'}
       - {series: 'homing_homes_unsupported{job="homing",instance="d1:8080"}', values: '0x15 1x45'}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate='firing'})
@@ -84,6 +87,7 @@ tests:
   - name: HomingStateUnwritable
     interval: 1m
     input_series:
+      - {series: 'up{job="homing",instance="d1:8080"}', values: '1x60'}
       - {series: 'homing_state_unwritable{job="homing",instance="d1:8080"}', values: '0x17 1x43'}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate='firing'})
@@ -96,6 +100,7 @@ tests:
   - name: HomingDown
     interval: 1m
     input_series:
+      - {series: 'up{job="homing",instance="d2:8080"}', values: '1x60'}
       - {series: 'up{job="homing",instance="d1:8080"}', values: '0x60'}
       - {series: 'process_start_time_seconds{job="homing",instance="d1:8080"}', values: '5x60'}
       - {series: 'homing_ring_handshaked{job="homing",instance="d1:8080"}', values: '1x60'}
@@ -213,6 +218,7 @@ tests:
   - name: HomingCrlExpires
     interval: 1m
     input_series:
+      - {series: 'up{job="homing",instance="d1:8080"}', values: '1x60'}
       - {series: 'homing_mail_crl_expiry_seconds{job="homing",instance="d1:8080"}', values: '36000x60'}
       - {series: 'homing_mail_crl_expiry_seconds{job="homing",instance="d2:8080"}', values: '86400x60'}
     promql_expr_test:
@@ -372,6 +378,7 @@ tests:
         eval_time: 20m
         exp_samples:
           - {labels: '{alertname="HomingAlone"}', value: 1}
+          - {labels: '{alertname="HomingTierPartitioned"}', value: 1}
   - name: HomingDoublePlacement
     interval: 1m
     input_series:
@@ -1010,6 +1017,7 @@ tests:
   - name: HomingFenced
     interval: 1m
     input_series:
+      - {series: 'up{job="homing",instance="d1:8080"}', values: '1x60'}
       - {series: 'homing_fencing_lease_seconds{job="homing",instance="d1:8080"}', values: '20x15 0x40'}
       - {series: 'homing_fencing_lease_seconds{job="homing",instance="d2:8080"}', values: '19x60'}
     promql_expr_test:
@@ -1020,6 +1028,7 @@ tests:
   - name: HomingRingSplit
     interval: 1m
     input_series:
+      - {series: 'up{job="homing",instance="d1:8080"}', values: '1x60'}
       - {series: 'homing_ring_directors_missing{job="homing",instance="d1:8080"}', values: '1x60'}
       - {series: 'homing_ring_directors_missing{job="homing",instance="d2:8080"}', values: '0x18 1 1'}
     promql_expr_test:
@@ -1030,6 +1039,7 @@ tests:
   - name: HomingRingRefused
     interval: 1m
     input_series:
+      - {series: 'up{job="homing",instance="d1:8080"}', values: '1x60'}
       - {series: 'homing_ring_directors_refusing{job="homing",instance="d1:8080"}', values: '1x60'}
       - {series: 'homing_ring_directors_refusing{job="homing",instance="d2:8080"}', values: '0x18 1 1'}
     promql_expr_test:
@@ -1040,6 +1050,7 @@ tests:
   - name: HomingFencingVoid
     interval: 1m
     input_series:
+      - {series: 'up{job="homing",instance="d1:8080"}', values: '1x60'}
       - {series: 'homing_fencing_director_unfenced{job="homing",instance="d1:8080",director="10.1.0.4:9090"}', values: '1x60'}
       - {series: 'homing_fencing_director_unfenced{job="homing",instance="d2:8080",director="10.1.0.4:9090"}', values: '1x60'}
     promql_expr_test:
@@ -1281,6 +1292,7 @@ tests:
   - name: HomingNobodyCanLogIn
     interval: 1m
     input_series:
+      - {series: 'up{job="homing",instance="d1:8080"}', values: '1x60'}
       - {series: 'homing_everybody_can_log_in{job="homing",instance="d1:8080",answer="no"}', values: '1x60'}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate='firing'})
@@ -1290,6 +1302,7 @@ tests:
   - name: HomingNotEverybodyCanLogIn
     interval: 1m
     input_series:
+      - {series: 'up{job="homing",instance="d1:8080"}', values: '1x60'}
       - {series: 'homing_everybody_can_log_in{job="homing",instance="d1:8080",answer="partly"}', values: '1x60'}
       - {series: 'homing_only_maintenance{job="homing",instance="d1:8080"}', values: '0x60'}
       - {series: 'homing_everybody_can_log_in{job="homing",instance="d2:8080",answer="partly"}', values: '1x60'}
@@ -1302,6 +1315,7 @@ tests:
   - name: HomingMailLoginsSlow
     interval: 1m
     input_series:
+      - {series: 'up{job="homing",instance="d1:8080"}', values: '1x60'}
       - {series: 'homing_mail_login_duration_seconds_bucket{job="homing",instance="d1:8080",protocol="imap",le="2.5"}', values: '0+60x20 1200x40'}
       - {series: 'homing_mail_login_duration_seconds_bucket{job="homing",instance="d1:8080",protocol="imap",le="5.0"}', values: '0+60x60'}
       - {series: 'homing_mail_login_duration_seconds_bucket{job="homing",instance="d1:8080",protocol="imap",le="+Inf"}', values: '0+60x60'}
@@ -1316,6 +1330,7 @@ tests:
   - name: HomingMailClientsTurnedAway
     interval: 1m
     input_series:
+      - {series: 'up{job="homing",instance="d1:8080"}', values: '1x60'}
       - {series: 'homing_mail_turned_away_total{job="homing",instance="d1:8080",reason="evicted"}', values: '0+9x60'}
       - {series: 'homing_mail_turned_away_total{job="homing",instance="d1:8080",reason="limit"}', values: '0x20 1+5x40'}
     promql_expr_test:
@@ -1329,6 +1344,7 @@ tests:
   - name: HomingLimitNearlyReached
     interval: 1m
     input_series:
+      - {series: 'up{job="homing",instance="d1:8080"}', values: '1x60'}
       - {series: 'homing_mail_limit_usage_ratio{job="homing",instance="d1:8080",limit="conntrack"}', values: '0.79x20 0.8x40'}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate='firing'})
@@ -1341,6 +1357,7 @@ tests:
   - name: HomingAccountUnderAttack
     interval: 1m
     input_series:
+      - {series: 'up{job="homing",instance="d1:8080"}', values: '1x60'}
       - {series: 'homing_mail_accounts_under_attack{job="homing",instance="d1:8080"}', values: '1x10 0x10 2x40'}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate='firing'})
@@ -1353,6 +1370,7 @@ tests:
   - name: HomingMailSessionsMisplaced
     interval: 1m
     input_series:
+      - {series: 'up{job="homing",instance="d1:8080"}', values: '1x60'}
       - {series: 'homing_mail_sweep_found_total{job="homing",instance="d1:8080"}', values: '3x20 4x40'}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate='firing'})
@@ -1365,6 +1383,7 @@ tests:
   - name: HomingTagFailedOver
     interval: 1m
     input_series:
+      - {series: 'up{job="homing",instance="d1:8080"}', values: '1x60'}
       - {series: 'homing_tag_failed_over{job="homing",instance="d1:8080",tag="pair"}', values: '0x20 1x40'}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate='firing'})
@@ -1377,6 +1396,7 @@ tests:
   - name: HomingProxyLeft
     interval: 1m
     input_series:
+      - {series: 'up{job="homing",instance="d1:8080"}', values: '1x60'}
       - {series: 'homing_mail_accepts{job="homing",instance="d1:8080"}', values: '0x60'}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate='firing'})
@@ -1389,6 +1409,7 @@ tests:
   - name: HomingNoFailoverQuorum
     interval: 1m
     input_series:
+      - {series: 'up{job="homing",instance="d1:8080"}', values: '1x60'}
       - {series: 'homing_health_votes_missing{job="homing",instance="d1:8080"}', values: '0x20 1x40'}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate='firing'})
@@ -1398,3 +1419,234 @@ tests:
         eval_time: 40m
         exp_samples:
           - {labels: '{alertname="HomingNoFailoverQuorum"}', value: 1}
+  - name: a total outage pages once, from its start to its repair
+    interval: 1m
+    input_series:
+      - {series: 'up{job="homing",instance="d1:8080"}', values: '1x60'}
+      - {series: 'up{job="homing",instance="d2:8080"}', values: '1x60'}
+      - {series: 'up{job="homing",instance="d3:8080"}', values: '1x60'}
+      - {series: 'homing_everybody_can_log_in{job="homing",instance="d1:8080",answer="partly"}', values: '0x4 1 0x14 1 0x20'}
+      - {series: 'homing_everybody_can_log_in{job="homing",instance="d2:8080",answer="partly"}', values: '0x4 1 0x14 1 0x20'}
+      - {series: 'homing_everybody_can_log_in{job="homing",instance="d3:8080",answer="partly"}', values: '0x4 1 0x14 1 0x20'}
+      - {series: 'homing_everybody_can_log_in{job="homing",instance="d1:8080",answer="no"}', values: '0x5 1x14 0x20'}
+      - {series: 'homing_everybody_can_log_in{job="homing",instance="d2:8080",answer="no"}', values: '0x5 1x14 0x20'}
+      - {series: 'homing_everybody_can_log_in{job="homing",instance="d3:8080",answer="no"}', values: '0x5 1x14 0x20'}
+      - {series: 'homing_mail_logins_total{job="homing",instance="d1:8080",protocol="imap",result="failed"}', values: '0x4 0+600x15 9000x20'}
+      - {series: 'homing_mail_logins_total{job="homing",instance="d2:8080",protocol="imap",result="failed"}', values: '0x4 0+600x15 9000x20'}
+      - {series: 'homing_mail_logins_total{job="homing",instance="d3:8080",protocol="imap",result="failed"}', values: '0x4 0+600x15 9000x20'}
+      - {series: 'homing_backend_kept{job="homing",instance="d1:8080",backend="10.0.0.1",tag=""}', values: '0x5 1x14 0x20'}
+      - {series: 'homing_backend_kept{job="homing",instance="d2:8080",backend="10.0.0.1",tag=""}', values: '0x5 1x14 0x20'}
+      - {series: 'homing_backend_kept{job="homing",instance="d3:8080",backend="10.0.0.1",tag=""}', values: '0x5 1x14 0x20'}
+    promql_expr_test:
+      - expr: count by (alertname) (max_over_time(ALERTS{alertstate='firing',severity='critical'}[30m]))
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="HomingNobodyCanLogIn"}', value: 1}
+      - expr: count by (alertname) (ALERTS{alertstate='firing',severity='critical'})
+        eval_time: 22m
+        exp_samples: []
+  - name: a failing backend pages once, by name
+    interval: 1m
+    input_series:
+      - {series: 'up{job="homing",instance="d1:8080"}', values: '1x60'}
+      - {series: 'up{job="homing",instance="d2:8080"}', values: '1x60'}
+      - {series: 'up{job="homing",instance="d3:8080"}', values: '1x60'}
+      - {series: 'homing_everybody_can_log_in{job="homing",instance="d1:8080",answer="partly"}', values: '1x60'}
+      - {series: 'homing_everybody_can_log_in{job="homing",instance="d2:8080",answer="partly"}', values: '1x60'}
+      - {series: 'homing_everybody_can_log_in{job="homing",instance="d3:8080",answer="partly"}', values: '1x60'}
+      - {series: 'homing_tier_fault{job="homing",instance="d1:8080",answer="partly",cause="backend_full",backend="10.0.0.1"}', values: '1x60'}
+      - {series: 'homing_tier_fault{job="homing",instance="d2:8080",answer="partly",cause="backend_full",backend="10.0.0.1"}', values: '1x60'}
+      - {series: 'homing_tier_fault{job="homing",instance="d3:8080",answer="partly",cause="backend_full",backend="10.0.0.1"}', values: '1x60'}
+      - {series: 'homing_backend_not_accepting{job="homing",instance="d1:8080",backend="10.0.0.1",tag=""}', values: '1x60'}
+      - {series: 'homing_backend_not_accepting{job="homing",instance="d2:8080",backend="10.0.0.1",tag=""}', values: '1x60'}
+      - {series: 'homing_backend_not_accepting{job="homing",instance="d3:8080",backend="10.0.0.1",tag=""}', values: '1x60'}
+    promql_expr_test:
+      - expr: count by (alertname) (max_over_time(ALERTS{alertstate='firing',severity='critical'}[30m]))
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="HomingNotEverybodyCanLogIn"}', value: 1}
+    alert_rule_test:
+      - alertname: HomingNotEverybodyCanLogIn
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {job: homing, severity: critical}
+            exp_annotations:
+              summary: Some users cannot log in, or get no mail
+              description: backend_full at backend 10.0.0.1. homing status has the details, and the next command.
+  - name: an outage that alternates between partly and no pages
+    interval: 1m
+    input_series:
+      - {series: 'up{job="homing",instance="d1:8080"}', values: '1x60'}
+      - {series: 'up{job="homing",instance="d2:8080"}', values: '1x60'}
+      - {series: 'up{job="homing",instance="d3:8080"}', values: '1x60'}
+      - {series: 'homing_everybody_can_log_in{job="homing",instance="d1:8080",answer="partly"}', values: '1 0 1 0 1 0'}
+      - {series: 'homing_everybody_can_log_in{job="homing",instance="d1:8080",answer="no"}', values: '0 1 0 1 0 1'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate='firing',severity='critical'})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="HomingNotEverybodyCanLogIn"}', value: 1}
+  - name: a fenced proxy does not speak for the tier
+    interval: 1m
+    input_series:
+      - {series: 'up{job="homing",instance="d1:8080"}', values: '1x60'}
+      - {series: 'up{job="homing",instance="d2:8080"}', values: '1x60'}
+      - {series: 'up{job="homing",instance="d3:8080"}', values: '1x60'}
+      - {series: 'homing_everybody_can_log_in{job="homing",instance="d1:8080",answer="no"}', values: '0x60'}
+      - {series: 'homing_everybody_can_log_in{job="homing",instance="d3:8080",answer="no"}', values: '0x60'}
+      - {series: 'homing_everybody_can_log_in{job="homing",instance="d2:8080",answer="no"}', values: '1x60'}
+      - {series: 'homing_everybody_can_log_in{job="homing",instance="d2:8080",answer="yes"}', values: '0x60'}
+      - {series: 'homing_fencing_lease_seconds{job="homing",instance="d2:8080"}', values: '0x60'}
+      - {series: 'homing_ring_alone{job="homing",instance="d2:8080"}', values: '1x60'}
+      - {series: 'homing_ring_directors{job="homing",instance="d2:8080"}', values: '3x60'}
+      - {series: 'homing_tier_unknown_proxies{job="homing",instance="d2:8080"}', values: '2x60'}
+      - {series: 'homing_tier_unknown_proxies{job="homing",instance="d1:8080"}', values: '1x60'}
+      - {series: 'homing_tier_unknown_proxies{job="homing",instance="d3:8080"}', values: '1x60'}
+    promql_expr_test:
+      - expr: count by (alertname) (max_over_time(ALERTS{alertstate='firing',severity='critical'}[30m]))
+        eval_time: 30m
+        exp_samples: []
+  - name: proxies that reject each other page once
+    interval: 1m
+    input_series:
+      - {series: 'up{job="homing",instance="d1:8080"}', values: '1x60'}
+      - {series: 'up{job="homing",instance="d2:8080"}', values: '1x60'}
+      - {series: 'up{job="homing",instance="d3:8080"}', values: '1x60'}
+      - {series: 'homing_ring_directors_refusing{job="homing",instance="d1:8080"}', values: '2x60'}
+      - {series: 'homing_ring_directors_refusing{job="homing",instance="d2:8080"}', values: '2x60'}
+      - {series: 'homing_ring_directors_refusing{job="homing",instance="d3:8080"}', values: '2x60'}
+    promql_expr_test:
+      - expr: count by (alertname) (max_over_time(ALERTS{alertstate='firing',severity='critical'}[30m]))
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="HomingTierPartitioned"}', value: 1}
+  - name: a certificate is announced once, and a short-lived one only when it is due
+    interval: 1m
+    input_series:
+      - {series: 'up{job="homing",instance="d1:8080"}', values: '1x60'}
+      - {series: 'up{job="homing",instance="d2:8080"}', values: '1x60'}
+      - {series: 'up{job="homing",instance="d3:8080"}', values: '1x60'}
+      - {series: 'homing_certificate_renew_by_seconds{job="homing",instance="d1:8080",purpose="backend",impact="logins"}', values: '900x60'}
+      - {series: 'homing_certificate_renew_by_seconds{job="homing",instance="d2:8080",purpose="backend",impact="logins"}', values: '900x60'}
+      - {series: 'homing_certificate_renew_by_seconds{job="homing",instance="d3:8080",purpose="backend",impact="logins"}', values: '900x60'}
+      - {series: 'homing_certificate_renew_by_seconds{job="homing",instance="d1:8080",purpose="mail",impact="logins"}', values: '300000x60'}
+      - {series: 'homing_mail_certificate_expiry_seconds{job="homing",instance="d1:8080"}', values: '430000x60'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate='firing'})
+        eval_time: 20m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertstate='firing'})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="HomingCertificateExpires"}', value: 1}
+  - name: one mailbox or a flood pages nobody
+    interval: 1m
+    input_series:
+      - {series: 'up{job="homing",instance="d1:8080"}', values: '1x60'}
+      - {series: 'up{job="homing",instance="d2:8080"}', values: '1x60'}
+      - {series: 'up{job="homing",instance="d3:8080"}', values: '1x60'}
+      - {series: 'homing_mail_logins_total{job="homing",instance="d1:8080",protocol="imap",result="failed"}', values: '0+600x60'}
+      - {series: 'homing_mail_turned_away_total{job="homing",instance="d1:8080",reason="limit"}', values: '0+600x60'}
+    promql_expr_test:
+      - expr: count by (alertname) (max_over_time(ALERTS{alertstate='firing',severity='critical'}[30m]))
+        eval_time: 30m
+        exp_samples: []
+  - name: one dead proxy is a risk
+    interval: 1m
+    input_series:
+      - {series: 'up{job="homing",instance="d1:8080"}', values: '1x60'}
+      - {series: 'up{job="homing",instance="d3:8080"}', values: '1x60'}
+      - {series: 'up{job="homing",instance="d2:8080"}', values: '0x60'}
+      - {series: 'homing_tier_verdict{job="homing",instance="d1:8080",answer="at_risk"}', values: '1x60'}
+      - {series: 'homing_tier_verdict{job="homing",instance="d3:8080",answer="at_risk"}', values: '1x60'}
+      - {series: 'homing_tier_fault{job="homing",instance="d1:8080",answer="at_risk",cause="proxy_silent",proxy="d2:9090"}', values: '1x60'}
+      - {series: 'homing_tier_fault{job="homing",instance="d3:8080",answer="at_risk",cause="proxy_silent",proxy="d2:9090"}', values: '1x60'}
+    promql_expr_test:
+      - expr: count by (alertname) (max_over_time(ALERTS{alertstate='firing'}[30m]))
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="HomingDown"}', value: 1}
+          - {labels: '{alertname="HomingTierAtRisk"}', value: 1}
+    alert_rule_test:
+      - alertname: HomingTierAtRisk
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {job: homing, severity: warning}
+            exp_annotations:
+              summary: Everybody can log in, but the tier is at risk
+              description: proxy_silent at proxy d2:9090. homing status has the details, and the next command.
+  - name: all proxies are down
+    interval: 1m
+    input_series:
+      - {series: 'up{job="homing",instance="d1:8080"}', values: '1x5 0x55'}
+      - {series: 'up{job="homing",instance="d2:8080"}', values: '1x5 0x55'}
+      - {series: 'up{job="homing",instance="d3:8080"}', values: '1x5 0x55'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate='firing',severity='critical'})
+        eval_time: 5m
+        exp_samples: []
+      - expr: count by (alertname) (max_over_time(ALERTS{alertstate='firing',severity='critical'}[30m]))
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="HomingAllProxiesGone"}', value: 1}
+      - expr: count by (alertname) (ALERTS{alertstate='firing',severity='critical'})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="HomingAllProxiesGone"}', value: 1}
+  - name: all pods have vanished
+    interval: 1m
+    input_series:
+      - {series: 'up{job="homing",instance="d1:8080",namespace="mail"}', values: '1x5 stale'}
+      - {series: 'up{job="homing",instance="d2:8080",namespace="mail"}', values: '1x5 stale'}
+      - {series: 'up{job="homing",instance="d3:8080",namespace="mail"}', values: '1x5 stale'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate='firing',severity='critical'})
+        eval_time: 5m
+        exp_samples: []
+      - expr: count by (alertname) (max_over_time(ALERTS{alertstate='firing',severity='critical'}[30m]))
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="HomingAllProxiesGone"}', value: 1}
+      - expr: count by (alertname) (ALERTS{alertstate='firing',severity='critical'})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="HomingAllProxiesGone"}', value: 1}
+  - name: all pods of one of two tiers have vanished
+    interval: 1m
+    input_series:
+      - {series: 'up{job="homing",instance="d1:8080",namespace="mail"}', values: '1x5 stale'}
+      - {series: 'up{job="homing",instance="d1:8080",namespace="staging"}', values: '1x60'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate='firing',severity='critical'})
+        eval_time: 5m
+        exp_samples: []
+      - expr: count by (alertname) (max_over_time(ALERTS{alertstate='firing',severity='critical'}[30m]))
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="HomingAllProxiesGone"}', value: 1}
+      - expr: count by (alertname) (ALERTS{alertstate='firing',severity='critical'})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="HomingAllProxiesGone"}', value: 1}
+  - name: no proxy was ever scraped
+    interval: 1m
+    input_series:
+      - {series: 'up{job="node"}', values: '1x60'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate='firing',severity='critical'})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="HomingAllProxiesGone"}', value: 1}
+  - name: deferrals by a backend count, and those for a quota do not
+    interval: 1m
+    input_series:
+      - {series: 'up{job="homing",instance="d1:8080"}', values: '1x60'}
+      - {series: 'up{job="homing",instance="d2:8080"}', values: '1x60'}
+      - {series: 'up{job="homing",instance="d3:8080"}', values: '1x60'}
+      - {series: 'homing_mail_deliveries_deferred_total{job="homing",instance="d1:8080",cause="backend"}', values: '0+60x60'}
+      - {series: 'homing_mail_deliveries_deferred_total{job="homing",instance="d2:8080",cause="quota"}', values: '0+60x60'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate='firing'})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="HomingDeliveriesFail"}', value: 1}

@@ -2,6 +2,7 @@
 
 use std::net::{Ipv4Addr, Shutdown, TcpListener};
 use std::os::unix::net::UnixStream;
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use crate::interop::http::browser::Browser;
 use crate::interop::http::live::hang;
 use crate::interop::http::page::open;
 use crate::interop::http::stage::{READ, Stage};
+use homing_api::current_names::in_current_names;
 use homing_kit::e2e::dovecot::HOMING;
 use homing_kit::e2e::{Heartbeat, PATIENCE, StubAuth, now, wait_until};
 
@@ -41,8 +43,8 @@ fn logins(stage: &Stage) -> Value {
     stage.get("/api/v1/status")["logins"].clone()
 }
 
-/// Waits until JSON, the page and a terminal say this in their first line. Returns how long JSON and the page took,
-/// without the time that this test needs to ask the browser.
+/// Waits until this proxy's own answer has this text in JSON and in the dashboard's notes, and a terminal has the
+/// dashboard's verdict. Returns how long JSON and the notes took, without the time that asking the browser takes.
 #[track_caller]
 pub fn says(stage: &Stage, browser: &Browser, text: &str) -> Duration {
     let began = now();
@@ -54,26 +56,27 @@ pub fn says(stage: &Stage, browser: &Browser, text: &str) -> Duration {
         let line = logins(stage)["summary"].clone();
         line.as_str().expect("a line").clone_into(&mut said);
     }
-    let (answer, reason) = said.split_once(": ").unwrap_or((&said, ""));
+    let reason = in_current_names(said.split_once(": ").unwrap_or_default().1);
     let read_page = || {
-        browser.wait_text("#everybody", &answer.to_lowercase());
-        browser.wait_text("#reasons", reason);
+        browser.wait_text("#reasons", &reason);
         began.elapsed()
     };
     let (shown_after, again_after) = (read_page(), read_page());
     let took = shown_after.saturating_sub(again_after - shown_after);
-    let shown = at_terminal(stage);
-    let first = format!("Can everybody log in? {answer}");
-    assert!(shown.starts_with(&first), "{shown}");
+    wait_until("the terminal and the dashboard agree", PATIENCE, || {
+        let answer = browser.text("#everybody");
+        let shown = at_terminal(&stage.director.admin_socket(), "status").to_lowercase();
+        shown.starts_with(&format!("can everybody log in? {answer}"))
+            && (said != "Yes" || answer.starts_with("yes"))
+    });
     took
 }
 
-/// The output of `homing status` at a terminal of 80 columns.
-fn at_terminal(stage: &Stage) -> String {
-    let admin = stage.director.base().join("director-admin");
-    UnixStream::connect(&admin).expect("the admin socket");
+/// The output of an operator's command at a terminal of 80 columns.
+pub fn at_terminal(admin: &Path, arguments: &str) -> String {
+    UnixStream::connect(admin).expect("the admin socket");
     let command = format!(
-        "stty rows 24 cols 80; {HOMING} status -a {}",
+        "stty rows 24 cols 80; {HOMING} {arguments} -a {}",
         admin.display()
     );
     let output = Command::new("script")
@@ -134,12 +137,16 @@ fn the_first_line_is_right_in_each_situation() {
         stage.site.address(3)
     );
     says(&stage, &browser, &gone);
+    browser.wait_text("#everybody", "yes, but at risk");
 
     // Backends that fail their checks, and stay in service.
     drop(doors.split_off(4));
     says(&stage, &browser, "1 of 5 backends fails its checks");
     drop(doors);
     says(&stage, &browser, "No: ");
+    wait_until("the verdict is no", PATIENCE, || {
+        browser.text("#everybody") == "no"
+    });
     let metrics = stage.admin("GET", "/metrics", "").expect(200).body;
     let no = "homing_everybody_can_log_in{answer=\"no\"} 1.0\n";
     assert!(metrics.contains(no), "{metrics}");
@@ -175,7 +182,7 @@ fn the_page_of_a_proxy_that_hangs_says_so() {
     browser.wait_text("#everybody", "yes");
     hang(&stage.director);
     browser.wait_text("#everybody", "unknown");
-    browser.wait_text("#reasons", "does not respond; the figures below are of ");
+    browser.wait_text("#findings", "does not respond; the figures below are of ");
     let is_grey = "return getComputedStyle(document.querySelector('.figures')).opacity < 1";
     assert_eq!(browser.script(is_grey), true);
     stage.director.signal(libc::SIGCONT);

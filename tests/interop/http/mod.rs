@@ -13,6 +13,7 @@
 //! | `page` | clicks through the dashboard in chromium, and fails when its console complains |
 //! | `proxies` | all views of proxies without Dovecot: figures under IMAP load, the first line after each fault, `/readyz` |
 //! | `on_call` | the questions of an administrator on call, at three proxies before real Dovecots: by a command, and in chromium |
+//! | `verdict` | outages of a real tier: each view of the verdict agrees with clients that count their own failures |
 //! | `orders`, `counts` | commands are carried out and logged; what they say of sessions |
 //! | `health`, `logins` | each view of the backends' health; the first line in the situations of a night |
 //! | `tls`, `handed` | TLS on the address; listeners that systemd has made |
@@ -38,3 +39,4 @@ mod schema;
 mod slow;
 mod stage;
 mod tls;
+mod verdict;

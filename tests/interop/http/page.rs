@@ -10,6 +10,8 @@ use homing_kit::e2e::{PATIENCE, StubAuth, wait_until};
 /// By how many pixels the page is wider than the window.
 const EXCESS_WIDTH: &str = "return document.documentElement.scrollWidth - innerWidth";
 pub const DESK: (u32, u32) = (1280, 900);
+/// What a browser leaves of a screen of 1366×768.
+const LAPTOP: (u32, u32) = (1366, 650);
 pub const PHONE: (u32, u32) = (390, 844);
 
 /// Whether the last figure, the curve and the heat map show logins. The map is copied, since the browser
@@ -62,6 +64,33 @@ pub fn no_complaints(browser: &Browser) {
             .filter((it) => !it.startsWith(location.origin))",
     );
     assert_eq!(foreign, serde_json::json!([]), "requests to other sites");
+}
+
+/// On a laptop and on a phone, the verdict and three backends are in sight without scrolling. The `broken` backend is
+/// the first, and has nothing green.
+#[track_caller]
+pub fn answers_first(browser: &Browser, broken: &str) {
+    let out_of_sight = "
+        scrollTo(0, 0);
+        return ['#can', '#backends tr:first-child .pill.bad', '#backends tr:nth-child(3)'].filter((selector) => {
+            const box = document.querySelector(selector).getBoundingClientRect();
+            return !box.height || box.bottom > innerHeight || box.right > innerWidth;
+        })";
+    let has_green = "
+        const green = getComputedStyle(document.querySelector('#backends tr:last-child .good')).color;
+        return [...document.querySelectorAll('#backends tr:first-child *')]
+            .some((part) => getComputedStyle(part).color === green)";
+    for size in [LAPTOP, PHONE] {
+        browser.look(size, false);
+        browser.wait_text("#backends tr:first-child", broken);
+        assert_eq!(
+            browser.script(out_of_sight),
+            serde_json::json!([]),
+            "{size:?}"
+        );
+        assert_eq!(browser.script(has_green), false, "{size:?}");
+    }
+    browser.look(DESK, false);
 }
 
 #[test]

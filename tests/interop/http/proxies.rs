@@ -95,7 +95,7 @@ fn both_leave(stage: &Stage, other: &Director, browser: &Browser) {
         browser,
         &format!("Partly: proxy {address}:9090 has left the tier"),
     );
-    browser.wait_text("#directors", "has left the tier");
+    browser.wait_text("#directors", "drained");
     keep("page-left", browser);
     let ring = homing(&stage.director, &["ring", "status"]);
     for line in ring.lines() {
@@ -109,7 +109,7 @@ fn both_leave(stage: &Stage, other: &Director, browser: &Browser) {
     homing(&stage.director, &["leave"]);
     says(stage, browser, "No: this proxy has left the tier");
     browser.wait_text("#proxies tr:first-child", "drain");
-    browser.wait_text("#state", "has left the tier");
+    browser.wait_text("#state", "drained");
     homing(other, &["join"]);
     says(stage, browser, "Partly: this proxy has left the tier");
     homing(&stage.director, &["join"]);

@@ -17,6 +17,7 @@ use crate::process::rig::stage::{
 use homing_kit::imap_backend::{Backend, OFFER};
 use homing_kit::networks::Network;
 use homing_kit::standalone::client::Client;
+use homing_kit::standalone::homing::run;
 use homing_kit::standalone::{Homing, Site, wait_until};
 
 /// A client that disconnects after this long has waited in vain.
@@ -41,7 +42,7 @@ fn wait_failures(site: &Site, reason: &str, count: u64) {
     });
 }
 
-/// The answer is "partly" for this cause. Load balancers must not learn of it.
+/// The proxy's own answer is "partly" for this cause. Load balancers must not learn of it.
 #[track_caller]
 fn assert_partly(site: &Site, cause: &str) {
     let summary = summary(site);
@@ -49,10 +50,7 @@ fn assert_partly(site: &Site, cause: &str) {
         summary.starts_with("Partly: ") && summary.ends_with(cause),
         "{summary}"
     );
-    assert_eq!(
-        metric(site, "homing_everybody_can_log_in{answer=\"partly\"}"),
-        1.0
-    );
+    assert_eq!(logins(site)["everybody"], "partly");
     assert_eq!(http(site, "/readyz"), "ok\n");
 }
 
@@ -178,6 +176,30 @@ fn a_backend_that_hangs_up_counts_unless_the_client_can_have_caused_it() {
     fail(&["a LOGIN ann secret"]);
     wait_failures(&proxy.site, "backend_connection", 1);
     assert_partly(&proxy.site, "the backend did not answer");
+    // One mailbox pages nobody.
+    assert_eq!(
+        order(&proxy.site, &["status", "--check"]),
+        (0, "Yes\n".to_owned())
+    );
+    assert_eq!(
+        metric(&proxy.site, "homing_everybody_can_log_in{answer=\"yes\"}"),
+        1.0
+    );
+}
+
+#[test]
+fn the_check_says_unknown_without_a_proxy() {
+    let site = Site::new();
+    let check = |words: &[&str]| run(site.admin_command(words), &site.path(""));
+    let (status, line, _) = check(&["status", "--check"]);
+    assert_eq!(status, 3);
+    assert!(line.starts_with("Unknown: cannot connect to "), "{line}");
+    let (status, json, _) = check(&["status", "--check", "--json"]);
+    assert_eq!(status, 3);
+    assert_eq!(
+        serde_json::from_str::<Value>(&json).unwrap()["answer"],
+        "unknown"
+    );
 }
 
 #[test]

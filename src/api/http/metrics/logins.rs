@@ -1,22 +1,35 @@
 //! Whether everybody can log in.
 
 use crate::http::logins::Logins;
+use crate::verdict::{Answer, Verdict};
 use Kind::Gauge;
 use homing_core::availability::CanLogIn;
 use homing_wire::metrics::{BACKENDS_MAX, Exposition, Kind};
 use homing_wire::name_text::{Identity, NameOf};
 
-/// Writes the answer, and the figures that it rests on.
-pub fn write_metrics(logins: &Logins, name_of: NameOf, out: &mut Exposition) {
-    let help =
-        "Whether everybody can log in, as this proxy sees it: 1 for the answer, 0 for the others.";
+/// Writes the answer in three grades, and this proxy's own figures. Without a `verdict` the answer is its own too.
+pub fn write_metrics(
+    logins: &Logins,
+    verdict: Option<&Verdict>,
+    name_of: NameOf,
+    out: &mut Exposition,
+) {
+    let of_tier = verdict.map(|verdict| match verdict.answer {
+        Answer::Yes | Answer::AtRisk => CanLogIn::Yes,
+        Answer::Partly => CanLogIn::Partly,
+        Answer::No => CanLogIn::No,
+    });
+    let given = of_tier.map_or(logins.everybody, CanLogIn::word);
+    let help = "Whether everybody can log in: 1 for the answer, 0 for the others.";
     out.family("homing_everybody_can_log_in", Gauge, help);
     for answer in CanLogIn::ALL {
-        let is_it = answer.word() == logins.everybody;
-        out.sample(&[("answer", answer.word())], is_it);
+        out.sample(&[("answer", answer.word())], answer.word() == given);
     }
-    let help = "1 if the answer is partly only because proxies have left the tier.";
-    out.gauge("homing_only_maintenance", help, logins.only_maintenance);
+    // Alerts are silent while this is 1, so a drained proxy must not hide a fault elsewhere.
+    let only_maintenance =
+        logins.only_maintenance && of_tier.is_none_or(|answer| answer == CanLogIn::Yes);
+    let help = "1 if proxies are drained, and nothing else keeps users from logging in.";
+    out.gauge("homing_only_maintenance", help, only_maintenance);
     let help = "Backends of a tag that accept new users and fail no health check.";
     out.family("homing_tag_backends_passing", Gauge, help);
     // There are no more tags than backends.

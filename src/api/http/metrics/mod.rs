@@ -6,8 +6,10 @@
 //! | [`health`] | checks and decisions |
 //! | [`logins`] | whether everybody can log in |
 //! | [`ring`] | the ring and its connections |
+//! | [`verdict`] | the verdict on the whole tier |
 
 pub mod backends;
 pub mod health;
 pub mod logins;
 pub mod ring;
+pub mod verdict;

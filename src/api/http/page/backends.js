@@ -3,7 +3,7 @@
 
 function showEvents(happened) {
   if (happened.last < lastEvent) {
-    // The director has been started again.
+    // The proxy has been started again.
     lastEvent = 0;
     byId("events").replaceChildren();
     return;
@@ -30,7 +30,7 @@ function showEvents(happened) {
 
 const hasFailedOver = (item) => ["active-standby", "inactive-primary"].includes(item.role);
 const isUnfenced = (item) => ["fence-pending", "fence-failed"].includes(item.health?.decision);
-const isProblem = (item) =>
+const isProblem = (item) => Boolean(item.condition) ||
   hasFailedOver(item) || isUnfenced(item) || item.state !== "up" || !item.vhosts || Boolean(item.health?.failing.length);
 
 // A named backend has its name as its address. Those come behind the others, in the order of their names.
@@ -41,7 +41,8 @@ const locatorOf = (item) =>
   isNamed(item) ? element("span", { className: "quiet progress", textContent: item.locator ?? "no address" }) : "";
 
 function showBackends(list, drains) {
-  const backends = [...list.items].sort((a, b) => isProblem(b) - isProblem(a) || byName(a, b));
+  const backends = [...list.items].sort((a, b) =>
+    failsUsers(b.condition) - failsUsers(a.condition) || isProblem(b) - isProblem(a) || byName(a, b));
   known = { backends, drains };
   const isWhole = byId("backends-all").getAttribute("aria-expanded") === "true";
   const problems = backends.filter(isProblem).length;
@@ -83,16 +84,21 @@ function roleOf(item) {
   return item.role ? element("span", { className: "quiet progress", textContent: texts[item.role] || item.role }) : "";
 }
 
+const FAILING_CHECKS = { answer: "at_risk", label: "checks fail" };
+
 function backendRow(item) {
   const drain = drainOf(item);
   const state = drain ? (drain.state === "draining" ? "draining" : `drain: ${drain.state}`) : item.state;
   const kind = drain ? "warn" : item.state === "up" ? "good" : "bad";
+  // A phone has no room for the column of the checks.
+  const condition = item.condition ?? (kind === "good" && item.health?.state === "down" ? FAILING_CHECKS : null);
+  const affected = condition?.affected_users ? smallPrint(`${usersText(condition.affected_users)} affected`) : "";
   const more = element("button", { type: "button", className: "plain", textContent: "⋯", title: "Commands" });
   more.setAttribute("aria-label", `Commands for ${item.address}`);
-  const row = element("tr", {},
+  const row = element("tr", { className: failsUsers(condition) || item.state !== "up" ? "broken" : "" },
     element("td", {}, item.address, locatorOf(item)),
     element("td", { className: "tag", textContent: item.tag || "–" }),
-    element("td", {}, element("span", { className: `pill ${kind}`, textContent: state }), roleOf(item), progressOf(drain)),
+    element("td", {}, ...statePills(kind, state, condition), affected, roleOf(item), progressOf(drain)),
     element("td", { className: "health" }, ...healthOf(item.health), loginTook(item)),
     element("td", { className: "number", textContent: number(item.vhosts) }),
     element("td", { className: "number", textContent: number(item.users) }),
@@ -121,15 +127,17 @@ function loginTook(item) {
   return element("span", { className: "quiet login-time", textContent: text });
 }
 
-// What the checks of this director say, and what the directors have decided about the backend.
+// What the checks of this proxy say, and what the proxies have decided about the backend.
 function healthOf(health) {
   if (!health) return ["–"];
   const [kind, text] = { up: ["good", "passes"], down: ["bad", "fails"] }[health.state] || ["warn", "unknown"];
-  const pill = element("span", { className: `pill ${kind}`, textContent: text, title: health.failing.join("\n") });
   const why = health.decision === "in-service" ? health.failing : [health.reason, ...health.failing];
   // A check that never connects has no time.
-  const took = !health.took_us ? [] : [`in ${micros(health.took_us)}, p99 ${micros(health.took_p99_us)}`];
-  return [pill, element("span", { className: "quiet", textContent: [...took, ...why].join("; ") })];
+  const title = health.took_us ? `in ${micros(health.took_us)}, p99 ${micros(health.took_p99_us)}` : "";
+  return [
+    element("span", { className: `pill ${kind}`, textContent: text, title }),
+    element("span", { className: "quiet", textContent: why.join("; ") }),
+  ];
 }
 
 // ---- commands of a backend
@@ -190,6 +198,7 @@ byId("backends").addEventListener("click", (event) => {
   say("commands-title", `Backend ${item.address}`);
   say("copied", "");
   const commands = commandsFor(item, drainOf(item));
+  if (item.condition) commands.unshift([`homing backend show ${item.address}`, "shows its fault, and its last failures"]);
   byId("commands-list").replaceChildren(...commands.map(([command, what]) => {
     const copy = element("button", { type: "button", textContent: "Copy" });
     copy.setAttribute("aria-label", `Copy ${command}`);

@@ -8,6 +8,7 @@ pub const CSS: &str = include_str!("page.css");
 /// The dashboard's scripts.
 pub const JS: &str = concat!(
     include_str!("page.js"),
+    include_str!("verdict.js"),
     include_str!("tier.js"),
     include_str!("user.js"),
     include_str!("backends.js")

@@ -1,10 +1,10 @@
 "use strict";
-// The dashboard: asks this director while somebody looks, and draws the answers.
-// Everything that comes from the director goes into the page as text, never as markup.
+// The dashboard: asks this proxy while somebody looks, and draws the answers.
+// Everything that comes from the proxy goes into the page as text, never as markup.
 
 // Whether everybody can log in is asked each second, and all else every other time.
 const PAUSE_MS = 1000;
-// A director that hangs takes connections and never answers.
+// A proxy that hangs takes connections and never answers.
 const ANSWER_MS = 3000;
 const SAMPLES_MAX = 150;
 const EVENTS_MAX = 100;
@@ -67,6 +67,7 @@ async function look(isAgain = false) {
   try {
     const status = await ask("/api/v1/status", AbortSignal.timeout(ANSWER_MS));
     showLogins(status.logins);
+    drawVerdict();
     hasDrawn = !drawing && !(isAgain && hasDrawn);
     if (hasDrawn) draw(status);
   } catch (error) {
@@ -90,7 +91,7 @@ async function draw(status) {
       askAll("/api/v1/drains"),
     ]);
     byId("leave").hidden = !sessionStorage.getItem("token");
-    showStatus(status);
+    showStatus(status, backends.items);
     showRing(ring, status);
     showLive(live);
     showEvents(events);
@@ -223,36 +224,29 @@ function pill(kind, text) {
   say("state", text);
 }
 
-// ---- whether everybody can log in
+// ---- what this proxy sees by itself
 
 let seen = 0;
 let missing = [];
+let ownReasons = [];
 
 function showLogins(logins) {
   seen = Date.now();
   missing = logins.directors_missing;
   byId("main").className = "";
-  const kind = { yes: "good", partly: "warn", no: "bad" }[logins.everybody];
-  tellEverybody(kind, logins.everybody, logins.reasons.map((it) => [it.text, it.look]));
+  ownReasons = logins.reasons;
+  settle(byId("reasons"), ...ownReasons.map((reason) => noteWithCommand(`At this proxy: ${reason.message}`, reason.next_command)));
 }
 
 function showSilence(why) {
   byId("main").className = "old";
   const since = seen ? `; the figures below are of ${clock(seen / 1000)}` : "";
-  tellEverybody("bad", "unknown", [[why + since, ""]]);
-}
-
-function tellEverybody(kind, answer, reasons) {
-  byId("everybody").className = `pill ${kind}`;
-  byId("everybody").textContent = answer;
-  byId("reasons").replaceChildren(...reasons.map(([text, look]) => element("li", {},
-    element("span", { className: "grow", textContent: text }),
-    element("code", { className: "quiet", textContent: look }))));
+  showNoVerdict(why + since);
 }
 
 // ---- figures and ring
 
-function showStatus(status) {
+function showStatus(status, backends) {
   say("version", `version ${status.version} (${status.commit}), since ${when(status.started)}`);
   say("users", number(status.users));
   // A witness serves no mail, but shows the tier that does.
@@ -260,10 +254,11 @@ function showStatus(status) {
   document.body.className = hasMail ? "" : "without-mail";
   if (isWithoutMail()) say("connections", number(status.connections));
   say("latency-of", latencyOf(status));
-  const up = status.backends - status.backends_down;
+  const failing = backends.filter((backend) => backend.state === "up" && failsUsers(backend.condition));
+  const up = status.backends - status.backends_down - failing.length;
   say("up", `${number(up)} of ${number(status.backends)}`);
-  byId("up").parentElement.className = status.backends_down ? "bad" : "";
-  if (status.not_ready === "left") pill("warn", "has left the tier");
+  byId("up").parentElement.className = up < status.backends ? "bad" : "";
+  if (status.not_ready === "left") pill("warn", "drained");
   else if (["stopping", "refused", "fenced"].includes(status.not_ready)) pill("bad", status.not_ready);
   else if (!status.handshaked) pill("bad", "joining the ring");
   else if (!status.synced) pill("warn", "ring not synced");
@@ -293,6 +288,7 @@ function nodesOf(items) {
 }
 
 function kindOf(node, synced) {
+  if (conditionOfProxy(node.name)) return "warn";
   if (missing.includes(node.name) || node.items.some((item) => item.has_left)) return "warn";
   if (node.sides.includes("self")) return synced ? "good" : "warn";
   const status = node.items.map((item) => item.status);
@@ -328,17 +324,17 @@ function showRing(items, status) {
   settle(ring, ...shapes);
   const self = nodes[own];
   say("me", self && !self.name.endsWith(":0") ? self.name : location.host || "this proxy");
-  settle(byId("directors"), ...items.map(directorRow));
+  settle(byId("directors"), ...items.map(ringRow));
 }
 
-// The other directors have their pages at the same port as this one.
+// The other proxies have their pages at the same port as this one.
 function pageOf(item) {
   const page = new URL("/", location.href);
   page.hostname = hostOf(item.address);
   return page.href;
 }
 
-function directorRow(item) {
+function ringRow(item) {
   const address = item.address ? withPort(item) : "unknown";
   const isOther = item.address && !["self", "removed"].includes(item.type);
   const name = isOther ? element("a", { href: pageOf(item), textContent: address }) : address;
@@ -349,7 +345,7 @@ function directorRow(item) {
     element("span", { className: "quiet", textContent: place }),
     element("span", { textContent: item.status }),
     element("span", { className: "number", textContent: ping }),
-    ...(item.has_left ? [element("span", { className: "pill warn", textContent: "has left the tier" })] : []));
+    ...(item.has_left ? [element("span", { className: "pill warn", textContent: "drained" })] : []));
 }
 
 // ---- logins and latencies

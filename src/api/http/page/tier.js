@@ -86,14 +86,10 @@ function showTierFigures() {
   say("bandwidth", bytes(rates.bytes_to_backend + rates.bytes_to_client));
 }
 
-// What the answer of this proxy above does not say.
 function showTierNotes() {
-  const own = tier.proxies.find((proxy) => proxy.proxy === tier.asked);
-  const others = tier.proxies.filter((proxy) => proxy.summary !== "Yes" && proxy.summary !== own?.summary);
-  const warnings = tier.warnings.filter((text) => !byId("reasons").textContent.includes(text.split(",")[0]));
+  const warnings = tier.warnings.filter((warning) => !ownReasons.some((reason) => reason.text === warning));
   settle(byId("tier-notes"), ...[
     ...warnings,
-    ...others.map((proxy) => `At proxy ${proxy.proxy}: ${proxy.summary}`),
     ...tier.truncated.map((proxy) => `The response of proxy ${proxy} has no room for all backends.`),
   ].map(note));
 }
@@ -106,7 +102,7 @@ function proxyRow(proxy) {
   const about = [proxy.proxy === tier.asked && "this proxy", `version ${proxy.version}`].filter(Boolean).join(", ");
   const row = element("tr", {},
     element("td", {}, proxy.proxy, smallPrint(about)),
-    element("td", {}, element("span", { className: `pill ${kind}`, textContent: proxy.state })),
+    element("td", {}, ...statePills(kind, proxy.state, conditionOfProxy(proxy.proxy))),
     ...trafficCells(proxy.traffic),
     element("td", {}, canStop ? "yes" : "no", smallPrint(proxy.stop_obstacles.join("; "))));
   row.dataset.key = proxy.proxy;

@@ -9,6 +9,7 @@ use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{self, Table};
 use crate::operator::failure::{Failure, Outcome};
 use crate::operator::options::args::{BackendArgs, HealthArgs, HealthCommand};
+use crate::operator::tier::verdict;
 use crate::operator::{Done, connect};
 use crate::print::is_for_people;
 use homing_api::command_line::command_line;
@@ -27,8 +28,13 @@ pub(crate) fn run(args: &HealthArgs) -> Done {
         }
         Some(HealthCommand::Overrule(args)) => overrule(args),
         None => {
-            let rows = connect_to_homing(&args.common)?.rows(&Command::HealthList)?;
-            show(&args.common, &rows).map(|()| Outcome::default())
+            let mut client = connect_to_homing(&args.common)?;
+            show(&args.common, &client.rows(&Command::HealthList)?)?;
+            // A backend can pass its checks and fail its logins.
+            if output::terminal().is_some() {
+                verdict::warn(verdict::ask(&mut client).as_ref());
+            }
+            Ok(Outcome::default())
         }
     }
 }

@@ -5,6 +5,9 @@ use std::collections::BTreeSet;
 use crate::operator::connection::client::Client;
 use crate::operator::display::output;
 use crate::operator::failure::Failure;
+use crate::operator::tier::verdict::QUESTION;
+use homing_api::current_names::in_current_names;
+use homing_api::verdict::{Answer, Verdict};
 use homing_wire::admin::topic::Topic;
 use homing_wire::admin::{Command, LoginsRow};
 
@@ -12,11 +15,16 @@ use homing_wire::admin::{Command, LoginsRow};
 const INDENT: &str = "  ";
 
 /// Says at a terminal whether everybody can log in. Scripts find the titles of the table in the first line, as ever.
-pub(crate) fn tell(client: &mut Client) -> Result<(), Failure> {
+pub(crate) fn tell(client: &mut Client, verdict: Option<&Verdict>) -> Result<(), Failure> {
     let Some(room) = output::terminal() else {
         return Ok(());
     };
-    output::print(&text(&ask(client)?, room))
+    let rows = ask(client)?;
+    let lines = match verdict {
+        Some(verdict) => lines_of_tier(verdict, &rows),
+        None => lines_of_proxy(&rows),
+    };
+    output::print(&paragraph(&lines, room))
 }
 
 /// Without a terminal: names what the table does not show, such as unreachable backends, bad certificates and a
@@ -40,29 +48,57 @@ pub(crate) fn ask(client: &mut Client) -> Result<Vec<LoginsRow>, Failure> {
     }
 }
 
-/// Lines of at most `room` columns, and an empty one behind them.
-fn text(rows: &[LoginsRow], room: usize) -> String {
+/// The verdict and its findings, then what only the proxy's own `rows` say.
+fn lines_of_tier(verdict: &Verdict, rows: &[LoginsRow]) -> Vec<String> {
+    let mut lines = vec![format!("{QUESTION} {}", verdict.summary)];
+    let in_summary = usize::from(verdict.answer != Answer::Yes);
+    let further = verdict.findings.iter().skip(in_summary);
+    lines.extend(further.map(|finding| finding.line(verdict.at)));
+    for row in rows.iter().skip(1) {
+        let text = in_current_names(&row.text);
+        if !lines.iter().any(|line| line.contains(&text)) {
+            let more = command_of(row).map(|command| format!(". More: {command}"));
+            lines.push(format!("At this proxy: {text}{}", more.unwrap_or_default()));
+        }
+    }
+    lines
+}
+
+/// The answer of a proxy that gives no verdict on the tier.
+fn lines_of_proxy(rows: &[LoginsRow]) -> Vec<String> {
     let Some((answer, objections)) = rows.split_first() else {
-        return String::new();
+        return Vec::new();
     };
-    let fold = |line: &str| output::folded(&output::safe(line), INDENT.len(), Some(room)) + "\n";
-    let mut text = fold(&format!("Can everybody log in? {}", answer.text));
+    let mut lines = vec![format!("{QUESTION} {}", in_current_names(&answer.text))];
     // The answer names the first one.
-    for objection in objections.iter().skip(1) {
-        text += INDENT;
-        text += &fold(&objection.text);
-    }
+    lines.extend(
+        objections
+            .iter()
+            .skip(1)
+            .map(|row| in_current_names(&row.text)),
+    );
     let mut seen = BTreeSet::new();
-    let looks = objections.iter().map(|it| it.look.as_str());
-    let looks: Vec<&str> = looks
-        // The table below is what `status` shows.
-        .filter(|look| !["", "homing status"].contains(look) && seen.insert(*look))
-        .collect();
-    if !looks.is_empty() {
-        text += INDENT;
-        text += &fold(&format!("More: {}", looks.join(", ")));
+    let mut commands = Vec::from_iter(objections.iter().filter_map(command_of));
+    commands.retain(|command| seen.insert(command.clone()));
+    if !commands.is_empty() {
+        lines.push(format!("More: {}", commands.join(", ")));
     }
-    text + "\n"
+    lines
+}
+
+/// The command that tells more about a row, unless that is the one which runs.
+fn command_of(row: &LoginsRow) -> Option<String> {
+    let tells_more = !["", "homing status"].contains(&row.look.as_str());
+    tells_more.then(|| in_current_names(&row.look))
+}
+
+/// Folds `lines` to `room` columns, indents all but the first, and puts an empty line behind them.
+fn paragraph(lines: &[String], room: usize) -> String {
+    if lines.is_empty() {
+        return String::new();
+    }
+    let fold = |line: &String| output::folded(&output::safe(line), INDENT.len(), Some(room)) + "\n";
+    Vec::from_iter(lines.iter().map(fold)).join(INDENT) + "\n"
 }
 
 #[cfg(test)]
@@ -79,6 +115,7 @@ mod tests {
 
     #[test]
     fn the_worst_reason_is_in_the_first_line_and_no_line_is_too_long() {
+        let text = |rows: &[LoginsRow], room| paragraph(&lines_of_proxy(rows), room);
         let rows = [
             row("Partly: one two three four", ""),
             row("one two three four", "homing backend health"),

@@ -9,11 +9,12 @@ use crate::operator::display::output::{self, Table, cell, lossy};
 use crate::operator::failure::{Failure, Outcome};
 use crate::operator::options::args::{SortBy, StatusArgs};
 use crate::operator::proxy::{process, sandbox};
-use crate::operator::tier::status_notes;
+use crate::operator::tier::{status_notes, verdict};
 use crate::operator::{Done, connect};
 use homing_api::documents::{Backend, state};
 use homing_api::in_service::takes_users;
 use homing_api::shares::{Shares, balance};
+use homing_api::verdict::Verdict;
 use homing_core::ip_text::{ip_order, ip_text};
 use homing_wire::admin::{Command, HealthRow, Host, PairRole};
 use homing_wire::identity::BackendId;
@@ -46,27 +47,36 @@ pub(crate) fn run(args: &StatusArgs, only: Option<BackendId>) -> Done {
         true => BTreeMap::new(),
         false => takers(&mut client, &backends)?,
     };
-    if only.is_none() && !args.common.json {
-        logins::tell(&mut client)?;
+    let verdict = verdict::ask(&mut client);
+    let verdict = verdict.as_ref();
+    let is_overview = only.is_none() && !args.common.json;
+    if is_overview {
+        logins::tell(&mut client, verdict)?;
         status_notes::tell(&mut client, &all)?;
     }
     // The ids of names are in no useful order.
     backends.sort_by(|a, b| a.name.cmp(&b.name));
     if let Some(by) = args.sort {
-        sort(&mut backends, by, &shares);
+        sort(&mut backends, by, &shares, verdict);
     }
     let rows: Vec<_> = backends
         .iter()
-        .map(|row| Backend::of(row, &shares))
+        .map(|row| Backend {
+            condition: verdict.and_then(|verdict| verdict.backend(row.id)).cloned(),
+            ..Backend::of(row, &shares)
+        })
         .collect();
     output::list(args.common.json, &rows, || {
-        table(args, &backends, &shares, &takers)
+        table(args, &backends, &shares, &takers, verdict)
     })?;
     logins::warn_of_hidden_faults(&mut client);
     if !args.common.json {
         warn_of_failing_checks(&mut client, &backends);
     }
-    if only.is_none() && !args.common.json {
+    if !is_overview || output::terminal().is_none() {
+        verdict::warn(verdict);
+    }
+    if is_overview {
         sandbox::tell(&mut client)?;
         process::tell_release(&mut client)?;
     }
@@ -100,11 +110,14 @@ fn signed(off: i64) -> String {
     format!("{sign}{off} %")
 }
 
-fn sort(backends: &mut [Host], by: SortBy, shares: &Shares<'_>) {
+fn sort(backends: &mut [Host], by: SortBy, shares: &Shares<'_>, verdict: Option<&Verdict>) {
     // The same order for those that are equal, whatever the proxy's.
     backends.sort_by(|a, b| a.name.cmp(&b.name).then(ip_order(a.id, b.id)));
     match by {
-        SortBy::Problems => backends.sort_by_key(takes_users),
+        SortBy::Problems => backends.sort_by_key(|backend| {
+            takes_users(backend)
+                && verdict.is_none_or(|verdict| verdict.backend(backend.id).is_none())
+        }),
         SortBy::Users => backends.sort_by_key(|backend| Reverse(backend.users)),
         SortBy::Balance => {
             backends.sort_by_key(|backend| Reverse(balance(backend.users, shares.users(backend))));
@@ -120,6 +133,7 @@ fn table(
     backends: &[Host],
     shares: &Shares<'_>,
     takers: &BTreeMap<BackendId, &str>,
+    verdict: Option<&Verdict>,
 ) -> Table {
     // Behind all others, and only where it says something: scripts read columns by their number.
     let by = match takers.is_empty() {
@@ -147,11 +161,12 @@ fn table(
     .wide(args.common.wide);
     for backend in backends {
         let taker = takers.get(&backend.id).filter(|_| backend.down);
+        let condition = verdict.and_then(|verdict| verdict.backend(backend.id));
         let cells = [
             ip_text(backend.id),
             lossy(&backend.tag),
             backend.weight.to_string(),
-            state(backend.down).to_owned(),
+            verdict::state_cell(state(backend.down), "up", condition),
             output::time(backend.last_updown_change),
             backend.users.to_string(),
             balance(backend.users, shares.users(backend)).map_or_else(String::new, signed),
@@ -161,7 +176,8 @@ fn table(
         let locator = has_names.then(|| cell(backend.locator));
         table.row(cells.into_iter().chain(role).chain(locator));
         let is_in_reserve = backend.role == Some(PairRole::Standby) && !backend.down;
-        table.problem(args.sort.is_none() && !takes_users(backend) && !is_in_reserve);
+        let is_out_of_service = !takes_users(backend) && !is_in_reserve;
+        table.problem(args.sort.is_none() && (is_out_of_service || condition.is_some()));
     }
     table
 }

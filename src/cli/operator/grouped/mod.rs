@@ -19,6 +19,7 @@ use super::options::args::StatusArgs;
 use super::proxy::{process, sandbox};
 use super::tier::events::{self, EventsArgs};
 use super::tier::top::{self, TopArgs};
+use super::tier::verdict;
 use super::users::placement;
 
 /// The commands that need no group.
@@ -41,6 +42,7 @@ impl TierCommand {
         match self {
             TierCommand::Reload(common) => process::reload(common),
             TierCommand::Upgrade(common) => process::upgrade(common),
+            TierCommand::Status(args) if args.check => Ok(verdict::check(&args.common)),
             TierCommand::Status(args) if args.sandbox => sandbox::status(&args.common),
             TierCommand::Status(args) => match args.user()? {
                 None => status::run(args, None),

@@ -113,6 +113,9 @@ pub(crate) struct StatusArgs {
     /// Show which layers of the sandbox are in force, in place of the backends.
     #[arg(long, conflicts_with_all = ["user", "sort"])]
     pub(crate) sandbox: bool,
+    /// Print only the verdict on the tier, and exit as a Nagios plugin: 0 yes, 1 at risk, 2 partly or no, 3 unknown.
+    #[arg(long, conflicts_with_all = ["user", "sort", "sandbox"])]
+    pub(crate) check: bool,
 }
 
 /// What `status --sort` goes by.

@@ -3,21 +3,30 @@
 use serde::Serialize;
 
 use super::backends::{BackendRow, protocol_table};
+use super::verdict;
 use crate::operator::connection::backends::{UNKNOWN, backend_ids};
 use crate::operator::display::output::{self, safe};
 use crate::operator::failure::{Failure, Outcome};
 use crate::operator::options::args::BackendArgs;
 use crate::operator::{Done, connect};
 use homing_api::command_line::command_line;
+use homing_api::ring_report::RingFailure;
 use homing_api::tier::ShowTier;
-use homing_wire::admin::{Command, HealthRow};
+use homing_api::verdict::Finding;
+use homing_wire::admin::{Command, FailureRow, HealthRow};
 use homing_wire::audit::LoggedCommand;
+
+/// Enough failures to show the backend's own error. `homing user failures` has all.
+const FAILURES_SHOWN: usize = 3;
 
 #[derive(Serialize)]
 struct BackendDetails<'a> {
     #[serde(flatten)]
     row: &'a BackendRow,
     checks: Vec<&'a HealthRow>,
+    /// The findings of the verdict that name the backend.
+    findings: Vec<&'a Finding>,
+    failures: Vec<&'a RingFailure>,
 }
 
 pub(crate) fn show(args: &BackendArgs) -> Done {
@@ -25,7 +34,8 @@ pub(crate) fn show(args: &BackendArgs) -> Done {
     let backends = client.hosts()?;
     let wanted = backend_ids(&args.host, || Ok(backends.clone()))?;
     let tier = super::call(&mut client, ShowTier::default())?;
-    let rows = BackendRow::all(&mut client, &backends, &tier)?;
+    let verdict = verdict::ask(&mut client);
+    let rows = BackendRow::all(&mut client, &backends, &tier, verdict.as_ref())?;
     let checks = client.rows::<HealthRow>(&Command::HealthList)?;
     let found = Vec::from_iter(
         rows.iter()
@@ -35,6 +45,22 @@ pub(crate) fn show(args: &BackendArgs) -> Done {
                 checks: checks
                     .iter()
                     .filter(|check| check.backend == row.id)
+                    .collect(),
+                findings: verdict
+                    .iter()
+                    .flat_map(|verdict| &verdict.findings)
+                    .filter(|finding| {
+                        finding
+                            .culprits
+                            .iter()
+                            .any(|culprit| culprit.name == row.backend.address)
+                    })
+                    .collect(),
+                failures: tier
+                    .failures
+                    .iter()
+                    .filter(|failure| failure.row.backend == Some(row.id))
+                    .take(FAILURES_SHOWN)
                     .collect(),
             }),
     );
@@ -60,8 +86,21 @@ impl BackendDetails<'_> {
         let backend = &self.row.backend;
         let mut facts = vec![
             ("backend", backend.address.clone()),
-            ("state", self.row.state().to_owned()),
+            (
+                "state",
+                verdict::state_cell(self.row.state(), "up", backend.condition.as_ref()),
+            ),
         ];
+        facts.extend(
+            self.findings
+                .iter()
+                .map(|finding| ("fault", finding.text.clone())),
+        );
+        facts.extend(
+            self.failures
+                .iter()
+                .map(|failure| ("failure", failure_text(&failure.row))),
+        );
         facts.extend(self.row.drain_text().map(|text| ("drain", text)));
         if !backend.tag.is_empty() {
             facts.push(("tag", backend.tag.clone()));
@@ -82,6 +121,13 @@ impl BackendDetails<'_> {
         let traffic = protocol_table(std::slice::from_ref(self.row)).wide(is_wide);
         format!("{}\n{}", output::aligned(facts, room), traffic.render(room))
     }
+}
+
+fn failure_text(failure: &FailureRow) -> String {
+    let FailureRow {
+        user, text, detail, ..
+    } = failure;
+    format!("{} {user}: {text}. {detail}", output::time(failure.last))
 }
 
 fn check_text(check: &HealthRow) -> String {

@@ -3,7 +3,7 @@
 use clap::Args;
 use serde::Serialize;
 
-use super::{TierOptions, figures};
+use super::{TierOptions, figures, verdict};
 use crate::operator::connection::client::Client;
 use crate::operator::display::output::{self, Table, safe};
 use crate::operator::failure::{Failure, Outcome};
@@ -11,6 +11,7 @@ use crate::operator::{Done, connect};
 use homing_api::documents::{Backend, Drain};
 use homing_api::shares::Shares;
 use homing_api::tier::{ProtocolSummary, TierReport, TrafficSummary};
+use homing_api::verdict::Verdict;
 use homing_core::ip_text::ip_order;
 use homing_os::clock;
 use homing_wire::admin::{Command, DrainRow, Host};
@@ -45,6 +46,7 @@ impl BackendRow {
         client: &mut Client,
         backends: &[Host],
         tier: &TierReport,
+        verdict: Option<&Verdict>,
     ) -> Result<Vec<BackendRow>, Failure> {
         let drains = client.rows::<DrainRow>(&Command::DrainList)?;
         let shares = Shares::of(backends);
@@ -58,6 +60,9 @@ impl BackendRow {
                 id: backend.id,
                 backend: Backend {
                     login_p99_us: summary.login_p99_us,
+                    condition: verdict
+                        .and_then(|verdict| verdict.backend(backend.id))
+                        .cloned(),
                     ..Backend::of(backend, &shares)
                 },
                 drained_by: summary.drained_by.filter(|_| drain.is_some()),
@@ -118,7 +123,8 @@ pub(crate) fn list(args: &BackendListArgs) -> Done {
     let mut client = connect(common)?;
     let tier = super::call(&mut client, args.options.request())?;
     let backends = client.hosts()?;
-    let rows = BackendRow::all(&mut client, &backends, &tier)?;
+    let verdict = args.options.verdict(&mut client);
+    let rows = BackendRow::all(&mut client, &backends, &tier, verdict.as_ref())?;
     output::list(common.json, &rows, || match args.by_protocol {
         true => protocol_table(&rows).wide(common.wide),
         false => table(&rows).wide(common.wide),
@@ -132,6 +138,9 @@ pub(crate) fn list(args: &BackendListArgs) -> Done {
             "{}\n",
             output::folded(&text, 0, output::terminal())
         ))?;
+    }
+    if !common.json {
+        verdict::warn(verdict.as_ref());
     }
     let mut outcome = Outcome::default();
     super::name_silent(&tier, &mut outcome);
@@ -151,7 +160,7 @@ pub(super) fn table(rows: &[BackendRow]) -> Table {
         let state = [
             backend.address.clone(),
             backend.tag.clone(),
-            row.state().to_owned(),
+            verdict::state_cell(row.state(), "up", backend.condition.as_ref()),
             backend.weight.to_string(),
             backend.users.to_string(),
         ];
@@ -164,7 +173,7 @@ pub(super) fn table(rows: &[BackendRow]) -> Table {
                 .chain(figures::summary_cells(&row.traffic))
                 .chain([output::cell(login)]),
         );
-        table.problem(row.state() != "up");
+        table.problem(row.state() != "up" || backend.condition.is_some());
     }
     table
 }

@@ -9,6 +9,7 @@
 //! | `events` | `events` |
 //! | `settings` | `config show` |
 //! | `status_notes` | what `status` says of drains and of other proxies |
+//! | `verdict` | whether everybody can log in, and `status --check` |
 //! | `figures` | traffic in the cells of a table |
 
 pub(super) mod backend_details;
@@ -19,6 +20,7 @@ pub(super) mod proxies;
 pub(super) mod settings;
 pub(super) mod status_notes;
 pub(super) mod top;
+pub(super) mod verdict;
 
 use clap::Args;
 
@@ -30,6 +32,7 @@ use crate::operator::ring::ring_report::no_answer;
 use homing_api::requests::{ApiError, TypedRequest};
 use homing_api::ring_report::NoAnswer;
 use homing_api::tier::{ShowTier, SilentProxy, TierReport};
+use homing_api::verdict::Verdict;
 
 /// What every command takes that asks all proxies.
 #[derive(Args, Debug)]
@@ -44,6 +47,14 @@ pub(crate) struct TierOptions {
 impl TierOptions {
     fn request(&self) -> ShowTier {
         ShowTier { local: self.local }
+    }
+
+    /// The verdict on the tier. `--local` does without, since the verdict waits for the other proxies.
+    fn verdict(&self, client: &mut Client) -> Option<Verdict> {
+        match self.local {
+            true => None,
+            false => verdict::ask(client),
+        }
     }
 }
 

@@ -2,11 +2,12 @@
 
 use serde::Serialize;
 
-use super::{TierOptions, figures, silence_text};
+use super::{TierOptions, figures, silence_text, verdict};
 use crate::operator::display::output::{self, Table, safe};
 use crate::operator::failure::Outcome;
 use crate::operator::{Done, connect};
 use homing_api::tier::{CertificateRow, ProxyState, TierReport};
+use homing_api::verdict::Verdict;
 use homing_os::clock;
 use homing_wire::words::first_few;
 
@@ -15,24 +16,30 @@ const EXPIRES_SOON: i64 = 21;
 
 /// A proxy without an answer is a row of this list, so it is no failure.
 pub(crate) fn list(options: &TierOptions) -> Done {
-    let tier = super::call(&mut connect(&options.common)?, options.request())?;
+    let mut client = connect(&options.common)?;
+    let tier = super::call(&mut client, options.request())?;
+    let verdict = options.verdict(&mut client);
     if options.common.json {
         output::json(
-            &serde_json::json!({ "asked": tier.asked, "proxies": tier.proxies, "unanswered": tier.unanswered }),
+            &serde_json::json!({ "asked": tier.asked, "proxies": tier.proxies, "unanswered": tier.unanswered, "verdict": verdict }),
         )?;
         return Ok(Outcome::default());
     }
     output::print(
-        &table(&tier)
+        &table(&tier, verdict.as_ref())
             .wide(options.common.wide)
             .render(output::terminal()),
     )?;
-    for line in unreachable_lines(&tier).chain(trouble_lines(&tier)) {
+    // Scripts get each proxy's own answer. People would read it as a second verdict.
+    let has_own_answers = verdict.is_none() || output::terminal().is_none();
+    let own_answers = trouble_lines(&tier).filter(|_| has_own_answers);
+    for line in unreachable_lines(&tier).chain(own_answers) {
         output::print(&format!(
             "{}\n",
             output::folded(&line, 0, output::terminal())
         ))?;
     }
+    verdict::warn(verdict.as_ref());
     Ok(Outcome::default())
 }
 
@@ -57,7 +64,7 @@ fn trouble_lines(tier: &TierReport) -> impl Iterator<Item = String> {
     })
 }
 
-pub(super) fn table(tier: &TierReport) -> Table {
+pub(super) fn table(tier: &TierReport, verdict: Option<&Verdict>) -> Table {
     let titles = [
         &["proxy", "state"],
         &figures::TITLES[..],
@@ -85,14 +92,18 @@ pub(super) fn table(tier: &TierReport) -> Table {
             state.commit.clone(),
             output::time(state.started),
         ];
-        let start = [proxy.proxy.clone(), state.state.clone()];
+        let condition = verdict.and_then(|verdict| verdict.proxy(&proxy.proxy));
+        let start = [
+            proxy.proxy.clone(),
+            verdict::state_cell(&state.state, ProxyState::SERVING, condition),
+        ];
         table.row(
             start
                 .into_iter()
                 .chain(figures::summary_cells(&proxy.traffic))
                 .chain(rest),
         );
-        table.problem(state.state != ProxyState::SERVING);
+        table.problem(state.state != ProxyState::SERVING || condition.is_some());
     }
     for silent in &tier.unanswered {
         let state = if silent.unreachable_since.is_some() {

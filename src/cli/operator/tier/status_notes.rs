@@ -23,7 +23,7 @@ pub(crate) fn tell(client: &mut Client, backends: &[Host]) -> Result<(), Failure
     };
     let Some(room) = output::terminal() else {
         let lines = match io::stderr().is_terminal() {
-            true => notes(&tier, &BackendRow::all(client, backends, &tier)?),
+            true => notes(&tier, &BackendRow::all(client, backends, &tier, None)?),
             false => tier.warnings,
         };
         for line in lines {
@@ -39,7 +39,7 @@ pub(crate) fn tell(client: &mut Client, backends: &[Host]) -> Result<(), Failure
     {
         tier.warnings.retain(|warning| !is_about_spellings(warning));
     }
-    let notes = notes(&tier, &BackendRow::all(client, backends, &tier)?);
+    let notes = notes(&tier, &BackendRow::all(client, backends, &tier, None)?);
     let text = String::from_iter(
         notes
             .iter()

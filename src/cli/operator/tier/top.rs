@@ -108,7 +108,8 @@ fn view(
     rows: usize,
 ) -> Result<String, Failure> {
     let hosts = client.hosts()?;
-    let mut backends = BackendRow::all(client, &hosts, tier)?;
+    let verdict = args.options.verdict(client);
+    let mut backends = BackendRow::all(client, &hosts, tier, verdict.as_ref())?;
     args.sort.sort(&mut backends, |row| {
         (row.traffic.sessions, row.traffic.per_second)
     });
@@ -133,7 +134,7 @@ fn view(
     );
     text.extend(proxies::unreachable_lines(tier).map(|line| line + "\n"));
     let tables = [
-        proxies::table(tier),
+        proxies::table(tier, verdict.as_ref()),
         backends::table(&backends),
         consumer_table("user", &tier.users, rows),
         consumer_table("client", &tier.clients, rows),

@@ -1,7 +1,7 @@
 //! The questions of an administrator on call. Each is asked at a proxy that the user is not on: by one command, and in
 //! the dashboard.
 
-mod rig;
+pub mod rig;
 
 use std::fs::{self, File};
 use std::time::Duration;
@@ -108,7 +108,7 @@ fn where_did_this_delivery_go() {
     assert!(!tier.answer(ASKED, &["status"]).contains(warning));
     let _session = log_in(&tier, 1, "ann");
     assert!(tier.answer(ASKED, &["status"]).contains(warning));
-    browser.wait_text("#can", warning);
+    browser.wait_text("#notes", warning);
     no_complaints(&browser);
 }
 

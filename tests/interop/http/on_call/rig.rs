@@ -7,7 +7,7 @@ use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::Path;
 use std::process::Command;
 
-use homing_kit::tier::Tier;
+use homing_kit::tier::{Builder, Tier};
 use nix::unistd::User;
 
 use crate::interop::http::browser::Browser;
@@ -30,6 +30,17 @@ fn install(path: &Path, text: &str) -> String {
     format!("{path:?}")
 }
 
+/// Gives each proxy the listener and the tokens that [`dashboard`] needs.
+pub fn with_dashboard(builder: Builder<Dovecot>) -> Builder<Dovecot> {
+    builder
+        .listener("http", HTTP_PORT, "allow = [\"127.0.0.0/8\"]")
+        .configure(|site, _| {
+            let tokens = format!("scraper read {READ}\nann admin {ADMIN}\n");
+            let tokens = install(&site.path("tokens"), &tokens);
+            site.set("http_tokens", &tokens)
+        })
+}
+
 pub fn start() -> Tier<Dovecot> {
     let builder = Tier::builder()
         .proxies(3)
@@ -42,10 +53,9 @@ pub fn start() -> Tier<Dovecot> {
         .output()
         .expect("the program");
     assert!(made.status.success(), "{made:?}");
-    let tier = builder
+    let tier = with_dashboard(builder)
         .imap()
         .lmtp()
-        .listener("http", HTTP_PORT, "allow = [\"127.0.0.0/8\"]")
         .set_path("state_path", "state")
         .configure(move |mut site, proxy| {
             for (key, name) in [
@@ -56,9 +66,7 @@ pub fn start() -> Tier<Dovecot> {
                 let text = fs::read_to_string(ring.join(&name)).expect("a file of the ring");
                 site.change(key, &install(&site.path(&name), &text));
             }
-            let tokens = format!("scraper read {READ}\nann admin {ADMIN}\n");
-            let tokens = install(&site.path("tokens"), &tokens);
-            site.set("http_tokens", &tokens)
+            site
         })
         .start();
     wait_until("all proxies serve", PATIENCE, || {

@@ -1,0 +1,47 @@
+//! Rows of the table of situations, staged on a real tier. Each view must agree with clients that count their own
+//! failures, and again after the repair.
+
+mod clients;
+mod long;
+mod rig;
+mod views;
+
+use std::fs;
+
+use crate::interop::http::page::{answers_first, no_complaints};
+use rig::Rig;
+
+/// The users of the backend that has the fault in each row.
+const ON_SECOND_BACKEND: [usize; 3] = [1, 4, 7];
+const STATIC_PASSDB: &str = "driver = static\n  args = password=";
+/// Dovecot responds with a temporary failure while it cannot open the file.
+const MISSING_PASSDB: &str = "driver = passwd-file\n  args = /nonexistent\n  # ";
+
+fn replace_passdb(rig: &Rig, backend: usize, old: &str, new: &str) {
+    let dovecot = &rig.tier.backends[backend];
+    let config = fs::read_to_string(dovecot.config()).unwrap();
+    fs::write(dovecot.config(), config.replace(old, new)).unwrap();
+    dovecot.reload();
+}
+
+#[test]
+fn one_backend_fails_every_login() {
+    let mut rig = Rig::start();
+    replace_passdb(&rig, 1, STATIC_PASSDB, MISSING_PASSDB);
+    rig.expect("backend fails logins", &ON_SECOND_BACKEND);
+    let backend = rig.tier.backend(1);
+    rig.tier.expect(
+        &["status", "--check"],
+        2,
+        &format!("Next: homing backend show {backend}"),
+    );
+    rig.tier.expect(
+        &["backend", "show", &backend],
+        0,
+        "Temporary authentication failure",
+    );
+    answers_first(&rig.browser, &backend);
+    replace_passdb(&rig, 1, MISSING_PASSDB, STATIC_PASSDB);
+    rig.expect("healthy", &[]);
+    no_complaints(&rig.browser);
+}
