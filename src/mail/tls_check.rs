@@ -41,9 +41,9 @@ impl TlsDialogue {
         }
     }
 
-    /// Stands for a doveadm command at a port that needs STARTTLS.
-    pub fn of_doveadm() -> TlsDialogue {
-        TlsDialogue::new(Talk::Doveadm(DoveadmStartTls::new()))
+    /// Stands for a doveadm command. `has_tls`: the port has TLS from the first byte, and needs no STARTTLS.
+    pub fn of_doveadm(has_tls: bool) -> TlsDialogue {
+        TlsDialogue::new(Talk::Doveadm(DoveadmStartTls::new(has_tls)))
     }
 
     /// Only makes the handshake, at a port with TLS from the first byte.
@@ -108,7 +108,9 @@ impl Inquiry for &mut TlsDialogue {
     }
 
     fn secured(&mut self) {
-        self.is_handshaking = false;
+        if !std::mem::take(&mut self.is_handshaking) {
+            return;
+        }
         match &mut self.talk {
             Talk::Mail(backend) => backend.secured(),
             talk => *talk = Talk::Nothing,

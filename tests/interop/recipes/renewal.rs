@@ -63,10 +63,11 @@ fn logins_work_after_each_step_of_a_renewal() {
     machine::install("/etc/homing/doveadm-password", &site.password);
     let services = "protocols = imap lmtp\nssl = required\nservice lmtp {\n inet_listener lmtp {\n port = 24\n }\n}\n";
     let certificate = dovecot_block("docs/start/production.md", Version::V23, "backend.pem");
-    let dovecot = OLD.start(&site, &(certificate + services));
+    let for_dsync = "service doveadm {\n inet_listener tls {\n port = 24246\n ssl = yes\n }\n}\n";
+    let dovecot = OLD.start(&site, &(certificate + services + for_dsync));
     let homing = machine::start_homing(&[
         &backend_settings(),
-        "login_plain_networks = '10.0.0.0/8'\n",
+        "login_plain_networks = '10.0.0.0/8'\ndoveadm_backend_tls_port = 24246\n",
         LISTENERS,
     ]);
     let step = |script: &str| {

@@ -1,4 +1,4 @@
-//! What operators learn of certificates and of TLS with backends while no client logs in.
+//! What operators learn of certificates, of TLS with backends and of missing backends while no client logs in.
 
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
@@ -56,6 +56,14 @@ fn with_file(site: Site, setting: &str, text: &str) -> Site {
     site.set(setting, &format!("{file:?}"))
 }
 
+/// Waits until `status --check` exits with `code`, and has `text` in its line.
+fn wait_for_verdict(stage: &Stage, code: i32, text: &str) {
+    wait_until(&format!("exit status {code} with {text:?}"), || {
+        let (status, said) = order(&stage.homing.site, &["status", "--check"]);
+        status == code && said.contains(text)
+    });
+}
+
 /// The purpose and the impact of each listed certificate, once one of a backend is among them.
 fn listed(stage: &Stage) -> Vec<String> {
     let rows = || list(&stage.homing, &["proxy", "certificates"]);
@@ -69,7 +77,7 @@ fn listed(stage: &Stage) -> Vec<String> {
 }
 
 #[test]
-fn a_fault_of_tls_and_its_repair_show_without_a_login_and_move_nobody() {
+fn a_fault_of_tls_and_its_repair_show_without_a_login_and_are_no_vote() {
     let issuer = Authority::new();
     let stage = stage(
         &issuer,
@@ -85,9 +93,16 @@ fn a_fault_of_tls_and_its_repair_show_without_a_login_and_move_nobody() {
     );
     assert!(status == 0 && said.contains(&fault), "{said}");
     stage.homing.wait_said(&fault);
+    wait_for_verdict(&stage, 2, &stage.network.address(11).to_string());
+    let checks = order(site, &["backend", "health"]).1;
+    assert!(
+        checks.contains("imap-10143") && !checks.contains("TLS"),
+        "{checks}"
+    );
 
     fs::write(site.path("ssl_client_ca_file"), issuer.pem()).unwrap();
     wait_until("the repair", || metric(site, FAILING) < 1.0);
+    wait_for_verdict(&stage, 0, "");
     assert!(!stage.backends[0].has_read("LOGIN"));
 }
 
@@ -109,6 +124,7 @@ fn an_expired_certificate_is_a_fault_only_where_logins_verify_it() {
     trusting
         .homing
         .wait_said("expired on 2002-01-01 00:00 UTC, which stops nothing");
+    wait_for_verdict(&trusting, 0, "");
 }
 
 #[test]
@@ -170,6 +186,7 @@ fn each_kind_of_certificate_is_listed_and_announced() {
         "mail customer",
     ];
     assert_eq!(listed(&stage), expected);
+    wait_for_verdict(&stage, 1, "must be renewed");
     assert!(!stage.homing.log().contains("-ca certificate "));
     for name in [
         "homing_certificate_expiry_seconds",
@@ -181,4 +198,37 @@ fn each_kind_of_certificate_is_listed_and_announced() {
             "all customers share a sample"
         );
     }
+}
+
+#[test]
+fn a_backend_that_only_the_file_has_is_a_risk_but_a_customers_expired_certificate_is_none() {
+    let issuer = Authority::new();
+    let mut stage = stage(
+        &issuer,
+        |_| {},
+        |site| {
+            let files = [site.path("own.pem"), site.path("customer.pem")];
+            let (certificate, key) = issuer.give(LOCALHOST);
+            fs::write(&files[0], certificate + &key).unwrap();
+            let (certificate, key) = issuer.give_with(LOCALHOST, |params| {
+                params.subject_alt_names =
+                    vec![SanType::DnsName("a.example.net".try_into().unwrap())];
+                expired(params);
+            });
+            fs::write(&files[1], certificate + &key).unwrap();
+            site.set("ssl_server_cert_file", &format!("{files:?}"))
+        },
+    );
+    let [present, absent] = [11, 12].map(|host| stage.network.address(host));
+    stage.homing.reload_with(|site| {
+        site.change(
+            "director_mail_servers",
+            &format!("'{present} {absent}@new'"),
+        )
+    });
+    wait_for_verdict(&stage, 1, &format!("{absent} --tag 'new'"));
+    stage
+        .homing
+        .reload_with(|site| site.change("director_mail_servers", &format!("'{present}'")));
+    wait_for_verdict(&stage, 0, "");
 }

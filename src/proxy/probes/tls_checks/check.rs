@@ -213,10 +213,8 @@ impl<'a> Planner<'a> {
             CheckedService::Doveadm => {
                 let mut plans = self.doveadm_plans(address.id()).into_iter();
                 let plan = plans.find(|plan| plan.port == address.port())?;
-                match plan.tls {
-                    TlsPlan::Implicit(_) => (TlsDialogue::of_handshake(), plan),
-                    _ => (TlsDialogue::of_doveadm(), plan),
-                }
+                let has_tls = matches!(plan.tls, TlsPlan::Implicit(_));
+                (TlsDialogue::of_doveadm(has_tls), plan)
             }
             CheckedService::AuthServer => return self.check_of_auth_server(address),
         };
