@@ -7,10 +7,11 @@ use std::fmt::Display;
 use serde::{Deserialize, Serialize};
 
 use crate::requests::{AnyOperation, ApiRequest};
-use homing_core::ip_text::ip_text;
 use homing_core::ring::MAX_RATE;
 use homing_wire::admin::{Command, User, Weight};
 use homing_wire::audit::{Invocation, LoggedCommand, logged_argument};
+use homing_wire::identity::BackendId;
+use homing_wire::name_text::host_text;
 
 /// The request by which a client of the admin socket reports its command line, for all changes on that connection.
 #[derive(Debug, Serialize, Deserialize)]
@@ -43,7 +44,7 @@ pub fn command_line(logged: &LoggedCommand) -> String {
 
 fn action_text(action: &Command, within: Option<u32>) -> Option<String> {
     let pace = pace_option(within);
-    let on_backend = |verb: &str, backend| format!("backend {verb} {}", ip_text(backend));
+    let on_backend = |verb: &str, backend: BackendId| format!("backend {verb} {backend}");
     let text = match *action {
         Command::HostSet(ref weight) => format!("backend add {}", weight_text(weight)),
         Command::HostUpdate(ref weight) => format!("backend weight {}", weight_text(weight)),
@@ -51,10 +52,10 @@ fn action_text(action: &Command, within: Option<u32>) -> Option<String> {
         Command::HostDown(backend) => on_backend("disable", backend),
         Command::HostRemove(backend) => on_backend("remove", backend),
         Command::HostResetUsers { backend, .. } => {
-            format!("backend rebalance{} {pace}", optional(backend.map(ip_text)))
+            format!("backend rebalance{} {pace}", optional(backend))
         }
         Command::HostFlush(None) => "flush --force-flush all".to_owned(),
-        Command::HostFlush(Some(backend)) => format!("flush --force-flush {}", ip_text(backend)),
+        Command::HostFlush(Some(backend)) => format!("flush --force-flush {backend}"),
         Command::DrainBegin { backend, rate } if within.is_none() && rate.get() != MAX_RATE => {
             format!("{} {pace} --rate {rate}", on_backend("drain", backend))
         }
@@ -67,7 +68,7 @@ fn action_text(action: &Command, within: Option<u32>) -> Option<String> {
                 User::Hash(hash) => hash.to_string(),
                 User::Name(name) => logged_argument(name),
             };
-            format!("user move {user} {} {pace}", ip_text(backend))
+            format!("user move {user} {backend} {pace}")
         }
         Command::UserKick { ref user, .. } => {
             let pace = optional(within.map(|_| pace));
@@ -81,9 +82,11 @@ fn action_text(action: &Command, within: Option<u32>) -> Option<String> {
             let field = logged_argument(field);
             format!("kick --passdb-field {field} {}", logged_argument(value))
         }
-        Command::DirectorAdd { ip, port } => format!("proxy add {}{}", ip_text(ip), optional(port)),
+        Command::DirectorAdd { ip, port } => {
+            format!("proxy add {}{}", host_text(ip), optional(port))
+        }
         Command::DirectorRemove { ip, port } => {
-            format!("proxy remove {}{}", ip_text(ip), optional(port))
+            format!("proxy remove {}{}", host_text(ip), optional(port))
         }
         Command::Leave(None) => "leave".to_owned(),
         Command::Leave(Some(0)) => "proxy drain --now".to_owned(),
@@ -105,7 +108,11 @@ fn action_text(action: &Command, within: Option<u32>) -> Option<String> {
 }
 
 fn weight_text(weight: &Weight) -> String {
-    let arguments = weight.backend_text() + &optional(weight.weight);
+    let backend = match weight.name {
+        Some(_) => weight.backend_text(),
+        None => weight.backend.to_string(),
+    };
+    let arguments = backend + &optional(weight.weight);
     match &weight.tag {
         Some(tag) => format!("--tag {} {arguments}", logged_argument(tag)),
         None => arguments,
@@ -152,7 +159,7 @@ fn request_text(request: ApiRequest) -> Option<String> {
             )
         }
         ApiRequest::OverruleFence(fence) => {
-            format!("backend health overrule {}", ip_text(fence.address))
+            format!("backend health overrule {}", fence.address)
         }
         ApiRequest::ReloadUserMap(reload) => match reload.confirm {
             Some(digest) => format!("user-map --confirm {digest}"),

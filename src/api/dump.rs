@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 
 use super::documents::state;
 use homing_core::health::weights::is_step;
-use homing_core::ip_text::{ip_text, parse_lenient};
+use homing_core::ip_text::parse_lenient;
 use homing_wire::admin::{Command, HealthRow, Host, RemovedHost, Weight};
 use homing_wire::dns_name::DnsName;
 use homing_wire::identity::BackendId;
@@ -33,7 +33,7 @@ const FORMAT: u32 = 1;
 #[derive(Debug, thiserror::Error)]
 pub enum DumpError {
     /// TOML cannot hold this backend's tag.
-    #[error("{}: its tag is not UTF-8", ip_text(*.0))]
+    #[error("{0}: its tag is not UTF-8")]
     BinaryTag(BackendId),
     /// The TOML is malformed.
     #[error(transparent)]
@@ -239,7 +239,7 @@ impl Dump {
 
 /// A backend as the file has it: its address, or `name:HOST`.
 fn written(backend: BackendId, name: Option<&DnsName>) -> String {
-    name.map_or_else(|| ip_text(backend), with_prefix)
+    name.map_or_else(|| backend.released_text(), with_prefix)
 }
 
 fn name_in(text: &str) -> Option<DnsName> {
@@ -384,7 +384,7 @@ impl Step {
 /// The step as programs read it. `{:#}` has the words that people read elsewhere.
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let ip = ip_text(self.backend());
+        let ip = self.backend();
         let change = |from: Option<&u32>, to: &u32| {
             let from = from.map_or_else(String::new, |from| format!("{from} to "));
             match f.alternate() {

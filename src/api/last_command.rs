@@ -29,7 +29,7 @@ impl LastCommand {
         let client = &self.entry.client;
         match self.is_local {
             true => client.to_string(),
-            false => format!("at proxy {}: {client}", self.proxy.released_form()),
+            false => format!("at proxy {}: {client}", self.proxy),
         }
     }
 

@@ -5,7 +5,7 @@
 
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::documents::lossy;
 use crate::requests::{
@@ -13,6 +13,8 @@ use crate::requests::{
 };
 use crate::response::Response;
 use homing_wire::admin::{Command, Reply};
+use homing_wire::identity::BackendId;
+use homing_wire::name_text::decode_text;
 
 impl ApiRequest {
     /// The request of a released line, or of the generic one.
@@ -109,6 +111,17 @@ pub fn result(response: Response) -> ApiResult {
         Response::Status(Reply::Trusted) => Err(ApiError::Refused(text())),
         Response::Status(Reply::TryAgain) => Err(ApiError::TryAgain(text())),
         _ => Err(ApiError::Invalid(text())),
+    }
+}
+
+/// Reads the sentences and the proxies in JSON that 1.0.0 may have written, with ids for names. A string that is only
+/// an id belongs to a typed field, and stays.
+pub fn decode_texts(json: &mut Value) {
+    match json {
+        Value::String(text) if text.parse::<BackendId>().is_err() => *text = decode_text(text),
+        Value::Array(items) => items.iter_mut().for_each(decode_texts),
+        Value::Object(fields) => fields.values_mut().for_each(decode_texts),
+        _ => {}
     }
 }
 

@@ -9,9 +9,11 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::homes::{HomesReport, ProxyHomes};
+use crate::released;
 use crate::verdict::{TierEvidence, UnknownProxy};
 use homing_core::{Mono, Wall};
 use homing_wire::admin::{FailureRow, MailSessionRow};
+use homing_wire::name_text::may_have_id;
 use homing_wire::ring::{AnswerPart, MemberId};
 use homing_wire::traffic::DeliveryRow;
 
@@ -99,15 +101,11 @@ pub enum NoAnswer {
     Invalid,
 }
 
-fn name(proxy: MemberId) -> String {
-    proxy.released_form().to_string()
-}
-
 /// What reports of the tier call a proxy.
 pub fn proxy_name(proxy: MemberId) -> String {
     match proxy.released_form().port() {
         0 => ALONE.to_owned(),
-        _ => name(proxy),
+        _ => proxy.to_string(),
     }
 }
 
@@ -137,7 +135,7 @@ impl RingReport {
         failures: Vec<FailureRow>,
         deliveries: Vec<DeliveryRow>,
     ) -> RingReport {
-        let (proxy, mut room) = (name(proxy), MAX_ROW_BYTES);
+        let (proxy, mut room) = (proxy.to_string(), MAX_ROW_BYTES);
         let is_within_limit = sessions.len() <= limit;
         let failures = failures.into_iter().map(|row| RingFailure {
             proxy: proxy.clone(),
@@ -171,6 +169,16 @@ impl RingReport {
     }
 }
 
+fn read_answer<T: DeserializeOwned>(json: &[u8]) -> serde_json::Result<T> {
+    if !may_have_id(json) {
+        return serde_json::from_slice(json);
+    }
+    let mut answer = serde_json::from_slice(json)?;
+    released::decode_texts(&mut answer);
+    // A typed id with a port looks like a proxy in the text of 1.0.0. Only later releases have such fields.
+    serde_json::from_value(answer).or_else(|_| serde_json::from_slice(json))
+}
+
 #[derive(Debug)]
 enum Progress {
     /// The index of the next part, and the bytes so far.
@@ -185,9 +193,7 @@ impl Progress {
             Progress::Over(Err(reason)) => Err(reason),
             // It reads queries, but does not know this one.
             Progress::Over(Ok(bytes)) if bytes.is_empty() => Err(NoAnswer::Unsupported),
-            Progress::Over(Ok(bytes)) => {
-                serde_json::from_slice(&bytes).map_err(|_| NoAnswer::Invalid)
-            }
+            Progress::Over(Ok(bytes)) => read_answer(&bytes).map_err(|_| NoAnswer::Invalid),
         }
     }
 }
@@ -253,7 +259,7 @@ impl Answers {
             match progress.read() {
                 Ok(answer) => answers.push((proxy, answer)),
                 Err(reason) => unanswered.push(Unanswered {
-                    proxy: name(proxy),
+                    proxy: proxy.to_string(),
                     reason,
                 }),
             }
@@ -292,9 +298,9 @@ impl Answers {
             all.failures.extend(report.failures);
             all.deliveries.extend(report.deliveries);
             if !report.truncated.is_empty() {
-                all.truncated.push(name(proxy));
+                all.truncated.push(proxy.to_string());
             }
-            all.answered.push(name(proxy));
+            all.answered.push(proxy.to_string());
         }
         all
     }

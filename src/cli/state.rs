@@ -4,7 +4,6 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use homing_cluster::state;
-use homing_core::ip_text::ip_text;
 use homing_core::state::{Saved, SavedBackend};
 use homing_daemon::preflight::Exit;
 use homing_os::{clock, known_names};
@@ -72,7 +71,7 @@ fn print(saved: &Saved, json: bool) {
     if json {
         let backend = |(it, users): (&SavedBackend, &Vec<_>)| {
             json!({
-                "address": ip_text(it.id),
+                "address": it.id.to_string(),
                 "name": it.name,
                 "tag": String::from_utf8_lossy(&it.tag),
                 "vhosts": it.weight,
@@ -105,7 +104,7 @@ fn print(saved: &Saved, json: bool) {
     };
     for (it, users) in rows {
         let state = if it.down { "down" } else { "up" };
-        let (ip, weight, count) = (ip_text(it.id), it.weight, users.len());
+        let (ip, weight, count) = (it.id, it.weight, users.len());
         let tag = String::from_utf8_lossy(&it.tag);
         let by = match it.mark {
             _ if it.by_hand() => "\tset by hand",

@@ -1,7 +1,6 @@
 //! What the ring knows of the user maps of its proxies (docs/rules/homes.md).
 
 use std::fmt;
-use std::net::SocketAddr;
 
 use thiserror::Error;
 
@@ -107,11 +106,7 @@ impl fmt::Display for ProxyName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0.released_form().port() {
             0 => f.write_str("this proxy"),
-            port => write!(
-                f,
-                "proxy {}",
-                SocketAddr::new(self.0.released_form().ip(), port)
-            ),
+            _ => write!(f, "proxy {}", self.0),
         }
     }
 }

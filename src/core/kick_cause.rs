@@ -12,7 +12,6 @@ use crate::{Mono, UserHash, Wall};
 use homing_wire::admin::{Command, User};
 use homing_wire::audit::{AdminClient, AuditEntry};
 use homing_wire::identity::{BackendId, MemberId};
-use homing_wire::ip_text::ip_text;
 
 /// A move or a kick has ended its sessions by then. A graceful one has its own time on top.
 const USER_COMMAND_LIFETIME: u64 = 60 * Mono::SECOND;
@@ -92,11 +91,11 @@ impl fmt::Display for KickCause {
         if let Some(operator) = &self.operator {
             write!(f, " by {}", operator.client)?;
             if let Some(proxy) = operator.elsewhere {
-                write!(f, " at proxy {}", proxy.released_form())?;
+                write!(f, " at proxy {proxy}")?;
             }
         }
         match self.new_backend {
-            Some(backend) => write!(f, ", new backend {}", ip_text(backend)),
+            Some(backend) => write!(f, ", new backend {backend}"),
             None => Ok(()),
         }
     }

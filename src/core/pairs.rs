@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::ip_text::ip_text;
 use crate::records::{RecordKind, Records};
 pub use homing_wire::admin::PairRole;
 use homing_wire::identity::BackendId;
@@ -77,7 +76,7 @@ pub fn digest(standbys: &Standbys) -> u32 {
     let mut crc = crc32fast::Hasher::new();
     for (tag, standby) in standbys {
         crc.update(tag);
-        crc.update(format!("\t{}\n", ip_text(standby.backend)).as_bytes());
+        crc.update(format!("\t{}\n", standby.backend.released_text()).as_bytes());
         if standby.is_manual {
             crc.update(b"manual\n");
         }

@@ -11,7 +11,6 @@ use super::homes::HomesState;
 use super::ip_text::ip_text;
 use super::lookup::suffix;
 use super::pairs::{PairRole, Pairs, Standbys, pairs};
-use super::promotion::Promotion;
 use super::records::Records;
 use super::snapshot::{BackendState, BackendView, RingState, Snapshot, TagIds, tag_ids};
 use super::state::SavedBackend;
@@ -259,7 +258,7 @@ impl SnapshotBuilder {
         let tag = self.backends.tag_name(backend.tag);
         let standby = self.standbys.get(tag);
         standby.is_some_and(|standby| standby.promote_limit.is_some())
-            && !(PairRole::serves(self.role(backend)) && Promotion::is_complete(tag, &self.records))
+            && !(PairRole::serves(self.role(backend)) && self.records.is_promoted(tag))
     }
 
     /// The settings that the builder uses.

@@ -65,7 +65,7 @@ impl Split {
 }
 
 fn names<'a>(members: impl Iterator<Item = &'a MemberId>) -> String {
-    let names = members.map(|member| member.released_form().to_string());
+    let names = members.map(|member| member.to_string());
     Vec::from_iter(names).join(", ")
 }
 

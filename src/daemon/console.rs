@@ -3,20 +3,18 @@
 use std::fmt::Arguments;
 use std::io::{self, Write};
 
-use homing_os::known_names::with_names;
 use homing_wire::escape::escape_controls;
 
 macro_rules! eprintln {
     ($($text:tt)*) => { $crate::console::error(format_args!($($text)*)) };
 }
 
-/// Writes text with its control characters escaped, and names in the place of ids. All output of commands goes this way.
+/// Writes text with its control characters escaped. All output of commands goes this way.
 ///
 /// # Errors
 /// The write fails for another reason than a closed pipe.
 pub fn write(text: &str, mut out: impl Write) -> io::Result<()> {
-    let text = with_names(text);
-    let text = escape_controls(&text);
+    let text = escape_controls(text);
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error),
         _ => Ok(()),

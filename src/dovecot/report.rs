@@ -13,7 +13,6 @@ use homing_core::outcomes::Attempt;
 use homing_core::parking::Parked;
 use homing_core::user_hash::cut_master_user;
 use homing_core::{DelayReason, Refusal, UserHash, Via};
-use homing_os::known_names::with_names;
 use homing_wire::auth::Refused;
 use homing_wire::home::{HomeFailure, HomeFault};
 use homing_wire::line::TooLong;
@@ -141,7 +140,6 @@ impl Context {
             return;
         };
         let user = printable(user);
-        let why = with_names(why);
         let line = format!("User {user} host lookup failed: {why}{}", left_out(more));
         match reason.is_ours() {
             true => tracing::error!(session = about.session, "{line}"),

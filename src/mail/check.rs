@@ -8,6 +8,7 @@ use super::dialogue::backend::{BackendQuirks, StartTls};
 use super::origin::Origin;
 use super::sasl::Credentials;
 use super::{Protocol, Refusal, Secret};
+use crate::log::Cause;
 use homing_wire::identity::BackendId;
 
 /// For the log, after a login that has shown the proxy no password.
@@ -133,6 +134,8 @@ pub struct Denial {
     pub user: Vec<u8>,
     /// What the client reads.
     pub refusal: Refusal,
+    /// The kind of reason, for metrics.
+    pub cause: Cause,
     /// The reason, for the log.
     pub words: String,
     /// When the client is answered.

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use homing_wire::home::HomeFailure;
 use homing_wire::identity::BackendService;
-use homing_wire::name_text::{Identity, NameOf, replace_ids};
 
 use super::origin::Origin;
 use super::sasl::{Credentials, Mechanism};
@@ -143,7 +142,7 @@ pub enum Cause {
 }
 
 impl Cause {
-    /// `words`: for the log.
+    /// The cause that a backend or an auth service gives by the response code in its `words`.
     pub(crate) fn of(refusal: &Refusal, words: &str) -> Cause {
         match refusal {
             Refusal::Credentials => Cause::Credentials,
@@ -178,7 +177,7 @@ impl Event {
     }
 
     /// The event's whole log line.
-    pub fn line(&self, who: Option<&Credentials>, origin: &Origin, name_of: NameOf) -> String {
+    pub fn line(&self, who: Option<&Credentials>, origin: &Origin) -> String {
         let mut line = String::with_capacity(USUAL);
         let mut client = Who::of(who, origin);
         if let Event::TlsRequired { user } = self {
@@ -186,14 +185,14 @@ impl Event {
         }
         let user = who.map(|who| who.user.as_slice()).unwrap_or_default();
         // A string takes everything.
-        let _ = self.push_words(&mut line, user, name_of);
+        let _ = self.push_words(&mut line, user);
         line.push_str(": ");
         client.push_to(&mut line);
         line
     }
 
     /// Appends what a line says about the event, before it says whose.
-    fn push_words(&self, line: &mut String, user: &[u8], name_of: NameOf) -> fmt::Result {
+    fn push_words(&self, line: &mut String, user: &[u8]) -> fmt::Result {
         match self {
             Event::Aborted {
                 how,
@@ -208,7 +207,7 @@ impl Event {
             } => {
                 let millis = (after.as_micros() as u64 + 500) / 1000;
                 let (seconds, millis) = (millis / 1000, millis % 1000);
-                push_proxied(line, user, *backend, name_of);
+                push_proxied(line, user, *backend);
                 line.push_str("Started proxying to remote host (");
                 push_number(line, seconds);
                 line.push('.');
@@ -225,22 +224,21 @@ impl Event {
                 attempt,
                 ..
             } => {
-                push_proxied(line, user, *backend, name_of);
+                push_proxied(line, user, *backend);
                 write!(line, "{why} - reconnecting (attempt #{attempt})")
             }
             Event::Failed { backend, why, .. } => {
-                push_proxied(line, user, *backend, name_of);
+                push_proxied(line, user, *backend);
                 line.write_str(why)
             }
             Event::NotHome { failure, is_guess } => {
                 let code = if *is_guess { "[AUTH] " } else { "" };
-                push_proxied(line, user, None, name_of);
-                let why = failure.to_string();
-                write!(line, "Login failed: {code}{}", replace_ids(&why, name_of))
+                push_proxied(line, user, None);
+                write!(line, "Login failed: {code}{failure}")
             }
             Event::GivenUp { backend, after, .. } => {
                 let seconds = after.as_secs();
-                push_proxied(line, user, *backend, name_of);
+                push_proxied(line, user, *backend);
                 write!(
                     line,
                     "Client disconnected after {seconds} secs without an answer"
@@ -251,7 +249,7 @@ impl Event {
                 write!(line, "Login refused: {TLS_REQUIRED} (tls_required)")
             }
             Event::Refused { backend, words, .. } => {
-                push_proxied(line, user, *backend, name_of);
+                push_proxied(line, user, *backend);
                 write!(line, "Login failed: {words}")
             }
         }
@@ -266,7 +264,7 @@ pub fn named(protocol: Protocol, mut line: String) -> String {
 }
 
 /// Appends whose connection it is: `proxy(ann,10.0.0.9:143): `.
-fn push_proxied(line: &mut String, user: &[u8], backend: Option<BackendService>, name_of: NameOf) {
+fn push_proxied(line: &mut String, user: &[u8], backend: Option<BackendService>) {
     line.push_str("proxy(");
     push_shown(line, user);
     match backend.map(BackendService::released_form) {
@@ -277,7 +275,7 @@ fn push_proxied(line: &mut String, user: &[u8], backend: Option<BackendService>,
             push_number(line, backend.port());
         }
         // A string takes everything.
-        Some(backend) => _ = write!(line, ",{}", backend.named(name_of)),
+        Some(backend) => _ = write!(line, ",{}", BackendService::named(backend)),
         None => {}
     }
     line.push_str("): ");
@@ -285,10 +283,10 @@ fn push_proxied(line: &mut String, user: &[u8], backend: Option<BackendService>,
 
 /// What a backend or a service has said to somebody who does not prove to be the user. The code `[AUTH…]` is in front, also
 /// in protocols that have no such code: fail2ban must tell a wrong password from a limit.
-pub(crate) fn unproven(words: String) -> String {
+pub(crate) fn unproven(refusal: &Refusal, words: String) -> (Cause, String) {
     match words.starts_with("[AUTH") {
-        true => words,
-        false => format!("[AUTH] {words}"),
+        true => (Cause::of(refusal, &words), words),
+        false => (Cause::Credentials, format!("[AUTH] {words}")),
     }
 }
 
@@ -323,14 +321,9 @@ impl<'a> Who<'a> {
     }
 
     /// What has happened to a session: `proxy(ann,10.0.0.9:143): Disconnected by client: user=<ann>, …`.
-    pub fn at(
-        &self,
-        backend: BackendService,
-        name_of: NameOf,
-        event: fmt::Arguments<'_>,
-    ) -> String {
+    pub fn at(&self, backend: BackendService, event: fmt::Arguments<'_>) -> String {
         let mut line = String::with_capacity(USUAL);
-        push_proxied(&mut line, self.user, Some(backend), name_of);
+        push_proxied(&mut line, self.user, Some(backend));
         // A string takes everything.
         let _ = line.write_fmt(event);
         line.push_str(": ");

@@ -3,17 +3,15 @@
 //! An id is a hash of its name, so an entry is true for ever, and one table serves the whole process. Only the words of
 //! a message may depend on whether a name is in it.
 
-use std::borrow::Cow;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::net::IpAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use homing_wire::dns_name::DnsName;
 use homing_wire::identity::BackendId;
 use homing_wire::ip_text::{AddressShaped, ip_text};
-use homing_wire::name_text::{Identity, Named, replace_ids};
+use homing_wire::name_text;
 use homing_wire::script::ScriptBackend;
 use parking_lot::RwLock;
 
@@ -21,17 +19,19 @@ use parking_lot::RwLock;
 const MAX_NAMES: usize = 65_536;
 
 static NAMES: RwLock<BTreeMap<IpAddr, DnsName>> = RwLock::new(BTreeMap::new());
-/// Spares a tier of addresses the search for ids.
-static HAS_NAMES: AtomicBool = AtomicBool::new(false);
 
-/// From now on [`name_of`] knows this name.
+thread_local! {
+    static SEEN: RefCell<BTreeMap<IpAddr, DnsName>> = const { RefCell::new(BTreeMap::new()) };
+}
+
+/// From now on the id of this name displays as the name.
 pub fn learn(name: &DnsName) {
     let mut names = NAMES.write();
     if names.len() < MAX_NAMES {
         let id = BackendId::of_name(name).shape();
         names.entry(id).or_insert_with(|| name.clone());
     }
-    HAS_NAMES.store(true, Ordering::Release);
+    name_text::set_lookup(name_of);
 }
 
 /// The name that an id stands for. An address takes no lock, and a known name only once in each thread.
@@ -39,9 +39,6 @@ pub fn name_of(id: impl AddressShaped) -> Option<DnsName> {
     let id = id.shape();
     if !BackendId::new(id).is_named() {
         return None;
-    }
-    thread_local! {
-        static SEEN: RefCell<BTreeMap<IpAddr, DnsName>> = const { RefCell::new(BTreeMap::new()) };
     }
     let look_up = || NAMES.read().get(&id).cloned();
     let seen = SEEN.try_with(|seen| match seen.borrow_mut().entry(id) {
@@ -63,27 +60,19 @@ pub fn all() -> Vec<DnsName> {
     NAMES.read().values().cloned().collect()
 }
 
-/// A backend or a proxy as the log and the labels of metrics show it: by its name, if it has one.
-pub fn named(id: impl Identity) -> Named {
-    id.named(name_of)
-}
-
-/// Shows an operator a sentence or a document that ring or admin lines carry, and that has ids for that reason. Code
-/// that has the id itself uses [`named`].
-pub fn with_names(text: &str) -> Cow<'_, str> {
-    match HAS_NAMES.load(Ordering::Acquire) {
-        true => replace_ids(text, name_of),
-        false => Cow::Borrowed(text),
-    }
+/// Knows a name only during `work`, and only in this thread: a caller that may only read must not fill the table.
+pub fn assuming<T>(name: &DnsName, work: impl FnOnce() -> T) -> T {
+    let id = BackendId::of_name(name).shape();
+    name_text::set_lookup(name_of);
+    SEEN.with_borrow_mut(|seen| seen.insert(id, name.clone()));
+    let result = work();
+    SEEN.with_borrow_mut(|seen| seen.remove(&id));
+    result
 }
 
 /// What an operator's script is told about a backend that has this locator.
 pub fn for_script(backend: BackendId, locator: Option<IpAddr>) -> ScriptBackend {
     let name = name_of(backend);
-    let address = match (locator, &name) {
-        (Some(locator), _) => ip_text(locator),
-        (None, Some(name)) => name.to_string(),
-        (None, None) => ip_text(backend),
-    };
+    let address = locator.map_or_else(|| backend.to_string(), ip_text);
     ScriptBackend { address, name }
 }

@@ -5,6 +5,7 @@ use std::io::{self, IoSlice};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd, RawFd};
 use std::time::Duration;
 
+use homing_wire::name_text::decode_text;
 use homing_wire::wiping::Secret;
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -196,7 +197,7 @@ impl Channel {
         }
         if head.kind == Kind::Refused {
             let why = String::from_utf8_lossy(&payload).into_owned();
-            return Err(ChannelError::Refused(why));
+            return Err(ChannelError::Refused(decode_text(&why)));
         }
         Ok(Frame {
             kind: head.kind,

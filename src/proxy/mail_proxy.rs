@@ -8,7 +8,6 @@ use homing_core::registry::LoginScope;
 use homing_core::snapshot::Snapshot;
 use homing_mail::Protocol;
 use homing_mail::routed::RoutedProtocol;
-use homing_os::known_names::named;
 use homing_settings::SharedConfig;
 use homing_wire::metrics::{BACKENDS_MAX, Exposition, Kind};
 use homing_wire::traffic::NameSpellings;
@@ -165,10 +164,7 @@ impl MailProxy {
         let help = "Logins that wait for their turn at the backend, because of mail_backend_max_logins or mail_backend_wait.";
         out.family("homing_mail_backend_logins_waiting", Kind::Gauge, help);
         let waiting = waiting.into_iter().take(BACKENDS_MAX);
-        out.samples(
-            "backend",
-            waiting.map(|(backend, count)| (named(backend), count)),
-        );
+        out.samples("backend", waiting);
     }
 }
 

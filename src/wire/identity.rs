@@ -2,6 +2,7 @@
 //!
 //! An id has the shape of an address, since lines, state files and JSON have always shown it so. It converts to one only by
 //! name: `released_form` to write or store it, `default_locator` for one that has never been given another locator.
+//! `Display` is for operators: it shows the DNS name if the process knows one, so no key, line or file may use it.
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -10,13 +11,15 @@ use std::net::{AddrParseError, IpAddr, SocketAddr};
 use std::str::FromStr;
 
 use schemars::{JsonSchema, Schema, SchemaGenerator};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 use crate::dns_name::{DnsName, is_id_of_name};
-use crate::ip_text::{AddressShaped, ip_order};
+use crate::ip_text::{AddressShaped, ip_order, ip_text};
+use crate::name_text::{host_text, is_in_named, name_of};
 
 /// The identity of a proxy, which also gives its place in the ring. Two proxies may differ only in the port.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Deserialize)]
+#[serde(from = "SocketAddr")]
 pub struct MemberId {
     ip: IpAddr,
     port: u16,
@@ -38,7 +41,7 @@ impl MemberId {
         is_id_of_name(self.ip)
     }
 
-    /// The id as lines, stored data and the log show it. The proxy need not listen there.
+    /// The id as lines and stored data have it. The proxy need not listen there.
     pub const fn released_form(self) -> SocketAddr {
         SocketAddr::new(self.ip, self.port)
     }
@@ -48,6 +51,41 @@ impl MemberId {
         SocketAddr::new(self.ip, self.port)
     }
 }
+
+impl From<SocketAddr> for MemberId {
+    fn from(released_form: SocketAddr) -> MemberId {
+        MemberId::new(released_form.ip(), released_form.port())
+    }
+}
+
+impl fmt::Display for MemberId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        display_with_port(self.released_form(), f)
+    }
+}
+
+fn display_with_port(id: SocketAddr, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    match name_of(id.ip()) {
+        Some(name) => write!(f, "{name}:{}", id.port()),
+        None => fmt::Display::fmt(&id, f),
+    }
+}
+
+/// An id serialises in its released form, and inside [`crate::name_text::Named`] as it displays.
+macro_rules! serialize_ids {
+    ($($id:ty),*) => {$(
+        impl Serialize for $id {
+            fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+                match is_in_named() {
+                    true => serializer.collect_str(self),
+                    false => self.released_form().serialize(serializer),
+                }
+            }
+        }
+    )*};
+}
+
+serialize_ids!(MemberId, BackendId, BackendService);
 
 impl Ord for MemberId {
     /// IPv4 before IPv6, then address bytes, then the port.
@@ -64,7 +102,7 @@ impl PartialOrd for MemberId {
 
 /// The identity of a backend, which also gives its points on the hash ring. It is ordered, hashed, written and stored as
 /// the address that it is made of.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize)]
 #[serde(transparent)]
 pub struct BackendId(IpAddr);
 
@@ -90,9 +128,14 @@ impl BackendId {
         (BackendId::of_name(&name) == self).then_some(name)
     }
 
-    /// The id as lines, stored data and the log show it. The backend need not be there.
+    /// The id as lines and stored data have it. The backend need not be there.
     pub const fn released_form(self) -> IpAddr {
         self.0
+    }
+
+    /// The text of [`BackendId::released_form`] in lines and on the hash ring.
+    pub fn released_text(self) -> String {
+        ip_text(self.0)
     }
 
     /// Where the backend is until it is given another locator.
@@ -138,7 +181,7 @@ impl FromStr for BackendId {
 
 impl fmt::Display for BackendId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(&self.0, f)
+        f.pad(&host_text(self.0))
     }
 }
 
@@ -150,7 +193,7 @@ impl fmt::Debug for BackendId {
 
 /// One service of a backend: its id and a port. It is ordered, written and stored as a socket address, and cannot be
 /// dialled without the backend's locator.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize)]
 #[serde(transparent)]
 pub struct BackendService(SocketAddr);
 
@@ -175,7 +218,7 @@ impl BackendService {
         self.0.port()
     }
 
-    /// The service as stored data and the log show it. The backend need not be there.
+    /// The service as stored data has it. The backend need not be there.
     pub const fn released_form(self) -> SocketAddr {
         self.0
     }
@@ -197,7 +240,7 @@ impl FromStr for BackendService {
 
 impl fmt::Display for BackendService {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(&self.0, f)
+        display_with_port(self.0, f)
     }
 }
 

@@ -9,7 +9,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// An address, or an id that is written and ordered like one.
 pub trait AddressShaped: Copy {
-    /// The address whose text and order it has. Only for [`ip_text`] and [`ip_order`].
+    /// The address whose text and order it has. It need not lead anywhere.
     fn shape(self) -> IpAddr;
 }
 
@@ -23,8 +23,7 @@ impl AddressShaped for IpAddr {
 ///
 /// Same as Rust's `Display` but for IPv6 addresses that begin with exactly six zero groups: glibc
 /// writes their last 32 bits as a dotted quad (`::0.1.0.2`, where Rust writes `::1:2`).
-pub fn ip_text(ip: impl AddressShaped) -> String {
-    let ip = ip.shape();
+pub fn ip_text(ip: IpAddr) -> String {
     if let IpAddr::V6(v6) = ip {
         let groups = v6.segments();
         // A zero seventh group makes the run of zeros longer than six: `::5` has no dotted quad.

@@ -1,15 +1,16 @@
 //! Names in what operators write and read: the prefix `name:`, and the name in the place of an id.
 //!
-//! Code that has an id formats it by [`Identity::named`]. Ring and admin lines keep the ids, also inside their
-//! sentences and JSON documents. [`replace_ids`] makes such a text fit for an operator.
+//! An id displays as its name, so a message needs no further step. It serialises as the id, which lines and files need,
+//! except inside [`Named`]. Only [`decode_text`] searches text for ids.
 
-use std::borrow::Cow;
-use std::fmt;
-use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::cell::Cell;
+use std::net::{IpAddr, Ipv6Addr};
+use std::sync::OnceLock;
+
+use serde::{Serialize, Serializer};
 
 use crate::dns_name::{DnsName, InvalidName};
-use crate::identity::{BackendService, MemberId};
-use crate::ip_text::{AddressShaped, ip_text};
+use crate::ip_text::ip_text;
 
 /// Before a host name, it asks that the name be the identity.
 pub(crate) const PREFIX: &str = "name:";
@@ -28,63 +29,61 @@ pub fn with_prefix(name: &DnsName) -> String {
     format!("{PREFIX}{name}")
 }
 
-/// Finds the name behind an id. The pure crates hold no table of names, so their callers pass this lookup.
-pub type NameOf = fn(IpAddr) -> Option<DnsName>;
+static LOOKUP: OnceLock<fn(IpAddr) -> Option<DnsName>> = OnceLock::new();
 
-/// The id of a backend or a proxy, with or without a port.
-pub trait Identity: Copy {
-    /// The address-shaped id, and the port.
-    fn parts(self) -> (IpAddr, Option<u16>);
+/// Where ids appear as names.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Names {
+    Nowhere,
+    InText,
+    InTextAndData,
+}
 
-    /// The id for an operator: `NAME` or `NAME:PORT`. An address, or an id whose name is unknown, shows as on the wire.
-    fn named(self, name_of: NameOf) -> Named {
-        let (id, port) = self.parts();
-        let name = name_of(id);
-        Named { id, name, port }
+thread_local! {
+    /// Neither `Display` nor serde hands a context down to fields.
+    static NAMES: Cell<Names> = const { Cell::new(Names::InText) };
+}
+
+fn showing<T>(names: Names, work: impl FnOnce() -> T) -> T {
+    let outer = NAMES.replace(names);
+    let result = work();
+    NAMES.set(outer);
+    result
+}
+
+/// Displays ids in their released form during `work`, for text that proxies of different releases compare.
+pub fn with_released_ids<T>(work: impl FnOnce() -> T) -> T {
+    showing(Names::Nowhere, work)
+}
+
+/// Connects the process's table of names, which a pure crate cannot hold. Without one, as in the simulator, each id
+/// displays as lines have it. Only the first call counts.
+pub fn set_lookup(lookup: fn(IpAddr) -> Option<DnsName>) {
+    LOOKUP.get_or_init(|| lookup);
+}
+
+pub(crate) fn name_of(id: IpAddr) -> Option<DnsName> {
+    LOOKUP.get()?(id).filter(|_| NAMES.get() != Names::Nowhere)
+}
+
+/// The name or else the address of a host, for an id that a line gives as a plain address.
+pub fn host_text(id: IpAddr) -> String {
+    name_of(id).map_or_else(|| ip_text(id), |name| name.to_string())
+}
+
+/// A document for an operator: each id in it serialises as its name. A `serde_json::Value` has lost the types of its
+/// ids, so wrap a value before it goes into `json!`.
+pub struct Named<T>(pub T);
+
+impl<T: Serialize> Serialize for Named<T> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        showing(Names::InTextAndData, || self.0.serialize(serializer))
     }
 }
 
-impl<T: AddressShaped> Identity for T {
-    fn parts(self) -> (IpAddr, Option<u16>) {
-        (self.shape(), None)
-    }
-}
-
-impl Identity for SocketAddr {
-    fn parts(self) -> (IpAddr, Option<u16>) {
-        (self.ip(), Some(self.port()))
-    }
-}
-
-impl Identity for MemberId {
-    fn parts(self) -> (IpAddr, Option<u16>) {
-        self.released_form().parts()
-    }
-}
-
-impl Identity for BackendService {
-    fn parts(self) -> (IpAddr, Option<u16>) {
-        self.released_form().parts()
-    }
-}
-
-/// Displays an id as [`Identity::named`] describes.
-#[derive(Clone, Debug)]
-pub struct Named {
-    id: IpAddr,
-    name: Option<DnsName>,
-    port: Option<u16>,
-}
-
-impl fmt::Display for Named {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match (&self.name, self.port) {
-            (Some(name), Some(port)) => write!(f, "{name}:{port}"),
-            (Some(name), None) => name.fmt(f),
-            (None, Some(port)) => SocketAddr::new(self.id, port).fmt(f),
-            (None, None) => ip_text(self.id).fmt(f),
-        }
-    }
+/// Whether an id that is serialised now is part of a [`Named`].
+pub(crate) fn is_in_named() -> bool {
+    NAMES.get() == Names::InTextAndData
 }
 
 /// Whether a text may contain the id of a name.
@@ -92,16 +91,18 @@ pub fn may_have_id(text: &[u8]) -> bool {
     memchr::memmem::find(text, ID_START.as_bytes()).is_some()
 }
 
-/// Replaces each id that `name_of` knows by its name, and `[ID]:PORT` by `NAME:PORT`. A name needs no escapes, so JSON
-/// stays valid.
-pub fn replace_ids(text: &str, name_of: impl Fn(IpAddr) -> Option<DnsName>) -> Cow<'_, str> {
+/// Reads text that a released line carries: each known id becomes its name, and `[ID]:PORT` becomes `NAME:PORT`.
+///
+/// Only for the code that reads such a line: a sentence of another process, which may be 1.0.0, an audited command, a
+/// failover's record, a setting's value, or the list of unconfirmed proxies. Code that has the id displays it.
+pub fn decode_text(text: &str) -> String {
     let mut replaced = String::new();
     let mut copied = 0;
     for start in memchr::memmem::find_iter(text.as_bytes(), ID_START) {
         if start < copied {
             continue;
         }
-        let Some((length, name)) = leading_id(&text[start..], &name_of) else {
+        let Some((length, name)) = leading_id(&text[start..]) else {
             continue;
         };
         let before = &text[copied..start];
@@ -115,14 +116,11 @@ pub fn replace_ids(text: &str, name_of: impl Fn(IpAddr) -> Option<DnsName>) -> C
         }
         replaced.push_str(name.as_str());
     }
-    match copied {
-        0 => Cow::Borrowed(text),
-        _ => Cow::Owned(replaced + &text[copied..]),
-    }
+    replaced + &text[copied..]
 }
 
 /// The length and the name of the known id at the start of a text. A colon or a port may follow it.
-fn leading_id(text: &str, name_of: impl Fn(IpAddr) -> Option<DnsName>) -> Option<(usize, DnsName)> {
+fn leading_id(text: &str) -> Option<(usize, DnsName)> {
     let is_part = |byte: &u8| byte.is_ascii_hexdigit() || *byte == b':';
     let longest = text.bytes().take(MAX_ID).take_while(is_part).count();
     let is_end = |end: &usize| !text.as_bytes().get(*end).is_some_and(u8::is_ascii_hexdigit);
@@ -136,6 +134,7 @@ fn leading_id(text: &str, name_of: impl Fn(IpAddr) -> Option<DnsName>) -> Option
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::identity::{BackendId, MemberId};
     use proptest::prelude::*;
 
     const ID: &str = "100::9014:2144:928e:7362";
@@ -146,17 +145,18 @@ mod tests {
     }
 
     fn replaced(text: &str) -> String {
-        replace_ids(text, name_of).into_owned()
+        set_lookup(name_of);
+        decode_text(text)
     }
 
     #[test]
     fn a_value_and_its_text_on_the_wire_are_shown_alike() {
         for text in [ID, "100::1", "10.0.0.1", "2001:db8::1"] {
             let id: IpAddr = text.parse().unwrap();
-            assert_eq!(id.named(name_of).to_string(), replaced(text));
+            assert_eq!(replaced(text), BackendId::new(id).to_string());
             let proxy = MemberId::new(id, 9090);
             let on_the_wire = proxy.released_form().to_string();
-            assert_eq!(proxy.named(name_of).to_string(), replaced(&on_the_wire));
+            assert_eq!(proxy.to_string(), replaced(&on_the_wire));
         }
     }
 

@@ -1,16 +1,20 @@
-//! The texts of suspensions, bans and failovers in RECORD lines and state files.
+//! The texts of suspensions, bans, failovers and promotions in RECORD lines and state files.
 //!
 //! They read as sentences, but are a released format: other proxies and later runs decide by them.
 
 use std::fmt;
+use std::net::SocketAddr;
 
-use crate::identity::BackendId;
-use crate::ip_text::{ip_text, parse_lenient};
+use crate::identity::{BackendId, MemberId};
+use crate::ip_text::parse_lenient;
 
 const BY: &str = "; by ";
 const MIGRATION: &str = "migration from ";
 const WAS_BEHIND: &str = "although it was behind";
 const ALL_DOWN: &str = "all others were down";
+const PROMOTED: &str = "the standby is promoted";
+const RUNNING: &str = "running at ";
+const FAILED: &str = "failed: ";
 
 /// The reason of a suspension while an operator sets a home record.
 pub const CHANGE_OF_HOME: &str = "change of home";
@@ -99,7 +103,7 @@ pub enum FailoverCause {
 
 /// The text of a failover's record.
 pub fn failover_text(standby: BackendId, cause: FailoverCause) -> String {
-    let standby = ip_text(standby);
+    let standby = standby.released_text();
     match cause {
         FailoverCause::PrimariesDown => format!("{standby} took over, {ALL_DOWN}"),
         FailoverCause::Command => format!("{standby} took over by an operator's command"),
@@ -118,6 +122,40 @@ pub fn parse_failover(text: &str) -> Option<(BackendId, FailoverCause)> {
         _ => FailoverCause::Command,
     };
     Some((BackendId::new(standby), cause))
+}
+
+/// The state of a tag's storage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Promotion<'a> {
+    /// The command has succeeded for the primary, or has never run.
+    Primary,
+    /// The promote command has succeeded for the standby.
+    Standby,
+    /// This proxy runs the promote command, or is about to.
+    Running(MemberId),
+    /// The promote command has failed with this message. Neither side is known to be promoted.
+    Failed(&'a str),
+}
+
+impl<'a> Promotion<'a> {
+    /// Reverses [`Promotion::text`]. An unknown text counts as a failure, which keeps the tag closed.
+    pub fn parse(text: &'a str) -> Promotion<'a> {
+        match text.strip_prefix(RUNNING).map(str::parse::<SocketAddr>) {
+            Some(Ok(proxy)) => Promotion::Running(proxy.into()),
+            _ if text == PROMOTED => Promotion::Standby,
+            _ => Promotion::Failed(text.strip_prefix(FAILED).unwrap_or(text)),
+        }
+    }
+
+    /// The text of the tag's record. `None`: there is no record.
+    pub fn text(self) -> Option<String> {
+        match self {
+            Promotion::Primary => None,
+            Promotion::Standby => Some(PROMOTED.to_owned()),
+            Promotion::Running(proxy) => Some(format!("{RUNNING}{}", proxy.released_form())),
+            Promotion::Failed(why) => Some(format!("{FAILED}{why}")),
+        }
+    }
 }
 
 #[cfg(test)]

@@ -92,12 +92,17 @@ fn placed(list: &Backends, ring: &HashRing, hash: UserHash) -> String {
         .lookup(hash)
         .map(|slot| list.by_slot(slot).expect("a slot of the list"));
     backend
-        .map(|backend| ip_text(backend.id))
+        .map(|backend| backend.id.released_text())
         .unwrap_or_default()
 }
 
 fn points(list: &Backends) -> Vec<(u32, String)> {
-    let text_of = |slot| ip_text(list.by_slot(slot).expect("a slot of the list").id);
+    let text_of = |slot| {
+        list.by_slot(slot)
+            .expect("a slot of the list")
+            .id
+            .released_text()
+    };
     list.ring(TagId(0))
         .iter()
         .map(|(point, slot)| (point, text_of(slot)))
@@ -271,7 +276,7 @@ fn recorded_users_name_by_name() {
 #[test]
 fn recorded_addresses_print_alike() {
     for row in table("recorded_addresses.tsv").1 {
-        assert_eq!(ip_text(ip(&row[0])), row[1]);
+        assert_eq!(ip(&row[0]).released_text(), row[1]);
     }
 }
 

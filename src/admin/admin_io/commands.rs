@@ -174,7 +174,7 @@ impl AdminIo {
                 None => self.calls.get(&id).and_then(|call| call.invocation.clone()),
             },
         });
-        tracing::info!(target: AUDIT, "admin client {}", known_names::with_names(&entry.to_string()));
+        tracing::info!(target: AUDIT, "admin client {entry}");
         self.setup.daemon.ring.send(ring::Message::Audit(entry));
     }
 

@@ -3,7 +3,6 @@
 use std::cmp::Reverse;
 
 use crate::DaemonHandles;
-use homing_api::ring_report::proxy_name;
 use homing_api::rows;
 use homing_api::tier::{CertificateRow, LoginTime, ProxyReport, ProxyState};
 use homing_core::availability::Facts;
@@ -42,7 +41,7 @@ pub(super) fn make(daemon: &DaemonHandles) -> ProxyReport {
         spellings: mail.spellings(clock::mono()),
         unreachable: unreachable
             .into_iter()
-            .map(|(proxy, since)| (proxy_name(proxy), since.0))
+            .map(|(proxy, since)| (proxy.released_form().to_string(), since.0))
             .collect(),
         drain_operators: commands.drains().collect(),
         limit_warnings: mail

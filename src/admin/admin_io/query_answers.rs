@@ -15,6 +15,7 @@ use homing_proxy::registry::ListPosition;
 use homing_proxy::trace::TraceCommand;
 use homing_wire::admin::{MailSessionRow, User};
 use homing_wire::identity::BackendId;
+use homing_wire::name_text::with_released_ids;
 use homing_wire::ring::{MemberId, Query};
 
 /// Deliveries to one user that an answer has.
@@ -50,7 +51,8 @@ pub(super) fn answer(setup: &Setup, jobs: &Jobs, query: &Query, me: MemberId) {
 }
 
 fn settings(setup: &Setup) -> Vec<SettingInForce> {
-    let in_force = homing_settings::in_force(&setup.daemon.user_table.config().current());
+    let config = setup.daemon.user_table.config().current();
+    let in_force = with_released_ids(|| homing_settings::in_force(&config));
     let row = |setting: homing_settings::InForce| SettingInForce {
         name: setting.name,
         value: setting.value,

@@ -3,9 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use axum::http::StatusCode;
-
-use super::call::{Answer, Call, blocking, json, json_text};
+use super::call::{Answer, Call, blocking, json};
 use super::proxy::AdminCalls;
 use homing_api::Response;
 use homing_api::documents::{Backend, BackendHealth, Drain};
@@ -19,13 +17,12 @@ use homing_api::operator::{Conversation, Operation, restore};
 use homing_api::plan::{Change, PlanError};
 use homing_api::shares::Shares;
 use homing_api::verdict::Verdict;
-use homing_core::ip_text::{ip_order, ip_text};
+use homing_core::ip_text::ip_order;
 use homing_core::snapshot::Snapshot;
 use homing_core::times::Took;
 use homing_os::{clock, known_names};
 use homing_wire::admin::{Command, DrainRow, HealthRow, Host, Reply};
 use homing_wire::identity::BackendId;
-use homing_wire::name_text::replace_ids;
 
 pub(super) async fn list(call: Call) -> Answer {
     let limit = call.args.limit()?;
@@ -41,7 +38,7 @@ pub(super) async fn list(call: Call) -> Answer {
     let next = backends
         .last()
         .filter(|_| more)
-        .map(|backend| ip_text(backend.id));
+        .map(|backend| backend.id.to_string());
     let details = Details::gather(&call, &mut proxy, &all).await?;
     json(&doc::Backends {
         items: backends
@@ -176,22 +173,19 @@ pub(super) async fn plan(call: Call) -> Answer {
     let backends = vec![backend_id];
     let request = PlanChange { backends, change };
     let census = request.run(&mut call.proxy().await?).await?;
-    let planned = blocking(move || request.planned(census)).await?;
-    let planned = planned.map_err(|error| match error {
+    let plan = move || request.planned(census).map(|planned| json(&planned));
+    // The name may be new.
+    let planned = blocking(move || match explicit {
+        Some(name) => known_names::assuming(&name, plan),
+        None => plan(),
+    });
+    planned.await?.map_err(|error| match error {
         PlanError::UnknownBackend(backend_id) => {
             Problem::of_reply(Reply::NotFound, &subject(backend_id))
         }
         PlanError::OtherTag(..) => Problem::new(409, Fault::Client, error),
         PlanError::TooLarge(_) => Problem::new(422, Fault::Client, error),
-    })?;
-    // The name may be new. A caller that may only read must not fill the table of known names.
-    let name_of = |id| {
-        explicit
-            .clone()
-            .filter(|_| id == backend_id.released_form())
-    };
-    let document = serde_json::to_string(&planned).map_err(Problem::proxy)?;
-    json_text(StatusCode::OK, &replace_ids(&document, name_of))
+    })?
 }
 
 pub(super) async fn restore(call: Call) -> Answer {

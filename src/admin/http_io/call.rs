@@ -13,7 +13,6 @@ use super::proxy::AdminCalls;
 use homing_api::http::problem::MEDIA_TYPE;
 use homing_api::http::tokens::Role;
 use homing_api::http::{Arguments, Document, Problem};
-use homing_os::known_names::with_names;
 use homing_wire::audit::AdminClient;
 
 /// Who asks.
@@ -54,13 +53,7 @@ pub(super) fn respond(document: Document) -> Answer {
         true => StatusCode::ACCEPTED,
         false => StatusCode::OK,
     };
-    json_text(status, &document.json)
-}
-
-/// A document that is JSON already.
-pub(super) fn json_text(status: StatusCode, document: &str) -> Answer {
-    let body = with_names(document).into_owned();
-    Ok(text(status, "application/json", body))
+    Ok(text(status, "application/json", document.json))
 }
 
 /// A text of any media type.
@@ -83,7 +76,7 @@ pub(super) fn text(
 pub(super) fn problem(problem: &Problem) -> Response {
     let status = StatusCode::from_u16(problem.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let document = serde_json::to_string(problem).unwrap_or_default();
-    text(status, MEDIA_TYPE, with_names(&document).into_owned())
+    text(status, MEDIA_TYPE, document)
 }
 
 /// Does work that waits or takes long, on another thread.

@@ -55,22 +55,17 @@ impl HttpCredentials {
     }
 }
 
-fn unusable(setting: &'static str, what: String) -> Unusable {
-    Unusable { setting, what }
-}
-
 fn tokens_of(file: &Path) -> Result<Tokens, Unusable> {
     let name = file.display();
-    let bytes = read_secret(file).map_err(|error| unusable(TOKENS, format!("{name}: {error}")))?;
+    let bytes = read_secret(file).map_err(|error| Unusable::file(TOKENS, file, error))?;
     let mode = std::fs::metadata(file).map_or(0, |it| it.mode());
     if mode & 0o007 != 0 && !is_mounted_secret(file) {
-        let what = format!("{name}: all local users can access it: chmod o-rwx {name}");
-        return Err(unusable(TOKENS, what));
+        let what = format!("all local users can access it: chmod o-rwx {name}");
+        return Err(Unusable::file(TOKENS, file, what));
     }
-    let tokens =
-        Tokens::parse(&bytes).map_err(|fault| unusable(TOKENS, format!("{name}: {fault}")))?;
+    let tokens = Tokens::parse(&bytes).map_err(|fault| Unusable::file(TOKENS, file, fault))?;
     match tokens.is_empty() {
-        true => Err(unusable(TOKENS, format!("{name}: no token in it"))),
+        true => Err(Unusable::file(TOKENS, file, "no token in it")),
         false => Ok(tokens),
     }
 }
@@ -85,5 +80,9 @@ fn tls_of(key: CertifiedKey) -> Result<ServerConfigs, Unusable> {
         config.alpn_protocols = vec![b"http/1.1".to_vec()];
         Ok(config)
     };
-    ServerConfigs::new(configure).map_err(|error| unusable(CERT, error.to_string()))
+    ServerConfigs::new(configure).map_err(|error| Unusable {
+        setting: CERT,
+        what: error.to_string(),
+        source: None,
+    })
 }

@@ -12,7 +12,6 @@ use homing_api::operator::Conversation;
 use homing_api::rows;
 use homing_core::stats::{Counted, Stats};
 use homing_os::clock;
-use homing_os::known_names::name_of;
 use homing_wire::admin::Command;
 use homing_wire::metrics::{Exposition, Format, Kind};
 
@@ -62,13 +61,13 @@ pub(super) async fn scrape(call: &Call, format: Format) -> Result<String, Proble
             .user_table
             .counted_per_backend(snapshot.backends.len());
         metrics::verdict::write_metrics(verdict.as_deref(), out);
-        metrics::logins::write_metrics(&logins, verdict.as_deref(), name_of, out);
+        metrics::logins::write_metrics(&logins, verdict.as_deref(), out);
         counted.write_metrics(out);
         app.daemon.user_table.failures.lock().write_metrics(out);
         write_user_table(&app, out);
-        metrics::backends::write_metrics(&rows::hosts(&snapshot, &users), &drains, name_of, out);
-        metrics::health::write_metrics(&health, name_of, out);
-        metrics::ring::write_metrics(&snapshot, &peers, name_of, out);
+        metrics::backends::write_metrics(&rows::hosts(&snapshot, &users), &drains, out);
+        metrics::health::write_metrics(&health, out);
+        metrics::ring::write_metrics(&snapshot, &peers, out);
         app.daemon.ring_history.lock().counts().write_metrics(out);
         app.daemon.mail.write_metrics(out);
         app.daemon.user_map.write_metrics(out);

@@ -96,7 +96,7 @@ impl Backend {
     pub fn of(backend: &Host, shares: &Shares<'_>) -> Backend {
         let tenth = |users: f64| (users * 10.0).round() / 10.0;
         Backend {
-            address: ip_text(backend.id),
+            address: backend.id.to_string(),
             locator: backend.locator.map(ip_text),
             tag: lossy(&backend.tag),
             weight: backend.weight,
@@ -138,10 +138,10 @@ impl UserLocation {
         UserLocation {
             user: user.to_owned(),
             tag: lossy(tag),
-            current: row.current.map(|it| ip_text(it.0)),
+            current: row.current.map(|it| it.0.to_string()),
             expires: row.current.and_then(|it| stamp(it.1)),
-            hashed: row.hashed.map(ip_text),
-            initial_config: row.initial.map(ip_text),
+            hashed: row.hashed.map(|id| id.to_string()),
+            initial_config: row.initial.map(|id| id.to_string()),
         }
     }
 }
@@ -165,7 +165,7 @@ impl Mapped {
         Mapped {
             user,
             hash: row.hash,
-            backend: ip_text(row.backend),
+            backend: row.backend.to_string(),
             expires: row.expires,
         }
     }
@@ -233,7 +233,7 @@ impl Drain {
             .map(|it| it.users);
         let leaving = row.filter(|it| it.state == "draining").zip(left);
         Drain {
-            address: ip_text(backend),
+            address: backend.to_string(),
             state: row.map(|it| it.state.clone()),
             rate: row.map(|it| it.rate),
             users_moved: row.map(|it| it.moved),
@@ -322,7 +322,7 @@ impl Why {
                 true => "serves the tag since a failover",
                 false => "gets users only when all other backends of the tag are down",
             };
-            let text = format!("{} ({}), {duty}", ip_text(it.id), state(it.down));
+            let text = format!("{} ({}), {duty}", it.id, state(it.down));
             ("standby".to_owned(), text)
         }));
         let backend = host_of(row, backends);
@@ -330,13 +330,13 @@ impl Why {
             user: whom.user.to_owned(),
             hash: whom.hash,
             tag: lossy(whom.tag),
-            current: row.current.map(|it| ip_text(it.0)),
+            current: row.current.map(|it| it.0.to_string()),
             current_state: backend.map(|backend| state(backend.down).to_owned()),
             current_weight: backend.map(|backend| backend.weight),
             expires: row.current.map(|it| it.1),
             last_refresh: refreshed.or_else(computed),
-            hashed: row.hashed.map(ip_text),
-            initial_config: row.initial.map(ip_text),
+            hashed: row.hashed.map(|id| id.to_string()),
+            initial_config: row.initial.map(|id| id.to_string()),
             reason: reason(row, rings.place(whom.tag, whom.hash), backends).to_owned(),
             extra: facts,
             failures: Vec::new(),

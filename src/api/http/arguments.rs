@@ -12,7 +12,6 @@ use super::problem::Problem;
 use super::routes::Route;
 use crate::requests::ApiRequest;
 use homing_core::Wall;
-use homing_core::ip_text::ip_text;
 use homing_core::snapshot::Snapshot;
 use homing_core::user_hash::cut_master_user;
 use homing_mail::name::{Rules, hashed};
@@ -156,7 +155,7 @@ impl Arguments {
         for (field, text) in self.path.iter().chain(&self.query) {
             let is_backend = matches!(field.as_str(), "address" | "backend");
             let text = match is_backend && address(text).is_err() {
-                true => ip_text(self.known_backend(text)?),
+                true => self.known_backend(text)?.released_text(),
                 false => text.clone(),
             };
             let value = match field.as_str() {

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use homing_core::ip_text::ip_text;
 use homing_core::snapshot::{BackendState, BackendView, Snapshot};
 use homing_wire::health::{Kind, Mark, MarkLine};
 use homing_wire::identity::BackendId;
@@ -29,9 +28,9 @@ pub fn changes(
         snapshot.backends.iter().flatten().find(|it| it.id == id)
     }
     let mut changes: BTreeMap<Change, Vec<String>> = BTreeMap::new();
-    let mut add = |level, verb, what, id| {
+    let mut add = |level, verb, what, id: BackendId| {
         let change = Change { level, verb, what };
-        changes.entry(change).or_default().push(ip_text(id));
+        changes.entry(change).or_default().push(id.to_string());
     };
     for backend in now.backends.iter().flatten() {
         let (id, shown) = (backend.id, backend.shown);

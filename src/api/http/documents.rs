@@ -14,6 +14,7 @@ use homing_core::DelayReason;
 use homing_core::lookup::Socket;
 use homing_core::stats::{LoginTimes, Stats};
 use homing_wire::admin::{FailureRow, HealthRow, Peer};
+use homing_wire::name_text::Named;
 
 /// The body of a successful response.
 pub struct Document {
@@ -26,7 +27,7 @@ pub struct Document {
 impl Document {
     /// A document with the status 200.
     pub fn new(content: &impl Serialize) -> Result<Document, Problem> {
-        let json = serde_json::to_string(content)
+        let json = serde_json::to_string(&Named(content))
             .map_err(|error| Problem::proxy(format!("a document cannot be written: {error}")))?;
         Ok(Document {
             json,

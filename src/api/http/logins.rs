@@ -1,7 +1,5 @@
 //! The documents about logins: whether everybody can log in.
 
-use std::net::SocketAddr;
-
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -83,19 +81,17 @@ pub struct Fencing {
     /// Proxies that serve without a lease: older ones, and those with fencing off. They make the promise void.
     #[serde(rename = "directors_unfenced")]
     #[schemars(with = "Vec<String>")]
-    pub proxies_unfenced: Vec<SocketAddr>,
+    pub proxies_unfenced: Vec<MemberId>,
 }
 
 impl Fencing {
     fn of(status: &FencingStatus) -> Fencing {
-        let address = |proxy: &MemberId| proxy.released_form().to_string();
-        let unfenced = status.unfenced.iter();
         Fencing {
             lease_seconds: status.lease_secs,
             proxies_present: status.present,
-            proxies_awaited: status.awaited.iter().map(address).collect(),
+            proxies_awaited: status.awaited.iter().map(MemberId::to_string).collect(),
             moves_held: status.held_moves,
-            proxies_unfenced: unfenced.map(|proxy| proxy.released_form()).collect(),
+            proxies_unfenced: status.unfenced.clone(),
         }
     }
 }
@@ -184,7 +180,7 @@ impl Logins {
             proxies: facts.ring.proxies,
             proxies_heard: facts.ring.proxies.saturating_sub(missing),
             proxies_missing: facts.ring.missing.clone(),
-            proxies_refusing: refusing.map(|id| id.released_form().to_string()).collect(),
+            proxies_refusing: refusing.map(|id| id.to_string()).collect(),
             excluded: facts.ring.split.is_excluded,
             proxies_left: facts.ring.absent.clone(),
             votes_missing: facts.no_quorum.map_or(0, |it| it.needed - it.votes),

@@ -4,7 +4,8 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use super::addresses::cursor_address;
 use super::problem::Problem;
-use homing_core::ip_text::{ip_order, ip_text};
+use homing_core::ip_text::ip_order;
+use homing_wire::name_text::host_text;
 
 /// Behind the row of that number of those with this address.
 pub type Cursor = (IpAddr, usize);
@@ -56,7 +57,7 @@ impl Wanted {
         let more = numbered.len() > self.limit;
         numbered.truncate(self.limit);
         let last = numbered.last().filter(|_| more);
-        let next = last.map(|((ip, number), _)| format!("{}-{number}", ip_text(*ip)));
+        let next = last.map(|((ip, number), _)| format!("{}-{number}", host_text(*ip)));
         (numbered.into_iter().map(|(_, row)| row).collect(), next)
     }
 }

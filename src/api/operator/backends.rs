@@ -16,7 +16,6 @@ use crate::http::addresses::{explicit_name, listed_name};
 use crate::http::{Arguments, Document, Problem};
 use crate::in_service::{left_without, tags_in_service};
 use crate::names::WrittenName;
-use homing_core::ip_text::ip_text;
 use homing_wire::admin::{Command, DrainRow, MAX_WEIGHT, Reply, Weight};
 use homing_wire::identity::BackendId;
 
@@ -194,7 +193,7 @@ pub fn warnings(replies: &[Done]) -> impl Iterator<Item = String> {
 
 /// How a [`Problem`] names a backend.
 pub fn subject(backend: BackendId) -> String {
-    format!("backend {}", ip_text(backend))
+    format!("backend {backend}")
 }
 
 /// Rejects a weight above [`MAX_WEIGHT`].
@@ -219,7 +218,7 @@ async fn change<C: Conversation>(
         Err(_) => Vec::new(),
     };
     Ok(Done {
-        address: ip_text(backend),
+        address: backend.to_string(),
         ended,
         tags_without_backend: left.iter().map(|tag| lossy(tag)).collect(),
     })

@@ -12,7 +12,6 @@ use super::drain::users_of;
 use super::sessions::{Ended, end_sessions};
 use crate::Response;
 use crate::http::{Arguments, Document, Problem};
-use homing_core::ip_text::ip_text;
 use homing_wire::admin::{Command, Host, Whose};
 use homing_wire::identity::BackendId;
 
@@ -136,7 +135,7 @@ impl Flush {
             None => Some(rows.iter().map(|row| row.users).sum()),
         };
         Flushed {
-            address: backend.map(ip_text),
+            address: backend.map(|id| id.to_string()),
             users_before: users(&self.before),
             users_after: users(&self.after),
             ended: self.ended.clone(),

@@ -5,7 +5,6 @@ use serde::{Deserialize, Serialize};
 
 use super::{Conversation, Operation};
 use crate::plan::{self, Census, Change, Plan, PlanError};
-use homing_core::ip_text::ip_text;
 use homing_wire::identity::BackendId;
 
 /// Counts the users that a change would move. Changes nothing.
@@ -52,7 +51,7 @@ impl PlanChange {
     pub fn planned(&self, reply: Result<Census, PlanError>) -> Result<PlannedChange, PlanError> {
         Ok(PlannedChange {
             change: self.change.word(),
-            addresses: self.backends.iter().copied().map(ip_text).collect(),
+            addresses: self.backends.iter().map(BackendId::to_string).collect(),
             weight: self.change.weight(),
             plan: plan::plan(&reply?)?,
         })

@@ -12,7 +12,6 @@ use crate::Response;
 use crate::dump::{Dump, Step, independent, with_operators_weights};
 use crate::http::{Arguments, Document, Problem};
 use crate::requests::ApiError;
-use homing_core::ip_text::ip_text;
 use homing_wire::admin::{Command, HealthRow, Host, RemovedHost, Reply};
 
 /// One difference between a dump and a proxy.
@@ -130,7 +129,7 @@ pub async fn restore<C: Concurrent, F: Future<Output = Result<C, C::Fault>>>(
                 (_, reply) => reply,
             };
             restored.steps.push(Difference {
-                address: ip_text(step.backend()),
+                address: step.backend().to_string(),
                 step: step.to_string(),
                 reply: tell(step, reply)?,
             });

@@ -11,9 +11,9 @@ use super::sessions::Ended;
 use crate::http::{Arguments, Document, Problem};
 use crate::names::WrittenName;
 use crate::requests::NameDirector;
-use homing_core::ip_text::ip_text;
 use homing_wire::admin::Command;
 use homing_wire::identity::MemberId;
+use homing_wire::name_text::host_text;
 use homing_wire::named_member::NamedMember;
 
 /// Adds a proxy to the ring, or removes it.
@@ -67,7 +67,7 @@ impl Operation for ChangeProxy {
             return Err(proxy.unexpected(&what));
         }
         let (ip, address) = match &self.proxy {
-            ProxyAddress::Ip(ip) => (*ip, ip_text(*ip)),
+            ProxyAddress::Ip(ip) => (*ip, host_text(*ip)),
             ProxyAddress::Name(WrittenName(name)) => (
                 MemberId::of_name(name, 0).released_form().ip(),
                 name.to_string(),

@@ -11,6 +11,7 @@ use super::conversation::Conversation;
 use crate::Response;
 use homing_wire::admin::{Command, Misplaced, Reply, Whose};
 use homing_wire::identity::BackendId;
+use homing_wire::name_text::decode_text;
 
 /// Between two counts, at first; each takes Dovecot a list of all sessions, so it doubles up to the longest.
 pub(super) const FIRST_PAUSE: Duration = Duration::from_millis(100);
@@ -134,7 +135,9 @@ pub async fn unconfirmed<C: Conversation>(proxy: &mut C) -> Result<Option<Vec<St
         return Ok(None);
     }
     Ok(match proxy.ask(&Command::Confirmations).await? {
-        Response::Unconfirmed(proxies) => Some(proxies),
+        Response::Unconfirmed(proxies) => {
+            Some(proxies.iter().map(|proxy| decode_text(proxy)).collect())
+        }
         Response::Status(Reply::Ok) => Some(Vec::new()),
         _ => None,
     })

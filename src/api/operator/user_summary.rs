@@ -11,7 +11,6 @@ use crate::plan::ListTooLarge;
 use crate::requests::{ApiError, RingWhy};
 use crate::ring_report::{RingFailure, RingReport};
 use homing_core::Wall;
-use homing_core::ip_text::ip_text;
 use homing_core::words::{counted, rough_duration};
 use homing_mail::routed::RoutedProtocol;
 
@@ -121,7 +120,7 @@ fn state(user: &str, places: &[Why], report: &RingReport) -> String {
         .iter()
         .map(|session| &session.row)
         .filter(|row| is_login(&row.protocol));
-    let mut backends = Vec::from_iter(logins.map(|row| ip_text(row.backend)));
+    let mut backends = Vec::from_iter(logins.map(|row| row.backend.to_string()));
     let sessions = counted(backends.len(), "session");
     backends.sort();
     backends.dedup();

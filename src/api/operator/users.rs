@@ -15,7 +15,6 @@ use super::user_summary::is_login;
 use crate::Response;
 use crate::documents::lossy;
 use crate::http::{Arguments, Document, Problem};
-use homing_core::ip_text::ip_text;
 use homing_wire::admin::{Command, MailSessionRow, Reply, TextArg, User, Whose};
 use homing_wire::identity::BackendId;
 
@@ -112,8 +111,8 @@ impl Operation for MoveUser {
             user: self.user.clone(),
             hash: self.hash,
             tag: lossy(&tag),
-            from: row.current.map(|(backend, _)| ip_text(backend)),
-            to: ip_text(backend),
+            from: row.current.map(|(backend, _)| backend.to_string()),
+            to: backend.to_string(),
             fixed_at: match ended.reply {
                 Response::OK if !self.dry_run => fixed(proxy, &self.user, backend).await,
                 _ => Vec::new(),
@@ -160,7 +159,7 @@ async fn fixed<C: Conversation>(proxy: &mut C, user: &str, backend: BackendId) -
     };
     let rows = rows.unwrap_or_default().into_iter();
     let fixed = rows.filter(|row| row.is_fixed && row.backend != backend);
-    let mut backends: Vec<String> = fixed.map(|row| ip_text(row.backend)).collect();
+    let mut backends: Vec<String> = fixed.map(|row| row.backend.to_string()).collect();
     backends.sort();
     backends
 }

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize, Serializer};
 use crate::documents::lossy;
 use homing_core::backends::MAX_POINTS;
 use homing_core::hash_ring::HashRing;
-use homing_core::ip_text::{ip_order, ip_text};
+use homing_core::ip_text::ip_order;
 use homing_core::{BackendSlot, UserHash};
 use homing_wire::admin::{Host, PairRole, ip_json};
 use homing_wire::identity::BackendId;
@@ -70,10 +70,10 @@ impl Change {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum PlanError {
     /// The backend is not in the list.
-    #[error("{}: doesn't exist: `homing status` shows the backends", ip_text(*.0))]
+    #[error("{0}: doesn't exist: `homing status` shows the backends")]
     UnknownBackend(BackendId),
     /// The backend has this other tag.
-    #[error("{ip} has the tag '{1}', which cannot be changed", ip = ip_text(*.0))]
+    #[error("{0} has the tag '{1}', which cannot be changed")]
     OtherTag(BackendId, String),
     /// No proxy would take the list.
     #[error(transparent)]

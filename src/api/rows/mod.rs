@@ -9,7 +9,7 @@ use hdrhistogram::Histogram;
 use super::last_command::{LastCommand, LastCommands};
 use homing_core::availability::{Availability, CanLogIn};
 use homing_core::failures::Kept;
-use homing_core::ip_text::{ip_order, ip_text};
+use homing_core::ip_text::ip_order;
 use homing_core::lookup::Socket;
 use homing_core::ring::{DrainState, Draining, Report, RingView, Whereabouts};
 use homing_core::snapshot::{BackendView, Snapshot};
@@ -192,7 +192,7 @@ pub fn health(
             took_p99_us: row.took.as_ref().map(|it| it.p99),
             login_us: login.map(|it| it.last),
             login_p99_us: login.map(|it| it.p99),
-            order: command.map(|last| last.entry.command.to_string()),
+            order: command.map(|last| last.entry.command.encode().to_owned()),
             ordered_by: command.map(LastCommand::sender),
             ordered_at: command.map(|last| last.at.0),
         }
@@ -229,11 +229,11 @@ pub fn facts(hash: UserHash, known: Option<&Whereabouts>, failed: u64) -> Vec<Fa
     };
     facts.push(("state", state.to_owned()));
     if let Some((moving, seconds)) = &known.moving {
-        let from = moving.old.map_or_else(String::new, ip_text);
+        let from = moving.old.map_or_else(String::new, |id| id.to_string());
         facts.push(("move", moving.state.to_string()));
         facts.push(("moving seconds", seconds.to_string()));
         facts.push(("moves from", from));
-        facts.push(("moves to", ip_text(moving.new)));
+        facts.push(("moves to", moving.new.to_string()));
         let by = if moving.ours {
             "this director"
         } else {
@@ -244,7 +244,7 @@ pub fn facts(hash: UserHash, known: Option<&Whereabouts>, failed: u64) -> Vec<Fa
     if let Some(entry) = known.entry {
         facts.push(("refreshed", entry.stamp().0.to_string()));
         let decider = match known.decider {
-            Some(id) => id.released_form().to_string(),
+            Some(id) => id.to_string(),
             None => "this director".to_owned(),
         };
         facts.push(("decided by", decider));
@@ -271,9 +271,7 @@ pub fn drains(drains: &[Draining]) -> Vec<DrainRow> {
         weight: drain.weight,
         begun: drain.begun.0,
         // One without others has no port.
-        proxy: Some(drain.proxy)
-            .filter(|it| it.released_form().port() != 0)
-            .map(|it| it.released_form()),
+        proxy: Some(drain.proxy).filter(|it| it.released_form().port() != 0),
         until: drain.until.map(|until| until.0),
     };
     drains.iter().map(row).collect()

@@ -10,7 +10,6 @@ use super::proxy_report::{ProxyReport, ProxyState};
 use super::stop::stop_obstacles;
 use crate::ring_report::{NoAnswer, RingDelivery, RingFailure, Unanswered};
 use homing_core::availability::spelling_warning;
-use homing_core::ip_text::ip_text;
 use homing_wire::identity::BackendId;
 use homing_wire::traffic::{BackendTraffic, ConsumerTraffic, NameSpellings, TrafficCounts};
 
@@ -99,10 +98,10 @@ pub struct SilentProxy {
 }
 
 /// The traffic of one backend, at all proxies.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct BackendSummary {
     /// The backend's address, or its name.
-    pub backend: String,
+    pub backend: BackendId,
     /// The traffic of all protocols.
     pub traffic: TrafficSummary,
     /// The traffic of each protocol that the backend has served.
@@ -207,10 +206,10 @@ impl TierReport {
             .find(|summary| summary.proxy == self.asked)
     }
 
-    /// The summary of one backend. `None`: the backend has had no traffic.
-    pub fn backend(&self, backend: BackendId) -> Option<&BackendSummary> {
-        let name = ip_text(backend);
-        self.backends.iter().find(|summary| summary.backend == name)
+    /// The summary of one backend, which is empty if the backend has had no traffic.
+    pub fn backend(&self, id: BackendId) -> BackendSummary {
+        let summary = self.backends.iter().find(|summary| summary.backend == id);
+        summary.cloned().unwrap_or_else(|| without_traffic(&id))
     }
 
     fn add_proxy(&mut self, proxy: String, report: ProxyReport) {
@@ -259,6 +258,16 @@ fn silent_proxy<'r>(
     }
 }
 
+fn without_traffic(backend: &BackendId) -> BackendSummary {
+    BackendSummary {
+        backend: *backend,
+        traffic: TrafficSummary::default(),
+        protocols: Vec::new(),
+        login_p99_us: None,
+        drained_by: None,
+    }
+}
+
 fn join_backends<'r>(reports: impl Iterator<Item = &'r ProxyReport>) -> Vec<BackendSummary> {
     let mut backends = BTreeMap::<BackendId, BackendSummary>::new();
     let mut protocols = BTreeMap::<(BackendId, &str), TrafficSummary>::new();
@@ -267,7 +276,7 @@ fn join_backends<'r>(reports: impl Iterator<Item = &'r ProxyReport>) -> Vec<Back
             if let Some(backend) = row.backend {
                 backends
                     .entry(backend)
-                    .or_default()
+                    .or_insert_with_key(without_traffic)
                     .traffic
                     .add(row, report.traffic.seconds);
                 protocols
@@ -277,26 +286,28 @@ fn join_backends<'r>(reports: impl Iterator<Item = &'r ProxyReport>) -> Vec<Back
             }
         }
         for time in &report.login_times {
-            let highest = &mut backends.entry(time.backend).or_default().login_p99_us;
+            let highest = &mut backends
+                .entry(time.backend)
+                .or_insert_with_key(without_traffic)
+                .login_p99_us;
             *highest = Some(time.p99_us).max(*highest);
         }
         for (backend, operator) in &report.drain_operators {
-            backends.entry(*backend).or_default().drained_by = Some(operator.clone());
+            backends
+                .entry(*backend)
+                .or_insert_with_key(without_traffic)
+                .drained_by = Some(operator.clone());
         }
     }
     for ((backend, protocol), traffic) in protocols {
         let protocol = protocol.to_owned();
         backends
             .entry(backend)
-            .or_default()
+            .or_insert_with_key(without_traffic)
             .protocols
             .push(ProtocolSummary { protocol, traffic });
     }
-    let named = |(backend, summary)| BackendSummary {
-        backend: ip_text(backend),
-        ..summary
-    };
-    backends.into_iter().map(named).collect()
+    backends.into_values().collect()
 }
 
 fn join_consumers<'r>(

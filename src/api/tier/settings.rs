@@ -1,9 +1,10 @@
 //! The configuration in force at all proxies, and where they differ.
 
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::ring_report::Unanswered;
+use homing_wire::name_text::decode_text;
 
 /// Asks all proxies for their configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -19,16 +20,22 @@ pub struct ListTierSettings {
 pub struct SettingInForce {
     /// See [`TierSetting::name`].
     pub name: String,
-    /// The value as it would be written.
+    /// The value as it would be written. The line has ids for names.
+    #[serde(deserialize_with = "decode_value")]
     pub value: String,
     /// Whether that is the default.
     pub is_default: bool,
+}
+
+fn decode_value<'de, D: Deserializer<'de>>(json: D) -> Result<String, D::Error> {
+    String::deserialize(json).map(|value| decode_text(&value))
 }
 
 /// One value of a setting.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SettingValue {
     /// The value as it would be written; empty for none.
+    #[serde(deserialize_with = "decode_value")]
     pub value: String,
     /// The proxies that have the value.
     pub proxies: Vec<String>,

@@ -30,7 +30,6 @@ use homing_dial::backend::UpstreamError;
 use homing_mail::health_check::Protocol;
 use homing_os::clock;
 use homing_os::driver::{self, Event, take_turns};
-use homing_os::known_names::named;
 use homing_os::mailbox::Mailbox;
 use homing_os::random;
 use homing_os::sandbox::{self, Files};
@@ -537,7 +536,7 @@ impl Worker {
         self.warn(|| {
             format!(
                 "health: backend {} cannot be checked: {error}",
-                named(probe.backend)
+                probe.backend
             )
         });
         self.health.not_probed(probe, why);

@@ -10,7 +10,6 @@ use std::os::fd::OwnedFd;
 use std::time::Duration;
 
 use homing_mail::Secret;
-use homing_os::known_names::named;
 use socket2::SockRef;
 
 use super::Worker;
@@ -243,22 +242,19 @@ impl Worker {
         let Some(ring_view) = &self.ring_view else {
             return Err(String::new());
         };
-        let name = named(id);
         if id == ring_view.me {
-            return Err(format!("it says that it is {name}, which is this proxy"));
+            return Err(format!("it says that it is {id}, which is this proxy"));
         }
         if let Some(listed) = ring_view.member_names.get(&id) {
             let subject = Subject::Name(listed.clone());
             return match conn.end.peer_certificate() {
                 Some(certificate) if subject.is_named_by(certificate) => Ok(()),
-                _ => Err(format!(
-                    "it says that it is {name}, and proves another name"
-                )),
+                _ => Err(format!("it says that it is {id}, and proves another name")),
             };
         }
         if id.is_named() || ring_view.host_of(id) != Some(conn.peer) {
             return Err(format!(
-                "it says that it is {name}, which is not in the setting proxies"
+                "it says that it is {id}, which is not in the setting proxies"
             ));
         }
         Ok(())
@@ -362,10 +358,7 @@ impl Worker {
             self.setup.member_names.connection_failed(id, host);
         }
         if !std::mem::replace(&mut out.complained, true) {
-            let name = named(SocketAddr::new(
-                id.released_form().ip(),
-                self.setup.port.unwrap_or(0),
-            ));
+            let name = MemberId::new(id.released_form().ip(), self.setup.port.unwrap_or(0));
             self.warn(|| format!("health: proxy {name} does not get our votes: {why}"));
         }
     }
@@ -424,8 +417,7 @@ impl Worker {
         }
         if out.read_greeting(id, &plain)? {
             if std::mem::take(&mut out.complained) {
-                let name = named(id);
-                tracing::info!("health: proxy {name} gets our votes");
+                tracing::info!("health: proxy {id} gets our votes");
             }
             self.tell(id);
         }
@@ -483,7 +475,6 @@ impl Outgoing {
                     greeted = true;
                 }
                 Ok((_, me)) => {
-                    let me = named(me);
                     wrong = Some(format!("it says that it is {me}"));
                 }
                 Err(error) => wrong = Some(error.to_string()),

@@ -5,7 +5,6 @@ use crate::messages::ring;
 use homing_core::health::Step;
 use homing_core::ring::{Level, Request, Ticket, TierCommand};
 use homing_core::{Wall, say};
-use homing_os::known_names::{named, with_names};
 
 impl Worker {
     /// Carries out a step. Waits for nothing: results arrive as messages, or show in the list of backends.
@@ -29,7 +28,7 @@ impl Worker {
             .lock()
             .say(level, cause, text, wall, self.now);
         if let Some(more) = limit.allow(self.now) {
-            say!(level, with_names(text), more);
+            say!(level, text, more);
         }
     }
 
@@ -53,17 +52,17 @@ impl Worker {
 /// A request as an operator would type it.
 fn in_words(request: &Request) -> String {
     match request {
-        Request::Command(TierCommand::Down(backend)) => format!("down {}", named(*backend)),
-        Request::Command(TierCommand::Up(backend)) => format!("up {}", named(*backend)),
+        Request::Command(TierCommand::Down(backend)) => format!("down {backend}"),
+        Request::Command(TierCommand::Up(backend)) => format!("up {backend}"),
         Request::Command(TierCommand::UpdateBackend {
             backend,
             weight: Some(weight),
             ..
-        }) => format!("update {} {weight}", named(*backend)),
+        }) => format!("update {backend} {weight}"),
         Request::ResetUsers {
             backend: Some(backend),
             ..
-        } => format!("flush {}", named(*backend)),
+        } => format!("flush {backend}"),
         other => format!("{other:?}"),
     }
 }

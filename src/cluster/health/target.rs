@@ -148,10 +148,12 @@ fn client(check: &HealthCheck) -> Result<Arc<Inspector>, SetupError> {
     };
     match (&check.tls_ca, check.tls_verify) {
         (Some(file), true) => {
-            let fault = |what: &dyn std::fmt::Display| SetupError::file("tls_ca", file, what);
-            let authorities = certificates(file).map_err(|error| fault(&error))?;
+            let authorities =
+                certificates(file).map_err(|error| SetupError::file("tls_ca", file, error))?;
             with(Some(authorities)).map_err(|error| match error {
-                SetupError::NoAuthority => fault(&"none of its certificates can be used"),
+                SetupError::NoAuthority => {
+                    SetupError::file("tls_ca", file, "none of its certificates can be used")
+                }
                 other => other,
             })
         }

@@ -196,10 +196,7 @@ impl Driver {
 }
 
 fn who(id: Option<MemberId>) -> String {
-    id.map_or_else(
-        || "none".to_owned(),
-        |id| known_names::named(id).to_string(),
-    )
+    id.map_or_else(|| "none".to_owned(), |id| id.to_string())
 }
 
 impl Machine for Driver {

@@ -6,7 +6,6 @@ use std::io;
 use homing_core::log_limit::{AUDIT, LogLimit, left_out};
 use homing_core::ring::{Event, Level};
 use homing_core::{Mono, say};
-use homing_os::known_names::with_names;
 use homing_wire::ring::MemberId;
 
 /// The limits by cause.
@@ -43,7 +42,6 @@ impl Log {
                 _ => None,
             };
             let text = format!("{event}{}", reason.unwrap_or_default());
-            let text = with_names(&text);
             match event {
                 Event::Audit(..) => tracing::info!(target: AUDIT, "{text}{}", left_out(more)),
                 _ => say!(event.level(), text, more),

@@ -6,7 +6,6 @@ use super::{Machine, READ_SIZE, RingIo};
 use crate::ring_tls::{LinkFault, Opened, RingTransport, Subject};
 use homing_core::Mono;
 use homing_core::ring::{ConnId, Input, Level};
-use homing_os::known_names::named;
 
 /// How often the end of our certificate is looked at, nanoseconds.
 pub(super) const LOOK_EVERY: u64 = 86_400 * Mono::SECOND;
@@ -95,7 +94,7 @@ impl<M: Machine> RingIo<M> {
     fn end_of_tls(&mut self, id: ConnId, peer: IpAddr, fault: &LinkFault) {
         let dialled = self.conns.get(&id).and_then(|conn| conn.dialled);
         let text = || match dialled.filter(|proxy| proxy.is_named()) {
-            Some(proxy) => format!("proxy {} at {peer}: {fault}", named(proxy)),
+            Some(proxy) => format!("proxy {proxy} at {peer}: {fault}"),
             None => format!("proxy {peer}: {fault}"),
         };
         self.log.line(Level::Error, "no tls", self.now.mono, text);

@@ -3,7 +3,6 @@
 use super::{Machine, RingIo};
 use homing_core::Mono;
 use homing_core::split::{SplitNews, SplitWatch};
-use homing_os::known_names::with_names;
 
 /// When the next look is due, and what was logged.
 #[derive(Debug, Default)]
@@ -21,7 +20,7 @@ impl<M: Machine> RingIo<M> {
         }
         self.splits.next_look = now.after(Mono::SECOND);
         match self.splits.watch.look(self.machine.ring().split(), now) {
-            Some(SplitNews::Split(line)) => tracing::warn!("{}", with_names(&line)),
+            Some(SplitNews::Split(line)) => tracing::warn!("{line}"),
             Some(SplitNews::Whole) => {
                 tracing::info!("the split of the ring is over: all proxies are reached");
             }

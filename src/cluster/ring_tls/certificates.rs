@@ -46,19 +46,30 @@ const NEVER: u64 = 253_402_300_799;
 const LONGEST_CHAIN: usize = 16;
 
 /// Files that cannot be used.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, thiserror::Error)]
 #[error("{setting}: {what}")]
 pub struct Unusable {
     /// The setting that names the file.
     pub setting: &'static str,
     /// What is wrong with the file.
     pub what: String,
+    /// The error that `what` quotes.
+    pub source: Option<Box<dyn std::error::Error + Send + Sync>>,
 }
 
-fn unusable(setting: &'static str, file: &Path, what: impl fmt::Display) -> Unusable {
-    Unusable {
-        setting,
-        what: format!("{}: {what}", file.display()),
+impl Unusable {
+    /// The file of `setting` is at fault.
+    pub fn file(
+        setting: &'static str,
+        file: &Path,
+        cause: impl Into<Box<dyn std::error::Error + Send + Sync>>,
+    ) -> Unusable {
+        let cause = cause.into();
+        Unusable {
+            setting,
+            what: format!("{}: {cause}", file.display()),
+            source: Some(cause),
+        }
     }
 }
 
@@ -108,15 +119,15 @@ impl Certificates {
         let chain = key.cert.clone();
         let mut roots = RootCertStore::empty();
         let authorities = trust::certificates(&files.ca);
-        let authorities = authorities.map_err(|what| unusable(CA, &files.ca, what))?;
+        let authorities = authorities.map_err(|what| Unusable::file(CA, &files.ca, what))?;
         let in_use = in_use(files, &chain, &authorities);
         for authority in authorities {
             roots
                 .add(authority)
-                .map_err(|_| unusable(CA, &files.ca, ChainError::Malformed))?;
+                .map_err(|_| Unusable::file(CA, &files.ca, ChainError::Malformed))?;
         }
         let roots = Arc::new(roots);
-        let fault = |error: &dyn fmt::Display| unusable(CA, &files.ca, error);
+        let fault = |error: &dyn fmt::Display| Unusable::file(CA, &files.ca, error.to_string());
         let diallers = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone())
             .build()
             .map_err(|error| fault(&error))?;
@@ -126,11 +137,11 @@ impl Certificates {
             Ok(()) => {}
             Err(error) if is_of_time(&error) => {
                 let what = certificate_fault(&error);
-                warnings.push(format!("{}", unusable(CERT, &files.cert, what)));
+                warnings.push(format!("{}", Unusable::file(CERT, &files.cert, what)));
             }
             Err(error) => {
                 let what = certificate_fault(&error);
-                return Err(unusable(CERT, &files.cert, what));
+                return Err(Unusable::file(CERT, &files.cert, what));
             }
         }
         let ends = end_of(|time| check_own(&chain, &roots, &*diallers, &provider, own, time));
@@ -153,9 +164,10 @@ impl Certificates {
     /// # Errors
     /// The file cannot be read, or has a secret that could be guessed.
     pub fn of_secret(file: &Path, own: &Subject) -> Result<Certificates, Unusable> {
-        let fault = |error: &dyn fmt::Display| unusable(SECRET, file, error);
+        let fault = |error: &dyn fmt::Display| Unusable::file(SECRET, file, error.to_string());
         own.server_name().map_err(|error| fault(&error))?;
-        let (key, roots) = secret::derive(file, own).map_err(|error| fault(&error))?;
+        let (key, roots) =
+            secret::derive(file, own).map_err(|error| Unusable::file(SECRET, file, error))?;
         let certificates = Certificates::new(key, Arc::new(roots), file, Some(own));
         Ok(Certificates {
             is_of_secret: true,
@@ -216,7 +228,7 @@ impl Certificates {
             _ => return None,
         };
         let what = format!("{what}: `homing proxy certificates DIR` makes a new one");
-        Some(unusable(CERT, &self.file, what).to_string())
+        Some(Unusable::file(CERT, &self.file, what).to_string())
     }
 
     /// This proxy's certificate, and its CA. Empty: they are derived from a secret, and never expire.
@@ -253,12 +265,12 @@ pub fn certified_key(
     key: (&'static str, &Path),
 ) -> Result<CertifiedKey, Unusable> {
     let bytes = |(setting, file)| {
-        trust::read_bytes(file, trust::MAX_PEM).map_err(|what| unusable(setting, file, what))
+        trust::read_bytes(file, trust::MAX_PEM).map_err(|what| Unusable::file(setting, file, what))
     };
     let chain = Chain::of(cert.0, &bytes(cert)?, &bytes(key)?);
     chain.map(|it| it.key).map_err(|error| {
         let (setting, file) = if error.is_of_key() { key } else { cert };
-        unusable(setting, file, error)
+        Unusable::file(setting, file, error)
     })
 }
 

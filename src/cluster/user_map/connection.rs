@@ -26,7 +26,7 @@ pub(super) enum SocketmapError {
     #[error("its host name has not been found yet")]
     NoAddress,
     #[error("cannot connect: {0}")]
-    Connect(io::Error),
+    Connect(#[source] io::Error),
     #[error("the connection has failed: {0}")]
     Lost(io::Error),
     #[error("the server has closed the connection")]

@@ -17,7 +17,6 @@ use homing_core::records::RecordKind;
 use homing_mail::name::Rules;
 use homing_mail::shown;
 use homing_mail::user_map::{MapChanges, MovedUser, REQUIRE_RECORDS};
-use homing_os::known_names::with_names;
 use homing_os::threads::{self, Cpus};
 use homing_os::{clock, sandbox};
 use homing_proxy::registry::Registry;
@@ -275,7 +274,7 @@ impl UserMapLoader {
         load: impl FnOnce() -> Result<LoadedMap, UserMapError>,
     ) -> Result<LoadedMap, UserMapError> {
         load().inspect_err(|error| {
-            tracing::error!("{}", with_names(&error.to_string()));
+            tracing::error!("{error}");
             let (text, holds_until) = (error.to_string(), clock::mono().after(REFUSAL_HOLDS));
             self.state.lock().refusal = Some(MapRefusal {
                 text,

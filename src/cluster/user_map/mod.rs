@@ -40,6 +40,7 @@ use homing_wire::text::BrokenUtf16;
 #[error("user_map: {map}: {cause}")]
 pub struct UserMapError {
     map: String,
+    #[source]
     cause: Box<RefusalCause>,
 }
 

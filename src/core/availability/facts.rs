@@ -84,15 +84,14 @@ impl Ring {
         let missing = view.missing(silent, now.mono);
         let absent = view.absent.intersection(&view.proxies);
         let absent = absent.filter(|id| **id != view.me);
-        let name = |id: &MemberId| id.released_form().to_string();
         let heard = view.proxies.len().saturating_sub(missing.len());
         Ring {
             answers: true,
             proxies: u32::try_from(view.proxies.len()).unwrap_or(u32::MAX),
-            missing: missing.iter().map(name).collect(),
-            absent: absent.map(name).collect(),
+            missing: missing.iter().map(MemberId::to_string).collect(),
+            absent: absent.map(MemberId::to_string).collect(),
             has_expired_certificate: view.certificate_expires.is_some_and(|it| it < now.wall),
-            tunnel: view.tunnel.as_ref().map(name),
+            tunnel: view.tunnel.as_ref().map(MemberId::to_string),
             fencing: view
                 .fencing
                 .clone()

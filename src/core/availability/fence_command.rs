@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use super::{CanLogIn, HEALTH, Objection, names};
 use crate::health::{Decision, FenceStatus, Row};
-use crate::ip_text::ip_text;
 use homing_wire::admin::topic::{NO_FENCE_COMMAND, UNFENCED};
 use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
@@ -37,23 +36,21 @@ impl FenceCommandFacts {
 }
 
 fn of_backend(id: BackendId, status: &FenceStatus) -> Objection {
-    let backend = ip_text(id);
     let remedy = match status.is_failure() {
-        true => format!(
-            ". Stop the backend by hand, then run `homing backend health overrule {backend}`"
-        ),
+        true => {
+            format!(". Stop the backend by hand, then run `homing backend health overrule {id}`")
+        }
         false => String::new(),
     };
     Objection {
         everybody: CanLogIn::Partly,
-        text: format!("{UNFENCED} {backend} fail temporarily until it is fenced: {status}{remedy}"),
+        text: format!("{UNFENCED} {id} fail temporarily until it is fenced: {status}{remedy}"),
         look: HEALTH,
     }
 }
 
 fn of_proxies(proxies: &[MemberId]) -> Option<Objection> {
-    let name = |proxy: &MemberId| proxy.released_form().to_string();
-    let all: Vec<String> = proxies.iter().map(name).collect();
+    let all: Vec<String> = proxies.iter().map(MemberId::to_string).collect();
     (!all.is_empty()).then(|| Objection {
         everybody: CanLogIn::Yes,
         text: format!(

@@ -294,8 +294,7 @@ fn of_fencing(status: &FencingStatus) -> Option<Objection> {
         (_, Some(id)) => (
             CanLogIn::Partly,
             format!(
-                "proxy {} may still hold a lease: moves wait for it, with {} users",
-                id.released_form(),
+                "proxy {id} may still hold a lease: moves wait for it, with {} users",
                 status.held_moves
             ),
         ),

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use super::{CanLogIn, HEALTH, Objection};
 use crate::health::{Decision, Row};
-use crate::ip_text::ip_text;
 use homing_wire::admin::topic::NOT_ACCEPTING;
 
 /// One objection for each backend that is not accepting.
@@ -16,9 +15,8 @@ pub fn of_full_backends(checks: &[Row]) -> Vec<Objection> {
     let objection = |(backend, gets_new_users)| Objection {
         everybody: CanLogIn::Partly,
         text: format!(
-            "backend {} {NOT_ACCEPTING}: its sessions work, but new logins get no greeting, and new users {}. \
+            "backend {backend} {NOT_ACCEPTING}: its sessions work, but new logins get no greeting, and new users {}. \
              In Dovecot, raise process_limit of the login services, or let each process serve many clients",
-            ip_text(backend),
             match gets_new_users {
                 true => "still go there",
                 false => "go elsewhere",

@@ -4,13 +4,13 @@ use super::{BACKENDS, CanLogIn, Objection, RING};
 use crate::TagId;
 use crate::health::{Decision, Row};
 use crate::pairs::PairRole;
-use crate::promotion::Promotion;
 use crate::records::RecordKind;
 use crate::ring::RingView;
 use crate::snapshot::{BackendView, Snapshot};
 use crate::words::Utc;
 use homing_wire::admin::topic::STANDBY;
-use homing_wire::record_text::{FailoverCause, parse_failover};
+use homing_wire::name_text::decode_text;
+use homing_wire::record_text::{FailoverCause, Promotion, parse_failover};
 
 fn objection(everybody: CanLogIn, text: &str, look: &'static str) -> Objection {
     Objection {
@@ -27,8 +27,7 @@ pub fn of_standbys(snapshot: &Snapshot, view: Option<&RingView>, checks: &[Row])
     let of_tags = tags
         .into_iter()
         .filter_map(|(name, id)| of_tag(name, *id, snapshot, checks));
-    let differs = view.and_then(|it| it.other_standbys).map(|id| {
-        let proxy = id.released_form();
+    let differs = view.and_then(|it| it.other_standbys).map(|proxy| {
         let text = format!(
             "proxy {proxy} has other standby settings, so users may go to a standby: make the [[tag]] tables equal"
         );
@@ -48,7 +47,7 @@ fn of_tag(name: &[u8], id: TagId, snapshot: &Snapshot, checks: &[Row]) -> Option
     };
     if snapshot.backends.iter().flatten().any(is_switching) && snapshot.handshaked {
         let is_saved = snapshot.records.is_saved(RecordKind::Failover, name);
-        let awaited = match Promotion::of(name, &snapshot.records) {
+        let awaited = match snapshot.records.promotion(name) {
             Promotion::Failed(why) => {
                 format!("promote_command succeeds. It has failed, and is repeated: {why}")
             }
@@ -62,8 +61,9 @@ fn of_tag(name: &[u8], id: TagId, snapshot: &Snapshot, checks: &[Row]) -> Option
         return Some(objection(CanLogIn::Partly, &text, RING));
     }
     if let Some(record) = snapshot.records.get(RecordKind::Failover, name) {
-        let (since, why) = (Utc(record.since.0), &record.text);
-        let advice = match parse_failover(why) {
+        let since = Utc(record.since.0);
+        let why = decode_text(&record.text);
+        let advice = match parse_failover(&record.text) {
             Some((_, FailoverCause::Forced)) => {
                 "The primary has mail that the standby lacks. Do not overwrite either copy: merge them both ways"
             }

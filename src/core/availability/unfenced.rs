@@ -6,9 +6,7 @@ use homing_wire::admin::topic::PROMISE_VOID;
 
 /// A warning: everybody can log in, but a partition may put a user on two backends.
 pub(super) fn objection(status: &FencingStatus) -> Option<Objection> {
-    let addresses = status.unfenced.iter();
-    let addresses = addresses.map(|proxy| proxy.released_form());
-    let names: Vec<String> = addresses.map(|address| address.to_string()).collect();
+    let names = Vec::from_iter(status.unfenced.iter().map(ToString::to_string));
     (!names.is_empty()).then(|| Objection {
         everybody: CanLogIn::Yes,
         text: format!(

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use thiserror::Error;
 
 use super::hash_ring::{HashRing, Usable};
-use super::ip_text::{ip_order, ip_text};
+use super::ip_text::ip_order;
 use super::{BackendSlot, TagId, Wall};
 use homing_wire::identity::BackendId;
 use homing_wire::ring::{Broadcast, Host};
@@ -33,13 +33,13 @@ pub const MAX_TAGS: usize = 4096;
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum BackendError {
     /// [`Backends::add`] of an address that is in the list.
-    #[error("backend {} is already in the list", ip_text(*.0))]
+    #[error("backend {0} is already in the list")]
     Exists(BackendId),
     /// A change to a backend that is not in the list.
-    #[error("backend {} is not in the list", ip_text(*.0))]
+    #[error("backend {0} is not in the list")]
     Unknown(BackendId),
     /// The weight is above [`MAX_WEIGHT`].
-    #[error("weight {weight} of backend {} is above {MAX_WEIGHT}", ip_text(*.backend))]
+    #[error("weight {weight} of backend {backend} is above {MAX_WEIGHT}")]
     WeightTooHigh {
         /// The backend.
         backend: BackendId,
@@ -48,9 +48,8 @@ pub enum BackendError {
     },
     /// The sum of all weights would exceed [`MAX_POINTS`].
     #[error(
-        "weight {weight} of backend {}: all backends together would have {total}, \
-         more than {MAX_POINTS}",
-        ip_text(*.backend)
+        "weight {weight} of backend {backend}: all backends together would have {total}, \
+         more than {MAX_POINTS}"
     )]
     TooManyPoints {
         /// The backend.
@@ -61,13 +60,13 @@ pub enum BackendError {
         total: u64,
     },
     /// There would be more than [`MAX_BACKENDS`] backends.
-    #[error("no room for backend {}: {MAX_BACKENDS} are present or being forgotten", ip_text(*.0))]
+    #[error("no room for backend {0}: {MAX_BACKENDS} are present or being forgotten")]
     TooManyBackends(BackendId),
     /// There would be more than [`MAX_TAGS`] tags.
     #[error("no room for tag {:?}: {MAX_TAGS} tags were seen", String::from_utf8_lossy(.0))]
     TooManyTags(Vec<u8>),
     /// No HOST line could tell of the backend.
-    #[error("tag and name of backend {} are together too long for the ring", ip_text(*.0))]
+    #[error("tag and name of backend {0} are together too long for the ring")]
     NamesTooLong(BackendId),
     /// [`Backends::release_slot`] of a slot that no removed backend left behind.
     #[error("slot {} does not wait for its release", .0.0)]

@@ -11,7 +11,6 @@ use super::weights::{is_step, share, update};
 use super::{Backend, Decision, FenceStatus, Health, Kind, Mark, Obstacle, Step, Verdict, View};
 use crate::Mono;
 use crate::availability::NoQuorum;
-use crate::ip_text::ip_text;
 use crate::pairs::PairRole;
 use crate::ring::{Level, Request, TierCommand};
 use homing_wire::health::STEPS;
@@ -176,7 +175,7 @@ impl Health {
             // One line for all of them says it already.
             Decision::InService | Decision::DownByHand | Decision::Together { .. } => Level::Debug,
         };
-        let text = format!("health: backend {}: {decision}", ip_text(backend));
+        let text = format!("health: backend {backend}: {decision}");
         self.steps.push(Step::Say(level, text));
     }
 
@@ -227,8 +226,7 @@ impl Health {
             }
             (Kind::Down, false) if mine && self.has_settled(id, now) => {
                 let text = format!(
-                    "health: backend {} was taken up by somebody: it is left alone until it is released",
-                    ip_text(id)
+                    "health: backend {id} was taken up by somebody: it is left alone until it is released"
                 );
                 self.steps.push(Step::Say(Level::Info, text));
                 self.begin(id, Kind::Held, now)
@@ -450,8 +448,7 @@ impl Health {
             self.ask(id, update(id, wanted), now);
         } else if backend.weight > 0 {
             let text = format!(
-                "health: backend {} was given weight {} during its slow start, which is over",
-                ip_text(id),
+                "health: backend {id} was given weight {} during its slow start, which is over",
                 backend.weight
             );
             self.steps.push(Step::Say(Level::Info, text));

@@ -74,12 +74,11 @@ pub enum Decision {
 
 impl fmt::Display for Obstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name = |id: &MemberId| id.released_form();
         match self {
             Obstacle::OnlyReports => f.write_str("health_act is off"),
             Obstacle::Unchecked => f.write_str("there are no checks"),
             Obstacle::NotJoined => f.write_str("the ring is not complete yet"),
-            Obstacle::Mixed(id) => write!(f, "proxy {} has no vote", name(id)),
+            Obstacle::Mixed(id) => write!(f, "proxy {id} has no vote"),
             Obstacle::NoQuorum(have, need) => {
                 write!(
                     f,
@@ -87,7 +86,7 @@ impl fmt::Display for Obstacle {
                     have = counted(have, "proxy")
                 )
             }
-            Obstacle::Other(id) => write!(f, "proxy {} decides", name(id)),
+            Obstacle::Other(id) => write!(f, "proxy {id} decides"),
         }
     }
 }

@@ -337,7 +337,7 @@ impl Health {
         if !changed {
             return;
         }
-        let (ip, name) = (super::ip_text::ip_text(probe.backend), &plan.name);
+        let (ip, name) = (probe.backend, &plan.name);
         let step = match watch.state {
             State::Down => {
                 let why = watch.error.as_deref().unwrap_or_default();

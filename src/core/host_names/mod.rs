@@ -9,7 +9,6 @@ use crate::words::counted;
 use std::collections::BTreeMap;
 
 use super::Mono;
-use super::ip_text::ip_text;
 use super::ring::{Level, TierCommand};
 use homing_wire::identity::BackendId;
 
@@ -237,7 +236,7 @@ impl HostNames {
                 }
             }
             (State::Drained { .. }, Some(seen)) if seen.weight > 0 => {
-                let (ip, weight) = (ip_text(whose.backend), seen.weight);
+                let (ip, weight) = (whose.backend, seen.weight);
                 let text = format!(
                     "{ip} has weight {weight} again: it stays, although the name has lost it"
                 );
@@ -252,7 +251,7 @@ impl HostNames {
                 let empty = (seen.users == 0).then(|| empty.unwrap_or(now));
                 let stayed = empty.is_none() && is_due(since.after(self.stay));
                 if stayed && now >= since.after(self.stay) && self.may_ask(whose.backend, now) {
-                    let (ip, users) = (ip_text(whose.backend), seen.users);
+                    let (ip, users) = (whose.backend, seen.users);
                     let text = format!(
                         "{ip} still has {users}: moving them elsewhere",
                         users = counted(users, "user")
@@ -261,10 +260,7 @@ impl HostNames {
                     self.steps.push(Step::Flush(whose.backend));
                 }
                 if empty.is_some_and(is_due) && self.may_ask(whose.backend, now) {
-                    let text = format!(
-                        "{} has no users any more: removing it",
-                        ip_text(whose.backend)
-                    );
+                    let text = format!("{} has no users any more: removing it", whose.backend);
                     self.say(whose, Level::Info, &text);
                     self.steps
                         .push(Step::Ask(TierCommand::Remove(whose.backend)));
@@ -294,16 +290,13 @@ impl HostNames {
                 weight,
             },
         };
-        let text = format!(
-            "it has {} now, which gets weight {weight}",
-            ip_text(backend)
-        );
+        let text = format!("it has {backend} now, which gets weight {weight}");
         self.say(whose, Level::Info, &text);
         self.steps.push(Step::Ask(command));
     }
 
     fn drain(&mut self, whose: Address, weight: u32) {
-        let ip = ip_text(whose.backend);
+        let ip = whose.backend;
         let text = format!(
             "{ip} was missing from {MISSES} lookups: it gets weight 0, its users are moved a moment later, and it \
              is removed; to keep it, give it a weight then: homing backend weight {ip} {weight}"

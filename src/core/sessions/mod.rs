@@ -472,11 +472,7 @@ fn whose(kick: &Kick) -> String {
     let text = |name: &[u8]| String::from_utf8_lossy(name).escape_debug().to_string();
     match kick {
         Kick::Moved(key) => format!("user hash {}", key.hash.0),
-        Kick::Hash(hash, except) => format!(
-            "user hash {} on other backends than {}",
-            hash.0,
-            homing_wire::ip_text::ip_text(*except)
-        ),
+        Kick::Hash(hash, except) => format!("user hash {} on other backends than {except}", hash.0),
         Kick::User(name) | Kick::AtDovecot(name) => format!("user {}", text(name)),
         Kick::Alt(field, value) => format!("users with {}={}", text(field), text(value)),
         Kick::AtAddress { name, address } => {

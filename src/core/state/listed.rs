@@ -5,7 +5,6 @@ use super::SavedBackend;
 use crate::Wall;
 use crate::stamp::CoarseStamp;
 use homing_wire::identity::BackendId;
-use homing_wire::name_text::{Identity, NameOf};
 use homing_wire::ring::Stamps;
 
 /// A backend of `director_mail_servers`.
@@ -38,7 +37,7 @@ pub enum Change {
 
 impl Change {
     /// The change in the words of the log.
-    pub fn text(&self, name_of: NameOf) -> String {
+    pub fn text(&self) -> String {
         let (backend, what) = match self {
             Change::Added(backend) => (backend, "is added".to_owned()),
             Change::Removed(backend) => (backend, "is removed".to_owned()),
@@ -49,7 +48,7 @@ impl Change {
             ),
             Change::Name(backend) => (backend, "has another host name".to_owned()),
         };
-        format!("backend {} {what}", backend.named(name_of))
+        format!("backend {backend} {what}")
     }
 }
 

@@ -82,7 +82,6 @@ use homing_dovecot::cores::Message;
 use homing_dovecot::lookup_service::LookupService;
 use homing_dovecot::sessions;
 use homing_dovecot::upgrade::TransferredRelay;
-use homing_os::known_names::with_names;
 use homing_os::{executor, threads};
 use homing_proxy::config::ServiceBuilder;
 use homing_proxy::{MailProxy, MailThreads};
@@ -441,7 +440,7 @@ fn configured(reload: &Reload) -> Configured {
         }
         Err(problems) => {
             for problem in problems {
-                tracing::error!("HOST-LIST-REMOVED: {}", with_names(&problem.to_string()));
+                tracing::error!("HOST-LIST-REMOVED: {problem}");
             }
             None
         }

@@ -10,7 +10,6 @@ use homing_api::process::ReloadResult;
 use homing_cluster::messages::{health, ring};
 use homing_cluster::ring_tls::Certificates;
 use homing_cluster::user_map::{PreparedMap, UserMapError};
-use homing_os::known_names::with_names;
 use homing_proxy::config::ProxyFiles;
 use homing_settings::Config;
 
@@ -62,7 +61,7 @@ impl Shared {
         source: &mut ControlSource,
     ) -> Result<Vec<String>, Vec<String>> {
         let logged = |line: String| {
-            tracing::error!("{}", with_names(&line));
+            tracing::error!("{line}");
             vec![line]
         };
         let read = self.read_again(reload, source).await;

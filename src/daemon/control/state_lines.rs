@@ -2,7 +2,6 @@
 
 use super::Shared;
 use homing_os::clock;
-use homing_os::known_names::named;
 
 impl Shared {
     /// One line about users, the ring and lookups each, and one about each core (SIGUSR1).
@@ -13,7 +12,7 @@ impl Shared {
         let mut line = format!("users: total={}", users.iter().sum::<u64>());
         for (backend, users) in snapshot.backends.iter().zip(&users) {
             if let Some(backend) = backend {
-                line.push_str(&format!(" backend {}={users}", named(backend.id)));
+                line.push_str(&format!(" backend {}={users}", backend.id));
             }
         }
         tracing::info!("{line}");

@@ -19,7 +19,6 @@ use homing_core::ring::{CommandsToTransfer, Input};
 use homing_core::state::Head;
 use homing_dovecot::cores::Cores;
 use homing_os::clock;
-use homing_os::known_names::with_names;
 use homing_os::pause::Paused;
 use homing_settings::mail::serves_only_mail;
 use homing_wire::upgrade::{Feature, Listeners, Offer};
@@ -106,10 +105,7 @@ impl Shared {
         done.inspect_err(|why| {
             self.ring.feed(Input::Upgrading(false));
             let why = why.to_string();
-            tracing::error!(
-                "upgrade: given up, this process goes on: {}",
-                with_names(&why)
-            );
+            tracing::error!("upgrade: given up, this process goes on: {why}");
             self.process.fail_upgrade(why.clone());
             // Nothing can be done when systemd does not listen.
             let _ = systemd::notify(&format!("STATUS=upgrade given up: {why}"));

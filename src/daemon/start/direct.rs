@@ -21,7 +21,6 @@ use homing_cluster::ring_tls::Certificates;
 use homing_cluster::user_map::UserMapLoader;
 use homing_dovecot::lookup_service::{LookupService, check_auth_paths};
 use homing_dovecot::sessions;
-use homing_os::known_names::with_names;
 use homing_os::{privileges, random, sandbox};
 use homing_proxy::MailProxy;
 use homing_proxy::config::{ProxyFiles, ServiceBuilder};
@@ -39,7 +38,7 @@ pub(super) fn override_cores(settings: &mut Config, cores: Option<u16>) {
 
 pub(super) fn warn(warnings: impl IntoIterator<Item: std::fmt::Display>) {
     for warning in warnings {
-        tracing::warn!("{}", with_names(&warning.to_string()));
+        tracing::warn!("{warning}");
     }
 }
 
@@ -203,7 +202,7 @@ fn start_tier(
     let vote_file = ring::open_vote_file(settings, &mut before);
     let ring = ring::build(settings, before)?;
     // Read as whom a reload will read them.
-    let (certificates, warnings) = ring::certificates(settings)?;
+    let (certificates, warnings) = ring::certificates(settings).map_err(Refused::config)?;
     warn(warnings);
     preflight::choose_driver(settings.io_driver)?;
     let lookups = LookupService::start(
@@ -259,11 +258,10 @@ fn apply(
         let proxy_files = ProxyFiles::read(&new)
             .map_err(|error| logged(vec![format!("{error}; nothing was changed")]))?;
         for change in &changes {
-            let text = with_names(&change.to_string()).into_owned();
             match change.reload {
-                table::Reload::Live => tracing::info!("reload: {text}"),
+                table::Reload::Live => tracing::info!("reload: {change}"),
                 table::Reload::Restart | table::Reload::RingDecides => {
-                    tracing::warn!("reload: {text}")
+                    tracing::warn!("reload: {change}")
                 }
             }
         }
@@ -281,15 +279,13 @@ fn apply(
 }
 
 /// What a reload has read from `files`.
-fn usable<T>(read: Result<T, Refused>, files: &str) -> Result<T, Vec<String>> {
+fn usable<T>(read: Result<T, impl ToString>, files: &str) -> Result<T, Vec<String>> {
     let verdict = format!("reload: {files} cannot be used, nothing was changed");
     read.map_err(|refused| logged(vec![refused.to_string(), verdict]))
 }
 
 /// Logs why a reload is refused.
 fn logged(lines: Vec<String>) -> Vec<String> {
-    lines
-        .iter()
-        .for_each(|line| tracing::error!("{}", with_names(line)));
+    lines.iter().for_each(|line| tracing::error!("{line}"));
     lines
 }

@@ -1,17 +1,20 @@
 //! What is wrong with settings beyond their text: files that cannot be read, places where nobody can listen.
 //! `homing check` and every start look for it here, with the rights of the user who will run.
 
+use std::error::Error;
 use std::fs::File;
 use std::os::fd::BorrowedFd;
 use std::path::Path;
+use std::{io, iter};
 
 use nix::fcntl::{AT_FDCWD, AtFlags};
 use nix::unistd::{AccessFlags, faccessat};
 
-use super::{http, ring};
+use super::ring;
 use crate::keeper::preview_certificates;
 use crate::preflight::{self, Exit, Refused};
 use crate::sockets::bind_obstacle;
+use homing_admin::http_io::HttpCredentials;
 use homing_cluster::health::target::Target;
 use homing_cluster::state;
 use homing_cluster::user_map::MapFile;
@@ -178,7 +181,7 @@ pub fn find(subject: &Subject<'_>) -> (Vec<Fault>, Vec<String>) {
 /// For a start: the file of `user_map`. The process is by now whom it will be at a reload.
 pub(super) fn map_file(settings: &Config) -> Result<Option<MapFile>, Refused> {
     let read = MapFile::of(settings);
-    read.map_err(|error| Refused::config(by_whom(error.to_string(), settings, true)))
+    read.map_err(|error| Refused::config(by_whom(error.to_string(), &error, settings, true)))
 }
 
 /// For `homing check`: a sentence about `user_map`, if there is one. It is read as `who` will read it.
@@ -190,7 +193,7 @@ pub fn user_map(settings: &Config, who: Option<&Account>) -> Result<Option<Strin
     let checked = who.map_or_else(|| Ok(check()), |who| who.borrowed(check));
     let checked = checked.map_err(|error| Fault::ending(Refused::config(error)))?;
     checked.map_err(|error| {
-        let sentence = by_whom(error.to_string(), settings, who.is_some());
+        let sentence = by_whom(error.to_string(), &error, settings, who.is_some());
         match error.is_temporary() {
             true => Fault::nonfatal(sentence),
             false => Fault::ending(Refused::config(sentence)),
@@ -199,9 +202,16 @@ pub fn user_map(settings: &Config, who: Option<&Account>) -> Result<Option<Strin
 }
 
 /// Anyone who looks into a denied permission is often root, who can read everything.
-fn by_whom(mut sentence: String, settings: &Config, is_other_user: bool) -> String {
+fn by_whom(
+    mut sentence: String,
+    error: &(dyn Error + 'static),
+    settings: &Config,
+    is_other_user: bool,
+) -> String {
+    let mut causes = iter::successors(Some(error), |&error| error.source());
+    let cause = causes.find_map(|cause| cause.downcast_ref::<io::Error>());
     if let Some(user) = settings.user.as_ref().filter(|_| is_other_user)
-        && sentence.contains("ermission denied")
+        && cause.is_some_and(|cause| cause.kind() == io::ErrorKind::PermissionDenied)
     {
         sentence.push_str(&format!(": {user}, who will run, needs that right"));
     }
@@ -244,21 +254,23 @@ fn place(listener: &Listener) -> Option<Fault> {
 /// What the user who runs must be able to use.
 fn files(subject: &Subject<'_>, warnings: &mut Vec<String>) -> Vec<Fault> {
     let settings = subject.settings;
-    let by_whom = |sentence| by_whom(sentence, settings, subject.who.is_some());
-    let errors = [
-        ring::certificates(settings).err().map(|it| it.sentence),
-        http::config(settings).err().map(|it| it.sentence),
+    let by_whom = |error: Box<dyn Error>| {
+        by_whom(error.to_string(), &*error, settings, subject.who.is_some())
+    };
+    let errors: [Option<Box<dyn Error>>; 5] = [
+        ring::certificates(settings).err().map(Box::from),
+        HttpCredentials::load(settings).err().map(Box::from),
         proxy::config::names(settings)
             .map(|names| warnings.extend(proxy::config::alias_warnings(settings, &names)))
             .err()
-            .map(|it| it.to_string()),
+            .map(Box::from),
         proxy::config::check_ticket_secrets(settings)
             .err()
-            .map(|it| it.to_string()),
+            .map(Box::from),
         proxy::config::check_auth(settings)
             .map(|crls| warnings.extend(crls))
             .err()
-            .map(|it| it.to_string()),
+            .map(Box::from),
     ];
     let refusals = errors
         .into_iter()
@@ -281,7 +293,7 @@ fn files(subject: &Subject<'_>, warnings: &mut Vec<String>) -> Vec<Fault> {
     faults.extend(
         permission_warnings(subject)
             .into_iter()
-            .map(|what| Fault::nonfatal(by_whom(what))),
+            .map(Fault::nonfatal),
     );
     faults
 }
@@ -290,24 +302,27 @@ fn files(subject: &Subject<'_>, warnings: &mut Vec<String>) -> Vec<Fault> {
 fn permission_warnings(subject: &Subject<'_>) -> Vec<String> {
     let settings = subject.settings;
     let mut said = Vec::new();
+    let mut say = |sentence, error: &(dyn Error + 'static)| {
+        said.push(by_whom(sentence, error, settings, subject.who.is_some()));
+    };
     if let Err(error) = File::open(subject.file) {
         let file = subject.file.display();
-        said.push(format!(
-            "{file}: {error}: every reload and upgrade will fail"
-        ));
+        let sentence = format!("{file}: {error}: every reload and upgrade will fail");
+        say(sentence, &error);
     }
     for check in &settings.health_checks {
         if let Err(error) = Target::load(check) {
-            said.push(format!("health_check {}: {error}", check.name));
+            say(format!("health_check {}: {error}", check.name), &error);
         }
     }
     if let Some(what) = settings.state_store().and_then(|store| store.warning()) {
-        said.push(format!("state_path: {what}"));
+        say(format!("state_path: {what}"), &what);
     }
     for (key, program) in programs(settings) {
         if let Err(error) = may_run(program) {
             let program = program.display();
-            said.push(format!("{key}: {program} cannot be run: {error}"));
+            let sentence = format!("{key}: {program} cannot be run: {error}");
+            say(sentence, &io::Error::from(error));
         }
     }
     for (key, socket) in preflight::auth_sockets(settings) {

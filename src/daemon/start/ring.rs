@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::preflight::Refused;
 use homing_cluster::dns::read_saved;
 use homing_cluster::ring_io::{limits, standbys};
-use homing_cluster::ring_tls::{Certificates, Subject};
+use homing_cluster::ring_tls::{Certificates, Subject, Unusable};
 use homing_cluster::state::VoteFile;
 use homing_core::home_records::HomeRecords;
 use homing_core::host_names::HostNames;
@@ -65,10 +65,7 @@ pub fn build(settings: &homing_settings::Config, before: SavedRing) -> Result<Ri
     if !saved.is_empty() || removed.iter().any(|(backend, _)| backend.is_named()) {
         match proxy.recall(saved, removed, now.wall) {
             Ok(()) => gone = Some(super::state::differences(settings, saved, removed)),
-            Err(error) => tracing::error!(
-                "state: its backends are not used: {}",
-                known_names::with_names(&error.to_string())
-            ),
+            Err(error) => tracing::error!("state: its backends are not used: {error}"),
         }
     }
     let mut ring = Ring::new(
@@ -186,23 +183,27 @@ pub fn names(settings: &homing_settings::Config) -> HostNames {
 /// The certificates of these settings, if there are any, and what an operator should know of them.
 pub fn certificates(
     settings: &homing_settings::Config,
-) -> Result<(Option<Arc<Certificates>>, Vec<String>), Refused> {
+) -> Result<(Option<Arc<Certificates>>, Vec<String>), Unusable> {
     let own = settings.own_member.map(|me| {
         let name = settings.proxy_names.get(&id(me)).cloned();
         name.map_or(Subject::Address(me.ip()), Subject::Name)
     });
     if let Some(file) = &settings.director_ring_secret_file {
         let own = own.unwrap_or(Subject::Address(NOBODY.ip()));
-        let certificates = Certificates::of_secret(file, &own).map_err(Refused::config)?;
+        let certificates = Certificates::of_secret(file, &own)?;
         return Ok((Some(Arc::new(certificates)), Vec::new()));
     }
     let Some(files) = &settings.ring_tls() else {
         if settings.has_named_proxies() {
-            let what = "director_servers: the named proxies stay until a restart, and need a secret or certificates";
-            return Err(Refused::config(what));
+            let what = "the named proxies stay until a restart, and need a secret or certificates";
+            return Err(Unusable {
+                setting: "director_servers",
+                what: what.to_owned(),
+                source: None,
+            });
         }
         return Ok((None, Vec::new()));
     };
-    let loaded = Certificates::load(files, own.as_ref(), clock::real()).map_err(Refused::config)?;
+    let loaded = Certificates::load(files, own.as_ref(), clock::real())?;
     Ok((Some(loaded.certificates), loaded.warnings))
 }

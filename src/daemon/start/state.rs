@@ -98,7 +98,6 @@ fn tell_flushes(saved: &Saved) {
         let at = saved.backends.iter().position(|it| it.id == *ip);
         let left = at.map_or(0, |at| saved.users[at].len());
         if left > 0 {
-            let ip = known_names::named(*ip);
             tracing::warn!(
                 "state: backend {ip} was being flushed when the proxy ended, with {left} left \
                  there: homing backend rebalance --now {ip} goes on with them",
@@ -174,7 +173,7 @@ fn carry_out(settings: &Config, backends: &mut Vec<SavedBackend>, before: Option
     };
     let after = listed(settings);
     for change in follow(backends, (before, &after), clock::wall()) {
-        let change = change.text(known_names::name_of);
+        let change = change.text();
         tracing::warn!("state: director_mail_servers was changed: {change}");
     }
 }
@@ -209,7 +208,7 @@ pub(super) fn differences(
     let mut lines = Vec::new();
     let mut gone = removed.to_vec();
     for server in servers {
-        let ip = known_names::named(server.id);
+        let ip = server.id;
         match saved.iter().find(|backend| backend.id == server.id) {
             None => {
                 if removed.iter().all(|(ip, _)| *ip != server.id) {
@@ -238,7 +237,7 @@ pub(super) fn differences(
         .iter()
         .filter(|backend| !(has_services && backend.id.is_named()))
         .filter(|it| servers.iter().all(|server| server.id != it.id));
-    lines.extend(added.map(|it| format!("{} had been added", known_names::named(it.id))));
+    lines.extend(added.map(|it| format!("{} had been added", it.id)));
     for line in lines.iter().take(DIFFERENCES) {
         tracing::info!("state: not as in director_mail_servers: {line}");
     }

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use homing_core::{Mono, say};
 use homing_mail::Secret;
-use homing_os::known_names::with_names;
 
 use super::flush::Flushes;
 use super::permissions::{closed, names, remedy};
@@ -410,7 +409,7 @@ impl Thread {
         let Some(more) = limit.allow(clock::mono()) else {
             return;
         };
-        say!(level, with_names(text), more);
+        say!(level, text, more);
     }
 }
 

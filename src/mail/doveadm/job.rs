@@ -17,7 +17,6 @@ use crate::routed::{
     Wanted,
 };
 use crate::text::shown;
-use homing_wire::name_text::Identity;
 
 /// How long a command waits while its user moves: as long as a login.
 const MOVE_PATIENCE: Duration = Duration::from_secs(30);
@@ -462,7 +461,7 @@ impl Job {
         let command = self.command.name();
         let words = match &self.call {
             Some(call) => {
-                let backend = call.address.named(context.name_of);
+                let backend = call.address;
                 format!("{command}: backend {backend}: {words}")
             }
             None => format!("{command}: {words}"),

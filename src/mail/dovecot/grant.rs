@@ -10,6 +10,7 @@ use homing_wire::line::{fields, number, unescape};
 use super::passdb::Found;
 use crate::check::{Denial, Grant, Mailbox, NO_PASSWORD, RefusalPolicy, Route, RouteTls, Verdict};
 use crate::dialogue::backend::BackendQuirks;
+use crate::log::Cause;
 use crate::routed::Unplaced;
 use crate::sasl::{Credentials, Mechanism};
 use crate::text::{clean, shown};
@@ -187,6 +188,7 @@ impl Said {
         };
         Verdict::Refused(Box::new(Denial {
             user: clean(&self.user),
+            cause: Cause::of(&refusal, &words),
             refusal,
             words,
             manner: RefusalPolicy::After(Duration::ZERO),

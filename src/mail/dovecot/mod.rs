@@ -11,7 +11,7 @@ use homing_wire::wiping::append;
 
 use super::check::{About, Denial, RefusalPolicy, Verdict};
 use super::forwarded::joined;
-use super::log::unproven;
+use super::log::{Cause, unproven};
 use super::origin::Origin;
 use super::outbound::{LineEnd, UnsafeLine, write_line};
 use super::sasl::{Credentials, Mechanism, Passed, Proof, encode};
@@ -363,7 +363,8 @@ fn too_long() -> Verdict {
     Verdict::Refused(Box::new(Denial {
         user: Vec::new(),
         refusal: Refusal::Credentials,
-        words: unproven("longer than Dovecot's auth accepts".to_owned()),
+        cause: Cause::Credentials,
+        words: "[AUTH] longer than Dovecot's auth accepts".to_owned(),
         manner: RefusalPolicy::After(Duration::ZERO),
         last: None,
     }))
@@ -377,16 +378,20 @@ fn refused(line: &[u8], protocol: Protocol) -> Verdict {
         return Verdict::Failed(format!("Dovecot's auth has failed{colon}{reason}"));
     }
     let last = fields(line).find_map(|it| it.strip_prefix(b"resp="));
+    let refusal = denial::refused(protocol, said.code, &said.reason);
+    let coded = |words: String| (Cause::of(&refusal, &words), words);
+    let (cause, words) = match (reason.as_str(), said.code) {
+        ("", b"") => unproven(&refusal, "Authentication failed.".to_owned()),
+        // With a code of its own it says more than that the password is wrong.
+        (reason, b"") if !reason.starts_with('[') => unproven(&refusal, reason.to_owned()),
+        ("", code) => coded(String::from_utf8_lossy(&clean(code)).into_owned()),
+        (reason, _) => coded(reason.to_owned()),
+    };
     Verdict::Refused(Box::new(Denial {
         user: clean(&said.user),
-        refusal: denial::refused(protocol, said.code, &said.reason),
-        words: match (reason.as_str(), said.code) {
-            ("", b"") => unproven("Authentication failed.".to_owned()),
-            // With a code of its own it says more than that the password is wrong.
-            (reason, b"") if !reason.starts_with('[') => unproven(reason.to_owned()),
-            ("", code) => String::from_utf8_lossy(&clean(code)).into_owned(),
-            (reason, _) => reason.to_owned(),
-        },
+        refusal,
+        cause,
+        words,
         // Auth has waited itself.
         manner: RefusalPolicy::After(Duration::ZERO),
         last: last.map(clean),

@@ -16,7 +16,6 @@ use crate::routed::{Action, Context, HoldId, Peer, Target, UpstreamId};
 use crate::submission::Reply;
 use crate::submission::back::{address_field, xclient, xclient_fields, xtext};
 use crate::text::{clean, shown};
-use homing_wire::name_text::Identity;
 
 /// Bytes of a reply's text that are kept. The backend's reason stands behind the recipient's address.
 const MAX_KEPT_TEXT: usize = 2 * MAX_LINE;
@@ -160,7 +159,7 @@ impl Backend {
             Step::StartTls => context.act(Action::StartTls(Peer::Upstream(self.id), Vec::new())),
             Step::Ready => {
                 if let Some(reply) = self.dialogue.tls_refusal.take() {
-                    let address = self.target.address.named(context.name_of);
+                    let address = self.target.address;
                     let words =
                         format!("backend {address} rejects STARTTLS, using no TLS: {reply}");
                     context.act(Action::Log(Level::Warning, words));
@@ -453,7 +452,7 @@ impl Backend {
             return self.fail(failure, verdicts, context);
         }
         (self.is_overdue, self.deadline) = (true, Some(context.now + MAX_OVERDUE));
-        let address = self.target.address.named(context.name_of);
+        let address = self.target.address;
         let words = format!("backend {address} has the message, and may still save it: {failure}");
         context.act(Action::Log(Level::Warning, words));
         let overdue = |hold: &HoldId| (*hold, Verdict::Overdue(failure.clone()));

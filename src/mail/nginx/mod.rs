@@ -11,7 +11,7 @@ use homing_wire::wiping::append;
 
 use super::check::{About, Denial, Grant, Mailbox, RefusalPolicy, Route, Verdict};
 use super::dialogue::backend::BackendQuirks;
-use super::log::unproven;
+use super::log::{Cause, unproven};
 use super::origin::{ClientCertificate, Suite};
 use super::outbound::{LineEnd, UnsafeLine, write_line};
 use super::sasl::{Credentials, Mechanism, Proof, decode, encode};
@@ -329,6 +329,7 @@ impl Said<'_> {
             };
             return Denial {
                 user: Vec::new(),
+                cause: Cause::of(&refusal, &words),
                 words,
                 refusal,
                 // A final refusal would count as a guess.
@@ -336,19 +337,22 @@ impl Said<'_> {
                 last,
             };
         }
+        let refusal = match text.is_empty() {
+            true => denial::refused(protocol, b"", b""),
+            false => Refusal::Other {
+                code: match protocol {
+                    Protocol::Submission => clean(self.code.unwrap_or(REFUSED)),
+                    _ => Vec::new(),
+                },
+                text,
+            },
+        };
+        let (cause, words) = unproven(&refusal, words);
         Denial {
             user: Vec::new(),
-            words: unproven(words),
-            refusal: match text.is_empty() {
-                true => denial::refused(protocol, b"", b""),
-                false => Refusal::Other {
-                    code: match protocol {
-                        Protocol::Submission => clean(self.code.unwrap_or(REFUSED)),
-                        _ => Vec::new(),
-                    },
-                    text,
-                },
-            },
+            refusal,
+            cause,
+            words,
             manner: match self.wait {
                 Some(wait) if !wait.is_zero() => RefusalPolicy::After(wait),
                 _ => RefusalPolicy::Final,

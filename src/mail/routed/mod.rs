@@ -22,7 +22,6 @@ use std::time::Duration;
 
 use homing_wire::home::HomeFailure;
 use homing_wire::identity::BackendService;
-use homing_wire::name_text::NameOf;
 
 use crate::check::Route;
 use crate::dialogue::backend::StartTls;
@@ -318,8 +317,6 @@ pub struct Context {
     pub origin: Origin,
     /// The actions for the shell, oldest first.
     pub actions: VecDeque<Action>,
-    /// The names of backends, for the log.
-    pub name_of: NameOf,
 }
 
 impl Context {

@@ -43,7 +43,6 @@ impl<D: Dialogue> Transcript<D> {
             wall: 0,
             origin: Origin::sample(),
             actions: VecDeque::new(),
-            name_of: |_| None,
         };
         let mut transcript = Transcript { dialogue, context };
         assert_eq!(transcript.tell(Event::Begin), "");

@@ -258,7 +258,7 @@ impl Session {
         };
         self.events.push(Event::Refused {
             backend: None,
-            cause: Cause::of(&denial.refusal, &denial.words),
+            cause: denial.cause,
             words,
         });
         self.failures += 1;

@@ -73,7 +73,7 @@ mod tests {
         let mut actions = std::iter::from_fn(|| session.next_action());
         let is_delayed = actions.any(|it| matches!(it, Action::Delay(_)));
         let event = session.take_events().pop().unwrap();
-        let line = event.line(session.credentials(), session.origin(), |_| None);
+        let line = event.line(session.credentials(), session.origin());
         (is_delayed, line.contains("): Login failed: [AUTH] "))
     }
 

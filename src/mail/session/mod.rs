@@ -341,7 +341,7 @@ impl Session {
             Claim::Full(most) => {
                 self.hang_up();
                 let (refusal, words) = full(self.policy.protocol, most);
-                self.refused(refusal, words.as_bytes(), now);
+                self.refused_for(Cause::Limit, refusal, words, now);
             }
             Claim::Refused => {
                 self.hang_up();
@@ -556,14 +556,18 @@ impl Session {
 
     /// The backend has refused the user.
     fn refused(&mut self, refusal: Refusal, words: &[u8], now: Duration) {
-        let backend = self.backend();
-        let words = match refusal {
-            Refusal::Credentials => unproven(shown(words)),
-            _ => shown(words),
+        let words = shown(words);
+        let (cause, words) = match refusal {
+            Refusal::Credentials => unproven(&refusal, words),
+            _ => (Cause::of(&refusal, &words), words),
         };
+        self.refused_for(cause, refusal, words, now);
+    }
+
+    fn refused_for(&mut self, cause: Cause, refusal: Refusal, words: String, now: Duration) {
         self.events.push(Event::Refused {
-            backend,
-            cause: Cause::of(&refusal, &words),
+            backend: self.backend(),
+            cause,
             words,
         });
         if may_be_guess(&refusal) {

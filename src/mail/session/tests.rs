@@ -189,7 +189,7 @@ fn a_backend_that_is_down_is_tried_four_times() {
     );
     let events = session.take_events();
     assert_eq!(events.len(), 4);
-    let line = events[3].line(session.credentials(), session.origin(), |_| None);
+    let line = events[3].line(session.credentials(), session.origin());
     assert_eq!(
         line,
         "proxy(ann,10.0.0.1:143): connection refused: user=<ann>, method=PLAIN, rip=192.0.2.7, lip=192.0.2.1, \
@@ -350,7 +350,7 @@ fn passwords_that_others_could_hear_are_logged() {
     let events = session.take_events();
     let user = b"ann".to_vec();
     assert_eq!(events[0], Event::TlsRequired { user });
-    let line = events[1].line(None, session.origin(), |_| None);
+    let line = events[1].line(None, session.origin());
     assert!(
         line.starts_with(
             "Login aborted: Connection closed (tried to use disallowed cleartext auth, 2 attempts in 3 secs) \
@@ -375,7 +375,7 @@ fn logins_that_no_backend_is_asked_about_are_logged() {
     let events = session.take_events();
     let lines = events
         .iter()
-        .map(|it| it.line(session.credentials(), session.origin(), |_| None));
+        .map(|it| it.line(session.credentials(), session.origin()));
     let lines: Vec<String> = lines.collect();
     let empty = "proxy(ann): Login failed: the password is empty: user=<ann>";
     assert!(lines[0].starts_with(empty), "{lines:?}");

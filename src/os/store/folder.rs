@@ -22,25 +22,28 @@ impl Store {
     }
 
     /// Why the current user could not write the state file, as a warning for the operator. `None`: no reason shows.
-    pub fn warning(&self) -> Option<String> {
+    pub fn warning(&self) -> Option<io::Error> {
         let path = &self.state_path;
         let parent = path.parent()?;
         match (std::fs::metadata(parent), std::fs::symlink_metadata(path)) {
-            (Ok(meta), _) if !meta.is_dir() => {
-                Some(format!("{} is not a directory", parent.display()))
-            }
-            (_, Ok(meta)) if !meta.is_file() => {
-                Some(format!("{} is not a regular file", path.display()))
-            }
-            (Err(_), _) if parent.parent().is_some_and(|above| !above.is_dir()) => {
-                Some(format!("{} is not there", parent.display()))
-            }
+            (Ok(meta), _) if !meta.is_dir() => Some(io::Error::other(format!(
+                "{} is not a directory",
+                parent.display()
+            ))),
+            (_, Ok(meta)) if !meta.is_file() => Some(io::Error::other(format!(
+                "{} is not a regular file",
+                path.display()
+            ))),
+            (Err(_), _) if parent.parent().is_some_and(|above| !above.is_dir()) => Some(
+                io::Error::other(format!("{} is not there", parent.display())),
+            ),
             // Root's, until the first start gives it away.
             _ if parent == Path::new(OF_THE_UNIT) => None,
             (Ok(_), _) => {
                 let (at, mode) = (AtFlags::AT_EACCESS, AccessFlags::W_OK | AccessFlags::X_OK);
                 let error = faccessat(AT_FDCWD, parent, mode, at).err()?;
-                Some(format!("{} cannot be written: {error}", parent.display()))
+                let what = format!("{} cannot be written: {error}", parent.display());
+                Some(io::Error::new(io::Error::from(error).kind(), what))
             }
             (Err(_), _) => None,
         }

@@ -83,8 +83,9 @@ fn headers(file: Option<&Path>) -> Result<Secret, SetupError> {
     let Some(file) = file else {
         return Ok(Secret::default());
     };
-    let fault = |what: String| SetupError::file("mail_auth_header_file", file, what);
-    let text = read_secret(file).map_err(|error| fault(error.to_string()))?;
+    let key = "mail_auth_header_file";
+    let fault = |what: String| SetupError::file(key, file, what);
+    let text = read_secret(file).map_err(|error| SetupError::file(key, file, error))?;
     let headers = nginx::headers(&text).map_err(fault)?;
     if headers.is_empty() && secret_file::lines(&text).next().is_some() {
         return Err(fault(

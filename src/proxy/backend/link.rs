@@ -381,8 +381,8 @@ fn roots(
         all = certificates(file).map_err(fault)?;
     }
     if let Some(dir) = dir {
-        let fault = |what: &str| SetupError::file("ssl_client_ca_dir", dir, what);
-        let files = files_in(dir).map_err(|error| fault(&error.to_string()))?;
+        let key = "ssl_client_ca_dir";
+        let files = files_in(dir).map_err(|error| SetupError::file(key, dir, error))?;
         // Others lie there too, as a README or lists of revoked certificates.
         let found: Vec<_> = files
             .iter()
@@ -390,7 +390,11 @@ fn roots(
             .flatten()
             .collect();
         if found.is_empty() {
-            return Err(fault("there is no certificate in its files"));
+            return Err(SetupError::file(
+                key,
+                dir,
+                "there is no certificate in its files",
+            ));
         }
         all.extend(found);
     }

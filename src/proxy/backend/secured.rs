@@ -134,7 +134,10 @@ fn read(file: &StoredFile) -> io::Result<BTreeSet<BackendService>> {
 }
 
 fn write(file: &StoredFile, seen: &BTreeSet<BackendService>) -> io::Result<()> {
-    let lines: String = seen.iter().map(|it| format!("{it}\n")).collect();
+    let lines: String = seen
+        .iter()
+        .map(|service| format!("{}\n", service.released_form()))
+        .collect();
     file.write(lines)
 }
 

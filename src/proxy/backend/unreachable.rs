@@ -13,7 +13,6 @@ use homing_core::Mono;
 use homing_core::locators::Locators;
 use homing_mail::health_check::{HealthDialogue, Protocol};
 use homing_os::clock;
-use homing_os::known_names::named;
 use parking_lot::Mutex;
 
 use crate::backend::link::BackendLink;
@@ -62,7 +61,6 @@ fn failure_message(backend: BackendService, kind: ErrorKind) -> String {
             "that the backend's host is up, and that no firewall drops the packets",
         ),
     };
-    let backend = named(backend);
     format!(
         "this proxy cannot connect to {backend} ({cause}): logins there fail at once. Check {remedy}"
     )
@@ -184,7 +182,7 @@ impl Unreachable {
             .difference(&silent)
             .filter(|it| suspects.contains(it))
         {
-            tracing::info!("this proxy reaches {} again", named(*backend));
+            tracing::info!("this proxy reaches {backend} again");
         }
     }
 }

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
-use homing_core::ip_text::ip_text;
 use homing_settings::Config;
 use homing_wire::identity::BackendId;
 use homing_wire::metrics::{Exposition, Kind};
@@ -57,7 +56,7 @@ impl LimitUsage {
         };
         let place = self
             .backend
-            .map(|it| format!(" to backend {}", ip_text(it)))
+            .map(|it| format!(" to backend {it}"))
             .unwrap_or_default();
         Some(format!(
             "has {used} of {available} {what}{place} ({percent} %): {remedy}"

@@ -9,7 +9,6 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
 use homing_core::Mono;
-use homing_os::known_names::named;
 use homing_wire::identity::BackendId;
 use homing_wire::metrics::{BACKENDS_MAX, Exposition, Kind};
 use parking_lot::Mutex;
@@ -120,7 +119,7 @@ impl BackendSlots {
         let loads = self.loads.lock();
         let busy = loads.iter().filter(|(_, load)| load.count > 0);
         for (backend, load) in busy.take(BACKENDS_MAX) {
-            out.sample(&[("backend", &named(*backend).to_string())], load.count);
+            out.sample(&[("backend", &backend.to_string())], load.count);
         }
     }
 }

@@ -4,7 +4,6 @@ use homing_core::availability::LONG_WAIT;
 use homing_core::failures::{Failure, Reason, Trouble};
 use homing_core::{DelayReason, Via};
 use homing_mail::log::{BackendFailureKind, Event, Level, TLS_REQUIRED, named};
-use homing_os::known_names::name_of;
 use homing_wire::trace::{TraceSource, TraceStep};
 use homing_wire::traffic::TrafficCounts;
 
@@ -44,7 +43,7 @@ impl Login {
             ) {
                 continue;
             }
-            let line = event.line(self.session.credentials(), self.session.origin(), name_of);
+            let line = event.line(self.session.credentials(), self.session.origin());
             let line = named(protocol, line);
             match event.level() {
                 Level::Error => tracing::error!(message = line),

@@ -8,7 +8,6 @@ use crossbeam::utils::CachePadded;
 use homing_mail::Protocol;
 use homing_mail::capability_probe::Trust;
 use homing_mail::log::{BackendFailureKind, Cause, Event};
-use homing_os::known_names::named;
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::metrics::login_times::LoginTimer;
@@ -385,10 +384,7 @@ impl Counts {
         out.family("homing_mail_backend_trust", Kind::Gauge, help);
         for (backend, trust) in self.trust() {
             out.sample(
-                &[
-                    ("backend", &named(backend).to_string()),
-                    ("trust", trust.name()),
-                ],
+                &[("backend", &backend.to_string()), ("trust", trust.name())],
                 true,
             );
         }
@@ -397,7 +393,7 @@ impl Counts {
         for (backend, took) in self.times().into_iter().take(BACKENDS_MAX) {
             for (of, micros) in [("last", took.last), ("p99", took.p99)] {
                 out.sample(
-                    &[("backend", &named(backend).to_string()), ("of", of)],
+                    &[("backend", &backend.to_string()), ("of", of)],
                     micros as f64 / 1e6,
                 );
             }

@@ -12,7 +12,6 @@ use std::time::Duration;
 use crossbeam::channel::{Receiver, RecvTimeoutError, TryRecvError};
 use homing_mail::Protocol;
 use homing_mail::capability_probe::{CapabilityProbe, Offered, Trust};
-use homing_os::known_names::named;
 use homing_wire::identity::{BackendId, BackendService};
 use homing_wire::words::counted;
 
@@ -336,7 +335,7 @@ impl CapabilityProbes {
             let was_unusable = replace(&mut known.is_unusable, why.is_some());
             if let Some(why) = why.filter(|_| !was_unusable) {
                 let name = protocol.name();
-                tracing::error!("{name} at {}: no password goes there: {why}", named(*to));
+                tracing::error!("{name} at {to}: no password goes there: {why}");
             }
             match answer {
                 Ok((offered, own)) => {
@@ -349,9 +348,8 @@ impl CapabilityProbes {
                 }
                 // Health checks, and logins that fail, say that a backend is bad.
                 Err(why) => tracing::debug!(
-                    "{} at {} does not list its capabilities: {why}",
-                    protocol.name(),
-                    named(*to)
+                    "{} at {to} does not list its capabilities: {why}",
+                    protocol.name()
                 ),
             }
         }
@@ -375,9 +373,8 @@ impl CapabilityProbes {
                 && was != Some(Trust::No)
             {
                 tracing::warn!(
-                    "backend {} does not trust this proxy: all clients share one address there, and one brute \
-                     force attack delays everybody. Add to its Dovecot: login_trusted_networks = {own}",
-                    named(*backend)
+                    "backend {backend} does not trust this proxy: all clients share one address there, and one brute \
+                     force attack delays everybody. Add to its Dovecot: login_trusted_networks = {own}"
                 );
             }
         }

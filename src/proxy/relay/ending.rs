@@ -11,7 +11,6 @@ use homing_mail::Secret;
 use homing_mail::log::named;
 use homing_mail::scanner::{Activity, Outstanding, Violation};
 use homing_os::clock::nanos;
-use homing_os::known_names::with_names;
 use homing_os::tcp;
 use homing_tls::Stream;
 
@@ -243,8 +242,7 @@ impl Relay {
         let idle = now.since(self.entered.live().active()) / Mono::SECOND;
         let sent = self.backend.sent;
         let out = self.client.stream.sent;
-        let named_cause = with_names(&cause);
-        let event = format_args!("{how} ({idle}s idle, in={sent}, out={out}){named_cause}");
+        let event = format_args!("{how} ({idle}s idle, in={sent}, out={out}){cause}");
         tracing::info!(message = named(protocol, self.log_line(event)));
         if let Some(trace) = &self.trace {
             trace.note(&format!("{how}{cause}"), now);

@@ -12,7 +12,6 @@ use homing_mail::sasl::Mechanism;
 use homing_mail::scanner::{Scanner, SessionProbe};
 use homing_os::clock::{self, nanos};
 use homing_os::driver::Driver;
-use homing_os::known_names::name_of;
 use homing_tls::Stream;
 
 use super::delivery::{DeliveryWatch, LASTING};
@@ -271,6 +270,6 @@ impl Relay {
             tls: live.about.tls,
             session: &live.position.id,
         };
-        who.at(live.about.address(), name_of, event)
+        who.at(live.about.address(), event)
     }
 }

@@ -13,7 +13,6 @@ use homing_mail::routed::{
     Action, Context, Dialogue, Event, HoldId, Peer, Reading, RoutedProtocol, UpstreamId,
 };
 use homing_os::driver::{self, Driver};
-use homing_os::known_names::name_of;
 use homing_os::{clock, tcp};
 use homing_tls::{Stream, Tls, TlsError, TlsPeer};
 use rustls::ServerConnection;
@@ -97,7 +96,6 @@ impl Client {
             key,
             dialogue,
             context: Context {
-                name_of,
                 now: std::time::Duration::ZERO,
                 wall: 0,
                 origin: origin(peer, &service.config),

@@ -13,7 +13,6 @@ use homing_mail::name::split_detail;
 use homing_mail::routed::{Event, FailureSource, HoldId, Outcome, Place, Target, Unplaced, Wanted};
 use homing_mail::session::Destination;
 use homing_os::clock::nanos;
-use homing_os::known_names::{name_of, with_names};
 use homing_user_table::homes::MIGRATION_WAIT;
 use homing_wire::identity::{BackendId, BackendService};
 use homing_wire::upgrade::PlaceAnswer;
@@ -479,9 +478,9 @@ impl Client {
             _ if words.is_empty() => {}
             Some(backend) => self.log_line(
                 level,
-                format_args!("{}", who.at(backend, name_of, format_args!("{words}"))),
+                format_args!("{}", who.at(backend, format_args!("{words}"))),
             ),
-            None => self.log_line(level, format_args!("{}: {who}", with_names(words))),
+            None => self.log_line(level, format_args!("{words}: {who}")),
         }
         if level != Level::Info && HoldRules::of(&self.service).lists_failures {
             let failure = Failure {

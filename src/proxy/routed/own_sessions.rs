@@ -37,6 +37,7 @@ impl Client {
 /// A session's columns, as in Dovecot 2.3: username, proto, src ip, dest ip, port.
 fn columns(live: &LiveSession) -> [String; 5] {
     let (row, port) = (live.row(), live.about.port);
-    let (client, backend) = (row.client.to_string(), row.backend.to_string());
+    let client = row.client.to_string();
+    let backend = row.backend.released_text();
     [row.user, row.protocol, client, backend, port.to_string()]
 }

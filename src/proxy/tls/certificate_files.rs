@@ -25,7 +25,17 @@ pub struct Content {
     /// A pattern has found it: others count without it.
     pub found: bool,
     /// Both files, or which one cannot be read, and why.
-    pub files: Result<(Vec<u8>, Vec<u8>), String>,
+    pub files: Result<(Vec<u8>, Vec<u8>), Unreadable>,
+}
+
+/// Why a file of a pair cannot be read.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Unreadable {
+    /// The file's name, a colon, and the cause.
+    sentence: String,
+    /// The keeper's released message has no such field, so [`decode`] takes it from the file's name.
+    #[serde(skip)]
+    is_of_key: bool,
 }
 
 impl Content {
@@ -43,21 +53,24 @@ impl Content {
     /// A file cannot be read or has the wrong format, or the two do not belong together.
     pub fn chain(&self) -> Result<Chain, CertificateFileError> {
         let Certificate { cert, key } = &self.pair;
-        let error = |sentence: String| CertificateFileError {
-            // The keeper's errors are text, and begin with the file's name.
-            is_of_key: key != cert && sentence.starts_with(&format!("{}: ", key.display())),
+        let error = |is_of_key: bool, sentence: String| CertificateFileError {
+            is_of_key: is_of_key && key != cert,
             found: self.found,
             sentence,
         };
-        let files = self.files.as_ref().map_err(|it| error(it.clone()))?;
+        let files = self
+            .files
+            .as_ref()
+            .map_err(|file| error(file.is_of_key, file.sentence.clone()))?;
         Chain::of(cert.display(), &files.0, &files.1).map_err(|why| {
-            error(match why {
+            let sentence = match why {
                 ChainError::Key(FormatError::NoKey) if key == cert => {
                     format!("{}: {why}: set ssl_server_key_file", key.display())
                 }
                 _ if why.is_of_key() => format!("{}: {why}", key.display()),
                 _ => format!("{}: {why}", cert.display()),
-            })
+            };
+            error(why.is_of_key(), sentence)
         })
     }
 }
@@ -105,16 +118,19 @@ pub fn read(pairs: &[Certificate]) -> Vec<Content> {
     for pair in pairs {
         let all = expand(pair);
         if all.is_empty() {
-            let nothing = format!("{}: there is no such file", pair.cert.display());
+            let sentence = format!("{}: there is no such file", pair.cert.display());
             contents.push(Content {
                 pair: pair.clone(),
                 found: false,
-                files: Err(nothing),
+                files: Err(Unreadable {
+                    sentence,
+                    is_of_key: false,
+                }),
             });
         }
         let found = star(&pair.cert).is_some();
         contents.extend(all.into_iter().map(|pair| Content {
-            files: read_file(&pair.cert).and_then(|cert| Ok((cert, read_file(&pair.key)?))),
+            files: read_pair(&pair),
             found,
             pair,
         }));
@@ -135,7 +151,15 @@ pub fn encode(contents: &[Content]) -> Secret {
 
 /// What [`encode`] has made. `None`: it is something else.
 pub fn decode(bytes: &[u8]) -> Option<Vec<Content>> {
-    postcard::from_bytes(bytes).ok()
+    let mut contents: Vec<Content> = postcard::from_bytes(bytes).ok()?;
+    for Content { pair, files, .. } in &mut contents {
+        if let Err(file) = files {
+            file.is_of_key = file
+                .sentence
+                .starts_with(&format!("{}: ", pair.key.display()));
+        }
+    }
+    Some(contents)
 }
 
 /// Changes when anything that [`read`] would read has changed.
@@ -145,12 +169,17 @@ pub fn marks(pairs: &[Certificate]) -> Vec<Mark> {
     files.map(mark).collect()
 }
 
-fn read_file(file: &Path) -> Result<Vec<u8>, String> {
-    match trust::read_bytes(file, trust::MAX_PEM) {
-        Ok(bytes) => Ok(bytes.to_vec()),
-        Err(TrustFileError::Io(error)) => Err(format!("{}: {error}", file.display())),
-        Err(error) => Err(format!("{}: {error}", file.display())),
-    }
+fn read_pair(pair: &Certificate) -> Result<(Vec<u8>, Vec<u8>), Unreadable> {
+    let read = |file: &Path| {
+        trust::read_bytes(file, trust::MAX_PEM).map_err(|error| Unreadable {
+            sentence: match error {
+                TrustFileError::Io(error) => format!("{}: {error}", file.display()),
+                _ => format!("{}: {error}", file.display()),
+            },
+            is_of_key: file == pair.key,
+        })
+    };
+    Ok((read(&pair.cert)?.to_vec(), read(&pair.key)?.to_vec()))
 }
 
 /// What stands before and behind the `*` of a path.
@@ -220,7 +249,7 @@ mod tests {
         assert_ne!(marks(std::slice::from_ref(&pair)), before);
         let contents = read(&[pair]);
         assert!(contents[0].files.is_ok());
-        let fault = contents[1].files.clone().unwrap_err();
+        let fault = contents[1].files.clone().unwrap_err().sentence;
         assert!(
             fault.contains("b.example/privkey.pem: No such file"),
             "{fault}"
@@ -235,7 +264,7 @@ mod tests {
         };
         for cert in ["/nowhere/*.crt", "/nowhere/a.crt"] {
             let contents = read(&[pair(cert)]);
-            let fault = contents[0].files.clone().unwrap_err();
+            let fault = contents[0].files.clone().unwrap_err().sentence;
             assert!(fault.starts_with(cert), "{fault}");
         }
     }

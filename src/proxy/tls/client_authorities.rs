@@ -150,8 +150,10 @@ impl ClientAuthorities {
             .ssl_server_ca_file
             .as_deref()
             .ok_or(SetupError::NoClientAuthority)?;
-        let fault = |what: &dyn std::fmt::Display| SetupError::file(CA_FILE, file, what);
-        let bytes = read_bytes(file, MAX_FILE).map_err(|why| fault(&why))?;
+        let fault =
+            |what: &dyn std::fmt::Display| SetupError::file(CA_FILE, file, what.to_string());
+        let bytes =
+            read_bytes(file, MAX_FILE).map_err(|why| SetupError::file(CA_FILE, file, why))?;
         let cas = pem::certificates(&bytes).map_err(|why| fault(&why))?;
         let mut crls = Vec::new();
         let mut crl_files = Vec::new();

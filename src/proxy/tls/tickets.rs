@@ -61,13 +61,9 @@ pub(crate) fn read_secrets(config: &Config) -> Result<Vec<Secret>, SetupError> {
     let Some(file) = file.filter(|_| serves_mail(config)) else {
         return Ok(Vec::new());
     };
-    let fault = |what: &dyn fmt::Display| {
-        let what =
-            format!("{what} (`openssl rand -hex 32` makes a secret; the file has one a line)");
-        SetupError::file("ssl_ticket_secret_file", file, what)
-    };
-    let text = read_secret(file).map_err(|error| fault(&error))?;
-    parse_secrets(&text).map_err(|error| fault(&error))
+    let fault = |what| SetupError::TicketSecrets(file.into(), what);
+    let text = read_secret(file).map_err(|error| fault(error.into()))?;
+    parse_secrets(&text).map_err(|error| fault(error.into()))
 }
 
 fn parse_secrets(text: &[u8]) -> Result<Vec<Secret>, SecretsError> {

@@ -9,7 +9,6 @@ use homing_core::Mono;
 use homing_core::log_limit::AUDIT;
 use homing_mail::log::shown;
 use homing_os::clock::nanos;
-use homing_os::known_names::with_names;
 use homing_wire::audit::AdminClient;
 use homing_wire::identity::{BackendId, MemberId};
 use homing_wire::trace::{TraceLine, TraceStep};
@@ -44,7 +43,7 @@ pub struct TraceCommand {
 impl TraceCommand {
     fn operator(&self) -> String {
         match self.asker {
-            Some(proxy) => with_names(&self.client.operator_at(proxy)).into_owned(),
+            Some(proxy) => self.client.operator_at(proxy),
             None => self.client.to_string(),
         }
     }

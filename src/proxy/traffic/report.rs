@@ -8,7 +8,6 @@ use homing_core::Mono;
 use homing_core::ip_text::ip_text;
 use homing_mail::log::shown;
 use homing_os::clock;
-use homing_os::known_names::named;
 use homing_wire::identity::BackendId;
 use homing_wire::metrics::{BACKENDS_MAX, Exposition, Kind};
 use homing_wire::traffic::{
@@ -135,7 +134,7 @@ impl Traffic {
         let mut rows = self.backend_traffic(index, clock::mono());
         rows.truncate(BACKENDS_MAX);
         let backend = |row: &BackendTraffic| match row.backend {
-            Some(backend) => named(backend).to_string(),
+            Some(backend) => backend.to_string(),
             None => "none".to_owned(),
         };
         let mut family = |name, kind, help, value: fn(&BackendTraffic) -> u64| {

@@ -11,7 +11,6 @@ use homing_core::{Mono, UserHash, UserKey};
 use homing_mail::Protocol;
 use homing_mail::routed::RoutedProtocol;
 use homing_os::clock;
-use homing_os::known_names::with_names;
 use homing_os::process_channel::{Channel, ChannelError, Frame};
 use homing_os::sandbox::{self, Files};
 use homing_wire::upgrade::{
@@ -367,7 +366,6 @@ impl PredecessorSessions {
         if !std::mem::replace(&mut session.is_ending, true)
             && let Some(cause) = self.placement.kick_cause(session.key, live, now)
         {
-            let cause = with_names(&cause.to_string()).into_owned();
             let user = live.row().user;
             let id = &live.position.id;
             tracing::info!(

@@ -1,16 +1,31 @@
 //! The error of all files that the settings name.
 
+use std::error::Error;
 use std::path::{Path, PathBuf};
+
+use crate::loading::text_file::TextFault;
 
 /// Why something that the configuration names cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum SetupError {
     /// The setting, its file, and what is wrong with that.
     #[error("{0} {1}: {2}")]
-    File(&'static str, PathBuf, String),
+    File(
+        &'static str,
+        PathBuf,
+        #[source] Box<dyn Error + Send + Sync>,
+    ),
     /// The files have only authorities that are too old to be understood.
     #[error("ssl_client_ca_file: none of the certificates can be used")]
     NoAuthority,
+    /// The file of aliases cannot be read as text.
+    #[error("username_alias_file {0}: it {1}")]
+    AliasText(PathBuf, #[source] TextFault),
+    /// The file of ticket secrets, and what is wrong with that.
+    #[error(
+        "ssl_ticket_secret_file {0}: {1} (`openssl rand -hex 32` makes a secret; the file has one a line)"
+    )]
+    TicketSecrets(PathBuf, #[source] Box<dyn Error + Send + Sync>),
     /// The list has suites only for the other type of key than this one.
     #[error(
         "ssl_cipher_list: it leaves no suite for an {0} certificate, so TLS 1.2 fails: add ECDHE-{0}-AES256-GCM-SHA384, \
@@ -22,7 +37,7 @@ pub enum SetupError {
     NoClientAuthority,
     /// An auth server needs the system's authorities.
     #[error("mail_auth: {0}")]
-    AuthServer(Box<SetupError>),
+    AuthServer(#[source] Box<SetupError>),
     /// The path does not fit into a socket's address.
     #[error("{0} is too long")]
     PathTooLong(PathBuf),
@@ -35,8 +50,12 @@ pub enum SetupError {
 }
 
 impl SetupError {
-    /// The file of the setting `key` is at fault.
-    pub fn file(key: &'static str, path: &Path, what: impl ToString) -> SetupError {
-        SetupError::File(key, path.into(), what.to_string())
+    /// The file of the setting `key` is at fault. An error that is passed as such stays the source.
+    pub fn file(
+        key: &'static str,
+        path: &Path,
+        what: impl Into<Box<dyn Error + Send + Sync>>,
+    ) -> SetupError {
+        SetupError::File(key, path.into(), what.into())
     }
 }

@@ -34,7 +34,7 @@ pub fn names(settings: &Config) -> Result<Rules, SetupError> {
     };
     let fault = |what: String| SetupError::file("username_alias_file", file, what);
     let text = text_file::read(file, MAX_ALIASES);
-    let text = text.map_err(|what| fault(format!("it {what}")))?;
+    let text = text.map_err(|what| SetupError::AliasText(file.into(), what))?;
     let aliases = Aliases::parse(&text, &rules).map_err(|error| fault(error.to_string()))?;
     Ok(Rules {
         aliases: Arc::new(aliases),

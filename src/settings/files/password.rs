@@ -17,7 +17,7 @@ const MAX_PASSWORD: usize = 4096;
 /// The file cannot be read, or has no password.
 pub fn read_password(key: &'static str, file: &Path) -> Result<Secret, SetupError> {
     let fault = |what: &str| SetupError::file(key, file, what);
-    let text = read_secret(file).map_err(|error| fault(&error.to_string()))?;
+    let text = read_secret(file).map_err(|error| SetupError::file(key, file, error))?;
     let line = secret_file::entries_or_only_line(&text).next();
     let password = line.and_then(|line| line.text.split(|&byte| byte == b'\r').next());
     match password.unwrap_or_default() {

@@ -237,7 +237,6 @@ fn split(
 }
 
 fn unknown(name: &str, value: &DeValue<'_>, at: usize, problems: &mut Problems<'_>) {
-    let what = format!("Unknown setting: {name}");
     let hint = match name {
         "director_consistent_hashing" => return consistent_hashing(value, at, problems),
         _ => match brackets::array_of(name) {
@@ -246,7 +245,7 @@ fn unknown(name: &str, value: &DeValue<'_>, at: usize, problems: &mut Problems<'
             None => String::new(),
         },
     };
-    problems.error(Some(at), name, what, hint);
+    problems.unknown(at, name, name, hint);
 }
 
 fn consistent_hashing(value: &DeValue<'_>, at: usize, problems: &mut Problems<'_>) {

@@ -27,6 +27,8 @@ pub struct Problem {
     pub is_fault: bool,
     /// Among the errors: DNS or an address of this machine is missing, which may pass by itself.
     pub is_temporary: bool,
+    /// No setting has the key, and `accepted` suggests one.
+    is_unknown: bool,
 }
 
 impl Problem {
@@ -41,6 +43,7 @@ impl Problem {
             accepted: String::new(),
             is_fault: true,
             is_temporary: false,
+            is_unknown: false,
         }
     }
 }
@@ -130,7 +133,7 @@ impl<'a> Problems<'a> {
                 }
                 problem.what = problem.what.replace(spec.name, spec.preferred_name);
                 // A suggestion for a misspelt older name is that name.
-                if !problem.what.starts_with("Unknown setting") {
+                if !problem.is_unknown {
                     problem.accepted = problem.accepted.replace(spec.name, spec.preferred_name);
                 }
             }
@@ -147,6 +150,15 @@ impl<'a> Problems<'a> {
     ) {
         let problem = self.problem(at, key, what.into(), accepted.into());
         self.errors.push(problem);
+    }
+
+    /// Adds the error for a `name` that no setting has. `key` is the name with its table.
+    pub(crate) fn unknown(&mut self, at: usize, key: &str, name: &str, hint: String) {
+        let problem = self.problem(Some(at), key, format!("Unknown setting: {name}"), hint);
+        self.errors.push(Problem {
+            is_unknown: true,
+            ..problem
+        });
     }
 
     /// Adds an error that the network has caused. `is_temporary`: it may pass by itself, so a start waits.
@@ -191,6 +203,7 @@ impl<'a> Problems<'a> {
             accepted,
             is_fault: true,
             is_temporary: false,
+            is_unknown: false,
         }
     }
 

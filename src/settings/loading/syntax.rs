@@ -21,8 +21,13 @@ pub(crate) fn tell(text: &str, check: CheckSetting<'_>, problems: &mut Problems<
     // The second `[listener]` would be a fault, and each line below it.
     let (single, right) = brackets::doubled(text);
     for (name, at) in single {
-        let (what, accepted) = not_an_array(name);
-        problems.error(Some(at), name, what, accepted);
+        let accepted = brackets::array_of(name).unwrap_or_default();
+        match name {
+            "listener" | "health_check" | "tag" => {
+                problems.error(Some(at), name, "It is not an array of tables", accepted)
+            }
+            _ => problems.unknown(at, name, name, accepted.to_owned()),
+        }
     }
     let (_, faults) = DeTable::parse_recoverable(&right);
     // The last line with a fault, and whether its cause is told: it may have several faults for the same reason.
@@ -55,15 +60,6 @@ fn may_have_secret(line: &str) -> bool {
     let line = line.trim_start();
     line.starts_with("mail_auth_headers")
         || line.starts_with("mail_auth") && line.contains(['?', '&'])
-}
-
-/// What is wrong with a table in single brackets, and what would be right.
-fn not_an_array(name: &str) -> (String, &'static str) {
-    let what = match name {
-        "listener" | "health_check" | "tag" => "It is not an array of tables".to_owned(),
-        _ => format!("Unknown setting: {name}"),
-    };
-    (what, brackets::array_of(name).unwrap_or_default())
 }
 
 /// The first array in which the next setting or table begins: its key, and where it begins. `None` where a string has no end.

@@ -7,25 +7,26 @@ use crate::schema::table::{self, HEALTH_KEYS, LISTENER_KEYS, ListenerKey, TABLE,
 /// More names than this are a list to search, and no suggestion.
 const MAX_SUGGESTIONS: usize = 5;
 
-/// An unknown key of a table: what is wrong with it, and what would be right. Keys below `[[listener]]` belong to it,
-/// also behind an empty line.
+/// Reports an unknown key of a table. Keys below `[[listener]]` belong to it, also behind an empty line.
 pub(crate) fn unknown_in(
-    problems: &Problems<'_>,
+    problems: &mut Problems<'_>,
+    at: usize,
     table: &str,
     name: &str,
     known: &[ListenerKey],
-) -> (String, String) {
+) {
+    let key = format!("{table}.{name}");
     if table::find(name).is_none() {
         let hint = match foreign_name(name) {
             Some(ours) if table == "listener" => ours.to_owned(),
             _ if problems.advises() => nearest(name, known.iter().map(|it| it.name)),
             _ => String::new(),
         };
-        return (format!("Unknown setting: {name}"), hint);
+        return problems.unknown(at, &key, name, hint);
     }
     let what = format!("{name} stands below [[{table}]] and would be its setting");
     let first = "above the first [[listener]], [[health_check]] and [[tag]]";
-    (what, format!("{name} {first}"))
+    problems.error(Some(at), &key, what, format!("{name} {first}"));
 }
 
 /// What to write in place of an unknown setting.

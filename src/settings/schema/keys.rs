@@ -319,8 +319,7 @@ pub(crate) fn read_keys(
     for (key, value) in table {
         let (full_name, at) = (format!("{name}.{}", key.get_ref()), value.span().start);
         let Some(known) = keys.iter().find(|it| it.name == *key.get_ref()) else {
-            let (what, hint) = unknown_in(problems, name, key.get_ref(), keys);
-            problems.error(Some(key.span().start), &full_name, what, hint);
+            unknown_in(problems, key.span().start, name, key.get_ref(), keys);
             continue;
         };
         if let Err(invalid) = read(known.name, value.get_ref(), at) {

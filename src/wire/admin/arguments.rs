@@ -93,7 +93,7 @@ impl Weight {
     pub fn backend_text(&self) -> String {
         match &self.name {
             Some(name) => format!("{PREFIX}{}", name.written()),
-            None => ip_text(self.backend),
+            None => self.backend.released_text(),
         }
     }
 }
@@ -298,7 +298,7 @@ macro_rules! arguments {
 
 arguments! {
     u16, u32, NonZeroU32, Network => |it, _, line| line.push(it.to_string().as_bytes());
-    BackendId => |ip, _, line| line.push(ip_text(*ip).as_bytes());
+    BackendId => |id, _, line| line.push(id.released_text().as_bytes());
     IpAddr => |ip, _, line| line.push(ip_text(*ip).as_bytes());
     TextArg => |text, _, line| line.push(text);
     bool => |is_set, name, line| is_set.then(|| TextArg::from(name)).write(name, line);
@@ -321,7 +321,7 @@ arguments! {
         Whose::Name(text) => [&b"name"[..], text].into_iter().for_each(|it| line.push(it)),
         Whose::Backend(backend) => {
             line.push(b"backend");
-            line.push(backend.map(ip_text).unwrap_or_default().as_bytes());
+            line.push(backend.map(BackendId::released_text).unwrap_or_default().as_bytes());
         }
     };
 }

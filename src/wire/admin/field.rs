@@ -7,9 +7,10 @@ use serde::{Serialize, Serializer};
 
 use super::Network;
 use crate::dns_name::DnsName;
-use crate::identity::BackendId;
+use crate::identity::{BackendId, MemberId};
 use crate::ip_text::{AddressShaped, ip_text, parse_lenient};
 use crate::line::{escape_into, unescape};
+use crate::name_text::{decode_text, host_text, is_in_named};
 
 /// The form of a `T` in a row.
 pub(super) trait FieldCodec<T> {
@@ -39,8 +40,10 @@ macro_rules! plain_fields {
 plain_fields! {
     u32, u64: ToString::to_string, number;
     IpAddr: |ip: &IpAddr| ip_text(*ip), address;
-    BackendId: |id: &BackendId| ip_text(*id), |field| address(field).map(BackendId::new);
-    SocketAddr, Network, DnsName: ToString::to_string, |field| text(field).parse().ok();
+    BackendId: |id: &BackendId| id.released_text(), |field| address(field).map(BackendId::new);
+    MemberId: |id: &MemberId| id.released_form().to_string(),
+        |field| text(field).parse::<SocketAddr>().ok().map(MemberId::from);
+    Network, DnsName: ToString::to_string, |field| text(field).parse().ok();
     String: String::as_bytes, |field| Some(text(field));
     Vec<u8>: Vec::as_slice, |field| Some(unescape(field).into_owned());
 }
@@ -148,28 +151,40 @@ pub(super) fn address(field: &[u8]) -> Option<IpAddr> {
 
 /// An address or a backend's id, which may be optional.
 pub trait JsonAddress {
-    /// As [`ip_text`] writes it.
-    fn text(&self) -> Option<String>;
+    /// The address, or the released form of the id.
+    fn address(&self) -> Option<IpAddr>;
 }
 
 impl<T: AddressShaped> JsonAddress for T {
-    fn text(&self) -> Option<String> {
-        Some(ip_text(*self))
+    fn address(&self) -> Option<IpAddr> {
+        Some(self.shape())
     }
 }
 
 impl<T: AddressShaped> JsonAddress for Option<T> {
-    fn text(&self) -> Option<String> {
-        self.map(ip_text)
+    fn address(&self) -> Option<IpAddr> {
+        self.map(T::shape)
     }
 }
 
-/// Writes an address, or an optional one, into JSON as [`ip_text`] does into lines.
+/// Writes an address, or an optional one, into JSON as [`ip_text`] does into lines. An operator gets an id's name.
 ///
 /// # Errors
 /// The errors of the serializer.
 pub fn ip_json<S: Serializer>(ip: &impl JsonAddress, serializer: S) -> Result<S::Ok, S::Error> {
-    ip.text().serialize(serializer)
+    let text = if is_in_named() { host_text } else { ip_text };
+    ip.address().map(text).serialize(serializer)
+}
+
+/// Writes the words of an audited command into JSON. An operator gets names for their ids.
+pub(super) fn command_json<S: Serializer>(
+    words: &Option<String>,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    match is_in_named() {
+        true => words.as_deref().map(decode_text).serialize(serializer),
+        false => words.serialize(serializer),
+    }
 }
 
 /// Names and tags in JSON: a string if they are UTF-8, else an array of their bytes.

@@ -4,7 +4,6 @@ use serde::{Deserialize, Serialize};
 
 use super::field::{FieldCodec, Plain, number, text};
 use crate::identity::BackendId;
-use crate::ip_text::ip_text;
 use crate::line::{escape_into, fields};
 
 /// The outcome of a command.
@@ -86,7 +85,8 @@ pub type Fact = (String, String);
 impl LookupRow {
     /// Appends the row, with facts in fields of their own, each `name=value`.
     pub fn write(&self, facts: &[Fact], out: &mut Vec<u8>) {
-        let text = |backend: Option<BackendId>| backend.map(ip_text).unwrap_or_default();
+        let text =
+            |backend: Option<BackendId>| backend.map(BackendId::released_text).unwrap_or_default();
         let (current, expires) = self.current.unzip();
         let (current, hashed, initial) = (text(current), text(self.hashed), text(self.initial));
         let expires = expires.unwrap_or(0);

@@ -173,7 +173,7 @@ proptest! {
         proxy: Option<(IpAddr, u16)>, until: Option<u64>,
         facts in prop::collection::vec(("[a-z]{1,5}", any::<String>()), 0..4),
     ) {
-        let proxy = proxy.map(std::net::SocketAddr::from);
+        let proxy = proxy.map(|(ip, port)| crate::identity::MemberId::new(ip, port));
         let row = DrainRow { backend, rate, state, moved, weight, begun, proxy, until };
         prop_assert_eq!(DrainRow::read(&written(|out| row.write(out))), Ok(row));
         let row = LookupRow { current: None, hashed: Some(backend), initial: None };

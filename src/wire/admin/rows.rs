@@ -1,6 +1,6 @@
 //! The rows of lists. A row that operators also see as JSON is that document too.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -9,7 +9,7 @@ use super::field::{FieldCodec, Flag, ZeroIsNone, bytes_json, ip_json, row_codec}
 use super::pair_role::RoleField;
 use super::{Network, PairRole, Unexpected};
 use crate::dns_name::DnsName;
-use crate::identity::BackendId;
+use crate::identity::{BackendId, MemberId};
 
 /// A backend: a row of HOST-LIST.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -88,7 +88,7 @@ pub struct DrainRow {
     pub begun: u64,
     /// The proxy that does the drain; `None`: the one that was asked, of the first release.
     #[serde(rename = "director")]
-    pub proxy: Option<SocketAddr>,
+    pub proxy: Option<MemberId>,
     /// Users leave when their sessions are quiet, and then in any case, seconds since 1970; `None`: they do not wait.
     pub until: Option<u64>,
 }
@@ -140,6 +140,7 @@ pub struct HealthRow {
     pub login_p99_us: Option<u64>,
     /// The last change of the backend by an operator, as a line of the admin protocol; null: none since the asked
     /// proxy's start.
+    #[serde(serialize_with = "super::field::command_json")]
     pub order: Option<String>,
     /// Who sent that command.
     pub ordered_by: Option<String>,

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::identity::MemberId;
-use crate::ip_text::ip_text;
+use crate::name_text::host_text;
 
 /// The sender of a command. Displays and serializes as the log names it: `http token deploy at 10.0.0.5:4711`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,7 +70,7 @@ impl AdminClient {
         match proxy.released_form() {
             // A proxy without a ring has port 0.
             address if address.port() == 0 => operator,
-            address => format!("{operator} at {}", ip_text(address.ip())),
+            address => format!("{operator} at {}", host_text(address.ip())),
         }
     }
 }

@@ -4,6 +4,7 @@ use std::fmt;
 
 use crate::admin::{Command, parse};
 use crate::line::escape_into;
+use crate::name_text::decode_text;
 
 /// A command together with its sender's spelling, which the log keeps. Displays as `HOST-DOWN 10.2.0.11`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,7 +29,12 @@ impl LoggedCommand {
         }
     }
 
-    /// Reverses `Display`. Words that are no command are kept as they came.
+    /// The words as lines carry them, with ids where `Display` has names.
+    pub fn encode(&self) -> &str {
+        &self.words
+    }
+
+    /// Reverses [`LoggedCommand::encode`]. Words that are no command are kept as they came.
     pub fn decode(words: &str) -> LoggedCommand {
         let graceful = words.strip_prefix("HOMING-GENTLY ");
         let line = match graceful.and_then(|rest| rest.split_once(' ')) {
@@ -61,7 +67,7 @@ impl LoggedCommand {
 
 impl fmt::Display for LoggedCommand {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.words)
+        f.write_str(&decode_text(&self.words))
     }
 }
 

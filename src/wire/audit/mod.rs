@@ -31,6 +31,11 @@ pub struct AuditEntry {
 }
 
 impl AuditEntry {
+    /// The text of an ORDERED line, which has ids where the log has names.
+    pub fn encode(&self) -> String {
+        format!("{}: {}", self.client, self.command.encode())
+    }
+
     /// Reads the text of an ORDERED line. A client or a command of a later release keeps its text.
     pub fn decode(text: &str) -> AuditEntry {
         let (client, words) = text.split_once(": ").unwrap_or(("", text));

@@ -308,7 +308,7 @@ impl Scene {
             said.clear();
         }
         for event in self.session.take_events() {
-            let line = event.line(self.session.credentials(), self.session.origin(), |_| None);
+            let line = event.line(self.session.credentials(), self.session.origin());
             assert!(!line.contains(['\r', '\n']), "{line:?}");
         }
         self.is_over |= is_relay;

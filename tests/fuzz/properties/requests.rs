@@ -64,7 +64,6 @@ pub(super) fn context() -> Context {
         wall: 0,
         origin,
         actions: VecDeque::new(),
-        name_of: |_| None,
     }
 }
 

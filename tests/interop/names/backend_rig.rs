@@ -240,7 +240,7 @@ pub fn slowly(what: &str, mut is_so: impl FnMut() -> bool) {
 }
 
 #[track_caller]
-fn without_ids(text: String) -> String {
+pub fn without_ids(text: String) -> String {
     let found = text.lines().find(|line| line.contains(ID_START));
     assert_eq!(found, None, "an operator sees an id");
     text

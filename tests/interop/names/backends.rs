@@ -98,6 +98,9 @@ fn operators_use_and_see_names() {
         (&format!("sessions --backend {served}"), &served),
         (&format!("sessions --ring --backend name:{served}"), &served),
         ("why ann", &served),
+        ("user show ann", &served),
+        ("user sessions", &served),
+        ("backend list", &served),
         ("health", &absent),
         ("dump", &absent),
         (&format!("plan add name:{added}"), &added),
@@ -152,6 +155,9 @@ fn operators_use_and_see_names() {
     }
     assert_eq!(proxy.column("vhosts"), "70 40");
     assert_eq!(proxy.column("state"), "up down");
+    for words in ["health", "health --json", "events"] {
+        assert!(world.command(&proxy, words).contains(&added));
+    }
     world.command(&proxy, &format!("up {added}"));
     slowly("the event", || {
         let events = proxy.get("/api/v1/events").body;

@@ -7,6 +7,7 @@ mod late_network;
 mod locators;
 mod members;
 mod name_server;
+mod output;
 mod pods;
 mod ring_secret;
 mod search_domains;

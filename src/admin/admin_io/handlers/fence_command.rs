@@ -5,25 +5,23 @@ use homing_api::outcome::Outcome;
 use homing_api::requests::{ApiError, Completed, Handle, Handled, OverruleFence};
 use homing_cluster::messages::health::Message;
 use homing_core::health::Decision;
-use homing_core::ip_text::ip_text;
 
 impl Handle<OverruleFence> for Handlers<'_> {
     fn handle(&self, request: OverruleFence) -> Handled<Completed> {
         let address = request.address;
         let daemon = self.daemon;
-        let name = ip_text(address);
         let snapshot = daemon.user_table.snapshot();
         let mut backends = snapshot.backends.iter().flatten();
         if !backends.any(|backend| backend.id == address) {
             return Err(ApiError::NotFound(format!(
-                "{name}: doesn't exist: `homing status` shows the backends"
+                "{address}: doesn't exist: `homing status` shows the backends"
             )));
         }
         let checks = daemon.health.rows();
         let check = checks.iter().find(|row| row.backend == address);
         if !check.is_some_and(|row| matches!(row.decision, Decision::Unfenced(_))) {
             return Err(ApiError::Refused(format!(
-                "{name}: it does not wait for the fence command: `homing backend health` shows its state"
+                "{address}: it does not wait for the fence command: `homing backend health` shows its state"
             )));
         }
         daemon.health.send(Message::OverruleFence(address));

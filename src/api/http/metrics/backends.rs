@@ -5,20 +5,14 @@ use std::collections::BTreeMap;
 use crate::in_service::takes_users;
 use homing_wire::admin::{DrainRow, Host, PairRole};
 use homing_wire::metrics::{BACKENDS_MAX, Exposition, Kind};
-use homing_wire::name_text::{Identity, NameOf};
 
 /// Writes the number of backends, and the gauges of the first [`BACKENDS_MAX`].
-pub fn write_metrics(
-    backends: &[Host],
-    drains: &[DrainRow],
-    name_of: NameOf,
-    out: &mut Exposition,
-) {
+pub fn write_metrics(backends: &[Host], drains: &[DrainRow], out: &mut Exposition) {
     out.gauge("homing_backends", "Backends in the list.", backends.len());
     let mut each = |name, help, value: &dyn Fn(&Host) -> u64| {
         out.family(name, Kind::Gauge, help);
         for row in backends.iter().take(BACKENDS_MAX) {
-            let backend = row.id.named(name_of).to_string();
+            let backend = row.id.to_string();
             let tag = String::from_utf8_lossy(&row.tag);
             out.sample(&[("backend", &backend), ("tag", &tag)], value(row));
         }
@@ -65,7 +59,7 @@ mod tests {
         let backends: Vec<_> = (0..BACKENDS_MAX + 5).map(host).collect();
         let drain = DrainRow::read(b"10.0.0.1\t20\tdraining\t1\t100\t5").expect("a row");
         let mut out = Exposition::new(Format::OpenMetrics);
-        write_metrics(&backends, &[drain], |_| None, &mut out);
+        write_metrics(&backends, &[drain], &mut out);
         let text = out.finish();
         let of = |name: &str| text.lines().filter(|it| it.starts_with(name)).count();
         assert_eq!(of("homing_backend_users{"), BACKENDS_MAX);

@@ -3,25 +3,24 @@
 use Kind::Gauge;
 use homing_wire::admin::HealthRow;
 use homing_wire::metrics::{BACKENDS_MAX, Exposition, Kind};
-use homing_wire::name_text::{Identity, NameOf};
 
 /// Checks that have metrics of their own: two or three for each backend.
 const CHECKS_MAX: usize = 3 * BACKENDS_MAX;
 
 /// `rows`: each check of each backend, backend after backend.
-pub fn write_metrics(rows: &[HealthRow], name_of: NameOf, out: &mut Exposition) {
-    checks(rows, name_of, out);
-    decisions(rows, name_of, out);
+pub fn write_metrics(rows: &[HealthRow], out: &mut Exposition) {
+    checks(rows, out);
+    decisions(rows, out);
 }
 
 /// What this proxy's own checks say.
-fn checks(rows: &[HealthRow], name_of: NameOf, out: &mut Exposition) {
+fn checks(rows: &[HealthRow], out: &mut Exposition) {
     let help = "1: the backend passes a check of this proxy, 0: it fails it. Absent while the state is unknown.";
     out.family("homing_backend_check_up", Gauge, help);
     let known = rows.iter().filter(|row| row.state != "unknown");
     for row in known.take(CHECKS_MAX) {
         let labels = [
-            ("backend", &*row.backend.named(name_of).to_string()),
+            ("backend", &*row.backend.to_string()),
             ("tag", &row.tag),
             ("check", &row.check),
         ];
@@ -35,7 +34,7 @@ fn checks(rows: &[HealthRow], name_of: NameOf, out: &mut Exposition) {
     for (row, last, p99) in timed.take(CHECKS_MAX) {
         for (of, micros) in [("last", last), ("p99", p99)] {
             let labels = [
-                ("backend", &*row.backend.named(name_of).to_string()),
+                ("backend", &*row.backend.to_string()),
                 ("tag", &row.tag),
                 ("check", &row.check),
                 ("of", of),
@@ -52,7 +51,7 @@ fn checks(rows: &[HealthRow], name_of: NameOf, out: &mut Exposition) {
 }
 
 /// What the proxies say and have decided. Nothing about backends without a check.
-fn decisions(rows: &[HealthRow], name_of: NameOf, out: &mut Exposition) {
+fn decisions(rows: &[HealthRow], out: &mut Exposition) {
     // A row for each check says the same of the backend.
     let mut backends: Vec<&HealthRow> = rows.iter().collect();
     backends.dedup_by(|row, before| row.backend == before.backend);
@@ -61,10 +60,7 @@ fn decisions(rows: &[HealthRow], name_of: NameOf, out: &mut Exposition) {
         out.family(name, Gauge, help);
         for row in &backends {
             out.sample(
-                &[
-                    ("backend", &row.backend.named(name_of).to_string()),
-                    ("tag", &row.tag),
-                ],
+                &[("backend", &row.backend.to_string()), ("tag", &row.tag)],
                 value(row),
             );
         }
@@ -118,7 +114,7 @@ mod tests {
 
     fn text(rows: &[HealthRow]) -> String {
         let mut out = Exposition::new(Format::Prometheus);
-        write_metrics(rows, |_| None, &mut out);
+        write_metrics(rows, &mut out);
         out.finish()
     }
 

@@ -5,15 +5,9 @@ use crate::verdict::{Answer, Verdict};
 use Kind::Gauge;
 use homing_core::availability::CanLogIn;
 use homing_wire::metrics::{BACKENDS_MAX, Exposition, Kind};
-use homing_wire::name_text::{Identity, NameOf};
 
 /// Writes the answer in three grades, and this proxy's own figures. Without a `verdict` the answer is its own too.
-pub fn write_metrics(
-    logins: &Logins,
-    verdict: Option<&Verdict>,
-    name_of: NameOf,
-    out: &mut Exposition,
-) {
+pub fn write_metrics(logins: &Logins, verdict: Option<&Verdict>, out: &mut Exposition) {
     let of_tier = verdict.map(|verdict| match verdict.answer {
         Answer::Yes | Answer::AtRisk => CanLogIn::Yes,
         Answer::Partly => CanLogIn::Partly,
@@ -75,6 +69,6 @@ pub fn write_metrics(
     let help = "With director_fencing: 1 for each proxy that serves without a lease, and so makes the promise void.";
     out.family("homing_fencing_director_unfenced", Gauge, help);
     for proxy in fencing.iter().flat_map(|fencing| &fencing.proxies_unfenced) {
-        out.sample(&[("director", &proxy.named(name_of).to_string())], true);
+        out.sample(&[("director", &proxy.to_string())], true);
     }
 }

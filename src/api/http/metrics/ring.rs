@@ -6,13 +6,12 @@ use homing_core::snapshot::Snapshot;
 use homing_wire::admin::Peer;
 use homing_wire::identity::MemberId;
 use homing_wire::metrics::{Exposition, Kind};
-use homing_wire::name_text::{Identity, NameOf};
 
 /// Connections of the ring that have metrics of their own: far more than any ring has.
 const CONNECTIONS_MAX: usize = 200;
 
 /// `peers`: the rows of DIRECTOR-LIST, with TLS.
-pub fn write_metrics(snapshot: &Snapshot, peers: &[Peer], name_of: NameOf, out: &mut Exposition) {
+pub fn write_metrics(snapshot: &Snapshot, peers: &[Peer], out: &mut Exposition) {
     let help = "1: the ring was complete at least once.";
     out.gauge("homing_ring_handshaked", help, snapshot.handshaked);
     let help = "1: all proxies agree on the backends.";
@@ -34,10 +33,10 @@ pub fn write_metrics(snapshot: &Snapshot, peers: &[Peer], name_of: NameOf, out: 
     let ends = peers.iter().find_map(|it| it.certificate_ends);
     let help = "When this proxy's ring certificate expires, in seconds since 1970.";
     out.gauge("homing_ring_certificate_expiry_seconds", help, ends);
-    write_connections(peers, name_of, out);
+    write_connections(peers, out);
 }
 
-fn write_connections(peers: &[Peer], name_of: NameOf, out: &mut Exposition) {
+fn write_connections(peers: &[Peer], out: &mut Exposition) {
     // Two connections of one kind to one proxy would have the same labels.
     let mut known: BTreeMap<(String, &str), &Peer> = BTreeMap::new();
     for peer in peers.iter().filter(|it| it.bytes_in.is_some()) {
@@ -46,7 +45,7 @@ fn write_connections(peers: &[Peer], name_of: NameOf, out: &mut Exposition) {
             .zip(peer.port)
             .filter(|_| known.len() < CONNECTIONS_MAX)
         {
-            let proxy = MemberId::new(ip, port).named(name_of);
+            let proxy = MemberId::new(ip, port);
             known.insert((proxy.to_string(), &peer.kind), peer);
         }
     }

@@ -12,7 +12,6 @@ use crate::print::is_for_people;
 use homing_api::Response;
 use homing_api::names::WrittenName;
 use homing_api::operator::backends::{self, BackendChange, ChangeBackend};
-use homing_core::ip_text::ip_text;
 use homing_wire::admin::Reply;
 use homing_wire::identity::BackendId;
 
@@ -93,9 +92,9 @@ impl Changes {
             BackendChange::Add { .. } | BackendChange::Weight(_) => {
                 judge(backend, reply, Code::Temporary)
             }
-            BackendChange::CancelDrain if *reply == Response::Status(Reply::NotFound) => Err(
-                Failure::not_found(format!("{}: {NO_DRAIN}", ip_text(backend))),
-            ),
+            BackendChange::CancelDrain if *reply == Response::Status(Reply::NotFound) => {
+                Err(Failure::not_found(format!("{backend}: {NO_DRAIN}")))
+            }
             _ => judge(backend, reply, Code::NotFound),
         }
     }
@@ -115,9 +114,9 @@ impl Changes {
         for &backend in &self.changed {
             let state = state_after(&self.change);
             if is_for_people() {
-                eprintln!("{}: {state}{}", ip_text(backend), details(&self.change));
+                eprintln!("{backend}: {state}{}", details(&self.change));
             } else if is_verbose {
-                eprintln!("{}: {state}", ip_text(backend));
+                eprintln!("{backend}: {state}");
             }
         }
         self.outcome
@@ -174,7 +173,7 @@ pub(crate) fn judge(backend: BackendId, answer: &Response, unknown: Code) -> Res
         ),
         _ => (Code::Temporary, text),
     };
-    let text = format!("{}: {text}", ip_text(backend));
+    let text = format!("{backend}: {text}");
     Err(Failure { code, text })
 }
 

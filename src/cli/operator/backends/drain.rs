@@ -21,7 +21,6 @@ use homing_api::operator::backends::BackendChange;
 use homing_api::operator::conversation::block_on;
 use homing_api::operator::drain::{Pace, users_of};
 use homing_api::operator::sessions::{misplaced_at, unconfirmed};
-use homing_core::ip_text::ip_text;
 use homing_core::words::counted;
 use homing_os::clock;
 use homing_wire::admin::{Command, DrainRow, Host};
@@ -140,9 +139,8 @@ fn wait(mut client: Client, common: &AdminOptions, targets: &[BackendId]) -> Don
         for backend in targets.iter().filter(|backend| find(backend).is_none()) {
             let left = users(backend).unwrap_or(0);
             eprintln!(
-                "homing: {}: there is no drain of it (any more): it was cancelled, or the backend was \
+                "homing: {backend}: there is no drain of it (any more): it was cancelled, or the backend was \
                  removed or has a weight again; {left} left",
-                ip_text(*backend),
                 left = counted(left, "user")
             );
             outcome.failed(Code::Temporary);

@@ -15,7 +15,6 @@ use crate::print::is_for_people;
 use homing_api::command_line::command_line;
 use homing_api::operator::backends::BackendChange;
 use homing_api::requests::OverruleFence;
-use homing_core::ip_text::ip_text;
 use homing_wire::admin::{Command, HealthRow};
 use homing_wire::audit::LoggedCommand;
 
@@ -46,7 +45,7 @@ fn overrule(args: &BackendArgs) -> Done {
     let mut overruled = Vec::new();
     for address in backend_ids(&args.host, || client.hosts())? {
         match client.call(OverruleFence { address })? {
-            Ok(_) => overruled.push(ip_text(address)),
+            Ok(_) => overruled.push(address.to_string()),
             Err(error) => outcome.report(&error.into()),
         }
     }
@@ -90,7 +89,7 @@ fn by_hand(row: &HealthRow) -> Option<String> {
     };
     let by = row.ordered_by.as_ref()?;
     let at = output::time(row.ordered_at?);
-    let line = format!("{}: {command} {at} by {by}", ip_text(row.backend));
+    let line = format!("{}: {command} {at} by {by}", row.backend);
     (row.set_by == "hand").then(|| output::safe(&line))
 }
 
@@ -104,7 +103,7 @@ fn took(last: Option<u64>, p99: Option<u64>) -> String {
 
 fn table(rows: &[HealthRow]) -> Table {
     Table::of(rows)
-        .column("address", |row| ip_text(row.backend))
+        .column("address", |row| row.backend)
         .column("check", |row| &row.check)
         .column("state", |row| &row.state)
         .column("since@", |row| output::time(row.since))

@@ -9,10 +9,10 @@ use crate::operator::options::args::{AddArgs, PlanCommand};
 use crate::operator::{Done, connect};
 use homing_api::operator::plan::{PlanChange, PlannedChange};
 use homing_api::plan::{Change, Flow, Plan, PlanError};
-use homing_core::ip_text::ip_text;
 use homing_core::words::counted;
 use homing_wire::admin::MAX_WEIGHT;
 use homing_wire::identity::BackendId;
+use homing_wire::name_text::Named;
 
 /// Plans one of the changes.
 pub(crate) fn run(command: &PlanCommand) -> Done {
@@ -96,7 +96,7 @@ pub(crate) fn show_moves(
     moves.extend(plan.failover);
     let users: u64 = moves.iter().map(|flow| flow.users).sum();
     match common.json {
-        true => output::json(&serde_json::json!({ "users": users, "moves": moves })),
+        true => output::json(&serde_json::json!({ "users": users, "moves": Named(moves) })),
         false => output::print(&format!(
             "Dry run: {} would move. Nothing was changed.\n{}",
             counted(users, "user"),
@@ -147,7 +147,7 @@ fn text(title: &str, plan: &Plan, room: Option<usize>) -> String {
 
 fn loads(plan: &Plan) -> Table {
     Table::of(&plan.loads)
-        .column("backend", |load| ip_text(load.id))
+        .column("backend", |load| load.id)
         .column("tag", |load| lossy(&load.tag))
         .column("new users#", |load| percent(load.share))
         .column("then#", |load| percent(load.share_after))
@@ -160,7 +160,9 @@ fn flows(flows: &[Flow], is_placement: bool, room: Option<usize>) -> String {
     if flows.is_empty() {
         return "(nobody)\n".to_owned();
     }
-    let name = |backend: Option<BackendId>| backend.map_or_else(|| "nowhere".to_owned(), ip_text);
+    let name = |backend: Option<BackendId>| {
+        backend.map_or_else(|| "nowhere".to_owned(), |id| id.to_string())
+    };
     let table = Table::of(flows)
         .column("from@", |flow| name(flow.from))
         .column("to@", |flow| name(flow.to))

@@ -15,7 +15,7 @@ use homing_api::documents::{Backend, state};
 use homing_api::in_service::takes_users;
 use homing_api::shares::{Shares, balance};
 use homing_api::verdict::Verdict;
-use homing_core::ip_text::{ip_order, ip_text};
+use homing_core::ip_text::ip_order;
 use homing_wire::admin::{Command, HealthRow, Host, PairRole};
 use homing_wire::identity::BackendId;
 
@@ -94,7 +94,7 @@ fn warn_of_failing_checks(client: &mut Client, backends: &[Host]) {
     for row in rows.unwrap_or_default() {
         let stays = ["in-service", "floor"].contains(&row.decision.as_str());
         if row.state == "down" && stays && shown.contains(&row.backend) {
-            let (ip, why) = (ip_text(row.backend), row.error.unwrap_or_default());
+            let (ip, why) = (row.backend, row.error.unwrap_or_default());
             let text = format!(
                 "backend {ip} is in service, but fails check {}: {why}",
                 row.check
@@ -163,7 +163,7 @@ fn table(
         let taker = takers.get(&backend.id).filter(|_| backend.down);
         let condition = verdict.and_then(|verdict| verdict.backend(backend.id));
         let cells = [
-            ip_text(backend.id),
+            backend.id.to_string(),
             lossy(&backend.tag),
             backend.weight.to_string(),
             verdict::state_cell(state(backend.down), "up", condition),

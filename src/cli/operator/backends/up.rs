@@ -7,7 +7,6 @@ use crate::operator::connection::source::AdminOptions;
 use crate::operator::failure::Failure;
 use crate::operator::{Done, connect};
 use homing_api::operator::backends::BackendChange;
-use homing_core::ip_text::ip_text;
 use homing_wire::admin::{Command, HealthRow};
 use homing_wire::identity::BackendId;
 
@@ -47,7 +46,7 @@ fn remarks(
     let mut lines = Vec::new();
     for backend in client.hosts()? {
         if done.contains(&backend.id) && backend.weight == 0 {
-            let ip = ip_text(backend.id);
+            let ip = backend.id;
             lines.push(format!(
                 "{ip}: up with weight 0: it gets no users before `homing backend weight {ip} 100`, or the end of its \
                  drain at the proxy that drains it"
@@ -60,7 +59,6 @@ fn remarks(
     let checks = client.rows::<HealthRow>(&Command::HealthList)?;
     for &ip in done {
         if checks.iter().any(|row| row.backend == ip) {
-            let ip = ip_text(ip);
             lines.push(format!(
                 "{ip}: up and held: its health checks change nothing before `homing backend health release {ip}` (or \
                  `homing backend enable`)"

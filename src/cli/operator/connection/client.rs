@@ -339,11 +339,16 @@ impl Concurrent for Client {
             _ => MAX_ROW,
         };
         let next_line = || self.reply_line(command, most);
-        let response = Response::read(command, next_line).map_err(|error| match error {
+        let mut response = Response::read(command, next_line).map_err(|error| match error {
             ReadError::Connection(failure) => failure,
             other => self.unexpected(&other),
         })?;
         self.learn_names();
+        let is_current =
+            matches!(self.features, FeaturesState::Known(features) if features.runs_operations);
+        if self.names == NamesState::Asked && !is_current {
+            legacy::decode_texts(&mut response);
+        }
         Ok(response)
     }
 }

@@ -6,12 +6,13 @@
 use super::client::Client;
 use crate::operator::failure::Failure;
 use homing_api::features::Features;
-use homing_api::requests::ApiRequest;
+use homing_api::requests::{ApiError, ApiRequest};
 use homing_api::{Response, released};
 use homing_wire::admin::{
     ATTACKS, CONFIRMS, Command, FAILED, Fact, HOMES, MAIL_ONLY, MAX_LINE, Peer, REQUESTS, TextArg,
     User,
 };
+use homing_wire::name_text::decode_text;
 
 /// What Homing adds to the lookup of a user. Dovecot understands the question, and adds nothing.
 pub(super) fn facts(client: &mut Client, user: User) -> Result<Vec<Fact>, Failure> {
@@ -51,6 +52,43 @@ pub(super) fn command_for(client: &mut Client, request: &ApiRequest) -> Result<C
         true => Ok(generic),
         false => Ok(request.oldest_command()),
     }
+}
+
+/// Reads the sentences in a response of 1.0.0, which have ids for names.
+pub(super) fn decode_texts(response: &mut Response) {
+    let decode = |text: &mut String| *text = decode_text(text);
+    match response {
+        Response::Text(text) => decode(text),
+        Response::Lookup(_, facts) => facts.iter_mut().for_each(|(_, value)| decode(value)),
+        Response::Misplaced(misplaced) => decode(&mut misplaced.why),
+        Response::Logins(rows) => rows.iter_mut().for_each(|row| decode(&mut row.text)),
+        Response::Failures(rows) => {
+            let texts = rows
+                .iter_mut()
+                .flat_map(|row| [&mut row.text, &mut row.detail]);
+            texts.for_each(decode);
+        }
+        Response::Health(rows) => {
+            for row in rows {
+                decode(&mut row.reason);
+                let texts = [&mut row.error, &mut row.ordered_by];
+                texts.into_iter().flatten().for_each(decode);
+            }
+        }
+        Response::Api(result) => {
+            let mut json = serde_json::json!(result);
+            released::decode_texts(&mut json);
+            if let Ok(decoded) = serde_json::from_value(json) {
+                *result = decoded;
+            }
+        }
+        _ => {}
+    }
+}
+
+/// Whether the daemon is older than the request. Its reply says so only in the words of its JSON parser.
+pub(crate) fn is_unknown_request(error: &ApiError) -> bool {
+    matches!(error, ApiError::Invalid(text) if text.starts_with("unknown variant"))
 }
 
 impl Client {

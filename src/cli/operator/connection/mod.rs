@@ -10,6 +10,6 @@
 
 pub(super) mod backends;
 pub(super) mod client;
-mod legacy;
+pub(crate) mod legacy;
 pub(super) mod place;
 pub(super) mod source;

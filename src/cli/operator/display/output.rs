@@ -13,6 +13,7 @@ use crate::operator::failure::Failure;
 use crate::print::is_for_people;
 use homing_api::current_names::in_current_names;
 pub(crate) use homing_api::documents::lossy;
+use homing_wire::name_text::Named;
 
 /// Prints a table, or the same as JSON.
 pub(crate) fn list<T: Serialize>(
@@ -28,7 +29,7 @@ pub(crate) fn list<T: Serialize>(
 
 /// Prints one JSON document.
 pub(crate) fn json<T: Serialize + ?Sized>(value: &T) -> Result<(), Failure> {
-    let text = serde_json::to_string_pretty(value)
+    let text = serde_json::to_string_pretty(&Named(value))
         .map_err(|error| Failure::temporary(format!("JSON: {error}")))?;
     print(&(text + "\n"))
 }

@@ -15,7 +15,6 @@ use crate::operator::failure::Failure;
 use homing_api::Response;
 use homing_api::operator::users::MoveUser;
 use homing_api::requests::RingSessions;
-use homing_core::ip_text::ip_text;
 use homing_wire::admin::{Host, PairRole, Reply};
 use homing_wire::identity::BackendId;
 
@@ -90,7 +89,7 @@ impl Tour {
         for backend in backends.iter().filter(|backend| backend.id != own.id) {
             match obstacle(backend, own) {
                 None => others.push(backend.id),
-                Some(why) => logins.skip(&format!("backend {}", ip_text(backend.id)), why)?,
+                Some(why) => logins.skip(&format!("backend {}", backend.id), why)?,
             }
         }
         Ok(Some(Tour {
@@ -107,7 +106,7 @@ impl Tour {
         }
         output::print(&format!(
             "note: if this is interrupted, move the user back to backend {} with `homing user move`\n",
-            ip_text(self.own)
+            self.own
         ))?;
         for &backend in &self.others {
             if move_user(logins, self.hash, backend)?
@@ -151,8 +150,7 @@ fn move_user(logins: &mut Logins<'_>, hash: u32, backend: BackendId) -> Result<b
         }
     }
     let user = logins.user;
-    let to = ip_text(backend);
     let why = reply.text();
-    let text = format!("{user} cannot be moved to backend {to}: {why}");
+    let text = format!("{user} cannot be moved to backend {backend}: {why}");
     logins.report(Verdict::Unknown, &text).map(|()| false)
 }

@@ -12,7 +12,6 @@ use crate::operator::connection::client::Client;
 use crate::operator::display::output;
 use crate::operator::failure::Failure;
 use homing_api::test_login::{ExpectTestLogin, FindTestSession};
-use homing_core::ip_text::ip_text;
 use homing_mail::sasl::Credentials;
 use homing_mail::{Protocol, Refusal};
 use homing_wire::admin::MailSessionRow;
@@ -121,7 +120,7 @@ impl<'a> Logins<'a> {
         let error = match used {
             Ok(backend) => {
                 let text = format!("{user} logs in{}", at_backend(Some(*backend)));
-                return match expected.filter(|expected| expected != backend).map(ip_text) {
+                return match expected.filter(|expected| expected != backend) {
                     Some(expected) => (Verdict::Unknown, format!("{text}, and not at {expected}")),
                     None => (Verdict::Passed, text),
                 };
@@ -211,5 +210,5 @@ impl<'a> Logins<'a> {
 }
 
 fn at_backend(backend: Option<BackendId>) -> String {
-    backend.map_or_else(String::new, |id| format!(" at backend {}", ip_text(id)))
+    backend.map_or_else(String::new, |id| format!(" at backend {id}"))
 }

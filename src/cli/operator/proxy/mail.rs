@@ -107,7 +107,7 @@ fn table(all: &[MailSession], has_several: bool) -> Table {
             None => session.row.protocol.clone(),
         })
         .column("client@", |session| ip_text(session.row.client))
-        .column("backend@", |session| ip_text(session.row.backend))
+        .column("backend@", |session| session.row.backend)
         .column("since@", |session| output::time(session.row.since))
         .column("idle#", |session| format!("{} s", session.row.idle))
         .column("in#", |session| session.row.to_backend)

@@ -14,7 +14,6 @@ use crate::operator::{Done, connect, tier};
 use homing_api::tier::{ProxySummary, ShowTier, TierReport};
 use homing_core::words::counted;
 use homing_os::clock;
-use homing_os::known_names::with_names;
 
 /// Between two questions for the clients that are left.
 const LOOK_PAUSE: Duration = Duration::from_millis(300);
@@ -45,9 +44,9 @@ fn judge(client: &mut Client, proxy: Option<&str>) -> Result<StopVerdict, Failur
 
 /// The port may be left out.
 fn find<'t>(tier: &'t TierReport, name: &str) -> Result<&'t ProxySummary, Failure> {
-    let name = with_names(name.strip_prefix("name:").unwrap_or(name));
+    let name = name.strip_prefix("name:").unwrap_or(name);
     let is_meant = |summary: &&ProxySummary| {
-        let shown = with_names(&summary.proxy);
+        let shown = &summary.proxy;
         shown == name
             || shown
                 .rsplit_once(':')

@@ -41,12 +41,12 @@ fn of(rows: &[TrustRow]) -> Vec<String> {
         format!(
             "warning: backend {} does not trust this proxy: all clients share one address there. Add to its Dovecot: \
              login_trusted_networks = {own}",
-            ip_text(row.backend)
+            row.backend
         )
     });
     let mut remarks: Vec<String> = distrust.collect();
     let unknown = rows.iter().filter(|row| row.trust == "unknown");
-    let unknown: Vec<String> = unknown.map(|row| ip_text(row.backend)).collect();
+    let unknown: Vec<String> = unknown.map(|row| row.backend.to_string()).collect();
     if !unknown.is_empty() {
         remarks.push(format!(
             "note: whether these backends trust this proxy is unknown: {}",

@@ -11,8 +11,9 @@ use crate::operator::{Done, connect};
 use homing_api::Response;
 use homing_api::names::WrittenName;
 use homing_api::operator::ring::{ChangeProxy, ProxyAddress};
-use homing_core::ip_text::{ip_text, parse_lenient};
+use homing_core::ip_text::parse_lenient;
 use homing_wire::admin::{Peer, Reply, RingStatus};
+use homing_wire::name_text::host_text;
 use homing_wire::named_member::NamedMember;
 
 /// Behind the status of a proxy after `homing leave`. "left" alone is the type of a neighbour.
@@ -56,7 +57,7 @@ fn table(peers: &[Peer]) -> Table {
     let is_connected = |peer: &Peer| !matches!(peer.kind.as_str(), "" | "removed");
     Table::of(peers)
         .column("director", |peer| {
-            peer.address.map_or_else(|| "unknown".to_owned(), ip_text)
+            peer.address.map_or_else(|| "unknown".to_owned(), host_text)
         })
         .column("port#", |peer| cell(peer.port))
         .column("type", |peer| &peer.kind)

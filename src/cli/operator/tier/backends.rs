@@ -53,7 +53,7 @@ impl BackendRow {
         let mut sorted = Vec::from_iter(backends);
         sorted.sort_by(|one, other| one.name.cmp(&other.name).then(ip_order(one.id, other.id)));
         let row = |backend: &Host| {
-            let summary = tier.backend(backend.id).cloned().unwrap_or_default();
+            let summary = tier.backend(backend.id);
             let drain = Some(Drain::of(backend.id, &drains, backends, clock::wall().0))
                 .filter(|drain| drain.state.is_some());
             BackendRow {

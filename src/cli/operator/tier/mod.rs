@@ -25,6 +25,7 @@ pub(super) mod verdict;
 use clap::Args;
 
 use crate::operator::connection::client::Client;
+use crate::operator::connection::legacy;
 use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{self, safe};
 use crate::operator::failure::{Failure, Outcome};
@@ -61,7 +62,7 @@ impl TierOptions {
 /// Sends a request that released proxies do not know.
 pub(crate) fn call<R: TypedRequest>(client: &mut Client, request: R) -> Result<R::Reply, Failure> {
     client.call(request)?.map_err(|error| match error {
-        ApiError::Invalid(text) if text.starts_with("unknown variant") => Failure::temporary(format!(
+        _ if legacy::is_unknown_request(&error) => Failure::temporary(format!(
             "{}: this Homing is older than the command: upgrade it, or use the older spelling (docs/operate/upgrades.md)",
             client.place()
         )),

@@ -9,6 +9,7 @@ use crate::operator::{Done, connect};
 use homing_api::tier::{CertificateRow, ProxyState, TierReport};
 use homing_api::verdict::Verdict;
 use homing_os::clock;
+use homing_wire::name_text::Named;
 use homing_wire::words::first_few;
 
 /// The days before its expiry from which a certificate is shown first, if an older proxy gives no time for that.
@@ -20,9 +21,12 @@ pub(crate) fn list(options: &TierOptions) -> Done {
     let tier = super::call(&mut client, options.request())?;
     let verdict = options.verdict(&mut client);
     if options.common.json {
-        output::json(
-            &serde_json::json!({ "asked": tier.asked, "proxies": tier.proxies, "unanswered": tier.unanswered, "verdict": verdict }),
-        )?;
+        output::json(&serde_json::json!({
+            "asked": tier.asked,
+            "proxies": Named(&tier.proxies),
+            "unanswered": tier.unanswered,
+            "verdict": Named(&verdict),
+        }))?;
         return Ok(Outcome::default());
     }
     output::print(

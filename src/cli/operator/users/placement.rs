@@ -20,7 +20,6 @@ use homing_api::documents::Mapped;
 use homing_api::operator::places::LocateUser;
 use homing_api::operator::users::{KickUser, MoveUser, Moved};
 use homing_api::user_tag::UserTag;
-use homing_core::ip_text::ip_text;
 use homing_mail::name::{Rules, hashed};
 use homing_wire::admin::{Command, Reply, User, UserRow};
 use homing_wire::identity::BackendId;
@@ -90,7 +89,7 @@ pub(crate) fn status(args: &StatusArgs, user: &str, tag: Option<&str>) -> Done {
     if let Some(home) = &found.home {
         name_obstacles(home);
     }
-    let text = |backend: Option<BackendId>| backend.map(ip_text);
+    let text = |backend: Option<BackendId>| backend.map(|id| id.to_string());
     let rows = found.rows(user);
     output::list(args.common.json, &rows, || {
         let titles = ["tag", "current@", "expires@", "hashed@", "initial config@"];
@@ -263,7 +262,7 @@ pub(crate) fn move_user(
     let Some(&backend) = all.first() else {
         return Err(Failure::temporary(format!("{host}: no address")));
     };
-    let to = ip_text(backend);
+    let to = backend.to_string();
     if all.len() > 1 {
         eprintln!("{host} has {} addresses; the first is {to}", all.len());
     }

@@ -78,7 +78,7 @@ fn delivery_table(deliveries: &[RingDelivery]) -> Table {
     for RingDelivery { proxy, row } in newest_first {
         table.row([
             output::time(row.at),
-            output::cell(row.backend.map(ip_text)),
+            output::cell(row.backend.map(|id| id.to_string())),
             row.result.clone(),
             proxy.clone(),
             ip_text(row.client),

@@ -23,7 +23,7 @@ use homing_api::tier::{ReadTrace, ShowTier, StartTrace, TierTraceLine, TraceRepo
 use homing_core::ip_text::ip_text;
 use homing_core::words::counted;
 use homing_os::clock;
-use homing_os::known_names::with_names;
+use homing_wire::name_text::Named;
 use homing_wire::trace::TraceSource;
 
 const READ_PAUSE: Duration = Duration::from_millis(300);
@@ -153,10 +153,10 @@ impl Terminal {
         self.report_loss();
         for line in &report.lines {
             let text = match self.is_json {
-                true => serde_json::json!(line).to_string(),
+                true => serde_json::json!(Named(line)).to_string(),
                 false => line_text(line),
             };
-            if !self.send(Output::Line(safe(&with_names(&text)))) {
+            if !self.send(Output::Line(safe(&text))) {
                 self.lost += 1;
             }
         }
@@ -209,10 +209,7 @@ fn line_text(TierTraceLine { proxy, line }: &TierTraceLine) -> String {
     );
     if step.from == TraceSource::Proxy || homing_mail::Protocol::of(&line.protocol).is_none() {
         details.push(format!("client {}, proxy {proxy}", ip_text(line.client)));
-        details.extend(
-            line.backend
-                .map(|backend| format!("backend {}", ip_text(backend))),
-        );
+        details.extend(line.backend.map(|backend| format!("backend {backend}")));
     }
     let mut text = format!(
         "{time} {} {} {arrow} {}",

@@ -25,6 +25,7 @@ use homing_core::words::counted;
 use homing_os::clock;
 use homing_wire::admin::{Command, FAILED, FailureRow};
 use homing_wire::identity::BackendId;
+use homing_wire::name_text::host_text;
 
 /// Runs `homing why`.
 pub(crate) fn run(args: &WhyArgs) -> Done {
@@ -234,7 +235,7 @@ pub(super) fn line(it: &FailureRow) -> String {
         count => format!(" {count} times since {}", output::time(it.first)),
     };
     let part = |word: &str, ip: Option<IpAddr>| {
-        ip.map_or_else(String::new, |ip| format!(" {word} {}", ip_text(ip)))
+        ip.map_or_else(String::new, |ip| format!(" {word} {}", host_text(ip)))
     };
     let line = format!(
         "  {}{times}: {}{}{}{}: {}",

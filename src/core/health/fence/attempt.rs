@@ -7,7 +7,6 @@ use super::after;
 use super::lock::{KILLED_WITHIN, START_WITHIN};
 use crate::Mono;
 use crate::health::{Health, Obstacle, Step, Verdict, View};
-use crate::ip_text::ip_text;
 use crate::ring::Level;
 use homing_wire::health::FenceOutcome;
 use homing_wire::identity::BackendId;
@@ -95,7 +94,7 @@ impl Health {
             Stage::Running { .. } if !is_wanted => {
                 let text = format!(
                     "health: the fence command for backend {} is killed: it is not needed any more",
-                    ip_text(attempt.backend)
+                    attempt.backend
                 );
                 self.steps.push(Step::Say(Level::Info, text));
                 self.abandon_fence();
@@ -205,7 +204,7 @@ impl Health {
         }
         let until = after(now, claim.limit);
         self.set_fence_stage(Stage::Running { until });
-        let text = format!("health runs the fence command for {}", ip_text(backend));
+        let text = format!("health runs the fence command for {backend}");
         self.steps.push(Step::Say(Level::Info, text));
         self.steps.push(Step::RunFence { backend, until });
     }
@@ -219,15 +218,14 @@ impl Health {
     }
 
     fn report_fence(&mut self, id: BackendId, result: Result<(), String>, now: Mono) {
-        let backend = ip_text(id);
         let outcome = match result {
             Ok(()) => {
-                let text = format!("health: backend {backend} is fenced");
+                let text = format!("health: backend {id} is fenced");
                 self.steps.push(Step::Say(Level::Info, text));
                 FenceOutcome::Succeeded
             }
             Err(reason) => {
-                let text = format!("health: the fence command for {backend} has failed: {reason}");
+                let text = format!("health: the fence command for {id} has failed: {reason}");
                 self.steps.push(Step::Say(Level::Warning, text));
                 FenceOutcome::failed(&reason)
             }

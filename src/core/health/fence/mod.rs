@@ -23,7 +23,6 @@ use std::time::Duration;
 use super::decide::AGAIN;
 use super::{Backend, Health, Kind, Obstacle, Step};
 use crate::Mono;
-use crate::ip_text::ip_text;
 use crate::pairs::PairRole;
 use crate::ring::Level;
 use homing_wire::health::{FenceLock, FenceOutcome, FenceResult};
@@ -112,8 +111,7 @@ impl Health {
         if self.marks.get(backend).kind == Kind::Falling {
             self.record_fence_outcome(backend, FenceOutcome::Overruled, now);
             let text = format!(
-                "health: backend {} counts as fenced: an operator has overruled the fence command",
-                ip_text(backend)
+                "health: backend {backend} counts as fenced: an operator has overruled the fence command"
             );
             self.steps.push(Step::Say(Level::Warning, text));
         }

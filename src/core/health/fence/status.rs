@@ -37,19 +37,17 @@ impl FenceStatus {
 
 impl fmt::Display for FenceStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name = |proxy: &MemberId| proxy.released_form();
         match self {
             FenceStatus::Waiting => f.write_str("the fence command is about to run"),
-            FenceStatus::Running(at) => write!(f, "the fence command runs at {}", name(at)),
+            FenceStatus::Running(at) => write!(f, "the fence command runs at {at}"),
             FenceStatus::Failed {
                 attempts,
                 at,
                 reason,
             } => write!(
                 f,
-                "the fence command has failed {}, last at {}: {reason}",
-                counted(attempts, "time"),
-                name(at)
+                "the fence command has failed {}, last at {at}: {reason}",
+                counted(attempts, "time")
             ),
             FenceStatus::NoProxy => f.write_str("no proxy with health_fence_command is heard"),
             FenceStatus::Blocked(obstacle) => write!(f, "the fence command cannot run: {obstacle}"),

@@ -10,7 +10,7 @@ const TEXT_MAX: usize = 400;
 
 /// An operator has given this proxy a command.
 pub(crate) fn announce(entry: &AuditEntry, mesh: &mut Mesh) {
-    let text = entry.to_string();
+    let text = entry.encode();
     let proxy = mesh.me();
     let now = mesh.now().wall;
     let Some(member) = mesh.members_mut().get_mut(proxy) else {

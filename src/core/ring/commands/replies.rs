@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use crate::ip_text::ip_text;
 use crate::ring::driver::{Event, Output, RequestError, Ticket};
 use crate::ring::mesh::Mesh;
 use homing_wire::upgrade_state::{GracefulAction, WaitingCommand};
@@ -46,10 +45,10 @@ impl Replies {
 
 fn words(command: &WaitingCommand) -> String {
     let what = match &command.action {
-        GracefulAction::Move(user, to) => format!("move of user {user} to {}", ip_text(*to)),
+        GracefulAction::Move(user, to) => format!("move of user {user} to {to}"),
         GracefulAction::Kick(_, name) => format!("kick of {}", name.escape_ascii()),
         GracefulAction::Flush(backends, _) => match backends[..] {
-            [one] => format!("flush of {}", ip_text(one)),
+            [one] => format!("flush of {one}"),
             _ => format!("flush of {} backends", backends.len()),
         },
     };

@@ -1,17 +1,17 @@
 //! Operators' commands that change backends, users or members, and why one is rejected.
 
 use std::fmt;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::num::NonZeroU32;
 
 use thiserror::Error;
 
 use crate::UserHash;
 use crate::backends::BackendError;
-use crate::ip_text::ip_text;
 use homing_wire::admin::MAX_WEIGHT;
 use homing_wire::dns_name::DnsName;
 use homing_wire::identity::BackendId;
+use homing_wire::name_text::host_text;
 use homing_wire::ring::{MemberId, Task};
 
 /// An operator's command.
@@ -131,10 +131,10 @@ pub enum CommandError {
     #[error("weight {0} is above {MAX_WEIGHT}")]
     WeightTooHigh(u32),
     /// The last change of this backend is still on its way round the ring.
-    #[error("backend {} is being updated: try again later", ip_text(*.0))]
+    #[error("backend {0} is being updated: try again later")]
     Updating(BackendId),
     /// A backend's tag cannot be changed.
-    #[error("backend {} has another tag", ip_text(*.0))]
+    #[error("backend {0} has another tag")]
     OtherTag(BackendId),
     /// An address in the range of named backends' ids cannot be added.
     #[error("addresses in 100::/64 are reserved: add a named backend as name:HOST")]
@@ -160,22 +160,21 @@ pub enum CommandError {
     )]
     NeedsAddress,
     /// A backend cannot be drained.
-    #[error("no other backend of its tag can accept the users of backend {}", ip_text(*.0))]
+    #[error("no other backend of its tag can accept the users of backend {0}")]
     NobodyElse(BackendId),
     /// A user cannot move to a standby.
     #[error(
-        "backend {} is a standby, and gets users only when all others of its tag are down: `homing backend disable \
-         PRIMARY` switches the whole tag", ip_text(*.0)
+        "backend {0} is a standby, and gets users only when all others of its tag are down: `homing backend disable \
+         PRIMARY` switches the whole tag"
     )]
     IsStandby(BackendId),
     /// A user cannot move to a primary after a failover.
     #[error(
-        "the tag of backend {} has failed over to its standby: `homing failback TAG` switches the whole tag back",
-        ip_text(*.0)
+        "the tag of backend {0} has failed over to its standby: `homing failback TAG` switches the whole tag back"
     )]
     HasFailedOver(BackendId),
     /// There is no drain of this backend.
-    #[error("backend {} is not being drained", ip_text(*.0))]
+    #[error("backend {0} is not being drained")]
     NotDraining(BackendId),
     /// There would be more than [`crate::ring::MAX_DRAINS`] drains.
     #[error("too many backends are being drained")]
@@ -184,7 +183,7 @@ pub enum CommandError {
     #[error(
         "proxy {}:{} cannot say which sessions are quiet, since it is no Homing or an older one: upgrade it, or repeat \
          the command with --now or without a time",
-        ip_text(.0.released_form().ip()), .0.released_form().port()
+        host_text(.0.released_form().ip()), .0.released_form().port()
     )]
     NotGraceful(MemberId),
     /// The question about quiet sessions has not come round the ring in time.
@@ -270,11 +269,7 @@ impl fmt::Display for Staying {
         match task.proxy.released_form().port() {
             // A proxy without a ring has no address.
             0 => f.write_str("this proxy"),
-            port => write!(
-                f,
-                "proxy {}",
-                SocketAddr::new(task.proxy.released_form().ip(), port)
-            ),
+            _ => write!(f, "proxy {}", task.proxy),
         }
     }
 }

@@ -8,11 +8,11 @@ use super::command::Staying;
 use super::locator_events::LocatorEvent;
 use super::notice::Notice;
 use super::record_events::{HomesEvent, TagEvent};
-use crate::ip_text::ip_text;
 use crate::words::{Utc, counted};
 use crate::{Mono, UserHash, Wall};
 use homing_wire::audit::AuditEntry;
 use homing_wire::identity::BackendId;
+use homing_wire::name_text::host_text;
 use homing_wire::ring::MemberId;
 
 /// How much an operator should mind.
@@ -250,9 +250,9 @@ impl Change {
 impl fmt::Display for Change {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
-            Change::Added(id) => write!(f, "an operator adds proxy {} to the ring", name(id)),
+            Change::Added(id) => write!(f, "an operator adds proxy {id} to the ring"),
             Change::Removed(id) => {
-                write!(f, "an operator removes proxy {} from the ring", name(id))
+                write!(f, "an operator removes proxy {id} from the ring")
             }
             Change::Weight {
                 backend,
@@ -261,8 +261,7 @@ impl fmt::Display for Change {
                 by,
             } => write!(
                 f,
-                "{by} changes the weight of backend {} from {from} to {to}",
-                ip_text(backend)
+                "{by} changes the weight of backend {backend} from {from} to {to}"
             ),
             Change::UpDown {
                 backend,
@@ -272,21 +271,18 @@ impl fmt::Display for Change {
                 by,
             } => write!(
                 f,
-                "{by} takes backend {} {} (weight {weight}{})",
-                ip_text(backend),
+                "{by} takes backend {backend} {} (weight {weight}{})",
                 if down { "down" } else { "up" },
                 before(since)
             ),
             Change::Drains { backend, rate } => write!(
                 f,
-                "an operator drains backend {}: {rate} a second",
-                ip_text(backend),
+                "an operator drains backend {backend}: {rate} a second",
                 rate = counted(rate, "user")
             ),
             Change::DrainCancelled { backend, weight } => write!(
                 f,
-                "an operator ends the drain of backend {} (weight {})",
-                ip_text(backend),
+                "an operator ends the drain of backend {backend} (weight {})",
                 weight.unwrap_or(0)
             ),
             Change::AllForgotten(users) => write!(
@@ -390,18 +386,8 @@ impl Event {
     }
 }
 
-/// `address:port`, with brackets where the address has colons.
-fn name(id: MemberId) -> String {
-    let ip = ip_text(id.released_form().ip());
-    if id.released_form().ip().is_ipv6() {
-        format!("[{ip}]:{}", id.released_form().port())
-    } else {
-        format!("{ip}:{}", id.released_form().port())
-    }
-}
-
 fn whom(proxy: Option<MemberId>, address: IpAddr) -> String {
-    proxy.map_or_else(|| ip_text(address).to_string(), name)
+    proxy.map_or_else(|| host_text(address), |proxy| proxy.to_string())
 }
 
 /// `refuses`: who ends our connections at once.
@@ -409,9 +395,8 @@ fn alone(refuses: Option<MemberId>) -> String {
     match refuses {
         None => "no other proxy can be reached: serving alone".to_owned(),
         Some(id) => format!(
-            "serving alone: proxy {} ends our connections at once. Is this proxy's address in its \
-             setting proxies?",
-            name(id)
+            "serving alone: proxy {id} ends our connections at once. Is this proxy's address in its \
+             setting proxies?"
         ),
     }
 }
@@ -432,7 +417,6 @@ fn before(since: Wall) -> String {
 
 /// How a drain ended; `seconds`: nobody is left, after so long.
 fn drained(backend: BackendId, users: u64, seconds: Option<u64>) -> String {
-    let backend = ip_text(backend);
     match seconds {
         Some(seconds) => {
             let users = counted(users, "user");
@@ -448,23 +432,20 @@ fn drained(backend: BackendId, users: u64, seconds: Option<u64>) -> String {
 
 fn placed_twice(hash: UserHash, theirs: BackendId, winner: BackendId) -> String {
     format!(
-        "user hash {} was placed by two proxies on different hosts: one said {}; it is now on {}",
-        hash.0,
-        ip_text(theirs),
-        ip_text(winner)
+        "user hash {} was placed by two proxies on different hosts: one said {theirs}; it is now on {winner}",
+        hash.0
     )
 }
 
 fn differs(id: MemberId, by: u64) -> String {
-    format!("proxy {}: its clock differs by {by} s", name(id))
+    format!("proxy {id}: its clock differs by {by} s")
 }
 
 fn corrected(id: MemberId, ahead: i64) -> String {
     let side = if ahead > 0 { "ahead of" } else { "behind" };
     format!(
-        "proxy {}: its clock is {} s {side} ours; its timestamps are adjusted for that. Correct the \
+        "proxy {id}: its clock is {} s {side} ours; its timestamps are adjusted for that. Correct the \
          wrong clock (chronyc makestep)",
-        name(id),
         ahead.unsigned_abs()
     )
 }
@@ -497,8 +478,8 @@ impl TagEvent {
 impl fmt::Display for Event {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Event::Left(id) => write!(f, "proxy {} is our left", name(*id)),
-            Event::Right(id) => write!(f, "proxy {} is our right", name(*id)),
+            Event::Left(id) => write!(f, "proxy {id} is our left"),
+            Event::Right(id) => write!(f, "proxy {id} is our right"),
             Event::Closed {
                 proxy,
                 address,
@@ -508,13 +489,13 @@ impl fmt::Display for Event {
             Event::Lost { proxy, address, .. } => {
                 write!(f, "proxy {}: connection lost", whom(*proxy, *address))
             }
-            Event::Quit(Some(id), text) => write!(f, "proxy {} quits: {text}", name(*id)),
+            Event::Quit(Some(id), text) => write!(f, "proxy {id} quits: {text}"),
             Event::Quit(None, text) => {
                 write!(f, "a proxy quits before it has identified itself: {text}")
             }
-            Event::Unreachable(id) => write!(f, "proxy {}: cannot connect", name(*id)),
+            Event::Unreachable(id) => write!(f, "proxy {id}: cannot connect"),
             Event::Refused(ip, why) => {
-                write!(f, "connection from {} rejected: {why}", ip_text(*ip))
+                write!(f, "connection from {} rejected: {why}", host_text(*ip))
             }
             Event::Synced(nanos) => write!(f, "ring is synced ({} ms)", milliseconds(*nanos)),
             Event::NotSynced => f.write_str("ring is not synced"),
@@ -530,18 +511,17 @@ impl fmt::Display for Event {
             } => f.write_str(&placed_twice(*hash, *theirs, *winner)),
             Event::Repair(id) => write!(
                 f,
-                "proxy {} has other backends: telling all of ours again",
-                name(*id)
+                "proxy {id} has other backends: telling all of ours again"
             ),
-            Event::Member(id, true) => write!(f, "proxy {} added to the ring", name(*id)),
-            Event::Member(id, false) => write!(f, "proxy {} removed from the ring", name(*id)),
+            Event::Member(id, true) => write!(f, "proxy {id} added to the ring"),
+            Event::Member(id, false) => write!(f, "proxy {id} removed from the ring"),
             Event::Ordered(change) => change.fmt(f),
             Event::Notice(notice) => notice.fmt(f),
             Event::Homes(event) => event.fmt(f),
             Event::Tag(tag, event) => write!(f, "tag {tag}: {event}"),
             Event::Locator(event) => event.fmt(f),
             Event::Audit(id, entry) => {
-                write!(f, "at proxy {}: admin client {entry}", name(*id))
+                write!(f, "at proxy {id}: admin client {entry}")
             }
             Event::Ignored(what) => f.write_str(what),
             Event::MoveTimedOut(hash, state) => write!(
@@ -556,14 +536,11 @@ impl fmt::Display for Event {
             Event::TasksUnknown(ip, users) => f.write_str(&tasks_unknown(*ip, *users)),
             Event::Stays(who, false) => who.fmt(f),
             Event::Stays(who, true) => write!(f, "{who}; the drain tries again later"),
-            Event::SlowPong(id, nanos) => write!(
-                f,
-                "proxy {}: PONG took {} ms",
-                name(*id),
-                milliseconds(*nanos)
-            ),
+            Event::SlowPong(id, nanos) => {
+                write!(f, "proxy {id}: PONG took {} ms", milliseconds(*nanos))
+            }
             Event::Clock(id, by) => f.write_str(&differs(*id, *by)),
-            Event::OtherSetting(id, setting) => write!(f, "proxy {}: {setting}", name(*id)),
+            Event::OtherSetting(id, setting) => write!(f, "proxy {id}: {setting}"),
             Event::Corrected(id, ahead) => f.write_str(&corrected(*id, *ahead)),
         }
     }

@@ -93,9 +93,8 @@ impl fmt::Display for LocatorEvent {
             ),
             LocatorEvent::OlderProxy(proxy) => write!(
                 f,
-                "proxy {} cannot dial named backends, because it is Dovecot or an older Homing: logins fail there. \
-                 Upgrade it, or list the backends by address",
-                proxy.released_form()
+                "proxy {proxy} cannot dial named backends, because it is Dovecot or an older Homing: logins fail \
+                 there. Upgrade it, or list the backends by address"
             ),
         }
     }

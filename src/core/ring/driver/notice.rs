@@ -91,9 +91,8 @@ impl fmt::Display for Notice {
             ),
             Notice::PromiseVoid(proxy) => write!(
                 f,
-                "fencing: the promise is void, because proxy {} serves unfenced: upgrade it and set \
-                 director_fencing = true, or remove it",
-                proxy.released_form()
+                "fencing: the promise is void, because proxy {proxy} serves unfenced: upgrade it and set \
+                 director_fencing = true, or remove it"
             ),
             Notice::PromiseHolds => {
                 f.write_str("fencing: the promise applies again: no proxy serves unfenced")
@@ -105,8 +104,7 @@ impl fmt::Display for Notice {
             Notice::NoVote(obstacle) => write!(f, "fencing: {obstacle}"),
             Notice::Tunnel(right) => write!(
                 f,
-                "proxy {} cannot be reached directly: the ring is closed through the other proxies",
-                right.released_form()
+                "proxy {right} cannot be reached directly: the ring is closed through the other proxies"
             ),
         }
     }

@@ -5,6 +5,7 @@ use super::names::SILENT;
 use super::{Mesh, MeshEvent};
 use crate::members::{MeRefused, Rejection};
 use crate::ring::driver::{ConnId, Event, Level, Output};
+use homing_wire::name_text::decode_text;
 use homing_wire::ring::{Command, MemberId, RingError, Verdict};
 
 impl Mesh {
@@ -71,7 +72,7 @@ impl Mesh {
         if MeRefused::is_exclusion(&text) && self.is_authenticated(id) {
             self.note_rejection(id, Some(Rejection::RefusesUs));
         }
-        self.log(Event::Quit(self.member_at(id), text));
+        self.log(Event::Quit(self.member_at(id), decode_text(&text)));
         self.note_turned_away(id);
         self.close(id, "it has quit", Level::Debug);
     }

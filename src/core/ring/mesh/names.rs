@@ -138,7 +138,7 @@ impl Mesh {
         }
         let found = match who == me {
             true => "this director itself".to_owned(),
-            false => format!("director {}", who.released_form()),
+            false => format!("director {who}"),
         };
         let address = peer.address();
         let why = format!(

@@ -9,7 +9,6 @@ use super::switches::{backends_of, log_tag};
 use crate::Mono;
 use crate::backends::Backend;
 use crate::homes::MapAgreement;
-use crate::promotion::Promotion;
 use crate::records::{RecordChange, RecordKind};
 use crate::ring::driver::{
     Answer, FailbackError, FailoverRequest, Output, RequestError, TagEvent, Ticket,
@@ -18,7 +17,7 @@ use crate::ring::mesh::Mesh;
 use crate::ring::records::RecordKeeper;
 use crate::ring::tier::{TierState, takes_users};
 use homing_wire::identity::BackendId;
-use homing_wire::record_text::{FailoverCause, failover_text};
+use homing_wire::record_text::{FailoverCause, Promotion, failover_text};
 
 /// How long the answer to a failback waits for the switch. With the wait for a synced ring before it, that stays below
 /// the 70 s that operators' tools wait.
@@ -41,7 +40,7 @@ impl PendingSwitch {
         let records = tier.records();
         let is_new = records.stamp(RecordKind::Promotion, &self.tag) != self.promotion;
         let is_late = self.until <= tier.now().mono;
-        Some(Err(match Promotion::of(&self.tag, records) {
+        Some(Err(match records.promotion(&self.tag) {
             _ if has_failed_over(&self.tag, tier) != self.is_failover => match self.is_failover {
                 true => FailbackError::FailedBack,
                 false => FailbackError::FailedOverAgain,

@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use super::switches::{backends_of, log_tag};
 use crate::Mono;
-use crate::promotion::{Promotion, proxy_text};
 use crate::records::{Record, RecordChange, RecordKind};
 use crate::ring::driver::{Output, Promote, TagEvent};
 use crate::ring::records::RecordKeeper;
 use crate::ring::tier::TierState;
 use crate::ring::timers::Timer;
+use homing_wire::record_text::Promotion;
 
 /// How often the promotions are looked at while a tag waits for one.
 const LOOK: Duration = Duration::from_millis(100);
@@ -56,7 +56,7 @@ pub(crate) struct Promotions {
 
 /// Whether a tag stays closed for its promotion.
 pub(super) fn is_awaited(tag: &[u8], tier: &TierState) -> bool {
-    limit(tag, tier).is_some() && !Promotion::is_complete(tag, tier.records())
+    limit(tag, tier).is_some() && !tier.records().is_promoted(tag)
 }
 
 fn limit(tag: &[u8], tier: &TierState) -> Option<Duration> {
@@ -107,7 +107,7 @@ impl Promotions {
             *wait = Wait { stamp, since: now };
         }
         let members = tier.mesh.members();
-        let (pause, turns) = match Promotion::of(tag, tier.records()) {
+        let (pause, turns) = match tier.records().promotion(tag) {
             Promotion::Primary | Promotion::Standby => (Duration::ZERO, members.rank()),
             Promotion::Running(_) => {
                 let limit = limit(tag, tier).unwrap_or_default();
@@ -129,8 +129,8 @@ impl Promotions {
         if now < due || !tier.is_synced() || tier.require_majority().is_err() {
             return;
         }
-        let me = proxy_text(tier.mesh.me());
-        set(tag, Promotion::Running(&me), records, tier);
+        let me = tier.mesh.me();
+        set(tag, Promotion::Running(me), records, tier);
         tier.sync_ring();
         if let Some(record) = record(tag, tier) {
             let claim = Claim {

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::backends::{Backend, Backends};
-use crate::promotion::Promotion;
 use crate::records::{RecordKind, Records};
 use crate::registry::EndSessions;
 use crate::ring::driver::{Event, LocalProxy, Table, TagEvent};
@@ -21,6 +20,7 @@ use crate::snapshot::Snapshot;
 use crate::snapshot_builder::SnapshotBuilder;
 use crate::users::SHARDS;
 use crate::{Mono, UserKey};
+use homing_wire::name_text::decode_text;
 
 /// Deliveries and commands at a backend that is up may finish for this long. All logins of the tag wait meanwhile.
 const TASK_LIMIT: Duration = Duration::from_secs(5);
@@ -127,10 +127,7 @@ impl Switches {
         // As after a reload that adds a `promote_command`.
         for (tag, standby) in builder.standbys() {
             let is_open = !self.by_tag.contains_key(tag) && !changed.contains(tag);
-            if is_open
-                && standby.promote_limit.is_some()
-                && !Promotion::is_complete(tag, builder.records())
-            {
+            if is_open && standby.promote_limit.is_some() && !builder.records().is_promoted(tag) {
                 changed.insert(tag.clone());
             }
         }
@@ -139,7 +136,7 @@ impl Switches {
         }
         for tag in changed {
             let event = match builder.records().get(RecordKind::Failover, &tag) {
-                Some(record) => TagEvent::FailedOver(record.text.to_string()),
+                Some(record) => TagEvent::FailedOver(decode_text(&record.text)),
                 None => TagEvent::PrimariesServe,
             };
             log_tag(&tag, event, mesh);

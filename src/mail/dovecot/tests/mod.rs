@@ -399,9 +399,7 @@ fn a_local_user_is_given_back_and_named_in_the_log() {
     scene.hears("OK\t1\tuser=ann");
     assert_eq!(scene.asked(), "CANCEL\t1\n");
     let events = scene.session.take_events();
-    let line = events[0].line(scene.session.credentials(), scene.session.origin(), |_| {
-        None
-    });
+    let line = events[0].line(scene.session.credentials(), scene.session.origin());
     assert!(line.contains("its passdb must say proxy=y"), "{line}");
 }
 

@@ -77,7 +77,6 @@ impl Replay {
                 wall: 1_797_752_350,
                 origin,
                 actions: VecDeque::new(),
-                name_of: |_| None,
             },
             unread: BTreeMap::new(),
             lookups: VecDeque::new(),

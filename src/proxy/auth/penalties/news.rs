@@ -9,7 +9,6 @@ use homing_core::admission::Rate;
 use homing_mail::attacks::{Attack, Checked, Guess};
 use homing_mail::penalty::{Attempt, MAX_DELAY};
 use homing_os::clock;
-use homing_os::known_names::named;
 use homing_os::metrics::Counter;
 use homing_user_table::homes::Wake;
 use homing_wire::metrics::Exposition;
@@ -187,9 +186,8 @@ impl BruteForceWatch {
             && penalties.mismatches.lock().allow(now).is_some()
         {
             tracing::warn!(
-                "brute force: proxy {} does not slow attacks, and this proxy does: \
-                 set brute_force = \"slow\" there too",
-                named(origin)
+                "brute force: proxy {origin} does not slow attacks, and this proxy does: \
+                 set brute_force = \"slow\" there too"
             );
         }
         let origin = penalties.hash(&[

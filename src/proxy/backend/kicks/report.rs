@@ -5,7 +5,6 @@ use std::fmt::Display;
 use homing_core::log_limit::{LogLimit, left_out};
 use homing_mail::shown;
 use homing_os::clock;
-use homing_os::known_names::named;
 use homing_os::metrics::Counter;
 use homing_wire::identity::BackendId;
 use homing_wire::words::counted;
@@ -54,10 +53,7 @@ impl KickReport {
         if let Some(more) = self.successes.allow(clock::mono()) {
             let user = shown(mailbox);
             let more = left_out(more);
-            tracing::info!(
-                "backend {}: user <{user}> {outcome}{more}",
-                named(self.backend)
-            );
+            tracing::info!("backend {}: user <{user}> {outcome}{more}", self.backend);
         }
     }
 
@@ -67,7 +63,7 @@ impl KickReport {
         if let Some(more) = self.failures.allow(clock::mono()) {
             tracing::warn!(
                 "backend {}: processes of user <{}> may still run there and damage the mailbox: {why}{}",
-                named(self.backend),
+                self.backend,
                 shown(mailbox),
                 left_out(more)
             );
@@ -76,7 +72,7 @@ impl KickReport {
 
     /// The backend has no process of a user who lives elsewhere, or only those of `remaining` users.
     pub fn sweep_ended(&self, kicked: usize, remaining: usize) {
-        let backend = named(self.backend);
+        let backend = self.backend;
         let kicked = counted(kicked, "user");
         if remaining == 0 {
             tracing::info!(
@@ -97,7 +93,7 @@ impl KickReport {
         FAILURES.add(1);
         tracing::warn!(
             "backend {} returns unchecked, and old processes there {RISK}: {why}; Homing tries again",
-            named(self.backend)
+            self.backend
         );
     }
 }

@@ -8,7 +8,6 @@ use homing_core::Mono;
 use homing_core::pairs::PairRole;
 use homing_core::snapshot::{BackendState, BackendView, Snapshot};
 use homing_os::clock::{self, nanos};
-use homing_os::known_names::named;
 use homing_wire::identity::BackendId;
 
 use super::report::RISK;
@@ -63,9 +62,8 @@ impl BackendKicks {
             match self.requests_for(tag) {
                 Some(requests) => requests.send(KickRequest::Return(backend, None)),
                 None => tracing::warn!(
-                    "backend {} returns unchecked, and old processes there {RISK}: \
-                     set doveadm_backend_port and doveadm_backend_password_file, so that Homing kicks them",
-                    named(backend)
+                    "backend {backend} returns unchecked, and old processes there {RISK}: \
+                     set doveadm_backend_port and doveadm_backend_password_file, so that Homing kicks them"
                 ),
             }
         }

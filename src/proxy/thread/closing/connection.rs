@@ -11,7 +11,6 @@ use homing_mail::Secret;
 use homing_mail::log::shown;
 use homing_mail::scanner::{END_OF_IDLE, Outstanding, Scanner};
 use homing_os::driver::{Driver, Event};
-use homing_os::known_names::named;
 use homing_os::tcp;
 use homing_tls::Stream;
 use homing_wire::identity::BackendService;
@@ -231,7 +230,7 @@ impl ClosingConnection {
             let user = shown(&live.about.user);
             format!(": user=<{user}>, session=<{}>", live.position.id)
         });
-        let backend = named(self.backend);
+        let backend = self.backend;
         let more = left_out(suppressed);
         tracing::warn!("reset the connection to {backend}: {reason}{whose}{more}");
     }

@@ -5,7 +5,6 @@
 
 use unicode_width::UnicodeWidthStr;
 
-use homing_os::known_names::with_names;
 use homing_wire::escape::escape_controls;
 
 /// Blanks between columns.
@@ -318,8 +317,7 @@ const NOTHING: &str = "-";
 fn shown(cell: String) -> String {
     match cell.as_str() {
         "" => NOTHING.to_owned(),
-        // The width is that of the name.
-        _ => safe(&with_names(&cell)),
+        _ => safe(&cell),
     }
 }
 

@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use super::MigrateArgs;
 use crate::operator::failure::Failure;
+use homing_wire::name_text::Named;
 
 pub(super) struct Report {
     pub path: PathBuf,
@@ -41,7 +42,7 @@ impl Report {
     }
 
     pub(super) fn write(&mut self, row: &impl Serialize) -> Result<(), Failure> {
-        let line = format!("{}\n", serde_json::json!(row));
+        let line = format!("{}\n", serde_json::json!(Named(row)));
         homing_daemon::console::write(&line, &mut self.file).map_err(|error| {
             Failure::temporary(format!(
                 "{}: the report is incomplete: {error}",
