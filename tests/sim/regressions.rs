@@ -5,9 +5,9 @@ use homing_core::ring::TierCommand;
 
 use crate::node::backend_ip;
 use crate::options::SECOND;
-use crate::run;
 use crate::size::calm;
 use crate::world::World;
+use crate::{number, run};
 
 /// A test for each fault, with a seed that showed it. `make sim` runs all the others that did.
 macro_rules! mended {
@@ -26,42 +26,56 @@ mended! {
     states_of_one_second_changed_places_for_ever: 2663,
     proxy_lines_multiplied: 405,
     a_move_and_the_removal_of_its_backend_met: 626,
-    sync_lines_of_a_process_that_had_started_again_were_old_news: 393,
     a_confirmation_by_a_slower_clock_was_asked_for_again_and_again: 440,
     half_a_block_of_hosts_was_enough_to_ask: 673,
     users_for_whom_a_bulk_reset_found_no_backend_took_30_s_each: 543,
     sync_lines_overtook_users_placed_by_the_backends_before: 1009,
-    who_lost_a_conflict_in_a_ring_of_two_was_not_told: 1523,
-    a_user_whose_move_took_longer_than_users_live_was_placed_anew: 2574,
     a_user_whose_time_began_anew_after_its_move_was_not_told_of: 210,
-    sync_lines_sent_again_in_a_slow_ring_kept_each_other_from_arriving: 612,
-    a_change_waited_for_rounds_that_began_anew_until_it_was_given_up: 1415,
     a_table_that_had_been_full_was_taken_for_a_fault: 272,
     a_proxy_that_was_removed_late_was_never_added_again: 1212,
     a_second_move_was_passed_on_by_nobody_whose_first_had_just_ended: 1076,
     a_user_whose_time_began_anew_was_told_of_only_at_its_next_login: 1339,
     users_heard_of_before_the_hosts_of_the_ring_were_forgotten: 2445,
-    users_who_lived_on_a_backend_were_forgotten_with_those_that_none_could_take: 2266,
     notes_that_were_lost_beside_others_were_looked_for_by_nobody: 727,
-    a_closed_ring_with_rounds_of_four_seconds_was_open_for_ever: 423,
-    a_move_that_another_one_had_overtaken_was_taken_for_a_copy: 1340,
-    two_proxies_each_took_their_own_state_of_a_backend_for_the_later_one: 1346,
     users_came_back_to_a_drained_backend_by_a_conflict: 1456,
     a_user_near_its_expiry_left_its_move_for_a_proxy_that_did_not_know_of_it: 637,
     a_proxy_insisted_on_a_move_from_before_the_removal_of_its_backend: 2011,
-    a_ring_stayed_open_after_a_second_process_had_used_higher_numbers: 1777,
     a_move_that_was_outdated_at_one_proxy_was_in_force_at_the_others: 3185,
     a_flush_by_a_clock_that_was_ahead_voided_new_logins: 3242,
     a_proxy_that_lacked_a_backend_repaired_for_ever: 3253,
-    a_slow_repair_undid_the_command_that_had_overtaken_it: 2618,
-    a_new_neighbour_took_a_running_move_for_finished: 3368,
     a_crossing_command_was_rejected_as_a_slow_repair_for_ever: 1673,
     a_held_move_and_its_late_user_move_were_given_the_time_of_one: 3533,
     two_proxies_each_took_the_move_of_the_other_for_void: 3440,
     a_flush_script_timed_out_just_behind_a_second_move: 5802,
-    a_clogged_ring_was_given_no_more_time_than_others: 5770,
     a_move_that_crossed_a_drain_left_its_user_on_two_backends: 8130,
     a_proxy_that_had_missed_a_restart_dropped_its_syncs_for_two_minutes: 8795,
+}
+
+/// Seeds of mended faults that take several seconds each.
+const SLOW_SEEDS: &[u64] = &[
+    // A ring stayed open after a second process had used higher numbers.
+    1777, // SYNC lines of a process that had started again were old news.
+    393, // A closed ring with rounds of four seconds was open for ever.
+    423, // SYNC lines sent again in a slow ring kept each other from arriving.
+    612, // A move that another one had overtaken was taken for a copy.
+    1340, // Two proxies each took their own state of a backend for the later one.
+    1346, // A change waited for rounds that began anew until it was given up.
+    1415, // Who lost a conflict in a ring of two was not told.
+    1523, // Users who lived on a backend were forgotten with those that none could take.
+    2266, // A user whose move took longer than users live was placed anew.
+    2574, // A slow repair undid the command that had overtaken it.
+    2618, // A new neighbour took a running move for finished.
+    3368, // A clogged ring was given no more time than others.
+    5770,
+];
+
+/// `make sim` runs all of [`SLOW_SEEDS`], and `cargo test` the first.
+#[test]
+fn slow_seeds() {
+    let count = usize::try_from(number("HOMING_SIM_SEEDS", 1)).unwrap();
+    for &seed in SLOW_SEEDS.iter().take(count) {
+        assert_eq!(run(seed, None, false).violation, None, "seed {seed}");
+    }
 }
 
 #[test]

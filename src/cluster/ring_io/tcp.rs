@@ -141,19 +141,15 @@ mod tests {
     #[test]
     fn a_slow_peer_gets_everything_in_order() {
         with_both(|mut conn, mut theirs, io| {
-            let mut next = 0u32;
-            let mut batch = |lines: u32| {
-                let from = next;
-                next += lines;
-                (from..next)
-                    .flat_map(|n| n.to_be_bytes())
-                    .collect::<Vec<u8>>()
-            };
+            // The period is a prime number, so no batch is a multiple of it.
+            let period: Vec<u8> = (0..10_007).flat_map(u32::to_be_bytes).collect();
+            let stream = period.repeat(900);
             let mut total = 0;
             let mut received = Vec::new();
             let mut buffer = vec![0; 100_000];
             for round in 0..600 {
-                let mut bytes = batch(if round % 7 == 0 { 100_000 } else { 30 });
+                let length = if round % 7 == 0 { 400_000 } else { 120 };
+                let mut bytes = stream[total..total + length].to_vec();
                 total += bytes.len();
                 conn.send(&mut bytes, io);
                 assert!(bytes.is_empty());
@@ -171,8 +167,10 @@ mod tests {
                 }
             }
             assert_eq!(io.waiting(conn.sock), 0);
-            let expected = (0..next).flat_map(|n| n.to_be_bytes());
-            assert!(expected.eq(received), "in order, nothing lost or twice");
+            assert!(
+                received == stream[..total],
+                "in order, nothing lost or twice"
+            );
         });
     }
 

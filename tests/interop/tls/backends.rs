@@ -163,7 +163,7 @@ fn had_tls(backend: &Dovecot, process: &str, user: &str) -> bool {
 
 fn serve(version: Version) -> (Site, Relay, Dovecot) {
     let site = Site::new();
-    version_1(&site, "v1", "rsa:2048", 2);
+    version_1(&site, "v1", P256, 2);
     let mail = site.path().join("mail");
     fs::create_dir(&mail).unwrap();
     fs::set_permissions(mail, std::os::unix::fs::PermissionsExt::from_mode(0o777)).unwrap();

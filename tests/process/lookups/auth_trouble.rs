@@ -3,6 +3,7 @@
 use std::io::Write as _;
 use std::net::Shutdown;
 use std::os::unix::net::UnixListener;
+use std::thread::JoinHandle;
 use std::time::Duration;
 
 use homing_kit::standalone::peer::{HELLO, host};
@@ -75,8 +76,8 @@ fn a_client_that_reads_slowly_costs_bounded_memory() {
     let mut auth = pair.auth;
     // Until the client has gone: `flood` would end wherever the machine stands still for half a second.
     let flood = std::thread::spawn(move || {
-        let lines = b"OK\t1\tuser=ann\tproxy\n".repeat(1000);
-        while auth.stream.write_all(&lines).is_ok() {}
+        let lines = format!("OK\t1\tuser=ann\tproxy\tpad={}\n", "x".repeat(500)).repeat(40);
+        while auth.stream.write_all(lines.as_bytes()).is_ok() {}
     });
     let mut read = 0;
     while read < 40 << 20 {
@@ -259,50 +260,40 @@ fn who_says_nothing_costs_auth_nothing() {
     homing.stop();
 }
 
+/// Sends `line` again and again, and discards what arrives, until the connection ends. Returns the writing thread when
+/// the flood has reached `receiver`.
+fn start_flood(sender: &Peer, receiver: &Peer, line: &'static [u8]) -> JoinHandle<()> {
+    let mut writer = sender.stream.try_clone().unwrap();
+    let mut reader = Peer::new(receiver.stream.try_clone().unwrap());
+    let flood = std::thread::spawn(move || while writer.write_all(line).is_ok() {});
+    reader.take(8192);
+    std::thread::spawn(move || std::io::copy(&mut reader.stream, &mut std::io::sink()));
+    flood
+}
+
 #[test]
 fn floods_that_are_read_hold_nobody() {
     let homing = Site::new().arg("--cores=1").start();
-    let floods: Vec<Pair> = (0..4).map(|_| pair(&homing)).collect();
-    let threads: Vec<_> = floods
-        .into_iter()
-        .flat_map(
-            |Pair {
-                 mut client,
-                 mut auth,
-             }| {
-                let mut reader = Peer::new(client.stream.try_clone().unwrap());
-                let mut at_auth = Peer::new(auth.stream.try_clone().unwrap());
-                [
-                    std::thread::spawn(move || {
-                        auth.flood(b"OK\t1\tuser=ann\tproxy\n", 1 << 19);
-                        // Both sides are closed when the first of them has nothing more to say.
-                        std::thread::sleep(Duration::from_millis(200));
-                        drop(auth);
-                    }),
-                    std::thread::spawn(move || {
-                        client.flood(b"AUTH\t1\tPLAIN\tresp=QUFB\n", 1 << 19);
-                        std::thread::sleep(Duration::from_millis(200));
-                        drop(client);
-                    }),
-                    std::thread::spawn(move || drop(reader.rest())),
-                    std::thread::spawn(move || drop(at_auth.rest())),
-                ]
-            },
-        )
-        .collect();
+    let pairs: Vec<Pair> = (0..4).map(|_| pair(&homing)).collect();
+    let mut floods = Vec::new();
+    for Pair { client, auth } in &pairs {
+        floods.push(start_flood(auth, client, b"OK\t1\tuser=ann\tproxy\n"));
+        floods.push(start_flood(client, auth, b"AUTH\t1\tPLAIN\tresp=QUFB\n"));
+    }
     let mut other = Peer::login(&homing.login());
     let heartbeat = Heartbeat::start();
-    let mut served = 0;
-    while !threads.iter().all(std::thread::JoinHandle::is_finished) {
+    for _ in 0..20 {
         let asked = clock::now();
         assert!(host(&other.ask(1, "user=bob|proxy")).is_some());
         heartbeat.in_time("an answer", asked.elapsed(), Duration::from_secs(5));
-        served += 1;
-        if served > 200_000 {
-            break;
-        }
     }
-    assert!(served > 10, "{served}");
+    assert!(
+        !floods.iter().any(JoinHandle::is_finished),
+        "a flood has ended"
+    );
+    for pair in &pairs {
+        pair.client.stream.shutdown(Shutdown::Both).unwrap();
+    }
     homing.stop();
 }
 

@@ -1,6 +1,5 @@
 //! Lookups without a usable backend: they wait, and fail at their deadline.
 
-use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use homing_kit::standalone::peer::host;
@@ -146,93 +145,6 @@ fn clients_that_leave_take_their_waiting_lookups_along() {
     homing.stop();
 }
 
-/// As many lookups as may wait: `PARKED_MAX`.
-const MOST: u32 = 100_000;
-
-/// Sends a thousand lookups without backend, from `first` on, and one that need not wait; returns
-/// what comes before the reply to that.
-fn thousand(client: &mut Peer, first: u32) -> Vec<String> {
-    for id in first..first + 1000 {
-        client.request(id, &format!("user=u{id}|{NOWHERE}"));
-    }
-    client.request(0, "user=ann|proxy");
-    let mut before = Vec::new();
-    loop {
-        let line = client.line();
-        if host(&line).is_some() {
-            return before;
-        }
-        before.push(line);
-    }
-}
-
-/// What is said of lookups that fail, in the order in which they came.
-fn failures(ids: RangeInclusive<u32>) -> impl Iterator<Item = String> {
-    ids.map(|id| format!("FAIL\t{id}\tcode=temp_fail"))
-}
-
-#[test]
-fn waiting_lookups_are_bounded() {
-    // None ends by itself, however slow the machine.
-    let homing = start("\"1 hour\"");
-    let mut client = Peer::login(&homing.login());
-    for first in (1..MOST).step_by(1000) {
-        assert_eq!(thousand(&mut client, first), [""; 0]);
-    }
-    let refused: Vec<String> = failures(MOST + 1..=MOST + 1000).collect();
-    assert_eq!(thousand(&mut client, MOST + 1), refused);
-    homing.wait_total("parked", u64::from(MOST));
-    // The log counts what it leaves out within a second, and says so with the next line.
-    std::thread::sleep(Duration::from_millis(1100));
-    let last = client.ask(1, &format!("user=last|{NOWHERE}"));
-    assert_eq!(last, "FAIL\t1\tcode=temp_fail");
-    homing.wait_total("timed_out", 1001);
-    drop(client);
-    homing.wait_total("parked", 0);
-    let log = homing.stop();
-    let said = log.matches("too many lookups are waiting").count();
-    assert!((1..500).contains(&said), "{said} lines about 1001 lookups");
-    assert!(log.contains(" left out before this one"));
-}
-
-#[test]
-fn the_end_of_many_lookups_holds_nobody() {
-    let homing = start("\"15 s\"");
-    let mut client = Peer::login(&homing.login());
-    let mut other = Peer::login(&homing.login());
-    // All end in the order in which they came. On a slow machine the first do while others still come.
-    let mut ended = failures(1..=MOST);
-    for first in (1..MOST).step_by(1000) {
-        for line in thousand(&mut client, first) {
-            assert_eq!(Some(line), ended.next());
-        }
-    }
-    let heartbeat = Heartbeat::start();
-    let reader = std::thread::spawn(move || {
-        for expected in ended {
-            assert_eq!(client.line(), expected);
-        }
-    });
-    // The other client is served meanwhile.
-    let mut longest = Duration::ZERO;
-    while !reader.is_finished() {
-        let asked = clock::now();
-        assert!(host(&other.ask(1, "user=bob|proxy")).is_some());
-        longest = longest.max(asked.elapsed());
-        std::thread::sleep(Duration::from_millis(5));
-    }
-    reader.join().unwrap();
-    heartbeat.in_time("an answer", longest, Duration::from_secs(3));
-    homing.wait_total("parked", 0);
-    homing.wait_total("timed_out", u64::from(MOST));
-    let log = homing.stop();
-    let said = log.matches("Timeout because no hosts").count();
-    assert!(
-        (1..5000).contains(&said),
-        "{said} lines about {MOST} lookups"
-    );
-}
-
 #[test]
 fn a_userdb_lookup_without_backend_fails_temporarily() {
     let homing = start("\"1 s\"");
@@ -246,4 +158,99 @@ fn a_userdb_lookup_without_backend_fails_temporarily() {
     assert!(host(&client.line()).is_some());
     assert_eq!(client.line(), "FAIL\t5\tcode=temp_fail");
     homing.stop();
+}
+
+/// The limit and the order of deadlines have unit tests in `src/core/parking.rs`.
+#[cfg(feature = "interop")]
+mod long {
+    use std::ops::RangeInclusive;
+
+    use super::*;
+
+    /// As many lookups as may wait: `PARKED_MAX`.
+    const MOST: u32 = 100_000;
+
+    /// Sends a thousand lookups without backend, from `first` on, and one that need not wait; returns
+    /// what comes before the reply to that.
+    fn thousand(client: &mut Peer, first: u32) -> Vec<String> {
+        for id in first..first + 1000 {
+            client.request(id, &format!("user=u{id}|{NOWHERE}"));
+        }
+        client.request(0, "user=ann|proxy");
+        let mut before = Vec::new();
+        loop {
+            let line = client.line();
+            if host(&line).is_some() {
+                return before;
+            }
+            before.push(line);
+        }
+    }
+
+    /// What is said of lookups that fail, in the order in which they came.
+    fn failures(ids: RangeInclusive<u32>) -> impl Iterator<Item = String> {
+        ids.map(|id| format!("FAIL\t{id}\tcode=temp_fail"))
+    }
+
+    #[test]
+    fn waiting_lookups_are_bounded() {
+        // None ends by itself, however slow the machine.
+        let homing = start("\"1 hour\"");
+        let mut client = Peer::login(&homing.login());
+        for first in (1..MOST).step_by(1000) {
+            assert_eq!(thousand(&mut client, first), [""; 0]);
+        }
+        let refused: Vec<String> = failures(MOST + 1..=MOST + 1000).collect();
+        assert_eq!(thousand(&mut client, MOST + 1), refused);
+        homing.wait_total("parked", u64::from(MOST));
+        // The log counts what it leaves out within a second, and says so with the next line.
+        std::thread::sleep(Duration::from_millis(1100));
+        let last = client.ask(1, &format!("user=last|{NOWHERE}"));
+        assert_eq!(last, "FAIL\t1\tcode=temp_fail");
+        homing.wait_total("timed_out", 1001);
+        drop(client);
+        homing.wait_total("parked", 0);
+        let log = homing.stop();
+        let said = log.matches("too many lookups are waiting").count();
+        assert!((1..500).contains(&said), "{said} lines about 1001 lookups");
+        assert!(log.contains(" left out before this one"));
+    }
+
+    #[test]
+    fn the_end_of_many_lookups_holds_nobody() {
+        let homing = start("\"15 s\"");
+        let mut client = Peer::login(&homing.login());
+        let mut other = Peer::login(&homing.login());
+        // All end in the order in which they came. On a slow machine the first do while others still come.
+        let mut ended = failures(1..=MOST);
+        for first in (1..MOST).step_by(1000) {
+            for line in thousand(&mut client, first) {
+                assert_eq!(Some(line), ended.next());
+            }
+        }
+        let heartbeat = Heartbeat::start();
+        let reader = std::thread::spawn(move || {
+            for expected in ended {
+                assert_eq!(client.line(), expected);
+            }
+        });
+        // The other client is served meanwhile.
+        let mut longest = Duration::ZERO;
+        while !reader.is_finished() {
+            let asked = clock::now();
+            assert!(host(&other.ask(1, "user=bob|proxy")).is_some());
+            longest = longest.max(asked.elapsed());
+            std::thread::sleep(Duration::from_millis(5));
+        }
+        reader.join().unwrap();
+        heartbeat.in_time("an answer", longest, Duration::from_secs(3));
+        homing.wait_total("parked", 0);
+        homing.wait_total("timed_out", u64::from(MOST));
+        let log = homing.stop();
+        let said = log.matches("Timeout because no hosts").count();
+        assert!(
+            (1..5000).contains(&said),
+            "{said} lines about {MOST} lookups"
+        );
+    }
 }
