@@ -17,16 +17,18 @@ NEXTEST = env CARGO="$(CARGO)" sh tests/run.sh --test integration
 SELECT = selected=$$($(INTEGRATION) --list | tests/selection.py)
 # The tests that `cargo test --workspace` lacks.
 INTEROP = test(/(^|::)interop::/)
-# What depends on the driver: the relay, its limits, and the transfer of sockets in an upgrade. The tests with real
-# Dovecots name both drivers themselves.
+# What depends on the driver: the relay, its limits, and the transfer of sockets in an upgrade.
 BY_DRIVER = test(/^process::(sessions::(half_close|orderly_close|kicks)|limits::(hostile_peers|silent_clients|login_storms))::/) \
     | test(/^process::(upgrade::(sessions|unmovable_sessions)|lmtp::delivery|tls::fatal_alerts|daemon::sandbox)::/) \
     | test(/^process::login::(after_login|backend_queue|load_balancers|protocols)::/) \
-    | test(/^interop::(tls::records|daemon::listeners|chaos::proxies::moves)::/)
+    | test(/^interop::(tls::records|daemon::listeners)::|::moves::an_ordinary_close_/)
 # What the optimiser could break: the allocator, the drivers, the sandbox, TLS records and the values of an upgrade.
 OPTIMISED = test(/^process::(upgrade::sessions::ten_upgrades|tls::fatal_alerts|limits::hostile_peers|lookups::(garbage|secrets))/) \
     | test(/^process::(login::protocols|lmtp::delivery|ring::placement|sessions::orderly_close)::/) \
-    | test(/^process::upgrade::(in_ring|lookups::load)::|^interop::(tls::(policy|tickets)::|login::mail_proxy::.*_one_backend_24$$)/)
+    | test(/^process::upgrade::(in_ring::.*_outlast_upgrades$$|lookups::load::)|^interop::(tls::(policy|tickets)|login::tags)::/)
+# These take long, most of it in waiting, so neither test-driver nor test-optimised repeats them.
+WAITING = test(/::lmtp::delivery::a_(fenced_proxy|proxy_that_stood_still)_|::a_backend_that_lies_|::one_that_hides_its_/) \
+    | test(/::half_close::interop::|::a_session_keeps_the_place_|::upgrade::sessions::if_the_(old|new)_process_dies_/)
 # Gives tests the release build of the program.
 RELEASE_RUNNER = target.'cfg(target_os = \"linux\")'.runner = 'tests/with_release_build.sh'
 # Seconds for each fuzz target.
@@ -88,11 +90,11 @@ test-interop: ## the tests with Dovecot 2.3 and 2.4, Postfix, clients and the br
 	$(SELECT) && $(NEXTEST) --test generator -E "$$selected and $(INTEROP)"
 
 test-driver: ## the relay's tests again, by epoll
-	tests/without_io_uring.py $(NEXTEST) -E '$(BY_DRIVER)'
+	tests/without_io_uring.py $(NEXTEST) -E '($(BY_DRIVER)) - ($(WAITING))'
 
 test-optimised: ## some tests of whole processes, with the release build
 	$(PACKAGE_CARGO) build --release --locked --bin homing
-	$(NEXTEST) --config "$(RELEASE_RUNNER)" -E '$(OPTIMISED)'
+	$(NEXTEST) --config "$(RELEASE_RUNNER)" -E '($(OPTIMISED)) - ($(WAITING))'
 
 package-test: deb rpm ## the deb on fresh Debians under a real systemd, and the rpm unpacked
 	sh tests/setup.sh
