@@ -44,7 +44,8 @@ const KEPT: &[(&str, &str)] = &[
     ("core/ring/mesh/", "director"),
     ("core/state/", "} vhosts"),
     ("settings/", "defined for director service"),
-    // The input of a key derivation.
+    // The input of a key derivation, and the names of CAs.
+    ("", "Homing ring"),
     ("cluster/", "homing ring secret"),
     // An older command about its own arguments.
     ("cli/", "--ring asks all proxies through one"),

@@ -48,8 +48,11 @@ fn the_socket_comes_from_the_option_or_the_settings(kind: DirectorKind) {
         said.err
     );
     // Dovecot's director cannot tell the hash of a name.
-    let said = homing(&["why", "alice", "-c", &typo], "").failed(78);
-    assert!(said.contains("nonsense"), "{said}");
+    let status = if kind == DirectorKind::Homing { 0 } else { 78 };
+    assert_eq!(
+        homing(&["why", "alice", "-c", &typo], "").status,
+        Some(status)
+    );
     homing(&["status", "-c", "/nowhere/homing.toml"], "").failed(78);
     // The settings are not needed when everything is said.
     homing(

@@ -232,7 +232,7 @@ fn unknown_settings() {
         "auth_master_user_separator"
     );
     assert!(hint("director_doveadm_port = 1").contains("type \"admin\""));
-    assert!(hint("zzz = 1").starts_with("proxies, "));
+    assert!(hint("zzz = 1").contains("`homing config explain`"));
     assert_eq!(
         hint("[[listener]]\ntype = 'login'\npath = '/a/b'\nmod = '1'"),
         "did you mean mode?"

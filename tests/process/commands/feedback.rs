@@ -77,6 +77,7 @@ mod interop {
             ("backend drain HOST --within 2", "within 2 seconds"),
             ("backend enable HOST", ": up"),
             ("backend disable HOST --keep-users", ": down"),
+            ("backend disable HOST", ": down"),
             ("backend remove HOST", ": removed"),
             ("backend add HOST", ": added"),
             ("user move ann HOST --within 2", "2 seconds at most"),

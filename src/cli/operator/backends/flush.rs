@@ -37,7 +37,7 @@ pub(crate) fn disable(common: &AdminOptions, host: &str) -> Done {
     let mut client = connect(common)?;
     let request = DisableBackends {
         backends: backend_ids(host, || client.hosts())?,
-        verbose: common.verbose,
+        verbose: common.reports_changes(),
     };
     match client.run(&request)? {
         Ok(flushes) => {

@@ -10,7 +10,7 @@ use crate::operator::failure::{Failure, Outcome};
 use crate::operator::options::args::BackendArgs;
 use crate::operator::{Done, connect};
 use homing_api::command_line::command_line;
-use homing_api::ring_report::RingFailure;
+use homing_api::ring_report::{RingDelivery, RingFailure};
 use homing_api::tier::ShowTier;
 use homing_api::verdict::Finding;
 use homing_wire::admin::{Command, FailureRow, HealthRow};
@@ -27,6 +27,7 @@ struct BackendDetails<'a> {
     /// The findings of the verdict that name the backend.
     findings: Vec<&'a Finding>,
     failures: Vec<&'a RingFailure>,
+    failed_deliveries: Vec<&'a RingDelivery>,
 }
 
 pub(crate) fn show(args: &BackendArgs) -> Done {
@@ -55,6 +56,14 @@ pub(crate) fn show(args: &BackendArgs) -> Done {
                             .iter()
                             .any(|culprit| culprit.name == row.backend.address)
                     })
+                    .collect(),
+                failed_deliveries: tier
+                    .deliveries
+                    .iter()
+                    .filter(|delivery| {
+                        delivery.row.backend == Some(row.id) && delivery.row.result != "ok"
+                    })
+                    .take(FAILURES_SHOWN)
                     .collect(),
                 failures: tier
                     .failures
@@ -101,6 +110,12 @@ impl BackendDetails<'_> {
                 .iter()
                 .map(|failure| ("failure", failure_text(&failure.row))),
         );
+        for RingDelivery { row, .. } in &self.failed_deliveries {
+            facts.push((
+                "delivery",
+                format!("{} {}: {}", output::time(row.at), row.user, row.detail),
+            ));
+        }
         facts.extend(self.row.drain_text().map(|text| ("drain", text)));
         if !backend.tag.is_empty() {
             facts.push(("tag", backend.tag.clone()));

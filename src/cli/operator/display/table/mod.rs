@@ -127,9 +127,12 @@ impl Table {
         TableBuilder { items, table }
     }
 
-    /// An empty table. A title that ends in `#` has numbers, on the right; one that ends in `@` has what is never cut,
-    /// such as addresses; one that ends in `!` has responses, which keep their SMTP code; one that begins with `+` is
-    /// for people only. These signs are not shown.
+    /// An empty table. A title may have signs, which are not shown:
+    ///
+    /// - `#` at the end: numbers, aligned to the right.
+    /// - `@` at the end: values that are never cut, such as addresses.
+    /// - `!` at the end: responses, which keep their SMTP code.
+    /// - `+` in front: for people only.
     pub(crate) fn new(titles: &[&'static str]) -> Table {
         Table {
             columns: titles.iter().map(|title| Column::of(title)).collect(),
