@@ -46,6 +46,7 @@ use crate::verdict::{ShowVerdict, Verdict};
 use homing_wire::admin::{BanRow, Network};
 use homing_wire::copy::{CopyStarted, CopyStatus, ShowCopy, StartCopy, StartListing};
 use homing_wire::identity::BackendId;
+use homing_wire::name_text::Named;
 
 /// A request, and the type of its reply.
 pub trait TypedRequest: JsonSchema + Into<ApiRequest> {
@@ -91,6 +92,16 @@ macro_rules! requests {
             fn method(&self) -> Method {
                 match self {
                     $(ApiRequest::$name(_) => Method::$method,)*
+                }
+            }
+
+            /// The reply to this request for an operator. Its type says which fields are ids, and those get names.
+            ///
+            /// # Errors
+            /// The JSON is the reply to another request.
+            pub fn named_reply(&self, reply: Value) -> serde_json::Result<Value> {
+                match self {
+                    $(ApiRequest::$name(_) => serde_json::to_value(Named(serde_json::from_value::<$reply>(reply)?)),)*
                 }
             }
 

@@ -174,8 +174,9 @@ impl AdminCalls {
         request: ApiRequest,
     ) -> Result<serde_json::Value, Problem> {
         let command = request.oldest_command();
-        self.send(LocalRequest::Typed(request), &command)?;
-        Ok(released::result(self.reply(&command).await?)?)
+        self.send(LocalRequest::Typed(request.clone()), &command)?;
+        let reply = released::result(self.reply(&command).await?)?;
+        request.named_reply(reply).map_err(Problem::proxy)
     }
 
     /// A new verdict if all proxies respond at once, or else the last one. `None`: there is no recent verdict.
