@@ -55,7 +55,7 @@ impl VerdictCache {
         }
     }
 
-    /// When the ring is to be asked again. `None`: nobody reads the cache.
+    /// When the next query is due. `None`: nobody reads the cache.
     pub(crate) fn next_refresh(&self) -> Option<Mono> {
         let cached = self.0.lock();
         (cached.next_refresh < cached.wanted_until).then_some(cached.next_refresh)

@@ -102,6 +102,12 @@ fn the_certificate_of_a_customer_is_only_listed() {
 }
 
 #[test]
+fn a_fenced_proxy_that_hears_no_others_says_that_they_may_serve() {
+    let summary = verdict_after("last proxy fenced", 10).summary;
+    assert!(summary.contains("serve beyond a partition"), "{summary}");
+}
+
+#[test]
 fn no_answer_is_no_verdict() {
     assert_eq!(judge(&TierEvidence::default(), None), None);
 }

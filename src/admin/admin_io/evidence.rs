@@ -15,6 +15,8 @@ use homing_wire::outcomes::Fault;
 
 /// A ring that is not synced for this many seconds fails new users. Their lookups time out only much later.
 const STALLED: u64 = 10;
+/// A new process joins its ring and gets a lease within this many seconds. It searches for the others for 20.
+const START_TIME: u64 = 30;
 
 /// Waits for the ring thread, so it is not for the admin thread.
 pub(super) fn gather(daemon: &DaemonHandles) -> ProxyEvidence {
@@ -46,10 +48,13 @@ pub(super) fn gather(daemon: &DaemonHandles) -> ProxyEvidence {
 }
 
 fn standing(facts: &Facts, started: u64) -> Standing {
-    if !facts.ring.handshaked {
-        Standing::Starting { since: started }
+    let is_new = clock::real().0.saturating_sub(started) < START_TIME;
+    if is_new && !facts.ring.handshaked {
+        Standing::Starting
     } else if facts.ring.is_fenced() {
         Standing::Fenced
+    } else if !facts.ring.handshaked {
+        Standing::Outside
     } else if facts.has_left && !facts.serves_lookups {
         Standing::Draining
     } else {

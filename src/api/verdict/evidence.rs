@@ -26,11 +26,10 @@ pub enum Standing {
     Serving,
     /// An operator has closed the proxy's listeners. It still votes.
     Draining,
-    /// The proxy has not joined its ring since it started.
-    Starting {
-        /// When the process began, seconds since 1970.
-        since: u64,
-    },
+    /// The process has just been started or upgraded, and is about to join its ring.
+    Starting,
+    /// The proxy should be in its ring by now, and is not.
+    Outside,
     /// The proxy has no lease, or the others reject it.
     Fenced,
 }

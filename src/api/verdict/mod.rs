@@ -6,7 +6,7 @@
 //! | module | what it is about |
 //! |---|---|
 //! | `evidence`, `watched` | what each proxy reports |
-//! | `outcomes` | the rules for real logins and deliveries |
+//! | `outcomes`, `unproven` | the rules for real logins and deliveries |
 //! | `backends`, `tls_checks`, `proxies`, `certificates` | the rules that need no clients |
 //! | `symptom` | what a rule finds at one backend or proxy |
 //! | `judge` | joins the symptoms |
@@ -22,6 +22,7 @@ mod proxies;
 mod symptom;
 mod text;
 mod tls_checks;
+mod unproven;
 mod watched;
 
 pub use document::{

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::document::{Answer, Verdict};
 use super::evidence::TierEvidence;
 use super::symptom::{Place, Symptom};
+use super::unproven::SignsOfLife;
 use homing_mail::routed::RoutedProtocol;
 use homing_wire::identity::BackendId;
 use homing_wire::outcomes::{Fault, HOLD, OutcomeRow, UserOutcome, UserSample};
@@ -14,9 +15,6 @@ const FEWEST_USERS: u64 = 2;
 /// Failing users are a fault if they reach one of these numbers, and its percentage of the active users.
 /// A fault that was found lasts until they are below half of that.
 const THRESHOLDS: [(u64, u64); 2] = [(FEWEST_USERS, 20), (20, 5)];
-/// Where this many users were served within the window, a pause of [`TELLING_PAUSE`] seconds is no chance.
-const STEADY_USERS: u64 = 10;
-const TELLING_PAUSE: u64 = 2 * HOLD;
 /// Nearly nobody is served if this many users fail for each one who is.
 pub(super) const FAILING_PER_SERVED: u64 = 10;
 
@@ -43,13 +41,14 @@ struct Tally<'a> {
 /// The faults that users have met.
 pub(super) fn symptoms<'a>(tier: &'a TierEvidence, previous: Option<&Verdict>) -> Vec<Symptom<'a>> {
     let last_served = last_served(tier);
+    let signs = SignsOfLife::of(tier);
     let mut found = Vec::new();
     let mut lone_users = BTreeMap::<Fault, Vec<Symptom<'a>>>::new();
     for scope in scopes(tier) {
         for fault in scope.faults() {
             let paths = scope.broken_paths(fault);
             for scope in paths.iter().chain(paths.is_empty().then_some(&scope)) {
-                let tally = scope.tally(fault, &last_served, tier.now);
+                let tally = scope.tally(fault, &last_served, &signs, tier.now);
                 if tally.is_fault(previous) {
                     found.push(tally.symptom);
                 } else if tally.active == 1 && !tally.symptom.failing.is_empty() {
@@ -205,12 +204,20 @@ impl<'a> Scope<'a> {
         failing.into_iter().map(of_proxy).collect()
     }
 
-    fn tally(&self, fault: Fault, last_served: &LastServed<'a>, now: u64) -> Tally<'a> {
+    fn tally(
+        &self,
+        fault: Fault,
+        last_served: &LastServed<'a>,
+        signs: &SignsOfLife<'a>,
+        now: u64,
+    ) -> Tally<'a> {
         let users = |outcome| users_with(outcome, self.rows.iter().copied());
         let served = users(UserOutcome::Served);
         let mut failed = users(UserOutcome::Failed(fault));
         let duration = self.duration(fault);
-        if counts_unproven_names(fault, &served, duration) {
+        let unproven = signs.worst_answer(self.place, fault, duration);
+        let worst = unproven.filter(|_| failed.is_empty()).unwrap_or(Answer::No);
+        if unproven.is_some() {
             failed = UserSample::union([&failed, &users(UserOutcome::FailedUnproven(fault))]);
         }
         let period = UserSample::union([&failed, &served]).period();
@@ -235,21 +242,14 @@ impl<'a> Scope<'a> {
             symptom: Symptom {
                 protocol: Some(self.protocol),
                 failing,
-                ..Symptom::of_fault(self.place, answer, fault, now.saturating_sub(duration))
+                ..Symptom::of_fault(
+                    self.place,
+                    answer.min(worst),
+                    fault,
+                    now.saturating_sub(duration),
+                )
             },
         }
-    }
-}
-
-/// Whether names count that the user table does not know. After a restart, or in a long outage, it knows nobody.
-/// So they count while nobody is served. A stranger who fills a queue or a limit with invented names never does.
-fn counts_unproven_names(fault: Fault, served: &UserSample, duration: u64) -> bool {
-    match fault {
-        Fault::Slow | Fault::Limit => false,
-        // No name can cause these.
-        Fault::BackendTls | Fault::Fenced => served.within(duration).is_empty(),
-        _ if served.count() >= STEADY_USERS => served.within(TELLING_PAUSE).is_empty(),
-        _ => served.is_empty(),
     }
 }
 

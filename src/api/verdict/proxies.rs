@@ -5,9 +5,6 @@ use super::evidence::{ProxyEvidence, Standing, TierEvidence};
 use super::symptom::{PROXIES, Place, Symptom};
 use homing_wire::outcomes::Fault;
 
-/// A proxy has joined its ring sooner, in seconds. It searches for the others for 20.
-const START_TIME: u64 = 30;
-
 /// The faults of proxies that show without any client.
 pub(super) fn symptoms(tier: &TierEvidence) -> Vec<Symptom<'_>> {
     let mut found = Vec::from_iter(redundancy(tier));
@@ -38,20 +35,24 @@ fn standing<'a>(
     let answer = if is_last { Answer::No } else { Answer::AtRisk };
     match evidence.standing {
         Standing::Fenced => Some(Symptom {
+            detail: match is_last && tier.silent().next().is_some() {
+                true => "the silent proxies are dead, or serve beyond a partition: ask one of them"
+                    .to_owned(),
+                false => String::new(),
+            },
             since: None,
             ..Symptom::of_fault(place, answer, Fault::Fenced, tier.now)
         }),
-        Standing::Starting { since } if is_last || tier.now.saturating_sub(since) > START_TIME => {
-            Some(Symptom {
-                since: Some(since),
-                ..Symptom::new(
-                    place,
-                    answer,
-                    Cause::RingStalled,
-                    "the ring has not formed yet at {}",
-                    PROXIES,
-                )
-            })
+        Standing::Starting if !is_last => None,
+        Standing::Starting | Standing::Outside => {
+            let template = "the ring is not complete at {}";
+            Some(Symptom::new(
+                place,
+                answer,
+                Cause::RingStalled,
+                template,
+                PROXIES,
+            ))
         }
         Standing::Draining if is_last => {
             let template = "no proxy accepts clients after the drain of {}";
@@ -73,7 +74,7 @@ fn standing<'a>(
                 PROXIES,
             ))
         }
-        Standing::Serving | Standing::Draining | Standing::Starting { .. } => None,
+        Standing::Serving | Standing::Draining => None,
     }
 }
 
@@ -121,14 +122,19 @@ fn redundancy(tier: &TierEvidence) -> Option<Symptom<'_>> {
         .iter()
         .filter(|(_, evidence)| evidence.is_witness)
         .count();
-    let voters = tier.members().count() + tier.unknown.len() - tier.silent().count();
+    let starting = tier
+        .proxies
+        .iter()
+        .filter(|(_, evidence)| evidence.standing == Standing::Starting)
+        .count();
+    let voters = tier.members().count() + starting + tier.unknown.len() - tier.silent().count();
     let has_fencing = tier
         .proxies
         .iter()
         .any(|(_, evidence)| evidence.has_fencing);
     let detail = match tier.accepting() {
         0 => return None,
-        1 if all - witnesses > 1 => "only one accepts clients".to_owned(),
+        1 if all - witnesses > 1 && starting == 0 => "only one accepts clients".to_owned(),
         _ if has_fencing && all > 1 && 2 * (voters - 1) <= all => {
             format!("{voters} of {all} are in the ring, and fencing needs a majority")
         }

@@ -88,7 +88,7 @@ impl<'a> Symptom<'a> {
             Fault::NoBackend => ("no backend takes the users of {}", BACKENDS),
             Fault::Ring => ("users wait for the ring at {}", PROXIES),
             Fault::Fenced => ("fencing has stopped {}", PROXIES),
-            Fault::Limit => ("a limit turns clients away at {}", "homing status --wide"),
+            Fault::Limit => ("a limit turns clients away at {}", PROXIES),
             Fault::Spool => (
                 "mail is deferred because the spool is full or broken at {}",
                 FAILURES,

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use homing_core::availability::LONG_WAIT;
+use homing_core::failures::Failure;
 use homing_core::outcomes::Attempt;
 use homing_wire::outcomes::{Fault, UserOutcome, sample_hash};
 
@@ -11,6 +12,8 @@ use crate::thread::context::SessionContext;
 
 /// A server that owes its response to a password for this long hangs. Dovecot delays a wrong one by up to 17 s.
 const HUNG: Duration = Duration::from_secs(20);
+/// Dovecot 2.3 refuses a user with too many sessions by a temporary failure, whose text names this setting.
+const USER_LIMIT: &str = "mail_max_userip_connections";
 
 impl Login {
     /// Records a login that the backend has accepted, `took` after the password.
@@ -23,8 +26,16 @@ impl Login {
         }
     }
 
-    /// Records a login that has failed by a fault of the tier.
-    pub(super) fn record_failure(&self, fault: Fault, context: &mut SessionContext<'_>) {
+    /// Records a failed login, if the tier is at fault.
+    pub(super) fn record_failure(&self, failure: &Failure, context: &mut SessionContext<'_>) {
+        if let Some(fault) = failure.reason.fault()
+            && !failure.why.contains(USER_LIMIT)
+        {
+            self.record_fault(fault, context);
+        }
+    }
+
+    fn record_fault(&self, fault: Fault, context: &mut SessionContext<'_>) {
         let user = self.user_hash(context.placement);
         context
             .placement
@@ -52,7 +63,7 @@ impl Login {
             None => None,
         };
         if let Some(fault) = fault {
-            self.record_failure(fault, context);
+            self.record_fault(fault, context);
         }
     }
 

@@ -56,9 +56,7 @@ impl Login {
             }
             if let Some(failure) = failure {
                 self.count_failure(&failure, context);
-                if let Some(fault) = failure.reason.fault() {
-                    self.record_failure(fault, context);
-                }
+                self.record_failure(&failure, context);
                 context.placement.failed(failure, context.now);
             }
         }

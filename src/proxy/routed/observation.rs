@@ -124,9 +124,15 @@ impl Client {
             outcomes.record(attempt, UserOutcome::Served, env.now);
         } else if let Some(fault) = self.delivery_fault(hold, outcome, env) {
             let user = env.placement.key(&mailbox).hash;
-            env.placement
-                .user_table()
-                .record_failure(user, attempt, fault, env.now);
+            let user_table = env.placement.user_table();
+            // A user whose backend the passdb has named exists, and never gets an entry.
+            if hold.held().is_some_and(|held| held.key.is_none()) {
+                user_table
+                    .outcomes
+                    .record(attempt, UserOutcome::Failed(fault), env.now);
+            } else {
+                user_table.record_failure(user, attempt, fault, env.now);
+            }
         }
     }
 

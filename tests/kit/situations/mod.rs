@@ -203,6 +203,7 @@ pub static SITUATIONS: &[Situation] = &[
         Cause::LoginsFail,
         AllBackends,
         |stage| {
+            stage.set_table_users(0);
             stage.users.fate = |_| Some(FailedUnproven(Fault::BackendError));
         },
     ),
@@ -483,6 +484,35 @@ pub static SITUATIONS: &[Situation] = &[
         stage.users.per_minute = 18;
         stage.add_strangers(100_000, |_| Some(FailedUnproven(Fault::BackendError)));
     }),
+    fault(
+        "invented names at a quiet site",
+        AtRisk,
+        Cause::LoginsFail,
+        AllBackends,
+        |stage| {
+            stage.users.per_minute = 0;
+            stage.add_strangers(100_000, |_| Some(FailedUnproven(Fault::BackendError)));
+        },
+    ),
+    harmless("invented names in an idle protocol", |stage| {
+        stage.users.protocols = &["pop3"];
+        stage.add_strangers(100_000, |_| Some(FailedUnproven(Fault::BackendUnreachable)));
+    }),
+    harmless("unknown recipients are deferred", |stage| {
+        stage.set_table_users(0);
+        stage.users.protocols = &["lmtp"];
+        stage.users.fate = |_| Some(FailedUnproven(Fault::Deferred));
+    }),
+    fault(
+        "dead auth server that rewrites names",
+        No,
+        Cause::AuthFails,
+        AllProxies,
+        |stage| {
+            stage.set_table_users(1000);
+            stage.users.fate = |_| Some(FailedUnproven(Fault::Auth));
+        },
+    ),
     harmless("suspended users", |stage| {
         stage.add_strangers(50, |_| {
             Reason::Home(HomeFault::Suspended).fault().map(Failed)
@@ -513,6 +543,17 @@ pub static SITUATIONS: &[Situation] = &[
         stage.each_proxy(|proxy| proxy.has_fencing = true);
         stage.proxies[1].standing = Standing::Draining;
     }),
+    harmless("upgraded proxy joins its ring", |stage| {
+        stage.each_proxy(|proxy| proxy.has_fencing = true);
+        stage.proxies[1].standing = Standing::Starting;
+    }),
+    fault(
+        "proxy stays outside its ring",
+        AtRisk,
+        Cause::RingStalled,
+        Proxy(1),
+        |stage| stage.proxies[1].standing = Standing::Outside,
+    ),
     harmless("rolling upgrade", |stage| {
         stage.each_proxy(|proxy| proxy.has_fencing = true);
         stage.unknown = vec![

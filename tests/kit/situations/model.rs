@@ -93,6 +93,17 @@ impl Stage {
         self.proxies.iter_mut().for_each(change);
     }
 
+    /// Sets how many users the user table has at each backend.
+    pub fn set_table_users(&mut self, users: u64) {
+        for backend in self
+            .proxies
+            .iter_mut()
+            .flat_map(|proxy| &mut proxy.backends)
+        {
+            backend.users = users;
+        }
+    }
+
     pub fn lose_proxy(&mut self, index: usize) {
         self.unknown.push((index, NoAnswer::Timeout, Some(ONSET)));
     }

@@ -28,6 +28,34 @@ fn dotted(lines: usize) -> (Vec<u8>, Vec<u8>) {
     (text("..").into(), text(".").into())
 }
 
+/// The responses are Dovecot's.
+#[test]
+fn a_full_disk_is_a_fault_of_the_backend_and_full_mailboxes_are_none() {
+    let tier = lmtp_tier(1).start();
+    let site = &tier.proxies[0].site;
+    let mut client = connect(&tier);
+    let mut fail = |response: &'static str, names: &[&str]| {
+        tier.backends[0].set(Fault::Responds(response));
+        for name in names {
+            assert_eq!(deliver(&mut client, name, b"text\r\n")[..9], response[..9]);
+        }
+    };
+    for response in [
+        "452 4.2.2 Quota exceeded (mailbox for user is full)",
+        "452 4.2.2 Not enough disk quota",
+        "552 5.2.2 Quota exceeded (mailbox for user is full)",
+        "451 4.3.0 Too many concurrent deliveries for user",
+    ] {
+        fail(response, &["ann", "ben", "cid"]);
+    }
+    fail("451 4.2.0 Internal error occurred.", &["dan", "Dan", "eve"]);
+    let deferred = |cause| format!("homing_mail_deliveries_deferred_total{{cause=\"{cause}\"}}");
+    wait_metric(site, &deferred("quota"), 9);
+    wait_metric(site, &deferred("backend"), 3);
+    wait_metric(site, "homing_tier_verdict{answer=\"partly\"}", 1);
+    wait_metric(site, "homing_tier_affected_users", 2);
+}
+
 #[test]
 fn each_of_100_recipients_on_20_backends_gets_its_own_answer() {
     let tier = lmtp_tier(20).set("lmtp_backend_timeout", "\"3 s\"").start();

@@ -24,6 +24,8 @@ pub enum Fault {
     ClosesAfterData,
     /// Each recipient is over quota.
     Refuses,
+    /// Each recipient gets this response to the message.
+    Responds(&'static str),
     /// The backend offers STARTTLS, and cannot begin it.
     RejectsTls,
 }
@@ -145,6 +147,9 @@ fn save(
     shared: &Shared,
 ) -> io::Result<String> {
     let fault = || *shared.fault.lock();
+    if let Fault::Responds(line) = fault() {
+        return Ok(format!("{line}\r\n").repeat(recipients.len()));
+    }
     if fault() == Fault::Refuses {
         return Ok("552 5.2.2 Over quota\r\n".repeat(recipients.len()));
     }
