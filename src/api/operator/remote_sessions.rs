@@ -85,7 +85,9 @@ impl RemoteSessions {
             proxy.pause(FIRST_PAUSE * round).await;
             // The command is done, whatever comes of this question.
             let Ok(Ok(report)) = proxy.typed(self.question.clone()).await else {
-                return;
+                self.uncounted
+                    .extend(self.sessions.drain(..).map(|session| session.proxy));
+                break;
             };
             gone += self.remove_ended(&report);
         }

@@ -74,12 +74,14 @@ impl Operation for MoveUser {
     async fn run<C: Conversation>(&self, proxy: &mut C) -> Result<Self::Reply, C::Fault> {
         let backend = self.backend;
         let user = User::Hash(self.hash);
-        let target = proxy
-            .hosts()
-            .await?
-            .into_iter()
-            .find(|row| row.id == backend);
-        let tags = Vec::from_iter(target.map(|row| row.tag));
+        let backends = proxy.hosts().await?;
+        let target = backends.iter().find(|row| row.id == backend);
+        let tags = Vec::from_iter(target.map(|row| row.tag.clone()));
+        // The same name under another tag is another user.
+        let siblings = backends
+            .iter()
+            .filter(|row| row.id != backend && tags.contains(&row.tag));
+        let siblings = Vec::from_iter(siblings.map(|row| row.id));
         let found = places(proxy, &user, tags, false).await?.pop();
         let refusal = match (&found, home(proxy, &self.user).await?) {
             (Some((tag, row, _)), Some(home)) => home.refuses_move(tag, row.current.is_some()),
@@ -92,8 +94,10 @@ impl Operation for MoveUser {
         let command = Command::UserMove { user, backend };
         let remote = match self.counts && !self.dry_run && refusal.is_none() {
             true => {
-                RemoteSessions::list(proxy, &self.user, |session| session.backend != backend)
-                    .await?
+                RemoteSessions::list(proxy, &self.user, |session| {
+                    siblings.contains(&session.backend)
+                })
+                .await?
             }
             false => None,
         };
