@@ -114,13 +114,19 @@ pub fn result(response: Response) -> ApiResult {
     }
 }
 
+/// The JSON fields with the text of a user or an operator. Proxies compare it, so it must not change.
+const TYPED_BY_PEOPLE: [&str; 5] = ["user", "suspension", "tag", "map_tag", "record"];
+
 /// Reads the sentences and the proxies in JSON that 1.0.0 may have written, with ids for names. A string that is only
 /// an id belongs to a typed field, and stays.
 pub fn decode_texts(json: &mut Value) {
     match json {
         Value::String(text) if text.parse::<BackendId>().is_err() => *text = decode_text(text),
         Value::Array(items) => items.iter_mut().for_each(decode_texts),
-        Value::Object(fields) => fields.values_mut().for_each(decode_texts),
+        Value::Object(fields) => fields
+            .iter_mut()
+            .filter(|(name, _)| !TYPED_BY_PEOPLE.contains(&name.as_str()))
+            .for_each(|(_, value)| decode_texts(value)),
         _ => {}
     }
 }
@@ -129,6 +135,24 @@ pub fn decode_texts(json: &mut Value) {
 mod tests {
     use super::*;
     use homing_wire::admin::{BanRow, parse};
+    use homing_wire::dns_name::DnsName;
+    use homing_wire::name_text::set_lookup;
+
+    #[test]
+    fn an_id_in_the_reason_of_a_suspension_stays() {
+        set_lookup(|id| {
+            let name: DnsName = "repaired.example.org".parse().ok()?;
+            (name.id() == id).then_some(name)
+        });
+        let name: DnsName = "repaired.example.org".parse().unwrap();
+        let text = format!("repair of {}", name.id());
+        let mut answer = json!([{"suspension": text, "summary": text}]);
+        decode_texts(&mut answer);
+        assert_eq!(
+            answer,
+            json!([{"suspension": text, "summary": format!("repair of {name}")}])
+        );
+    }
 
     #[test]
     fn a_released_line_and_its_request_mean_the_same() {

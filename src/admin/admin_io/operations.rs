@@ -20,6 +20,8 @@ use homing_api::operator::conversation::{Conversation, block_on};
 use homing_api::operator::progress::Progress;
 use homing_api::plan::{Census, ListTooLarge};
 use homing_api::requests::AnyOperation;
+use homing_core::Mono;
+use homing_os::clock;
 use homing_os::threads::{self, Cpus};
 use homing_wire::admin::{Command, Host, MAX_LINE};
 
@@ -184,6 +186,10 @@ impl Conversation for Steps {
         then: Vec<Host>,
     ) -> Result<Result<Census, ListTooLarge>, Aborted> {
         Ok(self.daemon.census(now, then))
+    }
+
+    fn now(&self) -> Mono {
+        clock::mono()
     }
 
     async fn pause(&mut self, time: Duration) {

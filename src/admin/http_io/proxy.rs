@@ -22,7 +22,8 @@ use homing_api::plan::{Census, ListTooLarge};
 use homing_api::requests::{AnyOperation, ApiRequest};
 use homing_api::verdict::{ShowVerdict, Verdict};
 use homing_api::{Response, released};
-use homing_os::random;
+use homing_core::Mono;
+use homing_os::{clock, random};
 use homing_wire::admin::{Command, Host, MAX_LINE};
 use homing_wire::audit::{Invocation, LoggedCommand};
 
@@ -129,6 +130,10 @@ impl Conversation for AdminCalls {
     ) -> Result<Result<Census, ListTooLarge>, Problem> {
         let daemon = Arc::clone(&self.daemon);
         blocking(move || daemon.census(now, then)).await
+    }
+
+    fn now(&self) -> Mono {
+        clock::mono()
     }
 
     async fn pause(&mut self, time: Duration) {

@@ -10,6 +10,7 @@ use crate::plan::{Census, ListTooLarge};
 use crate::released;
 use crate::requests::{ApiError, TypedRequest};
 use crate::response::{Response, Row};
+use homing_core::Mono;
 use homing_wire::admin::{Command, Host, UserRow};
 
 /// The way to a proxy's handlers, from inside its process or over a socket. An implementation may wait by blocking.
@@ -27,6 +28,10 @@ pub trait Conversation: Send {
 
     /// What the proxy may be asked. A proxy hangs up on a command that it does not know.
     fn features(&mut self) -> Result<Features, Self::Fault>;
+
+    /// The time, for a deadline that ends the operation. A resumed operation repeats its steps at once, so no other
+    /// decision may depend on the time.
+    fn now(&self) -> Mono;
 
     /// Lets time pass.
     fn pause(&mut self, time: Duration) -> impl Future<Output = ()> + Send;

@@ -11,7 +11,6 @@ use crate::documents::lossy;
 use crate::home_records::{ChangeHomes, InitHomes};
 use crate::homes::{HomesReport, Obstacle, RingHomes};
 use crate::requests::ApiError;
-use crate::ring_report::ANSWER_TIMEOUT;
 use homing_mail::user_map::KnownTags;
 use homing_wire::record_text::{CHANGE_OF_HOME, is_migration};
 
@@ -26,7 +25,7 @@ pub struct ChangeHome {
     pub user: String,
     /// The new home as a map spells it. `None` removes the record.
     pub tag: Option<String>,
-    /// About how many seconds to wait for each confirmation.
+    /// How many seconds to wait for each confirmation.
     pub timeout: NonZeroU32,
 }
 
@@ -95,7 +94,7 @@ pub async fn wait_for<C: Conversation>(
     timeout: NonZeroU32,
     obstacle: impl Fn(&HomesReport) -> Option<Obstacle>,
 ) -> Result<Result<HomesReport, ApiError>, C::Fault> {
-    let mut waited = Duration::ZERO;
+    let deadline = proxy.now() + Duration::from_secs(timeout.get().into());
     loop {
         let question = RingHomes {
             users: users.to_vec(),
@@ -107,20 +106,15 @@ pub async fn wait_for<C: Conversation>(
                 Some(lasting) if lasting.is_lasting() => {
                     return Ok(Err(ApiError::Refused(lasting.to_string())));
                 }
-                Some(silent @ Obstacle::Silent(_)) => {
-                    waited += Duration::from_nanos(ANSWER_TIMEOUT);
-                    silent.to_string()
-                }
                 Some(passing) => passing.to_string(),
             },
             Err(ApiError::TryAgain(why)) => why,
             Err(error) => return Ok(Err(error)),
         };
-        if waited.as_secs() >= u64::from(timeout.get()) {
+        if proxy.now() >= deadline {
             return Ok(Err(ApiError::TryAgain(why)));
         }
         proxy.pause(PAUSE).await;
-        waited += PAUSE;
     }
 }
 

@@ -12,6 +12,7 @@ use super::Conversation;
 use crate::Response;
 use crate::features::Features;
 use crate::requests::ApiError;
+use homing_core::Mono;
 use homing_wire::admin::Command;
 
 /// One line about an operation. All but `Step`, `Remark` and `Caveat` are the last one.
@@ -83,6 +84,10 @@ impl<C: Conversation> Conversation for Resumed<'_, C> {
 
     fn features(&mut self) -> Result<Features, C::Fault> {
         self.proxy.features()
+    }
+
+    fn now(&self) -> Mono {
+        self.proxy.now()
     }
 
     async fn pause(&mut self, time: Duration) {

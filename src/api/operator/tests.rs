@@ -11,6 +11,7 @@ use super::backends::{BackendChange, ChangeBackend};
 use super::conversation::{Conversation, block_on};
 use super::disable::DisableBackends;
 use super::drain::Pace;
+use super::homes::wait_for;
 use super::progress::Resumed;
 use super::restore::{self, Concurrent};
 use super::ring::{ChangeProxy, ProxyAddress};
@@ -20,6 +21,7 @@ use crate::dump::Dump;
 use crate::features::Features;
 use crate::names::WrittenName;
 use crate::response::{ReadError, Response};
+use homing_core::Mono;
 use homing_wire::admin::Command;
 use homing_wire::identity::BackendId;
 
@@ -95,6 +97,10 @@ impl<S: Fn(&[String]) -> Option<&'static str> + Send> Conversation for Scripted<
             is_homing: true,
             ..Features::default()
         })
+    }
+
+    fn now(&self) -> Mono {
+        Mono(0) + Duration::from_secs(self.steps.len() as u64)
     }
 
     async fn pause(&mut self, _: Duration) {}
@@ -313,4 +319,15 @@ fn nobody_moves_unless_all_backends_have_gone_down() {
     assert_eq!(reply.expect_err("a rejection").len(), 2);
     proxy.said.retain(|word| word != "HOST-LIST");
     assert_eq!(proxy.said, ["HOST-DOWN", "HOST-DOWN"]);
+}
+
+/// Each answer of the script takes a second.
+#[test]
+fn slow_answers_count_against_the_timeout_of_a_wait() {
+    let mut proxy = Scripted::new(|_: &[String]| {
+        Some(r#"{"Err":{"kind":"try_again","detail":"the ring is busy"}}"#)
+    });
+    let waited = block_on(wait_for(&mut proxy, &[], 3.try_into().unwrap(), |_| None));
+    assert!(waited.unwrap().is_err());
+    assert_eq!(proxy.steps.len(), 3);
 }

@@ -26,6 +26,7 @@ use homing_api::operator::{Conversation, Operation};
 use homing_api::released;
 use homing_api::requests::{ApiError, TypedRequest};
 use homing_api::response::{ReadError, Response, Row};
+use homing_core::Mono;
 use homing_os::{clock, known_names};
 use homing_wire::admin::{Command, Host, MAX_LINE, handshake, waiting_causes};
 use homing_wire::audit::Invocation;
@@ -368,6 +369,10 @@ impl Conversation for Client {
 
     fn features(&mut self) -> Result<Features, Failure> {
         self.features()
+    }
+
+    fn now(&self) -> Mono {
+        clock::mono()
     }
 
     async fn pause(&mut self, time: Duration) {

@@ -13,7 +13,8 @@ use crate::operator::failure::{Code, Failure, Outcome};
 use crate::operator::{Done, connect, tier};
 use homing_api::tier::{ProxySummary, ShowTier, TierReport};
 use homing_core::words::counted;
-use homing_os::clock;
+use homing_os::{clock, known_names};
+use homing_wire::name_text::decode_text;
 
 /// Between two questions for the clients that are left.
 const LOOK_PAUSE: Duration = Duration::from_millis(300);
@@ -42,9 +43,16 @@ fn judge(client: &mut Client, proxy: Option<&str>) -> Result<StopVerdict, Failur
     })
 }
 
-/// The port may be left out.
+/// Finds a proxy by its address, name or id. The port may be left out.
 fn find<'t>(tier: &'t TierReport, name: &str) -> Result<&'t ProxySummary, Failure> {
-    let name = name.strip_prefix("name:").unwrap_or(name);
+    for summary in &tier.proxies {
+        if let Some((host, _)) = summary.proxy.rsplit_once(':')
+            && let Ok(host) = host.parse()
+        {
+            known_names::learn(&host);
+        }
+    }
+    let name = &decode_text(name.strip_prefix("name:").unwrap_or(name));
     let is_meant = |summary: &&ProxySummary| {
         let shown = &summary.proxy;
         shown == name
