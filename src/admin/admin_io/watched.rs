@@ -4,11 +4,15 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use crate::DaemonHandles;
-use homing_api::verdict::{self, CertificateUse, TlsCheckFailure, Watched, WatchedCertificate};
+use homing_api::verdict::{
+    self, CertificateUse, FailureKind, TlsCheckFailure, Watched, WatchedCertificate,
+};
 use homing_core::availability::{CertificateDefect, CertificateWarning};
 use homing_core::ring::RingView;
 use homing_core::snapshot::Snapshot;
-use homing_proxy::tls::status::{CheckedService, TlsFault, TlsStatus};
+use homing_os::clock;
+use homing_proxy::certificates::CertificateStatus;
+use homing_proxy::tls::status::{CheckedService, FaultKind, TlsFault, TlsStatus};
 use homing_proxy::tls::watch::{CertificateInUse, Impact, Purpose};
 use homing_settings::mail_auth::{AuthServerAddress, MailAuth};
 use homing_settings::{Config, ConfiguredBackend};
@@ -21,7 +25,7 @@ pub(super) fn gather(daemon: &DaemonHandles, view: Option<&RingView>) -> Watched
         ..Watched::default()
     };
     for fault in daemon.mail.tls.faults.load().iter() {
-        if is_of_spare_auth_server(fault, &config) {
+        if fault.kind == FaultKind::Tls && is_of_spare_auth_server(fault, &config) {
             let name = format!("mail_auth at {}", fault.address);
             watched
                 .certificates
@@ -58,7 +62,26 @@ fn certificates(tls: &TlsStatus) -> Vec<WatchedCertificate> {
     defects
         .chain(in_use.iter().flat_map(of_expiry))
         .filter(has_room)
+        .chain(stalled_renewals(&for_clients))
         .collect()
+}
+
+/// One entry that is a risk, if the certificates of many customers are overdue.
+fn stalled_renewals(status: &CertificateStatus) -> Option<WatchedCertificate> {
+    let overdue = status.stalled_renewals(clock::real())?;
+    let first = status
+        .files
+        .iter()
+        .find(|file| file.impact == Impact::Customer)?;
+    Some(WatchedCertificate {
+        used_for: CertificateUse::Internal,
+        name: format!(
+            "{overdue} customers' certificates are overdue, so check the ACME client; {first}"
+        ),
+        renew_by: 0,
+        expires: first.expiry.expires.0,
+        defect: None,
+    })
 }
 
 /// One entry, or one for each backend that shows the certificate. None if its expiry stops nothing.
@@ -153,6 +176,11 @@ fn tls_failure(fault: &TlsFault) -> TlsCheckFailure {
             CheckedService::Relay(_) => verdict::CheckedService::Relay,
             CheckedService::AuthServer => verdict::CheckedService::AuthServer,
             CheckedService::Doveadm => verdict::CheckedService::Doveadm,
+        },
+        kind: match fault.kind {
+            FaultKind::Tls => FailureKind::Tls,
+            FaultKind::Unreachable => FailureKind::Unreachable,
+            FaultKind::Bypassed => FailureKind::Bypassed,
         },
         since: fault.since.0,
         why: format!("{}: {}", fault.service.name(), fault.why),

@@ -183,7 +183,10 @@ fn missing_backends(tier: &TierEvidence) -> Option<Symptom<'_>> {
     let command = format!("homing backend add {}", missing.first()?);
     let template = "the ring lacks a configured backend";
     Some(Symptom {
-        detail: first_few(&missing, ", "),
+        detail: format!(
+            "{}; add it, or take it out of the configuration file and reload",
+            first_few(&missing, ", ")
+        ),
         ..Symptom::new(
             Place::Tier,
             Answer::AtRisk,

@@ -32,4 +32,6 @@ pub use evidence::{
     BackendEvidence, BackendUse, CheckResult, ProxyEvidence, ProxyWarning, Standing, TierEvidence,
 };
 pub use judge::judge;
-pub use watched::{CertificateUse, CheckedService, TlsCheckFailure, Watched, WatchedCertificate};
+pub use watched::{
+    CertificateUse, CheckedService, FailureKind, TlsCheckFailure, Watched, WatchedCertificate,
+};

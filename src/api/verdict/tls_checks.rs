@@ -6,7 +6,7 @@ use super::document::Answer;
 use super::evidence::{ProxyEvidence, TierEvidence};
 use super::outcomes::is_delivery;
 use super::symptom::{CERTIFICATES, Place, Symptom};
-use super::watched::{CheckedService, TlsCheckFailure};
+use super::watched::{CheckedService, FailureKind, TlsCheckFailure};
 use homing_wire::outcomes::{Fault, OutcomeRow, UserOutcome};
 
 /// The servers with which TLS fails. A proxy is at fault if most others have no such failure.
@@ -32,7 +32,7 @@ pub(super) fn symptoms(tier: &TierEvidence) -> Vec<Symptom<'_>> {
                 .any(|(_, evidence, failure)| is_refuted(failure, evidence, tier.now));
         for (proxy, evidence, failure) in reports {
             let mut symptom = symptom(failure, proxy, is_local);
-            if is_harmless || !evidence.accepts_clients() {
+            if is_harmless || failure.kind == FailureKind::Bypassed || !evidence.accepts_clients() {
                 symptom.answer = Answer::AtRisk;
             } else if symptom.place == Place::Backend(server) && symptom.answer >= Answer::Partly {
                 let backend = evidence
@@ -51,11 +51,13 @@ fn symptom<'a>(failure: &TlsCheckFailure, proxy: &'a str, is_local: bool) -> Sym
     let TlsCheckFailure {
         backend,
         service,
+        kind,
         since,
         why,
     } = failure;
     let (answer, fault) = match service {
         CheckedService::AuthServer => (Answer::No, Fault::Auth),
+        _ if *kind != FailureKind::Tls => (Answer::Partly, Fault::BackendUnreachable),
         CheckedService::Logins if !is_local => (Answer::No, Fault::BackendTls),
         CheckedService::Logins | CheckedService::Deliveries | CheckedService::Relay => {
             (Answer::Partly, Fault::BackendTls)

@@ -10,7 +10,7 @@ use homing_wire::identity::BackendId;
 pub struct Watched {
     /// Certificates in any order, with at most [`Watched::MAX_CUSTOMERS`] of single customers.
     pub certificates: Vec<WatchedCertificate>,
-    /// Servers whose checks fail only because of TLS.
+    /// Servers whose checks fail only because of TLS, and relays and auth servers that cannot be reached.
     pub tls_failures: Vec<TlsCheckFailure>,
     /// Backends of this proxy's configuration that the ring lacks, as `homing backend add` takes them.
     pub missing_backends: Vec<String>,
@@ -73,13 +73,27 @@ pub enum CheckedService {
     Doveadm,
 }
 
-/// A server that responds, but fails in TLS as the proxy's clients need it.
+/// How a check fails.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum FailureKind {
+    /// The server responds, but TLS fails.
+    Tls,
+    /// A relay or an auth server cannot be reached, and clients have no other.
+    Unreachable,
+    /// A relay or an auth server cannot be reached, and clients use another.
+    Bypassed,
+}
+
+/// A server that fails a check which stands for the proxy's clients.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TlsCheckFailure {
     /// The backend, relay or auth server that is checked.
     pub backend: BackendId,
     /// What the server is needed for.
     pub service: CheckedService,
+    /// Whether TLS fails, or the connection.
+    pub kind: FailureKind,
     /// When the check first failed so, seconds since 1970.
     pub since: u64,
     /// The failure in a few words, such as "its certificate has expired".

@@ -41,6 +41,18 @@ pub struct Server {
 }
 
 impl PasswordCheck {
+    /// Where the service listens. `None`: on TCP, or there is no service.
+    pub(crate) fn unix_socket(&self) -> Option<UnixAddress> {
+        match self {
+            PasswordCheck::Backend => None,
+            PasswordCheck::Dovecot(address) => Some(address.clone()),
+            PasswordCheck::Server(server) => match &server.address.place {
+                AuthServerAddress::Unix(path) => UnixAddress::new(path),
+                AuthServerAddress::Tcp { .. } => None,
+            },
+        }
+    }
+
     /// # Errors
     /// A path is too long, the system has no authorities, or the file of headers cannot be used.
     pub(crate) fn of(config: &Config) -> Result<PasswordCheck, SetupError> {
@@ -120,11 +132,11 @@ impl Server {
             .map_or(link.inspector(), |own| &own.inspector)
     }
 
-    /// The server's present addresses. Empty: it is reached without TLS.
-    pub(crate) fn tls_addresses(&self) -> Vec<SocketAddr> {
+    /// The server's present addresses. Empty: it has a unix socket.
+    pub(crate) fn tcp_addresses(&self) -> Vec<SocketAddr> {
         match &self.address.place {
-            AuthServerAddress::Tcp { server, tls: true } => server.addresses().to_vec(),
-            _ => Vec::new(),
+            AuthServerAddress::Tcp { server, .. } => server.addresses().to_vec(),
+            AuthServerAddress::Unix(_) => Vec::new(),
         }
     }
 }

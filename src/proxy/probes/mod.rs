@@ -48,11 +48,11 @@ impl ProbeThreads {
     ) -> io::Result<ProbeThreads> {
         let (stop, stopped) = bounded(0);
         let also_stopped = stopped.clone();
-        let targets = || Targets::new(user_table, listeners);
+        let targets = Targets::new(user_table, listeners);
         let probes =
-            CapabilityProbes::new(targets(), Arc::clone(listeners), secured, Arc::clone(proxy));
+            CapabilityProbes::new(targets, Arc::clone(listeners), secured, Arc::clone(proxy));
         threads::spawn("mail-probe", Cpus::All, move || probes.work(&stopped))?;
-        let checks = TlsChecks::new(targets(), Arc::clone(listeners), Arc::clone(proxy));
+        let checks = TlsChecks::new(user_table, Arc::clone(listeners), Arc::clone(proxy));
         threads::spawn("mail-tls", Cpus::All, move || checks.work(&also_stopped))?;
         Ok(ProbeThreads { _stop: stop })
     }

@@ -33,6 +33,11 @@ const MAX_DEFAULTS: usize = 16;
 const LOGGED_NAMES: usize = 5;
 /// Most certificates of one impact whose coming expiry the log names. A broken ACME client leaves thousands overdue.
 const MAX_URGENT: usize = 10;
+/// Renewal has stalled if at least so many customers' certificates are overdue. One customer may have an RSA and an
+/// ECDSA certificate for two names.
+const MIN_STALLED: usize = 5;
+/// Renewal has stalled only if one of so many is overdue. With lives of 90 days that leaves two weeks for a repair.
+const STALLED_ONE_IN: usize = 10;
 
 /// What the status and the metrics show of the certificates.
 #[derive(Debug, Default)]
@@ -43,11 +48,20 @@ pub struct CertificateStatus {
     pub warnings: BTreeSet<CertificateWarning>,
     /// The configured certificates, the first to expire at the front.
     pub files: Vec<CertificateInUse>,
+    /// When each customer's certificate becomes overdue, in order.
+    customer_renewals: Vec<Wall>,
     /// The set that this is about, and how many of its dates had passed.
     basis: (Weak<CertificateSet>, usize),
 }
 
 impl CertificateStatus {
+    /// How many customers' certificates are overdue. `None`: so few that their own domains may be the cause.
+    pub fn stalled_renewals(&self, now: Wall) -> Option<usize> {
+        let overdue = self.customer_renewals.partition_point(|due| *due <= now);
+        (overdue >= MIN_STALLED && overdue * STALLED_ONE_IN >= self.customer_renewals.len())
+            .then_some(overdue)
+    }
+
     /// Of each impact the certificate that expires first, and the few whose renewal is due first.
     pub(crate) fn most_urgent(&self) -> Vec<CertificateInUse> {
         let mut urgent = Vec::new();
@@ -173,10 +187,15 @@ impl Certificates {
             tracing::warn!("{warning}");
         }
         let expires = set.expires();
+        let files = set.files();
+        let of_customers = files.iter().filter(|file| file.impact == Impact::Customer);
+        let mut customer_renewals = Vec::from_iter(of_customers.map(|file| file.expiry.renew_by));
+        customer_renewals.sort_unstable();
         Some(CertificateStatus {
             expires,
             warnings,
-            files: set.files(),
+            files,
+            customer_renewals,
             basis,
         })
     }

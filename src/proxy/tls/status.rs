@@ -28,6 +28,11 @@ pub enum CheckedService {
 }
 
 impl CheckedService {
+    /// Whether the server is a backend of the ring, and so has health checks.
+    pub(crate) fn is_of_backend(self) -> bool {
+        !matches!(self, CheckedService::Relay(_) | CheckedService::AuthServer)
+    }
+
     /// The protocol or the setting, for messages.
     pub fn name(self) -> &'static str {
         match self {
@@ -39,28 +44,51 @@ impl CheckedService {
     }
 }
 
-/// A service that responds, but fails in TLS as this proxy's clients need it.
+/// How a check fails.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FaultKind {
+    /// The server responds, but TLS fails.
+    Tls,
+    /// A relay or an auth server cannot be reached, and clients have no other.
+    Unreachable,
+    /// A relay or an auth server cannot be reached, and clients use another.
+    Bypassed,
+}
+
+/// A service that fails this proxy's check.
 #[derive(Clone, Debug)]
 pub struct TlsFault {
     /// What fails.
     pub service: CheckedService,
     /// The server and its port.
     pub address: BackendService,
+    /// Whether TLS fails, or the connection.
+    pub kind: FaultKind,
     /// When the first check failed.
     pub since: Wall,
     /// The cause of the last failure, and the remedy.
     pub why: String,
 }
 
+impl TlsFault {
+    /// Names the check in messages.
+    pub(crate) fn check(&self) -> String {
+        let subject = if self.kind == FaultKind::Tls {
+            "TLS"
+        } else {
+            "connection"
+        };
+        format!(
+            "the {subject} check of {} at {}",
+            self.service.name(),
+            self.address
+        )
+    }
+}
+
 impl fmt::Display for TlsFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "the TLS check of {} at {} fails: {}",
-            self.service.name(),
-            self.address,
-            self.why
-        )
+        write!(f, "{} fails: {}", self.check(), self.why)
     }
 }
 
@@ -91,7 +119,11 @@ impl TlsStatus {
         out.gauge(
             "homing_mail_tls_checks_failing",
             help,
-            self.faults.load().len(),
+            self.faults
+                .load()
+                .iter()
+                .filter(|fault| fault.kind == FaultKind::Tls)
+                .count(),
         );
     }
 }

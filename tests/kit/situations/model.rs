@@ -2,8 +2,8 @@
 
 use homing_api::ring_report::NoAnswer;
 use homing_api::verdict::{
-    BackendEvidence, BackendUse, CertificateUse, CheckResult, CheckedService, ProxyEvidence,
-    TierEvidence, TlsCheckFailure, UnknownProxy, Verdict, WatchedCertificate, judge,
+    BackendEvidence, BackendUse, CertificateUse, CheckResult, CheckedService, FailureKind,
+    ProxyEvidence, TierEvidence, TlsCheckFailure, UnknownProxy, Verdict, WatchedCertificate, judge,
 };
 use homing_core::Mono;
 use homing_core::outcomes::{Attempt, OutcomeLog};
@@ -126,6 +126,7 @@ impl Stage {
             .extend((0..3).map(|index| TlsCheckFailure {
                 backend: backend(index),
                 service: CheckedService::Logins,
+                kind: FailureKind::Tls,
                 since: ONSET,
                 why: "its certificate has expired".to_owned(),
             }));

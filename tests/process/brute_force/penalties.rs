@@ -69,7 +69,9 @@ pub fn refusing(
 
 pub fn refuse_as_nginx(mut stream: UnixStream, count: &AtomicUsize) -> std::io::Result<()> {
     let mut lines = BufReader::new(&stream).lines().map_while(Result::ok);
-    lines.find(String::is_empty);
+    if !lines.any(|line| line.is_empty()) {
+        return Ok(());
+    }
     count.fetch_add(1, Ordering::Relaxed);
     stream.write_all(b"HTTP/1.0 200 OK\r\nAuth-Status: Invalid login\r\nAuth-Wait: 1\r\n\r\n")
 }

@@ -141,8 +141,12 @@ fn each_kind_of_certificate_is_listed_and_announced() {
     let url = format!("'https://{}/'", auth.local_addr().unwrap());
     let tls = server(issuer.give_with(LOCALHOST, in_two_days));
     std::thread::spawn(move || {
-        let (mut socket, _) = auth.accept()?;
-        ServerConnection::new(tls).unwrap().complete_io(&mut socket)
+        for mut socket in auth.incoming().flatten() {
+            // The check leaves without a word.
+            let _ = ServerConnection::new(Arc::clone(&tls))
+                .unwrap()
+                .complete_io(&mut socket);
+        }
     });
     let stage = stage(&issuer, in_two_days, |mut site| {
         let own = for_name("proxy.example.org");
@@ -227,8 +231,70 @@ fn a_backend_that_only_the_file_has_is_a_risk_but_a_customers_expired_certificat
         )
     });
     wait_for_verdict(&stage, 1, &format!("{absent} --tag 'new'"));
+    wait_for_verdict(
+        &stage,
+        1,
+        "add it, or take it out of the configuration file",
+    );
     stage
         .homing
         .reload_with(|site| site.change("director_mail_servers", &format!("'{present}'")));
     wait_for_verdict(&stage, 0, "");
+}
+
+#[test]
+fn overdue_certificates_of_many_customers_are_a_risk() {
+    let issuer = Authority::new();
+    let stage = stage(
+        &issuer,
+        |_| {},
+        |site| {
+            let files = Vec::from_iter((0..6).map(|number| {
+                let name = format!("mail.c{number}.example");
+                let (certificate, key) = issuer.give_with(LOCALHOST, |params| {
+                    params.subject_alt_names =
+                        vec![SanType::DnsName(name.as_str().try_into().unwrap())];
+                    if number > 0 {
+                        in_two_days(params);
+                    }
+                });
+                fs::write(site.path(&name), certificate + &key).unwrap();
+                site.path(&name)
+            }));
+            site.set("ssl_server_cert_file", &format!("{files:?}"))
+        },
+    );
+    wait_for_verdict(&stage, 1, "5 customers' certificates are overdue");
+}
+
+#[test]
+fn a_dead_auth_server_or_relay_shows_without_a_login() {
+    // Nothing listens at port 1144 of the stage's own address.
+    let own = |site: &Site, port: &str| {
+        let text = site.text();
+        let line = text.lines().find(|line| line.ends_with(":1143\"")).unwrap();
+        line.split('"').nth(1).unwrap().replace(":1143", port)
+    };
+    let with_relays = |site: Site, spare: &str| {
+        let address = own(&site, ":1145");
+        let relays = own(&site, ":1144") + spare;
+        lone(site).append(&format!(
+            "[[listener]]\ntype = 'imap'\naddress = '{address}'\nbackends = '{relays}'\n"
+        ))
+    };
+    let on_tcp = Stage::start(|site| {
+        let url = format!("'http://{}/'", own(&site, ":1144"));
+        lone(site).set("mail_auth", &url)
+    });
+    let on_unix = Stage::start(|site| {
+        let url = format!("'unix:{}:/'", site.path("absent").display());
+        lone(site).set("mail_auth", &url)
+    });
+    let only_relay = Stage::start(|site| with_relays(site, ""));
+    let spare = format!(" {}:10143", only_relay.network.address(11));
+    let one_of_two = Stage::start(|site| with_relays(site, &spare));
+    wait_for_verdict(&on_tcp, 2, "the auth service fails");
+    wait_for_verdict(&on_unix, 2, "the auth service fails");
+    wait_for_verdict(&only_relay, 2, "fail or hang");
+    wait_for_verdict(&one_of_two, 1, "fail or hang");
 }

@@ -11,6 +11,7 @@ use homing_mail::dialogue::backend::StartTls;
 use homing_mail::session::Destination;
 use homing_mail::tls_check::TlsDialogue;
 use homing_settings::BackendTls;
+use homing_settings::mail_auth::AuthServerAddress;
 use homing_tls::TlsPeer;
 use homing_tls::inspection::{Dates, Inspection, Inspector};
 use homing_wire::identity::{BackendId, BackendService};
@@ -70,7 +71,7 @@ impl TlsCheck {
         (&mut self.dialogue, self.plan.clone())
     }
 
-    /// Tells failures of TLS from all others, which are for the health checks to find.
+    /// Tells failures of TLS from all others.
     pub fn outcome(&self, error: Option<UpstreamError>) -> Outcome {
         let Some(error) = error else {
             return Outcome::Passed;
@@ -90,7 +91,7 @@ impl TlsCheck {
             _ if self.dialogue.is_handshaking() => {
                 format!("no handshake follows STARTTLS: {error}; see its log")
             }
-            _ => return Outcome::NotReached,
+            _ => return Outcome::NotReached(format!("{:.200}", error.to_string())),
         })
     }
 
@@ -173,8 +174,10 @@ impl<'a> Planner<'a> {
                 ));
             }
         }
-        if let PasswordCheck::Server(server) = self.listeners.password_check() {
-            for address in server.tls_addresses() {
+        if let PasswordCheck::Server(server) = self.listeners.password_check()
+            && !self.listeners.groups().is_empty()
+        {
+            for address in server.tcp_addresses() {
                 let address = BackendService::new(BackendId::new(address.ip()), address.port());
                 services.insert((CheckedService::AuthServer, address));
             }
@@ -182,7 +185,7 @@ impl<'a> Planner<'a> {
         services
     }
 
-    /// Prepares a check. `None`: the service is reached without TLS, so it gets no further connection.
+    /// Prepares a check. `None`: the service is a backend's without TLS, which is left to the health checks.
     pub fn check(&mut self, service: Service) -> Option<TlsCheck> {
         let (kind, address) = service;
         let link = self.targets.link_to(address);
@@ -192,7 +195,8 @@ impl<'a> Planner<'a> {
                     &link,
                     address,
                     self.secured.starttls_by(link.config(), address),
-                )?;
+                );
+                let starttls = starttls.or((!kind.is_of_backend()).then_some(StartTls::Never))?;
                 (
                     TlsDialogue::of_login(protocol, starttls),
                     self.targets.plan((protocol, address)),
@@ -231,13 +235,16 @@ impl<'a> Planner<'a> {
         let PasswordCheck::Server(server) = self.listeners.password_check() else {
             return None;
         };
-        let plan = DialPlan {
-            tls: TlsPlan::Implicit(UpstreamTls {
+        let mut plan = DialPlan::plain(address);
+        if matches!(
+            server.address.place,
+            AuthServerAddress::Tcp { tls: true, .. }
+        ) {
+            plan.tls = TlsPlan::Implicit(UpstreamTls {
                 config: self.link.client(),
                 name: Some(server.address.host.as_str().into()),
-            }),
-            ..DialPlan::plain(address)
-        };
+            });
+        }
         let service = (CheckedService::AuthServer, address);
         let inspector = server.inspector(&self.link);
         Some(TlsCheck::new(

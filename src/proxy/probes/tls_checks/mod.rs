@@ -1,15 +1,23 @@
 //! The thread `mail-tls`, which begins TLS with each server as logins do, so that a quiet tier shows a fault too.
 //!
+//! Relays and auth services have no health checks, so this thread also finds out whether they can be reached.
+//!
 //! Only operators get the results. A failover would not help: backends share certificates, and the fault may be in this
 //! proxy's files. The thread is apart from `mail-probe`, which may wait long for dead backends.
 //!
 //! | module | what it does |
 //! |---|---|
 //! | `check` | which services are checked, and how each is reached |
-//! | `record` | what the checks of one service have found, and when the next is due |
+//! | `record` | what the checks of one service have found |
+//! | `schedule` | which services are due |
+//! | `auth_socket` | whether an auth service on a unix socket accepts connections |
 
+mod auth_socket;
 mod check;
 mod record;
+mod schedule;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,15 +27,18 @@ use crossbeam::channel::{Receiver, RecvTimeoutError, TryRecvError};
 use homing_dial::backend::{Dialer, SourceAddresses, inquire_all};
 use homing_os::clock;
 use homing_os::sandbox::{self, Files};
+use homing_user_table::UserTable;
 use homing_wire::identity::BackendService;
 
 use super::targets::Targets;
 use crate::listen::listeners::Listeners;
 use crate::mail_proxy::MailProxy;
-use crate::tls::status::{CheckedService, TlsFault};
+use crate::tls::status::{CheckedService, FaultKind, TlsFault};
 use crate::tls::watch::Reporter;
+use auth_socket::AuthSocket;
 use check::{Planner, TlsCheck};
 use record::Record;
+use schedule::{Schedule, Served, just_served};
 
 /// How often the thread looks for checks that are due.
 const PAUSE: Duration = Duration::from_secs(2);
@@ -44,15 +55,25 @@ pub(super) struct TlsChecks {
     listeners: Arc<Listeners>,
     proxy: Arc<MailProxy>,
     records: BTreeMap<Service, Record>,
+    schedule: Schedule,
+    auth_socket: AuthSocket,
+    user_table: Arc<UserTable>,
 }
 
 impl TlsChecks {
-    pub fn new(targets: Targets, listeners: Arc<Listeners>, proxy: Arc<MailProxy>) -> TlsChecks {
+    pub fn new(
+        user_table: &Arc<UserTable>,
+        listeners: Arc<Listeners>,
+        proxy: Arc<MailProxy>,
+    ) -> TlsChecks {
         TlsChecks {
-            targets,
+            targets: Targets::new(user_table, &listeners),
             listeners,
             proxy,
             records: BTreeMap::new(),
+            schedule: Schedule::default(),
+            auth_socket: AuthSocket::default(),
+            user_table: Arc::clone(user_table),
         }
     }
 
@@ -74,6 +95,8 @@ impl TlsChecks {
                 self.run(checks);
             }
             self.publish();
+            self.auth_socket
+                .check(&self.listeners, &self.user_table, clock::mono());
             if stopped.recv_timeout(PAUSE) != Err(RecvTimeoutError::Timeout) {
                 return;
             }
@@ -86,13 +109,16 @@ impl TlsChecks {
         let services = planner.services();
         self.records.retain(|service, _| services.contains(service));
         let now = clock::mono();
+        let served = match self.records.is_empty() {
+            true => Served::new(),
+            false => just_served(self.user_table.outcomes.rows(now)),
+        };
+        let scheduled = self
+            .schedule
+            .due(&self.records, &served, now, clock::real());
         let mut due = Vec::new();
         for service in services {
-            if self
-                .records
-                .get(&service)
-                .is_none_or(|record| record.is_due(now))
-            {
+            if scheduled.contains(&service) || !self.records.contains_key(&service) {
                 match planner.check(service) {
                     Some(check) => due.push(check),
                     None => drop(self.records.remove(&service)),
@@ -112,31 +138,37 @@ impl TlsChecks {
             false => link.inquiry_dialer(&locators),
         };
         let began = clock::mono();
+        let date = clock::real();
         let inquiries = checks.iter_mut().map(TlsCheck::inquiry);
         // A lack of descriptors says nothing about a server.
         let results = inquire_all(inquiries, dialer, TIMEOUT).unwrap_or_default();
         for (check, result) in checks.iter().zip(results) {
             let record = self.records.entry(check.service).or_default();
-            let before = record.certificates().to_vec();
-            record.note(
-                check.service,
-                check.outcome(result.err()),
-                check.certificates(),
-                began,
-            );
-            if !before.is_empty() && before != record.certificates() {
-                // The doveadm port usually has the same certificate, and its next check may be minutes away.
-                let [first, last] = [0, u16::MAX].map(|port| {
-                    (
-                        CheckedService::Doveadm,
-                        BackendService::new(check.service.1.id(), port),
-                    )
-                });
-                self.records
-                    .range_mut(first..=last)
-                    .for_each(|(_, doveadm)| doveadm.check_soon());
+            let outcome = check.outcome(result.err());
+            if record.note(check.service, outcome, check.certificates(), began, date) {
+                for (other, record) in &mut self.records {
+                    if other.1.id() == check.service.1.id() && record.checked < began {
+                        record.check_soon();
+                    }
+                }
             }
         }
+    }
+
+    /// Whether all clients of an unreachable relay or auth server can use another one.
+    fn has_spare(&self, fault: &TlsFault) -> bool {
+        let works = |address| {
+            self.records
+                .get(&(fault.service, address))
+                .is_some_and(|record| record.fault().is_none())
+        };
+        if fault.service == CheckedService::AuthServer {
+            return self.records.keys().any(|(_, address)| works(*address));
+        }
+        let pools = self.listeners.groups().into_values().flatten();
+        pools
+            .filter(|pool| pool.addresses().any(|address| address == fault.address))
+            .all(|pool| pool.addresses().any(works))
     }
 
     fn publish(&self) {
@@ -160,12 +192,17 @@ impl TlsChecks {
             .tls
             .watch
             .report(Reporter::TlsChecks, certificates);
-        let faults: Vec<TlsFault> = self
+        let mut faults: Vec<TlsFault> = self
             .records
             .values()
             .filter_map(Record::fault)
             .cloned()
             .collect();
+        for fault in &mut faults {
+            if fault.kind == FaultKind::Unreachable && self.has_spare(fault) {
+                fault.kind = FaultKind::Bypassed;
+            }
+        }
         self.proxy.tls.faults.store(Arc::new(faults));
     }
 }

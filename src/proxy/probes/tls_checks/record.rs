@@ -1,17 +1,15 @@
-//! What the TLS checks of one service have found, and when the next is due.
+//! What the checks of one service have found.
 
-use homing_core::Mono;
-use homing_os::clock;
+use std::mem::{Discriminant, discriminant};
+
+use homing_core::{Mono, Wall};
 
 use super::Service;
-use crate::tls::status::{CheckedService, TlsFault};
-use crate::tls::watch::CertificateInUse;
+use crate::tls::status::{FaultKind, TlsFault};
+use crate::tls::watch::{CertificateInUse, Impact};
 
-/// The time between two checks, as of a default health check.
-const INTERVAL: u64 = 10 * Mono::SECOND;
-/// The time between two checks of a doveadm port that is in order. Each starts a process there, and no login depends
-/// on it.
-const DOVEADM_INTERVAL: u64 = 300 * Mono::SECOND;
+/// A server that was not reached gets this time to finish a restart.
+const RESTART: u64 = 4 * Mono::SECOND;
 
 /// How a check has ended.
 pub(super) enum Outcome {
@@ -19,27 +17,44 @@ pub(super) enum Outcome {
     /// TLS has failed, for this reason.
     Failed(String),
     /// The server is down or busy, which says nothing about its TLS.
-    NotReached,
+    NotReached(String),
 }
 
 #[derive(Default)]
 pub(super) struct Record {
-    next: Mono,
+    /// When the last check began.
+    pub checked: Mono,
+    /// When a check out of turn is due.
+    recheck: Option<Mono>,
     certificates: Vec<CertificateInUse>,
-    /// The last failure, unless a check has passed since.
+    /// The next expiry among the certificates, as of the last check.
+    expires: Option<Wall>,
+    /// How the last checks have failed, and since when. `None`: the last one has passed.
+    failing: Option<(Discriminant<Outcome>, Wall)>,
     fault: Option<TlsFault>,
-    /// Two checks have failed in a row. A single one may have met a restart.
-    is_confirmed: bool,
 }
 
 impl Record {
-    pub fn is_due(&self, now: Mono) -> bool {
-        now >= self.next
+    /// Whether a check is due out of turn. An expiry makes it so, because logins that resume a session hide it.
+    pub fn is_urgent(&self, now: Mono, date: Wall) -> bool {
+        self.recheck.is_some_and(|due| due <= now) || self.expires.is_some_and(|end| end < date)
     }
 
-    /// Makes the next check due at once.
+    /// Whether the last check did not pass.
+    pub fn is_failing(&self) -> bool {
+        self.failing.is_some()
+    }
+
+    /// Whether operators are warned of a certificate here. Only a check can end that warning.
+    pub fn awaits_renewal(&self, date: Wall) -> bool {
+        self.certificates
+            .iter()
+            .any(|shown| shown.impact != Impact::None && shown.expiry.renew_by <= date)
+    }
+
+    /// Asks for a check out of turn, unless one is planned.
     pub fn check_soon(&mut self) {
-        self.next = Mono(0);
+        self.recheck.get_or_insert(Mono(0));
     }
 
     /// The chain that the server has shown last, and its CA.
@@ -47,52 +62,69 @@ impl Record {
         &self.certificates
     }
 
-    /// The failure, once a second check has confirmed it.
+    /// The failure, once the next check has confirmed it. A single one may have met a restart.
     pub fn fault(&self) -> Option<&TlsFault> {
-        self.fault.as_ref().filter(|_| self.is_confirmed)
+        self.fault.as_ref()
     }
 
     /// Takes the result of the check that `began` then, and logs the beginning and the end of a fault.
+    ///
+    /// Returns whether the server's other ports should be checked for the same change. A check that was asked for
+    /// never asks for more, so a server with changing answers causes no loop.
     pub fn note(
         &mut self,
-        (service, address): Service,
+        service: Service,
         outcome: Outcome,
         shown: Vec<CertificateInUse>,
         began: Mono,
-    ) {
-        if !shown.is_empty() || matches!(outcome, Outcome::Passed) {
+        date: Wall,
+    ) -> bool {
+        let was_in_turn = self.recheck.take().is_none() && self.checked != Mono(0);
+        self.checked = began;
+        let has_passed = matches!(outcome, Outcome::Passed);
+        let mut has_changed = has_passed == self.is_failing();
+        if !shown.is_empty() || has_passed {
+            has_changed |= self.certificates != shown;
             self.certificates = shown;
         }
-        self.next = began.after(INTERVAL);
-        match (outcome, &mut self.fault) {
-            (Outcome::NotReached, _) => {}
-            (Outcome::Passed, _) => {
-                self.fault = None;
-                if std::mem::take(&mut self.is_confirmed) {
-                    tracing::info!(
-                        "the TLS check of {} at {address} passes again",
-                        service.name()
-                    );
+        let ends = self.certificates.iter().map(|shown| shown.expiry.expires);
+        self.expires = ends.filter(|end| *end >= date).min();
+        self.note_outcome(service, outcome, date);
+        was_in_turn && has_changed
+    }
+
+    fn note_outcome(&mut self, (service, address): Service, outcome: Outcome, date: Wall) {
+        let manner = discriminant(&outcome);
+        let (kind, why, pause) = match outcome {
+            Outcome::Failed(why) => (FaultKind::Tls, why, 0),
+            Outcome::NotReached(why) => (FaultKind::Unreachable, why, RESTART),
+            Outcome::Passed => {
+                self.failing = None;
+                if let Some(fault) = self.fault.take() {
+                    tracing::info!("{} passes again", fault.check());
                 }
-                if service == CheckedService::Doveadm {
-                    self.next = began.after(DOVEADM_INTERVAL);
-                }
+                return;
             }
-            (Outcome::Failed(why), Some(fault)) => {
-                fault.why = why;
-                if !std::mem::replace(&mut self.is_confirmed, true) {
-                    tracing::warn!("{fault}");
-                }
+        };
+        let Some((_, since)) = self.failing.filter(|(last, _)| *last == manner) else {
+            self.failing = Some((manner, date));
+            self.recheck = Some(self.checked.after(pause));
+            return;
+        };
+        let before = self.fault.take();
+        // A backend that is down is for the health checks to report.
+        if kind == FaultKind::Tls || !service.is_of_backend() {
+            let fault = TlsFault {
+                service,
+                address,
+                kind,
+                since,
+                why,
+            };
+            if before.is_none_or(|before| before.kind != kind) {
+                tracing::warn!("{fault}");
             }
-            (Outcome::Failed(why), None) => {
-                self.next = began;
-                self.fault = Some(TlsFault {
-                    service,
-                    address,
-                    since: clock::real(),
-                    why,
-                });
-            }
+            self.fault = Some(fault);
         }
     }
 }

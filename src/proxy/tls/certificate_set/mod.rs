@@ -1,5 +1,7 @@
 //! The certificates for mail clients at one time: which one a client gets, and what is wrong with them.
 
+mod site_names;
+
 use std::cell::LazyCell;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::path::{Path, PathBuf};
@@ -13,6 +15,7 @@ use homing_core::Wall;
 use homing_core::availability::{CertificateDefect, CertificateWarning};
 use homing_tls::chain::{CertificateFacts, Chain};
 use homing_tls::expiry::{Expiry, MAX_NAMES, renew_by};
+use site_names::site_names;
 
 /// 9999-12-31: certificates without an end have this one.
 const NEVER: Wall = Wall(253_402_300_799);
@@ -231,9 +234,13 @@ impl CertificateSet {
 
     /// Each certificate, the one that expires first at the front.
     pub fn files(&self) -> Vec<CertificateInUse> {
+        let Some(default) = self.all.first() else {
+            return Vec::new();
+        };
+        let of_site = site_names(&default.names, self.all.iter().flat_map(|one| &one.names));
         let mut files = Vec::from_iter(self.all.iter().map(|one| CertificateInUse {
             purpose: Purpose::Mail,
-            impact: self.impact(one),
+            impact: self.impact(one, &of_site),
             expiry: Expiry {
                 expires: one.expires,
                 renew_by: one.renew_by,
@@ -247,8 +254,8 @@ impl CertificateSet {
         files
     }
 
-    /// The default certificate is the site's own, and so is any other for one of its names. The rest are customers'.
-    fn impact(&self, one: &Arc<ServerCertificate>) -> Impact {
+    /// The default certificate is the site's own, and so is any other for a name `of_site`. The rest are customers'.
+    fn impact(&self, one: &Arc<ServerCertificate>, of_site: &BTreeSet<&String>) -> Impact {
         let takes_over = |other: &Arc<ServerCertificate>| {
             other.is_valid(one.expires) && other.key.key.algorithm() == one.key.key.algorithm()
         };
@@ -260,17 +267,8 @@ impl CertificateSet {
         {
             return Impact::None;
         }
-        let default = &self.all[0];
-        let covers = |name: &String| {
-            let domain = name.find('.').map(|dot| &name[dot..]);
-            one.names.iter().any(|own| {
-                own == name
-                    || own
-                        .strip_prefix('*')
-                        .is_some_and(|rest| Some(rest) == domain)
-            })
-        };
-        match Arc::ptr_eq(one, default) || default.names.iter().any(covers) {
+        match Arc::ptr_eq(one, &self.all[0]) || one.names.iter().any(|name| of_site.contains(name))
+        {
             true => Impact::Logins,
             false => Impact::Customer,
         }

@@ -235,3 +235,30 @@ fn an_expired_one_is_named_beside_a_valid_one_with_another_type_of_key() {
     let expired = "certificate other: it expired on 2020-01-01 00:00 UTC: renew it";
     assert_eq!(warnings(&both, NOW), [expired]);
 }
+
+#[test]
+fn a_handful_of_names_beside_the_default_are_the_sites_own() {
+    let own = |names: &str| {
+        let contents = Vec::from_iter(
+            names
+                .split(' ')
+                .map(|name| content(name, name, (2020, 2030))),
+        );
+        let files = set(&contents).files().into_iter();
+        Vec::from_iter(
+            files
+                .filter(|file| file.impact == Impact::Logins)
+                .flat_map(|file| file.expiry.names),
+        )
+        .join(" ")
+    };
+    let site = "imap.example.org pop.example.org post.example.org example.org";
+    assert_eq!(own(&format!("{site} imap.example.net")), site);
+    assert_eq!(own("example.co.uk other.co.uk"), "example.co.uk");
+    let customers =
+        Vec::from_iter((0..12).map(|number| format!("c{number}.example.org"))).join(" ");
+    assert_eq!(
+        own(&format!("{site} {customers}")),
+        "imap.example.org pop.example.org"
+    );
+}
