@@ -7,8 +7,12 @@ groups:
   - name: homing
     rules:
       - alert: HomingNobodyCanLogIn
-        # A proxy that is cut off knows only its own users, so all must agree.
-        expr: min by (job, namespace) (homing_everybody_can_log_in{answer="no"}) == 1
+        # A proxy that is cut off knows only its own users, so all must agree. The alert lasts through a partial
+        # recovery, which would otherwise page again.
+        expr: >-
+          min by (job, namespace) (homing_everybody_can_log_in{answer="no"}) == 1
+          or max by (job, namespace) (ALERTS{alertname="HomingNobodyCanLogIn", alertstate="firing"})
+          and on (job, namespace) homing_tier_verdict{answer="partly"} == 1
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -19,13 +23,16 @@ groups:
             {{ end }}homing status has the details, and the next command.
       - alert: HomingNotEverybodyCanLogIn
         # Both answers count, or an outage that alternates between them would never page. Only the proxies
-        # that reach the most others count.
+        # that reach the most others count, and one without a verdict only if none has one.
         expr: >-
           max by (job, namespace) (
             homing_everybody_can_log_in{answer=~"partly|no"}
             unless ignoring (answer) homing_only_maintenance == 1
             unless ignoring (answer) homing_tier_unknown_proxies
               > on (job, namespace) group_left () min by (job, namespace) (homing_tier_unknown_proxies)
+            unless ignoring (answer) (
+              homing_everybody_can_log_in unless homing_tier_verdict and on (job, namespace) homing_tier_verdict
+            )
           ) == 1
           unless on (job, namespace) ALERTS{alertname="HomingNobodyCanLogIn", alertstate="firing"}
         for: 3m
@@ -45,16 +52,17 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "No proxy responds"
-          description: "All proxies are down, or Prometheus cannot scrape them in a job named homing. Try a login, and homing status at a proxy."
+          description: "All proxies are down, or Prometheus cannot scrape them in a job named homing. Try a login, and homing status at a proxy. For a tier that was removed, silence this for a day."
       - alert: HomingTierPartitioned
         expr: >-
           count by (job, namespace) ((homing_ring_alone == 1 and homing_ring_directors > 1) or homing_ring_directors_refusing > 0)
+          and on (job, namespace) count by (job, namespace) (up{job="homing"} == 1) > 1
           unless on (job, namespace) homing_everybody_can_log_in{answer="yes"} == 0
         for: 2m
         labels: {severity: critical}
         annotations:
           summary: "Proxies serve without reaching the others"
-          description: "Logins work, but a user can be on two backends if the others run too. homing proxy list shows the sides. Repair the network or the ring's certificates, or stop the smaller side."
+          description: "Logins work, but a user can be on two backends. homing proxy list shows the sides. Repair the network or the ring's certificates, or stop the smaller side."
       - alert: HomingTierAtRisk
         expr: max by (job, namespace) (homing_tier_verdict{answer="at_risk"}) == 1
         for: 10m

@@ -53,8 +53,8 @@ pub fn judge(tier: &TierEvidence, previous: Option<&Verdict>) -> Option<Verdict>
         affected_users: affected_users(&Vec::from_iter(&symptoms)),
         since: decisive.filter_map(|finding| finding.since).min(),
         at: tier.now,
-        backends: conditions(&symptoms, CulpritKind::Backend),
-        proxies: conditions(&symptoms, CulpritKind::Proxy),
+        backends: conditions(&symptoms, CulpritKind::Backend, worst),
+        proxies: conditions(&symptoms, CulpritKind::Proxy, worst),
         findings,
         unknown_proxies,
     })
@@ -159,7 +159,8 @@ fn affected_users(symptoms: &[&Symptom<'_>]) -> u64 {
         .max(failing.count())
 }
 
-fn conditions(symptoms: &[Symptom<'_>], kind: CulpritKind) -> Vec<Condition> {
+/// The causes rank as in the findings, where none is worse than `worst`. So a row and the first line name the same one.
+fn conditions(symptoms: &[Symptom<'_>], kind: CulpritKind, worst: Answer) -> Vec<Condition> {
     let mut by_place = BTreeMap::<_, Vec<_>>::new();
     for symptom in symptoms
         .iter()
@@ -169,6 +170,10 @@ fn conditions(symptoms: &[Symptom<'_>], kind: CulpritKind) -> Vec<Condition> {
     }
     let conditions = by_place.values().filter_map(|symptoms| {
         let leading = leading(symptoms)?;
+        let (_, cause) = symptoms
+            .iter()
+            .map(|symptom| (Reverse(symptom.answer.min(worst)), symptom.cause))
+            .min()?;
         let culprit = leading
             .place
             .culprit()
@@ -176,8 +181,8 @@ fn conditions(symptoms: &[Symptom<'_>], kind: CulpritKind) -> Vec<Condition> {
         Some(Condition {
             name: culprit.name,
             answer: leading.answer,
-            cause: leading.cause,
-            label: leading.cause.label().to_owned(),
+            cause,
+            label: cause.label().to_owned(),
             affected_users: affected_users(symptoms),
         })
     });

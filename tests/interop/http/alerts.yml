@@ -378,7 +378,6 @@ tests:
         eval_time: 20m
         exp_samples:
           - {labels: '{alertname="HomingAlone"}', value: 1}
-          - {labels: '{alertname="HomingTierPartitioned"}', value: 1}
   - name: HomingDoublePlacement
     interval: 1m
     input_series:
@@ -1448,6 +1447,12 @@ tests:
   - name: a failing backend pages once, by name
     interval: 1m
     input_series:
+      - {series: 'homing_tier_verdict{job="homing",instance="d1:8080",answer="partly"}', values: '1x60'}
+      - {series: 'homing_tier_verdict{job="homing",instance="d2:8080",answer="partly"}', values: '1x60'}
+      - {series: 'homing_tier_verdict{job="homing",instance="d3:8080",answer="partly"}', values: '1x60'}
+      - {series: 'homing_tier_unknown_proxies{job="homing",instance="d1:8080"}', values: '0x60'}
+      - {series: 'homing_tier_unknown_proxies{job="homing",instance="d2:8080"}', values: '0x60'}
+      - {series: 'homing_tier_unknown_proxies{job="homing",instance="d3:8080"}', values: '0x60'}
       - {series: 'up{job="homing",instance="d1:8080"}', values: '1x60'}
       - {series: 'up{job="homing",instance="d2:8080"}', values: '1x60'}
       - {series: 'up{job="homing",instance="d3:8080"}', values: '1x60'}
@@ -1650,3 +1655,50 @@ tests:
         eval_time: 20m
         exp_samples:
           - {labels: '{alertname="HomingDeliveriesFail"}', value: 1}
+  - name: a recovery in steps does not page again
+    interval: 1m
+    input_series:
+      - {series: 'up{job="homing",instance="d1:8080"}', values: '1x60'}
+      - {series: 'up{job="homing",instance="d2:8080"}', values: '1x60'}
+      - {series: 'up{job="homing",instance="d3:8080"}', values: '1x60'}
+      - {series: 'homing_everybody_can_log_in{job="homing",instance="d1:8080",answer="no"}', values: '1x5 0x30'}
+      - {series: 'homing_everybody_can_log_in{job="homing",instance="d1:8080",answer="partly"}', values: '0x5 1x9 0x20'}
+      - {series: 'homing_tier_verdict{job="homing",instance="d1:8080",answer="partly"}', values: '0x5 1x9 0x20'}
+    promql_expr_test:
+      - expr: count by (alertname) (max_over_time(ALERTS{alertstate='firing',severity='critical'}[30m]))
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="HomingNobodyCanLogIn"}', value: 1}
+      - expr: count by (alertname) (ALERTS{alertstate='firing',severity='critical'})
+        eval_time: 14m
+        exp_samples:
+          - {labels: '{alertname="HomingNobodyCanLogIn"}', value: 1}
+      - expr: count by (alertname) (ALERTS{alertstate='firing',severity='critical'})
+        eval_time: 17m
+        exp_samples: []
+  - name: a proxy without a verdict does not overrule one with a verdict
+    interval: 1m
+    input_series:
+      - {series: 'up{job="homing",instance="d1:8080"}', values: '1x60'}
+      - {series: 'up{job="homing",instance="d2:8080"}', values: '1x60'}
+      - {series: 'up{job="homing",instance="d3:8080"}', values: '1x60'}
+      - {series: 'homing_everybody_can_log_in{job="homing",instance="d2:8080",answer="partly"}', values: '1x60'}
+      - {series: 'homing_everybody_can_log_in{job="homing",instance="d1:8080",answer="partly"}', values: '0x60'}
+      - {series: 'homing_tier_verdict{job="homing",instance="d1:8080",answer="partly"}', values: '0x60'}
+    promql_expr_test:
+      - expr: count by (alertname) (max_over_time(ALERTS{alertstate='firing',severity='critical'}[30m]))
+        eval_time: 30m
+        exp_samples: []
+  - name: a proxy that is alone pages if the others run
+    interval: 1m
+    input_series:
+      - {series: 'up{job="homing",instance="d1:8080"}', values: '1x60'}
+      - {series: 'up{job="homing",instance="d2:8080"}', values: '1x60'}
+      - {series: 'up{job="homing",instance="d3:8080"}', values: '1x60'}
+      - {series: 'homing_ring_alone{job="homing",instance="d2:8080"}', values: '1x60'}
+      - {series: 'homing_ring_directors{job="homing",instance="d2:8080"}', values: '3x60'}
+    promql_expr_test:
+      - expr: count by (alertname) (max_over_time(ALERTS{alertstate='firing',severity='critical'}[30m]))
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="HomingTierPartitioned"}', value: 1}

@@ -48,6 +48,7 @@ pub(crate) struct Client {
     place: Place,
     names: NamesState,
     features: FeaturesState,
+    reply_limit: Duration,
     caveat: Option<String>,
     /// This process's command line, until the proxy has been told.
     unreported: Option<&'static Invocation>,
@@ -78,6 +79,7 @@ impl Client {
             place,
             names: NamesState::Unneeded,
             features: FeaturesState::AwaitingReply,
+            reply_limit: REPLY_LIMIT,
             caveat: None,
             unreported: invocation::own(),
         };
@@ -102,6 +104,12 @@ impl Client {
             )));
         }
         Ok(client)
+    }
+
+    /// Gives up on each reply after `reply_limit`, for a caller that has a deadline of its own.
+    pub(crate) fn with_reply_limit(mut self, reply_limit: Duration) -> Client {
+        self.reply_limit = reply_limit;
+        self
     }
 
     /// Where the client is connected to.
@@ -243,7 +251,7 @@ impl Client {
         self.limit(match command {
             // A flush takes hours in a large installation, and a graceful command waits for people.
             Command::HostResetUsers { .. } | Command::Graceful { .. } => None,
-            _ => Some(REPLY_LIMIT),
+            _ => Some(self.reply_limit),
         })
     }
 

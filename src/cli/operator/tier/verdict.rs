@@ -1,5 +1,7 @@
 //! The verdict on the tier, as commands show it: above a table, in its cells, on standard error, and as a check.
 
+use std::time::Duration;
+
 use crate::operator::connect;
 use crate::operator::connection::client::Client;
 use crate::operator::connection::source::AdminOptions;
@@ -9,10 +11,13 @@ use homing_api::verdict::{Answer, Condition, ShowVerdict, Verdict};
 
 /// The question that the verdict answers.
 pub(crate) const QUESTION: &str = "Can everybody log in?";
+/// A verdict takes 3 s while a proxy is silent, and NRPE kills a plugin after 10 s.
+const CHECK_LIMIT: Duration = Duration::from_secs(8);
 
 /// `homing status --check`. A failure goes to standard output too, since monitoring systems read nothing else.
 pub(crate) fn check(common: &AdminOptions) -> Outcome {
-    let verdict = connect(common).and_then(|mut client| require(&mut client));
+    let verdict =
+        connect(common).and_then(|client| require(&mut client.with_reply_limit(CHECK_LIMIT)));
     let mut outcome = Outcome::default();
     match verdict.as_ref().map(|verdict| verdict.answer) {
         Ok(Answer::Yes) => {}
