@@ -5,6 +5,7 @@ use std::time::Duration;
 use homing_core::availability::LONG_WAIT;
 use homing_core::failures::Failure;
 use homing_core::outcomes::Attempt;
+use homing_mail::log::BackendFailureKind;
 use homing_wire::outcomes::{Fault, UserOutcome, sample_hash};
 
 use super::state::Login;
@@ -26,6 +27,21 @@ impl Login {
         }
     }
 
+    /// Notes why a login is tried again. Dovecot delays each temporary failure, so many clients leave before the last.
+    pub(super) fn record_retry(
+        &mut self,
+        kind: BackendFailureKind,
+        why: &str,
+        context: &mut SessionContext<'_>,
+    ) {
+        self.has_backend_error = matches!(kind, BackendFailureKind::Other)
+            && self.session.backend().is_some()
+            && !why.contains(USER_LIMIT);
+        if self.has_backend_error {
+            self.record_wait(context);
+        }
+    }
+
     /// Records a failed login, if the tier is at fault.
     pub(super) fn record_failure(&self, failure: &Failure, context: &mut SessionContext<'_>) {
         if let Some(fault) = failure.reason.fault()
@@ -36,6 +52,11 @@ impl Login {
     }
 
     fn record_fault(&self, fault: Fault, context: &mut SessionContext<'_>) {
+        let fault = match fault {
+            // The retries have used up the time, and the backend has responded to each.
+            Fault::BackendUnreachable if self.has_backend_error => Fault::BackendError,
+            other => other,
+        };
         let user = self.user_hash(context.placement);
         context
             .placement
@@ -52,6 +73,9 @@ impl Login {
         let hangs = waited > HUNG && !session.is_delay_provokable();
         let fault = match &self.stalled {
             Some(stalled) => stalled.reason().fault(),
+            None if self.has_backend_error && !session.is_delay_provokable() => {
+                (waited > LONG_WAIT).then_some(Fault::BackendError)
+            }
             None if self.is_in_backend_queue() => (waited > LONG_WAIT).then_some(Fault::Slow),
             None if session.awaits_greeting() => {
                 (waited > LONG_WAIT).then_some(Fault::BackendUnreachable)

@@ -23,12 +23,14 @@ impl Login {
         }
         let protocol = self.client.service.policy.protocol;
         for event in self.session.take_events() {
-            let service = &self.client.service;
             let link = context.link;
             link.counts().login(link.thread, protocol, &event);
-            if let Event::Started { after, .. } = event {
-                self.record_success(after, context);
+            match &event {
+                Event::Started { after, .. } => self.record_success(*after, context),
+                Event::Again { trouble, why, .. } => self.record_retry(*trouble, why, context),
+                _ => {}
             }
+            let service = &self.client.service;
             if let Some(pool) = &service.pool {
                 pool.note(&event, context.now);
             }
@@ -57,6 +59,7 @@ impl Login {
             if let Some(failure) = failure {
                 self.count_failure(&failure, context);
                 self.record_failure(&failure, context);
+                self.has_backend_error = false;
                 context.placement.failed(failure, context.now);
             }
         }

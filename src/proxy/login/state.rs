@@ -83,6 +83,8 @@ pub(crate) struct Login {
     pub(super) entered: Option<SessionGuard>,
     /// Counts it for the status while it has waited for its user's place for long.
     pub(super) stalled: Option<WaitingLoginGuard>,
+    /// The backend has responded to the last try with a temporary failure, other than a user's own limit.
+    pub(super) has_backend_error: bool,
     /// `Some` if an operator traces any user: this may turn out to be that one.
     pub(super) trace: Option<Box<LoginTrace>>,
 }
@@ -124,6 +126,7 @@ impl Login {
             pending: None,
             entered: None,
             stalled: None,
+            has_backend_error: false,
         }))
     }
 

@@ -10,7 +10,7 @@ use socket2::SockRef;
 
 use super::clients::{MailClient, USERS, user_name};
 use super::rig::Rig;
-use super::{MISSING_PASSDB, ON_SECOND_BACKEND, STATIC_PASSDB, replace_passdb};
+use super::{BROKEN_PASSDB, ON_SECOND_BACKEND, STATIC_PASSDB, replace_passdb};
 use homing_kit::authority::expired;
 use homing_kit::e2e::PATIENCE;
 use homing_kit::e2e::clock::wait_for;
@@ -53,11 +53,11 @@ fn a_full_disk_defers_mail() {
 fn all_backends_fail_every_login() {
     let mut rig = Rig::start();
     for backend in 0..3 {
-        replace_passdb(&rig, backend, STATIC_PASSDB, MISSING_PASSDB);
+        replace_passdb(&rig, backend, STATIC_PASSDB, BROKEN_PASSDB);
     }
     rig.expect("all backends fail logins", &EVERYBODY);
     for backend in 0..3 {
-        replace_passdb(&rig, backend, MISSING_PASSDB, STATIC_PASSDB);
+        replace_passdb(&rig, backend, BROKEN_PASSDB, STATIC_PASSDB);
     }
     rig.expect("healthy", &[]);
 }

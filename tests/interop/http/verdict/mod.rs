@@ -13,9 +13,9 @@ use rig::Rig;
 
 /// The users of the backend that has the fault in each row.
 const ON_SECOND_BACKEND: [usize; 3] = [1, 4, 7];
-const STATIC_PASSDB: &str = "driver = static\n  args = password=";
-/// Dovecot responds with a temporary failure while it cannot open the file.
-const MISSING_PASSDB: &str = "driver = passwd-file\n  args = /nonexistent\n  # ";
+const STATIC_PASSDB: &str = "args = password=";
+/// An internal error, as with a dead database: Dovecot responds with a temporary failure after some seconds.
+const BROKEN_PASSDB: &str = "args = password=%{undefined}";
 
 fn replace_passdb(rig: &Rig, backend: usize, old: &str, new: &str) {
     let dovecot = &rig.tier.backends[backend];
@@ -27,7 +27,7 @@ fn replace_passdb(rig: &Rig, backend: usize, old: &str, new: &str) {
 #[test]
 fn one_backend_fails_every_login() {
     let mut rig = Rig::start();
-    replace_passdb(&rig, 1, STATIC_PASSDB, MISSING_PASSDB);
+    replace_passdb(&rig, 1, STATIC_PASSDB, BROKEN_PASSDB);
     rig.expect("backend fails logins", &ON_SECOND_BACKEND);
     let backend = rig.tier.backend(1);
     rig.tier.expect(
@@ -38,10 +38,10 @@ fn one_backend_fails_every_login() {
     rig.tier.expect(
         &["backend", "show", &backend],
         0,
-        "Temporary authentication failure",
+        "logins fail with a temporary error",
     );
     answers_first(&rig.browser, &backend);
-    replace_passdb(&rig, 1, MISSING_PASSDB, STATIC_PASSDB);
+    replace_passdb(&rig, 1, BROKEN_PASSDB, STATIC_PASSDB);
     rig.expect("healthy", &[]);
     no_complaints(&rig.browser);
 }

@@ -26,6 +26,9 @@ use homing_kit::tls_client;
 const AGREEMENT: Duration = Duration::from_secs(30);
 /// Each look starts several processes.
 const PAUSE: Duration = Duration::from_secs(1);
+/// All clients have one address, at which Dovecot would delay the logins after a repair.
+const NO_PENALTY: &str =
+    "service anvil {\n  unix_listener anvil-auth-penalty {\n    mode = 0\n  }\n}\n";
 
 pub struct Rig {
     // The clients stop before the tier does.
@@ -162,7 +165,7 @@ fn dovecot_with_tls(site: &Site, number: usize) -> Dovecot {
         LoginMode::ManyPerProcess,
         |template| {
             format!(
-                "{template}ssl = yes\nssl_cert = <{file}\nssl_key = <{file}\n!include_try {directory}/fault-{number}.conf\n"
+                "{template}{NO_PENALTY}ssl = yes\nssl_cert = <{file}\nssl_key = <{file}\n!include_try {directory}/fault-{number}.conf\n"
             )
         },
     )
