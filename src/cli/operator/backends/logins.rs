@@ -15,13 +15,17 @@ use homing_wire::admin::{Command, LoginsRow};
 const INDENT: &str = "  ";
 
 /// Says at a terminal whether everybody can log in. Scripts find the titles of the table in the first line, as ever.
-pub(crate) fn tell(client: &mut Client, verdict: Option<&Verdict>) -> Result<(), Failure> {
+pub(crate) fn tell(
+    client: &mut Client,
+    verdict: Option<&Verdict>,
+    is_wide: bool,
+) -> Result<(), Failure> {
     let Some(room) = output::terminal() else {
         return Ok(());
     };
     let rows = ask(client)?;
     let lines = match verdict {
-        Some(verdict) => lines_of_tier(verdict, &rows),
+        Some(verdict) => lines_of_tier(verdict, &rows, is_wide),
         None => lines_of_proxy(&rows),
     };
     output::print(&paragraph(&lines, room))
@@ -29,11 +33,13 @@ pub(crate) fn tell(client: &mut Client, verdict: Option<&Verdict>) -> Result<(),
 
 /// Without a terminal: names what the table does not show, such as unreachable backends, bad certificates and a
 /// full disk. A failure of this question must not fail a script.
-pub(crate) fn warn_of_hidden_faults(client: &mut Client) {
+pub(crate) fn warn_of_hidden_faults(client: &mut Client, verdict: Option<&Verdict>) {
     if output::terminal().is_some() {
         return;
     }
-    for row in ask(client).unwrap_or_default() {
+    // The first row is the proxy's own answer, which may contradict the verdict.
+    let own_answer = usize::from(verdict.is_some());
+    for row in ask(client).unwrap_or_default().iter().skip(own_answer) {
         // The warning about spellings comes with the notes on the whole tier.
         if row.topic().is_some_and(|topic| topic != Topic::Spellings) {
             eprintln!("homing: {}", output::safe(&row.text));
@@ -49,12 +55,19 @@ pub(crate) fn ask(client: &mut Client) -> Result<Vec<LoginsRow>, Failure> {
 }
 
 /// The verdict and its findings, then what only the proxy's own `rows` say.
-fn lines_of_tier(verdict: &Verdict, rows: &[LoginsRow]) -> Vec<String> {
+fn lines_of_tier(verdict: &Verdict, rows: &[LoginsRow], is_wide: bool) -> Vec<String> {
     let mut lines = vec![format!("{QUESTION} {}", verdict.summary)];
     let in_summary = usize::from(verdict.answer != Answer::Yes);
     let further = verdict.findings.iter().skip(in_summary);
-    lines.extend(further.map(|finding| finding.line(verdict.at)));
-    for row in rows.iter().skip(1) {
+    lines.extend(further.map(|finding| format!("Also: {}", finding.line(verdict.at))));
+    // The findings have the failed logins and the silent proxies in other words.
+    let adds_news = |row: &&LoginsRow| !matches!(row.topic(), None | Some(Topic::Split));
+    let shows_all = is_wide || verdict.answer == Answer::Yes;
+    for row in rows
+        .iter()
+        .skip(1)
+        .filter(|row| shows_all || adds_news(row))
+    {
         let text = in_current_names(&row.text);
         if !lines.iter().any(|line| line.contains(&text)) {
             let more = command_of(row).map(|command| format!(". More: {command}"));

@@ -16,7 +16,16 @@ fn warns(health: Health, warning: &str) {
         ..Spec::RING
     });
     let (_, login) = rig.log_in_at(0, BACKENDS[0], "user");
-    let stderr = |proxy| rig.command(proxy, "status").stderr;
+    // The last line may be the verdict on the tier, which all proxies give.
+    let stderr = |proxy| {
+        let mut warnings = rig.command(proxy, "status").stderr;
+        warnings.truncate(
+            warnings
+                .find("homing: Can everybody log in?")
+                .unwrap_or(warnings.len()),
+        );
+        warnings
+    };
     assert_eq!(stderr(2), "");
     rig.cut(2, &[login.backend]);
     let mut client = Client::connect(imap(2)).unwrap();

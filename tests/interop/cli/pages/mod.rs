@@ -177,7 +177,14 @@ fn try_it(text: &str, is_named: bool) -> Result<(), String> {
         if output.status.success() {
             continue;
         }
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
+        // The tier of the pages need not be healthy, so any verdict will do.
+        if part.contains("status --check") && matches!(output.status.code(), Some(1 | 2)) {
+            continue;
+        }
+        let said: String = String::from_utf8_lossy(&output.stderr)
+            .split_inclusive('\n')
+            .filter(|line| !line.starts_with("homing: Can everybody log in?"))
+            .collect();
         // An earlier page may have added this proxy, which does not run.
         if said.lines().count() == 1 && said.starts_with("homing: no response from 10.1.0.5:") {
             continue;
