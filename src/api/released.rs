@@ -136,16 +136,17 @@ mod tests {
     use super::*;
     use homing_wire::admin::{BanRow, parse};
     use homing_wire::dns_name::DnsName;
+    use homing_wire::identity::BackendId;
     use homing_wire::name_text::set_lookup;
 
     #[test]
     fn an_id_in_the_reason_of_a_suspension_stays() {
         set_lookup(|id| {
             let name: DnsName = "repaired.example.org".parse().ok()?;
-            (name.id() == id).then_some(name)
+            (BackendId::of_name(&name).released_form() == id).then_some(name)
         });
         let name: DnsName = "repaired.example.org".parse().unwrap();
-        let text = format!("repair of {}", name.id());
+        let text = format!("repair of {}", BackendId::of_name(&name).released_form());
         let mut answer = json!([{"suspension": text, "summary": text}]);
         decode_texts(&mut answer);
         assert_eq!(
