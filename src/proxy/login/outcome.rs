@@ -27,7 +27,7 @@ impl Login {
         }
     }
 
-    /// Notes why a login is tried again. Dovecot delays each temporary failure, so many clients leave before the last.
+    /// Notes why a login is tried again. Dovecot delays each temporary failure, and many clients leave before the last.
     pub(super) fn record_retry(
         &mut self,
         kind: BackendFailureKind,

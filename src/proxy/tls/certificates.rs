@@ -33,10 +33,10 @@ const MAX_DEFAULTS: usize = 16;
 const LOGGED_NAMES: usize = 5;
 /// Most certificates of one impact whose coming expiry the log names. A broken ACME client leaves thousands overdue.
 const MAX_URGENT: usize = 10;
-/// Renewal has stalled if at least so many customers' certificates are overdue. One customer may have an RSA and an
+/// Renewal has stalled if at least this many customers' certificates are overdue. One customer may have an RSA and an
 /// ECDSA certificate for two names.
 const MIN_STALLED: usize = 5;
-/// Renewal has stalled only if one of so many is overdue. With lives of 90 days that leaves two weeks for a repair.
+/// Renewal has stalled only if one of this many is overdue. With lives of 90 days that leaves two weeks for a repair.
 const STALLED_ONE_IN: usize = 10;
 
 /// What the status and the metrics show of the certificates.

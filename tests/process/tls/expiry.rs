@@ -8,6 +8,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use homing::tls::chain::Chain;
 use homing::tls::key_exchange::all_groups;
 use homing_kit::authority::{Authority, expired};
+use homing_kit::e2e::Relay;
 use homing_kit::imap_backend::Backend;
 use homing_kit::standalone::{Site, wait_until};
 use rcgen::{CertificateParams, SanType};
@@ -279,7 +280,7 @@ fn a_dead_auth_server_or_relay_shows_without_a_login() {
         let address = own(&site, ":1145");
         let relays = own(&site, ":1144") + spare;
         lone(site).append(&format!(
-            "[[listener]]\ntype = 'imap'\naddress = '{address}'\nbackends = '{relays}'\n"
+            "[[listener]]\ntype = 'submission'\naddress = '{address}'\nbackends = '{relays}'\n"
         ))
     };
     let on_tcp = Stage::start(|site| {
@@ -291,7 +292,7 @@ fn a_dead_auth_server_or_relay_shows_without_a_login() {
         lone(site).set("mail_auth", &url)
     });
     let only_relay = Stage::start(|site| with_relays(site, ""));
-    let spare = format!(" {}:10143", only_relay.network.address(11));
+    let spare = format!(" {}", Relay::start(Ipv4Addr::LOCALHOST).address);
     let one_of_two = Stage::start(|site| with_relays(site, &spare));
     wait_for_verdict(&on_tcp, 2, "the auth service fails");
     wait_for_verdict(&on_unix, 2, "the auth service fails");

@@ -17,7 +17,7 @@ pub(super) const ROUND: u64 = 10 * Mono::SECOND;
 const UNUSED_INTERVAL: u64 = 60 * Mono::SECOND;
 /// The time between checks that only read the certificate: of a port that clients use, or of a doveadm port.
 const CERTIFICATE_INTERVAL: u64 = 300 * Mono::SECOND;
-/// For so many seconds a login or a delivery takes the place of a check.
+/// For this many seconds a login or a delivery takes the place of a check.
 const PROOF_SECONDS: u64 = 5;
 
 /// The protocols in which each server has just served a client.
