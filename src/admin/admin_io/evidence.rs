@@ -8,9 +8,11 @@ use homing_api::verdict::{
 use homing_core::availability::{CanLogIn, Facts, Objection, Tag};
 use homing_core::health::{Decision, Row, State};
 use homing_core::pairs::PairRole;
+use homing_mail::Protocol;
+use homing_mail::routed::RoutedProtocol;
 use homing_os::clock;
-use homing_settings::Clients;
 use homing_settings::mail::serves_mail;
+use homing_settings::{Clients, Config};
 use homing_wire::outcomes::Fault;
 
 /// A ring that is not synced for this many seconds fails new users. Their lookups time out only much later.
@@ -39,7 +41,7 @@ pub(super) fn gather(daemon: &DaemonHandles) -> ProxyEvidence {
         has_fencing: facts.ring.fencing.is_some(),
         outcomes: outcomes.rows(clock::mono()),
         rejections,
-        backends: backends(daemon),
+        backends: backends(daemon, &config),
         closed_tags: closed_tags(&facts.tags),
         warnings: facts.hazards().map(warning).collect(),
         watched,
@@ -62,7 +64,7 @@ fn standing(facts: &Facts, started: u64) -> Standing {
     }
 }
 
-fn backends(daemon: &DaemonHandles) -> Vec<BackendEvidence> {
+fn backends(daemon: &DaemonHandles, config: &Config) -> Vec<BackendEvidence> {
     let snapshot = daemon.user_table.snapshot();
     let users = daemon
         .user_table
@@ -88,23 +90,40 @@ fn backends(daemon: &DaemonHandles) -> Vec<BackendEvidence> {
                 id: backend.id,
                 usage,
                 users,
-                check: check_result(&checks),
+                check: check_result(&checks, config),
             })
         });
     backends.collect()
 }
 
-fn check_result(checks: &[&Row]) -> CheckResult {
-    let is_full = |row: &Row| matches!(row.decision, Decision::NotAccepting { .. });
+fn check_result(checks: &[&Row], config: &Config) -> CheckResult {
     let passes = |row: &&Row| row.state == State::Up && !row.is_failing;
-    match checks
+    let protocol = |row: &Row| {
+        let check = config
+            .health_checks
+            .iter()
+            .find(|check| check.name == row.check);
+        check.map(|check| check.protocol.name())
+    };
+    let has_login = |name: &str| Protocol::ALL.iter().any(|protocol| protocol.name() == name);
+    let failing = checks
         .iter()
-        .find(|row| row.state == State::Down && row.is_failing)
-    {
+        .copied()
+        .filter(|row| row.state == State::Down && row.is_failing);
+    let mut protocols = Vec::from_iter(failing.clone().filter_map(protocol));
+    protocols.retain(|name| has_login(name) || *name == RoutedProtocol::Lmtp.name());
+    let mut passing = checks.iter().copied().filter(passes).filter_map(protocol);
+    match failing.min_by_key(|row| row.since) {
         Some(row) => CheckResult::Fails {
             since: row.since.0,
-            why: row.error.clone().unwrap_or_default(),
-            is_full: is_full(row),
+            why: format!(
+                "{}: {}",
+                row.check,
+                row.error.as_deref().unwrap_or("too many probes fail")
+            ),
+            is_full: matches!(row.decision, Decision::NotAccepting { .. }),
+            other_logins_pass: passing.any(|name| has_login(name) && !protocols.contains(&name)),
+            protocols: protocols.into_iter().map(str::to_owned).collect(),
         },
         None if !checks.is_empty() && checks.iter().all(passes) => CheckResult::Passes,
         None => CheckResult::Unknown,

@@ -182,6 +182,12 @@ fn tls_failure(fault: &TlsFault) -> TlsCheckFailure {
             FaultKind::Unreachable => FailureKind::Unreachable,
             FaultKind::Bypassed => FailureKind::Bypassed,
         },
+        protocol: match fault.service {
+            CheckedService::Logins(protocol) | CheckedService::Relay(protocol) => {
+                Some(protocol.name().to_owned())
+            }
+            _ => None,
+        },
         since: fault.since.0,
         why: format!("{}: {}", fault.service.name(), fault.why),
     }

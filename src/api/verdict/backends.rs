@@ -6,7 +6,7 @@ use super::document::{Answer, Cause};
 use super::evidence::{BackendEvidence, BackendUse, CheckResult, TierEvidence};
 use super::symptom::{BACKENDS, HEALTH, Place, Symptom};
 use homing_wire::identity::BackendId;
-use homing_wire::outcomes::{Fault, UserOutcome};
+use homing_wire::outcomes::{Fault, OutcomeRow, UserOutcome};
 use homing_wire::words::first_few;
 
 /// What one proxy knows of one backend.
@@ -14,37 +14,18 @@ struct View<'a> {
     proxy: &'a str,
     accepts_clients: bool,
     backend: &'a BackendEvidence,
-    /// The seconds since the proxy has served a user there. `None`: not lately.
-    last_served: Option<u64>,
-}
-
-/// Who sees a check fail.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Reach {
-    /// Most other proxies do not.
-    OneProxy,
-    /// The tier does. `last_served`: the seconds since any proxy has served a user at the backend.
-    Tier { last_served: Option<u64> },
+    /// The users whom the proxy has served there.
+    served: Vec<&'a OutcomeRow>,
 }
 
 /// The faults of backends that show without any client.
 pub(super) fn symptoms(tier: &TierEvidence) -> Vec<Symptom<'_>> {
     let mut found = Vec::new();
     for views in views(tier).values() {
-        let last_served = views.iter().filter_map(|view| view.last_served).min();
-        let passing = views
-            .iter()
-            .filter(|view| view.backend.check == CheckResult::Passes)
-            .count();
-        let reach = if 2 * passing > views.len() {
-            Reach::OneProxy
-        } else {
-            Reach::Tier { last_served }
-        };
         found.extend(
             views
                 .iter()
-                .filter_map(|view| view.check_symptom(reach, tier.now)),
+                .filter_map(|view| view.check_symptom(views, tier.now)),
         );
     }
     found.extend(closed_tags(tier));
@@ -55,15 +36,13 @@ pub(super) fn symptoms(tier: &TierEvidence) -> Vec<Symptom<'_>> {
 fn views(tier: &TierEvidence) -> BTreeMap<BackendId, Vec<View<'_>>> {
     let mut views = BTreeMap::<_, Vec<_>>::new();
     for (proxy, evidence) in tier.members() {
-        let mut ages = BTreeMap::<_, Vec<u64>>::new();
+        let mut served = BTreeMap::<_, Vec<_>>::new();
         for row in evidence
             .outcomes
             .iter()
             .filter(|row| row.outcome == UserOutcome::Served)
         {
-            ages.entry(row.backend)
-                .or_default()
-                .extend(row.users.ages().map(|(_, age)| age));
+            served.entry(row.backend).or_default().push(row);
         }
         for backend in evidence
             .backends
@@ -74,43 +53,53 @@ fn views(tier: &TierEvidence) -> BTreeMap<BackendId, Vec<View<'_>>> {
                 proxy,
                 accepts_clients: evidence.accepts_clients(),
                 backend,
-                last_served: ages
-                    .get(&Some(backend.id))
-                    .and_then(|ages| ages.iter().min().copied()),
+                served: served.remove(&Some(backend.id)).unwrap_or_default(),
             });
         }
     }
     views
 }
 
-impl<'a> View<'a> {
-    /// What a check means that has failed `since` then. Users who are served all the same count more than a check.
-    fn answer(&self, since: u64, reach: Reach, now: u64) -> Answer {
-        let (answer, last_served) = match reach {
-            Reach::OneProxy => (Answer::Partly, self.last_served),
-            Reach::Tier { last_served } => (Answer::No, last_served),
-        };
-        let is_refuted = last_served.is_some_and(|age| age < now.saturating_sub(since));
-        let matters = self.accepts_clients && self.backend.usage == BackendUse::InUse;
-        if matters && !is_refuted {
-            answer
-        } else {
-            Answer::AtRisk
-        }
-    }
+/// Whether users were served within `seconds` in each of the `protocols`, or in any if there are none.
+fn are_served(views: &[View<'_>], protocols: &[String], seconds: u64) -> bool {
+    let rows = views.iter().flat_map(|view| &view.served);
+    let recent = rows.filter(|row| !row.users.within(seconds).is_empty());
+    let working = BTreeSet::from_iter(recent.map(|row| &row.protocol));
+    !working.is_empty() && protocols.iter().all(|protocol| working.contains(protocol))
+}
 
-    fn check_symptom(&self, reach: Reach, now: u64) -> Option<Symptom<'a>> {
+impl<'a> View<'a> {
+    /// The symptom of a failed check, given `all` views of the backend. Users who are served count more than a check.
+    fn check_symptom(&self, all: &[View<'a>], now: u64) -> Option<Symptom<'a>> {
         let id = self.backend.id;
         let place = Place::Backend(id);
         let CheckResult::Fails {
             since,
             why,
             is_full,
+            protocols,
+            other_logins_pass,
         } = &self.backend.check
         else {
             return None;
         };
-        let answer = self.answer(*since, reach, now);
+        let passing = all
+            .iter()
+            .filter(|view| view.backend.check == CheckResult::Passes);
+        let is_local = 2 * passing.count() > all.len();
+        let concerned = if is_local {
+            std::slice::from_ref(self)
+        } else {
+            all
+        };
+        let matters = self.accepts_clients && self.backend.usage == BackendUse::InUse;
+        let answer = if !matters || are_served(concerned, protocols, now.saturating_sub(*since)) {
+            Answer::AtRisk
+        } else if is_local || *other_logins_pass {
+            Answer::Partly
+        } else {
+            Answer::No
+        };
         let symptom = if *is_full {
             Symptom {
                 detail: "raise process_limit of Dovecot's login services".to_owned(),
@@ -122,7 +111,7 @@ impl<'a> View<'a> {
                     HEALTH,
                 )
             }
-        } else if reach == Reach::OneProxy {
+        } else if is_local {
             Symptom {
                 detail: format!("{id}: {why}"),
                 ..Symptom::of_fault(

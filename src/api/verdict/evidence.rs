@@ -50,6 +50,10 @@ pub enum CheckResult {
         why: String,
         /// The backend serves its sessions, and greets no new client.
         is_full: bool,
+        /// The mail protocols whose checks fail. Empty: only checks of another kind do.
+        protocols: Vec<String>,
+        /// A check of another protocol with a login passes.
+        other_logins_pass: bool,
     },
 }
 

@@ -24,6 +24,9 @@ pub fn judge(tier: &TierEvidence, previous: Option<&Verdict>) -> Option<Verdict>
     symptoms.extend(backends::symptoms(tier));
     symptoms.extend(tls_checks::symptoms(tier));
     symptoms.extend(proxies::symptoms(tier));
+    if let Some(previous) = previous {
+        symptoms.extend(proxies::unresponsive(tier, &previous.unknown_proxies));
+    }
     symptoms.extend(certificates::symptoms(tier));
     let worst = if is_total_outage(&symptoms, tier) {
         Answer::No

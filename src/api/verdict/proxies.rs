@@ -1,8 +1,9 @@
 //! The rules for the proxies and their ring.
 
-use super::document::{Answer, Cause};
+use super::document::{Answer, Cause, UnknownProxy};
 use super::evidence::{ProxyEvidence, Standing, TierEvidence};
 use super::symptom::{PROXIES, Place, Symptom};
+use crate::ring_report::NoAnswer;
 use homing_wire::outcomes::Fault;
 
 /// The faults of proxies that show without any client.
@@ -23,6 +24,38 @@ pub(super) fn symptoms(tier: &TierEvidence) -> Vec<Symptom<'_>> {
         )
     }));
     found
+}
+
+/// The proxies that the ring hears, and that have left two queries in a row without an answer.
+///
+/// A query does not cross Dovecot's director, so beside an older proxy a missing answer says nothing.
+pub(super) fn unresponsive<'a>(
+    tier: &'a TierEvidence,
+    previous: &[UnknownProxy],
+) -> Vec<Symptom<'a>> {
+    if tier
+        .unknown
+        .iter()
+        .any(|(unknown, _)| unknown.reason == NoAnswer::Unsupported)
+    {
+        return Vec::new();
+    }
+    let template = "queries get no answer from {}";
+    let stuck = tier
+        .unknown
+        .iter()
+        .filter(|(unknown, unheard_since)| unheard_since.is_none() && previous.contains(unknown));
+    stuck
+        .map(|(unknown, _)| {
+            Symptom::new(
+                Place::Proxy(&unknown.proxy),
+                Answer::AtRisk,
+                Cause::ProxySilent,
+                template,
+                PROXIES,
+            )
+        })
+        .collect()
 }
 
 /// A proxy that does not serve is a risk while another one does: a load balancer sends the clients there.

@@ -17,13 +17,13 @@ pub(super) fn symptoms(tier: &TierEvidence) -> Vec<Symptom<'_>> {
     for (proxy, evidence) in checkers.iter().copied() {
         for failure in &evidence.watched.tls_failures {
             by_server
-                .entry((failure.backend, failure.service))
+                .entry((failure.backend, failure.service, &failure.protocol))
                 .or_default()
                 .push((proxy.as_str(), evidence, failure));
         }
     }
     let mut found = Vec::new();
-    for ((server, _), reports) in by_server {
+    for ((server, ..), reports) in by_server {
         let reporters = BTreeSet::from_iter(reports.iter().map(|(proxy, ..)| proxy));
         let is_local = 2 * reporters.len() < checkers.len();
         let is_harmless = vacated.contains(&server)
@@ -54,15 +54,15 @@ fn symptom<'a>(failure: &TlsCheckFailure, proxy: &'a str, is_local: bool) -> Sym
         kind,
         since,
         why,
+        ..
     } = failure;
     let (answer, fault) = match service {
         CheckedService::AuthServer => (Answer::No, Fault::Auth),
         _ if *kind != FailureKind::Tls => (Answer::Partly, Fault::BackendUnreachable),
         CheckedService::Logins if !is_local => (Answer::No, Fault::BackendTls),
-        CheckedService::Logins | CheckedService::Deliveries | CheckedService::Relay => {
-            (Answer::Partly, Fault::BackendTls)
-        }
-        CheckedService::Doveadm => (Answer::AtRisk, Fault::BackendTls),
+        CheckedService::Logins | CheckedService::Deliveries => (Answer::Partly, Fault::BackendTls),
+        // Clients go to another relay of the pool. If none is left, their logins show that.
+        CheckedService::Relay | CheckedService::Doveadm => (Answer::AtRisk, Fault::BackendTls),
     };
     let (place, detail) = match is_local || fault == Fault::Auth {
         true => (Place::Proxy(proxy), format!("{backend}: {why}")),
@@ -79,6 +79,10 @@ fn symptom<'a>(failure: &TlsCheckFailure, proxy: &'a str, is_local: bool) -> Sym
 fn is_refuted(failure: &TlsCheckFailure, evidence: &ProxyEvidence, now: u64) -> bool {
     let needs_server = |row: &&OutcomeRow| {
         (row.backend == Some(failure.backend) || failure.service == CheckedService::AuthServer)
+            && failure
+                .protocol
+                .as_ref()
+                .is_none_or(|protocol| *protocol == row.protocol)
             && is_delivery(&row.protocol) == (failure.service == CheckedService::Deliveries)
     };
     let duration = now.saturating_sub(failure.since);

@@ -3,7 +3,7 @@
 //! A stranger can invent such names, and a passdb may respond to an odd one with a temporary failure. But after a
 //! restart, or in a long outage, the table knows nobody. So these names count only where nobody logs in.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::document::Answer;
 use super::evidence::TierEvidence;
@@ -21,6 +21,8 @@ const STEADY_USERS: u64 = 500;
 pub(super) struct SignsOfLife<'a> {
     /// The seconds since the last successful login.
     last_login: BTreeMap<Place<'a>, u64>,
+    /// The backends that have saved a message within [`PAUSE`].
+    delivering: BTreeSet<Place<'a>>,
     /// The users in the user table: those of a backend, or all for a proxy.
     users: BTreeMap<Place<'a>, u64>,
 }
@@ -28,15 +30,21 @@ pub(super) struct SignsOfLife<'a> {
 impl<'a> SignsOfLife<'a> {
     pub fn of(tier: &'a TierEvidence) -> SignsOfLife<'a> {
         let mut signs = SignsOfLife::default();
-        let logins = tier
+        let served = tier
             .outcomes()
-            .filter(|(_, row)| row.outcome == UserOutcome::Served && !is_delivery(&row.protocol));
-        for (proxy, row) in logins {
+            .filter(|(_, row)| row.outcome == UserOutcome::Served);
+        for (proxy, row) in served {
             let age = row
                 .users
                 .ages()
                 .map(|(_, age)| age)
                 .fold(u64::MAX, u64::min);
+            if is_delivery(&row.protocol) {
+                signs
+                    .delivering
+                    .extend(row.backend.filter(|_| age < PAUSE).map(Place::Backend));
+                continue;
+            }
             for place in row
                 .backend
                 .map(Place::Backend)
@@ -73,8 +81,10 @@ impl<'a> SignsOfLife<'a> {
             .get(&place)
             .is_some_and(|users| (1..STEADY_USERS).contains(users));
         match fault {
-            // Invented names fill queues and limits. A recipient who exists is in the table before the message comes.
-            Fault::Slow | Fault::Limit | Fault::Deferred => None,
+            // Invented names fill queues and limits.
+            Fault::Slow | Fault::Limit => None,
+            // A backend whose userdb is down defers at RCPT, before a recipient is entered into the table.
+            Fault::Deferred => (!self.delivering.contains(&place)).then_some(Answer::AtRisk),
             // No name can cause these.
             Fault::BackendTls | Fault::Fenced => {
                 (!has_login_within(duration)).then_some(Answer::No)

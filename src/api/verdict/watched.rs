@@ -94,6 +94,8 @@ pub struct TlsCheckFailure {
     pub service: CheckedService,
     /// Whether TLS fails, or the connection.
     pub kind: FailureKind,
+    /// The protocol of the checked port, if the service is a login.
+    pub protocol: Option<String>,
     /// When the check first failed so, seconds since 1970.
     pub since: u64,
     /// The failure in a few words, such as "its certificate has expired".

@@ -122,6 +122,9 @@ impl Login {
         if !self.password.awaits(ticket) {
             return Continue(());
         }
+        if matches!(verdict, Verdict::Accepted(_)) {
+            self.record_grant(context);
+        }
         self.password.apply_verdict(
             verdict,
             &mut self.session,

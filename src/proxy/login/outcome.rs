@@ -42,6 +42,13 @@ impl Login {
         }
     }
 
+    /// Records a right password that the auth service has taken long for. The backend's time begins only now.
+    pub(super) fn record_grant(&self, context: &mut SessionContext<'_>) {
+        if self.waited(context) > LONG_WAIT && !self.session.is_delay_provokable() {
+            self.record_fault(Fault::Slow, context);
+        }
+    }
+
     /// Records a failed login, if the tier is at fault.
     pub(super) fn record_failure(&self, failure: &Failure, context: &mut SessionContext<'_>) {
         if let Some(fault) = failure.reason.fault()
@@ -67,9 +74,7 @@ impl Login {
     /// Records a login that has waited for long as failed. Its timeout comes too late, or after the client has left.
     pub(super) fn record_wait(&self, context: &mut SessionContext<'_>) {
         let session = &self.session;
-        let waited = session
-            .asked()
-            .map_or(Duration::ZERO, |asked| context.time().saturating_sub(asked));
+        let waited = self.waited(context);
         let hangs = waited > HUNG && !session.is_delay_provokable();
         let fault = match &self.stalled {
             Some(stalled) => stalled.reason().fault(),
@@ -89,6 +94,11 @@ impl Login {
         if let Some(fault) = fault {
             self.record_fault(fault, context);
         }
+    }
+
+    fn waited(&self, context: &SessionContext<'_>) -> Duration {
+        let asked = self.session.asked();
+        asked.map_or(Duration::ZERO, |asked| context.time().saturating_sub(asked))
     }
 
     fn attempt(&self) -> Attempt {

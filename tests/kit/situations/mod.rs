@@ -6,7 +6,7 @@ pub mod model;
 
 use homing_api::ring_report::NoAnswer;
 use homing_api::verdict::Answer::{AtRisk, No, Partly};
-use homing_api::verdict::{Answer, BackendUse, Cause, CertificateUse, Standing};
+use homing_api::verdict::{Answer, BackendUse, Cause, CertificateUse, CheckResult, Standing};
 use homing_core::failures::Reason;
 use homing_wire::home::HomeFault;
 use homing_wire::outcomes::UserOutcome::{Failed, FailedUnproven, Served};
@@ -490,7 +490,7 @@ pub static SITUATIONS: &[Situation] = &[
         Cause::LoginsFail,
         AllBackends,
         |stage| {
-            stage.users.per_minute = 0;
+            stage.users.fate = |_| None;
             stage.add_strangers(100_000, |_| Some(FailedUnproven(Fault::BackendError)));
         },
     ),
@@ -501,8 +501,49 @@ pub static SITUATIONS: &[Situation] = &[
     harmless("unknown recipients are deferred", |stage| {
         stage.set_table_users(0);
         stage.users.protocols = &["lmtp"];
-        stage.users.fate = |_| Some(FailedUnproven(Fault::Deferred));
+        stage.users.fate = |visit| {
+            Some(if visit.user < 30 {
+                Served
+            } else {
+                FailedUnproven(Fault::Deferred)
+            })
+        };
     }),
+    fault(
+        "userdb defers all recipients",
+        AtRisk,
+        Cause::DeliveriesDeferred,
+        AllBackends,
+        |stage| {
+            stage.users.protocols = &["lmtp"];
+            stage.users.fate = |_| Some(FailedUnproven(Fault::Deferred));
+        },
+    ),
+    fault(
+        "LMTP check fails while logins work",
+        Partly,
+        Cause::ChecksFail,
+        Backend(1),
+        |stage| {
+            stage.users.protocols = &["imap"];
+            stage.each_proxy(|proxy| {
+                proxy.backends[1].check = CheckResult::Fails {
+                    since: ONSET,
+                    why: "connection refused".to_owned(),
+                    is_full: false,
+                    protocols: vec!["lmtp".to_owned()],
+                    other_logins_pass: true,
+                }
+            });
+        },
+    ),
+    fault(
+        "proxy answers no queries",
+        AtRisk,
+        Cause::ProxySilent,
+        Proxy(1),
+        |stage| stage.unknown.push((1, NoAnswer::Timeout, None)),
+    ),
     fault(
         "dead auth server that rewrites names",
         No,

@@ -115,6 +115,8 @@ impl Stage {
                 since: ONSET,
                 why: "timed out".to_owned(),
                 is_full,
+                protocols: vec!["imap".to_owned()],
+                other_logins_pass: false,
             };
         });
     }
@@ -127,6 +129,7 @@ impl Stage {
                 backend: backend(index),
                 service: CheckedService::Logins,
                 kind: FailureKind::Tls,
+                protocol: Some("imap".to_owned()),
                 since: ONSET,
                 why: "its certificate has expired".to_owned(),
             }));
