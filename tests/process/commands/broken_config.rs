@@ -49,6 +49,9 @@ fn commands_warn_once_and_hash_users_as_the_proxy_does() {
         }
         assert_eq!(by_file(site, "map -u Ann").0, 78);
     }
+    for line in ["reload", "upgrade"] {
+        assert_eq!(by_file(site, line).0, 78, "{line}");
+    }
     fs::write(
         site.config(),
         format!("ssl_server_cert_file = \"/nowhere\"\nuser_map = \"/nowhere\"\n{good}"),

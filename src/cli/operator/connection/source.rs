@@ -125,6 +125,11 @@ impl<'a> Source<'a> {
         self.loaded().map_err(warn).ok()?
     }
 
+    /// Whether the command has read the file, and found errors in it.
+    pub(crate) fn has_found_errors(&self) -> bool {
+        matches!(self.settings.get(), Some(Err(_)))
+    }
+
     /// Connects to the proxy.
     pub(crate) fn connect(&self) -> Result<Client, Failure> {
         if let Some(connected) = self.named_proxy() {

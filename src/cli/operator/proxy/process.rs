@@ -4,7 +4,7 @@ use std::thread;
 use std::time::Duration;
 
 use crate::operator::connection::client::Client;
-use crate::operator::connection::source::AdminOptions;
+use crate::operator::connection::source::{AdminOptions, Source};
 use crate::operator::display::output;
 use crate::operator::failure::{Code, Failure, Outcome};
 use crate::operator::{Done, connect, tier};
@@ -68,18 +68,24 @@ pub(crate) fn reload(common: &AdminOptions) -> Done {
 }
 
 pub(crate) fn upgrade(common: &AdminOptions) -> Done {
-    let mut client = connect(common)?;
+    let source = Source::new(common);
+    let mut client = source.connect()?;
+    let code = match source.has_found_errors() {
+        true => Code::Settings,
+        false => Code::Temporary,
+    };
     let before = tier::call(&mut client, Upgrade {})?;
     // The connection goes to the new process. An older release answers, but does not know the request.
     let after: Option<ProcessStatus> = poll("upgrade", || match client.call(ShowProcess {})? {
         Ok(now) if now.pid != before.pid => Ok(Some(Some(now))),
-        Ok(now) if now.failed_upgrades > before.failed_upgrades => {
-            Err(Failure::temporary(format!(
+        Ok(now) if now.failed_upgrades > before.failed_upgrades => Err(Failure::new(
+            code,
+            format!(
                 "the upgrade has failed, and process {} goes on: {}",
                 now.pid,
                 output::safe(&now.upgrade_failure.unwrap_or_default())
-            )))
-        }
+            ),
+        )),
         Ok(_) => Ok(None),
         Err(_) => Ok(Some(None)),
     })?;
