@@ -15,7 +15,8 @@ use rig::Rig;
 const ON_SECOND_BACKEND: [usize; 3] = [1, 4, 7];
 const STATIC_PASSDB: &str = "args = password=";
 /// An internal error, as with a dead database: Dovecot responds with a temporary failure after some seconds.
-const BROKEN_PASSDB: &str = "args = password=%{undefined}";
+/// The password becomes a comment, since Dovecot logs the faulty value.
+const BROKEN_PASSDB: &str = "args = password=%{undefined}\n  # ";
 
 fn replace_passdb(rig: &Rig, backend: usize, old: &str, new: &str) {
     let dovecot = &rig.tier.backends[backend];
