@@ -69,10 +69,10 @@ const noteWithCommand = (text, command) => element("li", {},
 const conditionOfProxy = (name) => verdict?.proxies.find((condition) => condition.name === name);
 const failsUsers = (condition) => ANSWERS[condition?.answer]?.kind === "bad";
 
-// The state of a backend or proxy. A fault takes the place of a green state, and stands beside any other.
+// The state of a backend or proxy. A fault takes the place of a green state, and stands below any other.
 function statePills(kind, state, condition) {
   const pillOf = (kind, textContent) => element("span", { className: `pill ${kind}`, textContent });
   if (!condition || condition.label === state) return [pillOf(kind, state)];
   const fault = pillOf(ANSWERS[condition.answer].kind, condition.label);
-  return kind === "good" ? [fault] : [pillOf(kind, state), " ", fault];
+  return kind === "good" ? [fault] : [pillOf(kind, state), element("br", {}), fault];
 }
