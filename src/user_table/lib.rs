@@ -9,6 +9,7 @@ pub mod notes;
 pub mod outcomes;
 pub mod permit;
 mod prefetch;
+pub mod proven;
 
 use std::io;
 use std::sync::Arc;
@@ -32,11 +33,12 @@ use homing_core::{BackendSlot, Mono, Refusal, TagId, UserHash, UserKey, Via, Wal
 use homing_os::{clock, known_names};
 use homing_settings::SharedConfig;
 use homing_wire::identity::BackendId;
-use homing_wire::outcomes::{Fault, UserOutcome};
+use homing_wire::outcomes::Fault;
 use notes::Notes;
 use outcomes::Outcomes;
 use permit::Permit;
 use prefetch::prefetch;
+use proven::TableEntry;
 
 /// The user table, and the snapshot that lookups read.
 pub struct UserTable {
@@ -326,15 +328,13 @@ impl UserTable {
         backend.filter(|_| known.next().is_none())
     }
 
-    /// Records that the tier has failed the user with this `hash`. An entry in the table proves that the user exists.
+    /// Records that the tier has failed the user with this `hash`.
     pub fn record_failure(&self, hash: UserHash, attempt: Attempt, fault: Fault, now: Mono) {
         let snapshot = self.snapshot.load();
         let has_entry = |key| self.peek(key, clock::wall(), &snapshot).is_some();
-        let outcome = match snapshot.keys_of(hash).any(has_entry) {
-            true => UserOutcome::Failed(fault),
-            false => UserOutcome::FailedUnproven(fault),
-        };
-        self.outcomes.record(attempt, outcome, now);
+        let is_in_table = snapshot.keys_of(hash).any(has_entry);
+        let entry = TableEntry::new(hash, &snapshot.username_hash, is_in_table);
+        self.outcomes.record_failure(attempt, fault, entry, now);
     }
 
     /// The user is known, and under no tag at this backend.

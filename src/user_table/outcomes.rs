@@ -6,9 +6,11 @@ use crossbeam::utils::CachePadded;
 use homing_core::Mono;
 use homing_core::outcomes::{Attempt, OutcomeLog, Rejections, SampleGate};
 use homing_wire::identity::BackendId;
-use homing_wire::outcomes::{OutcomeRow, StoredOnset, UserOutcome};
+use homing_wire::outcomes::{Fault, OutcomeRow, StoredOnset, UserOutcome};
 use homing_wire::upgrade_state::{RawSection, SectionWriter, Stage, Transfer};
 use parking_lot::Mutex;
+
+use crate::proven::{Proven, TableEntry};
 
 /// Logs are divided by backend, so that their memory does not grow with the number of threads.
 const SHARDS: usize = 61;
@@ -16,6 +18,7 @@ const SHARDS: usize = 61;
 /// What this proxy has lately done for users.
 pub struct Outcomes {
     shards: Box<[CachePadded<Mutex<OutcomeLog>>]>,
+    proven: Mutex<Proven>,
     /// Clients that were turned away before they named a user.
     pub rejections: Mutex<Rejections>,
 }
@@ -24,6 +27,7 @@ impl Default for Outcomes {
     fn default() -> Outcomes {
         Outcomes {
             shards: (0..SHARDS).map(|_| CachePadded::default()).collect(),
+            proven: Mutex::default(),
             rejections: Mutex::default(),
         }
     }
@@ -37,14 +41,32 @@ impl Outcomes {
             .record(attempt, outcome, now)
     }
 
+    /// Records a failure as that of a real user, or of a name that anybody may have invented.
+    pub fn record_failure(&self, attempt: Attempt, fault: Fault, entry: TableEntry, now: Mono) {
+        let outcome = match self.proven.lock().confirm(attempt, fault, entry) {
+            true => UserOutcome::Failed(fault),
+            false => UserOutcome::FailedUnproven(fault),
+        };
+        self.record(attempt, outcome, now);
+    }
+
+    /// The backends and protocols in which [`Outcomes::rows`] has ever shown a success.
+    pub fn proven_services(&self) -> Vec<(BackendId, String)> {
+        self.proven.lock().services.iter().cloned().collect()
+    }
+
     /// The outcomes that count at `now`. Logins wait only while a shard is copied.
+    ///
+    /// The served names and services are remembered as proven, so call this every few seconds.
     pub fn rows(&self, now: Mono) -> Vec<OutcomeRow> {
         let copies = self.shards.iter().map(|shard| {
             let mut log = shard.lock();
             log.forget_idle(now);
             log.clone()
         });
-        copies.flat_map(|log| log.rows(now)).collect()
+        let rows = Vec::from_iter(copies.flat_map(|log| log.rows(now)));
+        rows.iter().for_each(|row| self.proven.lock().learn(row));
+        rows
     }
 
     /// Goes on with the faults that the process before has seen begin.
@@ -72,6 +94,7 @@ impl Transfer for Outcomes {
     fn save(&self, writer: &mut SectionWriter<'_>) {
         let Outcomes {
             shards,
+            proven: _,
             rejections: _,
         } = self;
         for shard in shards {

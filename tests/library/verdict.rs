@@ -125,6 +125,17 @@ fn an_outage_keeps_its_beginning_though_nobody_asks_and_the_next_has_its_own() {
 }
 
 #[test]
+fn an_outage_pages_on_after_its_users_have_expired() {
+    let mut broken = situation("all backends fail logins").stage();
+    broken.is_new = true;
+    broken.users.protocols = &["imap"];
+    let mut model = Model::before(&broken);
+    assert_eq!(model.run(&broken, 60).answer, Answer::No);
+    broken.users.fate = |_| Some(UserOutcome::FailedUnproven(Fault::BackendError));
+    assert_eq!(model.run(&broken, 1000).answer, Answer::No);
+}
+
+#[test]
 fn a_fault_clears_within_a_minute_though_no_user_returns() {
     let broken = situation("two of six users fail").stage();
     let mut model = Model::before(&broken);

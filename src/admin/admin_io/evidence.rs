@@ -40,6 +40,7 @@ pub(super) fn gather(daemon: &DaemonHandles) -> ProxyEvidence {
         is_witness: !serves_mail(&config) && !serves_dovecot,
         has_fencing: facts.ring.fencing.is_some(),
         outcomes: outcomes.rows(clock::mono()),
+        proven_services: outcomes.proven_services(),
         rejections,
         backends: backends(daemon, &config),
         closed_tags: closed_tags(&facts.tags),
@@ -126,6 +127,7 @@ fn check_result(checks: &[&Row], config: &Config) -> CheckResult {
             protocols: protocols.into_iter().map(str::to_owned).collect(),
         },
         None if !checks.is_empty() && checks.iter().all(passes) => CheckResult::Passes,
+        None if checks.iter().any(|row| row.is_failing) => CheckResult::BeginsToFail,
         None => CheckResult::Unknown,
     }
 }

@@ -9,6 +9,8 @@ use homing_wire::identity::BackendId;
 use homing_wire::outcomes::{Fault, OutcomeRow, UserOutcome};
 use homing_wire::words::first_few;
 
+const CHECKS_FAIL: &str = "health checks fail at {}";
+
 /// What one proxy knows of one backend.
 struct View<'a> {
     proxy: &'a str,
@@ -22,6 +24,7 @@ struct View<'a> {
 pub(super) fn symptoms(tier: &TierEvidence) -> Vec<Symptom<'_>> {
     let mut found = Vec::new();
     for views in views(tier).values() {
+        found.extend(first_failed_probes(views));
         found.extend(
             views
                 .iter()
@@ -58,6 +61,23 @@ fn views(tier: &TierEvidence) -> BTreeMap<BackendId, Vec<View<'_>>> {
         }
     }
     views
+}
+
+/// A backend in use is a risk as soon as its last probe has failed at most proxies.
+fn first_failed_probes<'a>(views: &[View<'a>]) -> Option<Symptom<'a>> {
+    let backend = views.first()?.backend;
+    let failing = views
+        .iter()
+        .filter(|view| view.backend.check == CheckResult::BeginsToFail);
+    (backend.usage == BackendUse::InUse && 2 * failing.count() > views.len()).then(|| {
+        Symptom::new(
+            Place::Backend(backend.id),
+            Answer::AtRisk,
+            Cause::ChecksFail,
+            CHECKS_FAIL,
+            HEALTH,
+        )
+    })
 }
 
 /// Whether users were served within `seconds` in each of the `protocols`, or in any if there are none.
@@ -124,7 +144,7 @@ impl<'a> View<'a> {
         } else {
             let template = match self.backend.usage {
                 BackendUse::FailedOver => "health checks have taken {} out of service",
-                BackendUse::InUse | BackendUse::Unused => "health checks fail at {}",
+                BackendUse::InUse | BackendUse::Unused => CHECKS_FAIL,
             };
             Symptom {
                 detail: why.clone(),

@@ -40,8 +40,10 @@ pub enum Standing {
 pub enum CheckResult {
     /// All checks pass.
     Passes,
-    /// There is no check, or its result is changing.
+    /// There is no check, or it has not passed often enough yet.
     Unknown,
+    /// The last probe has failed, but too few have for a failover.
+    BeginsToFail,
     /// A check has failed often enough to count.
     Fails {
         /// When the check began to count as failed, seconds since 1970.
@@ -105,6 +107,8 @@ pub struct ProxyEvidence {
     pub has_fencing: bool,
     /// The recent logins, deliveries and lookups.
     pub outcomes: Vec<OutcomeRow>,
+    /// The backends and protocols in which this process has ever served somebody.
+    pub proven_services: Vec<(BackendId, String)>,
     /// Faults that keep clients from being served before they are counted, each with its duration in seconds.
     pub rejections: Vec<(Fault, u64)>,
     /// All backends of the ring.
@@ -142,18 +146,21 @@ impl ProxyEvidence {
         keep_within(&mut watched.certificates, MAX_ROW_BYTES / 8, &mut room);
         keep_within(&mut watched.tls_failures, MAX_ROW_BYTES / 4, &mut room);
         keep_within(&mut self.backends, MAX_ROW_BYTES / 3, &mut room);
-        self.thin_outcomes();
-        keep_within(&mut self.outcomes, room, &mut room);
-        self
-    }
-
-    /// Puts the rows of backends with failures first, and divides [`SAMPLED_USERS`] among the rows.
-    fn thin_outcomes(&mut self) {
         let failures = self
             .outcomes
             .iter()
             .filter(|row| row.outcome.fault().is_some());
         let troubled = BTreeSet::from_iter(failures.map(|row| row.backend));
+        self.proven_services
+            .sort_by_key(|(backend, _)| !troubled.contains(&Some(*backend)));
+        keep_within(&mut self.proven_services, MAX_ROW_BYTES / 16, &mut room);
+        self.thin_outcomes(&troubled);
+        keep_within(&mut self.outcomes, room, &mut room);
+        self
+    }
+
+    /// Puts the rows of backends with failures first, and divides [`SAMPLED_USERS`] among the rows.
+    fn thin_outcomes(&mut self, troubled: &BTreeSet<Option<BackendId>>) {
         // A cut must not leave a backend's failures without its successes.
         let rank = |row: &OutcomeRow| {
             (

@@ -112,7 +112,8 @@ fn findings(symptoms: &[Symptom<'_>], worst: Answer) -> Vec<Finding> {
             symptom.cause,
             Cause::ProxyWarning | Cause::CertificateInvalid | Cause::CertificateExpires
         );
-        let subject = is_specific.then_some(&symptom.detail);
+        let is_unproven = symptom.answer == Answer::AtRisk && !symptom.failing.is_empty();
+        let subject = (is_specific || is_unproven).then_some(&symptom.detail);
         alike
             .entry((symptom.cause, kind, symptom.template, subject))
             .or_default()

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::document::{Answer, Verdict};
 use super::evidence::TierEvidence;
 use super::symptom::{Place, Symptom};
-use super::unproven::SignsOfLife;
+use super::unproven::{SignsOfLife, is_independent_of_name};
 use homing_mail::routed::RoutedProtocol;
 use homing_wire::identity::BackendId;
 use homing_wire::outcomes::{Fault, HOLD, OutcomeRow, UserOutcome, UserSample};
@@ -17,6 +17,11 @@ const FEWEST_USERS: u64 = 2;
 const THRESHOLDS: [(u64, u64); 2] = [(FEWEST_USERS, 20), (20, 5)];
 /// Nearly nobody is served if this many users fail for each one who is.
 pub(super) const FAILING_PER_SERVED: u64 = 10;
+
+/// Why failures at a port that may be closed on purpose are only a risk.
+const UNUSED_PORT: &str = "this service has not served anybody yet";
+/// Why failures of names that may be invented are only a risk.
+const UNKNOWN_NAMES: &str = "the names are not known to exist";
 
 /// An outcome row, and the proxy that has reported it.
 type Reported<'a> = (&'a str, &'a OutcomeRow);
@@ -43,16 +48,28 @@ pub(super) fn symptoms<'a>(tier: &'a TierEvidence, previous: Option<&Verdict>) -
     let last_served = last_served(tier);
     let signs = SignsOfLife::of(tier);
     let mut found = Vec::new();
+    let mut risks = Vec::new();
     let mut lone_users = BTreeMap::<Fault, Vec<Symptom<'a>>>::new();
     for scope in scopes(tier) {
         for fault in scope.faults() {
             let paths = scope.broken_paths(fault);
             for scope in paths.iter().chain(paths.is_empty().then_some(&scope)) {
-                let tally = scope.tally(fault, &last_served, &signs, tier.now);
-                if tally.is_fault(previous) {
-                    found.push(tally.symptom);
-                } else if tally.active == 1 && !tally.symptom.failing.is_empty() {
-                    lone_users.entry(fault).or_default().push(tally.symptom);
+                let tally = |with_unknown| scope.tally(fault, with_unknown, &last_served, tier.now);
+                let with_unknown =
+                    signs.counts_unknown_names(scope.place, fault, scope.duration(fault));
+                let all = tally(with_unknown);
+                let proven = tally(with_unknown && is_independent_of_name(fault));
+                if signs.is_unused_port(scope.place, scope.protocol, fault) {
+                    risks.extend(all.into_risk(UNUSED_PORT, previous));
+                } else if proven.is_fault(previous) {
+                    found.push(all.symptom);
+                } else {
+                    if all.symptom.failing != proven.symptom.failing {
+                        risks.extend(all.into_risk(UNKNOWN_NAMES, previous));
+                    }
+                    if proven.active == 1 && !proven.symptom.failing.is_empty() {
+                        lone_users.entry(fault).or_default().push(proven.symptom);
+                    }
                 }
             }
         }
@@ -63,6 +80,7 @@ pub(super) fn symptoms<'a>(tier: &'a TierEvidence, previous: Option<&Verdict>) -
             found.extend(symptoms);
         }
     }
+    found.extend(risks);
     found
 }
 
@@ -207,17 +225,15 @@ impl<'a> Scope<'a> {
     fn tally(
         &self,
         fault: Fault,
+        with_unknown_names: bool,
         last_served: &LastServed<'a>,
-        signs: &SignsOfLife<'a>,
         now: u64,
     ) -> Tally<'a> {
         let users = |outcome| users_with(outcome, self.rows.iter().copied());
         let served = users(UserOutcome::Served);
         let mut failed = users(UserOutcome::Failed(fault));
         let duration = self.duration(fault);
-        let unproven = signs.worst_answer(self.place, fault, duration);
-        let worst = unproven.filter(|_| failed.is_empty()).unwrap_or(Answer::No);
-        if unproven.is_some() {
+        if with_unknown_names {
             failed = UserSample::union([&failed, &users(UserOutcome::FailedUnproven(fault))]);
         }
         let period = UserSample::union([&failed, &served]).period();
@@ -242,24 +258,29 @@ impl<'a> Scope<'a> {
             symptom: Symptom {
                 protocol: Some(self.protocol),
                 failing,
-                ..Symptom::of_fault(
-                    self.place,
-                    answer.min(worst),
-                    fault,
-                    now.saturating_sub(duration),
-                )
+                ..Symptom::of_fault(self.place, answer, fault, now.saturating_sub(duration))
             },
         }
     }
 }
 
-impl Tally<'_> {
+impl<'a> Tally<'a> {
+    /// The symptom as one that pages nobody, with the `reason`. `None`: too few users fail.
+    fn into_risk(mut self, reason: &str, previous: Option<&Verdict>) -> Option<Symptom<'a>> {
+        self.symptom.answer = Answer::AtRisk;
+        reason.clone_into(&mut self.symptom.detail);
+        self.is_fault(previous).then_some(self.symptom)
+    }
+
     fn is_fault(&self, previous: Option<&Verdict>) -> bool {
         let failing = self.symptom.failing.count();
         let earlier = previous.and_then(|verdict| {
             verdict.finding(self.symptom.cause, self.symptom.place.culprit().as_ref())
         });
-        let weight = if earlier.is_some() { 2 } else { 1 };
+        // A risk does not lower the threshold of a page.
+        let goes_on = earlier
+            .is_some_and(|earlier| earlier.answer >= self.symptom.answer.min(Answer::Partly));
+        let weight = if goes_on { 2 } else { 1 };
         failing >= FEWEST_USERS && reaches_threshold(weight * failing, self.active)
     }
 }

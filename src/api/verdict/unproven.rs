@@ -1,20 +1,16 @@
-//! The rules for failures of names that the user table does not know.
+//! The rules for failures that a stranger can cause: with invented names, or at a port that a backend does not serve.
 //!
-//! A stranger can invent such names, and a passdb may respond to an odd one with a temporary failure. But after a
-//! restart, or in a long outage, the table knows nobody. So these names count only where nobody logs in.
+//! Both may also be an outage that began before the proxies did, so they are reported as a risk.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::document::Answer;
-use super::evidence::TierEvidence;
+use super::evidence::{CheckResult, TierEvidence};
 use super::outcomes::is_delivery;
 use super::symptom::Place;
 use homing_wire::outcomes::{Fault, HOLD, UserOutcome};
 
 /// A login within this many seconds, in any protocol, refutes the failures of unknown names.
 const PAUSE: u64 = 2 * HOLD;
-/// Among this many users somebody logs in within [`PAUSE`], unless there is an outage.
-const STEADY_USERS: u64 = 500;
 
 /// What shows that a backend or proxy works.
 #[derive(Default)]
@@ -23,8 +19,8 @@ pub(super) struct SignsOfLife<'a> {
     last_login: BTreeMap<Place<'a>, u64>,
     /// The backends that have saved a message within [`PAUSE`].
     delivering: BTreeSet<Place<'a>>,
-    /// The users in the user table: those of a backend, or all for a proxy.
-    users: BTreeMap<Place<'a>, u64>,
+    /// The protocols that have ever served somebody, for each backend that has one or passes its checks.
+    protocols: BTreeMap<Place<'a>, BTreeSet<&'a str>>,
 }
 
 impl<'a> SignsOfLife<'a> {
@@ -55,43 +51,47 @@ impl<'a> SignsOfLife<'a> {
                 *lowest = age.min(*lowest);
             }
         }
-        for (proxy, evidence) in tier.members() {
-            let backends = evidence.backends.iter();
-            let all = backends
-                .clone()
-                .map(|backend| backend.users)
-                .fold(0, u64::saturating_add);
-            signs.users.insert(Place::Proxy(proxy), all);
-            signs
-                .users
-                .extend(backends.map(|backend| (Place::Backend(backend.id), backend.users)));
+        for (_, evidence) in &tier.proxies {
+            for (backend, protocol) in &evidence.proven_services {
+                let protocols = signs.protocols.entry(Place::Backend(*backend)).or_default();
+                protocols.insert(protocol);
+            }
+            for backend in &evidence.backends {
+                if backend.check == CheckResult::Passes {
+                    signs
+                        .protocols
+                        .entry(Place::Backend(backend.id))
+                        .or_default();
+                }
+            }
         }
         signs
     }
 
-    /// The worst answer that unknown names alone can cause by a fault of this `duration`. `None`: they do not count.
-    pub fn worst_answer(&self, place: Place<'a>, fault: Fault, duration: u64) -> Option<Answer> {
-        let has_login_within = |seconds| {
-            self.last_login
+    /// Whether the `fault` may only mean that a working backend does not offer the `protocol`.
+    pub fn is_unused_port(&self, place: Place<'a>, protocol: &str, fault: Fault) -> bool {
+        matches!(fault, Fault::BackendUnreachable | Fault::BackendTls)
+            && self
+                .protocols
                 .get(&place)
-                .is_some_and(|age| *age < seconds)
-        };
-        let may_be_quiet = self
-            .users
-            .get(&place)
-            .is_some_and(|users| (1..STEADY_USERS).contains(users));
+                .is_some_and(|served| !served.contains(protocol))
+    }
+
+    /// Whether unknown names with a fault of this `duration` may be real users, since nobody else is served.
+    pub fn counts_unknown_names(&self, place: Place<'a>, fault: Fault, duration: u64) -> bool {
+        let last_login = self.last_login.get(&place);
         match fault {
             // Invented names fill queues and limits.
-            Fault::Slow | Fault::Limit => None,
+            Fault::Slow | Fault::Limit => false,
             // A backend whose userdb is down defers at RCPT, before a recipient is entered into the table.
-            Fault::Deferred => (!self.delivering.contains(&place)).then_some(Answer::AtRisk),
-            // No name can cause these.
-            Fault::BackendTls | Fault::Fenced => {
-                (!has_login_within(duration)).then_some(Answer::No)
-            }
-            _ if has_login_within(PAUSE) => None,
-            _ if may_be_quiet => Some(Answer::AtRisk),
-            _ => Some(Answer::No),
+            Fault::Deferred => !self.delivering.contains(&place),
+            _ if is_independent_of_name(fault) => last_login.is_none_or(|age| *age >= duration),
+            _ => last_login.is_none_or(|age| *age >= PAUSE),
         }
     }
+}
+
+/// Whether no name can cause the `fault`. An odd one can make a passdb fail or hang, and its backend with it.
+pub(super) fn is_independent_of_name(fault: Fault) -> bool {
+    matches!(fault, Fault::BackendTls | Fault::Fenced)
 }

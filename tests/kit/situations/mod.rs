@@ -494,11 +494,136 @@ pub static SITUATIONS: &[Situation] = &[
             stage.add_strangers(100_000, |_| Some(FailedUnproven(Fault::BackendError)));
         },
     ),
+    fault(
+        "invented names, and the user table is empty",
+        AtRisk,
+        Cause::LoginsFail,
+        AllBackends,
+        |stage| {
+            stage.set_table_users(0);
+            stage.users.fate = |_| None;
+            stage.add_strangers(100_000, |_| Some(FailedUnproven(Fault::BackendError)));
+        },
+    ),
+    fault(
+        "invented names upset the auth service of a large site",
+        AtRisk,
+        Cause::AuthFails,
+        AllProxies,
+        |stage| {
+            stage.set_table_users(1000);
+            stage.users.fate = |_| None;
+            stage.add_strangers(100_000, |_| Some(FailedUnproven(Fault::Auth)));
+        },
+    ),
+    fault(
+        "invented names and one broken mailbox",
+        AtRisk,
+        Cause::LoginsFail,
+        AllBackends,
+        |stage| {
+            stage.users.fate = |visit| (visit.user == 1).then_some(Failed(Fault::BackendError));
+            stage.add_strangers(100_000, |_| Some(FailedUnproven(Fault::BackendError)));
+        },
+    ),
+    fault(
+        "invented names, hashed by domain",
+        AtRisk,
+        Cause::LoginsFail,
+        AllBackends,
+        |stage| {
+            stage.username_hash = "%Ld";
+            stage.users.fate = |_| None;
+            stage.add_strangers(100_000, |_| Some(Failed(Fault::BackendError)));
+        },
+    ),
+    fault(
+        "all logins fail, hashed by domain",
+        No,
+        Cause::LoginsFail,
+        AllBackends,
+        |stage| {
+            stage.username_hash = "%Ld";
+            stage.users.fate = |_| Some(Failed(Fault::BackendError));
+        },
+    ),
+    fault(
+        "all logins have failed since the start",
+        AtRisk,
+        Cause::LoginsFail,
+        AllBackends,
+        |stage| {
+            stage.is_new = true;
+            stage.users.fate = |_| Some(FailedUnproven(Fault::BackendError));
+        },
+    ),
+    fault(
+        "all recipients were deferred since the start",
+        AtRisk,
+        Cause::DeliveriesDeferred,
+        AllBackends,
+        |stage| {
+            stage.is_new = true;
+            stage.users.protocols = &["lmtp"];
+            stage.users.fate = |_| Some(FailedUnproven(Fault::Deferred));
+        },
+    ),
+    fault(
+        "invented names at a port that was never open",
+        AtRisk,
+        Cause::BackendUnreachable,
+        Backend(1),
+        |stage| {
+            stage.users.protocols = &["pop3"];
+            stage.users.fate = |_| None;
+            stage.set_table_users(0);
+            stage.add_strangers(600, |visit| {
+                (visit.backend == 1).then_some(FailedUnproven(Fault::BackendUnreachable))
+            });
+        },
+    ),
+    fault(
+        "real names at a port that was never open",
+        AtRisk,
+        Cause::BackendUnreachable,
+        Backend(1),
+        |stage| {
+            stage.users.protocols = &["pop3"];
+            stage.add_strangers(600, |visit| {
+                (visit.backend == 1).then_some(Failed(Fault::BackendUnreachable))
+            });
+        },
+    ),
+    fault(
+        "backend without checks has never worked",
+        Partly,
+        Cause::BackendUnreachable,
+        Backend(1),
+        |stage| {
+            stage.is_new = true;
+            stage.each_proxy(|proxy| proxy.backends[1].check = CheckResult::Unknown);
+            stage.users.fate = |visit| fails_if(visit.backend == 1, Fault::BackendUnreachable);
+        },
+    ),
+    fault(
+        "first probes fail at all proxies",
+        AtRisk,
+        Cause::ChecksFail,
+        Backend(1),
+        |stage| {
+            stage.users.fate = |_| None;
+            stage.each_proxy(|proxy| proxy.backends[1].check = CheckResult::BeginsToFail);
+        },
+    ),
+    harmless("one probe fails at one proxy", |stage| {
+        stage.proxies[0].backends[1].check = CheckResult::BeginsToFail;
+    }),
     harmless("invented names in an idle protocol", |stage| {
         stage.users.protocols = &["pop3"];
         stage.add_strangers(100_000, |_| Some(FailedUnproven(Fault::BackendUnreachable)));
     }),
     harmless("unknown recipients are deferred", |stage| {
+        stage.is_new = true;
         stage.set_table_users(0);
         stage.users.protocols = &["lmtp"];
         stage.users.fate = |visit| {
@@ -511,7 +636,7 @@ pub static SITUATIONS: &[Situation] = &[
     }),
     fault(
         "userdb defers all recipients",
-        AtRisk,
+        Partly,
         Cause::DeliveriesDeferred,
         AllBackends,
         |stage| {
@@ -545,7 +670,7 @@ pub static SITUATIONS: &[Situation] = &[
         |stage| stage.unknown.push((1, NoAnswer::Timeout, None)),
     ),
     fault(
-        "dead auth server that rewrites names",
+        "dead auth server, and the users have expired",
         No,
         Cause::AuthFails,
         AllProxies,

@@ -6,7 +6,10 @@ use homing_api::verdict::{
     ProxyEvidence, TierEvidence, TlsCheckFailure, UnknownProxy, Verdict, WatchedCertificate, judge,
 };
 use homing_core::Mono;
-use homing_core::outcomes::{Attempt, OutcomeLog};
+use homing_core::outcomes::Attempt;
+use homing_core::user_hash::Template;
+use homing_user_table::outcomes::Outcomes;
+use homing_user_table::proven::TableEntry;
 use homing_wire::identity::BackendId;
 use homing_wire::outcomes::{UserOutcome, sample_hash};
 
@@ -38,7 +41,7 @@ pub struct Crowd {
     pub users: usize,
     pub per_minute: usize,
     pub protocols: &'static [&'static str],
-    /// What the proxy records. `None`: nothing.
+    /// What the proxy records. `Failed` stands for a name whose hash is in the user table. `None`: nothing.
     pub fate: fn(Visit) -> Option<UserOutcome>,
 }
 
@@ -50,6 +53,9 @@ pub struct Stage {
     pub unknown: Vec<(usize, NoAnswer, Option<u64>)>,
     pub users: Crowd,
     pub strangers: Option<Crowd>,
+    /// The proxies start at [`ONSET`], and so have served nobody.
+    pub is_new: bool,
+    pub username_hash: &'static str,
 }
 
 impl Stage {
@@ -75,6 +81,8 @@ impl Stage {
                 fate: |_| Some(UserOutcome::Served),
             },
             strangers: None,
+            is_new: false,
+            username_hash: "%Lu",
         }
     }
 
@@ -163,7 +171,7 @@ impl Stage {
 /// The clock, the proxies' logs and the last verdict.
 pub struct Model {
     now: u64,
-    logs: [OutcomeLog; 3],
+    logs: [Outcomes; 3],
     previous: Option<Verdict>,
 }
 
@@ -175,7 +183,13 @@ impl Model {
             logs: Default::default(),
             previous: None,
         };
-        model.run(&stage.repaired(), 60);
+        if stage.is_new {
+            model.now = ONSET;
+        } else {
+            for _ in 0..3 {
+                model.run(&stage.repaired(), 20);
+            }
+        }
         model
     }
 
@@ -184,7 +198,7 @@ impl Model {
         for _ in 0..seconds {
             self.now += 1;
             for crowd in stage.strangers.iter().chain([&stage.users]) {
-                self.serve(crowd, stage.proxies.len());
+                self.serve(crowd, stage);
             }
         }
         let verdict = judge(&self.evidence(stage), self.previous.as_ref());
@@ -193,7 +207,13 @@ impl Model {
             .clone()
     }
 
-    fn serve(&mut self, crowd: &Crowd, proxies: usize) {
+    fn serve(&self, crowd: &Crowd, stage: &Stage) {
+        let proxies = stage.proxies.len();
+        let template = Template::parse(stage.username_hash, &|_| None).unwrap();
+        let domain = template.hash(b"@example.org", &mut Vec::new());
+        let found = TableEntry::new(domain, &template, true);
+        let missing = TableEntry::new(domain, &template, false);
+        let now = Mono(self.now * Mono::SECOND);
         let visits_until = |second: u64| second as usize * crowd.per_minute / 60;
         for number in visits_until(self.now)..visits_until(self.now + 1) {
             let user = number % crowd.users;
@@ -210,8 +230,18 @@ impl Model {
                     backend: (protocol != "lookup").then(|| backend(visit.backend)),
                     protocol,
                 };
-                if let Some(outcome) = (crowd.fate)(visit) {
-                    self.logs[visit.proxy].record(attempt, outcome, Mono(self.now * Mono::SECOND));
+                let log = &self.logs[visit.proxy];
+                match (crowd.fate)(visit) {
+                    Some(UserOutcome::Served) => {
+                        log.record(attempt, UserOutcome::Served, now);
+                    }
+                    Some(UserOutcome::Failed(fault)) => {
+                        log.record_failure(attempt, fault, found, now)
+                    }
+                    Some(UserOutcome::FailedUnproven(fault)) => {
+                        log.record_failure(attempt, fault, missing, now)
+                    }
+                    None => {}
                 }
             }
         }
@@ -232,6 +262,7 @@ impl Model {
             }
             let evidence = ProxyEvidence {
                 outcomes: self.logs[index].rows(Mono(self.now * Mono::SECOND)),
+                proven_services: self.logs[index].proven_services(),
                 ..state.clone()
             };
             tier.proxies.push((proxy, evidence.fit(self.now)));

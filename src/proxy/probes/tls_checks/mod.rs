@@ -24,6 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crossbeam::channel::{Receiver, RecvTimeoutError, TryRecvError};
+use homing_core::Mono;
 use homing_dial::backend::{Dialer, SourceAddresses, inquire_all};
 use homing_os::clock;
 use homing_os::sandbox::{self, Files};
@@ -56,6 +57,8 @@ pub(super) struct TlsChecks {
     proxy: Arc<MailProxy>,
     records: BTreeMap<Service, Record>,
     schedule: Schedule,
+    /// When the outcomes were last read.
+    outcomes_read: Mono,
     auth_socket: AuthSocket,
     user_table: Arc<UserTable>,
 }
@@ -72,6 +75,7 @@ impl TlsChecks {
             proxy,
             records: BTreeMap::new(),
             schedule: Schedule::default(),
+            outcomes_read: Mono(0),
             auth_socket: AuthSocket::default(),
             user_table: Arc::clone(user_table),
         }
@@ -109,9 +113,12 @@ impl TlsChecks {
         let services = planner.services();
         self.records.retain(|service, _| services.contains(service));
         let now = clock::mono();
-        let served = match self.records.is_empty() {
-            true => Served::new(),
-            false => just_served(self.user_table.outcomes.rows(now)),
+        // Reading also proves names and services for the verdict, so it goes on without TLS.
+        let served = if self.records.is_empty() && now.since(self.outcomes_read) < schedule::ROUND {
+            Served::new()
+        } else {
+            self.outcomes_read = now;
+            just_served(self.user_table.outcomes.rows(now))
         };
         let scheduled = self
             .schedule
