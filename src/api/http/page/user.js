@@ -44,7 +44,9 @@ function placeOf(place) {
     ["expires", when(place.expires)],
     ["tag", place.tag || "none"],
     // That count is of this proxy alone, and the list above is of all.
-    ...place.extra.filter(([name]) => name !== "failed logins"),
+    ...place.extra.filter(([name]) => name !== "failed logins")
+      // The API keeps the word that scripts know.
+      .map(([name, value]) => [name, name === "decided by" ? value.replace(/\bdirector$/, "proxy") : value]),
   ];
   if (place.attack) {
     const { since, guesses, client } = place.attack;
