@@ -50,8 +50,15 @@ pub fn suggestion(name: &str) -> String {
     }
     let known = Vec::from_iter(known.iter().map(String::as_str));
     let name = name.to_ascii_lowercase();
-    let similar = misspelt(&name, &known)
+    let candidates = misspelt(&name, &known)
         .map_or_else(|| sharing_most_words(&name, &known), |meant| vec![meant]);
+    let mut similar = Vec::new();
+    for candidate in candidates {
+        let current = table::find(candidate).map_or(candidate, |spec| spec.preferred_name);
+        if !similar.contains(&current) {
+            similar.push(current);
+        }
+    }
     match similar.is_empty() {
         true => "a setting that `homing config explain` lists".to_owned(),
         false => format!("did you mean {}?", similar.join(" or ")),

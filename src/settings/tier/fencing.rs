@@ -3,6 +3,7 @@
 use homing_wire::ring::{MAX_ROLL_PROXIES, MAX_VOTERS};
 use homing_wire::words::counted;
 
+use super::servers;
 use crate::listening::listener_kind::Clients;
 use crate::loading::problem::Problems;
 use crate::{Config, key};
@@ -21,11 +22,13 @@ pub(crate) fn check(s: &Config, at: Option<usize>, has_dovecot: bool, problems: 
         true => MAX_VOTERS,
         false => MAX_ROLL_PROXIES,
     };
+    // The list stays empty if it or a listener has an error, which is reported already.
+    let is_unresolved = proxies == 0 && problems.errors.iter().any(servers::leaves_proxies_unknown);
     // Two proxies are a step in the replacement of one of three, so a start must accept them.
     if proxies == 2 {
         let what = "director_servers has 2 members: if one is down, the other is fenced; add a third one or a witness";
         problems.warning(at, KEY, what);
-    } else if !(3..=most).contains(&proxies) {
+    } else if !is_unresolved && !(3..=most).contains(&proxies) {
         let what = format!(
             "director_servers has {proxies}",
             proxies = counted(proxies, "member")

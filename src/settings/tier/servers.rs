@@ -47,10 +47,9 @@ pub(crate) fn proxies(
     network: &dyn Network,
     problems: &mut Problems<'_>,
 ) -> (Vec<SocketAddr>, Option<SocketAddr>) {
-    let faulty = |p: &Problem| p.key == PROXIES || p.key.starts_with("listener");
     let Some(first) = items
         .first()
-        .filter(|_| !problems.errors.iter().any(faulty))
+        .filter(|_| !problems.errors.iter().any(leaves_proxies_unknown))
     else {
         return (Vec::new(), None);
     };
@@ -68,6 +67,11 @@ pub(crate) fn proxies(
         refuse_second_selves(&entries, me, ring, network, problems);
     }
     (entries.iter().map(|e| e.address).collect(), me)
+}
+
+/// Whether the error is in the list of proxies, or in a listener, which may be the one that gives the ring's port.
+pub(super) fn leaves_proxies_unknown(error: &Problem) -> bool {
+    error.key == PROXIES || error.key.starts_with("listener")
 }
 
 /// Reports a list of proxies without a ring listener.

@@ -250,6 +250,7 @@ fn names_of_other_programs_lead_to_ours() {
         ("upstream = 'a'", "backends"),
         ("server = 'a'", "backends"),
         ("backend = 'a'", "backends"),
+        ("director_mail_server = 'a'", "did you mean backends?"),
         ("proxys = 'a'", "did you mean proxies?"),
     ] {
         let text = format!("backends = '::1'\n{line}\n");

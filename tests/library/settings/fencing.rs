@@ -23,6 +23,16 @@ fn one_director_is_too_few() {
 }
 
 #[test]
+fn a_broken_listener_is_not_blamed_on_the_number_of_proxies() {
+    let found = errors(&file(
+        "10.1.0.2 10.1.0.3 10.1.0.4",
+        "[[listener]]\ntype = 'admn'\npath = '/a'",
+    ));
+    assert!(found.len() == 1 && found[0].contains("admn"), "{found:?}");
+    assert!(errors(&file("", ""))[0].contains("has 0 members"));
+}
+
+#[test]
 fn two_directors_load_with_a_warning() {
     let text = file("10.1.0.2 10.1.0.3", "");
     let loaded = parse(Path::new("t.toml"), &text, &Lab, &Sockets::FromSettings).unwrap();
