@@ -110,23 +110,28 @@ mod interop {
             "{screen}"
         );
         assert!(on_terminal(site, "", "user show ann --wide").contains("hash:"));
+        let backend = tier.answer(0, &["backend", "show", &tier.backend(0)]);
+        assert!(!backend.contains("failure:"), "{backend}");
     }
 
     #[test]
     fn top_ends_on_q_and_restores_the_terminal() {
         let tier = Tier::builder().proxies(1).imap_backends(1).start();
         let socket = tier.proxies[0].site.path("admin");
-        let line = format!(
-            "stty cols 100 rows 30; modes=$(stty -g); {PROGRAM} top -a {} && [ $modes = $(stty -g) ]",
-            socket.display()
-        );
-        let mut terminal = Command::new("script")
-            .args(["-qec", &line, "/dev/null"])
-            .stdin(Stdio::piped())
-            .stdout(Stdio::null())
-            .spawn()
-            .unwrap();
-        terminal.stdin.as_mut().unwrap().write_all(b"q").unwrap();
-        assert!(wait_end(&mut terminal).success());
+        // In a PID namespace of its own the command cannot see its process group.
+        for wrapper in ["", "unshare --pid --kill-child"] {
+            let line = format!(
+                "stty cols 100 rows 30; modes=$(stty -g); {wrapper} {PROGRAM} top -a {} && [ $modes = $(stty -g) ]",
+                socket.display()
+            );
+            let mut terminal = Command::new("script")
+                .args(["-qec", &line, "/dev/null"])
+                .stdin(Stdio::piped())
+                .stdout(Stdio::null())
+                .spawn()
+                .unwrap();
+            terminal.stdin.as_mut().unwrap().write_all(b"q").unwrap();
+            assert!(wait_end(&mut terminal).success(), "{line}");
+        }
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{SigSet, SigmaskHow, Signal};
 use nix::sys::signalfd::SignalFd;
-use rustix::process::getpgrp;
+use nix::unistd::getpgrp;
 use rustix::termios::{
     LocalModes, OptionalActions, SpecialCodeIndex, tcgetattr, tcgetpgrp, tcsetattr,
 };
@@ -39,7 +39,9 @@ pub(crate) fn pause(time: Duration) -> ControlFlow<()> {
 /// As [`pause`], and also breaks when the operator types `q`.
 pub(crate) fn pause_unless_quit(time: Duration) -> ControlFlow<()> {
     // The kernel stops a job in the background that touches the terminal.
-    if tcgetpgrp(io::stdin()) != Ok(getpgrp()) {
+    // A process group that began outside the PID namespace has the id 0, which only nix's `getpgrp` accepts.
+    let foreground = tcgetpgrp(io::stdin());
+    if foreground.is_ok_and(|group| group.as_raw_nonzero().get() != getpgrp().as_raw()) {
         return pause(time);
     }
     read_keys(time).unwrap_or_else(|_| pause(time))

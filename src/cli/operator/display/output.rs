@@ -51,13 +51,23 @@ pub(crate) fn terminal() -> Option<usize> {
 }
 
 /// A paragraph in lines that fit a terminal, all but the first behind `indent` blanks; as it is where there is none.
+/// The command behind `Next:` begins a line rather than being split, so that it can be copied.
 pub(crate) fn folded(text: &str, indent: usize, room: Option<usize>) -> String {
     let Some(room) = room else {
         return text.to_owned();
     };
     let mut folded = String::new();
     let mut at = indent;
-    for word in text.split([' ', '\n']).filter(|word| !word.is_empty()) {
+    let (before, rest) = text.split_at(text.rfind("Next: ").unwrap_or(text.len()));
+    let end = rest.find(" (").unwrap_or(rest.len());
+    let fits = indent + rest[..end].width() <= room;
+    let (command, after) = rest.split_at(if fits { end } else { 0 });
+    let blanks = [' ', '\n'];
+    let words = before
+        .split(blanks)
+        .chain([command])
+        .chain(after.split(blanks));
+    for word in words.filter(|word| !word.is_empty()) {
         if at > indent && at + 1 + word.width() > room {
             folded.push('\n');
             folded.push_str(&" ".repeat(indent));
@@ -159,6 +169,10 @@ mod tests {
     fn paragraphs_fit_a_terminal() {
         let text = "it stays until it\nexpires, or is flushed";
         assert_eq!(folded(text, 2, None), text);
+        assert_eq!(
+            folded("No. Next: homing proxy list", 2, Some(26)),
+            "No.\n  Next: homing proxy list"
+        );
         assert_eq!(
             folded(text, 2, Some(12)),
             "it stays\n  until it\n  expires,\n  or is\n  flushed"

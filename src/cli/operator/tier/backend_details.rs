@@ -13,6 +13,7 @@ use homing_api::command_line::command_line;
 use homing_api::ring_report::{RingDelivery, RingFailure};
 use homing_api::tier::ShowTier;
 use homing_api::verdict::Finding;
+use homing_core::failures::Reason;
 use homing_wire::admin::{Command, FailureRow, HealthRow};
 use homing_wire::audit::LoggedCommand;
 
@@ -69,6 +70,7 @@ pub(crate) fn show(args: &BackendArgs) -> Done {
                     .failures
                     .iter()
                     .filter(|failure| failure.row.backend == Some(row.id))
+                    .filter(|failure| !is_caused_by_client(&failure.row))
                     .take(FAILURES_SHOWN)
                     .collect(),
             }),
@@ -136,6 +138,18 @@ impl BackendDetails<'_> {
         let traffic = protocol_table(std::slice::from_ref(self.row)).wide(is_wide);
         format!("{}\n{}", output::aligned(facts, room), traffic.render(room))
     }
+}
+
+/// Wrong passwords and the like say nothing of the backend, and would crowd out its own errors.
+fn is_caused_by_client(failure: &FailureRow) -> bool {
+    [
+        Reason::Credentials,
+        Reason::ClientNoTls,
+        Reason::ClientLeft,
+        Reason::ClientRequest,
+    ]
+    .iter()
+    .any(|reason| reason.word() == failure.reason)
 }
 
 fn failure_text(failure: &FailureRow) -> String {

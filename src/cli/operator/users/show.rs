@@ -4,6 +4,7 @@ use super::why;
 use crate::operator::Done;
 use crate::operator::connection::source::Source;
 use crate::operator::display::output::{self, Table, safe};
+use crate::operator::display::table::smtp_code_position;
 use crate::operator::failure::Failure;
 use crate::operator::proxy::mail;
 use crate::operator::tier::TierOptions;
@@ -79,7 +80,10 @@ fn delivery_table(deliveries: &[RingDelivery]) -> Table {
         table.row([
             output::time(row.at),
             output::cell(row.backend.map(|id| id.to_string())),
-            row.result.clone(),
+            match is_for_people() && is_deferral(&row.result, &row.detail) {
+                true => "deferred".to_owned(),
+                false => row.result.clone(),
+            },
             proxy.clone(),
             ip_text(row.client),
             row.user.clone(),
@@ -87,4 +91,23 @@ fn delivery_table(deliveries: &[RingDelivery]) -> Table {
         ]);
     }
     table
+}
+
+/// Whether the backend has answered 4xx. The released result `refused` covers both 4xx and 5xx.
+fn is_deferral(result: &str, detail: &str) -> bool {
+    result == "refused"
+        && smtp_code_position(detail).is_some_and(|start| detail[start..].starts_with('4'))
+}
+
+#[test]
+fn only_a_temporary_rejection_is_a_deferral() {
+    assert!(is_deferral(
+        "refused",
+        "Failed to send message: 451 4.2.0 Internal error"
+    ));
+    assert!(!is_deferral(
+        "refused",
+        "Failed to send message: 552 5.2.2 Over 450 MB"
+    ));
+    assert!(!is_deferral("in_doubt", "451 4.4.2 Connection lost"));
 }

@@ -348,7 +348,7 @@ fn add_cell(cell: &str, width: usize, kind: Kind, line: &mut String) {
 }
 
 /// The byte offset of the first word that is an SMTP reply code.
-fn smtp_code_position(text: &str) -> Option<usize> {
+pub(crate) fn smtp_code_position(text: &str) -> Option<usize> {
     let bytes = text.as_bytes();
     (0..bytes.len()).find(|&start| {
         matches!(bytes[..start], [] | [.., b' ' | b'"'])
