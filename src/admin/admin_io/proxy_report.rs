@@ -93,7 +93,7 @@ fn state_word(facts: &Facts, connections: usize) -> &'static str {
     match connections {
         0 if facts.has_left => "drained",
         _ if facts.has_left => "draining",
-        _ if !facts.ring.handshaked => "starting",
+        _ if !facts.ring.handshaked => ProxyState::STARTING,
         _ if facts.ring.is_fenced() => "fenced",
         _ => ProxyState::SERVING,
     }

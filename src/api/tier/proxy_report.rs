@@ -40,6 +40,8 @@ pub struct ProxyState {
 impl ProxyState {
     /// The `state` of a proxy that accepts clients.
     pub const SERVING: &'static str = "serving";
+    /// The state of a proxy that has not joined its ring, or has lost it.
+    pub const STARTING: &'static str = "starting";
 }
 
 /// A certificate of a proxy.

@@ -68,6 +68,7 @@ mod interop {
     use crate::process::commands::grouped::interop::on_terminal;
     use homing_kit::standalone::client::Client;
     use homing_kit::standalone::homing::{PROGRAM, wait_end};
+    use homing_kit::standalone::wait_until;
 
     #[test]
     fn each_change_prints_a_line_on_a_terminal() {
@@ -112,6 +113,11 @@ mod interop {
         assert!(on_terminal(site, "", "user show ann --wide").contains("hash:"));
         let backend = tier.answer(0, &["backend", "show", &tier.backend(0)]);
         assert!(!backend.contains("failure:"), "{backend}");
+
+        tier.answer(0, &["backend", "disable", &tier.backend(0)]);
+        wait_until("user show names the outage", || {
+            on_terminal(site, "", "user show ben").contains("log in? No")
+        });
     }
 
     #[test]

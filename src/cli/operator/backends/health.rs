@@ -72,12 +72,29 @@ fn show(common: &AdminOptions, rows: &[HealthRow]) -> Result<(), Failure> {
     if rows.is_empty() && !common.json {
         eprintln!("homing: no backend is checked: no [[health_check]] applies to any");
     }
-    output::list(common.json, rows, || table(rows).wide(common.wide))?;
-    if !common.json {
-        let lines: BTreeSet<String> = rows.iter().filter_map(by_hand).collect();
-        lines.iter().for_each(|line| eprintln!("{line}"));
+    if common.json {
+        return output::json(rows);
     }
+    let room = output::terminal();
+    let text = table(rows).wide(common.wide).render(room);
+    output::print(&text)?;
+    if room.is_some() {
+        output::print(&output::aligned(truncated_cells(rows, &text), room))?;
+    }
+    let lines: BTreeSet<String> = rows.iter().filter_map(by_hand).collect();
+    lines.iter().for_each(|line| eprintln!("{line}"));
     Ok(())
+}
+
+/// The decisions and errors of failing checks for which the `rendered` table had no room, each once, with its title.
+fn truncated_cells(rows: &[HealthRow], rendered: &str) -> Vec<(&'static str, String)> {
+    let mut cells = BTreeSet::new();
+    for row in rows.iter().filter(|row| row.state != "up") {
+        cells.insert(("decision", row.reason.clone()));
+        cells.extend(row.error.clone().map(|error| ("last error", error)));
+    }
+    cells.retain(|(_, cell)| !rendered.contains(cell.as_str()));
+    Vec::from_iter(cells)
 }
 
 /// Who has taken a backend up or down by hand. It stands below the table: a name and its place are long.

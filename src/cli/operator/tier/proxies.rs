@@ -99,7 +99,13 @@ pub(super) fn table(tier: &TierReport, verdict: Option<&Verdict>) -> Table {
         let condition = verdict.and_then(|verdict| verdict.proxy(&proxy.proxy));
         let start = [
             proxy.proxy.clone(),
-            verdict::state_cell(&state.state, ProxyState::SERVING, condition),
+            // A proxy that has lost all others reports that it is starting, also when it is fenced.
+            match state.state.as_str() {
+                ProxyState::STARTING => {
+                    verdict::state_cell(&state.state, ProxyState::STARTING, condition)
+                }
+                word => verdict::state_cell(word, ProxyState::SERVING, condition),
+            },
         ];
         table.row(
             start

@@ -7,11 +7,14 @@ use crate::operator::display::output::{self, Table, safe};
 use crate::operator::display::table::smtp_code_position;
 use crate::operator::failure::Failure;
 use crate::operator::proxy::mail;
-use crate::operator::tier::TierOptions;
+use crate::operator::tier::{TierOptions, verdict};
 use crate::print::is_for_people;
 use homing_api::operator::user_summary::{ShowUser, UserSummary};
 use homing_api::ring_report::RingDelivery;
 use homing_core::ip_text::ip_text;
+
+/// More deliveries would scroll the answer off a terminal.
+const DELIVERIES_SHOWN: usize = 5;
 
 pub(crate) fn run(options: &TierOptions, user: &str) -> Done {
     if user.trim().is_empty() {
@@ -23,6 +26,10 @@ pub(crate) fn run(options: &TierOptions, user: &str) -> Done {
     match options.common.json {
         true => output::json(&summary)?,
         false => print(&summary, options.common.wide)?,
+    }
+    // An outage also concerns a user who has not tried to log in yet.
+    if is_for_people() && !options.common.json && !local {
+        verdict::warn(verdict::ask(&mut client).as_ref());
     }
     Ok(why::name_gaps(&summary))
 }
@@ -50,8 +57,17 @@ fn print(summary: &UserSummary, is_wide: bool) -> Result<(), Failure> {
         ))?;
     }
     if !report.deliveries.is_empty() {
-        let table = delivery_table(&report.deliveries).wide(is_wide);
-        output::print(&format!("\nLast deliveries:\n{}", table.render(room)))?;
+        let count = report.deliveries.len();
+        let shown = match is_for_people() && !is_wide {
+            true => count.min(DELIVERIES_SHOWN),
+            false => count,
+        };
+        let note = match shown < count {
+            true => format!(" (--wide shows all {count})"),
+            false => String::new(),
+        };
+        let table = delivery_table(&report.deliveries, shown).wide(is_wide);
+        output::print(&format!("\nLast deliveries{note}:\n{}", table.render(room)))?;
     }
     for place in &summary.places {
         let text = match is_for_people() && !is_wide {
@@ -63,7 +79,7 @@ fn print(summary: &UserSummary, is_wide: bool) -> Result<(), Failure> {
     Ok(())
 }
 
-fn delivery_table(deliveries: &[RingDelivery]) -> Table {
+fn delivery_table(deliveries: &[RingDelivery], limit: usize) -> Table {
     let mut table = Table::new(&[
         "time",
         "backend@",
@@ -76,6 +92,7 @@ fn delivery_table(deliveries: &[RingDelivery]) -> Table {
     .leaving(&["client", "recipient", "proxy", "backend"]);
     let mut newest_first = Vec::from_iter(deliveries);
     newest_first.sort_by_key(|delivery| std::cmp::Reverse(delivery.row.at));
+    newest_first.truncate(limit);
     for RingDelivery { proxy, row } in newest_first {
         table.row([
             output::time(row.at),
