@@ -279,6 +279,8 @@ impl Answers {
                 Ok(evidence) => tier.proxies.push((proxy, evidence)),
                 Err(reason) => {
                     let since = unreachable.get(&id).map(|since| since.0);
+                    // The ring cannot tell the release of a proxy that it does not hear.
+                    let reason = since.map_or(reason, |_| NoAnswer::Timeout);
                     tier.unknown.push((UnknownProxy { proxy, reason }, since));
                 }
             }

@@ -136,6 +136,30 @@ fn an_outage_pages_on_after_its_users_have_expired() {
 }
 
 #[test]
+fn rare_deliveries_that_all_fail_do_not_flap() {
+    let mut broken = situation("all disks full").stage();
+    broken.users.users = 5;
+    broken.users.per_minute = 2;
+    broken.users.protocols = &["lmtp"];
+    let mut model = Model::before(&broken);
+    assert_eq!(model.run(&broken, 60).answer, Answer::Partly);
+    for _ in 0..36 {
+        assert_eq!(model.run(&broken, 5).answer, Answer::Partly);
+    }
+    assert_eq!(model.run(&broken.repaired(), 50).answer, Answer::Yes);
+}
+
+#[test]
+fn the_line_counts_further_faults_and_ends_with_the_command() {
+    let mut broken = situation("full disk").stage();
+    broken.fail_checks(0, BackendUse::InUse, true);
+    broken.lose_proxy(2);
+    let summary = Model::before(&broken).run(&broken, 60).summary;
+    let end = "(and 1 more fault) (unknown: proxy 198.51.100.3:9090 is silent). Next: homing backend health";
+    assert!(summary.ends_with(end), "{summary}");
+}
+
+#[test]
 fn a_fault_clears_within_a_minute_though_no_user_returns() {
     let broken = situation("two of six users fail").stage();
     let mut model = Model::before(&broken);

@@ -78,6 +78,13 @@ pub(super) fn symptoms<'a>(tier: &'a TierEvidence, previous: Option<&Verdict>) -
         let alike = found.iter().filter(|symptom| symptom.cause == fault.into());
         if are_a_fault_together(alike.chain(&symptoms), tier) {
             found.extend(symptoms);
+        } else {
+            // Where users come rarely, one of them keeps up a fault until somebody is served there.
+            found.extend(
+                symptoms
+                    .into_iter()
+                    .filter(|symptom| goes_on(symptom, previous)),
+            );
         }
     }
     found.extend(risks);
@@ -95,6 +102,13 @@ fn are_a_fault_together<'a>(
         failing.count(),
         UserSample::union([&failing, &served]).count(),
     )
+}
+
+/// Whether the `previous` verdict has the symptom. A risk there does not count for a symptom that pages.
+fn goes_on(symptom: &Symptom<'_>, previous: Option<&Verdict>) -> bool {
+    previous
+        .and_then(|verdict| verdict.finding(symptom.cause, symptom.place.culprit().as_ref()))
+        .is_some_and(|earlier| earlier.answer >= symptom.answer.min(Answer::Partly))
 }
 
 fn reaches_threshold(failing: u64, active: u64) -> bool {
@@ -274,13 +288,11 @@ impl<'a> Tally<'a> {
 
     fn is_fault(&self, previous: Option<&Verdict>) -> bool {
         let failing = self.symptom.failing.count();
-        let earlier = previous.and_then(|verdict| {
-            verdict.finding(self.symptom.cause, self.symptom.place.culprit().as_ref())
-        });
-        // A risk does not lower the threshold of a page.
-        let goes_on = earlier
-            .is_some_and(|earlier| earlier.answer >= self.symptom.answer.min(Answer::Partly));
-        let weight = if goes_on { 2 } else { 1 };
+        let weight = if goes_on(&self.symptom, previous) {
+            2
+        } else {
+            1
+        };
         failing >= FEWEST_USERS && reaches_threshold(weight * failing, self.active)
     }
 }

@@ -10,6 +10,11 @@ use homing_wire::words::{counted, first_few, rough_duration};
 impl Finding {
     /// The finding in one line: its text, users, duration and next command. `now`: seconds since 1970.
     pub fn line(&self, now: u64) -> String {
+        self.line_with("", now)
+    }
+
+    /// The `notes` stand before the command, so that the end of the line can be pasted.
+    fn line_with(&self, notes: &str, now: u64) -> String {
         let users = (self.affected_users > 0).then(|| counted(self.affected_users, "user"));
         let duration = self
             .since
@@ -20,7 +25,7 @@ impl Finding {
             (None, Some(duration)) => format!("; for {duration}"),
             (None, None) => String::new(),
         };
-        format!("{}{extent}. Next: {}", self.text, self.next_command)
+        format!("{}{extent}{notes}. Next: {}", self.text, self.next_command)
     }
 }
 
@@ -31,10 +36,14 @@ pub(super) fn summary(
     unknown: &[UnknownProxy],
     now: u64,
 ) -> String {
-    let mut line = answer.phrase().to_owned();
-    if let Some(first) = findings.first().filter(|_| answer != Answer::Yes) {
-        line += &format!(": {}", first.line(now));
-    }
+    let paging = findings
+        .iter()
+        .skip(1)
+        .filter(|finding| finding.answer >= Answer::Partly);
+    let mut notes = match paging.count() {
+        0 => String::new(),
+        more => format!(" (and {})", counted(more, "more fault")),
+    };
     let named = Vec::from_iter(
         unknown
             .iter()
@@ -45,9 +54,12 @@ pub(super) fn summary(
             }),
     );
     if !named.is_empty() {
-        line += &format!(" (unknown: proxy {})", first_few(&named, ", "));
+        notes += &format!(" (unknown: proxy {})", first_few(&named, ", "));
     }
-    line
+    match findings.first().filter(|_| answer != Answer::Yes) {
+        Some(first) => format!("{}: {}", answer.phrase(), first.line_with(&notes, now)),
+        None => format!("{}{notes}", answer.phrase()),
+    }
 }
 
 /// The text of a finding. A detail may quote a backend or a certificate, so control characters are replaced.

@@ -588,10 +588,14 @@ pub static SITUATIONS: &[Situation] = &[
         Cause::BackendUnreachable,
         Backend(1),
         |stage| {
-            stage.users.protocols = &["pop3"];
-            stage.add_strangers(600, |visit| {
-                (visit.backend == 1).then_some(Failed(Fault::BackendUnreachable))
-            });
+            stage.is_new = true;
+            stage.users.protocols = &["imap", "pop3"];
+            stage.users.fate = |visit| {
+                fails_if(
+                    visit.backend == 1 && visit.protocol == "pop3",
+                    Fault::BackendUnreachable,
+                )
+            };
         },
     ),
     fault(
