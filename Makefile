@@ -16,7 +16,7 @@ NEXTEST = env CARGO="$(CARGO)" sh tests/run.sh --test integration
 # Sets the shell's variable `selected` to a filter: all tests but those that tests/selection.txt leaves to test-all.
 SELECT = selected=$$($(INTEGRATION) --list | tests/selection.py)
 # The tests that `cargo test --workspace` lacks.
-INTEROP = test(/(^|::)interop::/)
+INTEROP = (test(/(^|::)interop::/) | binary(generator_interop))
 # What depends on the driver: the relay, its limits, and the transfer of sockets in an upgrade.
 BY_DRIVER = test(/^process::(sessions::(half_close|orderly_close|kicks)|limits::(hostile_peers|silent_clients|login_storms))::/) \
     | test(/^process::(upgrade::(sessions|unmovable_sessions)|lmtp::delivery|tls::fatal_alerts|daemon::sandbox)::/) \
@@ -66,7 +66,7 @@ unit: ## the unit tests; some of them by ONLY=moves
 
 lint: ## rustfmt, clippy and the linters of scripts
 	$(CARGO) fmt --all --check
-	$(CARGO) clippy --workspace --features interop --all-targets --test beside -- -D warnings
+	$(CARGO) clippy --workspace --features interop --all-targets --test beside --test generator_interop -- -D warnings
 	$(CARGO) fmt --manifest-path tests/fuzz/Cargo.toml --check
 	$(CARGO) clippy --manifest-path tests/fuzz/Cargo.toml --target-dir $(or $(CARGO_TARGET_DIR),target) -- -D warnings
 	$(MAKE) lint-scripts
@@ -87,7 +87,7 @@ test: ## cargo test --workspace, then test-interop and test-driver
 
 test-interop: ## the tests with Dovecot 2.3 and 2.4, Postfix, clients and the browser
 	sh tests/setup.sh
-	$(SELECT) && $(NEXTEST) --test generator -E "$$selected and $(INTEROP)"
+	$(SELECT) && $(NEXTEST) --test generator_interop -E "$$selected and $(INTEROP)"
 
 test-driver: ## the relay's tests again, by epoll
 	tests/without_io_uring.py $(NEXTEST) -E '($(BY_DRIVER)) - ($(WAITING))'

@@ -1,30 +1,14 @@
 //! The files that a run leaves: read back by other programs than the one that wrote them.
 
-use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
 
-use crate::scripted::{Answer, director, plan, right};
-use loadgen::{Amount, Load, Plan, Report};
-
-fn report(directory: &Path) -> Report {
-    let path = director(directory, |number, id, user| match number {
-        500 => Answer::Late(Duration::from_millis(700), right(id, user)),
-        _ => Answer::Line(right(id, user)),
-    });
-    let plan = Plan {
-        load: Load::Open { rate: 500.0 },
-        amount: Amount::Time(Duration::from_secs(2)),
-        interval: Duration::from_millis(250),
-        ..plan(&path)
-    };
-    loadgen::run(&plan, |_| {}).unwrap()
-}
+use crate::scripted::run_with_standstill;
+use loadgen::Report;
 
 #[test]
 fn the_json_has_the_settings_and_the_machine() {
     let directory = tempfile::tempdir().unwrap();
-    let report = report(directory.path());
+    let report = run_with_standstill(directory.path());
     let text = report.json().unwrap();
     let json: serde_json::Value = serde_json::from_str(&text).unwrap();
     assert_eq!(json["passed"], true);
@@ -49,7 +33,7 @@ fn the_json_has_the_settings_and_the_machine() {
 fn results_are_compared_and_drawn_by_the_command() {
     let directory = tempfile::tempdir().unwrap();
     let file = |name: &str| directory.path().join(name);
-    let mut report = report(directory.path());
+    let mut report = run_with_standstill(directory.path());
     let save = |report: &Report, name: &str| {
         std::fs::write(file(name), report.json().unwrap()).unwrap();
     };
@@ -129,86 +113,4 @@ fn results_are_compared_and_drawn_by_the_command() {
     std::fs::write(file("no.json"), "{}").unwrap();
     let (code, text) = loadgen(&["plot", "-o", "sheet.svg", "no.json"]);
     assert!(code == Some(2) && text.contains("no.json"), "{text}");
-}
-
-#[cfg(feature = "interop")]
-mod interop {
-    use super::*;
-
-    /// HdrHistogram's Python port, as `tests/setup.sh` installs it.
-    const PYTHON: &str = "/var/cache/homing/hdrhistogram/bin/python";
-
-    /// The variable that names another Python, for developers who are not root.
-    const PYTHON_SETTING: &str = "LOADGEN_HDRHISTOGRAM_PYTHON";
-
-    /// What HdrHistogram's Python port finds in an interval log and a percentile distribution.
-    fn read_back(log: &Path, distribution: &Path) -> serde_json::Value {
-        let python = std::env::var(PYTHON_SETTING).unwrap_or_else(|_| PYTHON.to_owned());
-        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/read_back.py");
-        let output = Command::new(&python)
-            .arg(script)
-            .arg(log)
-            .arg(distribution)
-            .output();
-        let output = output.unwrap_or_else(|error| {
-        panic!("{python}: {error}; run tests/setup.sh, or name a Python with the package hdrhistogram in {PYTHON_SETTING}")
-    });
-        assert!(
-            output.status.success(),
-            "{}",
-            String::from_utf8_lossy(&output.stderr)
-        );
-        serde_json::from_slice(&output.stdout).unwrap()
-    }
-
-    #[test]
-    fn histograms_are_read_by_another_implementation() {
-        let directory = tempfile::tempdir().unwrap();
-        let report = report(directory.path());
-        assert!(report.passed(), "{report}");
-        let (log, distribution) = (
-            directory.path().join("a.hlog"),
-            directory.path().join("a.hgrm"),
-        );
-        std::fs::write(&log, report.hlog().unwrap()).unwrap();
-        std::fs::write(&distribution, report.hgrm()).unwrap();
-        let read = read_back(&log, &distribution);
-        assert_eq!(read["count"], report.latency.count);
-        let near = |value: &serde_json::Value, right: f64| {
-            let value = value.as_f64().unwrap();
-            assert!(
-                (value - right).abs() <= 0.002 * right + 0.01,
-                "{value}, expected {right}"
-            );
-        };
-        // The three outputs and HdrHistogram agree to the last digit.
-        let latency = &report.latency;
-        let own = [latency.p50, latency.p90, latency.p99, latency.p999];
-        assert_eq!(read["percentiles"], serde_json::json!(own));
-        let points = report.distribution.iter();
-        let nine_tenths = points.clone().find(|point| point.quantile == 0.9);
-        assert_eq!(nine_tenths.unwrap().micros, latency.p90);
-        assert_eq!(read["rows"], points.count());
-        assert_eq!(read["max"], latency.max);
-        near(&read["max"], report.latency.max);
-        near(&read["last"][0], report.latency.max);
-        assert_eq!(read["last"][2], report.latency.count as f64);
-        let intervals = read["intervals"].as_array().unwrap();
-        assert_eq!(intervals.len(), report.intervals.len());
-        assert!(intervals.len() >= 8, "{intervals:?}");
-        for (found, own) in intervals.iter().zip(&report.intervals) {
-            assert_eq!(found["count"], own.latency.count);
-            near(&found["max"], own.latency.max);
-            let begin = found["begin"].as_f64().unwrap() - report.began;
-            assert!((begin - own.at).abs() < 0.01, "{begin} {}", own.at);
-        }
-        // The standstill is there.
-        assert!(
-            report
-                .intervals
-                .iter()
-                .any(|interval| interval.latency.count == 0),
-            "{read}"
-        );
-    }
 }

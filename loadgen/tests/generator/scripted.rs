@@ -5,7 +5,7 @@ use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use loadgen::{Amount, Plan, Report, Target, Users};
+use loadgen::{Amount, Load, Plan, Report, Target, Users};
 
 /// What to do with one request.
 pub enum Answer {
@@ -98,4 +98,19 @@ pub fn run(script: Script) -> Report {
     let directory = tempfile::tempdir().unwrap();
     let path = director(directory.path(), script);
     loadgen::run(&plan(&path), |_| {}).unwrap()
+}
+
+/// Runs for two seconds at a fixed rate against a director that stands still once.
+pub fn run_with_standstill(directory: &Path) -> Report {
+    let path = director(directory, |number, id, user| match number {
+        500 => Answer::Late(Duration::from_millis(700), right(id, user)),
+        _ => Answer::Line(right(id, user)),
+    });
+    let plan = Plan {
+        load: Load::Open { rate: 500.0 },
+        amount: Amount::Time(Duration::from_secs(2)),
+        interval: Duration::from_millis(250),
+        ..plan(&path)
+    };
+    loadgen::run(&plan, |_| {}).unwrap()
 }
