@@ -4,6 +4,8 @@
 //! second look. When the backend has accepted the password, the user is claimed for it, or the login is repeated where
 //! the user lives.
 
+use std::sync::Arc;
+
 use homing_core::registry::{Places, TableAccess, second_look};
 use homing_core::users::{Decision, Home, Verdict};
 use homing_core::{DelayReason, Mono, UserHash, UserKey};
@@ -76,6 +78,11 @@ impl Places for ThreadPlaces<'_> {
         let ThreadPlaces { n, user, .. } = *self;
         let world = &mut *self.world;
         let core = world.claims.index(world.options.cores);
+        if world.options.has_clients {
+            // A mail thread loads the snapshot after its session has entered the registry.
+            let table = world.table(n);
+            table.read[core] = Arc::clone(&table.snapshot);
+        }
         let found = world.decide(n, core, user);
         world.check_placed(n, user, &found);
         if let Decision::Go(slot) = found.decision
