@@ -186,6 +186,6 @@ fn the_page_of_a_proxy_that_hangs_says_so() {
     let is_grey = "return getComputedStyle(document.querySelector('.figures')).opacity < 1";
     assert_eq!(browser.script(is_grey), true);
     stage.director.signal(libc::SIGCONT);
-    browser.wait_text("#everybody", "yes");
+    browser.wait_text("#main:not(.old) #everybody", "yes");
     assert_eq!(browser.script(is_grey), false);
 }
