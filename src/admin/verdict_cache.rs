@@ -36,8 +36,13 @@ impl VerdictCache {
     }
 
     fn read(&self, now: Mono) -> Option<Arc<Verdict>> {
-        self.0.lock().wanted_until = now + INTEREST;
+        self.keep_current(now);
         self.younger_than(STALE, now)
+    }
+
+    /// Asks for refreshes during the next [`INTEREST`].
+    pub(crate) fn keep_current(&self, now: Mono) {
+        self.0.lock().wanted_until = now + INTEREST;
     }
 
     /// The verdict if it was made less than `age` ago. This asks for no refresh.

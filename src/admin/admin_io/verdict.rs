@@ -8,7 +8,7 @@ use super::ring_queries::Purpose;
 use homing_api::Response;
 use homing_api::outcome::EvidenceQuery;
 use homing_api::requests::ApiError;
-use homing_api::ring_report::Answers;
+use homing_api::ring_report::{Answers, NoAnswer};
 use homing_api::verdict::{Verdict, judge};
 use homing_core::Mono;
 use homing_os::clock;
@@ -63,10 +63,21 @@ impl AdminIo {
             .and_then(|tier| judge(&tier, previous.as_deref()))
             .map(Arc::new);
         daemon.verdict.store(verdict.clone(), self.now);
-        for ticket in self.verdict_callers.take().unwrap_or_default() {
+        let callers = self.verdict_callers.take().unwrap_or_default();
+        if !callers.is_empty() && verdict.as_deref().is_some_and(needs_continuity) {
+            daemon.verdict.keep_current(self.now);
+        }
+        for ticket in callers {
             self.complete(ticket, response(verdict.as_deref()));
         }
     }
+}
+
+/// Whether the next verdict depends on this one. A monitor that asks once a minute would otherwise see a fault flap,
+/// and never learn that a proxy leaves all queries unanswered.
+fn needs_continuity(verdict: &Verdict) -> bool {
+    let mut unknown = verdict.unknown_proxies.iter();
+    verdict.affected_users > 0 || unknown.any(|proxy| proxy.reason != NoAnswer::Unsupported)
 }
 
 fn response(verdict: Option<&Verdict>) -> Response {

@@ -6,6 +6,7 @@ use homing_kit::tier::Tier;
 #[test]
 fn a_kick_and_a_move_count_each_session_of_the_tier_once() {
     let tier = Tier::builder().proxies(3).imap_backends(2).start();
+    tier.wait_for_neighbours();
     let _other_user = tier.log_in(1, "ben");
     let _sessions = [1, 2].map(|proxy| tier.log_in(proxy, "ann"));
     assert_eq!(

@@ -70,7 +70,7 @@ impl Record {
     /// Takes the result of the check that `began` then, and logs the beginning and the end of a fault.
     ///
     /// Returns whether the server's other ports should be checked for the same change. A check that was asked for
-    /// never asks for more, so a server with changing answers causes no loop.
+    /// asks for more only after a renewal, so a server with changing answers causes no loop.
     pub fn note(
         &mut self,
         service: Service,
@@ -82,6 +82,10 @@ impl Record {
         let was_in_turn = self.recheck.take().is_none() && self.checked != Mono(0);
         self.checked = began;
         let has_passed = matches!(outcome, Outcome::Passed);
+        let is_renewed = has_passed
+            && self.is_failing()
+            && self.awaits_renewal(date)
+            && self.certificates != shown;
         let mut has_changed = has_passed == self.is_failing();
         if !shown.is_empty() || has_passed {
             has_changed |= self.certificates != shown;
@@ -90,7 +94,7 @@ impl Record {
         let ends = self.certificates.iter().map(|shown| shown.expiry.expires);
         self.expires = ends.filter(|end| *end >= date).min();
         self.note_outcome(service, outcome, date);
-        was_in_turn && has_changed
+        is_renewed || was_in_turn && has_changed
     }
 
     fn note_outcome(&mut self, (service, address): Service, outcome: Outcome, date: Wall) {

@@ -48,7 +48,10 @@ impl Expected {
         }
     }
 
-    fn matches(&self, verdict: &Verdict) -> bool {
+    fn matches(&self, json: &str) -> bool {
+        let Ok(verdict) = serde_json::from_str::<Verdict>(json) else {
+            return false;
+        };
         if verdict.answer != self.answer || self.answer == Answer::Yes {
             return verdict.answer == self.answer;
         }
@@ -96,11 +99,7 @@ pub fn check_all(tier: &Tier<Dovecot>, browser: &Browser, expected: &Expected) -
 
 pub fn check_api(tier: &Tier<Dovecot>, proxy: usize, expected: &Expected) -> Checked {
     let json = http(&tier.proxies[proxy].site, "/api/v1/verdict");
-    require(
-        expected.matches(&serde_json::from_str(&json).unwrap()),
-        "the API",
-        &json,
-    )
+    require(expected.matches(&json), "the API", &json)
 }
 
 fn check_metrics(tier: &Tier<Dovecot>, proxy: usize, expected: &Expected) -> Checked {
@@ -140,7 +139,7 @@ fn check_plugin(tier: &Tier<Dovecot>, expected: &Expected) -> Checked {
         format!("{line}, and exits with {status}"),
     )?;
     let (status, json, _) = tier.run(0, &["status", "--check", "--json"]);
-    let is_right = status == code && expected.matches(&serde_json::from_str(&json).unwrap());
+    let is_right = status == code && expected.matches(&json);
     require(is_right, "--check --json", json)
 }
 
