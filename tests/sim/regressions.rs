@@ -53,20 +53,19 @@ mended! {
 
 /// Seeds of mended faults that take several seconds each.
 const SLOW_SEEDS: &[u64] = &[
-    // A ring stayed open after a second process had used higher numbers.
-    1777, // SYNC lines of a process that had started again were old news.
-    393, // A closed ring with rounds of four seconds was open for ever.
-    423, // SYNC lines sent again in a slow ring kept each other from arriving.
-    612, // A move that another one had overtaken was taken for a copy.
-    1340, // Two proxies each took their own state of a backend for the later one.
-    1346, // A change waited for rounds that began anew until it was given up.
-    1415, // Who lost a conflict in a ring of two was not told.
-    1523, // Users who lived on a backend were forgotten with those that none could take.
-    2266, // A user whose move took longer than users live was placed anew.
-    2574, // A slow repair undid the command that had overtaken it.
-    2618, // A new neighbour took a running move for finished.
-    3368, // A clogged ring was given no more time than others.
-    5770,
+    1777, // A ring stayed open after a second process had used higher numbers.
+    393,  // SYNC lines of a process that had started again were old news.
+    423,  // A closed ring with rounds of four seconds was open for ever.
+    612,  // SYNC lines sent again in a slow ring kept each other from arriving.
+    1340, // A move that another one had overtaken was taken for a copy.
+    1346, // Two proxies each took their own state of a backend for the later one.
+    1415, // A change waited for rounds that began anew until it was given up.
+    1523, // Who lost a conflict in a ring of two was not told.
+    2266, // Users who lived on a backend were forgotten with those that none could take.
+    2574, // A user whose move took longer than users live was placed anew.
+    2618, // A slow repair undid the command that had overtaken it.
+    3368, // A new neighbour took a running move for finished.
+    5770, // A clogged ring was given no more time than others.
 ];
 
 /// `make sim` runs all of [`SLOW_SEEDS`], and `cargo test` the first.
