@@ -406,6 +406,10 @@ fn a_socketmap_changes_its_answer_fails_hangs_and_dies() {
         assert!(client.line().starts_with("a NO [UNAVAILABLE]"));
     });
     server.behave(Behaviour::Answers);
+    // The status may have asked the hung server too. Lookups fail at once until that question has timed out.
+    wait_until("the map is asked again", || {
+        homes.admin_line("USER-LOOKUP\tben@x") != "TRYAGAIN"
+    });
     homes.assert_home("ben@x", OLD);
     drop(server);
     homes.assert_unavailable("ben@x", "home is unknown");
