@@ -117,6 +117,11 @@ fn a_running_director_with_a_releases_state() {
                 .count()
                 >= 4
         });
+        wait_until("the metrics have a verdict", || {
+            get("/metrics")
+                .body
+                .contains("\nhoming_everybody_can_log_in{")
+        });
         let topics = [
             ("state", saved(&release)),
             ("admin", orders(&homing)),

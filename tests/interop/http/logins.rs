@@ -147,9 +147,11 @@ fn the_first_line_is_right_in_each_situation() {
     wait_until("the verdict is no", PATIENCE, || {
         browser.text("#everybody") == "no"
     });
-    let metrics = stage.admin("GET", "/metrics", "").expect(200).body;
     let no = "homing_everybody_can_log_in{answer=\"no\"} 1.0\n";
-    assert!(metrics.contains(no), "{metrics}");
+    wait_until("the metric says no", PATIENCE, || {
+        let metrics = stage.admin("GET", "/metrics", "").expect(200).body;
+        metrics.contains(no)
+    });
 }
 
 #[test]

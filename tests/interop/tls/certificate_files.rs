@@ -228,8 +228,9 @@ fn the_default_and_a_good_certificate_survive_changes_and_upgrades() {
     let kept = "m.example/fullchain.pem: clients get the earlier one until 4096-01-01";
     let is_expired = |it: &str| it.contains(kept) && it.contains("unusable: it expired on ");
     wait_until("the warning", || is_expired(&line.log()));
-    let (_, status) = order(&line.site, &["status"]);
-    assert!(is_expired(&status), "{status}");
+    wait_until("the status warns", || {
+        is_expired(&order(&line.site, &["status"]).1)
+    });
     assert!(seen("m.example") == first);
     let why = line.upgrade_in_vain();
     assert!(why.contains("would lose the good certificate"), "{why}");
@@ -253,8 +254,9 @@ fn an_expired_certificate_is_in_the_log_and_the_status() {
     let stage = Stage::start(|site| lone(site).set("ssl_server_cert_file", &format!("{file:?}")));
     let warning = format!("certificate {}: it expired on ", file.display());
     stage.homing.wait_said(&format!("WARN {warning}"));
-    let (_, status) = order(&stage.homing.site, &["status"]);
-    assert!(status.contains(&warning), "{status}");
+    wait_until(&warning, || {
+        order(&stage.homing.site, &["status"]).1.contains(&warning)
+    });
     let json = stage.http("/api/v1/status");
     assert!(json.contains(&format!("Partly: {warning}")), "{json}");
 }

@@ -135,7 +135,9 @@ fn only_a_valid_client_certificate_opens_a_listener_that_requires_one() {
     wait_until("the current CRL", || logs_in(required, "-cert ann.pem"));
     assert!(!logs_in(required, "-cert revoked.pem"));
     wait_crl_expires(&homing, 4_102_444_800.0);
-    assert!(!order(&homing.site, &["status"]).1.contains("CRL"));
+    wait_until("the warning ends", || {
+        !order(&homing.site, &["status"]).1.contains("CRL")
+    });
 }
 
 fn wait_crl_expires(homing: &Homing, at: f64) {
@@ -155,8 +157,9 @@ fn assert_warns_of_the_crl(homing: &Homing) {
     );
     homing.wait_said(&format!("WARN {warning}"));
     wait_crl_expires(homing, 1_009_843_200.0);
-    let (_, status) = order(&homing.site, &["status"]);
-    assert!(status.contains(&warning), "{status}");
+    wait_until(&warning, || {
+        order(&homing.site, &["status"]).1.contains(&warning)
+    });
     let json = http(&homing.site, "/api/v1/status");
     assert!(json.contains("Partly: certificate revocation"), "{json}");
     let mut check = Command::new(PROGRAM);

@@ -52,8 +52,8 @@ fn a_user_moves_with_all_sessions_when_the_last_command_is_over() {
         Client::log_in(stage.imap, "ann"),
     );
     let old = homes(&stage, "ann")[0].clone();
-    let (_, list) = order(&stage.homing.site, &["status", "--json"]);
-    let backends: Vec<Value> = serde_json::from_str(&list).unwrap();
+    let mut status = stage.homing.site.admin_command(&["status", "--json"]);
+    let backends: Vec<Value> = serde_json::from_slice(&status.output().unwrap().stdout).unwrap();
     let mut others = backends.iter().map(|it| it["address"].as_str().unwrap());
     let target = others.find(|it| old != *it).unwrap();
     let words = ["move", "--gentle", "5 min", "ann", target];

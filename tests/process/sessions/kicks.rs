@@ -141,8 +141,8 @@ fn a_move_ends_the_session_and_the_next_one_is_elsewhere() {
     let stage = stage();
     let mut ann = Client::log_in(stage.imap, "ann");
     let home = sessions(&stage, &[])[0]["backend"].clone();
-    let (_, list) = order(&stage.homing.site, &["status", "--json"]);
-    let backends: Vec<Value> = serde_json::from_str(&list).unwrap();
+    let mut status = stage.homing.site.admin_command(&["status", "--json"]);
+    let backends: Vec<Value> = serde_json::from_slice(&status.output().unwrap().stdout).unwrap();
     let mut others = backends.iter().map(|it| it["address"].as_str().unwrap());
     let target = others.find(|it| home != *it).unwrap();
     let (status, said) = order(&stage.homing.site, &["move", "ann", target]);
