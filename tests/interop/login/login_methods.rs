@@ -136,6 +136,18 @@ fn all_protocols_log_in(proxy: Ipv4Addr, password: &str) {
     }
 }
 
+/// The next HTTP request and its connection. Homing's checks, which close without a word, are skipped.
+fn next_request(auth: &TcpListener) -> (std::net::TcpStream, Vec<String>) {
+    auth.set_nonblocking(true).expect("a socket");
+    homing_kit::clock::wait_for("Homing asks", PATIENCE, || {
+        let (stream, _) = auth.accept().ok()?;
+        stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
+        let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+        let request: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+        (!request.is_empty()).then_some((stream, request))
+    })
+}
+
 #[test]
 fn postfix_gets_the_names_of_client_and_sender_without_a_password() {
     let site = Site::new();
@@ -161,9 +173,7 @@ fn postfix_gets_the_names_of_client_and_sender_without_a_password() {
         client.ask("EHLO laptop.example.net\r\n", "250 ");
         let login = base64("\0ann\0known-to-the-auth-server-alone");
         client.ask(&format!("NOOP\r\nAUTH PLAIN {login}\r\n"), "250 ");
-        let (mut stream, _) = auth.accept().expect("Homing asks");
-        let lines = BufReader::new(&stream).lines().map_while(Result::ok);
-        let request: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+        let (mut stream, request) = next_request(&auth);
         let headers = "Proxy-Protocol-Addr: 192.0.2.9|Proxy-Protocol-Port: 4711|\
                        Proxy-Protocol-Server-Addr: 192.0.2.1|Proxy-Protocol-Server-Port: 587";
         assert!(request.join("|").contains(headers), "{request:?}");

@@ -1,8 +1,10 @@
 //! A proxy that starts before its name server or its address, and servers whose names move.
 
-use std::io::Write;
+use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::Command;
+use std::sync::mpsc::channel;
+use std::thread;
 
 use homing_kit::base64::base64;
 use homing_kit::clock::{PATIENCE, wait_until};
@@ -102,6 +104,22 @@ fn a_start_waits_for_the_address_of_a_listener() {
     proxy.stop();
 }
 
+/// Whether the connection serves ann's login. Homing's checks connect too, but name no user.
+fn is_login(mut stream: TcpStream, is_relay: bool) -> io::Result<bool> {
+    stream.set_read_timeout(Some(PATIENCE))?;
+    let mut buffer = [0; 4096];
+    if is_relay {
+        stream.write_all(b"220 relay\r\n")?;
+        if stream.read(&mut buffer)? == 0 {
+            return Ok(false);
+        }
+        stream.write_all(b"250-relay\r\n250 AUTH PLAIN\r\n")?;
+    }
+    let length = stream.read(&mut buffer)?;
+    let sign = if is_relay { "AUTH PLAIN" } else { " ann" };
+    Ok(String::from_utf8_lossy(&buffer[..length]).contains(sign))
+}
+
 #[test]
 fn the_auth_server_the_socketmap_and_a_relay_are_followed_to_new_addresses() {
     const SERVER_PORT: u16 = 10080;
@@ -142,7 +160,16 @@ fn the_auth_server_the_socketmap_and_a_relay_are_followed_to_new_addresses() {
         let mut client = TcpStream::connect((world.site.address(host), port)).unwrap();
         client.write_all(login.as_bytes()).unwrap();
         let what = format!("proxy {host} at the new address");
-        wait_until(&what, PATIENCE, || server.accept().is_ok());
+        let (sender, results) = channel::<bool>();
+        wait_until(&what, PATIENCE, || {
+            if let Ok((stream, _)) = server.accept() {
+                let sender = sender.clone();
+                thread::spawn(move || {
+                    sender.send(is_login(stream, port == SUBMISSION).unwrap_or(false))
+                });
+            }
+            results.try_recv() == Ok(true)
+        });
         drop((client, server));
         proxy.stop();
     }
