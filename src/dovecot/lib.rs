@@ -41,6 +41,7 @@ use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::time::Duration;
 
+use homing_wire::outcomes::UserSample;
 use homing_wire::wiping::wipe_all;
 use slab::Slab;
 
@@ -139,6 +140,8 @@ struct Context {
     limits: Limits,
     /// The users whose successful lookups the verdict still needs.
     served_gate: SampleGate,
+    /// Users whose success is recorded, each with the time until which that will do. Indexed by their hash.
+    recorded: [(u32, Mono); UserSample::CAPACITY],
     now: Mono,
     wall: Wall,
     random: u64,
@@ -156,6 +159,7 @@ impl Relay {
             waits: setup.waits,
             said_waits: false,
             served_gate: SampleGate::default(),
+            recorded: [(0, Mono(0)); UserSample::CAPACITY],
             waker: setup.waker,
             has_homes: false,
             cache,

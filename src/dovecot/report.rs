@@ -12,12 +12,15 @@ use homing_core::lookup::Socket;
 use homing_core::outcomes::Attempt;
 use homing_core::parking::Parked;
 use homing_core::user_hash::cut_master_user;
-use homing_core::{DelayReason, Refusal, UserHash, Via};
+use homing_core::{DelayReason, Mono, Refusal, UserHash, Via};
 use homing_wire::auth::Refused;
 use homing_wire::home::{HomeFailure, HomeFault};
 use homing_wire::line::TooLong;
-use homing_wire::outcomes::{Fault, UserOutcome};
+use homing_wire::outcomes::{Fault, UserOutcome, UserSample};
 use homing_wire::words::counted;
+
+/// The verdict counts in seconds, so a busy mailbox need not take the lock of all cores more often than this.
+const RECORD_AGAIN: u64 = Mono::SECOND / 4;
 
 /// Bytes of a long name that the log has.
 const NAME_SHOWN: usize = 40;
@@ -92,6 +95,12 @@ impl Context {
     /// Adds an answered lookup to the verdict. A busy core needs this for few of its users.
     #[cold]
     pub(super) fn record_success(&mut self, user: UserHash) {
+        let (known, until) = &mut self.recorded[user.0 as usize % UserSample::CAPACITY];
+        if *known == user.0 && self.now < *until {
+            return;
+        }
+        *known = user.0;
+        *until = self.now.after(RECORD_AGAIN);
         let outcomes = &self.user_table.outcomes;
         self.served_gate = outcomes.record(lookup_of(user), UserOutcome::Served, self.now);
     }
