@@ -516,13 +516,13 @@ fn maintain(tier: &Tier<()>, ledger: &Ledger, at: usize) {
 }
 
 /// Standard output is as without a ring.
-fn counts_are_of_one_proxy(proxy: &Homing) {
-    for words in [&["kick", "nobody"][..], &["sessions"]] {
+fn only_local_counts_say_so(proxy: &Homing) {
+    for (words, is_local) in [(&["kick", "nobody"][..], false), (&["sessions"], true)] {
         let (status, said) = order(&proxy.site, words);
         assert_eq!(status, 0, "{said}");
         let place = proxy.site.path("admin");
         let whose = format!("at {} alone: the ring has 3 proxies", place.display());
-        assert!(said.contains(&whose), "{words:?}: {said}");
+        assert_eq!(said.contains(&whose), is_local, "{words:?}: {said}");
     }
 }
 
@@ -530,7 +530,7 @@ fn counts_are_of_one_proxy(proxy: &Homing) {
 fn nobody_notices_maintenance_under_load() {
     let ledger = Arc::new(Ledger::default());
     let tier = open_tier(&ledger);
-    counts_are_of_one_proxy(&tier.proxies[0]);
+    only_local_counts_say_so(&tier.proxies[0]);
     let address = |at| IpAddr::from(tier.proxy_ip(at));
     let begin_work = |number| {
         let worker = Worker {
