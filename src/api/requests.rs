@@ -415,7 +415,7 @@ pub struct HashUser {
 /// What the ring knows a user by.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct HashedUser {
-    /// The same for all names of a mailbox.
+    /// The user hash, which all login names of one mailbox share.
     pub hash: u32,
 }
 

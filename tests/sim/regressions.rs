@@ -59,7 +59,7 @@ const SLOW_SEEDS: &[u64] = &[
     612,  // SYNC lines sent again in a slow ring kept each other from arriving.
     1340, // A move that another one had overtaken was taken for a copy.
     1346, // Two proxies each took their own state of a backend for the later one.
-    1415, // A change waited for rounds that began anew until it was given up.
+    1415, // A change waited for SYNC rounds that kept restarting, and timed out.
     1523, // Who lost a conflict in a ring of two was not told.
     2266, // Users who lived on a backend were forgotten with those that none could take.
     2574, // A user whose move took longer than users live was placed anew.

@@ -16,7 +16,7 @@ pub struct Seat {
     pub ipv6: bool,
 }
 
-/// The IPv6 address of a proxy that is known by this one otherwise. The order of several is the same.
+/// The IPv6 address for a proxy with this IPv4 `address`. Both kinds sort alike.
 pub fn over_ipv6(address: Ipv4Addr) -> Ipv6Addr {
     let [a, b, c, d] = address.octets().map(u16::from);
     Ipv6Addr::new(0xfd00, 0, 0, 0, 0, 0, a << 8 | b, c << 8 | d)
