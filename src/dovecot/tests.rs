@@ -6,6 +6,8 @@ use std::os::unix::net::{UnixListener, UnixStream};
 
 use super::*;
 use homing_core::lookup::Socket;
+use homing_kit::clock::{PATIENCE, wait_for, wait_until};
+use homing_kit::dead_socket;
 use homing_kit::user_table::with_backends;
 use homing_os::wake::Wake;
 use homing_settings::Config;
@@ -13,13 +15,31 @@ use homing_settings::Config;
 type New = fn(BorrowedFd<'_>) -> io::Result<driver::Any>;
 const DRIVERS: [New; 2] = [driver::by_epoll, driver::by_io_uring];
 
-/// Turns until all that was there to read has been passed on.
+/// A few turns, which usually pass on all that there is to read. Only silence may be asserted after them.
 fn turn(relay: &mut Relay) {
     for _ in 0..4 {
         relay.wait(Duration::from_millis(1)).unwrap();
         assert!(relay.next_event().is_none());
         relay.end_turn();
     }
+}
+
+fn turn_until(relay: &mut Relay, what: &str, mut is_done: impl FnMut(&Relay) -> bool) {
+    wait_until(what, PATIENCE, || {
+        turn(relay);
+        is_done(relay)
+    });
+}
+
+/// Turns until the relay has connected to `listener`.
+fn accept(relay: &mut Relay, listener: &UnixListener) -> UnixStream {
+    listener.set_nonblocking(true).unwrap();
+    let (auth, _) = wait_for("a connection to auth", PATIENCE, || {
+        turn(relay);
+        listener.accept().ok()
+    });
+    auth.set_nonblocking(true).unwrap();
+    auth
 }
 
 fn relay(user_table: &Arc<UserTable>, new: New) -> (Relay, Wake) {
@@ -42,6 +62,16 @@ fn heard(stream: &mut UnixStream) -> String {
         Err(error) if error.kind() == ErrorKind::WouldBlock => String::new(),
         Err(error) => panic!("{error}"),
     }
+}
+
+/// Turns until at least `count` lines have come, and returns all that has.
+fn read_lines(relay: &mut Relay, stream: &mut UnixStream, count: usize) -> String {
+    let mut text = String::new();
+    turn_until(relay, "lines from the relay", |_| {
+        text += &heard(stream);
+        text.matches('\n').count() >= count
+    });
+    text
 }
 
 /// A relay with one login process and its connection to auth.
@@ -78,9 +108,7 @@ impl Rig {
         client.set_nonblocking(true).unwrap();
         relay.adopt(Role::Relay(Socket::Login), ours.into());
         client.write_all(b"VERSION\t1\t4\n").unwrap();
-        turn(&mut relay);
-        let (auth, _) = listener.accept().unwrap();
-        auth.set_nonblocking(true).unwrap();
+        let auth = accept(&mut relay, &listener);
         let mut rig = Rig {
             relay,
             user_table,
@@ -91,22 +119,29 @@ impl Rig {
         };
         let version = format!("VERSION\t1\t{minor}\n");
         assert_eq!(rig.answered(&version), version);
-        heard(&mut rig.auth);
+        read_lines(&mut rig.relay, &mut rig.auth, 1);
         rig
     }
 
     /// What auth hears about what the client says.
     fn asked(&mut self, text: &str) -> String {
         self.client.write_all(text.as_bytes()).unwrap();
-        turn(&mut self.relay);
-        heard(&mut self.auth)
+        read_lines(&mut self.relay, &mut self.auth, text.lines().count())
     }
 
     /// What the client hears about what auth says.
     fn answered(&mut self, text: &str) -> String {
         self.auth.write_all(text.as_bytes()).unwrap();
-        turn(&mut self.relay);
-        heard(&mut self.client)
+        read_lines(&mut self.relay, &mut self.client, text.lines().count())
+    }
+
+    /// Asserts that the client hears nothing of what auth says, and that this many lookups wait then.
+    fn assert_withheld(&mut self, text: &str, parked: usize) {
+        self.auth.write_all(text.as_bytes()).unwrap();
+        turn_until(&mut self.relay, "the count of parked lookups", |relay| {
+            relay.cx.parking.len() == parked
+        });
+        assert_eq!(heard(&mut self.client), "");
     }
 }
 
@@ -118,8 +153,7 @@ fn a_lookup_that_waits_is_forgotten_when_its_client_takes_it_back() {
         let mut rig = Rig::with(driver, 4, 0);
         rig.asked("AUTH\t1\tPLAIN\tresp=\nAUTH\t2\tPLAIN\tresp=\n");
         let waits = "\tuser=ann\tproxy\n";
-        assert_eq!(rig.answered(&format!("OK\t1{waits}OK\t2{waits}")), "");
-        assert_eq!(rig.relay.cx.parking.len(), 2);
+        rig.assert_withheld(&format!("OK\t1{waits}OK\t2{waits}"), 2);
         assert_eq!(rig.asked(CANCEL), CANCEL);
         assert_eq!(rig.relay.cx.parking.len(), 1, "the other one waits on");
         assert_eq!(rig.answered("CANCELLED\t1\n"), "CANCELLED\t1\n");
@@ -133,7 +167,7 @@ fn nobody_is_placed_for_a_request_that_was_taken_back() {
         rig.asked("AUTH\t1\tPLAIN\tresp=\n");
         rig.asked(CANCEL);
         // Auth had answered before it heard that.
-        assert_eq!(rig.answered("OK\t1\tuser=ann\tproxy\n"), "");
+        rig.assert_withheld("OK\t1\tuser=ann\tproxy\n", 0);
         assert_eq!(rig.user_table.users(), 0);
         // The same number again is another request.
         rig.asked("AUTH\t1\tPLAIN\tresp=\n");
@@ -154,7 +188,8 @@ fn a_name_that_would_blind_anvil_is_turned_away() {
         assert_eq!(rig.user_table.users(), u64::from(let_in));
         // Auth keeps the request of a user who is not proxied.
         let said = if fields.is_empty() { CANCEL } else { "" };
-        assert_eq!(heard(&mut rig.auth), said);
+        let count = said.lines().count();
+        assert_eq!(read_lines(&mut rig.relay, &mut rig.auth, count), said);
     }
 }
 
@@ -164,7 +199,7 @@ fn a_client_waits_for_an_auth_that_is_not_there_yet() {
     for driver in DRIVERS {
         let files = tempfile::tempdir().unwrap();
         let path = files.path().join("auth");
-        drop(UnixListener::bind(&path).unwrap());
+        dead_socket::at_path(&path);
         let shared = with_backends(1);
         shared.config().store(Config {
             auth_login_path: path.clone(),
@@ -184,25 +219,21 @@ fn a_client_waits_for_an_auth_that_is_not_there_yet() {
         clients[0].write_all(b"CPID\t7\n").unwrap();
         std::fs::remove_file(&path).unwrap();
         let listener = UnixListener::bind(&path).unwrap();
-        listener.set_nonblocking(true).unwrap();
         // Both are tried again within a tenth of a second.
-        let end = clock::mono().after(30 * Mono::SECOND);
-        let mut auths = Vec::new();
-        while auths.len() < 2 && clock::mono() < end {
-            turn(&mut relay);
-            auths.extend(listener.accept().map(|(auth, _)| auth));
-        }
-        turn(&mut relay);
-        let said = auths.iter_mut().map(|auth| {
-            auth.set_nonblocking(true).unwrap();
-            heard(auth)
+        let mut auths = [(); 2].map(|()| accept(&mut relay, &listener));
+        let mut said = [String::new(), String::new()];
+        turn_until(&mut relay, "auth has all lines", |_| {
+            for (text, auth) in said.iter_mut().zip(&mut auths) {
+                text.push_str(&heard(auth));
+            }
+            said.concat().matches('\n').count() >= 3
         });
-        let mut said: Vec<String> = said.collect();
         said.sort();
         assert_eq!(said, ["VERSION\t1\t2\n", "VERSION\t1\t2\nCPID\t7\n"]);
         drop(clients);
-        turn(&mut relay);
-        assert_eq!(relay.connections(), 0);
+        turn_until(&mut relay, "both have left", |relay| {
+            relay.connections() == 0
+        });
     }
 }
 

@@ -15,6 +15,7 @@
 //! | [`nonce_ledger`] | finds a TLS nonce that has sealed twice |
 //! | [`name_server`] | a real DNS server |
 //! | [`networks`] | loopback addresses that no other test has |
+//! | [`dead_socket`] | sockets that refuse every connection |
 //! | [`clock`], [`heartbeat`] | bounded waits, and whether the machine stood still |
 //! | [`child`] | a test that runs itself again, as a child process |
 //! | [`released`] | the records of releases, and the facts that are compared with them |
@@ -32,6 +33,7 @@ pub mod authority;
 pub mod base64;
 pub mod child;
 pub mod clock;
+pub mod dead_socket;
 pub mod e2e;
 pub mod heartbeat;
 pub mod http_client;

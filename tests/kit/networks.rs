@@ -85,5 +85,5 @@ fn a_network_is_in_use_while_somebody_listens_there() {
     let listener = std::net::TcpListener::bind((network.address(7), 0)).unwrap();
     assert!(is_in_use(network.bytes));
     drop(listener);
-    assert!(!is_in_use(network.bytes));
+    crate::standalone::wait_until("the network is free", || !is_in_use(network.bytes));
 }

@@ -1,18 +1,22 @@
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpListener;
+use std::net::{Shutdown, TcpListener};
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
 use std::time::Duration;
 
 use crossbeam::channel::{Receiver, unbounded};
+use nix::poll::{PollFlags, PollTimeout};
 use tempfile::TempDir;
 
 use super::*;
 use homing_core::locators::Locators;
 use homing_core::{Mono, TagId, UserHash};
+use homing_kit::clock::wait_until;
+use homing_kit::dead_socket;
 use homing_os::clock;
+use homing_os::io::wait;
 use homing_wire::identity::BackendId;
 
 /// Longer than anything takes that works.
@@ -121,11 +125,14 @@ fn ipc_is_asked_on_one_connection_and_again_on_another() {
         rig.answer(),
         Answer::Kick(Ticket(2), Kick::User(b"joe".to_vec()))
     );
-    drop(ipc);
+    ipc.get_ref().shutdown(Shutdown::Both).unwrap();
     rig.sessions.kick(Ticket(3), Kick::Moved(key(3)));
     // Either it was known already that the connection has ended, or it is found out now.
-    let again = rig.answers.recv_timeout(Duration::from_millis(300));
-    if again.is_err() {
+    let is_dialled = || wait(&listener, PollFlags::POLLIN, PollTimeout::ZERO) == Ok(true);
+    wait_until("an answer or a new connection", LIMIT, || {
+        !rig.answers.is_empty() || is_dialled()
+    });
+    if rig.answers.is_empty() {
         let mut ipc = accept(&listener);
         assert_eq!(line(&mut ipc), "proxy\t*\tKICK-DIRECTOR-HASH\t3\n");
         ipc.get_mut().write_all(b"-no\n").unwrap();
@@ -141,7 +148,7 @@ fn without_a_service_a_kick_is_over_at_once() {
     rig.sessions.kick(Ticket(1), Kick::Moved(key(1)));
     assert_eq!(rig.answer(), moved(1));
     // A socket that nobody listens at any more.
-    drop(rig.listen("ipc"));
+    dead_socket::at_path(&rig.dir.path().join("ipc"));
     clock::sleep_until(clock::mono().after(homing_core::sessions::RETRY_PAUSE));
     rig.sessions.kick(Ticket(2), Kick::Moved(key(2)));
     assert_eq!(rig.answer(), moved(2));
@@ -150,7 +157,7 @@ fn without_a_service_a_kick_is_over_at_once() {
 #[test]
 fn behind_a_dead_ipc_anvil_is_asked_and_then_the_processes() {
     let rig = Rig::new(|_| None);
-    drop(rig.listen("ipc"));
+    dead_socket::at_path(&rig.dir.path().join("ipc"));
     let listener = rig.listen("anvil");
     fs::create_dir(rig.dir.path().join("srv.imap-login")).unwrap();
     let process = rig.listen("srv.imap-login/21");

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::interop::cli::stand::{Stand, homing, text};
 use homing_kit::e2e::{DirectorKind, Site, for_both};
@@ -61,7 +61,7 @@ fn a_restore_brings_back_what_a_dump_has(kind: DirectorKind) {
         format!("update {fresh} from 0 to 20 vhosts"),
         format!("remove {second}"),
     ];
-    let before = stand.json(&["status"]);
+    let before = backends(&stand);
     let said = stand.homing(&["restore", "--dry-run", &file]);
     let would: Vec<_> = said.out.lines().map(str::to_owned).collect();
     assert_eq!(
@@ -73,7 +73,7 @@ fn a_restore_brings_back_what_a_dump_has(kind: DirectorKind) {
         "{said:?}"
     );
     said.ok();
-    assert_eq!(stand.json(&["status"]), before);
+    assert_eq!(backends(&stand), before);
 
     let said = stand.fed(&["restore", "-"], &dump).ok();
     assert_eq!(said.lines().collect::<Vec<_>>(), expected);
@@ -85,6 +85,15 @@ fn a_restore_brings_back_what_a_dump_has(kind: DirectorKind) {
     );
     assert_eq!(stand.homing(&["dump"]).ok(), dump);
     assert_eq!(stand.json(&["dump"])["backends"][1]["tag"], "t1");
+}
+
+/// The rows of `status` without the verdict's part, which follows a change up to a second later.
+fn backends(stand: &Stand) -> Value {
+    let mut rows = stand.json(&["status"]);
+    for row in rows.as_array_mut().expect("a list") {
+        row.as_object_mut().expect("a backend").remove("condition");
+    }
+    rows
 }
 
 const SAME: &str = "nothing to do: the backends are those of the dump\n";

@@ -78,7 +78,7 @@ fn a_dispute_outlasts_the_other_proxy_until_the_maps_are_equal_or_one_is_confirm
     wait_until("the map counts", || {
         log_in(&tier, "dan@x").ends_with("Logged in at 0")
     });
-    assert!(!status_says(&tier, "has gone"));
+    wait_until("the warning ends", || !status_says(&tier, "has gone"));
 }
 
 #[test]

@@ -258,6 +258,8 @@ fn a_standby_without_a_mail_server_is_behind_if_its_host_was_down() {
     for proxy in &mut pair.tier.proxies {
         proxy.wait_log(&failure);
     }
+    // Frees the port even if a child that another test has just forked holds the socket.
+    silence.0.shutdown(std::net::Shutdown::Both).unwrap();
     drop(silence);
     pair.wait_for_status("its standby was down when the primary failed");
     pair.refuses(&["failover", "pair"], "--force");

@@ -2,10 +2,10 @@
 
 use std::io::Write as _;
 use std::net::Shutdown;
-use std::os::unix::net::UnixListener;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use homing_kit::dead_socket;
 use homing_kit::standalone::peer::{HELLO, host};
 use homing_kit::standalone::{EchoAuth, Heartbeat, Homing, Peer, Site, clock, listen, wait_until};
 
@@ -177,7 +177,7 @@ fn a_missing_auth_is_named_and_used_once_it_is_there() {
     homing.wait_said("is auth_login_path right?");
     // Left behind by an auth that is gone: refused, tried again for a second.
     let path = homing.site.path("auth-login");
-    drop(UnixListener::bind(&path).unwrap());
+    dead_socket::at_path(&path);
     let start = clock::now();
     let mut client = Peer::connect(&homing.login());
     client.send(HELLO);
@@ -197,7 +197,7 @@ fn an_auth_that_comes_back_within_a_second_is_waited_for() {
     for _ in 0..10 {
         let homing = Site::new().start();
         let path = homing.site.path("auth-login");
-        drop(UnixListener::bind(&path).unwrap());
+        dead_socket::at_path(&path);
         let start = clock::now();
         let mut client = Peer::connect(&homing.login());
         for byte in HELLO.bytes() {

@@ -12,9 +12,7 @@ fn a_proxy_that_is_down_costs_one_line_and_not_one_for_each_try() {
     let subscriber = tracing_subscriber::fmt().with_writer(writer).finish();
     tracing::subscriber::with_default(subscriber, || {
         let mut rig = Rig::new();
-        let taken = TcpListener::bind((OWN, 0)).unwrap();
-        let port = taken.local_addr().unwrap().port();
-        drop(taken);
+        let (_reserved, port) = dead_socket::at_free_port(OWN.parse().unwrap());
         let ip = OWN.parse().unwrap();
         let nowhere = MemberId::new(ip, port);
         for number in 1..=3 {

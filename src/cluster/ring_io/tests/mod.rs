@@ -16,6 +16,8 @@ use homing_core::user_hash::Template;
 use homing_core::users::SHARDS;
 use homing_core::{TagId, UserHash};
 use homing_dovecot::cores::Message as News;
+use homing_kit::dead_socket;
+use homing_kit::standalone::wait_until;
 use homing_os::io::wait;
 use homing_wire::admin::{DirectorRow, RingStatus};
 
@@ -294,6 +296,14 @@ impl Rig {
         self.until(&format!("{recorded:?}"), |all| all.contains(recorded));
     }
 
+    /// Turns until there is nothing more to do, and this many connections are open.
+    fn until_open(&mut self, what: &str, count: usize) {
+        wait_until(what, || {
+            self.quiet();
+            self.io.conns.len() == count
+        });
+    }
+
     fn output(&mut self, output: Output) {
         self.io.machine.outputs.push(output);
         self.poke();
@@ -337,12 +347,10 @@ fn a_connection_from_its_beginning_to_its_end() {
 fn dialling_succeeds_fails_and_cannot_begin() {
     let mut rig = Rig::new();
     let listener = TcpListener::bind((OWN, 0)).unwrap();
-    let free = TcpListener::bind((OWN, 0)).unwrap();
-    let proxy = |listener: &TcpListener| {
-        MemberId::new(OWN.parse().unwrap(), listener.local_addr().unwrap().port())
-    };
-    let (there, nowhere) = (proxy(&listener), proxy(&free));
-    drop(free);
+    let (_reserved, dead_port) = dead_socket::at_free_port(OWN.parse().unwrap());
+    let proxy = |port| MemberId::new(OWN.parse().unwrap(), port);
+    let there = proxy(listener.local_addr().unwrap().port());
+    let nowhere = proxy(dead_port);
     rig.output(Output::Dial(ConnId(1), there, there.default_locator()));
     rig.until_recorded(&Recorded::Connected(ConnId(1)));
     assert!(!rig.turn(30), "it is not watched for room any more");
@@ -392,6 +400,11 @@ fn a_slow_peer_is_waited_for_and_the_machine_knows_how_much_waits() {
     assert!(!rig.turn(30), "it is not watched for room any more");
 }
 
+fn is_refused(address: std::net::SocketAddr) -> bool {
+    TcpStream::connect_timeout(&address, Duration::from_secs(1))
+        .is_err_and(|error| error.kind() == std::io::ErrorKind::ConnectionRefused)
+}
+
 /// A connection from 127.0.0.`last`.
 fn connect_from(last: u8, to: std::net::SocketAddr) -> TcpStream {
     let socket = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
@@ -406,19 +419,18 @@ fn no_more_than_a_number_of_connections_at_once() {
     let (mut rig, address) = Rig::listening();
     let of_one = accept::LIMITS.of_peer;
     let mut peers: Vec<TcpStream> = (0..of_one + 10).map(|_| connect_from(9, address)).collect();
-    rig.quiet();
-    assert_eq!(rig.io.conns.len(), of_one, "one address has its share");
+    rig.until_open("one address has its share", of_one);
     for last in 10..20 {
         peers.extend((0..of_one / 2).map(|_| connect_from(last, address)));
     }
-    rig.quiet();
-    assert_eq!(rig.io.conns.len(), accept::LIMITS.all);
+    rig.until_open("the limit is reached", accept::LIMITS.all);
     drop(peers);
-    rig.quiet();
-    assert!(rig.io.conns.is_empty());
+    rig.until_open("all have left", 0);
     rig.mailbox.send(Message::StopListening);
-    rig.quiet();
-    assert!(TcpStream::connect(address).is_err());
+    wait_until("the port is closed", || {
+        rig.quiet();
+        is_refused(address)
+    });
 }
 
 #[test]
@@ -507,7 +519,7 @@ fn messages_are_carried_out_and_the_last_ends_it() {
     let mut said = String::new();
     peer.read_to_string(&mut said).unwrap();
     assert_eq!(said, "last words\n");
-    assert!(TcpStream::connect(address).is_err());
+    wait_until("the port is closed", || is_refused(address));
 }
 
 #[test]

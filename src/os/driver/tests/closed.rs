@@ -2,7 +2,10 @@
 
 use std::os::unix::net::UnixStream;
 
+use homing_kit::standalone::wait_until;
+
 use super::*;
+use crate::io::has_hung_up;
 
 #[test]
 fn a_peer_that_hangs_up_while_it_is_written_to() {
@@ -16,6 +19,7 @@ fn a_peer_that_hangs_up_while_it_is_written_to() {
         }
         // It leaves something unread, so the kernel resets the connection.
         drop(peer);
+        wait_until("the reset", || has_hung_up(rig.io.fd(sock)));
         rig.io.send(sock, secret(b"bye"));
         assert!(
             rig.io.waiting(sock) > 0 || rig.io.is_write_closed(sock),
