@@ -76,6 +76,7 @@ impl DaemonHandles {
             confirms: true,
             reads_requests: true,
             runs_operations: true,
+            reads_dumps: true,
             gives_verdict: true,
             reads_invocations: true,
             is_mail_only: serves_only_mail(&self.user_table.config().load()),

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, de};
 
 use super::documents::state;
 use homing_core::health::weights::is_step;
@@ -175,6 +175,13 @@ impl Dump {
         Dump::checked(serde_json::from_slice(text)?)
     }
 
+    /// Reads a dump inside a request, with the checks of [`Dump::parse`].
+    pub(crate) fn deserialize_checked<'de, D: Deserializer<'de>>(
+        from: D,
+    ) -> Result<Dump, D::Error> {
+        Dump::checked(Dump::deserialize(from)?).map_err(de::Error::custom)
+    }
+
     fn checked(dump: Dump) -> Result<Dump, DumpError> {
         if dump.format != FORMAT {
             return Err(DumpError::UnknownFormat(dump.format));
@@ -303,7 +310,8 @@ pub fn independent(steps: &[Step], most: usize) -> usize {
 }
 
 /// One difference, and what is done about it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Step {
     /// A backend is missing.
     Add {

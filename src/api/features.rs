@@ -20,6 +20,8 @@ pub struct Features {
     pub reads_requests: bool,
     /// `HOMING-REQUEST` may carry an [operation](crate::operator::Operation).
     pub runs_operations: bool,
+    /// The line of a restore may be [longer than others](crate::Session::line_limit).
+    pub reads_dumps: bool,
     /// The daemon knows [`ShowVerdict`](crate::verdict::ShowVerdict).
     pub gives_verdict: bool,
     /// `HOMING-REQUEST` may carry the client's [command line](crate::command_line::ReportInvocation).

@@ -21,10 +21,10 @@ use crate::operator::backends::{BackendChange, ChangeBackend, Done, NewBackend, 
 use crate::operator::disable::DisableBackends;
 use crate::operator::drain::DrainBody;
 use crate::operator::flush::{FlushOptions, FlushUsers, Flushed};
-use crate::operator::homes::ChangeHome;
+use crate::operator::homes::{ChangeHome, InitTierHomes, PruneHomes};
 use crate::operator::places::LocateUser;
 use crate::operator::plan::PlanChange;
-use crate::operator::restore::DumpBackends;
+use crate::operator::restore::{DumpBackends, RestoreBackends};
 use crate::operator::ring::{ChangeProxy, ChangedProxy};
 use crate::operator::suspensions::{ResumeUser, SuspendRequest, SuspendUser, SuspensionChanged};
 use crate::operator::table::operations;
@@ -250,6 +250,7 @@ operations! {
         Dump: Get "/api/v1/dump", |_| Ok(DumpBackends {}),
             "The backends as a document for restore.";
     }
+    RestoreBackends -> () {}
     LocateUser -> UserPlaces {
         User: Get "/api/v1/users/{user}", LocateUser::read,
             "Where a user is and would go.",
@@ -285,6 +286,8 @@ operations! {
             "Lifts a suspension. 202: some proxies have not confirmed.";
     }
     ChangeHome -> () {}
+    InitTierHomes -> () {}
+    PruneHomes -> () {}
     ChangeProxy -> ChangedProxy {
         RingAdd: Put "/api/v1/ring/{address}", |args| ChangeProxy::read(args, true),
             "Adds a proxy to the ring, by its address or as name:HOST.",

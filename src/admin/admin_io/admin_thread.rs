@@ -41,6 +41,8 @@ pub enum Message {
     Call(LocalRequest, Box<LocalCall>),
     /// The operation of this connection wants to take a step, or has a line for its client.
     Progress(u32, Progress),
+    /// The operation of this connection wants these commands carried out at once.
+    Batch(u32, Vec<(Command, Responder)>),
     /// A list of users, which was expected to have this many.
     Users(Ticket, UserList, usize),
     /// Whose sessions were asked for, and those that are there; or why that is not known.
@@ -84,8 +86,11 @@ pub struct LocalCall {
     /// The caller's earlier count of sessions. It comes back with the response.
     pub watch: SessionWatch,
     /// Dropped without a response if the process ends, or has no thread for the work.
-    pub respond_to: oneshot::Sender<(Response, SessionWatch)>,
+    pub respond_to: Responder,
 }
+
+/// Takes the response to a [`LocalCall`], with its count of sessions.
+pub type Responder = oneshot::Sender<(Response, SessionWatch)>;
 
 /// How other threads send commands to the admin thread. A command is carried out even if its caller stops waiting.
 pub type AdminHandle = Arc<Mailbox<Message>>;
@@ -185,8 +190,8 @@ impl AdminIo {
         let _ = quiesce(self, |it| &mut *it.io, hear);
     }
 
-    /// HTTP's own limits keep its calls few, so they are served however many connections there are.
-    fn call(&mut self, request: LocalRequest, call: LocalCall) {
+    /// The limits of HTTP and of batches bound the calls, so they are served however many connections there are.
+    pub(super) fn call(&mut self, request: LocalRequest, call: LocalCall) {
         let id = self.next_id();
         let logged = call.logged.clone();
         self.calls.insert(id, call);
@@ -203,6 +208,7 @@ impl AdminIo {
                 Message::Unlisten(number) => self.unlisten(number),
                 Message::Call(request, call) => self.call(request, *call),
                 Message::Progress(id, progress) => self.advance_operation(id, progress),
+                Message::Batch(id, batch) => self.begin_batch(id, batch),
                 Message::Users(ticket, list, about) => {
                     self.jobs.list_is_made(about, list.len());
                     self.users(ticket, list);

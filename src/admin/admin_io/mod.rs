@@ -97,7 +97,7 @@ pub struct AdminIo {
     /// Connections that were accepted while there was no room, each with its listener.
     early: Early<usize>,
     conns: BTreeMap<u32, AdminConnection>,
-    /// Commands of HTTP that are under way. Their ids and those of connections are one series.
+    /// Commands of HTTP and of batches that are under way. Their ids and those of connections are one series.
     calls: BTreeMap<u32, LocalCall>,
     last_conn: u32,
     /// Connections by what they wait for.

@@ -9,21 +9,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crossbeam::channel::{Receiver, Sender, unbounded};
+use tokio::sync::oneshot;
 
-use super::AdminIo;
-use super::admin_thread::{AdminHandle, Message};
+use super::admin_thread::{AdminHandle, LocalCall, LocalRequest, Message, Responder};
 use super::client::AdminConnection;
+use super::{AdminIo, SessionWatch};
 use crate::DaemonHandles;
 use homing_api::Response;
 use homing_api::features::Features;
+use homing_api::http::tokens::Role;
 use homing_api::operator::conversation::{Conversation, block_on};
 use homing_api::operator::progress::Progress;
+use homing_api::operator::restore::RestoredStep;
 use homing_api::plan::{Census, ListTooLarge};
 use homing_api::requests::AnyOperation;
 use homing_core::Mono;
 use homing_os::clock;
 use homing_os::threads::{self, Cpus};
-use homing_wire::admin::{Command, Host, MAX_LINE};
+use homing_wire::admin::{Command, Host, MAX_LINE, parse};
+use homing_wire::audit::LoggedCommand;
 
 /// Most responses that are kept for one operation. A move has about ten, and a suspension two a second while it waits.
 const MAX_STEPS: usize = 256;
@@ -80,6 +84,30 @@ impl AdminIo {
         }
     }
 
+    /// Begins the commands of a batch as calls in the client's name, since a connection has one command at a time.
+    pub(super) fn begin_batch(&mut self, id: u32, batch: Vec<(Command, Responder)>) {
+        for (command, respond_to) in batch {
+            let Some(conn) = self.conns.get_mut(&id) else {
+                return;
+            };
+            let line = command.line();
+            let may_begin = !conn.ended && line.len() < MAX_LINE;
+            let Some(command) = parse(&line).ok().filter(|_| may_begin) else {
+                conn.return_operation();
+                return self.work(id);
+            };
+            let call = LocalCall {
+                operator: conn.peer.clone(),
+                role: Role::Admin,
+                logged: LoggedCommand::spelled(&line, command.clone()),
+                invocation: conn.invocation.clone(),
+                watch: SessionWatch::default(),
+                respond_to,
+            };
+            self.call(LocalRequest::Command(command), call);
+        }
+    }
+
     /// Handles a message from the thread of an operation.
     pub(super) fn advance_operation(&mut self, id: u32, progress: Progress) {
         let Some(conn) = self.conns.get_mut(&id) else {
@@ -109,7 +137,7 @@ impl AdminConnection {
                 operation.has_step_under_way = true;
                 step = self.session.begin_step(line);
             }
-            Progress::Remark(_) | Progress::Caveat(_) => {}
+            Progress::Restored(_) | Progress::Remark(_) | Progress::Caveat(_) => {}
             Progress::Ok(_) | Progress::Err(_) | Progress::Failed(_) | Progress::Returned(_) => {
                 self.operation = None;
                 self.session.end_operation();
@@ -176,6 +204,20 @@ impl Conversation for Steps {
         })
     }
 
+    async fn ask_batch(&mut self, commands: &[Command]) -> Result<Vec<Response>, Aborted> {
+        let (responders, pending): (Vec<_>, Vec<_>) =
+            commands.iter().map(|_| oneshot::channel()).unzip();
+        let batch = commands.iter().cloned().zip(responders).collect();
+        let admin = self.admin.as_ref().ok_or(Aborted::Returned)?;
+        admin.send(Message::Batch(self.id, batch));
+        let mut responses = Vec::new();
+        for receiver in pending {
+            let (response, _) = receiver.blocking_recv().map_err(|_| Aborted::Returned)?;
+            responses.push(response);
+        }
+        Ok(responses)
+    }
+
     fn features(&mut self) -> Result<Features, Aborted> {
         Ok(self.features)
     }
@@ -203,6 +245,11 @@ impl Conversation for Steps {
 
     fn caveat(&mut self, text: Option<String>) {
         self.send(Progress::Caveat(text));
+    }
+
+    fn restored(&mut self, step: &RestoredStep) -> Result<(), Aborted> {
+        self.send(Progress::Restored(Box::new(step.clone())));
+        Ok(())
     }
 
     fn remark(&mut self, text: &str) {

@@ -236,6 +236,31 @@ fn an_operation_runs_in_the_daemon_before_the_next_command() {
 }
 
 #[test]
+fn a_long_restore_runs_in_the_daemon_with_its_changes_at_once() {
+    let stage = Stage::new();
+    let mut client = stage.client();
+    let removed = Vec::from_iter((0..2000).map(|n| format!("10.0.{}.{}", n / 256, n % 256)));
+    let dump = serde_json::json!({ "format": 1, "backends": [], "removed": removed });
+    let fields = format!(r#"{{"dump":{dump},"remove_others":false,"dry_run":false}}"#);
+    writeln!(client, "HOMING-REQUEST\t{{\"RestoreBackends\":{fields}}}").unwrap();
+    let end = clock::mono() + LIMIT;
+    let mut tickets = Vec::new();
+    while tickets.len() < 2 {
+        assert!(clock::mono() < end, "the ring was not asked for both");
+        for message in stage.asked.take() {
+            if let ring::Message::Request(ticket, _) = message {
+                tickets.push(ticket);
+            }
+        }
+        std::thread::sleep(Duration::from_millis(1));
+    }
+    tickets.into_iter().for_each(|ticket| stage.answer(ticket));
+    let lines = Vec::from_iter(BufReader::new(client).lines().take(5).map(Result::unwrap));
+    let kinds = Vec::from_iter(lines.iter().filter_map(|line| line.split('"').nth(1)));
+    assert_eq!(kinds, ["Step", "Step", "Restored", "Restored", "Ok"]);
+}
+
+#[test]
 fn an_operation_begins_no_step_after_its_client_has_hung_up() {
     let stage = Stage::new();
     let mut client = stage.client();

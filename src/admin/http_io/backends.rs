@@ -5,15 +5,15 @@ use std::sync::Arc;
 
 use super::call::{Answer, Call, blocking, json};
 use super::proxy::AdminCalls;
-use homing_api::Response;
 use homing_api::documents::{Backend, BackendHealth, Drain};
-use homing_api::dump::{Dump, Step};
+use homing_api::dump::Dump;
 use homing_api::http::addresses::{cursor_address, explicit_name};
 use homing_api::http::documents as doc;
 use homing_api::http::problem::{Fault, Problem};
 use homing_api::operator::backends::{subject, valid_weight};
 use homing_api::operator::plan::PlanChange;
-use homing_api::operator::{Conversation, Operation, restore};
+use homing_api::operator::restore::{RestoreBackends, Restored};
+use homing_api::operator::{Conversation, Operation};
 use homing_api::plan::{Change, PlanError};
 use homing_api::shares::Shares;
 use homing_api::verdict::Verdict;
@@ -189,17 +189,23 @@ pub(super) async fn plan(call: Call) -> Answer {
 }
 
 pub(super) async fn restore(call: Call) -> Answer {
-    let (dry, others) = (call.args.flag("dry_run")?, call.args.flag("remove_others")?);
+    let dry_run = call.args.flag("dry_run")?;
+    let remove_others = call.args.flag("remove_others")?;
     let dump = Dump::parse_json(&call.args.body)
         .map_err(|what| Problem::bad(format!("the dump: {what}")))?;
     dump.names().for_each(|name| known_names::learn(&name));
-    let tell = |step: &Step, reply: Option<Response>| {
-        let text = |reply: Response| match Problem::check(&reply, &subject(step.backend())) {
+    let request = RestoreBackends {
+        dump,
+        remove_others,
+        dry_run,
+    };
+    let (steps, others) = request.run(&mut call.proxy().await?).await?;
+    let steps = Vec::from_iter(steps.iter().map(|restored| {
+        let subject = subject(restored.step.backend());
+        restored.difference(|reply| match Problem::check(reply, &subject) {
             Ok(()) => reply.text(),
             Err(problem) => problem.detail,
-        };
-        Ok(reply.map(text))
-    };
-    let restored = restore::restore(|| call.proxy(), &dump, others, dry, tell).await?;
-    json(&restored)
+        })
+    }));
+    json(&Restored { steps, others })
 }

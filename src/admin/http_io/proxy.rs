@@ -17,7 +17,6 @@ use homing_api::http::problem::{Fault, Problem};
 use homing_api::http::tokens::Role;
 use homing_api::http::{Arguments, Document};
 use homing_api::operator::conversation::{Conversation, graceful_wait};
-use homing_api::operator::restore::Concurrent;
 use homing_api::plan::{Census, ListTooLarge};
 use homing_api::requests::{AnyOperation, ApiRequest};
 use homing_api::verdict::{ShowVerdict, Verdict};
@@ -49,7 +48,7 @@ pub(super) struct AdminLink {
     read_places: Arc<Semaphore>,
 }
 
-/// The commands of one HTTP request, one at a time.
+/// The commands of one HTTP request.
 pub(super) struct AdminCalls {
     admin: AdminHandle,
     daemon: Arc<DaemonHandles>,
@@ -101,6 +100,8 @@ impl Conversation for AdminCalls {
     type Fault = Problem;
     /// Clients hang up after some seconds, and a command that was not sent by then never is.
     const COUNTS_BEFORE: u32 = 1;
+    /// All conversations together stay far below the limit of commands that wait for the ring.
+    const MAX_BATCH: usize = 8;
 
     async fn ask(&mut self, command: &Command) -> Result<Response, Problem> {
         self.say(command)?;
@@ -117,6 +118,20 @@ impl Conversation for AdminCalls {
         };
         let response = response.filter(|response| !response.is_under_way());
         Ok(response.unwrap_or(Response::UnderWay))
+    }
+
+    async fn ask_batch(&mut self, commands: &[Command]) -> Result<Vec<Response>, Problem> {
+        let mut sent = Vec::new();
+        for command in commands {
+            self.say(command)?;
+            sent.push((command, self.pending.take()));
+        }
+        let mut responses = Vec::new();
+        for (command, pending) in sent {
+            self.pending = pending;
+            responses.push(self.reply(command).await?);
+        }
+        Ok(responses)
     }
 
     fn features(&mut self) -> Result<Features, Problem> {
@@ -145,10 +160,7 @@ impl Conversation for AdminCalls {
     }
 }
 
-impl Concurrent for AdminCalls {
-    /// A quarter of all that there may be.
-    const RESTORES_BY: usize = SESSIONS_MAX / 4;
-
+impl AdminCalls {
     fn say(&mut self, command: &Command) -> Result<(), Problem> {
         self.send(LocalRequest::Command(command.clone()), command)
     }
@@ -159,9 +171,7 @@ impl Concurrent for AdminCalls {
             Problem::new(504, Fault::Director, what)
         })
     }
-}
 
-impl AdminCalls {
     /// Takes the steps of an operation, and returns its reply as HTTP shows it.
     pub(super) async fn run(
         mut self,

@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use super::restore::RestoredStep;
 use crate::features::Features;
 use crate::plan::{Census, ListTooLarge};
 use crate::released;
@@ -19,12 +20,21 @@ pub trait Conversation: Send {
     type Fault: Send;
     /// How often sessions are counted before a command, while others count too. The command waits for that.
     const COUNTS_BEFORE: u32 = 12;
+    /// Most commands for [`Conversation::ask_batch`].
+    const MAX_BATCH: usize = 32;
 
     /// Sends a command and waits for its response.
     fn ask(
         &mut self,
         command: &Command,
     ) -> impl Future<Output = Result<Response, Self::Fault>> + Send;
+
+    /// Sends independent commands at once, so that the ring agrees on them in one round. The responses have their
+    /// order. The commands must be idempotent: a batch that an upgrade interrupts is sent again.
+    fn ask_batch(
+        &mut self,
+        commands: &[Command],
+    ) -> impl Future<Output = Result<Vec<Response>, Self::Fault>> + Send;
 
     /// What the proxy may be asked. A proxy hangs up on a command that it does not know.
     fn features(&mut self) -> Result<Features, Self::Fault>;
@@ -41,6 +51,11 @@ pub trait Conversation: Send {
 
     /// Tells the operator something that does not end the operation.
     fn remark(&mut self, _text: &str) {}
+
+    /// Shows the operator a step of a restore at once, since the restore may be interrupted.
+    fn restored(&mut self, _step: &RestoredStep) -> Result<(), Self::Fault> {
+        Ok(())
+    }
 
     /// Sets what the operator must know if the operation fails from here on, even by the end of the daemon.
     fn caveat(&mut self, _text: Option<String>) {}

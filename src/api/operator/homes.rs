@@ -8,14 +8,22 @@ use serde::{Deserialize, Serialize};
 use super::suspensions::{ResumeUser, SuspendUser};
 use super::{Conversation, Operation};
 use crate::documents::lossy;
-use crate::home_records::{ChangeHomes, InitHomes};
+use crate::home_records::{ChangeHomes, InitHomes, ListHomes, RecordedHome};
 use crate::homes::{HomesReport, Obstacle, RingHomes};
 use crate::requests::ApiError;
 use homing_mail::user_map::KnownTags;
 use homing_wire::record_text::{CHANGE_OF_HOME, is_migration};
 
 /// Between two questions to the ring, which carries 50 a second.
-pub const PAUSE: Duration = Duration::from_millis(40);
+const PAUSE: Duration = Duration::from_millis(40);
+
+/// Bytes for the names of one question to the ring. It has 860 in all, with its tag.
+pub const NAME_BYTES: usize = 700;
+
+/// How many of [`NAME_BYTES`] a name takes.
+pub fn question_bytes(name: &str) -> usize {
+    serde_json::json!(name).to_string().len() + 1
+}
 
 /// Sets or removes a home record. The user is suspended meanwhile, so that no two proxies give different homes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -87,8 +95,105 @@ impl Operation for ChangeHome {
     }
 }
 
+/// Declares that the site has no other home records than those of the running proxies.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct InitTierHomes {
+    /// How many seconds to wait for each confirmation.
+    pub timeout: NonZeroU32,
+}
+
+impl Operation for InitTierHomes {
+    type Reply = Result<(), ApiError>;
+
+    async fn run<C: Conversation>(&self, proxy: &mut C) -> Result<Self::Reply, C::Fault> {
+        Ok(initialise(proxy, true, self.timeout).await?.map(drop))
+    }
+}
+
+/// Removes the home records that the maps of all proxies repeat.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PruneHomes {
+    /// How many seconds to wait for each answer of all proxies.
+    pub timeout: NonZeroU32,
+}
+
+/// The reply to [`PruneHomes`].
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Pruned {
+    /// How many records the maps have made needless.
+    pub removed: usize,
+    /// How many records remain.
+    pub kept: usize,
+}
+
+impl Operation for PruneHomes {
+    type Reply = Result<Pruned, ApiError>;
+
+    async fn run<C: Conversation>(&self, proxy: &mut C) -> Result<Self::Reply, C::Fault> {
+        accepted!(wait_for(proxy, &[], self.timeout, HomesReport::unfit_for_records).await?);
+        let all = accepted!(all_records(proxy).await?);
+        let mut rest = &all[..];
+        let mut removed = 0;
+        while !rest.is_empty() {
+            let mut bytes = 0;
+            let fitting = rest.iter().take_while(|record| {
+                bytes += question_bytes(&record.user);
+                bytes <= NAME_BYTES
+            });
+            let (part, more) = rest.split_at(fitting.count().clamp(1, ChangeHomes::MAX_USERS));
+            rest = more;
+            let names = Vec::from_iter(part.iter().map(|record| record.user.clone()));
+            let report = wait_for(proxy, &names, self.timeout, HomesReport::unfit_for_records);
+            let users = repeated(part, &accepted!(report.await?));
+            if !users.is_empty() {
+                removed += users.len();
+                let change = ChangeHomes {
+                    users,
+                    tag: None,
+                    copied: false,
+                };
+                accepted!(proxy.typed(change).await?);
+            }
+            proxy.pause(PAUSE).await;
+        }
+        let kept = all.len() - removed;
+        Ok(Ok(Pruned { removed, kept }))
+    }
+}
+
+/// The users whose records all maps repeat. A suspended user may be about to get another home, and keeps the record.
+fn repeated(records: &[RecordedHome], report: &HomesReport) -> Vec<String> {
+    let is_repeated = |(index, record): &(usize, &RecordedHome)| {
+        let mut homes = report.user(*index);
+        report.maps_give(*index, &record.tag)
+            && homes.all(|(_, home)| {
+                home.suspension.is_none() && home.record.as_ref() == Some(&record.tag)
+            })
+    };
+    let repeated = records.iter().enumerate().filter(is_repeated);
+    repeated.map(|(_, record)| record.user.clone()).collect()
+}
+
+/// Reads every part of the list of home records.
+pub async fn all_records<C: Conversation>(
+    proxy: &mut C,
+) -> Result<Result<Vec<RecordedHome>, ApiError>, C::Fault> {
+    let mut all = Vec::new();
+    let mut cursor = None;
+    loop {
+        let part = accepted!(proxy.typed(ListHomes { cursor }).await?);
+        all.extend(part.items);
+        cursor = part.next;
+        if cursor.is_none() {
+            return Ok(Ok(all));
+        }
+    }
+}
+
 /// Asks all proxies about some users, until `obstacle` finds none in their answers.
-pub async fn wait_for<C: Conversation>(
+pub(super) async fn wait_for<C: Conversation>(
     proxy: &mut C,
     users: &[String],
     timeout: NonZeroU32,

@@ -15,7 +15,7 @@
 //! | [`places`] | where a user is |
 //! | [`users`] | moves and kicks |
 //! | [`suspensions`] | a user is suspended or resumed |
-//! | [`homes`] | a user gets another home |
+//! | [`homes`] | changes of home records |
 //! | [`flush`] | users leave a backend |
 //! | [`drain`] | they leave it gradually |
 //! | [`disable`] | a backend goes down, and its users leave |

@@ -9,17 +9,20 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::Conversation;
+use super::restore::RestoredStep;
 use crate::Response;
 use crate::features::Features;
 use crate::requests::ApiError;
 use homing_core::Mono;
 use homing_wire::admin::Command;
 
-/// One line about an operation. All but `Step`, `Remark` and `Caveat` are the last one.
+/// One line about an operation. All but `Step`, `Restored`, `Remark` and `Caveat` are the last one.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Progress {
     /// This command has begun. The next line may take as long as its response.
     Step(Command),
+    /// A step of a restore has ended. Its command has no `Step` line.
+    Restored(Box<RestoredStep>),
     /// A text for the operator.
     Remark(String),
     /// What the operator must know if the operation fails from here on.
@@ -50,7 +53,7 @@ pub type TakenStep<Fault> = (Command, Result<Response, Fault>);
 pub struct Resumed<'a, C: Conversation> {
     proxy: &'a mut C,
     taken: VecDeque<TakenStep<C::Fault>>,
-    /// How many of the coming remarks the operator has read already.
+    /// How many of the coming remarks and restored steps the operator has read already.
     remarks: usize,
     /// The daemon has made the next pause already.
     is_behind: bool,
@@ -82,6 +85,19 @@ impl<C: Conversation> Conversation for Resumed<'_, C> {
         }
     }
 
+    async fn ask_batch(&mut self, commands: &[Command]) -> Result<Vec<Response>, C::Fault> {
+        let mut responses = Vec::new();
+        for command in commands {
+            if self.taken.iter().all(|(taken, _)| taken != command) {
+                break;
+            }
+            responses.push(self.ask(command).await?);
+        }
+        let rest = &commands[responses.len()..];
+        responses.extend(self.proxy.ask_batch(rest).await?);
+        Ok(responses)
+    }
+
     fn features(&mut self) -> Result<Features, C::Fault> {
         self.proxy.features()
     }
@@ -102,6 +118,14 @@ impl<C: Conversation> Conversation for Resumed<'_, C> {
 
     fn caveat(&mut self, text: Option<String>) {
         self.proxy.caveat(text);
+    }
+
+    fn restored(&mut self, step: &RestoredStep) -> Result<(), C::Fault> {
+        match self.remarks {
+            0 => self.proxy.restored(step)?,
+            _ => self.remarks -= 1,
+        }
+        Ok(())
     }
 
     fn remark(&mut self, text: &str) {

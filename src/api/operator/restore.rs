@@ -1,7 +1,4 @@
 //! The backends as a dump, and back.
-//!
-//! A restore is no operation: it sends many commands at a time, so that the ring agrees on them in one round. An
-//! operation takes one step at a time, and would need a round for each. Nor does a dump fit in a request line.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -13,6 +10,7 @@ use crate::dump::{Dump, Step, independent, with_operators_weights};
 use crate::http::{Arguments, Document, Problem};
 use crate::requests::ApiError;
 use homing_wire::admin::{Command, HealthRow, Host, RemovedHost, Reply};
+use homing_wire::dns_name::DnsName;
 
 /// One difference between a dump and a proxy.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
@@ -45,7 +43,7 @@ async fn hosts<C: Conversation>(proxy: &mut C) -> Result<Vec<Host>, C::Fault> {
     Ok(with_operators_weights(backends, &health))
 }
 
-/// Lists the backends in the form that [`restore`] takes. A tag that is no text is rejected.
+/// Lists the backends in the form that [`RestoreBackends`] takes. A tag that is no text is rejected.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DumpBackends {}
@@ -64,76 +62,82 @@ impl Operation for DumpBackends {
     }
 }
 
-/// A conversation that can send a command without waiting, so that several have one under way.
-pub trait Concurrent: Conversation {
-    /// Most conversations by which a restore sends commands at a time.
-    const RESTORES_BY: usize;
-
-    /// Sends a command. Its reply must be read before the next one is sent.
-    fn say(&mut self, command: &Command) -> Result<(), Self::Fault>;
-
-    /// The response to the command that was sent last.
-    fn reply(
-        &mut self,
-        command: &Command,
-    ) -> impl Future<Output = Result<Response, Self::Fault>> + Send;
+/// Makes a proxy's backends those of a dump.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RestoreBackends {
+    /// The backends as they should be.
+    #[serde(deserialize_with = "Dump::deserialize_checked")]
+    pub dump: Dump,
+    /// Also removes the backends that the dump does not have.
+    pub remove_others: bool,
+    /// Only finds the differences.
+    pub dry_run: bool,
 }
 
-/// Makes a proxy's backends those of a dump. `dry_run`: only finds the differences. `tell` gets each step with the
-/// proxy's reply, and returns the reply as text. `None`: nothing was sent.
-pub async fn restore<C: Concurrent, F: Future<Output = Result<C, C::Fault>>>(
-    connect: impl Fn() -> F,
-    dump: &Dump,
-    remove_others: bool,
-    dry_run: bool,
-    mut tell: impl FnMut(&Step, Option<Response>) -> Result<Option<String>, C::Fault>,
-) -> Result<Restored, C::Fault> {
-    let mut proxy = connect().await?;
-    let now = hosts(&mut proxy).await?;
-    let (all, others) = (dump.steps(&now, remove_others), dump.others(&now));
-    // Dovecot's director takes one command at a time.
-    let most = match dry_run || !proxy.features()?.is_homing {
-        true => 1,
-        false => C::RESTORES_BY.min(all.len()),
-    };
-    let mut proxies = vec![proxy];
-    while proxies.len() < most
-        && let Ok(another) = connect().await
-    {
-        proxies.push(another);
+/// A step of a restore that has ended.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoredStep {
+    /// The difference, and its remedy.
+    pub step: Step,
+    /// The name of a backend that the proxy had before. A client cannot ask for names during its operation.
+    pub name: Option<DnsName>,
+    /// `None` in a dry run, or when no command would help.
+    pub response: Option<Response>,
+}
+
+impl RestoredStep {
+    /// The step as a document shows it. `text` puts the response into words.
+    pub fn difference(&self, text: impl FnOnce(&Response) -> String) -> Difference {
+        Difference {
+            address: self.step.backend().to_string(),
+            step: self.step.to_string(),
+            reply: self.response.as_ref().map(text),
+        }
     }
-    let mut restored = Restored {
-        steps: Vec::new(),
-        others: if remove_others { 0 } else { others },
-    };
-    let mut left = &all[..];
-    while !left.is_empty() {
-        // Those of different backends together: the proxy has them agreed on in one round of its ring.
-        let (next, later) = left.split_at(independent(left, proxies.len()));
-        left = later;
-        let commands = next.iter().map(|step| step.command().filter(|_| !dry_run));
-        let commands: Vec<_> = commands.collect();
-        for (command, proxy) in commands.iter().zip(&mut proxies) {
-            if let Some(command) = command {
-                proxy.say(command)?;
+}
+
+impl Operation for RestoreBackends {
+    /// The steps, and how many backends stay that the dump does not have.
+    type Reply = (Vec<RestoredStep>, usize);
+
+    async fn run<C: Conversation>(&self, proxy: &mut C) -> Result<Self::Reply, C::Fault> {
+        let now = hosts(proxy).await?;
+        let all = self.dump.steps(&now, self.remove_others);
+        // Dovecot's director takes one command at a time.
+        let most = match proxy.features()?.is_homing {
+            true => C::MAX_BATCH,
+            false => 1,
+        };
+        let command = |step: &Step| step.command().filter(|_| !self.dry_run);
+        let mut steps = Vec::new();
+        while steps.len() < all.len() {
+            let left = &all[steps.len()..];
+            let batch = &left[..independent(left, most)];
+            let commands = Vec::from_iter(batch.iter().filter_map(command));
+            let mut responses = proxy.ask_batch(&commands).await?.into_iter();
+            for step in batch {
+                let response = match (step, command(step).and_then(|_| responses.next())) {
+                    // Somebody was faster.
+                    (Step::Remove(_), Some(Response::Status(Reply::NotFound))) => {
+                        Some(Response::OK)
+                    }
+                    (_, response) => response,
+                };
+                let before = now.iter().find(|backend| backend.id == step.backend());
+                let restored = RestoredStep {
+                    step: step.clone(),
+                    name: before.and_then(|backend| backend.name.clone()),
+                    response,
+                };
+                proxy.restored(&restored)?;
+                steps.push(restored);
             }
         }
-        for ((step, command), proxy) in next.iter().zip(&commands).zip(&mut proxies) {
-            let reply = match command {
-                Some(command) => Some(proxy.reply(command).await?),
-                None => None,
-            };
-            let reply = match (step, reply) {
-                // Somebody was faster.
-                (Step::Remove(_), Some(Response::Status(Reply::NotFound))) => Some(Response::OK),
-                (_, reply) => reply,
-            };
-            restored.steps.push(Difference {
-                address: step.backend().to_string(),
-                step: step.to_string(),
-                reply: tell(step, reply)?,
-            });
-        }
+        let others = match self.remove_others {
+            true => 0,
+            false => self.dump.others(&now),
+        };
+        Ok((steps, others))
     }
-    Ok(restored)
 }

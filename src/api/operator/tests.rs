@@ -2,7 +2,6 @@
 
 use std::collections::VecDeque;
 use std::fmt::Display;
-use std::future::ready;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -13,7 +12,7 @@ use super::disable::DisableBackends;
 use super::drain::Pace;
 use super::homes::wait_for;
 use super::progress::Resumed;
-use super::restore::{self, Concurrent};
+use super::restore::RestoreBackends;
 use super::ring::{ChangeProxy, ProxyAddress};
 use super::suspensions::SuspendUser;
 use super::users::{KickUser, Kicked};
@@ -60,19 +59,16 @@ impl<S> Scripted<S> {
     }
 }
 
-impl<S: Fn(&[String]) -> Option<&'static str> + Send> Concurrent for Scripted<S> {
-    const RESTORES_BY: usize = 2;
-
-    fn say(&mut self, command: &Command) -> Result<(), ScriptError> {
+impl<S: Fn(&[String]) -> Option<&'static str> + Send> Scripted<S> {
+    fn say(&mut self, command: &Command) {
         self.said.push(command.word().to_owned());
         self.sent.extend(command.line());
         self.sent.push(b'\n');
         self.lines =
             (self.script)(&self.said).map_or_else(VecDeque::new, |it| it.split('\n').collect());
-        Ok(())
     }
 
-    async fn reply(&mut self, command: &Command) -> Result<Response, ScriptError> {
+    fn reply(&mut self, command: &Command) -> Result<Response, ScriptError> {
         let hung_up = || ScriptError::HungUp(command.word());
         let next_line = || self.lines.pop_front().map(Vec::from).ok_or_else(hung_up);
         Response::read(command, next_line).map_err(|error| match error {
@@ -86,10 +82,17 @@ impl<S: Fn(&[String]) -> Option<&'static str> + Send> Conversation for Scripted<
     type Fault = ScriptError;
 
     async fn ask(&mut self, command: &Command) -> Result<Response, ScriptError> {
-        self.say(command)?;
-        let response = self.reply(command).await?;
+        self.say(command);
+        let response = self.reply(command)?;
         self.steps.push((command.clone(), response.clone()));
         Ok(response)
+    }
+
+    async fn ask_batch(&mut self, commands: &[Command]) -> Result<Vec<Response>, ScriptError> {
+        commands
+            .iter()
+            .map(|command| block_on(self.ask(command)))
+            .collect()
     }
 
     fn features(&mut self) -> Result<Features, ScriptError> {
@@ -258,21 +261,28 @@ fn a_restore_is_content_if_another_has_removed_a_backend() {
         _ => Some("NOTFOUND"),
     };
     for (dry_run, expected) in [(false, Some(Response::OK)), (true, None)] {
-        let mut replies = Vec::new();
-        let restored = block_on(restore::restore(
-            || ready(Ok(Scripted::new(script))),
-            &dump,
-            false,
+        let restore = RestoreBackends {
+            dump: dump.clone(),
+            remove_others: false,
             dry_run,
-            |_, reply| {
-                replies.push(reply);
-                Ok(None)
-            },
-        ));
-        let restored = restored.expect("replies");
-        assert_eq!((restored.steps.len(), restored.others), (1, 0));
-        assert_eq!(replies, [expected]);
+        };
+        let (steps, others) = block_on(restore.run(&mut Scripted::new(script))).expect("replies");
+        assert_eq!((steps.len(), others), (1, 0));
+        assert_eq!(steps[0].response, expected);
     }
+}
+
+#[test]
+fn a_resumed_batch_sends_only_the_commands_without_a_response() {
+    let commands = [
+        Command::HostUp(BACKEND),
+        Command::HostRemove([10, 0, 0, 2].into()),
+    ];
+    let mut proxy = Scripted::new(|_: &[String]| Some("NOTFOUND"));
+    let taken = vec![(commands[0].clone(), Ok(Response::OK))];
+    let responses = block_on(Resumed::new(&mut proxy, taken, 1).ask_batch(&commands));
+    assert_eq!(proxy.said, ["HOST-REMOVE"]);
+    assert_eq!(responses, Ok(vec![Response::OK, proxy.steps[0].1.clone()]));
 }
 
 #[test]

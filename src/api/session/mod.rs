@@ -15,6 +15,10 @@ use homing_wire::line::{TooLong, strip_cr};
 
 /// Bytes that may wait to be worked on: some hundred commands. More are left in the socket.
 const INPUT_MAX: usize = 16 * 1024;
+/// The start of the only line that may be longer than [`MAX_LINE`].
+const RESTORE: &[u8] = b"HOMING-REQUEST\t{\"RestoreBackends\":";
+/// Longest line of a restore: some 4,000 backends.
+const MAX_RESTORE: usize = 256 * 1024;
 
 /// Why a client is sent away, without a reply. The client is at fault.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -22,7 +26,7 @@ pub enum Fault {
     /// A line that is no command.
     #[error(transparent)]
     Line(#[from] AdminError),
-    /// A line is longer than [`MAX_LINE`].
+    /// A line is longer than [`Session::line_limit`].
     #[error(transparent)]
     TooLong(#[from] TooLong),
     /// A user hash that no user has.
@@ -71,12 +75,22 @@ impl Default for Session {
 }
 
 impl Session {
+    /// Most bytes of a line that has this start, LF included.
+    pub fn line_limit(start: &[u8]) -> usize {
+        match start.starts_with(RESTORE) {
+            true => MAX_RESTORE,
+            false => MAX_LINE,
+        }
+    }
+
     /// How many bytes may be read now; 0: none, for want of room or since nothing more counts.
     pub fn room(&self) -> usize {
         if self.ended || self.fault.is_some() {
             return 0;
         }
-        INPUT_MAX.saturating_sub(self.input.len() - self.at)
+        let rest = &self.input[self.at..];
+        let most = INPUT_MAX.max(Session::line_limit(rest));
+        most.saturating_sub(rest.len())
     }
 
     /// The client said something, of at most [`Session::room`] bytes.
@@ -116,10 +130,11 @@ impl Session {
     fn parse_next(&mut self) -> Result<Option<Command>, Fault> {
         loop {
             let rest = &self.input[self.at..];
+            let limit = Session::line_limit(rest);
             let line = match memchr(b'\n', rest) {
-                Some(end) if end < MAX_LINE => &rest[..end],
-                None if rest.len() < MAX_LINE => return Ok(None),
-                _ => return Err(TooLong { limit: MAX_LINE }.into()),
+                Some(end) if end < limit => &rest[..end],
+                None if rest.len() < limit => return Ok(None),
+                _ => return Err(TooLong { limit }.into()),
             };
             self.at += line.len() + 1;
             let line = strip_cr(line);

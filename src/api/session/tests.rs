@@ -295,6 +295,19 @@ fn the_first_line_must_be_the_handshake() {
 }
 
 #[test]
+fn the_line_of_a_restore_has_a_limit_too() {
+    for (end, is_read) in [(b"\n", true), (b" ", false)] {
+        let mut session = session();
+        session.receive(RESTORE);
+        session.receive(&vec![b' '; session.room() - 1]);
+        session.receive(end);
+        assert_eq!(session.next_command().is_some(), is_read);
+        let too_long = Fault::TooLong(TooLong { limit: MAX_RESTORE });
+        assert_eq!(session.fault(), (!is_read).then_some(&too_long));
+    }
+}
+
+#[test]
 fn a_line_has_1024_bytes_at_most() {
     for (spaces, right) in [(1023 - 9, true), (1024 - 9, false)] {
         let mut session = session();

@@ -1,7 +1,8 @@
 //! The commands `dump` and `restore`.
 
-use std::future::ready;
 use std::path::Path;
+use std::sync::mpsc::sync_channel;
+use std::thread;
 
 use super::changes::judge;
 use crate::operator::connection::source::AdminOptions;
@@ -10,9 +11,8 @@ use crate::operator::failure::{Code, Failure, Outcome};
 use crate::operator::options::args::RestoreArgs;
 use crate::operator::{Done, connect};
 use homing_api::Response;
-use homing_api::dump::{Dump, Step};
-use homing_api::operator::conversation::block_on;
-use homing_api::operator::restore::{self, DumpBackends, Restored};
+use homing_api::dump::Dump;
+use homing_api::operator::restore::{DumpBackends, RestoreBackends, RestoredStep};
 use homing_core::words::counted;
 use homing_os::known_names;
 use homing_settings::text_file::{self, TextFault};
@@ -38,20 +38,21 @@ pub(crate) fn restore(args: &RestoreArgs) -> Done {
     let dump = parse(&text, &args.file)?;
     dump.names().for_each(|name| known_names::learn(&name));
     let mut outcome = Outcome::default();
-    let open = || {
-        let mut client = connect(&args.common)?;
-        client.report_invocation().map(|()| client)
+    let request = RestoreBackends {
+        dump,
+        remove_others: args.remove_others,
+        dry_run: args.dry_run,
     };
-    let restored = block_on(restore::restore(
-        || ready(open()),
-        &dump,
-        args.remove_others,
-        args.dry_run,
-        |step, answer| tell(step, answer, args, &mut outcome),
-    ))?;
-    let Restored { steps, others } = restored;
+    let (sender, ended) = sync_channel(0);
+    let mut client = connect(&args.common)?.with_restored_to(sender);
+    let running = thread::spawn(move || client.run(&request));
+    for restored in ended {
+        tell(&restored, args, &mut outcome)?;
+    }
+    let (steps, others) = running.join().expect("a restore does not panic")?;
     if args.common.json {
-        output::json(&steps)?;
+        let differences = steps.iter().map(|step| step.difference(Response::text));
+        output::json(&Vec::from_iter(differences))?;
         return Ok(outcome);
     }
     if steps.is_empty() {
@@ -66,20 +67,16 @@ pub(crate) fn restore(args: &RestoreArgs) -> Done {
     Ok(outcome)
 }
 
-/// Says what came of a step, or would. Returns the proxy's words.
-fn tell(
-    step: &Step,
-    answer: Option<Response>,
-    args: &RestoreArgs,
-    outcome: &mut Outcome,
-) -> Result<Option<String>, Failure> {
+/// Says what came of a step, or would.
+fn tell(restored: &RestoredStep, args: &RestoreArgs, outcome: &mut Outcome) -> Result<(), Failure> {
+    let step = &restored.step;
     let is_possible = step.command().is_some();
     if !is_possible {
         eprintln!("homing: {step}");
         outcome.failed(Code::Temporary);
     }
     let mut before = if args.dry_run { "would " } else { "" };
-    if let Some(answer) = &answer
+    if let Some(answer) = &restored.response
         && let Err(failure) = judge(step.backend(), answer, Code::Temporary)
     {
         outcome.report(&failure);
@@ -91,7 +88,7 @@ fn tell(
             None => format!("{before}{step}\n"),
         })?;
     }
-    Ok(answer.map(|it| it.text()))
+    Ok(())
 }
 
 /// Reads the text of a file. Where the parser stopped helps only in a dump that somebody has changed.

@@ -5,6 +5,7 @@ use std::fmt::Display;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::os::unix::net::UnixStream;
+use std::sync::mpsc::SyncSender;
 use std::thread;
 use std::time::Duration;
 
@@ -16,12 +17,13 @@ use crate::invocation;
 use crate::operator::display::output;
 use crate::operator::failure::Failure;
 use crate::print::is_for_people;
+use homing_api::Session;
 use homing_api::command_line::ReportInvocation;
 use homing_api::features::{CLIENT_GREETING, Features};
 use homing_api::names::ListNames;
 use homing_api::operator::conversation::{block_on, graceful_wait};
 use homing_api::operator::progress::{Progress, Resumed};
-use homing_api::operator::restore::Concurrent;
+use homing_api::operator::restore::RestoredStep;
 use homing_api::operator::{Conversation, Operation};
 use homing_api::released;
 use homing_api::requests::{ApiError, TypedRequest};
@@ -52,6 +54,9 @@ pub(crate) struct Client {
     caveat: Option<String>,
     /// This process's command line, until the proxy has been told.
     unreported: Option<&'static Invocation>,
+    /// More connections to the same proxy, for batches that are sent from here.
+    siblings: Vec<Client>,
+    restored_to: Option<SyncSender<RestoredStep>>,
 }
 
 /// A current daemon announces its features before its first reply. Only that reply shows that a daemon does not.
@@ -82,6 +87,8 @@ impl Client {
             reply_limit: REPLY_LIMIT,
             caveat: None,
             unreported: invocation::own(),
+            siblings: Vec::new(),
+            restored_to: None,
         };
         client.limit(Some(GREETING_LIMIT))?;
         client.send(&[CLIENT_GREETING, b"\n"].concat())?;
@@ -112,6 +119,12 @@ impl Client {
         self
     }
 
+    /// Passes on each step of a restore when it has ended. The restore stops if the receiver is gone.
+    pub(crate) fn with_restored_to(mut self, sender: SyncSender<RestoredStep>) -> Client {
+        self.restored_to = Some(sender);
+        self
+    }
+
     /// Where the client is connected to.
     pub(crate) fn place(&self) -> &Place {
         &self.place
@@ -123,11 +136,17 @@ impl Client {
         let request = Command::Request((&json).into());
         self.report_invocation()?;
         let features = self.known_features()?.unwrap_or_default();
-        if !features.runs_operations || request.line().len() >= MAX_LINE {
+        let line = request.line();
+        let limit = match features.reads_dumps {
+            true => Session::line_limit(&line),
+            false => MAX_LINE,
+        };
+        if !features.runs_operations || line.len() >= limit {
             return block_on(operation.run(self));
         }
         self.say(&request)?;
         let mut steps = Vec::new();
+        let mut batched = Vec::new();
         let mut remarks = 0;
         let responses = loop {
             let line = self.reply_line(steps.last().unwrap_or(&request), MAX_JSON)?;
@@ -135,6 +154,11 @@ impl Client {
                 Progress::Step(step) => {
                     self.prepare_for(&step)?;
                     steps.push(step);
+                }
+                Progress::Restored(restored) => {
+                    self.restored(&restored)?;
+                    remarks += 1;
+                    batched.extend(restored.step.command().zip(restored.response.map(Ok)));
                 }
                 Progress::Remark(text) => {
                     self.remark(&text);
@@ -150,12 +174,10 @@ impl Client {
                 Progress::Returned(responses) => break responses,
             }
         };
-        let last = steps
-            .get(responses.len())
-            .map(|step| block_on(self.reply(step)));
+        let last = steps.get(responses.len()).map(|step| self.reply(step));
         self.learn_names();
         let responses = responses.into_iter().map(Ok).chain(last);
-        let taken = steps.into_iter().zip(responses).collect();
+        let taken = steps.into_iter().zip(responses).chain(batched).collect();
         block_on(operation.run(&mut Resumed::new(self, taken, remarks)))
     }
 
@@ -323,16 +345,13 @@ impl Client {
         let set = self.stream.get_ref().set_read_timeout(limit);
         set.map_err(|error| Failure::temporary(format!("{}: {error}", self.place)))
     }
-}
 
-impl Concurrent for Client {
-    const RESTORES_BY: usize = 32;
-
+    /// Sends a command. Its reply must be read before the next one is sent.
     fn say(&mut self, command: &Command) -> Result<(), Failure> {
         self.prepare_for(command)?;
         let mut line = command.line();
         line.push(b'\n');
-        if line.len() > MAX_LINE {
+        if line.len() > Session::line_limit(&line) {
             return Err(Failure::usage(format!(
                 "{}: with its arguments {} bytes, and a proxy reads at most {MAX_LINE}",
                 command.word(),
@@ -342,7 +361,7 @@ impl Concurrent for Client {
         self.send(&line)
     }
 
-    async fn reply(&mut self, command: &Command) -> Result<Response, Failure> {
+    fn reply(&mut self, command: &Command) -> Result<Response, Failure> {
         let most = match command {
             Command::Request(_) => MAX_JSON,
             _ => MAX_ROW,
@@ -372,7 +391,28 @@ impl Conversation for Client {
             return Err(Failure::temporary(format!("{}: {what}", self.place)));
         }
         self.say(command)?;
-        self.reply(command).await
+        self.reply(command)
+    }
+
+    async fn ask_batch(&mut self, commands: &[Command]) -> Result<Vec<Response>, Failure> {
+        while self.siblings.len() + 1 < commands.len()
+            && let Ok(mut sibling) = Client::connect(self.place.clone())
+            && sibling.report_invocation().is_ok()
+        {
+            self.siblings.push(sibling);
+        }
+        let mut responses = Vec::new();
+        for part in commands.chunks(self.siblings.len() + 1) {
+            self.say(&part[0])?;
+            for (command, sibling) in part[1..].iter().zip(&mut self.siblings) {
+                sibling.say(command)?;
+            }
+            responses.push(self.reply(&part[0])?);
+            for (command, sibling) in part[1..].iter().zip(&mut self.siblings) {
+                responses.push(sibling.reply(command)?);
+            }
+        }
+        Ok(responses)
     }
 
     fn features(&mut self) -> Result<Features, Failure> {
@@ -393,6 +433,14 @@ impl Conversation for Client {
 
     fn caveat(&mut self, text: Option<String>) {
         self.caveat = text;
+    }
+
+    fn restored(&mut self, step: &RestoredStep) -> Result<(), Failure> {
+        step.name.iter().for_each(known_names::learn);
+        match &self.restored_to {
+            Some(sender) => sender.send(step.clone()).map_err(Failure::temporary),
+            None => Ok(()),
+        }
     }
 
     fn remark(&mut self, text: &str) {

@@ -5,17 +5,16 @@ use std::num::NonZeroU32;
 use clap::{ArgGroup, Args};
 
 use super::suspensions::refusal;
-use super::{NAME_BYTES, question_bytes};
 use crate::operator::connection::client::Client;
 use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{self, safe};
 use crate::operator::failure::{Failure, Outcome};
 use crate::operator::options::values;
 use crate::operator::{Done, connect};
-use homing_api::home_records::{ChangeHomes, ListHomes, RecordedHome};
+use homing_api::home_records::RecordedHome;
 use homing_api::homes::HomesReport;
 use homing_api::operator::conversation::block_on;
-use homing_api::operator::homes::{ChangeHome, PAUSE, initialise, wait_for};
+use homing_api::operator::homes::{ChangeHome, InitTierHomes, PruneHomes, Pruned, all_records};
 use homing_api::user_tag::FindTag;
 use homing_mail::user_map::{REQUIRE_RECORDS, map_line};
 use homing_wire::words::counted;
@@ -52,24 +51,15 @@ pub(crate) struct HomeArgs {
 
 pub(crate) fn run(args: &HomeArgs) -> Done {
     let client = &mut connect(&args.common)?;
+    let timeout = args.timeout;
     match &args.user {
         Some(user) if args.forget || args.tag.is_some() => change(client, user, args)?,
         Some(user) => show(client, user, args)?,
         None if args.export => export(client, args)?,
         None if args.prune => prune(client, args)?,
-        None => drop(block_on(initialise(client, true, args.timeout))?.map_err(refusal)?),
+        None => client.run(&InitTierHomes { timeout })?.map_err(refusal)?,
     }
     Ok(Outcome::default())
-}
-
-/// The answers of all proxies about some users, once their records can be changed.
-fn homes_of(
-    client: &mut Client,
-    users: &[String],
-    args: &HomeArgs,
-) -> Result<HomesReport, Failure> {
-    let report = wait_for(client, users, args.timeout, HomesReport::unfit_for_records);
-    block_on(report)?.map_err(refusal)
 }
 
 /// How the maps of this ring come to require the records.
@@ -128,21 +118,9 @@ fn change(client: &mut Client, user: &str, args: &HomeArgs) -> Result<(), Failur
     }
 }
 
-fn all_records(client: &mut Client) -> Result<Vec<RecordedHome>, Failure> {
-    let (mut all, mut cursor) = (Vec::new(), None);
-    loop {
-        let part = client.call(ListHomes { cursor })??;
-        all.extend(part.items);
-        cursor = part.next;
-        if cursor.is_none() {
-            return Ok(all);
-        }
-    }
-}
-
 /// Prints nothing unless it has all records, and a map can hold each.
 fn export(client: &mut Client, args: &HomeArgs) -> Result<(), Failure> {
-    let mut all = all_records(client)?;
+    let mut all = block_on(all_records(client))??;
     all.sort_unstable_by(|one, other| one.user.cmp(&other.user));
     if args.common.json {
         return output::json(&all);
@@ -159,21 +137,8 @@ fn export(client: &mut Client, args: &HomeArgs) -> Result<(), Failure> {
 }
 
 fn prune(client: &mut Client, args: &HomeArgs) -> Result<(), Failure> {
-    homes_of(client, &[], args)?;
-    let all = all_records(client)?;
-    let (mut rest, mut removed) = (&all[..], 0);
-    while !rest.is_empty() {
-        let mut bytes = 0;
-        let fitting = rest.iter().take_while(|record| {
-            bytes += question_bytes(&record.user);
-            bytes <= NAME_BYTES
-        });
-        let (part, more) = rest.split_at(fitting.count().clamp(1, ChangeHomes::MAX_USERS));
-        removed += prune_some(client, part, args)?;
-        rest = more;
-        std::thread::sleep(PAUSE);
-    }
-    let kept = all.len() - removed;
+    let timeout = args.timeout;
+    let Pruned { removed, kept } = client.run(&PruneHomes { timeout })?.map_err(refusal)?;
     match args.common.json {
         true => output::json(&serde_json::json!({ "removed": removed, "kept": kept })),
         false => output::print(&format!(
@@ -181,32 +146,4 @@ fn prune(client: &mut Client, args: &HomeArgs) -> Result<(), Failure> {
             counted(removed, "record")
         )),
     }
-}
-
-/// Returns how many were removed. A suspended user may be about to get another home, and keeps the record.
-fn prune_some(
-    client: &mut Client,
-    records: &[RecordedHome],
-    args: &HomeArgs,
-) -> Result<usize, Failure> {
-    let names = Vec::from_iter(records.iter().map(|record| record.user.clone()));
-    let report = homes_of(client, &names, args)?;
-    let is_repeated = |(index, record): &(usize, &RecordedHome)| {
-        let mut homes = report.user(*index);
-        report.maps_give(*index, &record.tag)
-            && homes.all(|(_, home)| {
-                home.suspension.is_none() && home.record.as_ref() == Some(&record.tag)
-            })
-    };
-    let repeated = records.iter().enumerate().filter(is_repeated);
-    let users = Vec::from_iter(repeated.map(|(_, record)| record.user.clone()));
-    let count = users.len();
-    if count > 0 {
-        client.call(ChangeHomes {
-            users,
-            tag: None,
-            copied: false,
-        })??;
-    }
-    Ok(count)
 }

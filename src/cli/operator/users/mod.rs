@@ -21,11 +21,3 @@ pub(super) mod trace;
 pub(super) mod user_map;
 pub(super) mod user_names;
 pub(super) mod why;
-
-/// Bytes for the names of one question to the ring. It has 860 in all, with its tag.
-const NAME_BYTES: usize = 700;
-
-/// How many of [`NAME_BYTES`] a name takes.
-fn question_bytes(name: &str) -> usize {
-    serde_json::json!(name).to_string().len() + 1
-}
